@@ -2,19 +2,21 @@
  * Simulates whole clusters of the shipped code on virtual time; a seed determines everything:
  *
  *     npm run simulate -- --seed N [--minutes M] [--seeds COUNT] [--engine wasm|reference|both] [--absences] [--shrink]
+ *     npm run simulate -- --seeds COUNT --only upgrades|collections
  *     npm run simulate -- --options '{…}'
  *
  * `--minutes` is the virtual length of the safety phase. `--seeds` makes it a campaign over COUNT seeds from N on,
  * which also fails if a rare path was never reached. With `--absences` members are away for long, and must fetch
  * checkpoints. `--shrink` looks for a shorter way to the first failure. `--options` runs exactly these options. Without
  * them, some runs also have clients of lifetimes and scripts (`withStrings`), and in half of them the members change
- * (`withChanges`).
+ * (`withChanges`). `--only` leaves out the seeds that do not draw two programs, or clients of collections; such a
+ * campaign need not reach every rare path.
  */
 import { parseArgs } from 'node:util'
 import { type EngineMaker, engineMakers, referenceEngine, wasmEngine } from '../support/engine-makers.ts'
 import { freshSeed } from '../support/random.ts'
 import { Campaign, runWith } from './campaign.ts'
-import type { Options } from './options.ts'
+import { drawOptions, type Options } from './options.ts'
 import { countersText, failureText, outcomeLine } from './report.ts'
 import { Shrinker } from './shrink.ts'
 import type { Outcome } from './simulation.ts'
@@ -29,6 +31,7 @@ const { values } = parseArgs({
     absences: { type: 'boolean', default: false },
     shrink: { type: 'boolean', default: false },
     options: { type: 'string' },
+    only: { type: 'string' },
   },
 })
 
@@ -38,7 +41,13 @@ const ENGINES: Readonly<Record<string, readonly EngineMaker[]>> = {
   both: engineMakers,
 }
 
+const ONLY: Readonly<Record<string, (options: Options) => boolean>> = {
+  upgrades: ({ upgrades }) => upgrades !== undefined,
+  collections: ({ strings }) => strings !== undefined,
+}
+
 const engines = ENGINES[values.engine]
+const isWanted = values.only === undefined ? () => true : ONLY[values.only]
 const seed = values.seed === undefined ? freshSeed() : Number(values.seed)
 const seeds = Number(values.seeds)
 const altered = (options: Options) =>
@@ -46,6 +55,7 @@ const altered = (options: Options) =>
 const minutes = values.minutes === undefined ? undefined : Number(values.minutes)
 if (
   engines === undefined ||
+  isWanted === undefined ||
   !Number.isSafeInteger(seed) ||
   !(seeds >= 1) ||
   (minutes !== undefined && !(minutes > 0))
@@ -53,7 +63,7 @@ if (
   console.error('usage: npm run simulate -- --seed N [--minutes M] [--seeds COUNT] [--engine wasm|reference|both]')
   process.exit(2)
 }
-if (values.options === undefined) await campaign(engines)
+if (values.options === undefined) await campaign(engines, isWanted)
 else await one(await runWith(JSON.parse(values.options) as Options, engines), engines)
 
 async function one(outcome: Outcome, engines: readonly EngineMaker[]): Promise<void> {
@@ -63,11 +73,14 @@ async function one(outcome: Outcome, engines: readonly EngineMaker[]): Promise<v
   await failed(outcome, engines)
 }
 
-async function campaign(engines: readonly EngineMaker[]): Promise<void> {
-  const campaign = new Campaign(engines, minutes === undefined ? undefined : minutes * 60_000, altered)
+async function campaign(engines: readonly EngineMaker[], isWanted: (options: Options) => boolean): Promise<void> {
+  const durationMs = minutes === undefined ? undefined : minutes * 60_000
+  const campaign = new Campaign(engines, durationMs, altered)
   const cpu = process.cpuUsage()
   const startedAt = performance.now()
-  for (let at = seed; at < seed + seeds; at++) {
+  let at = seed
+  for (; campaign.runs < seeds; at++) {
+    if (!isWanted(altered(drawOptions(at, durationMs)))) continue
     const outcome = await campaign.run(at)
     if (seeds === 1) return one(outcome, engines)
     if (outcome.failure !== null) {
@@ -79,11 +92,12 @@ async function campaign(engines: readonly EngineMaker[]): Promise<void> {
   const virtualS = campaign.virtualMs / 1000
   console.log(countersText(campaign.counters))
   console.log(
-    `seeds ${seed} to ${seed + seeds - 1}: ${virtualS.toFixed(0)} s of virtual time, ${campaign.events} events, ` +
+    `seeds ${seed} to ${at - 1}: ${virtualS.toFixed(0)} s of virtual time, ${campaign.events} events, ` +
       `${(virtualS / ((user + system) / 1e6)).toFixed(1)} virtual seconds per CPU second, ` +
       `${(campaign.runs / ((performance.now() - startedAt) / 60_000)).toFixed(0)} seeds a minute`,
   )
-  const { failures, missed } = campaign
+  const { failures } = campaign
+  const missed = values.only === undefined ? campaign.missed : []
   if (missed.length > 0) console.log(`never reached: ${missed.join(', ')}`)
   console.log(`${campaign.runs - failures.length} passed, ${failures.length} failed`)
   if (failures.length > 0 || missed.length > 0) process.exitCode = 1
