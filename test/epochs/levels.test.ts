@@ -115,6 +115,23 @@ test('a member that runs the earlier program stops before the change, and goes o
   await unload()
 })
 
+test('the earlier program is outdated where only the checkpoint has the later level yet', async () => {
+  const world = await founded(3)
+  const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
+  for (const replica of [zero, one, two]) await restart(world, replica)
+  assert.is(await settled(world, one.change(RISE)), null)
+  await reached(world, () => two.ready && two.epoch === 1, 'the next epoch')
+  // A member that a forced rise has left behind writes the checkpoint first. It may end before it writes the level.
+  two.crash()
+  two.directory.level = EARLIER
+  two.program = EARLIER
+  two.excused.add('outdated')
+  two.start()
+  await reached(world, () => two.ended === 'outdated', 'it stops')
+  await restart(world, two)
+  assert.not(two.mayGoBack)
+})
+
 test('a replica that belongs to no cluster, or runs the earlier program, lets no cluster rise', async () => {
   const world = await founded(3)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]

@@ -170,7 +170,7 @@ function checkHeader({ header }: CheckpointReader, identity: MemberIdentity): vo
   const [known, level] = [knownTo(identity), levelOf(header)]
   if (!knows(known, level)) {
     const levels = `it has ${levelText(level)}, and this program knows ${levelText(known)}`
-    throw new EpaxosError(ErrorCode.foreignDirectory, `the checkpoint needs a newer version: ${levels}`)
+    throw new EpaxosError(ErrorCode.outdated, `the checkpoint needs a newer version: ${levels}`)
   }
   if (header.cluster === cluster && header.id === id) return
   const whose = `replica ${header.id} of cluster ${header.cluster} in epoch ${header.epoch}`
