@@ -56,6 +56,8 @@ export class LifeWatch {
   begin(answering: Answering): void {
     this.#member?.count()
     this.#closing = 'no'
+    // An epoch begins like a restart: the disk is full only below its limit, whatever it was before.
+    if (this.#life.space !== null) this.#life.space.saysFull = false
     this.#member = this.#nextMember as WatchedMember
     this.#member.begin(answering)
   }
