@@ -6,7 +6,7 @@
  */
 import { execFileSync } from 'node:child_process'
 import { type Run, runPart, WARM_SECONDS } from './part.ts'
-import { RedisClient, redis, startRedis, type Write } from './peers/redis.ts'
+import { REDIS_SYSTEMS, RedisClient, redis, type Write } from './peers/redis.ts'
 import {
   type Figures,
   isInstalled,
@@ -16,7 +16,6 @@ import {
   type Span,
   withServers,
 } from './peers/server.ts'
-import { startReplicas } from './replicas.ts'
 import { MedianRows, type Row, type Tables } from './result.ts'
 
 const RUNS = 3
@@ -40,31 +39,13 @@ const COLLECTIONS: Readonly<Record<string, Write>> = {
   xadd: () => ({ words: ['XADD', 'stream', 'MAXLEN', '~', '10000', '*', 'field', 'vvvvvvvv'], lines: 2 }),
 }
 
-interface Servers {
-  /** The clients take turns. */
-  readonly ports: readonly number[]
-  readonly pids: readonly number[]
-  end(): Promise<void>
-}
-
-const SYSTEMS: Readonly<Record<string, (folder: string) => Promise<Servers>>> = {
-  async epaxos() {
-    const replicas = await startReplicas({ durability: 'fsync' }, { redis: true })
-    return { ports: replicas.redisPorts, pids: replicas.pids(), end: () => replicas.end() }
-  },
-  async redis(folder) {
-    const { port, pids, end } = await startRedis(folder, 'fsync')
-    return { ports: [port], pids, end }
-  },
-}
-
 await runPart('redis', measure)
 
 async function measure({ smoke, steps }: Run): Promise<Tables> {
   const span = smoke ? { warmup: 0.1, seconds: 0.3 } : { warmup: 1, seconds: 4 }
   const missing: Row[] = []
   if (redis.needs !== null && !isInstalled(redis.needs.program)) missing.push(missingRow('redis', 'redis', redis.needs))
-  const names = Object.keys(SYSTEMS).slice(0, missing.length === 0 ? 2 : 1)
+  const names = (['epaxos', 'redis'] as const).slice(0, missing.length === 0 ? 2 : 1)
   const hasBenchmark = isInstalled(BENCHMARK.program)
   if (!hasBenchmark) missing.push(missingRow('redis', 'redis-benchmark', BENCHMARK))
 
@@ -75,7 +56,7 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
     name: system,
     seconds: 55 + WARM_SECONDS,
     run: () =>
-      withServers(SYSTEMS[system] as (typeof SYSTEMS)[string], async ({ ports, pids }) => {
+      withServers(REDIS_SYSTEMS[system], async ({ ports, pids }) => {
         const waits = system === 'redis'
         const named = waits ? 'redis, WAIT 1' : system
         if (!smoke) await writeTo(ports, pids, { groups: [16], warmup: 0, seconds: WARM_SECONDS }, false)

@@ -2,6 +2,7 @@ import { mkdirSync } from 'node:fs'
 import { createConnection, type Socket } from 'node:net'
 import { join } from 'node:path'
 import { freePortRange } from '../../src/cli/ports.ts'
+import { startReplicas } from '../replicas.ts'
 import {
   type Client,
   endServers,
@@ -34,6 +35,25 @@ export const redis: PeerSystem = {
         await end()
       },
     }
+  },
+}
+
+/** Three servers that speak the protocol of Redis, with every write on the disk. */
+export interface RedisServers {
+  /** The clients take turns. */
+  readonly ports: readonly number[]
+  readonly pids: readonly number[]
+  end(): Promise<void>
+}
+
+export const REDIS_SYSTEMS: Readonly<Record<'epaxos' | 'redis', (folder: string) => Promise<RedisServers>>> = {
+  async epaxos() {
+    const replicas = await startReplicas({ durability: 'fsync' }, { redis: true })
+    return { ports: replicas.redisPorts, pids: replicas.pids(), end: () => replicas.end() }
+  },
+  async redis(folder) {
+    const { port, pids, end } = await startRedis(folder, 'fsync')
+    return { ports: [port], pids, end }
   },
 }
 

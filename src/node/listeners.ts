@@ -52,6 +52,7 @@ export class Listeners {
   #look(): void {
     const nowMs = performance.now()
     if (this.canHear) this.#readyMs = nowMs
+    if (nowMs - this.#readyMs < PATIENCE_MS) return
     for (const [listener, { sinceMs, patienceMs, end }] of this.#open) {
       if (nowMs - Math.max(sinceMs, this.#readyMs) < patienceMs) continue
       this.delete(listener)

@@ -27,8 +27,17 @@ export interface Waiter {
 interface Queue {
   readonly key: Uint8Array
   readonly watch: KeyWatch
-  readonly waiters: Set<Waiter>
+  /** For elements. */
+  readonly takers: Set<Waiter>
+  /** For entries of a stream. */
+  readonly readers: Set<Waiter>
 }
+
+/**
+ * Between two reads that confirm timeouts, at least: thousands of idle workers would otherwise cause one each ms. Redis
+ * looks for timeouts as often.
+ */
+const CONFIRM_MS = 100
 
 /**
  * Clients that wait for elements. Each waits at its replica, which hears of all changes: when there is something, as
@@ -38,10 +47,11 @@ interface Queue {
 export class Waiters {
   readonly #replica: Requests
   readonly #queues = new Map<string, Queue>()
-  /** Keys that have changed, or have something for the next one. */
-  readonly #toServe = new Set<Queue>()
+  readonly #changed = new Set<Queue>()
   /** Their time is over, if there is nothing for them. */
-  #ending: Waiter[] = []
+  readonly #ending = new Set<Waiter>()
+  #isConfirmDue = false
+  #confirmedMs = Number.NEGATIVE_INFINITY
 
   constructor(replica: Requests) {
     this.#replica = replica
@@ -49,13 +59,16 @@ export class Waiters {
 
   /** How many wait now. */
   get count(): number {
-    const all = new Set([...this.#queues.values()].flatMap(({ waiters }) => [...waiters]))
+    const all = new Set([...this.#queues.values()].flatMap(({ takers, readers }) => [...takers, ...readers]))
     return [...all].filter(({ isAsking }) => !isAsking).length
   }
 
   /** From now on it has its place. It may ask, or {@link wait}. */
   enter(waiter: Waiter): void {
-    for (const key of waiter.keys) this.#queueOf(key).waiters.add(waiter)
+    for (const key of waiter.keys) {
+      const queue = this.#queues.get(latin1(key)) ?? this.#open(key)
+      queue[waiter.type === 'stream' ? 'readers' : 'takers'].add(waiter)
+    }
     waiter.seen = this.#progressOf(waiter)
     waiter.isAsking = true
   }
@@ -64,76 +77,83 @@ export class Waiters {
   wait(waiter: Waiter): void {
     waiter.isAsking = false
     // Something may have come since it has asked.
-    for (const key of waiter.keys) this.#toServe.add(this.#queueOf(key))
-    this.#serve()
+    if (waiter.type !== 'stream') for (const queue of this.#queuesOf(waiter)) this.#serveTakers(queue)
+    else if (this.#hasSomething(waiter)) this.#ask(waiter)
   }
 
   /** It has what it wanted, or goes. */
   leave(waiter: Waiter): void {
-    for (const key of waiter.keys) {
-      const queue = this.#queueOf(key)
-      queue.waiters.delete(waiter)
-      if (queue.waiters.size > 0) this.#toServe.add(queue)
-      else {
-        this.#replica.keys?.unwatch(queue.watch)
-        this.#queues.delete(latin1(key))
-        this.#toServe.delete(queue)
-      }
+    this.#ending.delete(waiter)
+    const queues = this.#queuesOf(waiter)
+    for (const { key, watch, takers, readers } of queues) {
+      takers.delete(waiter)
+      readers.delete(waiter)
+      if (takers.size + readers.size > 0) continue
+      this.#replica.keys?.unwatch(watch)
+      this.#queues.delete(latin1(key))
     }
-    this.#serve()
+    // What it did not take is for the next one.
+    for (const queue of queues) this.#serveTakers(queue)
   }
 
   /** Its time is over: it hears `timeout` if there is certainly nothing. All that end together ask once. */
   end(waiter: Waiter): void {
-    this.#ending.push(waiter)
-    if (this.#ending.length === 1) setImmediate(() => this.#confirm())
+    this.#ending.add(waiter)
+    if (this.#isConfirmDue) return
+    this.#isConfirmDue = true
+    setTimeout(() => this.#confirm(), Math.max(0, this.#confirmedMs + CONFIRM_MS - performance.now()))
   }
 
   /** A read of everything: after it the replica has whatever was answered anywhere. One of a key has only that key. */
   #confirm(): void {
-    const ending = this.#ending
-    this.#ending = []
+    this.#isConfirmDue = false
+    const ending = [...this.#ending]
+    if (ending.length === 0) return
+    this.#confirmedMs = performance.now()
     this.#replica.read(encodeGroup([sizesCommand()]), 'linearizable', (answer) => {
-      for (const waiter of ending.filter(({ isAsking }) => !isAsking)) {
+      for (const waiter of ending) {
+        if (!this.#ending.delete(waiter) || waiter.isAsking) continue
         if (answer.outcome !== 'done') waiter.woken(answer)
-        else if (waiter.keys.some((one) => this.#sizeOf(this.#queueOf(one), waiter) > 0)) this.#ask(waiter)
+        else if (this.#hasSomething(waiter)) this.#ask(waiter)
         else waiter.woken('timeout')
       }
     })
   }
 
-  #queueOf(key: Uint8Array): Queue {
-    const name = latin1(key)
-    const present = this.#queues.get(name)
-    if (present !== undefined) return present
+  #queuesOf({ keys }: Waiter): Queue[] {
+    return keys.map((key) => this.#queues.get(latin1(key))).filter((queue) => queue !== undefined)
+  }
+
+  #open(key: Uint8Array): Queue {
     const told = () => {
-      if (this.#toServe.size === 0) queueMicrotask(() => this.#serve())
-      this.#toServe.add(queue)
+      if (this.#changed.size === 0) queueMicrotask(() => this.#serveChanged())
+      this.#changed.add(queue)
     }
     const watch = this.#replica.keys?.watch([{ key, unchanged: new Uint8Array(0) }], told) as KeyWatch
-    const queue: Queue = { key, watch, waiters: new Set() }
-    this.#queues.set(name, queue)
+    const queue: Queue = { key, watch, takers: new Set(), readers: new Set() }
+    this.#queues.set(latin1(key), queue)
     return queue
   }
 
-  #progressOf({ keys, type }: Waiter): number {
-    if (type !== 'stream') return 0
-    return keys.reduce((sum, key) => sum + (this.#replica.keys?.progressOf(key) ?? 0), 0)
+  #serveChanged(): void {
+    const queues = [...this.#changed]
+    this.#changed.clear()
+    for (const queue of queues) {
+      this.#serveTakers(queue)
+      for (const reader of queue.readers) if (!reader.isAsking && this.#hasSomething(reader)) this.#ask(reader)
+    }
   }
 
-  /** As many are woken as there are elements; whoever is on its way counts. */
-  #serve(): void {
-    const queues = [...this.#toServe]
-    this.#toServe.clear()
-    for (const queue of queues) {
-      const left = new Map<Awaited, number>()
-      for (const waiter of queue.waiters) {
-        const { type, isAsking } = waiter
-        const size = left.get(type) ?? this.#sizeOf(queue, waiter)
-        if (size > 0 && !isAsking) this.#ask(waiter)
-        // Entries of a stream may be for all.
-        if (type !== 'stream') left.set(type, Math.max(0, size - 1))
-      }
+  /** As many are woken as there are elements; whoever is on its way counts. Those behind them are not looked at. */
+  #serveTakers({ key, takers }: Queue): void {
+    const { keys } = this.#replica
+    const type = keys?.typeOf(key)
+    if (type !== 'list' && type !== 'zset') return
+    let left = keys?.sizeOf(key, type) ?? 0
+    for (const taker of takers) {
+      if (taker.type !== type) continue
+      if (left-- === 0) break
+      if (!taker.isAsking) this.#ask(taker)
     }
   }
 
@@ -143,8 +163,14 @@ export class Waiters {
     waiter.woken('ask')
   }
 
-  #sizeOf({ key }: Queue, waiter: Waiter): number {
-    if (waiter.type === 'stream') return this.#progressOf(waiter) === waiter.seen ? 0 : 1
-    return this.#replica.keys?.sizeOf(key, waiter.type) ?? 0
+  #hasSomething(waiter: Waiter): boolean {
+    const { keys, type, seen } = waiter
+    if (type === 'stream') return this.#progressOf(waiter) !== seen
+    return keys.some((key) => (this.#replica.keys?.sizeOf(key, type) ?? 0) > 0)
+  }
+
+  #progressOf({ keys, type }: Waiter): number {
+    if (type !== 'stream') return 0
+    return keys.reduce((sum, key) => sum + (this.#replica.keys?.progressOf(key) ?? 0), 0)
   }
 }

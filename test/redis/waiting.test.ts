@@ -1,9 +1,11 @@
+import { setTimeout as pause } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { encodeGroup } from '../../src/execution/groups.ts'
 import { sizesCommand } from '../../src/machine/queries.ts'
 import type { Requests } from '../../src/node/requests.ts'
 import { type Waiter, Waiters, type Woken } from '../../src/redis/waiting.ts'
+import { until } from '../support/until.ts'
 
 const test = suite('who waits for elements, and who is next')
 
@@ -13,13 +15,14 @@ const test = suite('who waits for elements, and who is next')
  */
 function behind(): Requests {
   let isThere = false
+  const has = (key: Uint8Array) => isThere && String(Buffer.from(key)) === 'second'
   const everything = encodeGroup([sizesCommand()])
   return {
     keys: {
       watch: () => ({}),
       unwatch: () => {},
-      progressOf: () => 0,
-      sizeOf: (key: Uint8Array) => (isThere && String(Buffer.from(key)) === 'second' ? 1 : 0),
+      typeOf: (key: Uint8Array) => (has(key) ? 'list' : null),
+      sizeOf: (key: Uint8Array) => (has(key) ? 1 : 0),
     },
     read(group: Uint8Array, _: unknown, respond: (answer: object) => void) {
       isThere = Buffer.compare(group, everything) === 0
@@ -38,6 +41,60 @@ test('nobody gives up while any of its keys has something that was answered else
     waiters.end(waiter)
   })
   assert.is(why, 'ask')
+})
+
+/** A replica without any keys, which counts its reads. */
+function empty() {
+  const replica = {
+    reads: 0,
+    keys: { watch: () => ({}), unwatch: () => {}, typeOf: () => null, sizeOf: () => 0, progressOf: () => 0 },
+    read(_group: Uint8Array, _: unknown, respond: (answer: object) => void) {
+      replica.reads++
+      respond({ outcome: 'done', results: new Uint8Array(0) })
+    },
+  }
+  return { replica, waiters: new Waiters(replica as unknown as Requests) }
+}
+
+function waiting(waiters: Waiters, woken: Waiter['woken'], type: Waiter['type'] = 'list'): Waiter {
+  const waiter: Waiter = { keys: [Buffer.from('jobs')], type, isAsking: false, seen: 0, woken }
+  waiters.enter(waiter)
+  waiters.wait(waiter)
+  return waiter
+}
+
+test('a worker comes and goes without a look at the others that wait for its key', () => {
+  for (const type of ['list', 'stream'] as const) {
+    const { waiters } = empty()
+    let looks = 0
+    const get = () => {
+      looks++
+      return false
+    }
+    Object.defineProperty(
+      waiting(waiters, () => {}, type),
+      'isAsking',
+      { get },
+    )
+    waiters.leave(waiting(waiters, () => {}, type))
+    assert.is(looks, 0, type)
+  }
+})
+
+test('timeouts that follow each other share their reads, and one who has gone hears nothing', async () => {
+  const { replica, waiters } = empty()
+  const heard: Woken[] = []
+  const startedMs = performance.now()
+  for (let i = 0; i < 50; i++) {
+    waiters.end(waiting(waiters, (why) => heard.push(why)))
+    await pause(2)
+  }
+  const gone = waiting(waiters, () => heard.push('unblocked'))
+  waiters.end(gone)
+  waiters.leave(gone)
+  await until(() => heard.length >= 50, 'all timeouts')
+  assert.equal(heard, Array(50).fill('timeout'))
+  assert.ok(replica.reads <= 2 + (performance.now() - startedMs) / 100, `${replica.reads} reads`)
 })
 
 test.run()
