@@ -140,7 +140,7 @@ export class MemberSet extends Collection {
   }
 }
 
-/** MemberSet with scores, from the lowest score on; those with the same one in the order of their bytes. */
+/** Members with scores, from the lowest score on; those with the same one in the order of their bytes. */
 export class SortedSet extends Collection {
   /** Adds a member, or gives it another score. Resolves with whether it is new. */
   async set(member: Bytes, score: number): Promise<boolean> {

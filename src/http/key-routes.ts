@@ -119,7 +119,12 @@ export function listKeys(call: Call): void {
   read(pageCommand(range, range.values, true), range.consistency, call, answer)
 }
 
-function read(command: Uint8Array, consistency: Consistency, call: Call, answer: (result: Uint8Array) => void): void {
+export function read(
+  command: Uint8Array,
+  consistency: Consistency,
+  call: Call,
+  answer: (result: Uint8Array) => void,
+): void {
   const { replica, reply, principal, token } = call
   if (token === '' && consistency === 'min') throw malformed('consistency=min needs Epaxos-Token')
   const respond = responding(call, true, (result) => {
@@ -191,11 +196,18 @@ export function transact(call: Call): void {
 
 /** Calls a command of a `jsonMachine`; the body has its arguments. A command without an answer has null. */
 export function callFunction(name: string, call: Call): void {
-  call.reply.read(MAX_JSON_BYTES, (body) => {
-    const args = body.length === 0 ? [] : parseJson(body)
-    if (!Array.isArray(args)) throw malformed('the arguments are a list in JSON, such as ["12A", "Ada"]')
+  readArguments(call, (args) => {
     const { command, parse } = jsonCall<unknown>(name, args)
     submit(command, call, (result) => call.reply.json(parse(result) ?? null))
+  })
+}
+
+/** The body is a list in JSON, or empty for none. */
+export function readArguments({ reply }: Call, use: (args: unknown[]) => void): void {
+  reply.read(MAX_JSON_BYTES, (body) => {
+    const args = body.length === 0 ? [] : parseJson(body)
+    if (!Array.isArray(args)) throw malformed('the arguments are a list in JSON, such as ["12A", "Ada"]')
+    use(args)
   })
 }
 

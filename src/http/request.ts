@@ -155,9 +155,21 @@ const NAMES = [
   ...(['status', 'metrics', 'backup', 'livez', 'readyz'] as const),
 ]
 
+const COLLECTION = /^\/(list|hash|set|sorted-set|stream)\/(.*)$/
+
+/** `GET /list/KEY`, or `POST /list/KEY/METHOD`. */
+export interface CollectionTarget {
+  readonly name: 'collection'
+  readonly type: 'list' | 'hash' | 'set' | 'sorted-set' | 'stream'
+  readonly key: Uint8Array
+  /** Null for a request that reads the contents. */
+  readonly method: string | null
+}
+
 /** What a path names; `key` holds all bytes that follow `/kv/`, percent-decoded. */
 export type Target =
   | { readonly name: 'value' | 'increment'; readonly key: Uint8Array }
+  | CollectionTarget
   | { readonly name: 'user'; readonly user: string }
   /** `command` is the name of a command of a `jsonMachine`. */
   | { readonly name: 'call'; readonly command: string }
@@ -186,6 +198,7 @@ const READ = ['get', 'head']
 export const RULES: Readonly<Record<Target['name'], Rules>> = {
   value: { methods: [...READ, 'put', 'delete'], role: null, isOfStore: true },
   increment: { methods: ['post'], role: null, isOfStore: true },
+  collection: { methods: [...READ, 'post'], role: null, isOfStore: true },
   keys: { methods: READ, role: null, isOfStore: true },
   watch: { methods: ['get'], role: null },
   transaction: { methods: ['post'], role: null, isOfStore: true },
@@ -227,6 +240,8 @@ export function targetOf(method: string, path: string): Target {
   if (path.startsWith(CALL)) {
     return { name: 'call', command: Buffer.from(decodeKey(path.slice(CALL.length))).toString() }
   }
+  const [, type, rest] = COLLECTION.exec(path) ?? []
+  if (rest !== undefined) return collectionTarget(method, type as CollectionTarget['type'], rest)
   const name = NAMES.find((known) => path === `/${known}`)
   if (name !== undefined) return { name }
   throw new EpaxosError(ErrorCode.notFound, 'no such path')
@@ -237,6 +252,13 @@ function keyTarget(method: string, rest: string): Target {
   return increments
     ? { name: 'increment', key: decodeKey(rest.slice(0, -INCREMENT.length)) }
     : { name: 'value', key: decodeKey(rest) }
+}
+
+/** What follows the last slash of a POST is a method of the collection. */
+function collectionTarget(method: string, type: CollectionTarget['type'], rest: string): CollectionTarget {
+  if (method !== 'post') return { name: 'collection', type, key: decodeKey(rest), method: null }
+  const slash = rest.includes('/') ? rest.lastIndexOf('/') : rest.length
+  return { name: 'collection', type, key: decodeKey(rest.slice(0, slash)), method: rest.slice(slash + 1) }
 }
 
 function decodeKey(segment: string): Uint8Array {

@@ -7,6 +7,7 @@ import { Listeners } from '../node/listeners.ts'
 import type { Logger } from '../node/logger.ts'
 import type { Requests } from '../node/requests.ts'
 import { type Access, answerPage } from './access.ts'
+import { callCollection } from './collection-routes.ts'
 import { ContentType, type Reply } from './exchange.ts'
 import { type AskedChange, parseChange } from './json.ts'
 import {
@@ -137,6 +138,7 @@ export class Routes {
       if (method === 'put') return putValue(target.key, call)
       return method === 'delete' ? deleteValue(target.key, call) : getValue(target.key, call)
     }
+    if (target.name === 'collection') return callCollection(target, call)
     if (target.name === 'keys') return listKeys(call)
     if (target.name === 'watch') return this.#watch(call)
     if (target.name === 'instances') return void this.#port.looking.lives(reply, instancesOf(target.instance, query))

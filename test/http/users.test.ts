@@ -37,6 +37,8 @@ test('a user does what his roles allow, at every replica, and nothing else', asy
     ['POST', '/kv/w/n/increment'],
     ['DELETE', '/kv/w/2'],
     ['GET', '/keys?prefix=r/'],
+    ['GET', '/list/r/list'],
+    ['POST', '/list/w/list/push', '["v"]'],
     ['GET', '/kv/r/1?consistency=stale'],
     ['POST', '/transaction', '{"if":[{"key":"r/1","equals":"v"}],"then":[{"put":"w/1","value":"v"}]}'],
   ] as const
@@ -49,6 +51,8 @@ test('a user does what his roles allow, at every replica, and nothing else', asy
     ['PUT', '/kv/w', 'v'],
     ['DELETE', '/kv/r/1'],
     ['POST', '/kv/r/1/increment'],
+    ['GET', '/list/x/list'],
+    ['POST', '/list/r/list/push', '["v"]'],
     ['GET', '/keys'],
     ['GET', '/keys?prefix=r'],
     ['GET', '/keys?prefix=x/&values=true'],
