@@ -168,15 +168,18 @@ const COLLECTION = 0x4000_0000
 const TIMED_BYTES = 12
 const ENDED = -1
 
+/** The header and the key of a page, in units: a full page has a power of two of bytes behind them. */
+const PAGE_HEAD_UNITS = 3
+
 /**
  * Room for a part of a collection. They grow piece by piece, many at once: with few sizes, the place that one leaves
  * is soon that of another.
  */
 function roomy(size: number): number {
-  const units = unitsOf(size)
-  const power = 2 ** (31 - Math.clz32(units))
-  const enough = units === power ? power : units <= 1.5 * power ? 1.5 * power : 2 * power
-  return Math.ceil(enough) << UNIT_BITS
+  const units = Math.max(1, unitsOf(size) - PAGE_HEAD_UNITS)
+  const power = 1 << (31 - Math.clz32(units))
+  const between = power + (power >>> 1)
+  return (PAGE_HEAD_UNITS + (units === power ? power : units <= between ? between : 2 * power)) << UNIT_BITS
 }
 
 /**
