@@ -116,6 +116,9 @@ export class ReplyReader {
   }
 }
 
+/** Of a number: so few bytes are read sooner here than by Node.js. */
 function latin1(bytes: Uint8Array): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('latin1')
+  let text = ''
+  for (const byte of bytes) text += String.fromCharCode(byte)
+  return text
 }

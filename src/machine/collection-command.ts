@@ -3,7 +3,7 @@ import { latin1, readU16, readU32, readU64, writeU16, writeU32 } from '../execut
 import {
   type Bytes,
   Code,
-  item,
+  ITEM_HEADER_BYTES,
   keyBytesOf,
   MAX_KEY_BYTES,
   MAX_VALUE_BYTES,
@@ -58,26 +58,47 @@ export function collectionCommand(
   const otherBytes = others.map(keyBytesOf)
   const argBytes = args.map(valueBytes)
   if (others.length > 0xffff) throw new EpaxosError(ErrorCode.tooLarge, 'a command has at most 65536 keys')
-  const size = (texts: readonly Uint8Array[], header: number) =>
-    texts.reduce((sum, { length }) => sum + header + length, 0)
-  const payload = new Uint8Array(NAME_AT + name.length + 2 + size(otherBytes, 2) + size(argBytes, 4))
-  payload[VERSION_AT] = version | (isWide ? EVERYTHING : 0)
-  payload[VERSION_AT + 1] = name.length
-  for (let i = 0; i < name.length; i++) payload[NAME_AT + i] = name.charCodeAt(i)
-  let at = NAME_AT + name.length
-  writeU16(payload, at, others.length)
+  const key = keyBytesOf(first)
+  const start = ITEM_HEADER_BYTES + key.length
+  let size = start + NAME_AT + name.length + 2
+  for (const { length } of otherBytes) size += 2 + length
+  for (const { length } of argBytes) size += 4 + length
+  const bytes = allocate(size)
+  bytes[0] = Code.collection
+  writeU16(bytes, 2, key.length)
+  bytes.set(key, ITEM_HEADER_BYTES)
+  bytes[start + VERSION_AT] = version | (isWide ? EVERYTHING : 0)
+  bytes[start + VERSION_AT + 1] = name.length
+  let at = start + NAME_AT
+  for (let i = 0; i < name.length; i++) bytes[at++] = name.charCodeAt(i)
+  writeU16(bytes, at, others.length)
   at += 2
-  for (const key of otherBytes) {
-    writeU16(payload, at, key.length)
-    payload.set(key, at + 2)
-    at += 2 + key.length
+  for (const other of otherBytes) {
+    writeU16(bytes, at, other.length)
+    bytes.set(other, at + 2)
+    at += 2 + other.length
   }
   for (const arg of argBytes) {
-    writeU32(payload, at, arg.length)
-    payload.set(arg, at + 4)
+    writeU32(bytes, at, arg.length)
+    bytes.set(arg, at + 4)
     at += 4 + arg.length
   }
-  return item(Code.collection, first, payload)
+  return bytes
+}
+
+const POOL_BYTES = 8192
+let pool = new ArrayBuffer(0)
+let pooledBytes = 0
+
+/** Zeros. Short commands share their memory: to get some of its own takes longer than most commands do. */
+function allocate(size: number): Uint8Array {
+  if (size > POOL_BYTES / 2) return new Uint8Array(size)
+  if (pooledBytes + size > pool.byteLength) {
+    pool = new ArrayBuffer(POOL_BYTES)
+    pooledBytes = 0
+  }
+  pooledBytes += size
+  return new Uint8Array(pool, pooledBytes - size, size)
 }
 
 /** The command whose payload is `bytes[start, end)`, as views; null if it is none. Its name may be unknown. */

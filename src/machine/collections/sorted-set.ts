@@ -24,9 +24,10 @@ export const SORTED_SETS: Operations = {
     const step = work.score(0)
     const set = work.open(work.keys[0], 'zset')
     const member = work.args[1] as Uint8Array
-    const score = (scoreOf(set, member) ?? 0) + step
+    const present = scoreOf(set, member)
+    const score = (present ?? 0) + step
     if (Number.isNaN(score)) throw new Refused(NO_NUMBER)
-    put(set, member, score)
+    put(set, member, score, present)
     set.save()
     work.out.double(scoreText(score))
   }),
@@ -136,8 +137,8 @@ function scoreBytes(score: number): Uint8Array {
   return bytes
 }
 
-function put(set: Collection, member: Uint8Array, score: number): void {
-  const present = scoreOf(set, member)
+/** @param present the score that the member has; null if it is new */
+function put(set: Collection, member: Uint8Array, score: number, present: number | null): void {
   if (present === score) return
   if (present !== null) ranks(set).delete(rankKey(present, member))
   const [key, rank] = [memberKey(member), rankKey(score, member)]
@@ -179,7 +180,7 @@ function add(work: Work): void {
     if (present !== null && ((has('GT') && score <= present) || (has('LT') && score >= present))) continue
     last = score
     if (present === score) continue
-    put(set, member, score)
+    put(set, member, score, present)
     if (present === null) added++
     else changed++
   }

@@ -80,7 +80,7 @@ export const STREAM_GROUPS: Operations = {
 
 /** What an id in a command about groups means; `$` is the last one. */
 function positionOf(work: Work, stream: Stream | null, at: number): Id {
-  if (work.text(at) === '$') return (stream?.last ?? FIRST_ID).slice()
+  if (work.text(at) === '$') return stream?.last ?? FIRST_ID.slice()
   if (/^[-+]$/.test(work.text(at))) return endOf(work.text(at), true)
   return readId(work.text(at))
 }

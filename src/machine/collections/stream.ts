@@ -21,7 +21,7 @@ export class Stream {
 
   /** The highest id that there ever was. */
   get last(): Id {
-    return this.collection.extra.subarray(0, ID_BYTES)
+    return this.collection.extra.slice(0, ID_BYTES)
   }
 
   set last(id: Id) {
@@ -29,7 +29,7 @@ export class Stream {
   }
 
   get deleted(): Id {
-    return this.collection.extra.subarray(ID_BYTES, 2 * ID_BYTES)
+    return this.collection.extra.slice(ID_BYTES, 2 * ID_BYTES)
   }
 
   set deleted(id: Id) {

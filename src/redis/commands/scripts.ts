@@ -37,11 +37,12 @@ const textOf = (call: Call) => call.port.scripts.add(call.bytes(1))
 /** One that was sent to any replica, and has run. */
 function shaOf(call: Call): KnownScript {
   const { scripts, replica } = call.port
-  const name = Buffer.from(call.text(1), 'hex')
-  const text = scripts.textOf(name) ?? replica.keys?.texts.find(name)
-  const known = text === undefined || call.text(1).length !== 40 ? undefined : scripts.add(text)
-  if (known === undefined) throw new Refusal('NOSCRIPT No matching script. Please use EVAL.')
-  return known
+  const sha = call.text(1)
+  const known = scripts.find(sha)
+  if (known !== undefined) return known
+  const text = sha.length === 40 ? replica.keys?.texts.find(Buffer.from(sha, 'hex')) : undefined
+  if (text === undefined) throw new Refusal('NOSCRIPT No matching script. Please use EVAL.')
+  return scripts.add(text)
 }
 
 function evaluate(call: Call, find: (call: Call) => KnownScript, isReadOnly = false): Plan {
