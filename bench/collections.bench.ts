@@ -69,6 +69,21 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
       alone.ask(['xreadgroup', 'group', 'group', 'busy', 'count', `${PER_COMMAND}`, 'streams', 'stream', '>'])
     }
   }
+  const restart = () => {
+    const image = alone.store.capture()
+    const chunks = Array.from(image.chunks, (chunk) => chunk.slice())
+    image.release()
+    const { steps, finish } = new Alone().store.restoring(chunks)
+    let [longestMs, beforeMs] = [0, performance.now()]
+    const step = () => {
+      longestMs = Math.max(longestMs, performance.now() - beforeMs)
+      beforeMs = performance.now()
+    }
+    for (const _ of steps) step()
+    finish()
+    step()
+    rows.push({ command: 'the longest step of a restart', ms: round(longestMs), reply: '' })
+  }
   const each = () => {
     for (const line of COMMANDS) {
       const image = alone.store.capture()
@@ -84,6 +99,7 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
   await steps([
     ...fills,
     { name: 'a stream', seconds: 15, run: stream },
+    { name: 'a restart', seconds: 2, run: restart },
     { name: 'the commands', seconds: 10, run: each },
   ])
   return { turns: rows }

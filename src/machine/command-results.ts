@@ -20,7 +20,7 @@ export const Outcome = {
   unmet: 3,
   /**
    * The value would be too large. Transaction: the results are larger than {@link MAX_TRANSACTION_RESULT_BYTES}, or it
-   * rewrites too much. Nothing was changed.
+   * rewrites too much, or takes too long. Nothing was changed.
    */
   tooLarge: 4,
   /** The bytes are not a command: a faulty replica passed them on. Nothing was changed. */
@@ -172,7 +172,7 @@ export function failureOf(outcome: Outcome, where = ''): CommandError | null {
 const FAILURES: { readonly [outcome in Outcome]?: readonly [code: ErrorCode, why: string] } = {
   [Outcome.notCounter]: [ErrorCode.notCounter, 'the value is no counter, or the sum is beyond ±(2^53-1)'],
   [Outcome.overflow]: [ErrorCode.notCounter, 'the sum is beyond 64 bits'],
-  [Outcome.tooLarge]: [ErrorCode.tooLarge, 'the value or the results would be too large'],
+  [Outcome.tooLarge]: [ErrorCode.tooLarge, 'the value, the results or the work of the transaction would be too large'],
   [Outcome.cramped]: [ErrorCode.tooLarge, 'the value or the results would be too large'],
   [Outcome.undeclared]: [ErrorCode.badCommand, 'the script touches a key that it does not declare'],
   [Outcome.invalid]: [ErrorCode.badCommand, 'the command cannot be applied'],

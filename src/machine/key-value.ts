@@ -29,6 +29,9 @@ import { readTable, writeTable } from './table-snapshot.ts'
 import { type ApplyItem, applyTransaction } from './transaction.ts'
 import { Users } from './users.ts'
 
+/** Of a byte of a collection that a command walks over, in ns. */
+const WALK_WORK = 4
+
 /** A store of keys and values in bytes. commands.ts describes its commands, command-results.ts its results. */
 export class KeyValueStore implements StateMachine {
   readonly queries: KeyQueries
@@ -57,10 +60,15 @@ export class KeyValueStore implements StateMachine {
     this.deadlines = new KeyDeadlines(this.#table, this.#pages)
   }
 
-  readonly #applyItem: ApplyItem = (table, bytes, start, end, result) =>
-    bytes[start] === Code.script
-      ? applyScript(table, this.#scripts, this.texts, { bytes, start, end }, result)
-      : applyOperation(table, bytes, start, end, result)
+  /** For what may take much longer than its bytes and its result suggest. */
+  readonly #applyItem: ApplyItem = (table, bytes, start, end, result) => {
+    if (bytes[start] === Code.script)
+      return applyScript(table, this.#scripts, this.texts, { bytes, start, end }, result)
+    const { walkedBytes } = this.#pages
+    const outcome = applyOperation(table, bytes, start, end, result)
+    result.addWork(WALK_WORK * (this.#pages.walkedBytes - walkedBytes))
+    return outcome
+  }
 
   get size(): number {
     return this.#table.size
@@ -133,8 +141,9 @@ export class KeyValueStore implements StateMachine {
     const table = this.#table
     const { writtenBytes } = table
     if (isList(code)) applyTransaction(table, bytes, start, end, result, this.#applyItem)
-    else if (code === Code.script) applyScript(table, this.#scripts, this.texts, { bytes, start, end }, result)
-    else if (isOfUsers(code)) this.users.apply(bytes, start, end, result)
+    else if (code === Code.script || code === Code.collection || code === Code.copy) {
+      this.#applyItem(table, bytes, start, end, result)
+    } else if (isOfUsers(code)) this.users.apply(bytes, start, end, result)
     else applyOperation(table, bytes, start, end, result)
     // A small command may rewrite large values.
     const written = table.writtenBytes - writtenBytes

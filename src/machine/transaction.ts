@@ -13,11 +13,14 @@ import { isUnchanged } from './lifetimes.ts'
 import { hasValue, isCommand } from './operations.ts'
 import type { Table } from './table.ts'
 
+/** Small operations can rewrite large values: a transaction writes at most so many bytes. */
+const MAX_TRANSACTION_BYTES = 24 << 20
+
 /**
- * Small operations can rewrite large values, and scripts take long: a transaction writes at most so many bytes, less
- * what could have been written while its scripts ran. So it takes some ms.
+ * Scripts and walks over collections take long: together at most about so many ns. That is as long as the longest
+ * script takes, and BullMQ adds a flow of 1,500 jobs in it.
  */
-const MAX_TRANSACTION_WORK = 24 << 20
+const MAX_TRANSACTION_WORK = 256_000_000
 
 /** Applies one item, writes its result, and returns the outcome. */
 export type ApplyItem = (table: Table, bytes: Uint8Array, start: number, end: number, result: ResultBuffer) => Outcome
@@ -64,7 +67,7 @@ export function applyTransaction(
       outcome = apply(table, bytes, at + 4, itemEnd(bytes, at), result)
       if (isHalted(outcome) || (isFailure(outcome) && !isSequence)) return false
       result.patchU32(size, result.written - size - 4)
-      const isTooMuch = table.attemptBytes + result.work - work > MAX_TRANSACTION_WORK
+      const isTooMuch = table.attemptBytes > MAX_TRANSACTION_BYTES || result.work - work > MAX_TRANSACTION_WORK
       if (!isTooMuch && result.written - TRANSACTION_RESULT_HEADER_BYTES <= MAX_TRANSACTION_RESULT_BYTES) continue
       outcome = Outcome.tooLarge
       return false

@@ -30,6 +30,8 @@ import { takes } from './table.ts'
 
 /** Of a step of Lua, in ns. */
 const STEP_WORK = 4
+/** What a command of a script takes beyond its steps, in ns. */
+const CALL_WORK = 8000
 
 /** These take much longer than their bytes suggest: they look at every key, or compare each byte with each. */
 const LONG: ReadonlySet<string> = new Set(['flushall', 'flushdb', 'lcs'])
@@ -69,7 +71,8 @@ export class RedisScripts implements ScriptRunner {
       keys: script.keys.map((key) => shownKey(script.database, key) ?? key),
       call: (args, version) => commands.call(args, version as Version),
     })
-    return { reply: isCutOff ? reply : withMessages(commands.messages, reply), isCutOff, work: STEP_WORK * steps }
+    const work = STEP_WORK * steps + CALL_WORK * commands.count
+    return { reply: isCutOff ? reply : withMessages(commands.messages, reply), isCutOff, work }
   }
 }
 
@@ -77,6 +80,8 @@ export class RedisScripts implements ScriptRunner {
 class ScriptCommands {
   /** What it has published: every replica runs it, and the one that answers its client sends them. */
   readonly messages: Message[] = []
+  /** How many it has called. */
+  count = 0
   readonly #script: SentScript
   readonly #apply: (command: Uint8Array) => Applied
   readonly #out: Reply
@@ -99,11 +104,13 @@ class ScriptCommands {
 
   /** @param args valid during the call */
   call(args: Buffer[], version: Version): Called {
+    this.count++
     const out = this.#out
     out.version = this.#session.version = version
     let bytes = 0
     try {
-      if (args[0]?.toString() === MAY_RUN) out.integer(this.#mayRun(args.slice(1)) ? 1 : 0)
+      if (args[0]?.length === MAY_RUN.length && args[0].toString() === MAY_RUN)
+        out.integer(this.#mayRun(args.slice(1)) ? 1 : 0)
       else bytes = this.#do(asOne(this.#planOf(args)))
     } catch (error) {
       if (error instanceof Failure) throw error.cause

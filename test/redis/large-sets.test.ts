@@ -1,5 +1,10 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { ResultBuffer } from '../../src/execution/result-buffer.ts'
+import { collectionCommand } from '../../src/machine/collection-command.ts'
+import { Outcome, readTransactionResult } from '../../src/machine/command-results.ts'
+import { sequenceCommand } from '../../src/machine/commands.ts'
+import { apply } from '../support/apply.ts'
 import { Random } from '../support/random.ts'
 import { Alone } from './alone.ts'
 
@@ -85,6 +90,19 @@ test('a range of ranks leaves a sorted set, whether it is short or long', () => 
     )
     assert.is(String(alone.ask(['zscore', 'z', taken[0]!.member])), '$-1\r\n')
   }
+})
+
+test('a walk over a collection counts as work: a turn ends after it, and a transaction has a limit', () => {
+  const alone = new Alone()
+  alone.ask(['rpush', 'list', ...Array.from({ length: 1000 }, () => 'x'.repeat(1000))])
+  const search = collectionCommand('lpos', ['list'], ['absent'])
+  const result = new ResultBuffer()
+  result.begin()
+  alone.store.apply(search, 0, search.length, result)
+  assert.ok(result.work >= 1_000_000, `${result.work}`)
+  const outcomeOf = (count: number) =>
+    readTransactionResult(apply(alone.store, sequenceCommand(Array(count).fill(search)))).outcome
+  assert.equal([outcomeOf(50), outcomeOf(100)], [Outcome.done, Outcome.tooLarge])
 })
 
 test.run()
