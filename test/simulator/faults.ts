@@ -378,6 +378,8 @@ export class Faults {
   #damageCheckpoint(replica: SimulatedReplica, { atMs, forMs }: Fault & { kind: 'damageCheckpoint' }): boolean {
     const { life, directory } = replica
     if (life?.boot.kind !== 'own' || life.boot.damage !== null || replica.away) return false
+    // One at a time: only the last damage of a directory is repaired.
+    if (replica.excused.has(ErrorCode.damaged)) return false
     replica.crash()
     const undo = directory.checkpoints.damage(stream(this.#world.options.seed, `damage ${atMs}`).next)
     if (undo === null) {
