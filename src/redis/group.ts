@@ -133,7 +133,7 @@ export class Group {
         if (next !== null) return new Group([asOne(next), ...this.#plans.slice(at + 1), ...this.#later], this.#asker)
         replyOf(plan, NONE, out)
       } else if (results === null) {
-        out.error(error)
+        fail(plan, error, out)
         continue
       } else {
         results.next()
@@ -143,7 +143,7 @@ export class Group {
           if (rest.every(({ reads }) => reads) && (at > 0 || !this.#isSlow)) {
             return new Group([...rest, ...this.#later], this.#asker, true)
           }
-          out.error(missing(status, plan.reads))
+          fail(plan, missing(status, plan.reads), out)
           continue
         }
         const next = write(plan, result, out)
@@ -199,6 +199,11 @@ export function write(plan: Plan, result: Uint8Array, out: Reply): Plan | null {
   if (next !== null) return next
   if (outcome === Outcome.done) replyOf(plan, results, out, result)
   else if (outcome === Outcome.unmet && plan.unmet !== undefined) plan.unmet(out)
-  else out.error(failed(outcome))
+  else fail(plan, failed(outcome), out)
   return null
+}
+
+function fail(plan: Plan, message: string, out: Reply): void {
+  plan.failed?.()
+  out.error(message)
 }

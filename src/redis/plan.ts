@@ -36,6 +36,8 @@ export interface Plan {
   wait?(done: () => void): void
   /** After {@link wait}: what is asked next, before there is a reply; null for nothing. */
   next?(): Plan | null
+  /** Its reply is an error of the replica: neither {@link more} nor {@link reply} follows. */
+  failed?(): void
   /** The client is gone and never gets the result: the command that takes it back, or null. */
   undo?(result: Uint8Array): Uint8Array | null
   /** What has to be asked next, before there is a reply; null for nothing. For plans that are alone. */

@@ -117,4 +117,23 @@ test('a wait goes on when a key has something else, and says it where Redis does
   assert.equal(await waiting.replies(1), ['*2 $5 later $1 a'])
 })
 
+test('a wait that was refused takes no place from those who wait later', async () => {
+  const [refused, other] = [clientOf(1), clientOf(0)]
+  assert.is(await other.ask('rpush refused a'), ':1')
+  assert.is(await refused.ask('llen refused'), ':1')
+  const replica = replicas.replica(1)
+  const { submit } = replica
+  replica.submit = (_, respond) => {
+    replica.submit = submit
+    respond({ outcome: 'refused', code: 'busy', message: 'too much' })
+  }
+  assert.match(await refused.ask('blpop refused 0'), /^-TRYAGAIN/)
+  assert.is(await other.ask('lpop refused'), '$1 a')
+  const later = await waits(1, 'blpop refused 20')
+  const sentMs = performance.now()
+  assert.is(await other.ask('rpush refused b'), ':1')
+  assert.equal(await later.replies(1), ['*2 $7 refused $1 b'])
+  assert.ok(performance.now() - sentMs < 15_000, 'it was not woken by its timeout')
+})
+
 test.run()

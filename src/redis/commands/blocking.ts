@@ -158,7 +158,6 @@ class Wait implements Waiter {
   get plan(): Plan {
     const { port, session } = this.#call
     port.waiters.enter(this)
-    // Also if nobody waits any more, because the command was refused.
     session.endWait = (why) => this.woken(why)
     const isThere = this.type === 'stream' || this.keys.some((key) => port.replica.keys?.has(key) !== false)
     return isThere ? this.#asking : this.#waiting
@@ -178,6 +177,7 @@ class Wait implements Waiter {
     return {
       ...this.#attempt,
       isAlone: true,
+      failed: () => this.#leave(),
       more: (_, [result]) => {
         const head = result?.outcome === Outcome.done ? headOf(result.value) : ''
         const isRefused = this.#hasWaited && this.type === 'stream' && head.startsWith('-')
