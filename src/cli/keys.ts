@@ -125,8 +125,9 @@ export const keys = command(
     const target = targetOf(given)
     const { values, json } = given.settings
     const [prefix = ''] = given.positionals
-    const lineOf = ({ key, key64, value, value64 }: Listed) => {
-      return [shownText(key, key64), ...(values ? [shownText(value, value64)] : [])].join('\t')
+    const lineOf = ({ key, key64, value, value64, type }: Listed) => {
+      const shown = type === undefined ? shownText(value, value64) : `(${type})`
+      return [shownText(key, key64), ...(values ? [shown] : [])].join('\t')
     }
     return await reported(false, async () => {
       let query: string | null = `?values=${values}${prefix === '' ? '' : `&prefix=${encodeURIComponent(prefix)}`}`
@@ -150,6 +151,8 @@ interface Listed {
   readonly key64?: string
   readonly value?: string
   readonly value64?: string
+  /** Only of a collection. */
+  readonly type?: string
 }
 
 function keyCommand<F extends typeof askingFlags>(definition: KeyCommand<F>): Command {

@@ -25,19 +25,19 @@ export function record(given: unknown, what: string, names: readonly string[]): 
 }
 
 /** The value of a body in UTF-8. No name occurs twice in one object. */
-export function parseJson(body: Uint8Array): unknown {
-  const [value, text] = decoded(body)
+export function parseJson(body: Uint8Array, problem = 'the body is not JSON in UTF-8'): unknown {
+  const [value, text] = decoded(body, problem)
   const repeated = repeatedName(text)
   if (repeated !== null) throw malformed(`${JSON.stringify(repeated).slice(0, 80)} occurs twice in one object`)
   return value
 }
 
-function decoded(body: Uint8Array): [value: unknown, text: string] {
+function decoded(body: Uint8Array, problem: string): [value: unknown, text: string] {
   try {
     const text = strictDecoder.decode(body)
     return [JSON.parse(text), text]
   } catch {
-    throw malformed('the body is not JSON in UTF-8')
+    throw malformed(problem)
   }
 }
 

@@ -202,11 +202,13 @@ export function callFunction(name: string, call: Call): void {
   })
 }
 
+const NO_LIST = 'the arguments are a list in JSON, such as ["12A", "Ada"]'
+
 /** The body is a list in JSON, or empty for none. */
 export function readArguments({ reply }: Call, use: (args: unknown[]) => void): void {
   reply.read(MAX_JSON_BYTES, (body) => {
-    const args = body.length === 0 ? [] : parseJson(body)
-    if (!Array.isArray(args)) throw malformed('the arguments are a list in JSON, such as ["12A", "Ada"]')
+    const args = body.length === 0 ? [] : parseJson(body, NO_LIST)
+    if (!Array.isArray(args)) throw malformed(NO_LIST)
     use(args)
   })
 }

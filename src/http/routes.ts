@@ -118,7 +118,10 @@ export class Routes {
     }
     if (isOfStore !== undefined && isOfStore !== (replica.users !== null)) {
       const why = `the state machine of this cluster is ${isOfStore ? 'no' : 'a'} key-value store`
-      throw new EpaxosError(ErrorCode.notFound, `no such path: ${why}`)
+      throw new EpaxosError(
+        ErrorCode.notFound,
+        `no such path: ${why}${isOfStore ? '; POST /call/NAME calls a function' : ''}`,
+      )
     }
     const session = hasOptions ? sessionOf(header) : undefined
     const token = hasOptions ? header('epaxos-token') : ''
