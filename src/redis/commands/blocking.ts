@@ -81,22 +81,25 @@ interface Waiting {
 
 /** A command that waits until there is something for it. In transactions and scripts it takes what is there. */
 function blocking(command: Command, call: Call, { type, timeoutAt, isOfFirst = false, undo }: Waiting): Plan {
-  const attempt: Plan = { ...planOf(command, call), room: TAKEN_BYTES }
+  const { operations, reads, reply } = planOf(command, call)
   const timeoutMs = timeoutOf(call, timeoutAt < 0 ? call.count + timeoutAt : timeoutAt)
-  if (call.isQueued) return attempt
+  if (call.isQueued) return { operations, reads, room: TAKEN_BYTES, reply }
   const places = keysAt(command, call)
+  const last = places.at(-1) as number
   // What is wrong behind the keys is said at once.
-  const [side = '', option = '', count] = [1, 2, 3].map((i) => call.word((places.at(-1) as number) + i))
   if (timeoutAt === 1) {
-    const isWhole = call.count === (places.at(-1) as number) + (option === '' ? 2 : 4)
+    const [side = '', option = '', count] = [1, 2, 3].map((i) => call.word(last + i))
+    const isWhole = call.count === last + (option === '' ? 2 : 4)
     if (!/^(LEFT|RIGHT|MIN|MAX)$/.test(side) || !/^(COUNT)?$/.test(option) || !isWhole) throw new Refusal(SYNTAX)
     if (option !== '' && !(Number(count) > 0)) throw new Refusal('ERR count should be greater than 0')
   }
   const keys = places.map((at) => call.key(at))
-  const end = side === 'LEFT' ? 'lpush' : 'rpush'
   // What was moved to another list is not lost.
-  const own = isOfFirst ? {} : { undo: (result: Uint8Array) => undoing(result, undo ?? end, call) }
-  return new Wait(call, { ...attempt, ...own }, isOfFirst ? keys.slice(0, 1) : keys, type, timeoutMs).plan
+  const giveBack = (result: Uint8Array) =>
+    isOfFirst ? null : undoing(result, undo ?? (call.word(last + 1) === 'LEFT' ? 'lpush' : 'rpush'), call)
+  // Idle workers come here thousands of times a second: spreading an object would take a tenth of their time.
+  const attempt = { operations, reads, room: TAKEN_BYTES, reply, undo: giveBack }
+  return new Wait(call, attempt, isOfFirst ? keys.slice(0, 1) : keys, type, timeoutMs).plan
 }
 
 /** `XREAD` and `XREADGROUP`, which wait with the option `BLOCK`. */
@@ -194,7 +197,10 @@ class Wait implements Waiter {
   get #waiting(): Plan {
     const { port, session } = this.#call
     return {
-      ...answer((out) => this.#reply(out)),
+      operations: [],
+      reads: true,
+      room: 0,
+      reply: (out) => this.#reply(out),
       isAlone: true,
       wait: (done) => {
         // It ended while others were before it.

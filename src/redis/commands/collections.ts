@@ -294,7 +294,9 @@ function sort(call: Call): Plan {
 export function keysAt({ name, keys: [first, last, step], syntax }: Command, call: Call): readonly number[] {
   if (first > 0) {
     const end = last < 0 ? call.count + last : last
-    return Array.from({ length: Math.floor((end - first) / step) + 1 }, (_, i) => first + step * i)
+    const places: number[] = []
+    for (let at = first; at <= end; at += step) places.push(at)
+    return places
   }
   const words = syntax.split(' ')
   if (words.includes('STREAMS')) return streamsAt(name, call)

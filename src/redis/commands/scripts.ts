@@ -61,7 +61,8 @@ function evaluate(call: Call, find: (call: Call) => KnownScript, isReadOnly = fa
   script.isKept = true
   const name = Buffer.from(script.sha, 'hex')
   const operation = scriptCommand({
-    ...(isKept ? { text: name, form: TextForm.name } : { text: script.text, form: TextForm.kept }),
+    text: isKept ? name : script.text,
+    form: isKept ? TextForm.name : TextForm.kept,
     keys: Array.from({ length: count }, (_, at) => call.key(at + 3)),
     args: call.args.slice(3 + count),
     database: session.database,
