@@ -47,6 +47,16 @@ export interface Called {
   readonly bytes: number
 }
 
+/** Thrown by {@link Run.call}: the script ends with this reply, whatever it catches, and must be undone. */
+export class CutOff extends Error {
+  readonly reply: Uint8Array
+
+  constructor(reply: Uint8Array) {
+    super()
+    this.reply = reply
+  }
+}
+
 const NO_COMMAND = refused('Please specify at least one argument for this redis lib call')
 const WRONG_ARGUMENT = refused('Lua redis lib command arguments must be strings or integers')
 

@@ -1,4 +1,4 @@
-import { type Run, ScriptHost, VALUE_BYTES_PER_STEP } from './host.ts'
+import { CutOff, type Run, ScriptHost, VALUE_BYTES_PER_STEP } from './host.ts'
 import type { MemoryImage } from './memory.ts'
 import { PRELUDE } from './prelude.ts'
 
@@ -21,7 +21,7 @@ export interface Ending {
   /** The reply, written for the client; valid until the next run. */
   readonly reply: Uint8Array
   readonly steps: number
-  /** It was ended for its length or its depth: what it did must be undone. */
+  /** It was ended for its length or its depth, or by a command: what it did must be undone. */
   readonly isCutOff: boolean
 }
 
@@ -112,9 +112,10 @@ export class Interpreter {
       const reply = isDone ? this.#top() : errorOf(textOf(this.#top()))
       return { reply, steps: SCRIPT_STEPS - lua.steps.value, isCutOff: false }
     } catch (error) {
+      const steps = SCRIPT_STEPS - lua.steps.value
+      if (error instanceof CutOff) return { reply: error.reply, steps, isCutOff: true }
       // A trap, which is the same everywhere. Not so the end of the machine's own stack, a RangeError.
       if (!(error instanceof WebAssembly.RuntimeError)) throw error
-      const steps = SCRIPT_STEPS - lua.steps.value
       const why = steps > SCRIPT_STEPS ? `took more than ${SCRIPT_STEPS} steps` : 'called functions too deeply'
       return { reply: errorOf(`script ended and undone: it ${why}`), steps, isCutOff: true }
     }

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto'
 import { EpaxosError, isLackOfMemory } from '../errors.ts'
-import type { Called } from '../lua/host.ts'
+import { type Called, CutOff } from '../lua/host.ts'
 import { MAX_VALUES_BYTES } from '../lua/interpreter.ts'
 import { MAY_RUN } from '../lua/prelude.ts'
 import { MAX_VALUE_BYTES } from '../machine/commands.ts'
@@ -47,6 +47,7 @@ const ALLOWED: ReadonlySet<Command> = new Set([
     (name) => TABLE.named(name) as Command,
   ),
 ])
+const TRY_AGAIN = '-TRYAGAIN '
 const NO_WIRE = { push() {}, close() {}, leave() {} }
 
 const NO_ACCESS =
@@ -118,7 +119,11 @@ class ScriptCommands {
       if (isLackOfMemory(error)) throw error
       replyOf(refusalOf(error), [], out)
     }
-    return { reply: out.take(), bytes }
+    const reply = out.take()
+    // No script expects that the time is unknown. Its client tries again, so nothing of this try may stay.
+    if (this.#script.nowMs === null && reply.toString('latin1', 0, TRY_AGAIN.length) === TRY_AGAIN)
+      throw new CutOff(reply)
+    return { reply, bytes }
   }
 
   /** Writes the reply; returns how many bytes the store has read and written. */

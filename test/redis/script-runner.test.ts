@@ -69,6 +69,17 @@ test('errors keep their code, by which clients know that they may try again', ()
   assert.match(run(store, "return redis.call('time')", { nowMs: null }), /^-TRYAGAIN/)
 })
 
+test('a script that lacks the time is undone: no counter stays without its lifetime', () => {
+  const store = new RedisStore()
+  const calls = ["'pexpire', KEYS[1], 1000", "'xadd', KEYS[2], '*', 'event', 'added'", "'time'"]
+  for (const call of calls.flatMap((args) => [`call(${args})`, `pcall(${args})`])) {
+    const text = `redis.call('incr', KEYS[1]) redis.${call} return 1`
+    assert.match(run(store, text, { keys: 'k events', nowMs: null }), /^-TRYAGAIN/, call)
+    assert.is(store.size, 0, call)
+  }
+  assert.is(run(store, "return redis.call('incr', KEYS[1])", { nowMs: null }), ':1', 'others need none')
+})
+
 test('keys with the same part in braces have one order, so naming one of them is enough', () => {
   const store = new RedisStore()
   const text = "redis.call('set', KEYS[1], 1) redis.call('hset', ARGV[1], 'f', 1) return 1"
