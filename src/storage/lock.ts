@@ -97,7 +97,7 @@ async function acquireIn(folder: string, path: string): Promise<Server> {
     if (holder === 'alive')
       throw new EpaxosError(
         ErrorCode.locked,
-        `${path} is used by another process, or by an open replica of this one: stop it, or choose another directory`,
+        `${path} is used by another process, or by a replica of this one: stop it, or choose another directory`,
       )
     const server = holder === 'dead' ? await takeOver(folder, current) : null
     if (server) return server
