@@ -109,11 +109,11 @@ export class Connection implements Wire {
     socket.on('drain', () => this.#go())
     socket.on('end', () => {
       this.#hasEnded = true
-      this.session.endWait?.('unblocked')
+      this.session.endWait?.('gone')
       this.#go()
     })
     socket.once('close', () => {
-      this.session.endWait?.('unblocked')
+      this.session.endWait?.('gone')
       this.#isSilent(false)
     })
   }

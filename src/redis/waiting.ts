@@ -7,8 +7,8 @@ import type { Answer, Requests } from '../node/requests.ts'
 /** What a client waits for: elements of a list or of a sorted set, of which each is for one, or entries of a stream. */
 export type Awaited = 'list' | 'zset' | 'stream'
 
-/** Why a wait pauses, or ends. `ask`: there may be something now. */
-export type Woken = 'ask' | 'timeout' | 'unblocked' | Exclude<Answer, { outcome: 'done' }>
+/** Why a wait pauses, or ends. `ask`: there may be something now. `gone`: the client has left. */
+export type Woken = 'ask' | 'timeout' | 'unblocked' | 'gone' | Exclude<Answer, { outcome: 'done' }>
 
 /** One client that waits until one of its keys has something. */
 export interface Waiter {

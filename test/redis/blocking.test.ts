@@ -1,3 +1,5 @@
+import { connect } from 'node:net'
+import { text } from 'node:stream/consumers'
 import { setTimeout as pause } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -77,6 +79,17 @@ test('a wait ends with its time, with its client, and by CLIENT UNBLOCK', async 
   await pause(50)
   assert.is(await other.ask('rpush left a'), ':1')
   assert.is(await other.ask('lrange left 0 -1'), '*1 $1 a', 'nobody has taken it')
+})
+
+test('a client that ends its side while it waits hears nothing, as from Redis', async () => {
+  const socket = connect((servers[1] as RedisServer).port, '127.0.0.1')
+  const heard = text(socket)
+  const other = clientOf(1)
+  socket.write('blpop nothing 0\r\nset behind 1\r\n')
+  await other.untilReply('info clients', /blocked_clients:1/)
+  socket.end()
+  assert.is(await heard, '')
+  assert.is(await other.ask('exists behind'), ':0')
 })
 
 test('a wait whose time is over before what stands in front of it is done ends, too', async () => {

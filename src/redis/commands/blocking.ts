@@ -226,6 +226,8 @@ class Wait implements Waiter {
   #reply(out: Reply): void {
     const why = this.#why
     if (typeof why === 'object') out.error(notDone(why))
+    // Redis answers nothing more either.
+    else if (why === 'gone') this.#call.session.isOver = true
     else if (why === 'unblocked') out.error('UNBLOCKED client unblocked via CLIENT UNBLOCK')
     else if (this.type === 'list' && /^b(lmove|rpoplpush)$/.test(this.#call.word(0).toLowerCase())) out.nothing()
     else out.noArray()
