@@ -1,3 +1,5 @@
+import { memberWith } from '../../src/node/checkpoints/epoch-start.ts'
+import type { Membership } from '../../src/protocol/membership.ts'
 import { type Directory, isSame } from './directory.ts'
 import type { SimulatedReplica } from './simulated-replica.ts'
 import { Violation } from './violation.ts'
@@ -48,9 +50,13 @@ export class Operator {
     const members = this.#members
     const belongs = (directory: Directory) =>
       members === null ? this.#isMet(replica.id, directory) : isSame(members[replica.id], directory.incarnation)
-    // One that joined has one true directory, its first.
-    const [first] = replica.kept as [Directory]
-    return replica.kept.findLast(belongs) ?? (replica.id < this.#founders.length ? replica.directory : first)
+    const found = replica.kept.findLast(belongs)
+    if (found !== undefined || replica.id < this.#founders.length) return found ?? replica.directory
+    // One that joins has one true directory: its first, unless it was taken in with another one.
+    const { epochs } = this.#world
+    const latest = epochs.membersOf(epochs.latest) as Membership
+    const taken = replica.kept.find(({ incarnation }) => memberWith(latest, incarnation) !== null)
+    return taken ?? (replica.kept[0] as Directory)
   }
 
   /**

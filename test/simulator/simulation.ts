@@ -159,7 +159,8 @@ export class Simulation {
     replica.addedDiskMs = 0
     const { life } = replica
     const isBroken = life !== null && (life.boot.kind !== 'own' || life.boot.damage !== null || life.muted)
-    if (!lives || isBroken || replica.away) replica.crash()
+    const isOther = operator.choose(replica) !== replica.directory
+    if (!lives || isBroken || replica.away || isOther) replica.crash()
     replica.endOriginal()
     replica.away = false
     replica.directory = operator.choose(replica)

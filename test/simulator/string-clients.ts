@@ -11,6 +11,7 @@ import { Jobs } from './jobs.ts'
 import { LONGEST_MS, Locks } from './locks.ts'
 import { stream } from './options.ts'
 import { Scraps } from './scraps.ts'
+import type { SimulatedReplica } from './simulated-replica.ts'
 import { Violation } from './violation.ts'
 import type { World } from './world.ts'
 
@@ -145,14 +146,19 @@ export class StringClients {
     }
     const send = (): void => {
       if (isAnswered || this.#world.failure !== null) return
-      this.#send(step, answered)
+      // Most replicas may be ones that wait in vain to be taken in.
+      this.#send(step, answered, this.#world.members)
       this.#world.time.after(AGAIN_MS, send)
     }
     send()
   }
 
-  #send(step: Step, heard: (result: Uint8Array | null) => void): void {
-    const { replicas, time } = this.#world
+  #send(
+    step: Step,
+    heard: (result: Uint8Array | null) => void,
+    replicas: readonly SimulatedReplica[] = this.#world.replicas,
+  ): void {
+    const { time } = this.#world
     const replica = this.#random.pick(replicas.filter(({ mayComeBack }) => mayComeBack))
     const isAlone = step.isRead === true && this.#random.chance(0.5)
     // The first command identifies its group, because it occurs once.
