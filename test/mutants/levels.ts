@@ -2,6 +2,21 @@ import type { Mutant } from './mutant.ts'
 
 const TWO_PROGRAMS = { by: 'simulator', variant: 'two programs' } as const
 
+const LIST_MACHINE = '../test/simulator/list-machine.ts'
+
+/** The machine of the simulator learns what its program knows, and goes by that in one place. */
+function followsProgram(name: string, from: string): Mutant {
+  const patches = [
+    {
+      file: 'node/member/composition.ts',
+      from: 'machine.useLevel?.(members.level)',
+      to: 'machine.useLevel?.(members.level)\n    machine.isLaterProgram = identity.known?.machine > 0',
+    },
+    { file: LIST_MACHINE, from, to: from.replace('#isLater', 'isLaterProgram') },
+  ]
+  return { name, patches, hunter: TWO_PROGRAMS }
+}
+
 /** Defects of the rise to a higher level (protocol.md §11, Levels). */
 export const LEVELS: readonly Mutant[] = [
   {
@@ -15,6 +30,8 @@ export const LEVELS: readonly Mutant[] = [
     ],
     hunter: TWO_PROGRAMS,
   },
+  followsProgram('a footprint follows the program', 'encoder.encode(this.#isLater ?'),
+  followsProgram('the hash of the state follows the program', 'if (this.#isLater) lines.reverse()'),
   {
     name: 'a record has the format of the program',
     patches: [
@@ -35,6 +52,7 @@ export const LEVELS: readonly Mutant[] = [
         to: 'const silent = () => all.slice(all.length)',
       },
     ],
-    hunter: TWO_PROGRAMS,
+    // A member must go back within some ms, unheard: 122 seeds did not meet that.
+    hunter: { by: 'test', file: 'epochs/levels.test.ts' },
   },
 ]
