@@ -5,9 +5,11 @@ import { imageOf } from '../../src/execution/image.ts'
 import { SessionTable } from '../../src/execution/sessions.ts'
 import { realClock } from '../../src/node/clock.ts'
 import { enterEpoch } from '../../src/node/epochs/entering.ts'
+import type { EpochRunner } from '../../src/node/epochs/epoch-runner.ts'
 import { Joining } from '../../src/node/epochs/joining.ts'
 import { SILENT } from '../../src/node/logger.ts'
-import { foundingMembers } from '../../src/protocol/membership.ts'
+import { isOvertaken } from '../../src/node/member/epoch-end.ts'
+import { foundingMembers, type Membership } from '../../src/protocol/membership.ts'
 import type { CheckpointReader, CheckpointStore } from '../../src/storage/checkpoints.ts'
 import type { Life } from '../simulator/life.ts'
 import { ListMachine } from '../simulator/list-machine.ts'
@@ -32,6 +34,22 @@ async function crashAfterClosing(world: World, place: Replica, change: () => Pro
   place.start()
   await reached(world, () => place.ready, 'it is back')
 }
+
+test('a change that is proposed between two epochs is refused, and keeps no later one waiting', async () => {
+  const world = await founded(3)
+  const [zero, one] = world.replicas as [Replica, Replica]
+  // Until the next epoch has begun, the replica still has this one.
+  const { member } = zero.runner as EpochRunner
+  assert.is(await settled(world, one.change({ kind: 'writes', isReadOnly: true })), null)
+  await reached(world, () => zero.epoch === 1, 'the next epoch')
+  const proposed = member.reconfigure(zero.runner?.members as Membership)
+  assert.ok(
+    await settled(
+      world,
+      proposed.then(() => false, isOvertaken),
+    ),
+  )
+})
 
 test('whoever has changed the members may write at once', async () => {
   for (const disk of [0, 5, 20, 80]) {

@@ -15,7 +15,7 @@ import { WATCHED } from '../clients/watches.ts'
 import type { Backup } from '../requests.ts'
 import type { TurnPart } from '../turn-part.ts'
 import { Composition } from './composition.ts'
-import { EpochEnd, type InFlight } from './epoch-end.ts'
+import { EpochEnd, type InFlight, overtaken } from './epoch-end.ts'
 import { type Held, heldBytes } from './held.ts'
 import type { MemberOptions } from './member-options.ts'
 import { type MemberNumbers, numbersOf } from './numbers.ts'
@@ -224,6 +224,8 @@ export class Member extends Composition implements Answering {
   }
 
   reconfigure(next: Membership): Promise<void> {
+    // The next epoch has not begun here yet, and nobody would answer the proposal.
+    if (this.#hasEnded) return Promise.reject(overtaken())
     return this.#epochEnd.propose(next)
   }
 
