@@ -98,6 +98,7 @@ export class Aftermath {
     for (const replica of away) replica.start()
     if (away.length > 0 && down.length > 0) counters.add('changes that some miss before others go down')
     const { answers } = record
+    this.#client.bePatient()
     for (const endMs = world.time.now + ANSWERED_MS; world.time.now < endMs; ) {
       for (const { id, ready } of world.replicas) if (ready) this.#client.askSomething(id)
       if (await world.until(() => record.answers > answers, TRY_MS)) return

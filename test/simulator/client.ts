@@ -92,6 +92,7 @@ export class SimulatedClient {
   #left: number
   #draws = 0
   #stopped = false
+  #isPatient = false
   #expiring = false
   #opening = false
   #last: Request | null = null
@@ -147,6 +148,11 @@ export class SimulatedClient {
   ask(input: Ask, replica: number): void {
     this.#target = replica
     this.#send(this.#request([input]))
+  }
+
+  /** From now on it waits as long as a replica does: on a slow network it may give up each request too early. */
+  bePatient(): void {
+    this.#isPatient = true
   }
 
   /** Sends anything to a replica, if the session is open. */
@@ -302,7 +308,7 @@ export class SimulatedClient {
           }),
       )
     })
-    time.after(options.clients.patienceMs, () => {
+    time.after(Math.max(options.clients.patienceMs, this.#isPatient ? options.requestTimeoutMs : 0), () => {
       if (!heard) this.#unknown(request, attempt)
     })
   }
