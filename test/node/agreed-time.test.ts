@@ -71,6 +71,18 @@ test('is the median: a wrong clock among three changes nothing, and one that jum
   assert.ok(members.warnings.every((reason) => reason === 'a clock has jumped'))
 })
 
+test('does not follow a clock that jumps just when another one is set right, of which it has not heard yet', () => {
+  const members = new Members([HOUR_MS, 0, 0])
+  members.run(2000)
+  const [mended, jumping, right] = members.all as [Machine, Machine, Machine]
+  ;[mended.off, mended.silent, jumping.off] = [0, true, HOUR_MS]
+  members.run(100)
+  assert.is(right.time.passed(), Number.NEGATIVE_INFINITY)
+  mended.silent = false
+  members.run(2000)
+  assert.equal(members.wrongBy, [0, 0, 0])
+})
+
 test('is not known after a sleep of the machine, whatever it hears that was sent before', () => {
   const members = new Members([0, 0, 0])
   members.run(500)
@@ -161,6 +173,18 @@ test('is not known for a while when a monotonic clock jumps, and no deadline pas
     members.run(1500)
     for (const wrong of members.wrongBy) assert.ok(wrong !== null && Math.abs(wrong) <= 2, `${jumpMs}: ${wrong}`)
   }
+})
+
+test('does not depend on one clock where the number of members is even, either', () => {
+  for (const off of [HOUR_MS, -HOUR_MS]) {
+    const [two, four] = [new Members([0, off]), new Members([0, 0, 0, off])]
+    for (const members of [two, four]) members.run(2000)
+    assert.equal(two.wrongBy, [null, null], `${off}`)
+    assert.equal(four.wrongBy, [0, 0, 0, 0], `${off}`)
+  }
+  const right = new Members([0, 10])
+  right.run(200)
+  assert.equal(right.wrongBy, [5, 5])
 })
 
 test('of a member that is alone, it is that of its machine', () => {

@@ -182,17 +182,19 @@ export class AgreedTime implements TurnPart {
     const { clock, members } = this.#options
     const heard = this.#heard.filter((one) => one !== null && counts(one, nowMs)) as Heard[]
     const wallsMs = [clock.wall() - nowMs, ...heard.map(({ wallMs }) => wallMs)].sort((a, b) => a - b)
-    const median = Math.ceil(members / 2)
+    // An even number of clocks has two in the middle, and either may be the wrong one.
+    const [lower, upper] = [Math.floor((members - 1) / 2), Math.floor(members / 2)]
     const silent = members - wallsMs.length
     // The median of all members is one of those between: the silent ones may say anything.
-    const [leastMs, mostMs] = [wallsMs[median - silent - 1], wallsMs[median - 1]]
+    const [leastMs, mostMs] = [wallsMs[lower - silent], wallsMs[upper]]
     if (leastMs === undefined || mostMs === undefined) return TOO_FEW
     const heardMs = heard.map(({ atMs }) => atMs).sort((a, b) => b - a)
     this.#confirmedMs = heardMs[Math.floor(members / 2) - 1] ?? nowMs
-    const isInexact = DRIFT * (nowMs - this.#exactMs) > MOST_WRONG_MS
-    if (this.#aheadMs === null || isInexact) return this.#settle(leastMs, mostMs, nowMs)
+    if (this.#aheadMs === null) return this.#settle(leastMs, mostMs, nowMs)
     const aheadMs = Math.min(Math.max(this.#aheadMs, leastMs), mostMs)
     if (Math.abs(aheadMs - this.#aheadMs) > TOLERANCE_MS) return this.#contradict()
+    const isInexact = DRIFT * (nowMs - this.#exactMs) > MOST_WRONG_MS
+    if (isInexact) return this.#settle(leastMs, mostMs, nowMs)
     this.#follow(aheadMs, leastMs, mostMs, nowMs)
     return null
   }
