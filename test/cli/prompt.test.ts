@@ -20,7 +20,9 @@ test.after(() => replicas.close())
 /** Somebody types in a real terminal, each time when the screen shows what he waits for. */
 async function type(home: string, steps: readonly (readonly [shows: string, keys: string])[]): Promise<string> {
   const env = { ...plainEnvironment(), HOME: home, TERM: 'xterm', EPAXOS_URL: replicas.url(0) }
-  const terminal = spawn('script', ['-qec', `'${process.execPath}' '${PROGRAM}'`, '/dev/null'], { env })
+  // A shell that stays would get Ctrl-C, too, and end with 130: Debian's `sh` stays unless it is told not to.
+  const line = `exec '${process.execPath}' '${PROGRAM}'`
+  const terminal = spawn('script', ['-qec', line, '/dev/null'], { env })
   let screen = ''
   let seen = 0
   terminal.stdout.setEncoding('utf8').on('data', (text) => {
