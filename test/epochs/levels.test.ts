@@ -78,6 +78,21 @@ test('who goes back after it has said that it knows the level keeps the others w
   assert.is(await settled(world, two.change(RISE)), null)
 })
 
+test('who joins with the earlier program between the two steps keeps the others where they are, too', async () => {
+  const world = await founded(3)
+  const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
+  for (const replica of world.replicas) await restart(world, replica)
+  const earlier = await joiner(world)
+  // It writes the level down at once. That takes long to reach the one who waits for it.
+  world.network.cut(two.memberId, zero.memberId, 'silent')
+  const risen = zero.change(RISE)
+  assert.is(await settled(world, one.change({ kind: 'add', address: earlier.address })), null)
+  world.network.heal(two.memberId, zero.memberId)
+  assert.is(await settled(world, risen), 'bad_change')
+  await reached(world, () => world.running.length === 4 && earlier.ready, 'all take part')
+  assert.equal(levelOf(earlier), EARLIER)
+})
+
 test('by force the cluster rises without a member, which follows with the later program', async () => {
   const world = await founded(3)
   const unload = load(world)

@@ -91,18 +91,20 @@ export class Upgrade {
     const reason = notReady()
     if (reason !== null) throw new EpaxosError(ErrorCode.notReady, reason)
     const { highest, lacking } = this
-    const { level, members: all, quorums } = members()
+    const { level, quorums } = members()
     if (isSameLevel(highest, level)) return
     const mayLack = force && knows(known, highest) ? quorums.crashes : 0
     if (lacking.length > mayLack)
       throw incomplete(lacking, `must be up, with a program that knows ${levelText(highest)}`)
     await this.#need(highest)
     const endMs = clock.now() + ANSWER_MS
-    const silent = () => all.filter(({ id }) => !knows(this.#neededBy(id), highest))
-    while (silent().length > lacking.length && clock.now() < endMs) {
+    // The members may change meanwhile.
+    const silent = () => members().members.filter(({ id }) => !knows(this.#neededBy(id), highest))
+    const isConfirmed = () => silent().length <= Math.min(lacking.length, members().quorums.crashes)
+    while (!isConfirmed() && clock.now() < endMs) {
       await new Promise<void>((resolve) => clock.after(ANSWER_POLL_MS, resolve))
     }
-    if (silent().length > lacking.length) throw incomplete(silent(), `did not confirm ${levelText(highest)}`)
+    if (!isConfirmed()) throw incomplete(silent(), `did not confirm ${levelText(highest)}`)
     await rise(highest)
   }
 
