@@ -48,11 +48,10 @@ export const LEVELS: readonly Mutant[] = [
     patches: [
       {
         file: 'node/epochs/upgrade.ts',
-        from: 'const silent = () => all.filter(({ id }) => !knows(this.#neededBy(id), highest))',
-        to: 'const silent = () => all.slice(all.length)',
+        from: '.filter(({ id }) => !knows(this.#neededBy(id), highest))',
+        to: '.filter(() => false)',
       },
     ],
-    // A member must go back within some ms, unheard: 122 seeds did not meet that.
-    hunter: { by: 'test', file: 'epochs/levels.test.ts' },
+    hunter: TWO_PROGRAMS,
   },
 ]

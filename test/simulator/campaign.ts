@@ -66,6 +66,7 @@ export const CHANGE_PATHS: readonly string[] = [
 /** What a campaign must have reached: one that never did has not tested what it claims. */
 export const RARE_PATHS: readonly string[] = [
   ...[RISEN, 'upgraded programs', 'programs that go back', 'programs that cannot go back'],
+  'programs that go back between the two steps',
   'fast',
   'slow',
   'recovered',

@@ -45,11 +45,18 @@ export class Changes {
     if (!asked.ready || members.length === 0 || this.#isLost) return false
     const { id } = members[fault.member % members.length] as { readonly id: number }
     const request = this.#request(fault.what, id, members.length)
+    if (request.kind === 'remove' && this.#mayLeaveWrongClockAlone) return false
     this.#open++
     void this.#ask(asked, request, fault.force).then((code) => {
       if (code !== 'timeout' && code !== LATE) this.#open--
     })
     return true
+  }
+
+  /** A cluster of one replica has only its own clock. */
+  get #mayLeaveWrongClockAlone(): boolean {
+    const { members, options } = this.#world
+    return members.length - this.#open <= 2 && options.faults.some(({ kind }) => kind === 'wrongClock')
   }
 
   #request(what: 'add' | 'remove' | 'replace', id: number, members: number): ChangeRequest {

@@ -41,6 +41,8 @@ export class Epochs {
   latest = 0
   /** Some keys may expire. */
   hasLifetimes = false
+  /** Called with the members of an epoch when the next one has a higher level. */
+  risen: (before: Membership) => void = () => {}
   readonly #fail: (what: string) => void
   readonly #directories = new Map<string, DirectoryEpochs>()
   readonly #memberships = new Map<number, Membership>()
@@ -110,8 +112,10 @@ export class Epochs {
     this.latest = Math.max(this.latest, members.epoch)
     if (known === undefined) {
       const before = this.#memberships.get(members.epoch - 1)
-      if (before !== undefined && !isSameLevel(before.level, members.level)) this.counters.add(RISEN)
       this.#memberships.set(members.epoch, members)
+      if (before === undefined || isSameLevel(before.level, members.level)) return
+      this.counters.add(RISEN)
+      this.risen(before)
     } else if (known !== members && !isSameMembership(known, members))
       this.#fail(`members: ${who} has others in epoch ${members.epoch}: ${idsOf(members)}, not ${idsOf(known)}`)
   }

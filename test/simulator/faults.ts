@@ -148,8 +148,9 @@ export class Faults {
         return true
       case 'wrongClock':
         replica.wallOffMs += fault.offMs
-        this.#later(fault.forMs, () => {
-          replica.wallOffMs -= fault.offMs
+        this.#world.time.after(fault.forMs, () => {
+          // It may stay wrong for good, unless the members may become too few to outvote it.
+          if (!this.#world.healed || this.#world.options.changes !== undefined) replica.wallOffMs -= fault.offMs
         })
         return true
       case 'sleep': {

@@ -43,6 +43,7 @@ export class Simulation {
   readonly #stringClients: StringClients
   readonly #faults: Faults
   readonly #backups: Backups
+  readonly #upgrades: Upgrades
 
   constructor(options: Options, engine: EngineMaker, sabotage: Sabotage = {}) {
     const world = new World(options, engine, sabotage)
@@ -51,6 +52,7 @@ export class Simulation {
     this.#stringClients = new StringClients(world, allPlays(world))
     this.#faults = new Faults(world, this.#clients, new Changes(world))
     this.#backups = new Backups(world)
+    this.#upgrades = new Upgrades(world)
   }
 
   async run(): Promise<Outcome> {
@@ -75,7 +77,7 @@ export class Simulation {
     this.#stringClients.start()
     this.#faults.plan(options.faults)
     this.#backups.plan(options.backups)
-    new Upgrades(this.#world).begin()
+    this.#upgrades.begin()
     await time.run(time.now + options.durationMs, () => this.#world.failure !== null)
     for (const replica of replicas) replica.life?.lookAtAll()
   }
@@ -120,13 +122,13 @@ export class Simulation {
     // Who must come to rest without the others is drawn before anybody knows who the members will be.
     const isLive = ({ id }: SimulatedReplica) => options.changes !== undefined || survivors.includes(id)
     for (const replica of replicas) this.#mend(replica, isLive(replica))
-    new Upgrades(world).bringBack()
+    this.#upgrades.bringBack()
     await this.#untilAtRest(isLive)
     if (!replicas.every(isLive)) {
       for (const replica of replicas) replica.start()
       await this.#untilAtRest()
     }
-    await new Upgrades(world).end()
+    await this.#upgrades.end()
     await this.#readEverything()
     await this.#stringClients.judge()
     await this.#untilAtRest()

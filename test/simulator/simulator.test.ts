@@ -62,7 +62,7 @@ const STRING_SEEDS = [94, 108, 136, 178, 2011, 3086, 748, 1593]
 const CHANGE_SEEDS = [15, 25, 37, 38, 51, 61, 81]
 
 /** Members run two programs, some go back to the earlier one, and the cluster rises to what the later one has. */
-const LEVEL_SEEDS = [15, 72]
+const LEVEL_SEEDS = [15, 6]
 
 /**
  * With two programs: a member that was away followed its peers, and they began the next epoch, and started anew,
@@ -81,10 +81,11 @@ const chosen = new Campaign([wasmEngine], DURATION_MS, steady)
 const whole = new Campaign([wasmEngine], undefined, withStrings)
 const strings = new Campaign([wasmEngine], DURATION_MS, withStrings)
 const changes = new Campaign([wasmEngine], 3000, withAll)
-const withLevels = (options: Options) => withTwoPrograms(withChanges({ ...options, machine: 'list' }))
-const levels = new Campaign([wasmEngine], 3000, withLevels)
+const withLevels = (isRestless: boolean) => (options: Options) =>
+  withTwoPrograms(withChanges({ ...options, machine: 'list' }), isRestless)
+const levels = new Campaign([wasmEngine], 3000, withLevels(false))
 const campaigns = [chosen, whole, strings, changes, levels]
-const overtaken = new Campaign([wasmEngine], DURATION_MS, withLevels)
+const overtaken = new Campaign([wasmEngine], DURATION_MS, withLevels(true))
 const fresh = new Campaign([wasmEngine], DURATION_MS, (options) => withUpgrades(withAll(options)))
 
 /** What has not run. */

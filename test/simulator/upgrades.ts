@@ -1,4 +1,5 @@
-import { type Level, OWN_LEVEL } from '../../src/protocol/level.ts'
+import { knows, type Level, OWN_LEVEL } from '../../src/protocol/level.ts'
+import type { Membership } from '../../src/protocol/membership.ts'
 import { stream } from './options.ts'
 import type { SimulatedReplica } from './simulated-replica.ts'
 import { Violation } from './violation.ts'
@@ -10,6 +11,8 @@ export interface UpgradeOptions {
   readonly everyMs: number
   /** See `EpochRunnerOptions.upgradeAfterMs`. */
   readonly afterMs: number
+  /** Replicas are restarted all the time, so the cluster is seldom ready to rise. Otherwise the operator waits for it. */
+  readonly isRestless?: boolean
   /** This replica lets the cluster rise only when an operator says so. */
   readonly never?: number
 }
@@ -21,6 +24,9 @@ export const LATER: Level = { format: OWN_LEVEL.format + 1, machine: 1 }
 /** Whoever founds, follows or joins comes first. */
 const RISEN_MS = 60_000
 
+/** So long a member hears nothing before it goes back. */
+const UNHEARD_MS = 20
+
 /** The cluster was told to rise. */
 const ASKED = 'rises asked for'
 
@@ -31,18 +37,21 @@ export const FORCED = 'rises by force'
 export class Upgrades {
   readonly #world: World
   readonly #random
+  readonly #betweenSteps
 
   constructor(world: World) {
     this.#world = world
     this.#random = stream(world.options.seed, 'upgrades')
+    this.#betweenSteps = stream(world.options.seed, 'between the steps')
+    world.epochs.risen = (before) => this.#risen(before)
   }
 
   begin(): void {
-    const { options, time } = this.#world
-    if (options.upgrades === undefined) return
-    time.after(2 * this.#random.next() * options.upgrades.everyMs, () => {
+    const { upgrades } = this.#world.options
+    if (upgrades === undefined) return
+    this.#world.time.after(2 * this.#random.next() * upgrades.everyMs, () => {
       if (this.#world.healed) return
-      this.#act()
+      this.#act(upgrades)
       this.begin()
     })
   }
@@ -80,7 +89,7 @@ export class Upgrades {
     throw new Violation('Liveness', `the cluster does not rise: ${world.state}`)
   }
 
-  #act(): void {
+  #act({ isRestless = false }: UpgradeOptions): void {
     const own = this.#world.replicas.filter(({ away, life }) => !away && life?.boot.kind === 'own')
     const [earlier, later] = [EARLIER, LATER].map((program) => own.filter((one) => one.program === program)) as [
       SimulatedReplica[],
@@ -89,7 +98,9 @@ export class Upgrades {
     const asked = later.filter(({ ready }) => ready)
     if (earlier.length > 0 && this.#random.chance(0.7)) this.#restart(this.#random.pick(earlier), LATER)
     else if (asked.length > 0 && this.#random.chance(0.8)) void this.#rise(this.#random.pick(asked))
-    else if (later.length > 0) this.#restart(this.#random.pick(later), EARLIER)
+    else if (later.length > 0 && (isRestless || this.#random.chance(0.1))) {
+      this.#restart(this.#random.pick(later), EARLIER)
+    }
   }
 
   #restart(replica: SimulatedReplica, program: Level): void {
@@ -106,7 +117,36 @@ export class Upgrades {
     const force = this.#random.chance(0.2)
     this.#world.counters.add(ASKED)
     if (force) this.#world.counters.add(FORCED)
+    if (this.#betweenSteps.chance(0.5)) this.#goBackUnheard(asked)
     const code = await asked.change({ kind: 'level' }, force)
     this.#world.counters.add(`level: ${code ?? 'done'}`)
+  }
+
+  /** A member has said that it knows the level. It hears nothing of the rise, and comes back with the earlier program. */
+  #goBackUnheard(asked: SimulatedReplica): void {
+    const { counters, members, network, time } = this.#world
+    const mayGoBack = (one: SimulatedReplica) => one.ready && one.program === LATER && one.mayGoBack && !one.away
+    const [member] = members.filter((one) => one !== asked && mayGoBack(one))
+    // Otherwise the rise is refused before its first step.
+    if (member === undefined || asked.runner?.upgrade.lacking.length !== 0) return
+    const { life, memberId } = member
+    const others = members.filter((one) => one !== member).map((one) => one.memberId)
+    for (const other of others) network.cut(other, memberId, 'silent')
+    time.after(UNHEARD_MS, () => {
+      if (!this.#world.healed && member.life === life && mayGoBack(member)) {
+        counters.add('programs that go back between the two steps')
+        this.#restart(member, EARLIER)
+      }
+      // Not before: the process would get what has waited.
+      for (const other of others) network.heal(other, memberId)
+    })
+  }
+
+  /** No member of the epoch before the rise can go back; by force f of them can. */
+  #risen(before: Membership): void {
+    const { counters, replicas } = this.#world
+    const free = replicas.filter((one) => one.isIn(before) && one.kept.every(({ level }) => knows(EARLIER, level)))
+    if (free.length <= (counters.get(FORCED) > 0 ? before.quorums.crashes : 0)) return
+    this.#world.fail(new Violation('Epochs', `the level has risen, and ${free.map(({ id }) => id)} can still go back`))
   }
 }

@@ -61,9 +61,22 @@ export function withUpgrades(options: Options): Options {
   return isDrawn ? withTwoPrograms(options) : options
 }
 
-export function withTwoPrograms(options: Options): Options {
+/**
+ * Where messages are lost and replicas restarted all the time, a cluster is seldom ready to rise before the faults are
+ * over. So in most runs the operator is patient, and the network is good: then the faults come around the rise.
+ */
+export function withTwoPrograms(options: Options, isRestless?: boolean): Options {
   const random = stream(options.seed, 'two programs')
-  return { ...options, upgrades: { everyMs: random.pick([100, 300]), afterMs: random.pick([500, 1e9]) } }
+  const [everyMs, afterMs] = [random.pick([100, 300]), random.pick([500, 1e9])]
+  if (isRestless ?? random.chance(0.2)) return { ...options, upgrades: { everyMs, afterMs, isRestless: true } }
+  const { network, disk } = options
+  const [distanceMs, jitterMs] = [Math.min(network.distanceMs, 5), Math.min(network.jitterMs, 1)]
+  return {
+    ...options,
+    upgrades: { everyMs: everyMs / 2, afterMs },
+    network: { ...network, distanceMs, jitterMs, loss: 0, lostCommit: 0, lostOk: 0, deaf: 0 },
+    disk: { ...disk, mostMs: Math.min(disk.mostMs, disk.leastMs + 2) },
+  }
 }
 
 /** Wall clocks that are right differ by less. */

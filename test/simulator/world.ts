@@ -1,5 +1,6 @@
 import type { CheckpointLimits } from '../../src/node/checkpoints/write-checkpoint.ts'
 import { GUEST_EPOCH } from '../../src/node/epochs/other-epoch-links.ts'
+import { knows } from '../../src/protocol/level.ts'
 import type { Membership } from '../../src/protocol/membership.ts'
 import type { Message } from '../../src/protocol/messages.ts'
 import type { EngineMaker } from '../support/engine-makers.ts'
@@ -130,7 +131,9 @@ export class World {
   #lingers(replica: SimulatedReplica): boolean {
     // One that was never a member waits until it is taken in.
     if (replica.life === null || replica.directory.durableEpoch < 0 || this.members.includes(replica)) return false
-    return this.#mayHear(replica, new Set([replica]))
+    // One whose program is too old is refused, until it gets the later one.
+    const { level } = this.epochs.membersOf(this.epochs.latest) as Membership
+    return knows(replica.program, level) && this.#mayHear(replica, new Set([replica]))
   }
 
   /** Whether somebody that it knows is in the latest epoch, or can hear of it from others. */
