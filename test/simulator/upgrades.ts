@@ -11,7 +11,7 @@ export interface UpgradeOptions {
   readonly everyMs: number
   /** See `EpochRunnerOptions.upgradeAfterMs`. */
   readonly afterMs: number
-  /** Replicas are restarted all the time, so the cluster is seldom ready to rise. Otherwise the operator waits for it. */
+  /** Replicas are restarted all the time. Otherwise the operator waits until the cluster is ready to rise. */
   readonly isRestless?: boolean
   /** This replica lets the cluster rise only when an operator says so. */
   readonly never?: number
@@ -82,7 +82,8 @@ export class Upgrades {
       void asked?.change({ kind: 'level' }).then((answer) => {
         code = answer
       })
-      await world.until(() => code !== undefined, RISEN_MS)
+      // A change that was still under way may remove it: then it ends without an answer.
+      await world.until(() => code !== undefined || asked?.up === false, RISEN_MS)
       if (code === null) await world.until(() => world.isAtRest(), RISEN_MS)
       if (code === null || world.failure !== null) return
     }
@@ -122,7 +123,7 @@ export class Upgrades {
     this.#world.counters.add(`level: ${code ?? 'done'}`)
   }
 
-  /** A member has said that it knows the level. It hears nothing of the rise, and comes back with the earlier program. */
+  /** A member that knows the level hears nothing of the rise, and comes back with the earlier program. */
   #goBackUnheard(asked: SimulatedReplica): void {
     const { counters, members, network, time } = this.#world
     const mayGoBack = (one: SimulatedReplica) => one.ready && one.program === LATER && one.mayGoBack && !one.away
