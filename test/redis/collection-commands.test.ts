@@ -11,6 +11,7 @@ import { apply } from '../support/apply.ts'
 import { freshSeed, Random } from '../support/random.ts'
 import { throws } from '../support/throws.ts'
 import { rounds } from '../support/volumes.ts'
+import { Alone } from './alone.ts'
 
 const test = suite('commands on collections, at the store')
 
@@ -80,6 +81,16 @@ test('whatever a client of its own sends is refused, or has a result: nothing is
     }
   }
   assert.ok(done > count / 3, `${done} were done`)
+})
+
+test('entries of a stream keep the order of their ids, however many bytes their numbers take', () => {
+  const alone = new Alone()
+  const numbers = [0n, ...[1n, 8n, 16n, 32n, 56n].flatMap((bits) => [2n ** bits - 1n, 2n ** bits]), 2n ** 64n - 1n]
+  const ids = numbers.flatMap((first) => numbers.map((second) => `${first}-${second}`)).slice(1)
+  for (const id of ids) alone.ask(['xadd', 's', id, 'field', 'a value that makes it several pages'])
+  for (const [at, id] of ids.entries()) {
+    assert.equal(String(alone.ask(['xrange', 's', id, '+'])).match(/\d+-\d+/g), ids.slice(at), id)
+  }
 })
 
 test('a key that is too long is refused wherever it stands', () => {

@@ -19,7 +19,7 @@ const test = suite('what scripts do')
 
 /** By the format version: a digest of Lua, and of all that some thousand scripts did. */
 const KNOWN: Readonly<Record<number, string>> = {
-  11: 'b2a5ce0df730501bde3f29dcd7f5aa2b',
+  11: '4e81af0efd74f7449a8085d353758774',
 }
 
 const CHANGED =

@@ -174,7 +174,7 @@ export function trimmed(stream: Stream, { most, least, way, isRough }: Trim): nu
   for (let place = 0; place < entries.count; ) {
     // What stays in front counts for a length, and not for an id.
     if (entries.count - (least === null ? 0 : place) <= count - end) break
-    const id = entries.at(place).key.slice()
+    const id = stream.idAt(place)
     if (remove(stream, groups, way, id) === Code.deleted) continue
     if (isRough || groups.some((group) => isAhead(group, id))) break
     place++

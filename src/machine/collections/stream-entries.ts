@@ -1,7 +1,7 @@
 import { afterLength, type Entry, entryOf, readLength, sizeOfLength, writeLength } from './entries.ts'
 import { trimmed, trimOf } from './removed-entries.ts'
 import { Stream } from './stream.ts'
-import { compareIds, endOf, FIRST_ID, type Id, idText, newId, readId } from './stream-ids.ts'
+import { compareIds, endOf, FIRST_ID, type Id, idIn, idText, keyOf, newId, readId } from './stream-ids.ts'
 import { NO_INTEGER, type Operations, Refused, reads, SYNTAX, shown, type Work, writes } from './work.ts'
 
 const ALL = Number.POSITIVE_INFINITY
@@ -40,7 +40,7 @@ function add(work: Work): void {
   const stream = new Stream(found ?? work.make(work.keys[0] as Uint8Array, 'stream'))
   const id = newId(work, text, stream.last)
   const place = stream.entries.count
-  stream.entries.splice(place, place, [entryOf(id, packed(fields))])
+  stream.entries.splice(place, place, [entryOf(keyOf(id), packed(fields))])
   stream.last = id
   stream.added++
   if (trim !== null) trimmed(stream, trim)
@@ -61,11 +61,12 @@ function packed(fields: readonly Uint8Array[]): Uint8Array {
 }
 
 /** An entry as a list of its id, and of its fields and values. */
-export function writeEntry({ out }: Work, { bytes, keyStart, keyEnd, valueStart, end }: Entry): void {
+export function writeEntry({ out }: Work, entry: Entry): void {
+  const { bytes, valueStart, end } = entry
   let count = 0
   for (let at = valueStart; at < end; at = afterLength(bytes, at) + readLength(bytes, at)) count++
   out.array(2)
-  out.text(idText(bytes.subarray(keyStart, keyEnd)))
+  out.text(idText(idIn(entry)))
   out.array(count)
   for (let at = valueStart; at < end; ) {
     const from = afterLength(bytes, at)
@@ -155,7 +156,7 @@ function setId(work: Work): void {
   if (found === null) throw new Refused('ERR no such key')
   const stream = new Stream(found)
   const { count } = stream.entries
-  if (count > 0 && compareIds(id, stream.entries.at(count - 1).key) < 0) {
+  if (count > 0 && compareIds(id, stream.idAt(count - 1)) < 0) {
     throw new Refused('ERR The ID specified in XSETID is smaller than the target stream top item')
   }
   if (added !== null && added < count) {

@@ -12,7 +12,7 @@ import {
 } from './consumer-group.ts'
 import { Stream } from './stream.ts'
 import { readOptions, writeEntry, writeStreams } from './stream-entries.ts'
-import { compareIds, endOf, FIRST_ID, type Id, idText, LAST_ID, neighbour, readId } from './stream-ids.ts'
+import { compareIds, endOf, FIRST_ID, type Id, idIn, idText, LAST_ID, neighbour, readId } from './stream-ids.ts'
 import { type Operations, Refused, reads, SYNTAX, type Work, writes } from './work.ts'
 
 const ALL = Number.POSITIVE_INFINITY
@@ -150,7 +150,7 @@ function deliverNew(
   const place = stream.placesOf(FIRST_ID, group.last)[1]
   const end = Math.min(stream.entries.count, place + most)
   if (place >= end) return null
-  const ids = Array.from(stream.entries.entries(place, end), ({ key }) => key.slice())
+  const ids = Array.from(stream.entries.entries(place, end), idIn)
   for (const id of ids) {
     const counts = group.read !== UNKNOWN && !stream.lacksBehind(id)
     group.read = counts ? group.read + 1 : (stream.countUpTo(id) ?? UNKNOWN)
@@ -169,10 +169,10 @@ function writeAgain(work: Work, group: Group, consumer: Uint8Array, behind: Id, 
 }
 
 /** Of one that was deleted only its id is left. */
-function writeEntries(work: Work, { entries }: Stream, ids: readonly Id[]): void {
+function writeEntries(work: Work, stream: Stream, ids: readonly Id[]): void {
   work.out.array(ids.length)
   for (const id of ids) {
-    if (entries.find(id) >= 0) writeEntry(work, entries.entry)
+    if (stream.has(id)) writeEntry(work, stream.entries.entry)
     else {
       work.out.array(2)
       work.out.text(idText(id))
@@ -267,7 +267,7 @@ function claim(work: Work): void {
   const consumer = claimer(work, group)
   const claimed = ids.filter((id) => {
     const present = group.pending(id)
-    const isThere = stream.entries.find(id) >= 0
+    const isThere = stream.has(id)
     if (!isThere) {
       group.acknowledge(id)
       return false
@@ -315,7 +315,7 @@ function claimSome(work: Work): void {
       next = id
       break
     }
-    if (stream.entries.find(id) < 0) {
+    if (!stream.has(id)) {
       group.acknowledge(id)
       gone.push(id)
     } else if (work.nowMs - deliveredMs >= idleMs) {

@@ -1,10 +1,12 @@
-import { compareBytes } from '../../execution/bytes.ts'
+import { compareBytes, copyBytes } from '../../execution/bytes.ts'
+import type { Entry } from './entries.ts'
 import { Refused, type Work } from './work.ts'
 
 /** The id of an entry of a stream: two 64-bit numbers, the highest byte first, so that the bytes have their order. */
 export type Id = Uint8Array
 
 export const ID_BYTES = 16
+const HALF = ID_BYTES / 2
 export const FIRST_ID: Id = new Uint8Array(ID_BYTES)
 export const LAST_ID: Id = new Uint8Array(ID_BYTES).fill(0xff)
 
@@ -32,6 +34,31 @@ export function idOf(first: bigint, second: bigint): Id {
 
 export function idText(id: Id): string {
   return `${parts(id).getBigUint64(0)}-${parts(id).getBigUint64(8)}`
+}
+
+/**
+ * The key of an entry: each number of its id as the count of its bytes, and these without the zeros in front. Keys have
+ * the order of their ids, and most take half the bytes.
+ */
+export function keyOf(id: Id): Uint8Array {
+  let [first, second] = [0, HALF]
+  while (first < HALF && id[first] === 0) first++
+  while (second < ID_BYTES && id[second] === 0) second++
+  const key = new Uint8Array(2 + HALF - first + ID_BYTES - second)
+  key[0] = HALF - first
+  copyBytes(id, first, HALF, key, 1)
+  key[1 + HALF - first] = ID_BYTES - second
+  copyBytes(id, second, ID_BYTES, key, 2 + HALF - first)
+  return key
+}
+
+/** Reads what {@link keyOf} has made. */
+export function idIn({ bytes, keyStart, keyEnd }: Entry): Id {
+  const id = new Uint8Array(ID_BYTES)
+  const firstEnd = keyStart + 1 + (bytes[keyStart] as number)
+  copyBytes(bytes, keyStart + 1, firstEnd, id, HALF - (bytes[keyStart] as number))
+  copyBytes(bytes, firstEnd + 1, keyEnd, id, ID_BYTES - (bytes[firstEnd] as number))
+  return id
 }
 
 /** The next one, or with -1 the one before; null if there is none. */

@@ -1,6 +1,6 @@
 import { readU64, writeU64 } from '../../execution/bytes.ts'
 import type { Collection } from './collection.ts'
-import { compareIds, FIRST_ID, ID_BYTES, type Id } from './stream-ids.ts'
+import { compareIds, FIRST_ID, ID_BYTES, type Id, idIn, keyOf } from './stream-ids.ts'
 import type { Tree } from './tree.ts'
 
 /** What a stream keeps besides its entries: its last id, the highest that was deleted, and how many were added. */
@@ -47,7 +47,17 @@ export class Stream {
 
   /** The id of the first entry that is there; 0-0 if there is none. */
   get first(): Id {
-    return this.entries.count === 0 ? FIRST_ID : this.entries.at(0).key.slice()
+    return this.entries.count === 0 ? FIRST_ID : this.idAt(0)
+  }
+
+  /** Of the entry at a place that there is. */
+  idAt(place: number): Id {
+    return idIn(this.entries.at(place))
+  }
+
+  /** If it has, that is `entries.entry` afterwards. */
+  has(id: Id): boolean {
+    return this.entries.find(keyOf(id)) >= 0
   }
 
   save(): void {
@@ -56,19 +66,19 @@ export class Stream {
 
   /** The place of the first entry that is not before the id. */
   placeOf(id: Id): number {
-    const place = this.entries.find(id)
+    const place = this.entries.find(keyOf(id))
     return place < 0 ? ~place : place
   }
 
   /** The places from one id to another one, both included. */
   placesOf(from: Id, to: Id): readonly [from: number, to: number] {
     const first = this.placeOf(from)
-    const last = this.entries.find(to)
+    const last = this.entries.find(keyOf(to))
     return [first, Math.max(first, last < 0 ? ~last : last + 1)]
   }
 
   delete(id: Id): boolean {
-    if (!this.entries.delete(id)) return false
+    if (!this.entries.delete(keyOf(id))) return false
     if (compareIds(id, this.deleted) > 0) this.deleted = id
     return true
   }
@@ -76,7 +86,7 @@ export class Stream {
   /** Removes the first entries. */
   cut(count: number): void {
     if (count === 0) return
-    const last = this.entries.at(count - 1).key.slice()
+    const last = this.idAt(count - 1)
     if (compareIds(last, this.deleted) > 0) this.deleted = last
     this.entries.splice(0, count)
   }
