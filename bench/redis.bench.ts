@@ -29,7 +29,7 @@ const REQUESTS: ReadonlyMap<number, number> = new Map([
   [1, 50_000],
 ])
 
-/** With 16 at once, besides puts; a list is as long as there are clients. */
+/** Besides puts; a list is as long as there are clients. */
 const COLLECTIONS: Readonly<Record<string, Write>> = {
   'lpush, lpop': (i) =>
     i % 2 === 0 ? { words: ['LPUSH', 'list', 'vvvvvvvv'] } : { words: ['LPOP', 'list'], lines: 2 },
@@ -54,7 +54,7 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
   const collections = new MedianRows()
   const runs = names.map((system) => ({
     name: system,
-    seconds: 55 + WARM_SECONDS,
+    seconds: 80 + WARM_SECONDS,
     run: () =>
       withServers(REDIS_SYSTEMS[system], async ({ ports, pids }) => {
         const waits = system === 'redis'
@@ -64,12 +64,10 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
           if (hasBenchmark) benchmark(ports[0] as number, pipeline, smoke ? 500 : requests, { system }, commands)
           const figures = await writeTo(ports, pids, { groups: [pipeline], ...span }, waits)
           writes.add({ system: named, clients: CLIENTS, pipeline }, figures)
-        }
-        for (const [command, write] of Object.entries(COLLECTIONS)) {
-          collections.add(
-            { system: named, command },
-            await writeTo(ports, pids, { groups: [16], ...span }, waits, write),
-          )
+          for (const [command, write] of Object.entries(COLLECTIONS)) {
+            const figures = await writeTo(ports, pids, { groups: [pipeline], ...span }, waits, write)
+            collections.add({ system: named, command, pipeline }, figures)
+          }
         }
       }),
   }))

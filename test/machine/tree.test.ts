@@ -93,6 +93,23 @@ const NO_ENTRIES = { level: 0, count: 0, content: EMPTY }
 
 const randomValue = (random: Random) => 'v'.repeat(random.chance(0.02) ? random.below(3000) : random.below(30))
 
+/** So many bytes keys have in common: more than a node is meant to hold. */
+const ALIKE = 'k'.repeat(1100)
+
+test('stays low where long keys begin alike, in whichever order they come', () => {
+  const count = 512
+  for (const numberAt of [(i: number) => i, (i: number) => count - i, (i: number) => (i * 197) % count]) {
+    const kept = new Kept(true)
+    for (let i = 0; i < count; i++) {
+      const key = utf8(ALIKE + String(numberAt(i)).padStart(3, '0'))
+      kept.change((tree) => tree.put(key, entryOf(key, utf8(''))))
+    }
+    kept.assertHashed()
+    assert.is(kept.tree.count, count)
+    assert.ok(kept.tree.level <= Math.log2(count) + 1, `${kept.tree.level} levels`)
+  }
+})
+
 for (const [what, rounds, grows] of [
   ['small', 300, 0.5],
   ['growing', 4000, 0.8],
@@ -148,6 +165,7 @@ for (const [what, rounds, grows] of [
     const sorted = () => [...model.keys()].sort()
     const keyOf = () => {
       const key = `${random.below(what === 'small' ? 20 : 3000)}`
+      if (random.chance(0.03)) return ALIKE + key
       return random.chance(0.01) ? key.repeat(200) : key
     }
     for (let round = 0; round < rounds; round++) {

@@ -6,6 +6,7 @@ import { Outcome, readTransactionResult } from '../../src/machine/command-result
 import { sequenceCommand } from '../../src/machine/commands.ts'
 import { apply } from '../support/apply.ts'
 import { Random } from '../support/random.ts'
+import { strayPages } from '../support/stray-pages.ts'
 import { Alone } from './alone.ts'
 
 /** Sets with many pages are combined another way than those whose members are looked up. */
@@ -57,6 +58,26 @@ test('unions, intersections and differences are those of their members', () => {
     const limit = Math.min(7, expected.inter.length)
     assert.is(String(alone.ask(['sintercard', String(names.length), ...names, 'limit', '7'])), `:${limit}\r\n`)
   }
+})
+
+test('a stored union finds each of its members, of whatever size', () => {
+  const alone = new Alone()
+  const members = Array.from({ length: 20_000 }, (_, at) => `m${at}`.padEnd(at % 4000 === 0 ? 40_000 : 0, '.'))
+  for (const [at, member] of members.entries()) alone.ask(['sadd', String(at % 3), member])
+  assert.is(String(alone.ask(['sunionstore', 'all', '0', '1', '2', '1'])), `:${members.length}\r\n`)
+  for (const member of members) assert.is(String(alone.ask(['srem', 'all', member])), ':1\r\n')
+  assert.is(String(alone.ask(['exists', 'all'])), ':0\r\n')
+  assert.is(strayPages(alone.store), 0)
+})
+
+test('members of one score may be long, and differ only at their ends, as jobs that are due together do', () => {
+  const alone = new Alone()
+  const members = Array.from({ length: 9 }, (_, at) => `${'m'.repeat(1_000_000)}${at}`)
+  for (const member of members) alone.ask(['zadd', 'z', '7', member])
+  const restored = new Alone()
+  restored.store.restore(alone.store.snapshot())
+  for (const [at, member] of members.entries()) assert.is(String(restored.ask(['zrank', 'z', member])), `:${at}\r\n`)
+  assert.is(strayPages(alone.store), 0)
 })
 
 test('a range of ranks leaves a sorted set, whether it is short or long', () => {

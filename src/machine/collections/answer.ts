@@ -83,6 +83,17 @@ export class Answer {
     this.#line(this.version === 2 ? `*${count}` : `~${count}`)
   }
 
+  /** The same where only `write` finds out how many they are, and returns that. */
+  setOf(write: () => number): void {
+    const start = this.#end
+    const count = write()
+    const middle = this.#end
+    this.set(count)
+    const line = this.#bytes.slice(middle, this.#end)
+    this.#bytes.copyWithin(start + line.length, start, middle)
+    this.#bytes.set(line, start)
+  }
+
   /** So many pairs follow, each behind {@link pair}. In version 2 they are one list. */
   pairs(count: number): void {
     this.array(this.version === 2 ? 2 * count : count)

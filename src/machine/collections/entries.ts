@@ -43,6 +43,12 @@ export class Entry {
   }
 }
 
+/** Entries with keys, in their order. */
+export interface Walk {
+  /** Valid until the next step; null at the end. */
+  next(): Entry | null
+}
+
 /** A length of up to 28 bits. */
 export function readLength(bytes: Uint8Array, at: number): number {
   const first = bytes[at] as number

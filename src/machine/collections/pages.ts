@@ -71,10 +71,10 @@ export class Pages implements Annex {
   copy(from: Uint8Array, to: Uint8Array, number: number, level: number): void {
     const { records } = this.table
     const record = this.find(from, number)
-    const page = records.bytes(record).slice(records.valueStart(record), records.valueEnd(record))
-    this.put(to, number, page, 0, page.length)
-    this.walkedBytes += page.length
-    if (level > 0) for (const child of childrenOf(page, 0, page.length)) this.copy(from, to, child, level - 1)
+    const [bytes, start, end] = [records.bytes(record), records.valueStart(record), records.valueEnd(record)]
+    this.put(to, number, bytes, start, end)
+    this.walkedBytes += end - start
+    if (level > 0) for (const child of childrenOf(bytes, start, end)) this.copy(from, to, child, level - 1)
   }
 
   remove(name: Uint8Array, number: number): void {

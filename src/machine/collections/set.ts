@@ -1,6 +1,7 @@
+import { latin1 } from '../../execution/bytes.ts'
 import type { Collection } from './collection.ts'
-import { entryOf } from './entries.ts'
-import { entriesOf, filtered, type Run, runOf, union } from './member-runs.ts'
+import { entryOf, type Walk } from './entries.ts'
+import { filtered, NOBODY, union } from './member-walks.ts'
 import { memberKey, randomPlaces, scan, writeMember } from './members.ts'
 import { type Operations, Refused, reads, SYNTAX, type Work, writes } from './work.ts'
 
@@ -81,7 +82,10 @@ export const SETS: Operations = {
   sdiffstore: writes((work) => store(work, difference(work, work.keys.slice(1)))),
   sintercard: reads((work) => {
     const most = limitOf(work, 1)
-    work.out.integer(Math.min(most, intersection(work, work.keys, most).count))
+    const members = intersection(work, work.keys)
+    let count = 0
+    while (count < most && members.next() !== null) count++
+    work.out.integer(count)
   }),
 }
 
@@ -103,36 +107,42 @@ export function limitOf(work: Work, at: number): number {
   return work.count(at + 1, 0, "ERR LIMIT can't be negative") || ALL
 }
 
-function intersection(work: Work, keys: readonly Uint8Array[], most = ALL): Run {
-  const sets = keys.map((key) => work.find(key, 'set'))
-  if (sets.includes(null)) return runOf(null)
-  const [least = null, ...others] = (sets as Collection[]).sort((a, b) => a.count - b.count)
-  const last = others.length - 1
-  return others.reduce((run, set, at) => filtered(run, set, true, at === last ? most : ALL), runOf(least))
+/** The sets of the keys, each once; null where there is none. */
+function setsOf(work: Work, keys: readonly Uint8Array[]): (Collection | null)[] {
+  return Array.from(new Map(keys.map((key) => [latin1(key), key])).values(), (key) => work.find(key, 'set'))
 }
 
-function unionOf(work: Work, keys: readonly Uint8Array[]): Run {
-  return union(keys.map((key) => runOf(work.find(key, 'set'))))
+function intersection(work: Work, keys: readonly Uint8Array[]): Walk {
+  const sets = setsOf(work, keys)
+  if (sets.includes(null)) return NOBODY
+  const [least, ...others] = (sets as Collection[]).sort((a, b) => a.count - b.count)
+  return least === undefined ? NOBODY : filtered(least, others, true)
 }
 
-function difference(work: Work, keys: readonly Uint8Array[]): Run {
-  const [first = null, ...others] = keys.map((key) => work.find(key, 'set'))
-  return others.reduce((run, set) => (set === null ? run : filtered(run, set, false)), runOf(first))
+function unionOf(work: Work, keys: readonly Uint8Array[]): Walk {
+  return union(setsOf(work, keys).filter((set) => set !== null))
 }
 
-function writeMembers(work: Work, run: Run): void {
-  work.out.set(run.count)
-  for (const entry of entriesOf(run)) writeMember(work, entry)
+function difference(work: Work, keys: readonly Uint8Array[]): Walk {
+  const [first = null] = setsOf(work, keys.slice(0, 1))
+  const others = setsOf(work, keys.slice(1)).filter((set) => set !== null)
+  return first === null ? NOBODY : filtered(first, others, false)
+}
+
+function writeMembers(work: Work, members: Walk): void {
+  work.out.setOf(() => {
+    let count = 0
+    for (let entry = members.next(); entry !== null; entry = members.next(), count++) writeMember(work, entry)
+    return count
+  })
 }
 
 /** They become the set of the first key, whatever it had. */
-function store(work: Work, { content, count }: Run): void {
+function store(work: Work, members: Walk): void {
   const target = work.keys[0] as Uint8Array
   work.remove(target)
-  if (count > 0) {
-    const set = work.make(target, 'set')
-    set.elements.replace(0, 0, content, count)
-    set.save()
-  }
-  work.out.integer(count)
+  const set = work.make(target, 'set')
+  set.elements.fill(members)
+  if (set.count > 0) set.save()
+  work.out.integer(set.count)
 }

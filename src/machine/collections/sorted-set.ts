@@ -3,7 +3,7 @@ import type { Collection } from './collection.ts'
 import { combined, hasScores, type Scored } from './combined-sets.ts'
 import { type Entry, entryOf } from './entries.ts'
 import { countOf } from './list.ts'
-import { chosen, runOf } from './member-runs.ts'
+import { chosen } from './member-walks.ts'
 import { HASH_BYTES, memberKey, randomPlaces, scan, writeMember } from './members.ts'
 import { readScore, SCORE_BYTES, scoreAt, scoreText, writeScore } from './scores.ts'
 import { limitOf } from './set.ts'
@@ -383,9 +383,9 @@ function removeRange(work: Work, bounds: Bounds): void {
 
 function removePlaces(set: Collection, from: number, to: number): void {
   if ((to - from) * MANY > set.count) {
-    const { content, count } = chosen(runOf(set), isOutside(ranks(set), from, to))
+    const others = chosen(set, isOutside(ranks(set), from, to))
     set.elements.splice(0, set.count)
-    set.elements.replace(0, 0, content, count)
+    set.elements.fill(others)
   } else {
     const members = Array.from(ranks(set).entries(from, to), ({ bytes, keyStart, keyEnd }) =>
       memberKey(bytes.subarray(keyStart + SCORE_BYTES, keyEnd)),

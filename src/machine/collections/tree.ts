@@ -1,5 +1,5 @@
 import { hashed } from '../../engine/footprint.ts'
-import { compareBytes } from '../../execution/bytes.ts'
+import { compareBytes, copyBytes } from '../../execution/bytes.ts'
 import {
   afterChild,
   afterEntry,
@@ -12,19 +12,25 @@ import {
   numberOf,
   readLength,
   sizeOfLength,
+  type Walk,
   writeLength,
 } from './entries.ts'
 import type { Pages } from './pages.ts'
 import type { Run, Top } from './root.ts'
 import { copyOf, EMPTY, joined, lengthOf, type Span, scratch } from './spans.ts'
 
-/** A node with more bytes is divided, unless it has one entry. */
+/**
+ * A node with more bytes is divided, if each part has one entry, or above the leaves two. Keys that begin alike have
+ * long separators: with one of these in each node, no level would be smaller than the one below it.
+ */
 const MAX_BYTES = 1024
 /** The same for the top, which is written with each change. */
 const MAX_TOP_BYTES = 512
 /** A node with fewer bytes is joined with the one beside it, if both together have at most {@link JOINED_BYTES}. */
 const FEW_BYTES = 256
 const JOINED_BYTES = 768
+/** So many bytes of a walk are divided into leaves at a time. */
+const FILLED_BYTES = 32 << 10
 
 /** Where a node grows: what was there is left full, so that a queue takes little memory. */
 type Edge = 'first' | 'last' | null
@@ -141,19 +147,52 @@ export class Tree implements Top {
 
   /** Replaces the entries at the places from `from` up to `to` by others: in a tree with keys by one at most. */
   splice(from: number, to: number, entries: readonly Span[] = []): void {
-    this.replace(from, to, joined(entries), entries.length)
-  }
-
-  /** The same for entries that stand one after the other. Into a tree without any they may be several with keys. */
-  replace(from: number, to: number, entries: Span, count: number): void {
+    const count = entries.length
     if (from === to && count === 0) return
-    if (this.level > 0 && to - from <= 1 && count <= 1 && this.#patch(from, to, entries)) {
+    const added = joined(entries)
+    if (this.level > 0 && to - from <= 1 && count <= 1 && this.#patch(from, to, added)) {
       this.count += count - (to - from)
       return
     }
     this.#edge = from === this.count ? 'last' : to === 0 ? 'first' : null
-    this.content = this.#changed(this.level, this.content, from, to, entries)
+    this.content = this.#changed(this.level, this.content, from, to, added)
     this.count += count - (to - from)
+    this.#fitTop()
+  }
+
+  /** An empty tree with keys gets all entries of a walk. They go into pages as they come. */
+  fill(walk: Walk): void {
+    const children: Span[] = []
+    let bytes = new Uint8Array(FILLED_BYTES)
+    let separator = EMPTY
+    // The last entry begins and ends there.
+    let last = 0
+    let end = 0
+    this.#edge = 'last'
+    for (let entry = walk.next(); entry !== null; entry = walk.next()) {
+      const start = entry.keyStart - sizeOfLength(entry.keyEnd - entry.keyStart)
+      const size = entry.end - start
+      if (end > 0 && end + size > bytes.length) {
+        children.push(...this.#stored([{ separator, number: -1, content: { bytes, start: 0, end } }], 0))
+        separator = copyOf(separatorBetween(separatorAt(bytes, last), separatorAt(entry.bytes, start)))
+        end = 0
+      }
+      if (size > bytes.length) bytes = new Uint8Array(size)
+      copyBytes(entry.bytes, start, entry.end, bytes, end)
+      last = end
+      end += size
+      this.count++
+    }
+    this.content = { bytes, start: 0, end }
+    if (children.length > 0) {
+      this.content = joined([...children, ...this.#stored([{ separator, number: -1, content: this.content }], 0)])
+      this.level = 1
+    }
+    this.#fitTop()
+  }
+
+  /** The tree gets more levels while its top is too large, and fewer while its only child would do. */
+  #fitTop(): void {
     while (lengthOf(this.content) > MAX_TOP_BYTES) {
       const piece = { separator: EMPTY, number: -1, content: this.content }
       this.content = joined(this.#stored([piece], this.level))
@@ -188,19 +227,17 @@ export class Tree implements Top {
     return place >= 0
   }
 
-  /** A copy of all entries, one after the other. */
-  whole(): Span {
-    // With a second part it is never the first one itself.
-    const leaves = [EMPTY]
-    this.#gather(this.content, this.level, leaves)
-    return joined(leaves)
+  /** Those that it has now. They stay as they are until the command ends, also if it removes all of them at once. */
+  leaves(): Generator<Span, undefined> {
+    return this.#leavesOf(this.content, this.level)
   }
 
-  #gather({ bytes, start, end }: Span, level: number, leaves: Span[]): void {
+  *#leavesOf(node: Span, level: number): Generator<Span, undefined> {
+    const { bytes, start, end } = node
     if (level === 0) {
       this.#pages.walkedBytes += end - start
-      leaves.push({ bytes, start, end })
-    } else for (const number of childrenOf(bytes, start, end)) this.#gather(this.#load(number), level - 1, leaves)
+      yield node
+    } else for (const number of childrenOf(bytes, start, end)) yield* this.#leavesOf(this.#load(number), level - 1)
   }
 
   /** The leaf with a place. */
@@ -414,7 +451,8 @@ export class Tree implements Top {
     let count = 0
     for (let at = start; at < end; ) {
       const next = level === 0 ? afterEntry(bytes, at, this.#isKeyed) : afterChild(bytes, at)
-      if (at > first && (at - first >= enough || next - first > MAX_BYTES)) {
+      const leavesEnough = level === 0 ? at > first : last > first && next < end
+      if (leavesEnough && (at - first >= enough || next - first > MAX_BYTES)) {
         parts.push({ end: at, last, count })
         first = at
         count = 0
@@ -428,16 +466,19 @@ export class Tree implements Top {
     return parts
   }
 
-  /** Between the entry at `before` and the next one, at `start`: no longer than it must be. */
+  /** Between the entry at `before` and the next one, at `start`. */
   #separator(bytes: Uint8Array, before: number, start: number, level: number): Span {
     if (!this.#isKeyed) return EMPTY
     const high = separatorAt(bytes, start)
-    if (level > 0) return high
-    const low = separatorAt(bytes, before)
-    let length = 0
-    while (length < lengthOf(low) && bytes[low.start + length] === bytes[high.start + length]) length++
-    return { bytes, start: high.start, end: high.start + length + 1 }
+    return level > 0 ? high : separatorBetween(separatorAt(bytes, before), high)
   }
+}
+
+/** Of two keys: no longer than it must be. */
+function separatorBetween(low: Span, { bytes, start }: Span): Span {
+  let length = 0
+  while (length < lengthOf(low) && low.bytes[low.start + length] === bytes[start + length]) length++
+  return { bytes, start, end: start + length + 1 }
 }
 
 /** Of the entry at `at`: its separator, or its key, as both begin alike. */
