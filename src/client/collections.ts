@@ -15,6 +15,8 @@ type Reply = number | string | null | readonly Reply[]
 /** The codes for the first words of refusals. */
 const CODES: { readonly [word: string]: ErrorCode } = { WRONGTYPE: ErrorCode.wrongType, TRYAGAIN: ErrorCode.clock }
 
+const OTHER_TYPE = 'the key has a string, or a collection of another type: `epaxos keys KEY --values` shows which'
+
 /**
  * The collections of Redis, which clients of Redis see, too. All texts are UTF-8. Every method is one atomic command,
  * and rejects as those of the client do; with code `wrong_type` if the key has something else.
@@ -237,7 +239,7 @@ class ReplyReader {
     if (kind === '_') return null
     if (kind === '-') {
       const code = CODES[line.split(' ')[0] as string] ?? ErrorCode.badCommand
-      throw new CommandError(code, 'refused', line.replace(/^[A-Z]+ /, ''))
+      throw new CommandError(code, 'refused', code === ErrorCode.wrongType ? OTHER_TYPE : line.replace(/^[A-Z]+ /, ''))
     }
     const count = Number(line)
     if (kind === '$') {

@@ -12,6 +12,9 @@ const COLLECTIONS = {
   stream: [Stream, 'entries'],
 } as const
 
+/** What the library takes besides strings. JSON has none. */
+const OR_BYTES = ' or a Uint8Array'
+
 type Methods = Readonly<Record<string, (...args: unknown[]) => Promise<unknown>>>
 
 /** Calls a method of a collection, as the library has it; the body has its arguments. */
@@ -42,7 +45,8 @@ export function callCollection({ type, key, method }: CollectionTarget, call: Ca
       if (!(error instanceof EpaxosError)) reply.fail(malformed(`${method} takes other arguments, or fewer`))
       // It has taken an element that is no UTF-8.
       else if (hasWritten && !(error instanceof CommandError)) reply.unknown(error.code, error.message)
-      else reply.fail(error)
+      else if (!error.message.includes(OR_BYTES)) reply.fail(error)
+      else reply.fail(new EpaxosError(error.code, error.message.replace(OR_BYTES, '')))
     }
   }
   if (method === null) void run([])

@@ -54,6 +54,8 @@ test('what is wrong has its code, and changes nothing', async () => {
   assert.is(await answerTo('POST', '/list/kept/push', '"a"'), '400 malformed')
   assert.is(await post('/list/kept/push?consistency=stale', 'a'), '400 malformed')
   assert.is(await post('/list/kept/push', {}), '400 bad_command')
+  const refusal = await fetch(`${replicas.url(0)}/list/kept/push`, { method: 'POST', body: '[{}]' })
+  assert.match(await refusal.text(), 'is a string, not object')
   assert.is(await post('/hash/other/set', null), '400 malformed')
   assert.is(await answerTo('POST', '/list/kept/push', JSON.stringify(Array(1_000_000).fill(1))), '400 malformed')
   assert.equal(await get('/list/kept'), ['a'])
