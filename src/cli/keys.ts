@@ -98,8 +98,23 @@ const cas = keyCommand({
   unmet: /^200 \{"succeeded":false,/,
 })
 
+const call = keyCommand({
+  name: 'call',
+  args: ['<NAME>', '[ARGUMENT...]'],
+  summary: 'Calls a command of your own jsonMachine, and prints its answer as JSON.',
+  flags: askingFlags,
+  examples: [
+    ['epaxos call reserve 12A Ada', 'an argument that is no JSON is a text'],
+    [`epaxos call order 7 '"7"' '{"tea": 2}'`, 'a number, a text, and an object'],
+  ],
+  request: (target, [name = '', ...args]) =>
+    ask(target, 'POST', `/call/${encodeURIComponent(name)}`, `[${args.map(asJson).join()}]`),
+  done: /^200 /,
+  prints: () => '\n',
+})
+
 /** Each is one request. */
-export const KEY_COMMANDS = [put, get, del, incr, cas]
+export const KEY_COMMANDS = [put, get, del, incr, cas, call]
 
 export const keys = command(
   {
@@ -182,6 +197,15 @@ function keyCommand<F extends typeof askingFlags>(definition: KeyCommand<F>): Co
 function pathOf(key = ''): string {
   if (key === '') throw wrong('a key has at least 1 byte')
   return `/kv/${encodeURIComponent(key)}`
+}
+
+function asJson(argument: string): string {
+  try {
+    JSON.parse(argument)
+    return argument
+  } catch {
+    return JSON.stringify(argument)
+  }
 }
 
 function checkedStep(step: string): string {

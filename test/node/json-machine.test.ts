@@ -4,7 +4,7 @@ import * as assert from 'uvu/assert'
 import { connect } from '../../src/client/index.ts'
 import { agreedTime, type JsonCommands, jsonMachine, KeyValueStore, Replica, serveClients } from '../../src/index.ts'
 import { ask } from '../http/ask.ts'
-import { withFolder } from '../support/cli.ts'
+import { runCli, withFolder } from '../support/cli.ts'
 import { freePorts } from '../support/ports.ts'
 import { rejects } from '../support/throws.ts'
 import { until } from '../support/until.ts'
@@ -101,6 +101,19 @@ test('anybody calls them over HTTP', async () => {
   assert.equal(await post('reserve', '["13A", "Ada"]'), [409, 'command_failed'])
   assert.equal(await post('free', '["12A"]'), [400, 'bad_command'])
   for (const bad of ['{"seat": "12A"}', '"12A"', '12A']) assert.equal(await post('holder', bad), [400, 'malformed'])
+  await db.close()
+  await server.close()
+})
+
+test('and from the command line, where what is no JSON is a text', async () => {
+  const db = await alone(jsonMachine({ echo: { keys: () => [], read: (_, ...args: unknown[]) => args } }))
+  const server = await serveClients(db, { host: '127.0.0.1', port: 0 })
+  await db.ready()
+  const call = (...args: string[]) => runCli(['call', ...args, '--url', `http://127.0.0.1:${server.port}`])
+  const [echoed, unknown] = await Promise.all([call('echo', '12A', '7', '"7"', '{"a": [1]}', '1,2', ''), call('other')])
+  assert.equal([echoed.code, echoed.stdout], [0, '["12A",7,"7",{"a":[1]},"1,2",""]\n'])
+  assert.equal([unknown.code, unknown.stdout], [2, ''])
+  assert.match(unknown.stderr, '(bad_command)')
   await db.close()
   await server.close()
 })
