@@ -86,10 +86,17 @@ export function compareBytes(
   return aEnd - aStart - (bEnd - bStart)
 }
 
+/** So many characters are made at once: one by one, a long text takes twenty times as long. */
+const LONG_TEXT = 1024
+
 /** The bytes as a string of one character per byte: a key for a Map. */
 export function latin1(bytes: Uint8Array, start = 0, end = bytes.length): string {
   let text = ''
-  for (let i = start; i < end; i++) text += String.fromCharCode(bytes[i] as number)
+  let i = start
+  for (; end - i >= LONG_TEXT; i += LONG_TEXT) {
+    text += String.fromCharCode.apply(null, bytes.subarray(i, i + LONG_TEXT) as never)
+  }
+  for (; i < end; i++) text += String.fromCharCode(bytes[i] as number)
   return text
 }
 

@@ -93,6 +93,23 @@ test('entries of a stream keep the order of their ids, however many bytes their 
   }
 })
 
+test('a group reads a stream that is named twice as one, and each entry once', () => {
+  const alone = new Alone()
+  for (let i = 1; i <= 200; i++) alone.ask(['xadd', 's', `${i}-0`, 'f', 'v'])
+  alone.ask(['xgroup', 'create', 's', 'g', '0'])
+  const read = (...words: string[]) => String(alone.ask(['xreadgroup', 'group', 'g', 'c', ...words])).match(/\d+-0/g)
+  assert.is(new Set(read('count', '50', 'streams', 's', 's', '>', '>')).size, 100)
+  assert.is(read('streams', 's', 's', '0', '>')?.length, 200)
+  assert.is(String(alone.ask(['xack', 's', 'g', ...Array.from({ length: 200 }, (_, i) => `${i + 1}-0`)])), ':200\r\n')
+})
+
+test('a field ends whose deadline is the very first moment', () => {
+  const alone = new Alone()
+  alone.ask(['hset', 'h', 'f', 'v'])
+  alone.ask(['hgetex', 'h', 'pxat', '0', 'fields', '1', 'f'])
+  assert.is(String(alone.ask(['exists', 'h'])), ':0\r\n')
+})
+
 test('a key that is too long is refused wherever it stands', () => {
   const command = collectionCommand('lmove', ['a', 'b'.repeat(1000)], ['LEFT', 'LEFT'])
   const at = Buffer.from(command).indexOf('b'.repeat(1000))

@@ -2,7 +2,7 @@ import type { ResultBuffer } from '../../execution/result-buffer.ts'
 import { type CollectionCommand, readCollectionCommand } from '../collection-command.ts'
 import { type Item, Outcome, tell } from '../command-results.ts'
 import type { Table } from '../table.ts'
-import { Answer } from './answer.ts'
+import { Answer, TooMuch } from './answer.ts'
 import { FIELD_LIFETIMES } from './field-lifetimes.ts'
 import { HASHES } from './hash.ts'
 import { KEYS } from './keys.ts'
@@ -38,6 +38,18 @@ const OPERATIONS: ReadonlyMap<string, Operation> = new Map(
 )
 
 const answer = new Answer()
+
+/**
+ * Each argument of a command may make it walk over a whole collection, or answer a long value: all replicas would work
+ * for hours, or run out of memory, and again after a restart. So one with more arguments than these has limits, and is
+ * taken back if it comes to one; so has one that stores what it makes of other keys. The others take a small multiple
+ * of what is there, and are faster without that.
+ */
+const FEW_ARGUMENTS = 16
+
+/** Of such a command, and of all that only read: some seconds, and twice the answer that a client is given. */
+const MAX_WALKED_BYTES = 256 << 20
+const MAX_ANSWER_BYTES = 16 << 20
 
 /** The keys and the other arguments without which a command would throw, at every replica. Others need one key. */
 const LEAST: ReadonlyMap<string, readonly [keys: number, args: number]> = new Map(
@@ -82,17 +94,38 @@ export function applyCollection(table: Table, item: Item, result: ResultBuffer):
   const command = readCollectionCommand(bytes, keyEnd, end)
   const operation = operationOf(command)
   if (command === null || operation === undefined) return tell(Outcome.invalid, result)
-  answer.begin(command.version)
   scratch.clear()
   const keys = [bytes.subarray(keyStart, keyEnd), ...command.others]
-  try {
-    operation.run(new Work(table, table.annex as Pages, command, keys, answer))
-  } catch (error) {
-    if (!(error instanceof Refused)) throw error
-    answer.begin(command.version)
-    answer.error(error.message)
-  }
+  const pages = table.annex as Pages
+  const work = new Work(table, pages, command, keys, answer)
+  const mayMultiply = keys.length + command.args.length > FEW_ARGUMENTS || command.name.endsWith('store')
+  if (operation.writes === 0) runLimited(operation, work, command.version, pages)
+  else if (mayMultiply) table.attempt(() => runLimited(operation, work, command.version, pages))
+  else run(operation, work, command.version)
   result.u8(Outcome.done)
   result.bytes(answer.written)
   return Outcome.done
+}
+
+/** Returns whether it was done; otherwise the answer says why not. */
+function run(operation: Operation, work: Work, version: 2 | 3, mostAnswerBytes?: number): boolean {
+  answer.begin(version, mostAnswerBytes)
+  try {
+    operation.run(work)
+    return true
+  } catch (error) {
+    if (!(error instanceof Refused || error instanceof TooMuch)) throw error
+    answer.begin(version)
+    answer.error(error instanceof TooMuch ? `ERR ${error.message}: nothing was changed` : error.message)
+    return false
+  }
+}
+
+function runLimited(operation: Operation, work: Work, version: 2 | 3, pages: Pages): boolean {
+  pages.mostWalkedBytes = pages.walkedBytes + MAX_WALKED_BYTES
+  try {
+    return run(operation, work, version, MAX_ANSWER_BYTES)
+  } finally {
+    pages.mostWalkedBytes = Number.POSITIVE_INFINITY
+  }
 }

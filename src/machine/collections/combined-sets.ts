@@ -1,7 +1,7 @@
 import { compareBytes, latin1 } from '../../execution/bytes.ts'
 import { memberKey, memberOf } from './members.ts'
 import { scoreAt } from './scores.ts'
-import { Refused, SYNTAX, type Work } from './work.ts'
+import { ELEMENT_BYTES, Refused, SYNTAX, type Work } from './work.ts'
 
 /** A member with its score. */
 export interface Scored {
@@ -45,6 +45,7 @@ export function combined(work: Work, keys: readonly Uint8Array[], first: number,
   if (how !== 'difference') sources.sort((a, b) => (a.set?.count ?? 0) - (b.set?.count ?? 0))
   const scored = new Map<string, Scored>()
   for (const { set, weight } of how === 'union' ? sources : sources.slice(0, 1)) {
+    work.spend(ELEMENT_BYTES * (set?.count ?? 0))
     for (const entry of set?.elements.entries() ?? []) {
       const member = memberOf(entry)
       const name = latin1(member)
@@ -54,6 +55,7 @@ export function combined(work: Work, keys: readonly Uint8Array[], first: number,
     }
   }
   for (const [name, one] of how === 'union' ? [] : scored) {
+    work.spend((ELEMENT_BYTES + one.member.length) * (sources.length - 1))
     const key = memberKey(one.member)
     let { score } = one
     const isIn = sources.slice(1).map(({ set, weight }) => {

@@ -29,6 +29,16 @@ export interface Pending {
 
 export const UNKNOWN = -1
 
+/** The names of its group and its consumer are kept with each entry that is pending. */
+const MAX_NAME_BYTES = 256
+
+/** Of a group or a consumer that may be new. Throws a {@link Refused} if it is too long. */
+export function newName({ args }: Work, at: number): Uint8Array {
+  const name = args[at] as Uint8Array
+  if (name.length <= MAX_NAME_BYTES) return name
+  throw new Refused(`ERR the name of a group or a consumer has at most ${MAX_NAME_BYTES} bytes`)
+}
+
 export function prefixOf(group: Uint8Array): Uint8Array {
   const prefix = new Uint8Array(4 + group.length)
   writeU32(prefix, 0, group.length)
@@ -175,7 +185,7 @@ export class Group {
     }
     const value = new Uint8Array(12 + consumer.length)
     writeU64(value, 0, deliveredMs)
-    writeU32(value, 8, deliveries)
+    writeU32(value, 8, Math.min(deliveries, 0xffff_ffff))
     value.set(consumer, 12)
     const key = joined(this.#prefix, id)
     this.#pending.put(key, entryOf(key, value))

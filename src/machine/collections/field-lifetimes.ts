@@ -110,7 +110,8 @@ export function fieldOptions(work: Work, conditions: readonly string[], stay: 'P
       return 1
     }
     if (at + 1 >= work.args.length) throw new Refused('ERR missing expire time')
-    deadlineMs = deadlineAt(work, at + 1, word.startsWith('EX') ? 1000 : 1, word.endsWith('AT'))
+    // 0 stands for never.
+    deadlineMs = Math.max(1, deadlineAt(work, at + 1, word.startsWith('EX') ? 1000 : 1, word.endsWith('AT')))
     return 2
   }
   const found = optionsOf(work, 0, {

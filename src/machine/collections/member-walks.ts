@@ -71,9 +71,11 @@ class Merged implements Walk {
 
 /** The members of a set that all the others have; or those that none of them has. */
 export function filtered(set: Collection, others: readonly Collection[], isIn: boolean): Walk {
-  const finders = others.map((other) =>
-    set.count * MUCH_LARGER < other.count ? ({ key }: Entry) => other.elements.find(key) >= 0 : finder(other),
-  )
+  const isLarge = ({ count }: Collection) => set.count * MUCH_LARGER < count
+  const small = others.filter((other) => !isLarge(other))
+  // Most members may be in none of many sets: these are walked over as one.
+  const finders = (isIn ? small.map((other) => new Members(other)) : [union(small)]).map(finder)
+  for (const { elements } of others.filter(isLarge)) finders.push(({ key }) => elements.find(key) >= 0)
   return chosen(set, (entry) => finders.every((has) => has(entry) === isIn))
 }
 
@@ -89,9 +91,8 @@ export function chosen(set: Collection, isWanted: (entry: Entry) => boolean): Wa
   }
 }
 
-/** Tells of ascending entries whether a set has them. */
-function finder(set: Collection): (entry: Entry) => boolean {
-  const members = new Members(set)
+/** Tells of ascending entries whether they are among the members. */
+function finder(members: Walk): (entry: Entry) => boolean {
   let next = members.next()
   return (entry) => {
     for (; next !== null; next = members.next()) {

@@ -76,6 +76,7 @@ export function scan(work: Work, tree: Tree | undefined, parts: number, write: (
         next = hash
         break
       }
+      work.spend(pattern?.length ?? 0)
       if (pattern === null || matches(pattern, memberOf(entry))) found.push(place)
       last = hash
       seen++

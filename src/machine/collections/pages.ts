@@ -4,6 +4,7 @@ import type { MachineImage } from '../../execution/machine.ts'
 import { assert } from '../../protocol/assert.ts'
 import type { Annex, Table } from '../table.ts'
 import { writeTable } from '../table-snapshot.ts'
+import { TooMuch } from './answer.ts'
 import { childrenOf } from './entries.ts'
 import { NAME_BYTES, nextLifetimeIn, readRoot } from './root.ts'
 
@@ -11,6 +12,9 @@ const KEY_BYTES = NAME_BYTES + 6
 
 /** Pages of ended collections that one command frees: some µs. */
 const FREED_PER_COMMAND = 32
+
+/** Such a page has long entries: a small change may write much. */
+const LARGE_BYTES = 4096
 
 /** Stands before a key, longer than the key of any page. Such an entry says when the next field of its hash ends. */
 export const TIMER_BYTES: number = KEY_BYTES + 1
@@ -41,6 +45,8 @@ export class Pages implements Annex {
   /** What {@link free} has yet to do. */
   ended: Ended[] = []
   walkedBytes = 0
+  /** Beyond this, {@link walk} throws. */
+  mostWalkedBytes: number = Number.POSITIVE_INFINITY
   /** Pages that were written while others had ended: as many of these go, and more, or they would fill the memory. */
   #puts = 0
   /** There was a field with a lifetime. */
@@ -54,6 +60,12 @@ export class Pages implements Annex {
     return this.table.size
   }
 
+  /** A command walks over so many bytes, or does what takes as long. Throws {@link TooMuch} beyond its limit. */
+  walk(bytes: number): void {
+    this.walkedBytes += bytes
+    if (this.walkedBytes > this.mostWalkedBytes) throw new TooMuch('the command is too much work')
+  }
+
   /** The record of a page. */
   find(name: Uint8Array, number: number): number {
     this.#name(name, number)
@@ -62,6 +74,7 @@ export class Pages implements Annex {
 
   /** The hash of the content is in `hashed` afterwards. */
   put(name: Uint8Array, number: number, content: Uint8Array, start: number, end: number): void {
+    if (end - start > LARGE_BYTES) this.walk(end - start)
     if (this.ended.length > 0) this.#puts++
     this.#name(name, number)
     this.table.put(this.#key, 0, KEY_BYTES, content, start, end, 0, 0, true)
@@ -73,7 +86,7 @@ export class Pages implements Annex {
     const record = this.find(from, number)
     const [bytes, start, end] = [records.bytes(record), records.valueStart(record), records.valueEnd(record)]
     this.put(to, number, bytes, start, end)
-    this.walkedBytes += end - start
+    this.walk(end - start)
     if (level > 0) for (const child of childrenOf(bytes, start, end)) this.copy(from, to, child, level - 1)
   }
 

@@ -23,7 +23,7 @@ export function scoreText(score: number): string {
   return `${mantissa}e${power}`
 }
 
-const NUMBER = /^[+-]?(\d+\.?\d*|\.\d+)(e[+-]?\d+)?$/i
+const NUMBER = /^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i
 const HEXADECIMAL = /^([+-]?)0x([\da-f]+)$/i
 const INFINITE = /^([+-]?)inf(inity)?$/i
 

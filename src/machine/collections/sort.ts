@@ -3,7 +3,7 @@ import { databaseOf, storedKey } from '../databases.ts'
 import { entryOf } from './entries.ts'
 import { memberKey, memberOf } from './members.ts'
 import { readScore, SCORE_BYTES } from './scores.ts'
-import { type Operations, Refused, reads, SYNTAX, type Work, WRONG_TYPE, writes } from './work.ts'
+import { ELEMENT_BYTES, type Operations, Refused, reads, SYNTAX, type Work, WRONG_TYPE, writes } from './work.ts'
 
 /** `SORT`, which looks up other keys, too, if its patterns have a star. */
 export const SORTING: Operations = {
@@ -112,6 +112,7 @@ function inOrder(work: Work, source: Uint8Array, elements: readonly Uint8Array[]
 
 /** What a pattern stands for: the value of the key, or of a field, in which the element is in the place of the star. */
 function valueFor(work: Work, source: Uint8Array, pattern: string, element: Uint8Array): Uint8Array | null {
+  work.spend(ELEMENT_BYTES + pattern.length + element.length)
   if (pattern === '#') return element
   const star = pattern.indexOf('*')
   if (star < 0) return null
@@ -121,7 +122,13 @@ function valueFor(work: Work, source: Uint8Array, pattern: string, element: Uint
   const name = fromLatin1(pattern.slice(0, star) + latin1(element) + pattern.slice(star + 1, end))
   const [database] = databaseOf(source)
   const found = work.other(storedKey(database, name))
-  if (!hasField) return found instanceof Uint8Array ? found.slice() : null
+  if (!hasField) return found instanceof Uint8Array ? copied(work, found) : null
   if (found === null || found instanceof Uint8Array || found.type !== 'hash') return null
-  return found.elements.get(memberKey(fromLatin1(pattern.slice(arrow + 2))))?.slice() ?? null
+  const value = found.elements.get(memberKey(fromLatin1(pattern.slice(arrow + 2))))
+  return value === null ? null : copied(work, value)
+}
+
+function copied(work: Work, value: Uint8Array): Uint8Array {
+  work.spend(value.length)
+  return value.slice()
 }

@@ -484,6 +484,10 @@ function random(work: Work): void {
   const set = work.find(work.keys[0], 'zset')
   if (set === null) return count === null ? out.nothing() : out.array(0)
   if (count === null) return writeMember(work, set.elements.at(work.random(set.count)))
-  const found = randomPlaces(work, count, set.count).map((place) => scoredOf(ranks(set).at(place)))
+  const found = randomPlaces(work, count, set.count).map((place) => {
+    const one = scoredOf(ranks(set).at(place))
+    work.spend(one.member.length)
+    return one
+  })
   answer(work, found, args.length === 2)
 }

@@ -28,9 +28,9 @@ class Scratch {
 
   /** Room for `size` bytes in {@link bytes}, from the returned place on. */
   reserve(size: number): number {
-    // What was made before stays in the array where it is.
+    // What was made before stays in the array where it is, as long as anybody needs it.
     if (this.#end + size > this.bytes.length) {
-      this.bytes = new Uint8Array(Math.max(2 * this.bytes.length, size))
+      this.bytes = new Uint8Array(Math.max(FIRST_BYTES, size))
       this.#end = 0
     }
     this.#end += size

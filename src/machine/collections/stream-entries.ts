@@ -1,6 +1,6 @@
 import { afterLength, type Entry, entryOf, readLength, sizeOfLength, writeLength } from './entries.ts'
 import { trimmed, trimOf } from './removed-entries.ts'
-import { Stream } from './stream.ts'
+import { MOST_ENTRIES, Stream } from './stream.ts'
 import { compareIds, endOf, FIRST_ID, type Id, idIn, idText, keyOf, newId, readId } from './stream-ids.ts'
 import { NO_INTEGER, type Operations, Refused, reads, SYNTAX, shown, type Work, writes } from './work.ts'
 
@@ -163,7 +163,7 @@ function setId(work: Work): void {
     throw new Refused('ERR The entries_added specified in XSETID is smaller than the target stream length')
   }
   stream.last = id
-  if (added !== null) stream.added = added
+  if (added !== null) stream.added = Math.min(added, MOST_ENTRIES)
   if (deleted !== null && compareIds(deleted, FIRST_ID) > 0) stream.deleted = deleted
   stream.save()
   work.out.ok()

@@ -6,14 +6,15 @@ import {
   groupOf,
   NO_KEY,
   nameOf,
+  newName,
   placesWith,
   prefixOf,
   UNKNOWN,
 } from './consumer-group.ts'
-import { Stream } from './stream.ts'
+import { MOST_ENTRIES, Stream } from './stream.ts'
 import { readOptions, writeEntry, writeStreams } from './stream-entries.ts'
 import { compareIds, endOf, FIRST_ID, type Id, idIn, idText, LAST_ID, neighbour, readId } from './stream-ids.ts'
-import { type Operations, Refused, reads, SYNTAX, type Work, writes } from './work.ts'
+import { ELEMENT_BYTES, type Operations, Refused, reads, SYNTAX, type Work, writes } from './work.ts'
 
 const ALL = Number.POSITIVE_INFINITY
 
@@ -48,7 +49,7 @@ export const STREAM_GROUPS: Operations = {
     const { stream, group } = groupOf(work)
     const isNew = group.consumer(work.args[1] as Uint8Array) === null
     if (isNew) {
-      group.saveConsumer({ name: work.args[1] as Uint8Array, seenMs: work.nowMs, activeMs: 0 })
+      group.saveConsumer({ name: newName(work, 1), seenMs: work.nowMs, activeMs: 0 })
       stream.save()
     }
     work.out.integer(isNew ? 1 : 0)
@@ -91,7 +92,7 @@ function readCount(work: Work, first: number): number {
   for (let at = first; at < work.args.length; at++) {
     const option = work.word(at)
     if (option === 'ENTRIESREAD' && at + 1 < work.args.length) {
-      read = work.count(++at, UNKNOWN, 'ERR value for ENTRIESREAD must be positive or -1')
+      read = Math.min(work.count(++at, UNKNOWN, 'ERR value for ENTRIESREAD must be positive or -1'), MOST_ENTRIES)
     } else if (option !== 'MKSTREAM') throw new Refused(SYNTAX)
   }
   return read
@@ -103,7 +104,7 @@ function create(work: Work): void {
   const found = work.find(work.keys[0], 'stream')
   if (found === null && !makes) throw new Refused(NO_KEY)
   const stream = new Stream(found ?? work.make(work.keys[0] as Uint8Array, 'stream'))
-  const name = work.args[0] as Uint8Array
+  const name = newName(work, 0)
   const last = positionOf(work, stream, 1)
   if (stream.collection.tree(1).find(name) >= 0) {
     throw new Refused('BUSYGROUP Consumer Group name already exists')
@@ -115,10 +116,13 @@ function create(work: Work): void {
 
 function read(work: Work): void {
   if (work.word(0) !== 'GROUP') throw new Refused(SYNTAX)
-  const [, name, consumerName] = work.args as [Uint8Array, Uint8Array, Uint8Array]
   const { count, isSilent, ids } = readOptions(work, 3)
+  const [name, consumerName] = [work.args[1] as Uint8Array, newName(work, 2)]
+  // A key may be named twice: each would write the stream as it has found it.
+  const byKey = new Map<string, Group | null>()
   const groups = work.keys.map((key, at) => {
-    const { group } = findGroup(work, key, name)
+    const group = byKey.get(latin1(key)) ?? findGroup(work, key, name).group
+    byKey.set(latin1(key), group)
     if (group !== null) return group
     throw new Refused(
       `NOGROUP No such key '${nameOf(work, at)}' or consumer group '${latin1(name)}' in XREADGROUP with GROUP option`,
@@ -130,26 +134,23 @@ function read(work: Work): void {
     const start = starts[at] as Id | null
     const present = group.consumer(consumerName) ?? { name: consumerName, activeMs: 0 }
     group.saveConsumer({ ...present, seenMs: work.nowMs })
-    const write = start === null ? deliverNew(work, group, consumerName, count, isSilent) : null
+    const found =
+      start === null
+        ? deliverNew(work, group, consumerName, count, isSilent)
+        : gotBefore(group, consumerName, start, count)
+    work.spend(ELEMENT_BYTES * found.length)
     group.stream.save()
-    if (start !== null) return { key, write: () => writeAgain(work, group, consumerName, start, count) }
-    return write === null ? [] : { key, write }
+    return start === null && found.length === 0 ? [] : { key, write: () => writeEntries(work, group.stream, found) }
   })
   writeStreams(work, streams)
 }
 
-/** Gives the next entries to a consumer; null if there are none, otherwise what writes them. */
-function deliverNew(
-  work: Work,
-  group: Group,
-  consumer: Uint8Array,
-  most: number,
-  isSilent: boolean,
-): (() => void) | null {
+/** Gives the next entries to a consumer, and returns their ids. */
+function deliverNew(work: Work, group: Group, consumer: Uint8Array, most: number, isSilent: boolean): Id[] {
   const { stream } = group
   const place = stream.placesOf(FIRST_ID, group.last)[1]
   const end = Math.min(stream.entries.count, place + most)
-  if (place >= end) return null
+  if (place >= end) return []
   const ids = Array.from(stream.entries.entries(place, end), idIn)
   for (const id of ids) {
     const counts = group.read !== UNKNOWN && !stream.lacksBehind(id)
@@ -159,13 +160,13 @@ function deliverNew(
   }
   group.save()
   group.saveConsumer({ ...(group.consumer(consumer) as Consumer), activeMs: work.nowMs })
-  return () => writeEntries(work, stream, ids)
+  return ids
 }
 
 /** What a consumer has got before, and not acknowledged. */
-function writeAgain(work: Work, group: Group, consumer: Uint8Array, behind: Id, most: number): void {
+function gotBefore(group: Group, consumer: Uint8Array, behind: Id, most: number): Id[] {
   const from = neighbour(behind)
-  writeEntries(work, group.stream, from === null ? [] : group.pendingOf(consumer, from, most).map(({ id }) => id))
+  return from === null ? [] : group.pendingOf(consumer, from, most).map(({ id }) => id)
 }
 
 /** Of one that was deleted only its id is left. */
@@ -235,7 +236,7 @@ function claimedGroup(work: Work): { readonly stream: Stream; readonly group: Gr
 
 /** The consumer that claims, who is there from now on. */
 function claimer(work: Work, group: Group): Uint8Array {
-  const name = work.args[1] as Uint8Array
+  const name = newName(work, 1)
   const present = group.consumer(name) ?? { name, activeMs: 0 }
   group.saveConsumer({ ...present, seenMs: work.nowMs })
   return name
@@ -260,11 +261,11 @@ function claim(work: Work): void {
     else if (option === 'LASTID' && at + 1 < args.length) last = readId(work.text(++at))
     else throw new Refused(`ERR Unrecognized XCLAIM option '${work.text(at)}'`)
   }
+  const consumer = claimer(work, group)
   if (last !== null && compareIds(last, group.last) > 0) {
     group.last = last
     group.save()
   }
-  const consumer = claimer(work, group)
   const claimed = ids.filter((id) => {
     const present = group.pending(id)
     const isThere = stream.has(id)

@@ -6,6 +6,9 @@ import type { Tree } from './tree.ts'
 /** What a stream keeps besides its entries: its last id, the highest that was deleted, and how many were added. */
 const EXTRA_BYTES = 2 * ID_BYTES + 8
 
+/** A client may say that so many were added, or read: counting on from there is still exact. */
+export const MOST_ENTRIES: number = 2 ** 52
+
 export class Stream {
   readonly collection: Collection
 

@@ -41,7 +41,8 @@ export const STRINGS: Operations = {
       throw new Refused(`ERR BITOP ${name} must be called with at least two source keys.`)
     }
     const values = sources.map((key) => work.string(key) ?? new Uint8Array(0))
-    const result = new Uint8Array(Math.max(...values.map(({ length }) => length)))
+    const result = new Uint8Array(values.reduce((most, { length }) => Math.max(most, length), 0))
+    work.spend(result.length * values.length)
     for (let at = 0; at < result.length; at++) result[at] = combine(values.map((value) => value[at] ?? 0))
     work.remove(target)
     if (result.length > 0) work.putString(target, result)
@@ -100,7 +101,7 @@ function bitfield(work: Work, isReadOnly: boolean): void {
   const present = work.string(key)
   let value = present ?? new Uint8Array(0)
   const isWritten = fields.some(({ kind }) => kind !== 'GET')
-  const end = Math.max(0, ...fields.map(({ kind, offset, bits }) => (kind === 'GET' ? 0 : offset + bits)))
+  const end = fields.reduce((end, { kind, offset, bits }) => (kind === 'GET' ? end : Math.max(end, offset + bits)), 0)
   if (end > 8 * MAX_BYTES) throw new Refused(TOO_LONG)
   if (isWritten) {
     const longer = new Uint8Array(Math.max(value.length, Math.ceil(end / 8)))

@@ -120,7 +120,7 @@ export class Tree implements Top {
     const { entry } = this
     for (let place = from; place < to; ) {
       const { bytes, start, end } = this.#leafOf(place)
-      this.#pages.walkedBytes += end - start
+      this.#pages.walk(end - start)
       let at = this.#skip(bytes, start, place - this.#first)
       for (; at < end && place < to; at = entry.end, place++) {
         entry.read(bytes, at, this.#isKeyed)
@@ -134,7 +134,7 @@ export class Tree implements Top {
     const { entry } = this
     for (let place = to - 1; place >= from; ) {
       const { bytes, start, end } = this.#leafOf(place)
-      this.#pages.walkedBytes += end - start
+      this.#pages.walk(end - start)
       const first = this.#first
       const starts: number[] = []
       for (let at = start; at < end; at = afterEntry(bytes, at, this.#isKeyed)) starts.push(at)
@@ -235,7 +235,7 @@ export class Tree implements Top {
   *#leavesOf(node: Span, level: number): Generator<Span, undefined> {
     const { bytes, start, end } = node
     if (level === 0) {
-      this.#pages.walkedBytes += end - start
+      this.#pages.walk(end - start)
       yield node
     } else for (const number of childrenOf(bytes, start, end)) yield* this.#leavesOf(this.#load(number), level - 1)
   }

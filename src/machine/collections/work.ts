@@ -17,6 +17,9 @@ export const NO_FLOAT = 'ERR value is not a valid float'
 export const WRONG_TYPE = 'WRONGTYPE Operation against a key holding the wrong kind of value'
 const NO_TIME = 'TRYAGAIN the replicas have not agreed on the time yet'
 
+/** To look an element up, or to keep it for later, takes as long as a walk over so many bytes. */
+export const ELEMENT_BYTES = 100
+
 const INTEGER = /^(0|-?[1-9]\d{0,18})$/
 
 /** One command at work: its keys and its other arguments, in the order in which they were sent. */
@@ -53,6 +56,11 @@ export class Work {
     const { nowMs } = this.#moment
     if (nowMs === 0) throw new Refused(NO_TIME)
     return nowMs
+  }
+
+  /** The command is about to do what takes as long as a walk over so many bytes: see `Pages.walk`. */
+  spend(bytes: number): void {
+    this.#pages.walk(bytes)
   }
 
   /** A whole number from 0 up to `below`, without that; the next one is another. */

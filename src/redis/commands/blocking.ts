@@ -128,7 +128,7 @@ function blockingRead(command: Command, call: Call): Plan {
 }
 
 function timeoutOf(call: Call, at: number): number {
-  const seconds = /^[+-]?(\d+\.?\d*|\.\d+)(e[+-]?\d+)?$/i.test(call.text(at)) ? Number(call.text(at)) : Number.NaN
+  const seconds = /^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i.test(call.text(at)) ? Number(call.text(at)) : Number.NaN
   if (!(Math.abs(seconds) < 2 ** 53 / 1000)) throw new Refusal('ERR timeout is not a float or out of range')
   if (seconds < 0) throw new Refusal('ERR timeout is negative')
   return Math.ceil(1000 * seconds)

@@ -1,0 +1,77 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { strayPages } from '../support/stray-pages.ts'
+import { Alone } from './alone.ts'
+
+/** Every replica executes a command, and again after a restart: none may take hours, or all memory. */
+const test = suite('commands that would cost too much')
+
+const LONG = 'm'.repeat(1_000_000)
+const WORK = '-ERR the command is too much work: nothing was changed\r\n'
+const ANSWER = '-ERR the answer is too large: nothing was changed\r\n'
+
+function times(count: number, words: (at: number) => readonly string[]): string[] {
+  return Array.from({ length: count }, (_, at) => words(at)).flat()
+}
+
+const numbers = times(3000, (at) => [String(at)])
+
+const CASES: readonly (readonly [what: string, before: readonly string[][], command: string[], answer: string])[] = [
+  [
+    'many small changes beside a long member',
+    [['zadd', 'k', '0', LONG]],
+    ['zadd', 'k', ...times(300, (at) => [`${at}`, 'x'])],
+    WORK,
+  ],
+  ['a long member, drawn again and again', [['sadd', 'k', LONG]], ['srandmember', 'k', '-1000'], ANSWER],
+  ['the same of a sorted set', [['zadd', 'k', '0', LONG]], ['zrandmember', 'k', '-1000'], WORK],
+  [
+    'fields that are taken, with more than an answer holds',
+    times(30, (at) => [String(at)]).map((field) => ['hset', 'k', field, LONG]),
+    ['hgetdel', 'k', 'fields', '30', ...times(30, (at) => [String(at)])],
+    ANSWER,
+  ],
+  [
+    'many patterns for each element',
+    [['rpush', 'k', ...numbers]],
+    ['sort', 'k', ...times(1000, () => ['get', '#']), 'store', 'k'],
+    WORK,
+  ],
+  ['many strings, combined bit by bit', [['set', 'k', LONG]], ['bitop', 'or', 'k', ...times(300, () => ['k'])], WORK],
+  [
+    'many sets to look each member up in',
+    [['sadd', 'k', LONG]],
+    ['zdiffstore', 'k', '300', 'k', ...times(299, () => ['none'])],
+    WORK,
+  ],
+  [
+    'a long score that is no number',
+    [],
+    ['zadd', 'k', `${'1'.repeat(1_000_000)}x`, 'm'],
+    '-ERR value is not a valid float\r\n',
+  ],
+  [
+    'a long name of a consumer',
+    [['xgroup', 'create', 'k', 'g', '0', 'mkstream']],
+    ['xclaim', 'k', 'g', 'c'.repeat(257), '0', '1-1', 'lastid', '5-5'],
+    '-ERR the name of a group or a consumer has at most 256 bytes\r\n',
+  ],
+]
+
+for (const [what, before, command, answer] of CASES) {
+  test(`are refused, and change nothing: ${what}`, () => {
+    const alone = new Alone()
+    for (const words of before) alone.ask(words)
+    const hash = alone.store.stateHash()
+    assert.is(String(alone.ask(command)).slice(0, 100), answer)
+    assert.is(alone.store.stateHash(), hash)
+    assert.is(strayPages(alone.store), 0)
+  })
+}
+
+test('are none that merely bring many elements', () => {
+  const pairs = times(20_000, (at) => [String((at * 7919) % 20_011), `member:${at}`])
+  assert.is(String(new Alone().ask(['zadd', 'k', ...pairs])), ':20000\r\n')
+})
+
+test.run()
