@@ -6,8 +6,8 @@ const LOCKS = { by: 'test', file: 'node/locks.test.ts' } as const
 /** Who knows the time goes on with its own clock, however long others are away. */
 const BY_ITSELF = {
   file: 'node/clients/agreed-time.ts',
-  from: '    if (this.#aheadMs === null || isInexact) return',
-  to: '    if (this.#aheadMs === null || (isInexact && nowMs < 0)) return',
+  from: '    if (isInexact) return',
+  to: '    if (isInexact && nowMs < 0) return',
 }
 
 /** Defects of keys that expire, and of the time on which the members agree. */

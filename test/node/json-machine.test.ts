@@ -106,7 +106,9 @@ test('anybody calls them over HTTP', async () => {
 })
 
 test('and from the command line, where what is no JSON is a text', async () => {
-  const db = await alone(jsonMachine({ echo: { keys: () => [], read: (_, ...args: unknown[]) => args } }))
+  const machine = jsonMachine({ echo: { keys: () => [], read: (_: unknown[], ...args: unknown[]) => args } })
+  const [port] = await freePorts(1)
+  const db = await Replica.open({ id: 0, peers: [`127.0.0.1:${port}`], durability: 'memory', machine })
   const server = await serveClients(db, { host: '127.0.0.1', port: 0 })
   await db.ready()
   const call = (...args: string[]) => runCli(['call', ...args, '--url', `http://127.0.0.1:${server.port}`])
