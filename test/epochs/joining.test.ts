@@ -35,6 +35,18 @@ async function crashAfterClosing(world: World, place: Replica, change: () => Pro
   await reached(world, () => place.ready, 'it is back')
 }
 
+test('a copy of a joiner is not let in once that is a member, not even by the one who gave it the state', async () => {
+  const world = await founded(3)
+  const [zero] = world.replicas as [Replica]
+  const newcomer = await joiner(world)
+  const copy = newcomer.copy()
+  assert.is(await settled(world, zero.change({ kind: 'add', address: newcomer.address })), null)
+  await reached(world, () => newcomer.ready, 'it takes part')
+  newcomer.runOn(copy)
+  await world.run(2000)
+  assert.is(world.failure, null, String(world.failure?.stack))
+})
+
 test('a change that is proposed between two epochs is refused, and keeps no later one waiting', async () => {
   const world = await founded(3)
   const [zero, one] = world.replicas as [Replica, Replica]

@@ -19,6 +19,7 @@ import type {
   TransportHandlers,
   Verdict,
 } from '../../transport/transport.ts'
+import { memberWith } from '../checkpoints/epoch-start.ts'
 import { Refusals } from '../identity/handshakes.ts'
 import type { Logger } from '../logger.ts'
 import type { Member } from '../member/member.ts'
@@ -164,8 +165,8 @@ export class EpochLinks {
       await this.#options.present.beginning
       if (this.#isOutdated(`${claim.clusterId} ${peer}`, as)) return 'row'
     }
-    const { identity, reconfiguration } = this.#options.present
-    const verdict = reconfiguration.expects(claim) ? 'yes' : await this.#judge(peer, claim, dialled)
+    const { identity } = this.#options.present
+    const verdict = this.#expects(claim) ? 'yes' : await this.#judge(peer, claim, dialled)
     if (verdict !== 'yes') return verdict
     if (claim.epoch > (identity.members?.epoch ?? claim.epoch)) this.#taken.add(peer)
     // Another one has become this member: links of the joiner would take the place of those of the member.
@@ -176,6 +177,13 @@ export class EpochLinks {
       this.#refusals.welcomed(peer)
     } else if (this.#isGuest(claim)) this.#options.transport.dial(peer, claim.address, as)
     return verdict
+  }
+
+  /** A joiner that this replica feeds. Once it is a member it is judged like all: it may be a copy from before. */
+  #expects(claim: Claim): boolean {
+    const { identity, leaving, reconfiguration } = this.#options.present
+    if (!reconfiguration.expects(claim)) return false
+    return leaving !== null || identity.members === null || memberWith(identity.members, claim.incarnation) === null
   }
 
   /**
