@@ -21,6 +21,8 @@ export class LifeWatch {
   readonly #handlers: LifeHandlers
   /** That of the present epoch, or the last one; null at a joiner. */
   #member: WatchedMember | null = null
+  /** When it had its last turn before it gave way to a later epoch. */
+  #followsMs = -1
   /** For an epoch that may begin. */
   #nextMember: WatchedMember | null = null
   /** Seen by {@link look}. */
@@ -127,6 +129,7 @@ export class LifeWatch {
 
   /** What shows nowhere else. */
   logged(message: string): void {
+    if (message === 'the members have changed: this replica follows') this.#followsMs = this.#world.time.now
     const what = LOGGED.get(message)
     if (what !== undefined) this.#world.counters.add(what)
   }
@@ -227,7 +230,7 @@ export class LifeWatch {
         sent: (to, messages, bytes, taken) => {
           const epoch = epochOf(bytes) as number
           // What the end of an epoch rests on is written all the same: there is room for that.
-          const isOver = this.#member?.executor?.closed === true
+          const isOver = this.#member?.executor?.closed === true || this.#followsMs === this.#world.time.now
           if (epoch !== GUEST_EPOCH && this.#life.space?.saysFull && !isOver) {
             throw new Violation('Space', `${id} takes part although its disk is full`)
           }

@@ -153,7 +153,10 @@ export class Life {
       logger: {
         ...SILENT,
         info: (_, message) => this.#watch.logged(message),
-        warn: (_, message) => handlers.warned(message),
+        warn: (_, message) => {
+          this.#watch.logged(message)
+          handlers.warned(message)
+        },
       },
       requestTimeoutMs: options.requestTimeoutMs,
       timing: options.timing,

@@ -122,6 +122,7 @@ export class Simulation {
     // Who must come to rest without the others is drawn before anybody knows who the members will be.
     const isLive = ({ id }: SimulatedReplica) => options.changes !== undefined || survivors.includes(id)
     for (const replica of replicas) this.#mend(replica, isLive(replica))
+    world.network.healAll()
     this.#upgrades.bringBack()
     await this.#untilAtRest(isLive)
     if (!replicas.every(isLive)) {
@@ -150,7 +151,7 @@ export class Simulation {
   }
 
   #mend(replica: SimulatedReplica, lives: boolean): void {
-    const { network, operator, replicas } = this.#world
+    const { operator } = this.#world
     replica.trap = null
     for (const { disk, checkpoints, space, undo } of replica.kept) {
       disk.full = false
@@ -167,7 +168,6 @@ export class Simulation {
     replica.away = false
     replica.directory = operator.choose(replica)
     replica.excused.clear()
-    for (const other of replicas) if (other !== replica) network.heal(replica.memberId, other.memberId)
     if (!lives) return
     life?.process.resume()
     if (replica.mayComeBack) replica.start()

@@ -94,6 +94,10 @@ export class MemoryNetwork {
     for (const end of this.#ends.values()) end.releaseLink(from, to)
   }
 
+  healAll(): void {
+    for (const link of [...this.#cuts.keys()]) this.heal(...(link.split('>').map(Number) as [number, number]))
+  }
+
   /** The cut of the link; null if there is none. */
   cutBetween(from: number, to: number): Cut | null {
     return this.#cuts.get(`${from}>${to}`)?.cut ?? null
