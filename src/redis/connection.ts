@@ -79,8 +79,6 @@ export class Connection implements Wire {
   #heldGroup: Group | null = null
   #isInFlight = false
   #isWorking = false
-  /** The client has sent everything. */
-  #hasEnded = false
   #unsent: Buffer[] = []
   /** Replies of a group that is not answered as a whole: no message may come between them. */
   #begun: Buffer[] = []
@@ -108,11 +106,12 @@ export class Connection implements Wire {
     })
     socket.on('drain', () => this.#go())
     socket.on('end', () => {
-      this.#hasEnded = true
+      this.session.hasEnded = true
       this.session.endWait?.('gone')
       this.#go()
     })
     socket.once('close', () => {
+      this.session.hasEnded = true
       this.session.endWait?.('gone')
       this.#isSilent(false)
     })
@@ -233,7 +232,7 @@ export class Connection implements Wire {
   #read(): void {
     const isUnread = this.#socket.writableLength >= MAX_UNREAD_BYTES
     const isIdle = !this.#isInFlight && !isUnread
-    if (isIdle && this.#hasEnded) {
+    if (isIdle && this.session.hasEnded) {
       // What was answered a moment ago leaves first.
       this.session.isOver = true
       if (this.#unsent.length === 0) this.leave()

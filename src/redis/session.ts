@@ -54,6 +54,8 @@ export class Session {
   watched: Watched | null = null
   /** The client says good-bye: what it sends now is not read. */
   isOver = false
+  /** The client has ended its side. What it has sent before is still done, but it waits for nothing. */
+  hasEnded = false
   /** The client waits for elements: ends that. */
   endWait: ((why: Woken) => void) | null = null
   lastMs = performance.now()

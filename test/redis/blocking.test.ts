@@ -92,6 +92,15 @@ test('a client that ends its side while it waits hears nothing, as from Redis', 
   assert.is(await other.ask('exists behind'), ':0')
 })
 
+test('one that has ended its side before its wait begins does not stay, and takes no later element', async () => {
+  const socket = connect((servers[1] as RedisServer).port, '127.0.0.1')
+  // What stands in front takes several turns.
+  socket.end(`${'incr before\r\ninfo clients\r\n'.repeat(5)}blpop ended 0\r\n`)
+  assert.match(await Promise.race([text(socket), pause(5000, 'it stays', { ref: false })]), ':5\r\n')
+  assert.is(await clientOf(1).ask('rpush ended job'), ':1')
+  assert.is(await clientOf(1).ask('llen ended'), ':1')
+})
+
 test('a wait whose time is over before what stands in front of it is done ends, too', async () => {
   const client = clientOf(1)
   const long = 'eval "for i = 1, 300000 do end return 1" 0\r\n'

@@ -162,6 +162,7 @@ class Wait implements Waiter {
     const { port, session } = this.#call
     port.waiters.enter(this)
     session.endWait = (why) => this.woken(why)
+    if (session.hasEnded) this.woken('gone')
     const isThere = this.type === 'stream' || this.keys.some((key) => port.replica.keys?.has(key) !== false)
     return isThere ? this.#asking : this.#waiting
   }
