@@ -172,6 +172,10 @@ test('start after a crash between the checkpoint of an epoch and its beginning',
   await run(1163633518, fresh)
 })
 
+test('take in a replica that has much to catch up on, although its entries overtake each other', async () => {
+  await run(8740374, new Campaign([wasmEngine], 3000, (options) => withUpgrades(withAll(options))))
+})
+
 test('take the same way from the same seed, with either engine', async () => {
   for (const seed of some('seeds of the simulator', [3, 11, 26], 1)) {
     const options = drawOptions(seed, DURATION_MS)

@@ -14,7 +14,7 @@ import type { ExecutionListener } from '../member/member-options.ts'
 const NEAR_BATCHES = 256
 
 /** Batches that were sent and are not applied yet, and bytes that the link has not sent: what may wait on the way. */
-const WINDOW_BATCHES = 1024
+export const WINDOW_BATCHES = 1024
 const LINK_BYTES = 1 << 20
 
 /** Beyond this the joiner is too slow for what is written meanwhile. */

@@ -7,6 +7,7 @@ import { type LogAsk, type LogEnd, type LogEntry, MessageType, type NotYet } fro
 import type { CheckpointReader } from '../../storage/checkpoints.ts'
 import { inSlices, turnBudget } from '../checkpoints/slices.ts'
 import type { Clock } from '../clock.ts'
+import { WINDOW_BATCHES } from './joiner-feed.ts'
 
 /** It asks so often where nothing comes, or something is missing, and waits so long for a feed that is gone. */
 const ASK_MS = 250
@@ -42,6 +43,8 @@ export class JoiningState {
   readonly #budget: Budget
   /** What has come, in order, from the next place on. */
   readonly #queue: (LogEntry | LogEnd)[] = []
+  /** What has come behind a gap, by place: the feed sends again only four times a second. */
+  readonly #early = new Map<number, LogEntry | LogEnd>()
   #applied = 0
   #isApplying = false
   #isInBatch = false
@@ -87,8 +90,14 @@ export class JoiningState {
     if (message.type === MessageType.notYet) return this.#lose()
     const next = this.#applied + this.#queue.length
     if (message.checkpoint !== this.#checkpoint || message.place < next) return
-    if (message.place > next) return this.#askForGap()
-    this.#queue.push(message)
+    if (message.place > next) {
+      if (message.place <= next + WINDOW_BATCHES) this.#early.set(message.place, message)
+      return this.#askForGap()
+    }
+    for (let one: typeof message | undefined = message; one !== undefined; one = this.#early.get(one.place + 1)) {
+      this.#early.delete(one.place)
+      this.#queue.push(one)
+    }
     this.#goOnSoon()
   }
 
