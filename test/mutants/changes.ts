@@ -232,8 +232,8 @@ export const CHANGES: readonly Mutant[] = [
     patches: [
       {
         file: 'node/epochs/joining-state.ts',
-        from: '    if (message.place > next) return',
-        to: '    if (message.place > next && message.type !== MessageType.logEnd) return',
+        from: '    if (message.place > next) {',
+        to: '    if (message.place > next && message.type !== MessageType.logEnd) {',
       },
     ],
     hunter: { by: 'simulator', variant: 'changes' },
