@@ -86,7 +86,7 @@ export function compareBytes(
   return aEnd - aStart - (bEnd - bStart)
 }
 
-/** So many characters are made at once: one by one, a long text takes twenty times as long. */
+/** So many characters are made at once: one by one, a long text is slow. */
 const LONG_TEXT = 1024
 
 /** The bytes as a string of one character per byte: a key for a Map. */

@@ -451,8 +451,8 @@ export class Tree implements Top {
     let count = 0
     for (let at = start; at < end; ) {
       const next = level === 0 ? afterEntry(bytes, at, this.#isKeyed) : afterChild(bytes, at)
-      const leavesEnough = level === 0 ? at > first : last > first && next < end
-      if (leavesEnough && (at - first >= enough || next - first > MAX_BYTES)) {
+      const mayDivide = level === 0 ? at > first : last > first && next < end
+      if (mayDivide && (at - first >= enough || next - first > MAX_BYTES)) {
         parts.push({ end: at, last, count })
         first = at
         count = 0
