@@ -22,8 +22,11 @@ function links(): EpochLinks {
   } as unknown as EpochLinksOptions)
 }
 
-const joiner = { id: 2, epoch: 0, replicas: 0, founded: false, clusterId: null, address: memberAddress(4) }
-const member = { id: 2, epoch: 1, replicas: 3, founded: true, clusterId: 'c', address: memberAddress(5) }
+/** Where a replica that calls itself replica 2 is, and which directory it has. */
+const machine = (number: number) => ({ address: memberAddress(number), incarnation: new Uint8Array(16).fill(number) })
+
+const joiner = { id: 2, epoch: 0, replicas: 0, founded: false, clusterId: null, ...machine(4) }
+const member = { id: 2, epoch: 1, replicas: 3, founded: true, clusterId: 'c', ...machine(5) }
 
 test('a joiner whose id another replica has got in a later epoch does not take the links of that one', async () => {
   const { handlers } = links()
