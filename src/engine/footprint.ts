@@ -27,7 +27,13 @@ const SEED_HI = 0x5bd1e995
 export function hashKey(bytes: Uint8Array, start = 0, end = bytes.length): void {
   let lo = SEED_LO ^ (end - start)
   let hi = SEED_HI
-  for (let i = start; i < end; ) {
+  let i = start
+  if (end - start >= LONG_BYTES) {
+    i += mixWords(bytes.subarray(start, end), lo, hi)
+    lo = hashed.lo | 0
+    hi = hashed.hi | 0
+  }
+  while (i < end) {
     let word = bytes[i++] as number
     // Whole words first, then single bytes.
     if (i + 3 <= end) {
@@ -43,6 +49,32 @@ export function hashKey(bytes: Uint8Array, start = 0, end = bytes.length): void 
   }
   hashed.lo = finish(lo ^ (hi >>> 7))
   hashed.hi = finish(hi)
+}
+
+/** From so many bytes on it is faster to copy them to where they can be read as words. */
+const LONG_BYTES = 192
+const WORDS = new Int32Array(1024)
+const WORD_BYTES = new Uint8Array(WORDS.buffer)
+
+/** The steps of {@link hashKey} for all whole words, from these lanes on, into {@link hashed}; returns their bytes. */
+function mixWords(bytes: Uint8Array, firstLo: number, firstHi: number): number {
+  let [lo, hi] = [firstLo, firstHi]
+  for (let at = 0; at < bytes.length; at += WORD_BYTES.length) {
+    const part = bytes.length <= WORD_BYTES.length ? bytes : bytes.subarray(at, at + WORD_BYTES.length)
+    WORD_BYTES.set(part)
+    for (let i = 0, count = part.length >>> 2; i < count; i++) {
+      const word = WORDS[i] as number
+      let k = Math.imul(word, 0xcc9e2d51)
+      lo ^= (k << 15) | (k >>> 17)
+      lo = (Math.imul((lo << 13) | (lo >>> 19), 5) + 0xe6546b64) | 0
+      k = Math.imul(word, 0x1b873593)
+      hi ^= lo ^ ((k << 15) | (k >>> 17))
+      hi = (Math.imul((hi << 13) | (hi >>> 19), 5) + 0xe6546b64) | 0
+    }
+  }
+  hashed.lo = lo
+  hashed.hi = hi
+  return bytes.length & ~3
 }
 
 function finish(lane: number): number {
