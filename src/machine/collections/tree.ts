@@ -150,12 +150,9 @@ export class Tree implements Top {
     const count = entries.length
     if (from === to && count === 0) return
     const added = joined(entries)
-    if (this.level > 0 && to - from <= 1 && count <= 1 && this.#patch(from, to, added)) {
-      this.count += count - (to - from)
-      return
-    }
+    const isPatched = this.level > 0 && to - from <= 1 && count <= 1 && this.#patch(from, to, added)
     this.#edge = from === this.count ? 'last' : to === 0 ? 'first' : null
-    this.content = this.#changed(this.level, this.content, from, to, added)
+    if (!isPatched) this.content = this.#changed(this.level, this.content, from, to, added)
     this.count += count - (to - from)
     this.#fitTop()
   }
@@ -285,7 +282,7 @@ export class Tree implements Top {
     const ends: number[] = []
     let node = this.content
     let place = from
-    /** Where the entry of the child beside that child begins. */
+    /** Where the entry of the child beside that child begins; the end of the node if there is none. */
     let beside = -1
     for (let { level } = this; level > 0; level--) {
       const child = this.#childFor(node, place, added)
@@ -294,7 +291,6 @@ export class Tree implements Top {
       nodes.push(node)
       ends.push(childEnd)
       beside = this.#previous >= 0 ? this.#previous : childEnd
-      if (beside === node.end) return false
       const above = node
       node = this.#load(numberOf(above.bytes, childEnd))
       if (level > 1 && this.#joins(above, beside, lengthOf(node))) return false
@@ -361,12 +357,7 @@ export class Tree implements Top {
     }
     const [only] = pieces
     const beside = previous >= 0 ? previous : last
-    if (
-      only !== undefined &&
-      pieces.length === 1 &&
-      beside < end &&
-      this.#joins(node, beside, lengthOf(only.content))
-    ) {
+    if (only !== undefined && pieces.length === 1 && this.#joins(node, beside, lengthOf(only.content))) {
       const next = afterChild(bytes, beside)
       const number = numberOf(bytes, next)
       const piece = { separator: separatorAt(bytes, beside), number, content: copyOf(this.#load(number)) }
@@ -383,8 +374,9 @@ export class Tree implements Top {
   }
 
   /** Whether a child of so many bytes is joined with the one beside it, whose entry in the node begins at `beside`. */
-  #joins({ bytes }: Span, beside: number, size: number): boolean {
-    return size < FEW_BYTES && size + this.#sizeOf(numberOf(bytes, afterChild(bytes, beside))) <= JOINED_BYTES
+  #joins({ bytes, end }: Span, beside: number, size: number): boolean {
+    if (beside === end || size >= FEW_BYTES) return false
+    return size + this.#sizeOf(numberOf(bytes, afterChild(bytes, beside))) <= JOINED_BYTES
   }
 
   /** The entry of the child that gets what is added at the place `from`. Sets {@link #first} and {@link #previous}. */
