@@ -157,4 +157,37 @@ test('pages that nothing leads to are freed as fast as new ones come, also those
   assert.ok(store.pages < 3 * pages, `${store.pages} pages after scripts`)
 })
 
+/** Sends a line to a store of its own; the lines of the answer stand behind each other. */
+function client(): (line: string) => string {
+  const alone = new Alone()
+  return (line) => alone.ask(line.split(' ')).toString().replaceAll('\r\n', ' ').trim()
+}
+
+test('a stream is trimmed by no more entries than LIMIT allows', () => {
+  for (const way of ['', ' DELREF']) {
+    const ask = client()
+    for (let id = 1; id <= 20; id++) ask(`xadd s ${id} f v`)
+    assert.is(ask(`xtrim s MAXLEN ~ 5 LIMIT 3${way}`), ':3')
+    assert.is(ask(`xtrim s MINID ~ 15 LIMIT 4${way}`), ':4')
+    ask(`xadd s MAXLEN ~ 0 LIMIT 2${way} 21 f v`)
+    assert.is(ask('xlen s'), ':12')
+    assert.is(ask(`xtrim s MAXLEN ~ 5 LIMIT 0${way}`), ':7', '0 is no limit')
+  }
+})
+
+test('a count that a stream cannot keep is refused, and not cut off', () => {
+  const ask = client()
+  for (const line of ['xadd s 1 f v', 'xgroup create s g 0', 'xreadgroup group g c streams s >']) ask(line)
+  const counts = [
+    ['xclaim s g c 0 1 RETRYCOUNT', 2 ** 32 - 1, 'xpending s g - + 1'],
+    ['xsetid s 1 ENTRIESADDED', 2 ** 52, 'xinfo stream s'],
+    ['xgroup setid s g 1 ENTRIESREAD', 2 ** 52, 'xinfo groups s'],
+  ] as const
+  for (const [line, most, question] of counts) {
+    assert.is(ask(`${line} ${most + 1}`), `-ERR value is out of range, must be at most ${most}`)
+    ask(`${line} ${most}`)
+    assert.match(ask(question), `:${most}`)
+  }
+})
+
 test.run()

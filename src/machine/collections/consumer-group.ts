@@ -29,6 +29,9 @@ export interface Pending {
 
 export const UNKNOWN = -1
 
+/** Counting ends there. */
+export const MOST_DELIVERIES = 0xffff_ffff
+
 /** The names of its group and its consumer are kept with each entry that is pending. */
 const MAX_NAME_BYTES = 256
 
@@ -185,7 +188,7 @@ export class Group {
     }
     const value = new Uint8Array(12 + consumer.length)
     writeU64(value, 0, deliveredMs)
-    writeU32(value, 8, Math.min(deliveries, 0xffff_ffff))
+    writeU32(value, 8, Math.min(deliveries, MOST_DELIVERIES))
     value.set(consumer, 12)
     const key = joined(this.#prefix, id)
     this.#pending.put(key, entryOf(key, value))

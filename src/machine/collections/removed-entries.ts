@@ -118,6 +118,8 @@ export interface Trim {
   readonly way: Way
   /** It may leave more than it must. */
   readonly isRough: boolean
+  /** So many entries go at most. */
+  readonly limit: number
 }
 
 interface TrimOptions {
@@ -130,7 +132,7 @@ interface TrimOptions {
 
 /** The options in front: `MAXLEN` or `MINID`, with what belongs to it. Those of `XADD` end where its id stands. */
 export function trimOf(work: Work, isAdding: boolean): TrimOptions {
-  let [at, makes, sign, hasLimit] = [0, true, '', false]
+  let [at, makes, sign, limit] = [0, true, '', null as number | null]
   let kind: string | null = null
   let [most, least, way] = [ALL, null as Id | null, null as Way | null]
   for (; at < work.args.length; at++) {
@@ -149,23 +151,22 @@ export function trimOf(work: Work, isAdding: boolean): TrimOptions {
       else most = work.number(at)
       if (most < 0) throw new Refused('ERR The MAXLEN argument must be >= 0.')
     } else if (option === 'LIMIT' && hasMore) {
-      work.count(++at, 0, 'ERR The LIMIT argument must be >= 0.')
-      hasLimit = true
+      limit = work.count(++at, 0, 'ERR The LIMIT argument must be >= 0.')
     } else if (isAdding) break
     else throw new Refused(SYNTAX)
   }
-  if (hasLimit && sign !== '~') {
+  if (limit !== null && sign !== '~') {
     throw new Refused('ERR syntax error, LIMIT cannot be used without the special ~ option')
   }
-  const trim = kind === null ? null : { most, least, way: way ?? 'KEEPREF', isRough: sign === '~' }
+  const trim = kind === null ? null : { most, least, way: way ?? 'KEEPREF', isRough: sign === '~', limit: limit || ALL }
   return { trim, makes, end: at }
 }
 
 /** Removes the oldest entries; returns how many have gone. */
-export function trimmed(stream: Stream, { most, least, way, isRough }: Trim): number {
+export function trimmed(stream: Stream, { most, least, way, isRough, limit }: Trim): number {
   const { entries } = stream
   const { count } = entries
-  const end = least === null ? Math.max(0, count - most) : stream.placeOf(least)
+  const end = Math.min(limit, least === null ? Math.max(0, count - most) : stream.placeOf(least))
   if (way === 'KEEPREF') {
     stream.cut(end)
     return end

@@ -145,7 +145,7 @@ function setId(work: Work): void {
   let [added, deleted] = [null as number | null, null as Id | null]
   for (let at = 1; at < args.length; at += 2) {
     const option = work.word(at)
-    if (option === 'ENTRIESADDED') added = work.count(at + 1, 0, 'ERR entries_added must be positive')
+    if (option === 'ENTRIESADDED') added = work.count(at + 1, 0, 'ERR entries_added must be positive', MOST_ENTRIES)
     else if (option === 'MAXDELETEDID') deleted = readId(work.text(at + 1))
     else throw new Refused(SYNTAX)
   }
@@ -163,7 +163,7 @@ function setId(work: Work): void {
     throw new Refused('ERR The entries_added specified in XSETID is smaller than the target stream length')
   }
   stream.last = id
-  if (added !== null) stream.added = Math.min(added, MOST_ENTRIES)
+  if (added !== null) stream.added = added
   if (deleted !== null && compareIds(deleted, FIRST_ID) > 0) stream.deleted = deleted
   stream.save()
   work.out.ok()

@@ -4,6 +4,7 @@ import {
   findGroup,
   Group,
   groupOf,
+  MOST_DELIVERIES,
   NO_KEY,
   nameOf,
   newName,
@@ -92,7 +93,7 @@ function readCount(work: Work, first: number): number {
   for (let at = first; at < work.args.length; at++) {
     const option = work.word(at)
     if (option === 'ENTRIESREAD' && at + 1 < work.args.length) {
-      read = Math.min(work.count(++at, UNKNOWN, 'ERR value for ENTRIESREAD must be positive or -1'), MOST_ENTRIES)
+      read = work.count(++at, UNKNOWN, 'ERR value for ENTRIESREAD must be positive or -1', MOST_ENTRIES)
     } else if (option !== 'MKSTREAM') throw new Refused(SYNTAX)
   }
   return read
@@ -257,7 +258,7 @@ function claim(work: Work): void {
     else if (option === 'JUSTID') isBare = true
     else if (option === 'IDLE' && at + 1 < args.length) deliveredMs = work.nowMs - work.number(++at)
     else if (option === 'TIME' && at + 1 < args.length) deliveredMs = work.number(++at)
-    else if (option === 'RETRYCOUNT' && at + 1 < args.length) deliveries = work.count(++at, 0, SYNTAX)
+    else if (option === 'RETRYCOUNT' && at + 1 < args.length) deliveries = work.count(++at, 0, SYNTAX, MOST_DELIVERIES)
     else if (option === 'LASTID' && at + 1 < args.length) last = readId(work.text(++at))
     else throw new Refused(`ERR Unrecognized XCLAIM option '${work.text(at)}'`)
   }

@@ -158,10 +158,11 @@ export class Work {
     return Number(this.integer(at, problem))
   }
 
-  /** At least `least`. */
-  count(at: number, least: number, problem: string): number {
+  /** At least `least`, or that is the problem; and at most `most`. */
+  count(at: number, least: number, problem: string, most = Number.POSITIVE_INFINITY): number {
     const number = this.number(at, problem)
     if (number < least) throw new Refused(problem)
+    if (number > most) throw new Refused(`ERR value is out of range, must be at most ${most}`)
     return number
   }
 
