@@ -116,12 +116,14 @@ export class Directory implements DirectoryEpochs {
     try {
       const members = epochStartOf(reader)?.members ?? null
       if (members === null || members.epoch <= this.durableEpoch) return null
+      // Where they are damaged this throws, and the directory is entered after its repair.
+      const records = Buffer.concat([...reader.chunks('members')])
       this.durableEpoch = members.epoch
       this.#members = members
       // It says everything that the journal before it said.
       this.#readUpTo = reader.header.journal
       this.peers.clear()
-      decodeRecords(Buffer.concat([...reader.chunks('members')]), members, (record) => this.#learn(record))
+      decodeRecords(records, members, (record) => this.#learn(record))
       return members
     } finally {
       reader.close()
