@@ -4,6 +4,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type RedisServer, serveRedis } from '../../src/redis/index.ts'
 import { RedisStore } from '../../src/redis/store.ts'
+import { converse } from '../redis/conversation.ts'
 import { randomCommand } from '../redis/random-commands.ts'
 import { RealRedis, redisProgram } from '../redis/real-redis.ts'
 import { type CliResult, killAllCli, runCli } from '../support/cli.ts'
@@ -85,7 +86,56 @@ else {
     assert.match(third.stdout, /equal\n2 keys +replaced\n1 keys +removed here\n$/)
     assert.is((await run()).code, 0)
   })
+
+  /** Both stores are empty afterwards, but for what the commands make in the Redis. */
+  const begin = async (commands: readonly (readonly string[])[]) => {
+    await redis.ask([['flushall'], ['select', '0'], ...commands])
+    await converse(server.port, ['flushall'])
+  }
+  const copies = (count: number, bytes: number) => Array.from({ length: count }, () => 'v'.repeat(bytes))
+
+  test('copies long elements in pieces that a command holds, and replaces what is too large to compare', async () => {
+    await begin([['rpush', 'long', ...copies(1000, 10_000)]])
+    assert.match((await run()).stdout, /^1 keys +copied\n$/)
+    assert.equal(await converse(server.port, ['llen long']), [':1000'])
+    await redis.ask([['lpop', 'long']])
+    assert.match((await run()).stdout, /^1 keys +too large to compare/)
+    assert.match((await run('--replace')).stdout, /^1 keys +replaced\n$/)
+    assert.equal(await converse(server.port, ['llen long']), [':999'])
+  })
+
+  test('leaves a key as it was if a piece of the new one is refused', async () => {
+    await begin([['rpush', 'list', ...copies(600, 1), ...copies(1, 2 << 20)]])
+    await converse(server.port, ['rpush list old'])
+    assert.match((await run('--replace')).stdout, /^1 keys +refused\n$/)
+    assert.equal(await converse(server.port, ['llen list', 'dbsize']), [':1', ':1'])
+  })
 }
+
+test('a key whose lifetime ends while it is read is not copied without one', async () => {
+  const answers = { INFO: '$4\r\ndb0:', SELECT: '+OK', SCAN: '*2\r\n$1\r\n0\r\n*1\r\n$4\r\nlock', TYPE: '+string' }
+  const ending = { ...answers, PTTL: ':0', GET: '$1\r\nv', EXISTS: ':1' }
+  const source = createServer((socket) => {
+    socket.on('error', () => {})
+    socket.on('data', (asked) => {
+      for (const [name] of String(asked).matchAll(new RegExp(Object.keys(ending).join('|'), 'g'))) {
+        socket.write(`${ending[name as keyof typeof ending]}\r\n`)
+      }
+    })
+  }).listen(0, '127.0.0.1')
+  await once(source, 'listening')
+  const replicas = await Replicas.open({ count: 1, machine: () => new RedisStore() })
+  const server = await serveRedis(replicas.replica(0), { host: '127.0.0.1', port: 0 })
+  try {
+    const from = `redis://127.0.0.1:${(source.address() as AddressInfo).port}`
+    assert.is((await runCli(['import', from, '--to', `redis://127.0.0.1:${server.port}`])).code, 0)
+    assert.equal(await converse(server.port, ['exists lock']), [':0'])
+  } finally {
+    source.close()
+    await replicas.close()
+    await server.close()
+  }
+})
 
 test('says what is wrong with a command line, and who does not answer', async () => {
   for (const args of [[], ['http://127.0.0.1:1'], ['redis://h', '--to', 'h:1']]) {

@@ -8,6 +8,8 @@ export type Contents = readonly Line[]
 
 /** Arguments of one command: a large collection is made in pieces. */
 const PIECE = 500
+/** A piece ends when it has so many bytes: with a last field and its value, a command can still hold it. */
+const PIECE_BYTES = 1 << 20
 
 /** How each type is read and made again, under the name `into`. */
 const TYPES: { readonly [type: string]: (ask: Ask, key: Buffer, into: Buffer) => Promise<Contents | null> } = {
@@ -60,8 +62,19 @@ export function isSame(one: Contents, other: Contents): boolean {
 const bytes = (text: Buffer | string) => (typeof text === 'string' ? Buffer.from(text) : text)
 
 function pieces(command: Line, args: readonly (Buffer | string)[]): Contents {
-  const count = Math.ceil(args.length / PIECE)
-  return Array.from({ length: count }, (_, i) => [...command, ...args.slice(i * PIECE, (i + 1) * PIECE)])
+  return parts(args).map((part) => [...command, ...part])
+}
+
+/** Each but the last has an even number of arguments, so pairs stay together. */
+function parts<Arg extends Buffer | string>(args: readonly Arg[]): Arg[][] {
+  const all: Arg[][] = []
+  for (let start = 0, end = 0; start < args.length; start = end) {
+    for (let size = 0; end < args.length && end - start < PIECE && size < PIECE_BYTES; end += 2) {
+      size += (args[end]?.length ?? 0) + (args[end + 1]?.length ?? 0)
+    }
+    all.push(args.slice(start, end))
+  }
+  return all
 }
 
 function pairs<T>(flat: readonly T[]): [T, T][] {
@@ -71,8 +84,7 @@ function pairs<T>(flat: readonly T[]): [T, T][] {
 /** Fields have lifetimes from Redis 7.4 on: an earlier one does not know the question. */
 async function fieldLifetimes(ask: Ask, key: Buffer, into: Buffer, fields: readonly Buffer[]): Promise<Contents> {
   const lines: Line[] = []
-  for (let at = 0; at < fields.length; at += PIECE) {
-    const some = fields.slice(at, at + PIECE)
+  for (const some of parts(fields)) {
     const times = await ask(['HPEXPIRETIME', key, 'FIELDS', String(some.length), ...some]).catch((error) => {
       if (/unknown command/i.test((error as Error).message)) return null
       throw error

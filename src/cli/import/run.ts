@@ -29,6 +29,7 @@ const OUTCOMES = {
   same: 'equal',
   replaced: 'replaced',
   differs: 'differ; --replace overwrites them',
+  large: 'too large to compare; --replace overwrites them',
   removed: 'removed here',
   extra: 'only here; --delete removes them',
   failed: 'refused',
@@ -36,7 +37,7 @@ const OUTCOMES = {
 type Outcome = keyof typeof OUTCOMES
 
 /** With these the cluster is not as the Redis is. */
-const LEFT: readonly Outcome[] = ['differs', 'extra', 'failed']
+const LEFT: readonly Outcome[] = ['differs', 'large', 'extra', 'failed']
 
 /** Resolves with the exit code. Rejects with an `EpaxosError` with code `configuration` if an argument is wrong. */
 export async function runImport(given: Given<typeof importing.flags>): Promise<number> {
@@ -89,8 +90,21 @@ async function databasesOf(source: Ask, target: Ask, { pathname }: URL): Promise
 /** A key in one of the stores. */
 interface Side {
   readonly contents: Contents | null
-  /** Its lifetime; below 0 if it has none. */
+  /** Its lifetime, as `PTTL` answers it. */
   readonly leftMs: number
+}
+
+const ENDLESS = -1
+
+async function sideOf(ask: Ask, key: Buffer, into: Buffer): Promise<Side> {
+  const [contents, leftMs] = await Promise.all([contentsOf(ask, key, into), ask(['PTTL', key])])
+  return { contents, leftMs: leftMs as number }
+}
+
+/** Null for a collection that the cluster has, and does not answer in one piece. */
+function unlessTooLarge(error: Error): null {
+  if (error instanceof ReplyError && error.message.includes('too large')) return null
+  throw error
 }
 
 interface How {
@@ -163,20 +177,21 @@ class Import {
 
   async #copy(key: Buffer): Promise<Outcome | null> {
     const unfinished = Buffer.from(UNFINISHED + randomBytes(16).toString('hex'))
-    const sides = [this.#source, this.#target].map(async (ask) => {
-      const [contents, leftMs] = await Promise.all([contentsOf(ask, key, unfinished), ask(['PTTL', key])])
-      return { contents, leftMs: leftMs as number }
-    })
-    const [theirs, ours] = (await Promise.all(sides)) as [Side, Side]
-    if (theirs.contents === null) return null
-    if (ours.contents !== null) {
+    const [theirs, ours] = await Promise.all([
+      sideOf(this.#source, key, unfinished),
+      sideOf(this.#target, key, unfinished).catch(unlessTooLarge),
+    ])
+    // It may have ended between the two questions.
+    if (theirs.contents === null || (theirs.leftMs <= 0 && theirs.leftMs !== ENDLESS)) return null
+    if (ours === null && !this.#how.replace) return 'large'
+    if (ours?.contents) {
       const isAsLong = Math.min(theirs.leftMs, ours.leftMs) >= 0 || theirs.leftMs === ours.leftMs
       const differenceMs = Math.abs(theirs.leftMs - ours.leftMs)
       if (isSame(theirs.contents, ours.contents) && isAsLong && differenceMs < SAME_LIFETIME_MS) return 'same'
       if (!this.#how.replace) return 'differs'
     }
     if (!(await this.#write(key, unfinished, theirs.contents, theirs.leftMs))) return 'differs'
-    return ours.contents === null ? 'copied' : 'replaced'
+    return ours?.contents === null ? 'copied' : 'replaced'
   }
 
   /** Resolves with false if somebody else has made the key meanwhile, and it shall stay. */
@@ -187,18 +202,19 @@ class Import {
       const options = [...(leftMs > 0 ? ['PX', String(leftMs)] : []), ...(replace ? [] : ['NX'])]
       return (await this.#target(['SET', key, value as Buffer, ...options])) !== null
     }
-    // The key appears as a whole.
+    const send = (lines: readonly Line[]) => Promise.all(lines.map((line) => this.#target(line)))
     const lifetime = leftMs > 0 ? ['PEXPIRE', unfinished, String(leftMs)] : ['PERSIST', unfinished]
-    const answers = await Promise.all(
-      [
-        ...contents.slice(0, 1),
-        ['PEXPIRE', unfinished, String(UNFINISHED_MS)],
-        ...contents.slice(1),
-        ...[['MULTI'], lifetime, [replace ? 'RENAME' : 'RENAMENX', unfinished, key], ['EXEC']],
-      ].map((line) => this.#target(line)),
-    )
-    const [, renamed] = answers.at(-1) as Reply[]
-    return renamed !== 0
+    const rename = [replace ? 'RENAME' : 'RENAMENX', unfinished, key]
+    let isRenamed = false
+    try {
+      await send([...contents.slice(0, 1), ['PEXPIRE', unfinished, String(UNFINISHED_MS)], ...contents.slice(1)])
+      // The key appears as a whole, and only when no piece was refused.
+      const answers = await send([['MULTI'], lifetime, rename, ['EXEC']])
+      isRenamed = (answers.at(-1) as Reply[])[1] !== 0
+      return isRenamed
+    } finally {
+      if (!isRenamed) await this.#target(['DEL', unfinished])
+    }
   }
 
   /** At a key of the cluster: the Redis may have lost it, as a queue does that is done. */
