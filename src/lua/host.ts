@@ -34,7 +34,7 @@ export interface Run {
   /** The version of the protocol in which the result is written: 2 or 3. */
   readonly version: number
   /**
-   * Does a command of Redis. The arguments are valid during the call. Throws to end the script.
+   * Does a command of Redis. The arguments are valid during the call. Throws to end the script: see `CutOff`.
    * @param version of the protocol in which the reply is written
    */
   call(args: Buffer[], version: number): Called
@@ -45,16 +45,6 @@ export interface Called {
   readonly reply: Uint8Array
   /** Of values that it read or wrote: they cost steps. */
   readonly bytes: number
-}
-
-/** Thrown by {@link Run.call}: the script ends with this reply, whatever it catches, and must be undone. */
-export class CutOff extends Error {
-  readonly reply: Uint8Array
-
-  constructor(reply: Uint8Array) {
-    super()
-    this.reply = reply
-  }
 }
 
 const NO_COMMAND = refused('Please specify at least one argument for this redis lib call')

@@ -1,5 +1,5 @@
-import { CutOff, type Run, ScriptHost, VALUE_BYTES_PER_STEP } from './host.ts'
-import type { MemoryImage } from './memory.ts'
+import { type Run, ScriptHost, VALUE_BYTES_PER_STEP } from './host.ts'
+import { CutOff, type MemoryImage } from './memory.ts'
 import { PRELUDE } from './prelude.ts'
 
 /**

@@ -46,6 +46,16 @@ export interface MemoryImage {
   readonly heap: Uint8Array
 }
 
+/** Thrown while Lua calls its host: the script ends with this reply, whatever it catches, and must be undone. */
+export class CutOff extends Error {
+  readonly reply: Uint8Array
+
+  constructor(reply: Uint8Array) {
+    super()
+    this.reply = reply
+  }
+}
+
 let module: WebAssembly.Module | null = null
 const code = () => Buffer.from(luaWasm, 'base64')
 
@@ -120,8 +130,10 @@ export class LuaMemory {
   }
 
   #pass(bytes: Uint8Array): Pointer {
-    if (bytes.length >= PASSAGE_BYTES)
-      throw new RangeError(`a string of ${bytes.length} bytes is too long for a script`)
+    // No value is so long, but an error that names one may be.
+    if (bytes.length >= PASSAGE_BYTES) {
+      throw new CutOff(Buffer.from(`-ERR script ended and undone: it got a string of ${bytes.length} bytes\r\n`))
+    }
     this.#bytes.set(bytes, PASSAGE)
     return PASSAGE
   }

@@ -43,7 +43,7 @@ export class ReplyReader {
       case '#':
         return lua.lua_pushboolean(L, line[0] === 0x74 ? 1 : 0)
       case ',':
-        return this.#field(L, 'double', () => lua.lua_pushnumber(L, Number(latin1(line))))
+        return this.#field(L, 'double', () => lua.lua_pushnumber(L, Number(latin1(line).replace('inf', 'Infinity'))))
       case '%':
         return this.#field(L, 'map', () => this.#fields(L, Number(latin1(line)), () => this.#value(L)))
       case '~':

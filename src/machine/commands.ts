@@ -96,7 +96,7 @@ export function hasKey(code: number): boolean {
 
 /** Whether a seed follows the time. */
 export function isSeeded(code: number): boolean {
-  return code === Code.copy || code === Code.collection
+  return code === Code.copy || code === Code.collection || code === Code.script
 }
 
 /** Whether it holds other items. */

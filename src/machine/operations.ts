@@ -381,7 +381,7 @@ export function stampCommand(
     if (isSeeded(code)) seeds.write(bytes, keyEnd + TIME_BYTES)
     // A lifetime that depends on the time cannot do without, nor can a look in a transaction, which must not be done by
     // halves. What a script does has its own; a command on collections fails only if it needs the time.
-    const hasLifetime = code !== Code.look && code !== Code.script && !isSeeded(code)
+    const hasLifetime = code !== Code.look && !isSeeded(code)
     const needsTime = hasLifetime
       ? (bytes[keyEnd + TIME_BYTES] as number) >= LifetimeKind.after
       : code === Code.look && whole === Code.transaction

@@ -1,16 +1,26 @@
 import { EpaxosError, ErrorCode } from '../errors.ts'
 import { readU16, readU32, readU64, writeU16, writeU32 } from '../execution/bytes.ts'
 import { MAX_TRANSACTION_RESULT_BYTES } from './command-results.ts'
-import { Code, EMPTY, ITEM_HEADER_BYTES, item, keyBytesOf, MAX_VALUE_BYTES, TIME_BYTES } from './commands.ts'
+import {
+  Code,
+  EMPTY,
+  ITEM_HEADER_BYTES,
+  item,
+  keyBytesOf,
+  MAX_VALUE_BYTES,
+  SEED_BYTES,
+  TIME_BYTES,
+} from './commands.ts'
 import { type Roles, readRoles } from './roles.ts'
 
 /**
- * The payload of a script, little-endian: the time (written like that of other timed items), `u8 flags, u8 database,
- * u16 number of keys, u32 seed, u32 length of the text`, the text, the keys (`u16 length`, bytes) and the arguments
- * (`u32 length`, bytes). With the flag `limited`, the roles of its user stand before the arguments, like one of them.
- * The highest bits of the database are {@link TextForm}, and {@link NO_MEMORY}.
+ * The payload of a script, little-endian: the time and a seed for its commands, which the replica fills in that takes
+ * it; `u8 flags, u8 database, u16 number of keys, u32 seed of Lua, u32 length of the text`, the text, the keys (`u16
+ * length`, bytes) and the arguments (`u32 length`, bytes). With the flag `limited`, the roles of its user stand before
+ * the arguments, like one of them. The highest bits of the database are {@link TextForm}, and {@link NO_MEMORY}.
  */
-const TEXT_START = TIME_BYTES + 12
+const FLAGS_AT = TIME_BYTES + SEED_BYTES
+const TEXT_START = FLAGS_AT + 12
 
 const Flag = { everything: 1, readOnly: 2, version3: 4, limited: 8 } as const
 
@@ -67,6 +77,8 @@ export interface Script {
 export interface SentScript extends Script {
   /** Ms since 1970; null if the replica that took it did not know the time. */
   readonly nowMs: number | null
+  /** No other command has it, whatever a client sends: the names of pages are made of it. */
+  readonly ownSeed: readonly [number, number]
   /** It may touch any key, so everything waits for it. */
   readonly isWide: boolean
   readonly roles: Roles | null
@@ -93,11 +105,11 @@ export function scriptCommand(script: Script): Uint8Array {
   const payload = new Uint8Array(TEXT_START + text.length + size(keys, 2) + size(args, 4))
   const rooms = room === MAX_SCRIPT_REPLY_BYTES ? 0 : Math.log2(room / LEAST_ROOM) + 1
   const flags = [isReadOnly && Flag.readOnly, version === 3 && Flag.version3, roles !== null && Flag.limited]
-  payload[TIME_BYTES] = flags.reduce<number>((all, flag) => all | Number(flag), rooms << ROOM_SHIFT)
-  payload[TIME_BYTES + 1] = database | form | (script.lacksMemory ? NO_MEMORY : 0)
-  writeU16(payload, TIME_BYTES + 2, keys.length)
-  writeU32(payload, TIME_BYTES + 4, seed)
-  writeU32(payload, TIME_BYTES + 8, text.length)
+  payload[FLAGS_AT] = flags.reduce<number>((all, flag) => all | Number(flag), rooms << ROOM_SHIFT)
+  payload[FLAGS_AT + 1] = database | form | (script.lacksMemory ? NO_MEMORY : 0)
+  writeU16(payload, FLAGS_AT + 2, keys.length)
+  writeU32(payload, FLAGS_AT + 4, seed)
+  writeU32(payload, FLAGS_AT + 8, text.length)
   payload.set(text, TEXT_START)
   let at = TEXT_START + text.length
   for (const key of keys) {
@@ -136,7 +148,7 @@ export function withText(command: Uint8Array, textOf: (name: Uint8Array) => Uint
 function withFlags(command: Uint8Array, change: (flags: number) => number): Uint8Array {
   if (command[0] !== Code.script) return command
   const changed = command.slice()
-  const at = ITEM_HEADER_BYTES + TIME_BYTES
+  const at = ITEM_HEADER_BYTES + FLAGS_AT
   changed[at] = change(changed[at] as number)
   return changed
 }
@@ -149,7 +161,7 @@ export function readScript(bytes: Uint8Array, start: number, end: number): SentS
   const keys: Uint8Array[] = []
   const args: Uint8Array[] = []
   let at = keysStart
-  for (let left = readU16(bytes, start + TIME_BYTES + 2); left > 0; left--) {
+  for (let left = readU16(bytes, start + FLAGS_AT + 2); left > 0; left--) {
     if (at + 2 > end) return null
     const from = at + 2
     at = from + readU16(bytes, at)
@@ -163,7 +175,7 @@ export function readScript(bytes: Uint8Array, start: number, end: number): SentS
     args.push(bytes.subarray(from, at))
   }
   if (at !== end || longest > MAX_VALUE_BYTES) return null
-  const flags = bytes[start + TIME_BYTES] as number
+  const flags = bytes[start + FLAGS_AT] as number
   const isLimited = (flags & Flag.limited) !== 0
   const limits = isLimited ? (args.shift() ?? EMPTY) : null
   const roles = limits === null ? null : readRoles(limits, 0, limits.length)
@@ -172,13 +184,14 @@ export function readScript(bytes: Uint8Array, start: number, end: number): SentS
     text: bytes.subarray(textStart, keysStart),
     keys,
     args,
-    database: (bytes[start + TIME_BYTES + 1] as number) & DATABASE_MASK,
-    form: ((bytes[start + TIME_BYTES + 1] as number) & ~DATABASE_MASK & ~NO_MEMORY) as TextForm,
-    lacksMemory: ((bytes[start + TIME_BYTES + 1] as number) & NO_MEMORY) !== 0,
-    seed: readU32(bytes, start + TIME_BYTES + 4),
+    database: (bytes[start + FLAGS_AT + 1] as number) & DATABASE_MASK,
+    form: ((bytes[start + FLAGS_AT + 1] as number) & ~DATABASE_MASK & ~NO_MEMORY) as TextForm,
+    lacksMemory: ((bytes[start + FLAGS_AT + 1] as number) & NO_MEMORY) !== 0,
+    seed: readU32(bytes, start + FLAGS_AT + 4),
     version: (flags & Flag.version3) === 0 ? 2 : 3,
     isReadOnly: (flags & Flag.readOnly) !== 0,
     nowMs: readU64(bytes, start) || null,
+    ownSeed: [readU32(bytes, start + TIME_BYTES), readU32(bytes, start + TIME_BYTES + 4)],
     isWide: (flags & Flag.everything) !== 0,
     roles,
     room: roomOf(flags >>> ROOM_SHIFT),

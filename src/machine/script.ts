@@ -78,7 +78,8 @@ export function applyScript(
   if (sent.form === TextForm.kept) texts.keep(name, text)
   const script = { ...sent, text, name }
   const declared = script.isWide ? null : hashesOf(script.keys)
-  const seeds = new Seeds(script.seed, script.seed ^ (script.nowMs ?? 0))
+  // The replica counts on in the first word, for its next commands: the script does so in the other one.
+  const seeds = new Seeds(script.ownSeed[1], script.ownSeed[0])
   const apply = (command: Uint8Array) => applyTo(table, command, script, declared, seeds)
   let ending: ScriptEnding | null = null
   table.attempt(() => {

@@ -245,4 +245,28 @@ test('what the memory of this machine lacks ends the replica, and is no error of
   throws(() => new RedisScripts().run({ ...script, name: script.text }, failing), /allocation failed/)
 })
 
+test('an error that is too long for Lua ends the script, and not the replica', () => {
+  const store = new RedisStore()
+  // Each byte that is no UTF-8 takes three in the error.
+  const args = [new Uint8Array(400_000).fill(0xff)]
+  const text = "redis.call('set', KEYS[1], 1) return #redis.pcall('expire', KEYS[1], 1, ARGV[1]).err"
+  assert.match(run(store, text, { args }), /^-ERR script ended and undone: it got a string of \d+ bytes$/)
+  assert.is(store.size, 0)
+})
+
+test('two scripts that a client gives the same seed do not share pages', () => {
+  const store = new RedisStore()
+  const fill = "for i = 1, 500 do redis.call('rpush', KEYS[1], 'element' .. i) end"
+  run(store, `${fill} redis.call('rename', KEYS[1], KEYS[2])`, { keys: 'a b' })
+  run(store, fill, { keys: 'a' })
+  run(store, "redis.call('del', KEYS[1])", { keys: 'a' })
+  assert.is(run(store, "return #redis.call('lrange', KEYS[1], 0, -1)", { keys: 'b' }), ':500')
+})
+
+test('a script reads infinite scores in version 3', () => {
+  const store = new RedisStore()
+  const score = "redis.call('zadd', KEYS[1], '-inf', 'm') redis.setresp(3) local s = redis.call('zscore', KEYS[1], 'm')"
+  assert.is(run(store, `${score} return s.double == -math.huge`), ':1')
+})
+
 test.run()
