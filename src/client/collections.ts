@@ -106,7 +106,7 @@ export class Hash extends Collection {
     return Number(await this.change('hdel', ...fields))
   }
 
-  /** Adds a whole number to a field; an absent one counts as 0. Resolves with the sum. */
+  /** Adds a whole number to a field; an absent one counts as 0. Resolves with the sum, rounded beyond 2⁵³. */
   async increment(field: Bytes, by = 1): Promise<number> {
     return Number(await this.change('hincrby', field, by))
   }

@@ -96,8 +96,8 @@ export class KeyValueStore implements StateMachine {
     return typeAt(this.#table, key)
   }
 
-  /** A number that changes when the stream of a key gets entries, or loses a group; 0 if the key has no stream. */
-  progressOf(key: Uint8Array): number {
+  /** What changes when the stream of a key gets entries, or loses a group; empty if the key has no stream. */
+  progressOf(key: Uint8Array): string {
     return progressOf(this.#table, key)
   }
 

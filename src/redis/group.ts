@@ -32,6 +32,7 @@ export class Group {
   #bytes = 0
   #scripts = 0
   #room = 0
+  #isUnbounded = false
   #reads = true
   #isLong = false
   readonly #isSlow: boolean
@@ -78,14 +79,15 @@ export class Group {
     if (plan.next !== undefined) this.#asker = asker
     if (command !== undefined) {
       if (this.#asker !== null && this.#asker !== asker) return false
-      const isTooMuch =
-        this.#bytes + command.length > 2 * MAX_BYTES || (!plan.reads && this.#room + plan.room > MAX_ROOM)
+      const lacksRoom = this.#room + plan.room > MAX_ROOM || (this.#isUnbounded && plan.room > 0)
+      const isTooMuch = this.#bytes + command.length > 2 * MAX_BYTES || (!plan.reads && lacksRoom)
       if (isTooMuch && this.#commands.length > 0) return false
       this.#asker = asker
       this.#commands.push(command)
       this.#bytes += command.length
       if (command[0] === Code.script) this.#scripts++
       this.#room += plan.room
+      this.#isUnbounded ||= plan.isUnbounded === true
       this.#reads &&= plan.reads
     }
     this.#plans.push(plan)

@@ -20,6 +20,8 @@ export interface Plan {
   readonly reads: boolean
   /** Bytes of the results, at most, without those that are always short. */
   readonly room: number
+  /** It reads, and its results may take all the room of its group. */
+  readonly isUnbounded?: boolean
   /** Nothing else is in flight with it. */
   readonly isAlone?: boolean
   /** Its results are about all keys, and the reply only about those that the client may read. */

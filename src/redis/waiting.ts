@@ -18,7 +18,7 @@ export interface Waiter {
   /** Its command is on its way. */
   isAsking: boolean
   /** How far its streams were when it asked last. */
-  seen: number
+  seen: string
   /** Called once after each {@link Waiters.wait}. */
   woken: (why: Woken) => void
 }
@@ -169,8 +169,7 @@ export class Waiters {
     return keys.some((key) => (this.#replica.keys?.sizeOf(key, type) ?? 0) > 0)
   }
 
-  #progressOf({ keys, type }: Waiter): number {
-    if (type !== 'stream') return 0
-    return keys.reduce((sum, key) => sum + (this.#replica.keys?.progressOf(key) ?? 0), 0)
+  #progressOf({ keys, type }: Waiter): string {
+    return type === 'stream' ? keys.map((key) => this.#replica.keys?.progressOf(key)).join() : ''
   }
 }

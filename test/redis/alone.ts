@@ -50,6 +50,7 @@ export class Alone {
         replyOf(plan, [], this.#out)
         break
       }
+      for (const end of this.store.deadlines.before(command, 0, command.length, this.nowMs)) this.#apply(end)
       plan = write(plan, this.#apply(command), this.#out)
     }
     return this.#out.take()
@@ -58,7 +59,6 @@ export class Alone {
   #apply(command: Uint8Array): Uint8Array {
     const { store } = this
     const bytes = command.slice()
-    for (const end of store.deadlines.before(bytes, 0, bytes.length, this.nowMs)) this.#apply(end)
     const result = this.#result
     result.clear()
     result.begin()

@@ -158,4 +158,33 @@ test('a wait that was refused takes no place from those who wait later', async (
   assert.ok(performance.now() - sentMs < 15_000, 'it was not woken by its timeout')
 })
 
+test('what is wrong is said at once, also where the key is absent', async () => {
+  const client = clientOf(0)
+  for (const line of ['blmove none other up down 0', 'blmpop 0 1 none min', 'bzmpop 0 1 none left']) {
+    assert.is(await client.ask(line), '-ERR syntax error')
+  }
+  assert.is(await client.ask('blmpop 0 1 none left count 1.5'), '-ERR count should be greater than 0')
+  client.write('set text v\r\nblpop text 0\r\n')
+  assert.match((await client.replies(2)).join(), /^\+OK,-WRONGTYPE/)
+})
+
+test('a reader gets the entry of another stream of the same length, which takes the place of its own', async () => {
+  const other = clientOf(0)
+  for (const line of ['xadd first 1-1 a b', 'xadd second 2-1 c d']) await other.ask(line)
+  const reader = await waits(1, 'xread block 0 streams first $')
+  await other.ask('rename second first')
+  assert.match((await reader.replies(1)).join(), '2-1')
+})
+
+test('an element is not lost behind reads that take all room for results', async () => {
+  const client = clientOf(0)
+  const push = (key: string, bytes: number) => {
+    client.write(`*3\r\n$5\r\nrpush\r\n$${key.length}\r\n${key}\r\n$${bytes}\r\n${'v'.repeat(bytes)}\r\n`)
+  }
+  for (const key of ['read', 'taken']) push(key, 1_000_000)
+  await client.replies(2)
+  client.write(`${'lindex read 0\r\n'.repeat(8)}lpop taken\r\n`)
+  assert.is((await client.replies(9)).at(-1)?.slice(0, 10), '$1000000 v')
+})
+
 test.run()

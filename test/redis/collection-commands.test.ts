@@ -190,4 +190,16 @@ test('a count that a stream cannot keep is refused, and not cut off', () => {
   }
 })
 
+test('a value that reads like an option is none', () => {
+  const ask = client()
+  ask('rpush k 1')
+  assert.is(ask('sort k get store get #'), '*2 $-1 $1 1')
+  ask('xgroup create s block 0 mkstream')
+  assert.is(ask('xreadgroup group block streams streams s >'), '*-1')
+})
+
+test('a whole score is written with all its digits up to 2⁶², as by Redis 8', () => {
+  assert.is(client()(`zincrby z ${2n ** 62n} m`), `$19 ${2n ** 62n}`)
+})
+
 test.run()

@@ -16,7 +16,9 @@ function times(count: number, words: (at: number) => readonly string[]): string[
 
 const numbers = times(3000, (at) => [String(at)])
 
-const CASES: readonly (readonly [what: string, before: readonly string[][], command: string[], answer: string])[] = [
+type Case = readonly [what: string, before: readonly string[][], command: string[], answer: string]
+
+const CASES: readonly Case[] = [
   [
     'many small changes beside a long member',
     [['zadd', 'k', '0', LONG]],
@@ -31,6 +33,19 @@ const CASES: readonly (readonly [what: string, before: readonly string[][], comm
     ['hgetdel', 'k', 'fields', '30', ...times(30, (at) => [String(at)])],
     ANSWER,
   ],
+  ...(
+    [
+      ['rpush k', 'lpop k 5'],
+      ['rpush k', 'lmpop 1 k right count 5'],
+      ['sadd k', 'spop k 5'],
+      ['zadd k 0', 'zpopmin k 5'],
+      ['xadd k * f', 'xreadgroup group g c noack streams k >'],
+    ] as const
+  ).map(([add, take]): Case => {
+    const group = add.startsWith('x') ? [['xgroup', 'create', 'k', 'g', '0']] : []
+    const adds = [1, 2, 3, 4, 5].map((at) => [...add.split(' '), at + LONG])
+    return [`${take}, with more than a client is sure to get`, [...adds, ...group], take.split(' '), ANSWER]
+  }),
   [
     'many patterns for each element',
     [['rpush', 'k', ...numbers]],
@@ -72,6 +87,27 @@ for (const [what, before, command, answer] of CASES) {
 test('are none that merely bring many elements', () => {
   const pairs = times(20_000, (at) => [String((at * 7919) % 20_011), `member:${at}`])
   assert.is(String(new Alone().ask(['zadd', 'k', ...pairs])), ':20000\r\n')
+})
+
+test('are none that name many keys: their time does not grow with the square', () => {
+  const cpuOf = (count: number) => {
+    const command = ['sunion', ...times(count, (at) => [`key${at}`])]
+    const before = process.cpuUsage()
+    new Alone().ask(command)
+    return process.cpuUsage(before).user
+  }
+  const least = (count: number) => Math.min(cpuOf(count), cpuOf(count), cpuOf(count))
+  assert.ok(least(60_000) < 40 * least(4000))
+})
+
+test('fields that are due together end in several commands', () => {
+  const alone = new Alone()
+  alone.ask(['hsetex', 'k', 'px', '10', 'fields', '3000', ...times(3000, (at) => [String(at), 'v'])])
+  alone.nowMs += 10
+  assert.equal(
+    [1, 2].map(() => String(alone.ask(['hlen', 'k']))),
+    [':1000\r\n', ':0\r\n'],
+  )
 })
 
 test.run()

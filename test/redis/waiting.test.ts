@@ -35,7 +35,7 @@ test('nobody gives up while any of its keys has something that was answered else
   const waiters = new Waiters(behind())
   const why = await new Promise<Woken>((woken) => {
     const keys = ['first', 'second'].map((key) => Buffer.from(key))
-    const waiter: Waiter = { keys, type: 'list', isAsking: false, seen: 0, woken }
+    const waiter: Waiter = { keys, type: 'list', isAsking: false, seen: '', woken }
     waiters.enter(waiter)
     waiters.wait(waiter)
     waiters.end(waiter)
@@ -47,7 +47,7 @@ test('nobody gives up while any of its keys has something that was answered else
 function empty() {
   const replica = {
     reads: 0,
-    keys: { watch: () => ({}), unwatch: () => {}, typeOf: () => null, sizeOf: () => 0, progressOf: () => 0 },
+    keys: { watch: () => ({}), unwatch: () => {}, typeOf: () => null, sizeOf: () => 0, progressOf: () => '' },
     read(_group: Uint8Array, _: unknown, respond: (answer: object) => void) {
       replica.reads++
       respond({ outcome: 'done', results: new Uint8Array(0) })
@@ -57,7 +57,7 @@ function empty() {
 }
 
 function waiting(waiters: Waiters, woken: Waiter['woken'], type: Waiter['type'] = 'list'): Waiter {
-  const waiter: Waiter = { keys: [Buffer.from('jobs')], type, isAsking: false, seen: 0, woken }
+  const waiter: Waiter = { keys: [Buffer.from('jobs')], type, isAsking: false, seen: '', woken }
   waiters.enter(waiter)
   waiters.wait(waiter)
   return waiter

@@ -1,6 +1,6 @@
 import type { ResultBuffer } from '../../execution/result-buffer.ts'
 import { type CollectionCommand, readCollectionCommand } from '../collection-command.ts'
-import { type Item, Outcome, tell } from '../command-results.ts'
+import { type Item, MAX_TRANSACTION_RESULT_BYTES, Outcome, tell } from '../command-results.ts'
 import type { Table } from '../table.ts'
 import { Answer, TooMuch } from './answer.ts'
 import { FIELD_LIFETIMES } from './field-lifetimes.ts'
@@ -47,9 +47,24 @@ const answer = new Answer()
  */
 const FEW_ARGUMENTS = 16
 
-/** Of such a command, and of all that only read: some seconds, and twice the answer that a client is given. */
+/** Of such a command, and of all that only read: some seconds. */
 const MAX_WALKED_BYTES = 256 << 20
+/** Of a read: twice what a client is given. */
 const MAX_ANSWER_BYTES = 16 << 20
+
+/** These take or claim as many elements as their arguments ask for. */
+const TAKERS: ReadonlySet<string> = new Set([
+  ...['lpop', 'rpop', 'lmpop', 'blmpop', 'spop', 'zpopmin', 'zpopmax', 'zmpop', 'bzmpop'],
+  ...['hgetdel', 'hgetex', 'xreadgroup', 'xclaim', 'xautoclaim'],
+])
+
+/** Nobody can ask for such an answer again: with one that a client may not get, nothing is taken. */
+export const MAX_TAKEN_BYTES: number = MAX_TRANSACTION_RESULT_BYTES
+
+/** Whether a command with so many arguments, besides its keys, may answer with several elements that it takes. */
+export function takesSeveral(name: string, args: number): boolean {
+  return args > 0 && TAKERS.has(name)
+}
 
 /** The keys and the other arguments without which a command would throw, at every replica. Others need one key. */
 const LEAST: ReadonlyMap<string, readonly [keys: number, args: number]> = new Map(
@@ -99,9 +114,10 @@ export function applyCollection(table: Table, item: Item, result: ResultBuffer):
   const pages = table.annex as Pages
   const work = new Work(table, pages, command, keys, answer)
   const mayMultiply = keys.length + command.args.length > FEW_ARGUMENTS || command.name.endsWith('store')
-  if (operation.writes === 0) runLimited(operation, work, command.version, pages)
-  else if (mayMultiply) table.attempt(() => runLimited(operation, work, command.version, pages))
-  else run(operation, work, command.version)
+  if (operation.writes === 0) runLimited(operation, work, command.version, pages, MAX_ANSWER_BYTES)
+  else if (mayMultiply || takesSeveral(command.name, command.args.length)) {
+    table.attempt(() => runLimited(operation, work, command.version, pages, MAX_TAKEN_BYTES))
+  } else run(operation, work, command.version)
   result.u8(Outcome.done)
   result.bytes(answer.written)
   return Outcome.done
@@ -121,10 +137,10 @@ function run(operation: Operation, work: Work, version: 2 | 3, mostAnswerBytes?:
   }
 }
 
-function runLimited(operation: Operation, work: Work, version: 2 | 3, pages: Pages): boolean {
+function runLimited(operation: Operation, work: Work, version: 2 | 3, pages: Pages, mostAnswerBytes: number): boolean {
   pages.mostWalkedBytes = pages.walkedBytes + MAX_WALKED_BYTES
   try {
-    return run(operation, work, version, MAX_ANSWER_BYTES)
+    return run(operation, work, version, mostAnswerBytes)
   } finally {
     pages.mostWalkedBytes = Number.POSITIVE_INFINITY
   }

@@ -1,4 +1,4 @@
-import { readU64 } from '../../execution/bytes.ts'
+import { latin1 } from '../../execution/bytes.ts'
 import type { Table } from '../table.ts'
 import type { Pages } from './pages.ts'
 import { type Root, readRoot, type Top, writeRoot } from './root.ts'
@@ -100,14 +100,14 @@ export class Collection {
   }
 }
 
-/** A number that changes when the stream of a key gets entries, or loses a group; 0 if the key has no stream. */
-export function progressOf(table: Table, key: Uint8Array): number {
-  if (typeAt(table, key) !== 'stream') return 0
+/** What changes when the stream of a key gets entries, or loses a group; empty if the key has no stream. */
+export function progressOf(table: Table, key: Uint8Array): string {
+  if (typeAt(table, key) !== 'stream') return ''
   const { records } = table
   const record = table.find(key, 0, key.length)
   const { extra, tops } = readRoot(records.bytes(record), records.valueStart(record), records.valueEnd(record))
-  // Behind two ids stands how many were ever added.
-  return 1 + readU64(extra, 32) + (tops[1]?.count ?? 0) * 2 ** 40
+  // It has the last id, and how many entries were ever added.
+  return `${latin1(extra)} ${tops[1]?.count ?? 0}`
 }
 
 /** The type of the collection of a key; null if the key has none. */

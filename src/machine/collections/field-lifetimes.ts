@@ -10,6 +10,9 @@ const NOTHING = new Uint8Array(0)
 /** What the commands answer for each field. */
 const Code = { noField: -2, noLifetime: -1, unmet: 0, done: 1, deleted: 2 } as const
 
+/** So many fields end by one command, which takes some tens of ms; the others stay due. */
+const MOST_ENDED = 2000
+
 /** `HEXPIRE` and its family: fields of hashes that end by themselves. */
 export const FIELD_LIFETIMES: Operations = {
   hexpire: writes((work) => expire(work, 1000, false)),
@@ -34,7 +37,7 @@ export const FIELD_LIFETIMES: Operations = {
     const hash = work.find(work.keys[0], 'hash')
     const atMs = work.number(0)
     let count = 0
-    while (hash !== null && hash.count > 0 && nextLifetime(hash) > 0 && nextLifetime(hash) <= atMs) {
+    while (hash !== null && count < MOST_ENDED && nextLifetime(hash) > 0 && nextLifetime(hash) <= atMs) {
       const key = hash.tree(2).at(0).key.slice(TIME_BYTES)
       setLifetime(hash, key, 0)
       hash.elements.delete(key)

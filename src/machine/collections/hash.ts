@@ -2,7 +2,7 @@ import { fromLatin1, latin1 } from '../../execution/bytes.ts'
 import { addDecimals, INFINITE } from '../strings.ts'
 import type { Collection } from './collection.ts'
 import { type Entry, entryOf } from './entries.ts'
-import { fieldOptions, fieldsOf, setLifetime } from './field-lifetimes.ts'
+import { fieldOptions, fieldsOf, lifetimeOf, setLifetime } from './field-lifetimes.ts'
 import { memberKey, randomPlaces, scan, writeMember } from './members.ts'
 import { NO_FLOAT, type Operations, Refused, reads, SYNTAX, type Work, writes } from './work.ts'
 
@@ -113,6 +113,7 @@ function getEx(work: Work): void {
     writeValue(work, hash, field)
     const key = memberKey(field)
     if (hash === null || hash.elements.find(key) < 0 || deadlineMs === null) continue
+    if (deadlineMs === 0 && lifetimeOf(hash, key) === 0) continue
     hasChanged = true
     if (deadlineMs > 0 && deadlineMs <= work.nowMs) remove(hash, field)
     else setLifetime(hash, key, deadlineMs)

@@ -8,7 +8,7 @@ export function scoreText(score: number): string {
   if (!Number.isFinite(score)) return score > 0 ? 'inf' : '-inf'
   // A weight can make it. What is kept has no sign.
   if (Object.is(score, -0)) return '-0'
-  if (Number.isInteger(score) && Math.abs(score) < MOST_WHOLE) return String(BigInt(score))
+  if (Number.isInteger(score) && Math.abs(score) <= MOST_WHOLE) return String(BigInt(score))
   const [mantissa = '', power = ''] = score.toExponential().split('e')
   const digits = mantissa.replace(/[-.]/g, '')
   const sign = score < 0 ? '-' : ''

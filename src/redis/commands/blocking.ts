@@ -1,3 +1,4 @@
+import { latin1 } from '../../execution/bytes.ts'
 import { collectionCommand } from '../../machine/collection-command.ts'
 import { type CommandResult, Outcome } from '../../machine/command-results.ts'
 import type { Call, Command, CommandGroup } from '../call.ts'
@@ -7,7 +8,7 @@ import { notDone } from '../refusals.ts'
 import type { Reply } from '../reply.ts'
 import { row } from '../table.ts'
 import type { Awaited, Waiter, Woken } from '../waiting.ts'
-import { keysAt, planOf, TAKEN_BYTES } from './collections.ts'
+import { ELEMENT_ROOM, keysAt, optionAt, planOf } from './collections.ts'
 
 /** The longest timer. */
 const MOST_MS = 2 ** 31 - 1
@@ -81,32 +82,32 @@ interface Waiting {
 
 /** A command that waits until there is something for it. In transactions and scripts it takes what is there. */
 function blocking(command: Command, call: Call, { type, timeoutAt, isOfFirst = false, undo }: Waiting): Plan {
-  const { operations, reads, reply } = planOf(command, call)
+  const { operations, reads, room, reply } = planOf(command, call, { room: ELEMENT_ROOM })
   const timeoutMs = timeoutOf(call, timeoutAt < 0 ? call.count + timeoutAt : timeoutAt)
-  if (call.isQueued) return { operations, reads, room: TAKEN_BYTES, reply }
+  if (call.isQueued) return { operations, reads, room, reply }
   const places = keysAt(command, call)
   const last = places.at(-1) as number
   // What is wrong behind the keys is said at once.
+  const isSide = (at: number) => (type === 'list' ? /^(LEFT|RIGHT)$/ : /^(MIN|MAX)$/).test(call.word(at))
+  if (command.name === 'blmove' && !(isSide(last + 1) && isSide(last + 2))) throw new Refusal(SYNTAX)
   if (timeoutAt === 1) {
-    const [side = '', option = '', count] = [1, 2, 3].map((i) => call.word(last + i))
-    const isWhole = call.count === last + (option === '' ? 2 : 4)
-    if (!/^(LEFT|RIGHT|MIN|MAX)$/.test(side) || !/^(COUNT)?$/.test(option) || !isWhole) throw new Refusal(SYNTAX)
-    if (option !== '' && !(Number(count) > 0)) throw new Refusal('ERR count should be greater than 0')
+    const hasCount = call.count === last + 4 && call.word(last + 2) === 'COUNT'
+    if (!isSide(last + 1) || !(hasCount || call.count === last + 2)) throw new Refusal(SYNTAX)
+    if (hasCount) call.number(last + 3, 1, Infinity, 'ERR count should be greater than 0')
   }
   const keys = places.map((at) => call.key(at))
   // What was moved to another list is not lost.
   const giveBack = (result: Uint8Array) =>
     isOfFirst ? null : undoing(result, undo ?? (call.word(last + 1) === 'LEFT' ? 'lpush' : 'rpush'), call)
   // Idle workers come here thousands of times a second: spreading an object would take a tenth of their time.
-  const attempt = { operations, reads, room: TAKEN_BYTES, reply, undo: giveBack }
+  const attempt = { operations, reads, room, reply, undo: giveBack }
   return new Wait(call, attempt, isOfFirst ? keys.slice(0, 1) : keys, type, timeoutMs).plan
 }
 
 /** `XREAD` and `XREADGROUP`, which wait with the option `BLOCK`. */
 function blockingRead(command: Command, call: Call): Plan {
   const places = keysAt(command, call)
-  const end = (places[0] as number) - 1
-  const at = call.args.findIndex((_, i) => i > 0 && i < end && call.word(i) === 'BLOCK')
+  const at = optionAt(call, 'BLOCK')
   const attempt = planOf(command, call)
   if (at < 0 || call.isQueued) return attempt
   const timeoutMs = call.number(at + 1, -Infinity, Infinity, 'ERR timeout is not an integer or out of range')
@@ -122,7 +123,7 @@ function blockingRead(command: Command, call: Call): Plan {
     if (ids.length < places.length) return null
     const args = [...call.args]
     for (const [i, place] of places.entries()) if (isOpen(place)) args[place + places.length] = ids[i] as Buffer
-    return wait(planOf(command, call, command.name, args))
+    return wait(planOf(command, call, { given: args }))
   }
   return { ...attempt, operations: [last], isAlone: true, more }
 }
@@ -139,7 +140,7 @@ class Wait implements Waiter {
   readonly keys: readonly Uint8Array[]
   readonly type: Awaited
   isAsking = false
-  seen = 0
+  seen = ''
   readonly #call: Call
   readonly #attempt: Plan
   #timer: NodeJS.Timeout | undefined
@@ -152,19 +153,22 @@ class Wait implements Waiter {
     checkKeys(attempt, call.session)
     this.#call = call
     this.#attempt = attempt
-    this.keys = keys.filter((key, at) => keys.findIndex((other) => Buffer.compare(other, key) === 0) === at)
+    this.keys = keys.length === 1 ? keys : [...new Map(keys.map((key) => [latin1(key), key])).values()]
     this.type = type
     if (timeoutMs > 0) this.#timer = setTimeout(() => this.#end(), Math.min(timeoutMs, MOST_MS))
   }
 
-  /** Where all keys are absent there is nothing to ask for: most who wait never write to the log. */
+  /**
+   * Where all keys are absent there is nothing to ask for: most who wait never write to the log. Commands before it in
+   * a pipeline may yet make one.
+   */
   get plan(): Plan {
-    const { port, session } = this.#call
+    const { port, session, isFirst } = this.#call
     port.waiters.enter(this)
     session.endWait = (why) => this.woken(why)
     if (session.hasEnded) this.woken('gone')
     const isThere = this.type === 'stream' || this.keys.some((key) => port.replica.keys?.has(key) !== false)
-    return isThere ? this.#asking : this.#waiting
+    return isThere || !isFirst ? this.#asking : this.#waiting
   }
 
   woken(why: Woken): void {
@@ -275,6 +279,6 @@ function undoing(result: Uint8Array, name: 'lpush' | 'rpush' | 'zadd', call: Cal
   const [key, ...elements] = textsOf(result.subarray(1))
   if (key === undefined || elements.length === 0) return null
   const stored = call.args.findIndex((arg) => arg.equals(key))
-  // The last one that was taken comes first again; scores stand before their members.
-  return collectionCommand(name, [call.key(stored)], elements.reverse())
+  // The last one that was taken comes first again; scores stand before their members, and newer ones stay.
+  return collectionCommand(name, [call.key(stored)], [...(name === 'zadd' ? ['NX'] : []), ...elements.reverse()])
 }

@@ -1,6 +1,7 @@
 import { collectionCommand } from '../../machine/collection-command.ts'
+import { MAX_TAKEN_BYTES, takesSeveral } from '../../machine/collections/apply.ts'
 import { type CommandResult, Outcome } from '../../machine/command-results.ts'
-import { MAX_VALUE_BYTES } from '../../machine/commands.ts'
+import { MAX_KEY_BYTES, MAX_VALUE_BYTES } from '../../machine/commands.ts'
 import type { Call, Command, CommandGroup } from '../call.ts'
 import type { Args } from '../parser.ts'
 import { type Plan, Refusal, SYNTAX } from '../plan.ts'
@@ -8,8 +9,8 @@ import { failed } from '../refusals.ts'
 import type { Reply } from '../reply.ts'
 import { container, row } from '../table.ts'
 
-/** What a command answers that takes elements away: see `Plan.room`. */
-export const TAKEN_BYTES = 2 * MAX_VALUE_BYTES
+/** An element that is taken, with its key and its score: see `Plan.room`. */
+export const ELEMENT_ROOM: number = MAX_VALUE_BYTES + 2 * MAX_KEY_BYTES
 
 const WITHSCORES = '[WITHSCORES]'
 const LIMIT = '[LIMIT offset count]'
@@ -32,13 +33,13 @@ function typed(line: string, summary: string, flags: string): Command {
 
 /** The same for a subcommand. */
 function typedIn(name: string, line: string, summary: string, flags: string): Command {
-  const command = row(line, summary, flags, (call) => planOf(command, call, `${name}|${command.name}`))
+  const command = row(line, summary, flags, (call) => planOf(command, call, { name: `${name}|${command.name}` }))
   return command
 }
 
-/** The same for one that takes elements away, and answers with them. */
+/** The same for one that takes an element away, or several, and answers with that. */
 function taking(line: string, summary: string, flags: string): Command {
-  const command = row(line, summary, flags, (call) => ({ ...planOf(command, call), room: TAKEN_BYTES }))
+  const command = row(line, summary, flags, (call) => planOf(command, call, { room: ELEMENT_ROOM }))
   return command
 }
 
@@ -271,9 +272,24 @@ export const STREAMS: CommandGroup = {
   ],
 }
 
-/** Where the last option `STORE key` stands; -1 if there is none. */
+/** How many values follow the options of `SORT`, `XREAD` and `XREADGROUP`. */
+const VALUES: ReadonlyMap<string, number> = new Map(
+  Object.entries({ BY: 1, GET: 1, STORE: 1, LIMIT: 2, COUNT: 1, BLOCK: 1, GROUP: 2, STREAMS: Infinity }),
+)
+
+/** Where an option stands last, from an argument on; -1 if it does not. A value that reads like it is none. */
+export function optionAt(call: Call, name: string, first = 1): number {
+  let found = -1
+  for (let at = first; at < call.count; at += 1 + (VALUES.get(call.word(at)) ?? 0)) {
+    if (call.word(at) === name) found = at
+  }
+  return found
+}
+
+/** Where `STORE key` stands; -1 if it does not. */
 function storeAt(call: Call): number {
-  return call.args.findLastIndex((_, at) => at > 1 && at + 1 < call.count && call.word(at) === 'STORE')
+  const at = optionAt(call, 'STORE', 2)
+  return at + 1 < call.count ? at : -1
 }
 
 /** What its patterns lead to may be any key: then everything waits for it. */
@@ -287,7 +303,7 @@ function sort(call: Call): Plan {
   })
   const keys = isStored ? [call.key(store + 1), call.key(1)] : [call.key(1)]
   const command = collectionCommand(isStored ? 'sortstore' : 'sort', keys, args, call.session.version, isWide)
-  return { operations: [command], reads: !isStored && !isWide, room: 0, reply: writeAnswer }
+  return { operations: [command], reads: !isStored && !isWide, room: 0, isUnbounded: !isStored, reply: writeAnswer }
 }
 
 /** Where the keys of a call stand. */
@@ -317,12 +333,12 @@ export function keysAt({ name, keys: [first, last, step], syntax }: Command, cal
 
 /** Behind the word `STREAMS` stand the keys, and as many ids. */
 function streamsAt(name: string, call: Call): readonly number[] {
-  const at = call.args.findIndex((_, i) => i > (name === 'xreadgroup' ? 3 : 0) && call.word(i) === 'STREAMS')
+  const at = optionAt(call, 'STREAMS')
   if (at < 0) throw new Refusal(SYNTAX)
   const count = (call.count - at - 1) / 2
   if (count < 1 || !Number.isInteger(count)) {
     // What is wrong in front is said first.
-    const limit = call.args.findIndex((_, i) => i > 0 && i < at && call.word(i) === 'COUNT')
+    const limit = optionAt(call, 'COUNT')
     if (limit > 0) call.number(limit + 1, -Infinity, Infinity)
     const ids = name === 'xread' ? "an ID, '+', or '$'" : "an ID or '>'"
     throw new Refusal(`ERR Unbalanced '${name}' list of streams: for each stream key ${ids} must be specified.`)
@@ -330,18 +346,33 @@ function streamsAt(name: string, call: Call): readonly number[] {
   return Array.from({ length: count }, (_, i) => at + 1 + i)
 }
 
-/** @param given the arguments with the name, if they are others than those of the call */
-export function planOf(command: Command, call: Call, name = command.name, given: Args = call.args): Plan {
+interface PlanOptions {
+  /** By which the store knows the command. */
+  readonly name?: string
+  /** The arguments with the name, if they are others than those of the call. */
+  readonly given?: Args
+  /** Unless it takes several elements. */
+  readonly room?: number
+}
+
+export function planOf(command: Command, call: Call, options: PlanOptions = {}): Plan {
+  const { name = command.name, given = call.args, room = 0 } = options
   const places = keysAt(command, call)
   const keys = places.map((at) => call.key(at))
   const isOne = places.length === 1 && places[0] === 1
-  const args = isOne ? given.slice(2) : given.filter((_, at) => at > 0 && !places.includes(at))
+  const args = isOne ? given.slice(2) : without(given, new Set([0, ...places]))
+  const reads = command.flags.includes('readonly')
   return {
     operations: [collectionCommand(name, keys, args, call.session.version)],
-    reads: command.flags.includes('readonly'),
-    room: 0,
+    reads,
+    room: takesSeveral(name, args.length) ? MAX_TAKEN_BYTES : room,
+    isUnbounded: reads,
     reply: writeAnswer,
   }
+}
+
+function without(args: Args, places: ReadonlySet<number>): Args {
+  return args.filter((_, at) => !places.has(at))
 }
 
 /** The store has answered as Redis would. */

@@ -107,6 +107,7 @@ function exec(call: Call): Plan | null {
     operations: plans.flatMap((plan) => plan.operations),
     reads: plans.every(({ reads }) => reads),
     room: plans.reduce((sum, { room }) => sum + room, 0),
+    isUnbounded: plans.some(({ isUnbounded }) => isUnbounded),
     // What a SELECT chooses holds for the next commands, if it is done.
     textOf: (name) => plans.find((plan) => plan.textOf?.(name))?.textOf?.(name),
     isAlone: selected !== database || plans.some(({ isAlone }) => isAlone),
