@@ -15,8 +15,11 @@ export const INFINITE = 'infinite'
 const DIGITS = 17
 
 /** The longest text that is a number, and the most digits of a sum before the point. */
-const MAX_LENGTH = 255
+export const MAX_NUMBER_LENGTH = 255
 const MAX_WHOLE_DIGITS = 309
+
+/** With a higher power of ten any digits are infinite, and with a lower one 0: to count with them would take long. */
+const MAX_SCALE = 600
 
 /** A decimal number, exactly: `digits / 10^scale`. */
 interface Decimal {
@@ -39,12 +42,14 @@ export function addDecimals(one: string, other: string): string | null {
 
 function parse(text: string): Decimal | typeof INFINITE | null {
   if (INFINITY.test(text)) return INFINITE
-  const parts = text.length > MAX_LENGTH ? null : DECIMAL.exec(text)
+  const parts = text.length > MAX_NUMBER_LENGTH ? null : DECIMAL.exec(text)
   if (parts === null) return null
   const [, sign, whole = '', fraction = '', exponent = '0'] = parts
   if (whole === '' && fraction === '') return null
   const digits = BigInt(whole + fraction)
-  return { digits: sign === '-' ? -digits : digits, scale: fraction.length - Number(exponent) }
+  const scale = fraction.length - Number(exponent)
+  if (digits === 0n || scale > MAX_SCALE) return { digits: 0n, scale: 0 }
+  return scale < -MAX_SCALE ? INFINITE : { digits: sign === '-' ? -digits : digits, scale }
 }
 
 /** `number / 10^places`, half to even. */

@@ -59,6 +59,22 @@ const CASES: readonly Case[] = [
     ['zdiffstore', 'k', '300', 'k', ...times(299, () => ['none'])],
     WORK,
   ],
+  ['the same to count them', [['sadd', 'k', LONG]], ['zintercard', '300', ...times(300, () => ['k'])], WORK],
+  [
+    'a pattern that is tried at each place of long members',
+    [['sadd', 'k', ...times(3, (at) => [at + LONG])]],
+    ['sscan', 'k', '0', 'match', `*${'x'.repeat(125)}*`],
+    WORK,
+  ],
+  [
+    'many groups to ask about each entry',
+    [
+      ...numbers.slice(0, 1000).map((group) => ['xgroup', 'create', 'k', group, '0', 'mkstream']),
+      ...numbers.slice(0, 1000).map(() => ['xadd', 'k', '*', 'f', 'v']),
+    ],
+    ['xtrim', 'k', 'maxlen', '0', 'delref'],
+    WORK,
+  ],
   [
     'a long score that is no number',
     [],
@@ -84,20 +100,37 @@ for (const [what, before, command, answer] of CASES) {
   })
 }
 
+test('count in a script also where they are refused', () => {
+  const alone = new Alone()
+  alone.ask(['hset', 'k', 'f', LONG])
+  alone.ask(['sadd', 's', 'm'])
+  for (const command of [`'hmget', 'k'${", 'f'".repeat(17)}`, "'srandmember', 's', -1e6"]) {
+    const reply = alone.ask(['eval', `for i = 1, 3 do redis.pcall(${command}) end`, '2', 'k', 's'])
+    assert.match(String(reply), 'script ended and undone')
+  }
+})
+
+test('are no sums of numbers with far exponents', () => {
+  const alone = new Alone()
+  const sums = ['1', '9e-9999', '0e9999', '-1e9999'].map((step) => String(alone.ask(['incrbyfloat', 'k', step])))
+  assert.equal(sums.slice(0, 3), Array(3).fill('$1\r\n1\r\n'))
+  assert.match(sums[3] as string, 'Infinity')
+})
+
 test('are none that merely bring many elements', () => {
   const pairs = times(20_000, (at) => [String((at * 7919) % 20_011), `member:${at}`])
   assert.is(String(new Alone().ask(['zadd', 'k', ...pairs])), ':20000\r\n')
 })
 
 test('are none that name many keys: their time does not grow with the square', () => {
-  const cpuOf = (count: number) => {
-    const command = ['sunion', ...times(count, (at) => [`key${at}`])]
+  const command = ['sunion', ...times(60_000, (at) => [`key${at}`])]
+  const cpuMs = () => {
     const before = process.cpuUsage()
     new Alone().ask(command)
-    return process.cpuUsage(before).user
+    return process.cpuUsage(before).user / 1000
   }
-  const least = (count: number) => Math.min(cpuOf(count), cpuOf(count), cpuOf(count))
-  assert.ok(least(60_000) < 40 * least(4000))
+  // Some 100 ms; with the square it was 3,000.
+  assert.ok(Math.min(cpuMs(), cpuMs(), cpuMs()) < 1000)
 })
 
 test('fields that are due together end in several commands', () => {

@@ -8,7 +8,7 @@ import { HASHES } from './hash.ts'
 import { KEYS } from './keys.ts'
 import { LISTS } from './list.ts'
 import type { Pages } from './pages.ts'
-import { REMOVED_ENTRIES } from './removed-entries.ts'
+import { asksGroups, REMOVED_ENTRIES } from './removed-entries.ts'
 import { SETS } from './set.ts'
 import { SORTING } from './sort.ts'
 import { SORTED_SETS } from './sorted-set.ts'
@@ -115,7 +115,7 @@ export function applyCollection(table: Table, item: Item, result: ResultBuffer):
   const work = new Work(table, pages, command, keys, answer)
   const mayMultiply = keys.length + command.args.length > FEW_ARGUMENTS || command.name.endsWith('store')
   if (operation.writes === 0) runLimited(operation, work, command.version, pages, MAX_ANSWER_BYTES)
-  else if (mayMultiply || takesSeveral(command.name, command.args.length)) {
+  else if (mayMultiply || asksGroups(work) || takesSeveral(command.name, command.args.length)) {
     table.attempt(() => runLimited(operation, work, command.version, pages, MAX_TAKEN_BYTES))
   } else run(operation, work, command.version)
   result.u8(Outcome.done)
@@ -131,6 +131,7 @@ function run(operation: Operation, work: Work, version: 2 | 3, mostAnswerBytes?:
     return true
   } catch (error) {
     if (!(error instanceof Refused || error instanceof TooMuch)) throw error
+    work.wasted(answer.written.length)
     answer.begin(version)
     answer.error(error instanceof TooMuch ? `ERR ${error.message}: nothing was changed` : error.message)
     return false

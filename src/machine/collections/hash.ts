@@ -1,5 +1,5 @@
 import { fromLatin1, latin1 } from '../../execution/bytes.ts'
-import { addDecimals, INFINITE } from '../strings.ts'
+import { addDecimals, INFINITE, MAX_NUMBER_LENGTH } from '../strings.ts'
 import type { Collection } from './collection.ts'
 import { type Entry, entryOf } from './entries.ts'
 import { fieldOptions, fieldsOf, lifetimeOf, setLifetime } from './field-lifetimes.ts'
@@ -184,7 +184,8 @@ function change(work: Work, next: (text: string) => string): void {
   const hash = work.open(work.keys[0], 'hash')
   const field = work.args[0] as Uint8Array
   const value = fieldOf(hash, field)
-  put(hash, field, fromLatin1(next(value === null ? '0' : latin1(value))), true)
+  const text = value === null ? '0' : latin1(value.subarray(0, MAX_NUMBER_LENGTH + 1))
+  put(hash, field, fromLatin1(next(text)), true)
   hash.save()
 }
 

@@ -3,7 +3,7 @@ import { readU32 } from '../../execution/bytes.ts'
 import { effortOf, matches } from '../glob.ts'
 import type { Entry } from './entries.ts'
 import type { Tree } from './tree.ts'
-import { Refused, SYNTAX, type Work } from './work.ts'
+import { ELEMENT_BYTES, Refused, SYNTAX, type Work } from './work.ts'
 
 /** Members and fields stand in the order of these bytes of their hash, and then of their own. */
 export const HASH_BYTES = 4
@@ -61,7 +61,8 @@ export function scan(work: Work, tree: Tree | undefined, parts: number, write: (
     } else if (option === 'NOVALUES' && parts === 2) hasValues = false
     else throw new Refused(SYNTAX)
   }
-  if (pattern !== null && effortOf(pattern) > MAX_EFFORT) {
+  const effort = pattern === null ? 0 : effortOf(pattern)
+  if (effort > MAX_EFFORT) {
     throw new Refused(`ERR a pattern has at most ${MAX_EFFORT} bytes from its first star to the last one`)
   }
   const found: number[] = []
@@ -76,7 +77,7 @@ export function scan(work: Work, tree: Tree | undefined, parts: number, write: (
         next = hash
         break
       }
-      work.spend(pattern?.length ?? 0)
+      work.spend((pattern?.length ?? 0) + effort * (entry.keyEnd - entry.keyStart))
       if (pattern === null || matches(pattern, memberOf(entry))) found.push(place)
       last = hash
       seen++
@@ -107,6 +108,7 @@ const MOST_REPEATED = 1 << 20
  */
 export function randomPlaces(work: Work, count: number, size: number): number[] {
   if (-count > MOST_REPEATED) throw new Refused('ERR value is out of range')
+  work.spend(ELEMENT_BYTES * (count < 0 ? -count : Math.min(count, size)))
   if (count < 0) return Array.from({ length: -count }, () => work.random(size))
   if (count >= size) return Array.from({ length: size }, (_, place) => place)
   const places = new Set<number>()

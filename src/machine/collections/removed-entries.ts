@@ -1,7 +1,7 @@
 import { findGroup, type Group, groupsOf } from './consumer-group.ts'
 import { Stream } from './stream.ts'
 import { compareIds, type Id, readId } from './stream-ids.ts'
-import { type Operations, Refused, SYNTAX, type Work, writes } from './work.ts'
+import { ELEMENT_BYTES, type Operations, Refused, SYNTAX, type Work, writes } from './work.ts'
 
 const ALL = Number.POSITIVE_INFINITY
 
@@ -32,7 +32,7 @@ export const REMOVED_ENTRIES: Operations = {
     const found = work.find(work.keys[0], 'stream')
     if (found === null) return work.out.integer(0)
     const stream = new Stream(found)
-    const count = trimmed(stream, trim)
+    const count = trimmed(work, stream, trim)
     if (count > 0) stream.save()
     work.out.integer(count)
   }),
@@ -48,10 +48,20 @@ function isWay(word: string): word is Way {
   return word === 'KEEPREF' || word === 'DELREF' || word === 'ACKED'
 }
 
+/** To look for an entry among those that a group has pending takes as long as a walk over so many bytes. */
+const LOOK_BYTES = 4 * ELEMENT_BYTES
+
+/** Whether a command may ask each group of a stream about each entry that it removes. */
+export function asksGroups(work: Work): boolean {
+  if (!work.name.startsWith('x')) return false
+  return work.args.some(({ length }, at) => (length === 5 || length === 6) && /^(ACKED|DELREF)$/.test(work.word(at)))
+}
+
 const Code = { absent: -1, deleted: 1, needed: 2 } as const
 
 /** Deletes an entry of a stream with these groups; returns a {@link Code}. */
-function remove(stream: Stream, groups: readonly Group[], way: Way, id: Id): number {
+function remove(work: Work, stream: Stream, groups: readonly Group[], way: Way, id: Id): number {
+  if (way !== 'KEEPREF') work.spend(LOOK_BYTES * groups.length)
   if (way === 'ACKED' && groups.some((group) => isAhead(group, id) || group.pending(id) !== null)) return Code.needed
   if (way === 'DELREF') for (const group of groups) group.acknowledge(id)
   return stream.delete(id) ? Code.deleted : Code.absent
@@ -86,13 +96,8 @@ function idsOf(work: Work, first: number): { readonly ids: readonly string[]; re
  * Answers a {@link Code} for each.
  * @param group has to acknowledge them first
  */
-function each(
-  { out }: Work,
-  stream: Stream | null,
-  texts: readonly string[],
-  way: Way,
-  group: Group | null = null,
-): void {
+function each(work: Work, stream: Stream | null, texts: readonly string[], way: Way, group: Group | null = null): void {
+  const { out } = work
   // Where there is no stream, nobody looks at them.
   const ids = stream === null ? [] : texts.map((text) => readId(text))
   const groups = stream === null ? [] : groupsOf(stream)
@@ -102,7 +107,7 @@ function each(
     const id = ids[at]
     if (stream === null || id === undefined || group?.acknowledge(id) === false) out.integer(Code.absent)
     else {
-      const code = remove(stream, groups, way, id)
+      const code = remove(work, stream, groups, way, id)
       // What groups knew of it may have gone without an entry.
       hasChanged ||= group !== null || code === Code.deleted || way === 'DELREF'
       // It was there for the group.
@@ -163,7 +168,7 @@ export function trimOf(work: Work, isAdding: boolean): TrimOptions {
 }
 
 /** Removes the oldest entries; returns how many have gone. */
-export function trimmed(stream: Stream, { most, least, way, isRough, limit }: Trim): number {
+export function trimmed(work: Work, stream: Stream, { most, least, way, isRough, limit }: Trim): number {
   const { entries } = stream
   const { count } = entries
   const end = Math.min(limit, least === null ? Math.max(0, count - most) : stream.placeOf(least))
@@ -176,7 +181,7 @@ export function trimmed(stream: Stream, { most, least, way, isRough, limit }: Tr
     // What stays in front counts for a length, and not for an id.
     if (entries.count - (least === null ? 0 : place) <= count - end) break
     const id = stream.idAt(place)
-    if (remove(stream, groups, way, id) === Code.deleted) continue
+    if (remove(work, stream, groups, way, id) === Code.deleted) continue
     if (isRough || groups.some((group) => isAhead(group, id))) break
     place++
   }

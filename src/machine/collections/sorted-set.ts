@@ -8,7 +8,7 @@ import { HASH_BYTES, memberKey, randomPlaces, scan, writeMember } from './member
 import { readScore, SCORE_BYTES, scoreAt, scoreText, writeScore } from './scores.ts'
 import { limitOf } from './set.ts'
 import type { Tree } from './tree.ts'
-import { type Operations, Refused, rangeOf, reads, SYNTAX, shown, type Work, writes } from './work.ts'
+import { ELEMENT_BYTES, type Operations, Refused, rangeOf, reads, SYNTAX, shown, type Work, writes } from './work.ts'
 
 const NOTHING = new Uint8Array(0)
 const ALL = Number.POSITIVE_INFINITY
@@ -96,6 +96,7 @@ export const SORTED_SETS: Operations = {
     const [least, ...others] = sets.some((set) => set === null) ? [] : (sets as Collection[]).sort(byCount)
     let count = 0
     for (const { key } of least?.elements.entries() ?? []) {
+      work.spend((ELEMENT_BYTES + key.length) * others.length)
       if (others.every(({ elements }) => elements.find(key) >= 0) && ++count >= most) break
     }
     work.out.integer(count)

@@ -43,7 +43,7 @@ function add(work: Work): void {
   stream.entries.splice(place, place, [entryOf(keyOf(id), packed(fields))])
   stream.last = id
   stream.added++
-  if (trim !== null) trimmed(stream, trim)
+  if (trim !== null) trimmed(work, stream, trim)
   stream.save()
   out.text(idText(id))
 }

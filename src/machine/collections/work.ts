@@ -63,6 +63,11 @@ export class Work {
     this.#pages.walk(bytes)
   }
 
+  /** So many bytes of an answer were written for nothing: they count for the script, or the transaction, around it. */
+  wasted(bytes: number): void {
+    this.#pages.walkedBytes += bytes
+  }
+
   /** A whole number from 0 up to `below`, without that; the next one is another. */
   random(below: number): number {
     const [lo, hi] = this.#moment.seed
