@@ -217,7 +217,8 @@ export class Connection implements Wire {
     if (this.#isWorking) return
     this.#isWorking = true
     try {
-      while (!this.#isInFlight && this.#socket.writableLength < MAX_UNREAD_BYTES) {
+      // Without the replies before them, later commands would run as if these had been done.
+      while (!this.#isInFlight && this.#socket.writable && this.#socket.writableLength < MAX_UNREAD_BYTES) {
         const group = this.#nextGroup()
         if (group.isEmpty) break
         this.#submit(group)
@@ -237,13 +238,15 @@ export class Connection implements Wire {
       this.session.isOver = true
       if (this.#unsent.length === 0) this.leave()
     }
-    const most = isUnread ? MAX_KEPT_BYTES : MAX_WAITING_BYTES
+    // Only by reading on does it learn that a client has gone who waits for an element.
+    const isKept = isUnread || this.session.endWait !== null
+    const most = isKept ? MAX_KEPT_BYTES : MAX_WAITING_BYTES
     const isTooMuch = this.#parser.waiting >= most
     // An unfinished command may be longer than what may wait.
     if (isIdle || !isTooMuch) this.#socket.resume()
     else this.#socket.pause()
     this.#isSilent(isUnread && isTooMuch)
-    if (isUnread) this.#compare()
+    if (isKept) this.#compare()
   }
 
   #nextGroup(): Group {

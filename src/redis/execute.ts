@@ -94,8 +94,7 @@ function check(command: Command, args: Args, { session, port }: Context): void {
   if (!session.isAdmitted && !flags.includes('no_auth')) throw new Refusal('NOAUTH Authentication required.')
   checkRun(command, session)
   if (flags.includes('denyoom')) checkMemory(port)
-  const isListening = session.version === 2 && session.subscriptions > 0
-  if (isListening && !flags.includes('pubsub') && !WHILE_LISTENING.has(name)) {
+  if (session.onlyListens && !flags.includes('pubsub') && !WHILE_LISTENING.has(name)) {
     throw new Refusal(
       `ERR Can't execute '${name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this ` +
         'context',

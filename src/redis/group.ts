@@ -98,7 +98,8 @@ export class Group {
   /** Calls `respond` once, with null if the replica was not asked. */
   submit(replica: Requests, respond: (answer: Answer | null) => void): void {
     const wait = this.#plans[0]?.wait
-    if (wait !== undefined) return wait(() => respond(null))
+    // Another client may end the wait in the midst of its own replies, and all are written into one buffer.
+    if (wait !== undefined) return wait(() => queueMicrotask(() => respond(null)))
     const group = encodeGroup(this.#commands)
     // Its reply leaves out what the client may not read.
     const isFiltered = this.#plans[0]?.isFiltered === true

@@ -79,6 +79,11 @@ export class Session {
     return this.principal.isValid
   }
 
+  /** In version 2 messages cannot be told from replies: few commands are possible then. */
+  get onlyListens(): boolean {
+    return this.version === 2 && this.subscriptions + this.shardChannels.size > 0
+  }
+
   /** What `SUBSCRIBE` and the others answer. */
   get subscriptions(): number {
     return this.channels.size + this.patterns.size

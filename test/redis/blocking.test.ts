@@ -6,6 +6,7 @@ import * as assert from 'uvu/assert'
 import { type RedisServer, serveRedis } from '../../src/redis/index.ts'
 import { RedisStore } from '../../src/redis/store.ts'
 import { Replicas } from '../support/replicas.ts'
+import { until } from '../support/until.ts'
 import { Client } from './conversation.ts'
 
 /** Commands that wait until there is something for them, at three replicas. */
@@ -185,6 +186,47 @@ test('an element is not lost behind reads that take all room for results', async
   await client.replies(2)
   client.write(`${'lindex read 0\r\n'.repeat(8)}lpop taken\r\n`)
   assert.is((await client.replies(9)).at(-1)?.slice(0, 10), '$1000000 v')
+})
+
+/** The id of the last client that has begun to wait at the replica of this one. */
+async function waitingId(other: Client): Promise<string | undefined> {
+  const lines = (await other.ask('client list')).split('\\x0a')
+  return lines.findLast((line) => line.includes('cmd=blpop'))?.match(/id=(\d+)/)?.[1]
+}
+
+test('who ends the wait of another client keeps its own replies', async () => {
+  const [waiting, other] = [await waits(2, 'blpop never 0'), clientOf(2)]
+  await other.ask('set secret mine')
+  other.write(`get secret\r\nclient unblock ${await waitingId(other)}\r\n`)
+  assert.equal(await waiting.replies(1), ['*-1'])
+  assert.equal(await other.replies(2), ['$4 mine', ':1'])
+})
+
+test('what a client has sent behind a wait is not done when it is cut off', async () => {
+  const other = clientOf(2)
+  await other.ask('rpush kept job')
+  const waiting = await waits(2, 'blpop token 0\r\nlpop kept')
+  await other.ask(`client kill id ${await waitingId(other)}`)
+  await until(() => waiting.isClosed, 'the end of the connection')
+  await other.ask('set later 1')
+  assert.is(await other.ask('llen kept'), ':1')
+})
+
+test('a client is seen to go also with much behind its wait', async () => {
+  const waiting = await waits(2, `blpop much 0\r\n${`set k ${'v'.repeat(50_000)}\r\n`.repeat(25)}`)
+  waiting.close()
+  await clientOf(2).untilReply('info clients', /blocked_clients:0/)
+})
+
+test('a client that does not read holds no place before its wait has its turn', async () => {
+  const [slow, other] = [clientOf(2), clientOf(2)]
+  await other.ask('setrange large 999999 v')
+  slow.pause()
+  slow.write(`${'get large\r\n'.repeat(30)}blpop turn 0\r\n`)
+  await other.untilReply('client list', /cmd=blpop/)
+  const waiting = await waits(2, 'blpop turn 0')
+  await other.ask('rpush turn job')
+  assert.equal(await waiting.replies(1), ['*2 $4 turn $3 job'])
 })
 
 test.run()

@@ -70,6 +70,39 @@ test('reads more than one group of results can hold', async () => {
   )
 })
 
+/** Writes the lines at once, and resolves with their replies. */
+async function pipeline(one: Client, ...lines: readonly string[]): Promise<string> {
+  one.write(lines.map((line) => `${line}\r\n`).join(''))
+  return (await one.replies(lines.length)).join()
+}
+
+test('EXEC does not take back the SELECT behind it', async () => {
+  const one = client()
+  await pipeline(one, 'multi', 'set before 1', 'exec', 'select 1')
+  await one.ask('set behind 1')
+  assert.is(await pipeline(client(), 'exists behind', 'select 1', 'exists behind'), ':0,+OK,:1')
+})
+
+test('WATCH notices what its own pipeline changes and changes back', async () => {
+  const one = client()
+  await one.ask('set watched 1')
+  const lines = ['watch watched', 'incr watched', 'decr watched', 'multi', 'set other 1', 'exec']
+  assert.is(await pipeline(one, ...lines), '+OK,:2,:1,+OK,+QUEUED,*-1')
+})
+
+test('a client that kills itself gets its replies first', async () => {
+  const one = client()
+  const id = (await one.ask('client id')).slice(1)
+  assert.is(await pipeline(one, 'incr killed', `client kill skipme no id ${id}`), ':1,:1')
+  await until(() => one.isClosed, 'the end of the connection')
+})
+
+test('the protocol does not change in a transaction, and a client of a sharded channel only listens', async () => {
+  const one = client()
+  assert.match(await pipeline(one, 'multi', 'hello 3', 'exec'), /\*1 -ERR the protocol cannot change/)
+  assert.match(await pipeline(one, 'ssubscribe channel', 'get k', 'ping'), /-ERR Can't execute 'get'.*,\*2 \$4 pong/)
+})
+
 test('keys and counters are those of HTTP, at every replica', async () => {
   assert.is(await client(0).ask('incrby visits 41'), ':41')
   const answer = await fetch(`${replicas.url(1)}/kv/visits/increment`, { method: 'POST' })

@@ -81,10 +81,12 @@ interface Waiting {
 }
 
 /** A command that waits until there is something for it. In transactions and scripts it takes what is there. */
-function blocking(command: Command, call: Call, { type, timeoutAt, isOfFirst = false, undo }: Waiting): Plan {
+function blocking(command: Command, call: Call, { type, timeoutAt, isOfFirst = false, undo }: Waiting): Plan | null {
   const { operations, reads, room, reply } = planOf(command, call, { room: ELEMENT_ROOM })
   const timeoutMs = timeoutOf(call, timeoutAt < 0 ? call.count + timeoutAt : timeoutAt)
   if (call.isQueued) return { operations, reads, room, reply }
+  // It takes its place among those who wait when its turn has come, and the keys are as those before have left them.
+  if (!call.isFirst) return null
   const places = keysAt(command, call)
   const last = places.at(-1) as number
   // What is wrong behind the keys is said at once.
@@ -158,17 +160,14 @@ class Wait implements Waiter {
     if (timeoutMs > 0) this.#timer = setTimeout(() => this.#end(), Math.min(timeoutMs, MOST_MS))
   }
 
-  /**
-   * Where all keys are absent there is nothing to ask for: most who wait never write to the log. Commands before it in
-   * a pipeline may yet make one.
-   */
+  /** Where all keys are absent there is nothing to ask for: most who wait never write to the log. */
   get plan(): Plan {
-    const { port, session, isFirst } = this.#call
+    const { port, session } = this.#call
     port.waiters.enter(this)
     session.endWait = (why) => this.woken(why)
     if (session.hasEnded) this.woken('gone')
     const isThere = this.type === 'stream' || this.keys.some((key) => port.replica.keys?.has(key) !== false)
-    return isThere || !isFirst ? this.#asking : this.#waiting
+    return isThere ? this.#asking : this.#waiting
   }
 
   woken(why: Woken): void {

@@ -41,9 +41,8 @@ function ping(call: Call): Plan {
   const notReady = isQueued ? null : port.replica.notReady
   if (notReady !== null) throw new Refusal(`LOADING ${notReady}`)
   return answer((out) => {
-    const isListening = session.version === 2 && session.subscriptions > 0
-    if (call.count === 1 && !isListening) return out.status('PONG')
-    if (isListening) {
+    if (call.count === 1 && !session.onlyListens) return out.status('PONG')
+    if (session.onlyListens) {
       out.array(2)
       out.text('pong')
     }
@@ -57,6 +56,8 @@ function hello(call: Call): Plan {
   if (call.count > 1) {
     const wanted = call.number(1, -Infinity, Infinity, 'ERR Protocol version is not an integer or out of range')
     if (wanted !== 2 && wanted !== 3) throw new Refusal('NOPROTO unsupported protocol version')
+    // The store writes all answers of a transaction before this one is given.
+    if (call.isQueued && wanted !== version) throw new Refusal('ERR the protocol cannot change inside a transaction')
     version = wanted as Version
   }
   let [authAt, name] = [0, session.name]
@@ -256,7 +257,11 @@ function kill(call: Call): Plan {
       !(skipsMe && session === call.session),
   )
   return answer((out) => {
-    for (const { wire } of meant) wire.close()
+    for (const session of meant) {
+      // It gets its replies first.
+      if (session === call.session) session.isOver = true
+      else session.wire.close()
+    }
     if (!isOld) out.integer(meant.length)
     else if (meant.length > 0) out.ok()
     else out.error('ERR No such client')

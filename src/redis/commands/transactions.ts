@@ -71,15 +71,16 @@ function watch(call: Call): Plan {
   checkKeys(plan, session)
   session.watched = watched
   watched.pending++
-  return plan
+  // The watch begins with the reply: no later command may be done before.
+  return { ...plan, isAlone: true }
 }
 
 function exec(call: Call): Plan | null {
   const { session, port } = call
   const { queue, watched, database } = session
   if (queue === null) throw new Refusal('ERR EXEC without MULTI')
-  // What the keys held is not known yet.
-  if (watched !== null && watched.pending > 0 && !call.isFirst) return null
+  // The commands before it may yet change the keys.
+  if (watched !== null && !call.isFirst) return null
   session.queue = null
   endWatch(session, port)
   if (queue.isBroken) return refused('EXECABORT Transaction discarded because of previous errors.')
@@ -108,8 +109,8 @@ function exec(call: Call): Plan | null {
     reads: plans.every(({ reads }) => reads),
     room: plans.reduce((sum, { room }) => sum + room, 0),
     isUnbounded: plans.some(({ isUnbounded }) => isUnbounded),
-    // What a SELECT chooses holds for the next commands, if it is done.
     textOf: (name) => plans.find((plan) => plan.textOf?.(name))?.textOf?.(name),
+    // What a SELECT chooses holds for the next commands, if it is done.
     isAlone: selected !== database || plans.some(({ isAlone }) => isAlone),
     isLong: plans.some(({ isLong }) => isLong),
     ...(conditions.length > 0 && { conditions }),
@@ -123,7 +124,8 @@ function exec(call: Call): Plan | null {
       plan?.repeated?.(0)
     },
     reply(out, results) {
-      session.database = selected
+      // Otherwise it is not alone, and a SELECT behind it may have chosen already.
+      if (selected !== database) session.database = selected
       out.array(plans.length)
       given = results
     },
