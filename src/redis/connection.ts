@@ -141,6 +141,8 @@ export class Connection implements Wire {
   }
 
   close(): void {
+    // It may hold an element that was taken.
+    if (this.#unsent.length > 0) this.flush()
     this.#socket.destroy()
   }
 
@@ -300,7 +302,7 @@ export class Connection implements Wire {
   }
 
   #answer(group: Group, answer: Answer | null): void {
-    if (!this.#socket.writable) return group.undo(answer)
+    if (!this.#socket.writable) return group.undo(answer, this.#options.port.replica)
     if (answer?.outcome === 'refused' && ELSEWHERE.includes(answer.code)) this.#partLater()
     // In a later turn, the results are gone.
     const isKept = group.isLong && answer?.outcome === 'done'

@@ -108,14 +108,14 @@ export class Group {
     else asked.submit(group, respond)
   }
 
-  /** Nobody gets the results any more: what can be taken back is. */
-  undo(answer: Answer | null): void {
+  /** Nobody gets the results any more: what can be taken back is, also if its user has lost his roles meanwhile. */
+  undo(answer: Answer | null, replica: Requests): void {
     if (answer?.outcome !== 'done') return
     const results = new ResultReader(answer.results)
     for (const plan of this.#plans.filter((one) => commandOf(one) !== undefined)) {
       results.next()
       const command = results.status === Status.applied ? (plan.undo?.(results.result) ?? null) : null
-      if (command !== null) this.#asker?.submit(encodeGroup([command]), () => {})
+      if (command !== null) replica.submit(encodeGroup([command]), () => {})
     }
   }
 

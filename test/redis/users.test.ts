@@ -190,6 +190,22 @@ test('the connection of a removed user ends at once', async () => {
   assert.is(await ann.ask('get r/1'), '$1 v', 'others stay')
 })
 
+test('an element stays that is being taken while its user is changed', async () => {
+  for (let round = 0; round < 5; round++) {
+    const [client, key] = [open(), `w/queue${round}`]
+    await addUser(replicas.replica(0), 'worker', 'horse', 'write:w/')
+    assert.is(await client.ask('auth worker horse'), '+OK')
+    await root.ask(`rpush ${key}${' job'.repeat(500)}`)
+    client.write(`blpop ${key} 0\r\n`.repeat(500))
+    await until(() => client.heard !== '', 'a job')
+    await removeUser(replicas.replica(0), 'worker')
+    await until(() => client.isClosed, 'the end of the connection')
+    const taken = client.heard.split('job').length - 1
+    await root.untilReply(`llen ${key}`, new RegExp(`^:${500 - taken}$`))
+    await root.ask(`del ${key}`)
+  }
+})
+
 test('nothing is kept of a client that is cut off while its password is checked', async () => {
   const { login, onEnd } = Accounts.prototype
   let [isChecked, listeners] = [false, 0]
