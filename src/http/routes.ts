@@ -29,6 +29,7 @@ import {
   checkNoRead,
   consistencyOf,
   type Head,
+  malformed,
   NO_WEBSOCKET,
   RULES,
   readHead,
@@ -141,6 +142,8 @@ export class Routes {
       if (method === 'put') return putValue(target.key, call)
       return method === 'delete' ? deleteValue(target.key, call) : getValue(target.key, call)
     }
+    const hasCondition = method === 'post' && (head.header('if-match') !== '' || head.header('if-none-match') !== '')
+    if (hasCondition) throw malformed('If-Match and If-None-Match are for PUT and DELETE of /kv/KEY')
     if (target.name === 'collection') return callCollection(target, call)
     if (target.name === 'keys') return listKeys(call)
     if (target.name === 'watch') return this.#watch(call)

@@ -43,6 +43,13 @@ test('a pop that is repeated in its session takes one element', async () => {
   assert.equal(await get('/list/once'), ['b'])
 })
 
+test('a condition is refused, and not passed over', async () => {
+  for (const path of ['/list/guarded/push', '/kv/guarded/increment']) {
+    assert.is(await answerTo('POST', path, path.endsWith('push') ? '["a"]' : '1', { 'If-Match': '*' }), '400 malformed')
+  }
+  assert.equal(await get('/list/guarded'), [])
+})
+
 test('what is wrong has its code, and changes nothing', async () => {
   await post('/list/kept/push', 'a')
   assert.is(await get('/hash/kept'), '409 wrong_type')
