@@ -312,7 +312,11 @@ function addCollectionKeys(item: CheckedItem, keys: FootprintBuilder | null): vo
   if (keys === null) return
   const { bytes, keyStart, keyEnd, end } = item
   const command = readCollectionCommand(bytes, keyEnd, end) as CollectionCommand
-  if (command.isWide) keys.everything()
+  if (command.isWide) {
+    keys.everything()
+    // It only reads the keys that it does not name.
+    keys.unchanging++
+  }
   for (const { key, isWritten } of keysOfCollection(bytes.subarray(keyStart, keyEnd), command)) {
     if (isWritten) keys.write(key)
     else keys.read(key)

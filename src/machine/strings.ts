@@ -183,7 +183,7 @@ export function moveTo(table: Table, item: Item, other: number, isCopy: boolean,
   const { records } = table
   const isCollection = records.isCollection(entry)
   // What the other key has ends as a whole.
-  if (isCollection) table.remove(bytes, other, end)
+  if (isCollection) table.makeWay(bytes, other, end)
   let [value, valueStart, valueEnd] = [records.bytes(entry), records.valueStart(entry), records.valueEnd(entry)]
   if (isCollection && isCopy) {
     value = copyCollection(table, value.slice(valueStart, valueEnd), item)

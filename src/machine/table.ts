@@ -29,6 +29,8 @@ interface Change {
   /** Of `before`; 0 for none. */
   readonly deadlineMs: number
   readonly after: number
+  /** Whether those who listen hear of it. */
+  readonly isTold: boolean
 }
 
 /** What belongs to some of the keys, and is kept elsewhere: the pages of collections. */
@@ -222,6 +224,17 @@ export class Table {
    * @param hasMoved another key has its collection now
    */
   remove(bytes: Uint8Array, start: number, end: number, hasExpired = false, hasMoved = false): boolean {
+    if (!this.#take(bytes, start, end, hasMoved, true)) return false
+    if (this.#isHeard && this.#changes === null) this.#tell(bytes, start, end, null, 0, 0, hasExpired)
+    return true
+  }
+
+  /** Removes a key that the same command puts anew: nobody hears that it was gone. */
+  makeWay(bytes: Uint8Array, start: number, end: number): void {
+    this.#take(bytes, start, end, false, false)
+  }
+
+  #take(bytes: Uint8Array, start: number, end: number, hasMoved: boolean, isTold: boolean): boolean {
     hashKey(bytes, start, end)
     const hash = hashed.lo | 0
     const place = this.#placeOf(hash, bytes, start, end)
@@ -229,8 +242,7 @@ export class Table {
     const record = this.places.of(hash).handle(place)
     this.#beforeChange(record)
     if (this.records.isCollection(record)) this.#endCollection(record, hasMoved)
-    this.#replace(hash, record, NONE)
-    if (this.#isHeard && this.#changes === null) this.#tell(bytes, start, end, null, 0, 0, hasExpired)
+    this.#replace(hash, record, NONE, isTold)
     return true
   }
 
@@ -330,10 +342,10 @@ export class Table {
   }
 
   /** `after` is the record of a key from now on, instead of `before`; {@link NONE} for none. */
-  #replace(hash: number, before: number, after: number): void {
+  #replace(hash: number, before: number, after: number, isTold = true): void {
     this.#move(hash, before, after)
     if (this.#changes !== null) {
-      this.#changes.push({ hash, before, deadlineMs: before === NONE ? 0 : this.records.deadline(before), after })
+      this.#changes.push({ hash, before, deadlineMs: this.records.deadline(before), after, isTold })
       if (before !== NONE) this.records.leave(before)
     } else if (before !== NONE) this.records.free(before)
   }
@@ -399,12 +411,12 @@ export class Table {
   }
 
   #settleIn(records: Records, changes: readonly Change[]): void {
-    for (const { before, after } of changes) {
+    for (const { before, after, isTold } of changes) {
       const record = after === NONE ? before : after
       const [bytes, start, end] = [records.bytes(record), records.keyStart(record), records.valueStart(record)]
       const valueEnd = after === NONE ? end : records.valueEnd(record)
       if (this.#isHeard && after !== NONE && records.isCollection(after)) this.#tell(bytes, start, end)
-      else if (this.#isHeard) this.#tell(bytes, start, end, after === NONE ? null : bytes, end, valueEnd)
+      else if (this.#isHeard && isTold) this.#tell(bytes, start, end, after === NONE ? null : bytes, end, valueEnd)
       if (before !== NONE) records.free(before)
     }
   }

@@ -202,4 +202,26 @@ test('a whole score is written with all its digits up to 2⁶², as by Redis 8',
   assert.is(client()(`zincrby z ${2n ** 62n} m`), `$19 ${2n ** 62n}`)
 })
 
+test('nobody hears of the end of a key that gets something else by the same command', () => {
+  const alone = new Alone()
+  const ask = (line: string) => alone.ask(line.split(' '))
+  for (const line of ['sadd s 1', 'set v 1', 'rpush l 1', 'set target 1']) ask(line)
+  const heard: string[] = []
+  alone.store.changed = (bytes, start, end, value) => {
+    if (String(Buffer.from(bytes.subarray(start, end))) === 'target') heard.push(value === null ? 'gone' : 'put')
+  }
+  const lines = ['sunionstore target s', 'zunionstore target 1 s', 'sort l store target', 'bitop not target v']
+  for (const line of [...lines, 'copy s target replace', 'rename l target', 'sunionstore target none']) ask(line)
+  assert.is(heard.join(), 'put,put,put,put,put,put,gone')
+})
+
+test('SORT with patterns changes nothing, unless it stores: it works where nothing may be written', () => {
+  const changes = (name: string, keys: readonly string[]) => {
+    const [command, footprint] = [collectionCommand(name, keys, ['BY', 'w*'], 2, true), new FootprintBuilder()]
+    new RedisStore().footprint(command, 0, command.length, footprint)
+    return footprint.writes - footprint.unchanging
+  }
+  assert.equal([changes('sort', ['k']), changes('sortstore', ['target', 'k'])], [0, 1])
+})
+
 test.run()

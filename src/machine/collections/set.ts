@@ -139,10 +139,7 @@ function writeMembers(work: Work, members: Walk): void {
 
 /** They become the set of the first key, whatever it had. */
 function store(work: Work, members: Walk): void {
-  const target = work.keys[0] as Uint8Array
-  work.remove(target)
-  const set = work.make(target, 'set')
+  const set = work.make(work.keys[0] as Uint8Array, 'set')
   set.elements.fill(members)
-  if (set.count > 0) set.save()
-  work.out.integer(set.count)
+  work.store(set)
 }

@@ -75,15 +75,10 @@ function sort(work: Work, isStored: boolean): void {
     }
     return
   }
-  const target = work.keys[0] as Uint8Array
-  work.remove(target)
-  if (found.length > 0) {
-    const list = work.make(target, 'list')
-    const entries = found.map((one) => entryOf(null, one ?? new Uint8Array(0)))
-    list.elements.splice(0, 0, entries)
-    list.save()
-  }
-  work.out.integer(found.length)
+  const list = work.make(work.keys[0] as Uint8Array, 'list')
+  const entries = found.map((one) => entryOf(null, one ?? new Uint8Array(0)))
+  list.elements.splice(0, 0, entries)
+  work.store(list)
 }
 
 function inOrder(work: Work, source: Uint8Array, elements: readonly Uint8Array[], options: Options): Uint8Array[] {

@@ -353,23 +353,15 @@ function answer({ out }: Work, found: readonly Scored[], hasScores: boolean): vo
 
 /** They become the set of the first key, whatever it had. */
 function store(work: Work, found: readonly Scored[]): void {
-  const target = work.keys[0] as Uint8Array
-  work.remove(target)
-  if (found.length > 0) {
-    const set = work.make(target, 'zset')
-    const ranked = found.map(({ member, score }) => ({ key: rankKey(score, member), value: NOTHING }))
-    const members = found.map(({ member, score }) => ({ key: memberKey(member), value: scoreBytes(score) }))
-    for (const [at, entries] of [members, ranked].entries()) {
-      const sorted = entries.sort((a, b) => compareBytes(a.key, 0, a.key.length, b.key, 0, b.key.length))
-      set.tree(at).splice(
-        0,
-        0,
-        sorted.map(({ key, value }) => entryOf(key, value)),
-      )
-    }
-    set.save()
+  const set = work.make(work.keys[0] as Uint8Array, 'zset')
+  const ranked = found.map(({ member, score }) => ({ key: rankKey(score, member), value: NOTHING }))
+  const members = found.map(({ member, score }) => ({ key: memberKey(member), value: scoreBytes(score) }))
+  for (const [at, unsorted] of [members, ranked].entries()) {
+    const sorted = unsorted.sort((a, b) => compareBytes(a.key, 0, a.key.length, b.key, 0, b.key.length))
+    const entries = sorted.map(({ key, value }) => entryOf(key, value))
+    set.tree(at).splice(0, 0, entries)
   }
-  work.out.integer(found.length)
+  work.store(set)
 }
 
 function removeRange(work: Work, bounds: Bounds): void {

@@ -34,7 +34,7 @@ export const STRINGS: Operations = {
     const name = work.word(0)
     const combine = Object.hasOwn(COMBINED, name) ? COMBINED[name] : undefined
     if (combine === undefined) throw new Refused(SYNTAX)
-    const [target, ...sources] = work.keys as [Uint8Array, ...Uint8Array[]]
+    const sources = work.keys.slice(1)
     if (name === 'NOT' && sources.length !== 1)
       throw new Refused('ERR BITOP NOT must be called with a single source key.')
     if (/^(DIFF1?|ANDOR)$/.test(name) && sources.length < 2) {
@@ -44,9 +44,7 @@ export const STRINGS: Operations = {
     const result = new Uint8Array(values.reduce((most, { length }) => Math.max(most, length), 0))
     work.spend(result.length * values.length)
     for (let at = 0; at < result.length; at++) result[at] = combine(values.map((value) => value[at] ?? 0))
-    work.remove(target)
-    if (result.length > 0) work.putString(target, result)
-    work.out.integer(result.length)
+    work.store(result)
   }),
   bitfield: writes((work) => bitfield(work, false)),
   bitfield_ro: reads((work) => bitfield(work, true)),

@@ -95,9 +95,15 @@ export class Work {
     return Collection.make(this.#table, this.#pages, key, () => nameFor(key, this.#moment, this.#names++), type)
   }
 
-  /** The key ends, whatever it has. Returns whether it was there. */
-  remove(key: Uint8Array): boolean {
-    return this.#table.remove(key, 0, key.length)
+  /** The first key has this instead of whatever it had, and no lifetime; it ends if this is empty. Answers its size. */
+  store(made: Collection | Uint8Array): void {
+    const key = this.keys[0] as Uint8Array
+    const size = made instanceof Uint8Array ? made.length : made.count
+    this.out.integer(size)
+    if (size === 0) return void this.#table.remove(key, 0, key.length)
+    this.#table.makeWay(key, 0, key.length)
+    if (made instanceof Uint8Array) this.putString(key, made)
+    else made.save()
   }
 
   /** A set or a sorted set; null if there is no such key. */
