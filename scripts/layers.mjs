@@ -9,7 +9,7 @@ import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
 /** Every file may import these. They import nothing. */
-const COMMON = ['errors.ts', 'json.ts', 'version.ts']
+const COMMON = ['errors.ts', 'json.ts', 'runtime.ts', 'version.ts']
 
 const NODE = ['node:*', 'node:*/**']
 

@@ -20,6 +20,7 @@ import { Hash, List, MemberSet, SortedSet, Stream } from './collections.ts'
 import { type How, LOG } from './group.ts'
 import { type ElectOptions, type Leader, type Leadership, type Lease, Leases, type LockOptions } from './leases.ts'
 import type { Pipeline } from './pipeline.ts'
+import type { Platform } from './platform.ts'
 import { type Allowance, type RateLimit, rateLimit } from './rate-limit.ts'
 import {
   assertRead,
@@ -46,13 +47,14 @@ import type { Watching } from './watching.ts'
 export class Client<Machine = unknown> {
   readonly #pipeline: Pipeline
   readonly #watching: Watching
-  readonly #leases = new Leases(this)
+  readonly #leases: Leases
   /** Commands of a `jsonMachine` that have turned out to read only: they need no log. */
   readonly #reading = new Set<string>()
 
-  constructor(pipeline: Pipeline, watching: Watching) {
+  constructor(pipeline: Pipeline, watching: Watching, platform: Platform) {
     this.#pipeline = pipeline
     this.#watching = watching
+    this.#leases = new Leases(this, platform)
   }
 
   /**

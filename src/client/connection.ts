@@ -12,8 +12,10 @@ import { frames } from '../codec/frame.ts'
 import { EpaxosError, ErrorCode, type Outcome, reasonOf } from '../errors.ts'
 import { assertNames } from '../execution/given.ts'
 import { encodeGroup } from '../execution/groups.ts'
+import type { Runtime, Timer } from '../runtime.ts'
 import { Greeting } from './greeting.ts'
-import { bytesOf, type ClientTls, openSocket, type Socket } from './socket.ts'
+import { type Platform, systemPlatform } from './platform.ts'
+import { bytesOf, type ClientTls, type Socket } from './socket.ts'
 import { socketUrl } from './urls.ts'
 
 /**
@@ -79,6 +81,7 @@ export class Connection {
   /** Called when the replica says that {@link clientUrls} have changed, or that it is {@link leaving}. */
   onUrls: () => void = () => {}
   readonly #socket: Socket
+  readonly #runtime: Runtime
   #silentTicks: number
   readonly #askTicks: number
   readonly #pending = new Map<number, Pending>()
@@ -88,7 +91,7 @@ export class Connection {
   #outstandingBytes = 0
   #closed = false
   #closesWhenIdle = false
-  #ticker: ReturnType<typeof setInterval> | null = null
+  #ticker: Timer | null = null
   #ticks = 0
   #bufferedAmount = 0
   #bytesRead = 0
@@ -97,31 +100,37 @@ export class Connection {
    * Opens a link. Rejects with an `EpaxosError`: `configuration` if the text is not a URL or a time is wrong,
    * `unreachable`, `unauthorized`, `malformed` for another version, `foreign_cluster`, `not_ready` if the cluster is
    * not founded yet, or `timeout`.
+   * @param platform replaces the clocks and sockets of the system, in simulations
    */
-  static async open(url: string, options: ConnectionOptions = {}): Promise<Connection> {
+  static async open(
+    url: string,
+    options: ConnectionOptions = {},
+    platform: Platform = systemPlatform,
+  ): Promise<Connection> {
     assertNames('a connection', options, CONNECTION_OPTIONS, ErrorCode.configuration)
     const { openTimeoutMs = 1000, silenceMs = 800 } = options
     checkTime('openTimeoutMs', openTimeoutMs, MAX_TIMER_MS)
     checkTime('silenceMs', silenceMs, Number.POSITIVE_INFINITY)
     const greeting = new Greeting(options)
-    let timer: ReturnType<typeof setTimeout> | undefined
+    let timer: Timer | undefined
     let answers = 0
     let limit = () => {}
     const onAnswer = () => {
       if (++answers <= MOST_ANSWERS) limit()
     }
-    const socket = await openSocket(socketUrl(url), options.tls ?? null, onAnswer)
-    const connection = new Connection(socketUrl(url), socket, Math.max(ASK_TICKS + 1, Math.ceil(silenceMs / TICK_MS)))
+    const socket = await platform.openSocket(socketUrl(url), options.tls ?? null, onAnswer)
+    const silentTicks = Math.max(ASK_TICKS + 1, Math.ceil(silenceMs / TICK_MS))
+    const connection = new Connection(socketUrl(url), socket, silentTicks, platform)
     try {
       await new Promise<void>((resolve, reject) => {
         const why = `no answer from ${url} in ${openTimeoutMs} ms`
         limit = () => {
-          clearTimeout(timer)
-          timer = setTimeout(() => reject(new EpaxosError(ErrorCode.timeout, why)), openTimeoutMs)
+          timer?.cancel()
+          timer = platform.after(openTimeoutMs, () => reject(new EpaxosError(ErrorCode.timeout, why)))
         }
         limit()
         greeting.pausing = async (hashing) => {
-          clearTimeout(timer)
+          timer?.cancel()
           const hashed = await hashing
           limit()
           return hashed
@@ -136,15 +145,16 @@ export class Connection {
       throw error
     } finally {
       limit = () => {}
-      clearTimeout(timer)
+      timer?.cancel()
     }
     socket.onmessage = ({ data }) => connection.#onFrame(data)
     return connection
   }
 
-  private constructor(url: string, socket: Socket, silentTicks: number) {
+  private constructor(url: string, socket: Socket, silentTicks: number, runtime: Runtime) {
     this.url = url
     this.#socket = socket
+    this.#runtime = runtime
     this.#silentTicks = silentTicks
     this.#askTicks = Math.max(ASK_TICKS, Math.floor(silentTicks * ASK_PART))
   }
@@ -205,7 +215,7 @@ export class Connection {
     this.#parts.push(request)
     this.#pending.set(id, { bytes: group.length, respond })
     this.#outstandingBytes += group.length
-    this.#ticker ??= setInterval(() => this.#tick(), TICK_MS)
+    this.#ticker ??= this.#runtime.every(TICK_MS, () => this.#tick())
   }
 
   closeWhenIdle(): void {
@@ -239,7 +249,7 @@ export class Connection {
       answered()
       if (message.type === ClientMessageType.challenge) {
         const hello = await greeting.answer(message)
-        helloMs = performance.now()
+        helloMs = this.#runtime.now()
         socket.send(hello)
       } else if (message.type === ClientMessageType.response) fail(message.code as ErrorCode, message.message)
       else if (clusterId !== '' && message.clusterId !== clusterId) {
@@ -247,7 +257,7 @@ export class Connection {
       } else {
         greeting.check(message)
         // No answer comes sooner than after a round trip.
-        this.#silentTicks += Math.round((performance.now() - helloMs) / TICK_MS)
+        this.#silentTicks += Math.round((this.#runtime.now() - helloMs) / TICK_MS)
         this.#welcome = message
         resolve()
       }
@@ -341,7 +351,7 @@ export class Connection {
   }
 
   #stopTicking(): void {
-    if (this.#ticker !== null) clearInterval(this.#ticker)
+    this.#ticker?.cancel()
     this.#ticker = null
     this.#ticks = 0
   }

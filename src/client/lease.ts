@@ -1,20 +1,29 @@
 /// <reference lib="esnext.disposable" preserve="true" />
+
 import { EpaxosError, ErrorCode } from '../errors.ts'
 import { built } from '../execution/given.ts'
 import type { Watch } from '../execution/watch.ts'
 import type { TransactionAnswer } from '../machine/calls.ts'
 import type { Transaction } from '../machine/commands.ts'
+import type { Runtime, Timer } from '../runtime.ts'
 
 /**
  * How much time has passed since it was made; rather too much than too little. The monotonic clock stands still while
  * some machines sleep, and the wall clock may be set back: the one that has come further counts.
  */
 export class Elapsed {
-  readonly #monotonicMs = performance.now()
-  readonly #wallMs = Date.now()
+  readonly #runtime: Runtime
+  readonly #monotonicMs: number
+  readonly #wallMs: number
+
+  constructor(runtime: Runtime) {
+    this.#runtime = runtime
+    this.#monotonicMs = runtime.now()
+    this.#wallMs = runtime.wall()
+  }
 
   get ms(): number {
-    return Math.max(performance.now() - this.#monotonicMs, Date.now() - this.#wallMs)
+    return Math.max(this.#runtime.now() - this.#monotonicMs, this.#runtime.wall() - this.#wallMs)
   }
 }
 
@@ -58,6 +67,7 @@ export type LeaseKeys = ReturnType<typeof leaseKeys>
 /** Who wants a lock. */
 export interface Claim {
   readonly store: LeaseStore
+  readonly runtime: Runtime
   /** Of the lock, for people. */
   readonly name: string
   readonly keys: LeaseKeys
@@ -94,8 +104,8 @@ export class Lease {
   readonly #loss = new AbortController()
   #since: Elapsed
   #released: Promise<void> | null = null
-  #renewal: ReturnType<typeof setTimeout>
-  #expiry: ReturnType<typeof setTimeout>
+  #renewal: Timer
+  #expiry: Timer
 
   constructor(claim: Claim, { token, since }: Got, ended: (lease: Lease) => void) {
     this.name = claim.name
@@ -105,7 +115,7 @@ export class Lease {
     this.#since = since
     this.signal = watchful(this.#loss.signal, () => this.#look())
     this.#expiry = this.#untilExpiry()
-    this.#renewal = setTimeout(() => this.#renew(), claim.ttlMs / 3)
+    this.#renewal = claim.runtime.after(claim.ttlMs / 3, () => this.#renew())
   }
 
   /** Whether this client certainly has the lock at this moment. */
@@ -135,10 +145,10 @@ export class Lease {
   }
 
   /** A timer may fire a little early. Then some time is left, and it is set again. */
-  #untilExpiry(): ReturnType<typeof setTimeout> {
-    return setTimeout(() => {
+  #untilExpiry(): Timer {
+    return this.#claim.runtime.after(this.leftMs, () => {
       if (this.held) this.#expiry = this.#untilExpiry()
-    }, this.leftMs)
+    })
   }
 
   #look(): void {
@@ -153,11 +163,11 @@ export class Lease {
   }
 
   async #renew(): Promise<void> {
-    const { store, keys, value, ttlMs } = this.#claim
+    const { store, runtime, keys, value, ttlMs } = this.#claim
     const key = keys.holder
-    const since = new Elapsed()
+    const since = new Elapsed(runtime)
     // The next one does not wait for the answer, which may never come.
-    this.#renewal = setTimeout(() => this.#renew(), ttlMs / 3)
+    this.#renewal = runtime.after(ttlMs / 3, () => this.#renew())
     try {
       const { succeeded } = await store.transaction({
         if: [{ key, equals: value }],
@@ -168,18 +178,18 @@ export class Lease {
       if (!succeeded) return this.lose('was taken away')
       if (since.ms > this.#since.ms) return
       this.#since = since
-      clearTimeout(this.#expiry)
+      this.#expiry.cancel()
       this.#expiry = this.#untilExpiry()
     } catch {
       if (!this.held) return
-      clearTimeout(this.#renewal)
-      this.#renewal = setTimeout(() => this.#renew(), ttlMs / 20)
+      this.#renewal.cancel()
+      this.#renewal = runtime.after(ttlMs / 20, () => this.#renew())
     }
   }
 
   async #end(): Promise<void> {
-    clearTimeout(this.#renewal)
-    clearTimeout(this.#expiry)
+    this.#renewal.cancel()
+    this.#expiry.cancel()
     this.#ended(this)
     const { store, keys, value } = this.#claim
     await free(store, keys.holder, value)

@@ -4,6 +4,7 @@ import { assertNames, built } from '../execution/given.ts'
 import { endingWith, type Watch } from '../execution/watch.ts'
 import { utf8 } from '../machine/calls.ts'
 import { type Claim, Lease, type LeaseKeys, type LeaseStore, leaseKeys } from './lease.ts'
+import { type Platform, systemPlatform } from './platform.ts'
 import { Waiter } from './waiter.ts'
 
 export type { Lease } from './lease.ts'
@@ -58,11 +59,13 @@ const ID_LENGTH = 24
 /** The locks and leaderships of one client. */
 export class Leases {
   readonly #store: LeaseStore
+  readonly #platform: Platform
   readonly #held = new Set<Lease>()
   readonly #waiters = new Set<Waiter>()
 
-  constructor(store: LeaseStore) {
+  constructor(store: LeaseStore, platform: Platform = systemPlatform) {
     this.#store = store
+    this.#platform = platform
   }
 
   async lock(name: string, options: LockOptions): Promise<Lease> {
@@ -126,8 +129,8 @@ export class Leases {
     checkMs('ttlMs', ttlMs, LEAST_TTL_MS, MOST_TTL_MS)
     if (waitMs !== undefined) checkMs('waitMs', waitMs, 0, MOST_WAIT_MS)
     signal?.throwIfAborted()
-    const id = randomId()
-    const claim: Claim = { store: this.#store, name, keys, id, value: `${id}${shown}`, ttlMs }
+    const id = hexOf(this.#platform.randomBytes(ID_LENGTH / 2))
+    const claim: Claim = { store: this.#store, runtime: this.#platform, name, keys, id, value: `${id}${shown}`, ttlMs }
     const waiter = new Waiter(claim)
     const abort = () => waiter.giveUp(signal?.reason)
     signal?.addEventListener('abort', abort)
@@ -150,9 +153,4 @@ function checkMs(field: string, value: number, least: number, most: number): voi
   if (Number.isInteger(value) && value >= least && value <= most) return
   const message = `${field} is a whole number from ${least} to ${most}, not ${value}`
   throw new CommandError(ErrorCode.badCommand, 'refused', message)
-}
-
-/** Web pages without TLS have no `crypto.randomUUID`. */
-function randomId(): string {
-  return hexOf(crypto.getRandomValues(new Uint8Array(ID_LENGTH / 2)))
 }

@@ -1,5 +1,6 @@
 import { EpaxosError, ErrorCode } from '../errors.ts'
 import { Connection, type ConnectionOptions } from './connection.ts'
+import type { Platform } from './platform.ts'
 import { ReplicaUrls } from './urls.ts'
 
 /** Pauses between rounds over all replicas that failed: doubled from round to round, with jitter. */
@@ -41,6 +42,7 @@ export class Links {
   readonly #urls: ReplicaUrls
   readonly #options: ConnectionOptions
   readonly #learns: boolean
+  readonly #platform: Platform
   readonly #handlers: LinksHandlers
   /** The cluster that all links must lead to; empty until one is known. */
   clusterId: string
@@ -62,10 +64,16 @@ export class Links {
   lastError: EpaxosError | null = null
 
   /** Throws an `EpaxosError` with code `configuration`. */
-  constructor(urls: readonly string[], { learn, ...options }: LinksOptions, handlers: LinksHandlers) {
+  constructor(
+    urls: readonly string[],
+    { learn, ...options }: LinksOptions,
+    platform: Platform,
+    handlers: LinksHandlers,
+  ) {
     this.#urls = new ReplicaUrls(urls)
     this.#options = options
     this.#learns = learn
+    this.#platform = platform
     this.#handlers = handlers
     this.clusterId = options.clusterId ?? ''
     this.#order = this.#urls.all
@@ -143,7 +151,7 @@ export class Links {
   async #try(url: string): Promise<boolean> {
     this.#tries++
     try {
-      const connection = await Connection.open(url, { ...this.#options, clusterId: this.clusterId })
+      const connection = await Connection.open(url, { ...this.#options, clusterId: this.clusterId }, this.#platform)
       this.#urls.tried(url, false)
       this.#refusing.clear()
       if (this.#closed) connection.close()
@@ -193,11 +201,11 @@ export class Links {
       ? REFUSED_PAUSE_MS
       : Math.min(FIRST_PAUSE_MS * 2 ** rounds, isWanted ? LONGEST_PAUSE_MS : LONGEST_IDLE_PAUSE_MS)
     await new Promise<void>((resolve) => {
-      const timer = setTimeout(resolve, longest * (0.5 + 0.5 * Math.random()))
+      const timer = this.#platform.after(longest * (0.5 + 0.5 * this.#platform.random()), resolve)
       // A process that has nothing else to do ends.
-      if (!isWanted) (timer as { unref?: () => void }).unref?.()
+      if (!isWanted) timer.unref()
       this.#wake = () => {
-        clearTimeout(timer)
+        timer.cancel()
         resolve()
       }
     })

@@ -2,11 +2,12 @@ import { MAX_GROUP_BYTES } from '../codec/limits.ts'
 import { CommandError, EpaxosError, ErrorCode } from '../errors.ts'
 import { encodeExpire, encodeOpen } from '../execution/groups.ts'
 import { Status } from '../execution/results.ts'
+import type { Timer } from '../runtime.ts'
 import { Congestion, costAt } from './congestion.ts'
 import type { Connection, GroupAnswer } from './connection.ts'
 import { byAnswer, type Entry, Group, type How, inGroups, LOG, RequestNumbers, readerOf, tell } from './group.ts'
 import { Links, type LinksOptions } from './links.ts'
-import { afterTurn } from './socket.ts'
+import type { Platform } from './platform.ts'
 import { Tokens } from './tokens.ts'
 
 /** Header, session and the command's length, generously. */
@@ -62,6 +63,7 @@ function byOrder(a: { readonly order: number }, b: { readonly order: number }): 
  */
 export class Pipeline {
   readonly #options: PipelineOptions
+  readonly #platform: Platform
   readonly links: Links
   #session: Session | null
   /** The commands of this turn that go through the log, the others, and the bytes of all. */
@@ -75,11 +77,11 @@ export class Pipeline {
   /** An older group has come behind younger ones. */
   #isMixed = false
   #waitingBytes = 0
-  readonly #congestion = new Congestion(MAX_IN_FLIGHT_BYTES)
+  readonly #congestion: Congestion
   #pausing = false
   /** All groups that are not settled. */
   readonly #open = new Set<Group>()
-  #ticker: ReturnType<typeof setInterval> | null = null
+  #ticker: Timer | null = null
   #flushing = false
   readonly #tokens = new Tokens()
   /** Of the answer that is being read now. */
@@ -91,12 +93,14 @@ export class Pipeline {
   #drained: () => void = () => {}
 
   /** Throws an `EpaxosError` with code `configuration`. */
-  constructor(urls: readonly string[], options: PipelineOptions) {
+  constructor(urls: readonly string[], options: PipelineOptions, platform: Platform) {
     this.#options = options
+    this.#platform = platform
+    this.#congestion = new Congestion(MAX_IN_FLIGHT_BYTES, () => platform.random())
     const { session, firstRequest, requestTimeoutMs, ...links } = options
     const isNamed = typeof session === 'string'
     this.#session = isNamed ? { name: session, numbers: new RequestNumbers(firstRequest) } : null
-    this.links = new Links(urls, links, {
+    this.links = new Links(urls, links, platform, {
       wanted: () => this.#open.size > 0,
       up: () => this.#pump(),
       notReady: (connection) => this.#onNotReady(connection),
@@ -118,7 +122,7 @@ export class Pipeline {
   ): Promise<Result> {
     const refusal = this.#refusalOf(command)
     if (refusal !== null) return Promise.reject(refusal)
-    const deadlineMs = performance.now() + this.#options.requestTimeoutMs
+    const deadlineMs = this.#platform.now() + this.#options.requestTimeoutMs
     return new Promise<Result>((resolve, reject) => {
       const done = (result: Uint8Array) => {
         try {
@@ -132,7 +136,7 @@ export class Pipeline {
       this.#gatheredBytes += command.length
       if (this.#flushing) return
       this.#flushing = true
-      afterTurn(() => this.#flush())
+      this.#platform.soon(() => this.#flush())
     })
   }
 
@@ -205,7 +209,7 @@ export class Pipeline {
         this.#release(this.#held, () => false)
       },
       fail: (error) => {
-        const nowMs = performance.now()
+        const nowMs = this.#platform.now()
         const isLost = ({ reads, deadlineMs }: Entry) =>
           error.code === ErrorCode.timeout ? deadlineMs <= nowMs : !(reads && error.code === ErrorCode.readOnly)
         this.#release(this.#held, isLost, error)
@@ -239,7 +243,7 @@ export class Pipeline {
     this.#waiting.push(group)
     this.#waitingBytes += group.bytes.length
     this.#open.add(group)
-    this.#ticker ??= setInterval(() => this.#tick(), TICK_MS)
+    this.#ticker ??= this.#platform.every(TICK_MS, () => this.#tick())
   }
 
   #pump(): void {
@@ -255,7 +259,7 @@ export class Pipeline {
       const group = this.#waiting.shift() as Group
       this.#waitingBytes -= group.bytes.length
       group.connection = connection
-      group.sentMs = performance.now()
+      group.sentMs = this.#platform.now()
       this.#congestion.sent(group.sentMs)
       const asked = { ...group.how, tokens: true }
       connection.send(group.bytes, (answer) => this.#onAnswer(group, connection, answer), asked)
@@ -264,14 +268,14 @@ export class Pipeline {
 
   /** Whether nothing may be sent for a while; then this sees to it that it goes on afterwards. */
   #pauses(): boolean {
-    const pauseMs = this.#congestion.pauseMs(performance.now())
+    const pauseMs = this.#congestion.pauseMs(this.#platform.now())
     if (pauseMs <= 0) return false
     if (this.#pausing) return true
     this.#pausing = true
-    setTimeout(() => {
+    this.#platform.after(pauseMs, () => {
       this.#pausing = false
       this.#pump()
-    }, pauseMs)
+    })
     return true
   }
 
@@ -335,7 +339,7 @@ export class Pipeline {
     if (refusal.code === ErrorCode.busy) {
       this.#wait(group)
       const cost = costAt(connection) + group.bytes.length
-      if (this.#congestion.refused(cost, group.sentMs, performance.now())) this.links.avoid(connection)
+      if (this.#congestion.refused(cost, group.sentMs, this.#platform.now())) this.links.avoid(connection)
     } else if (ELSEWHERE.includes(refusal.code)) {
       this.#wait(group)
       this.links.avoid(connection)
@@ -380,7 +384,7 @@ export class Pipeline {
   }
 
   #tick(): void {
-    const nowMs = performance.now()
+    const nowMs = this.#platform.now()
     this.#giveUp(
       ({ deadlineMs }) => deadlineMs <= nowMs,
       (group) => this.#lateness(group),
@@ -436,7 +440,7 @@ export class Pipeline {
     group.settled = true
     this.#open.delete(group)
     if (this.#open.size > 0) return
-    if (this.#ticker !== null) clearInterval(this.#ticker)
+    this.#ticker?.cancel()
     this.#ticker = null
   }
 
@@ -446,9 +450,9 @@ export class Pipeline {
     if (this.#session === null || this.#options.session !== true || connection === null) return Promise.resolve()
     const expiry = encodeExpire(this.#session.name)
     return new Promise((resolve) => {
-      const timer = setTimeout(resolve, EXPIRE_TIMEOUT_MS)
+      const timer = this.#platform.after(EXPIRE_TIMEOUT_MS, resolve)
       connection.send(expiry, () => {
-        clearTimeout(timer)
+        timer.cancel()
         resolve()
       })
     })

@@ -2,7 +2,8 @@ import { CommandError, ErrorCode } from '../errors.ts'
 import type { Watch } from '../execution/watch.ts'
 import { type OperationResult, utf8 } from '../machine/calls.ts'
 import type { Operation } from '../machine/commands.ts'
-import { type Claim, Elapsed, free, type Got, type LeaseStore } from './lease.ts'
+import type { Timer } from '../runtime.ts'
+import { type Claim, Elapsed, free, type Got } from './lease.ts'
 
 /** The time between two looks at a key whose time is over, at least. */
 const LOOK_MS = 100
@@ -58,12 +59,12 @@ export class Waiter {
    * @param waitMs since the call; then it rejects with code `held`. 0 for no waiting, undefined for no limit
    */
   async take(waitMs: number | undefined): Promise<Got> {
-    const { store, keys, id, ttlMs } = this.#options
+    const { store, runtime, keys, id, ttlMs } = this.#options
     const mayWait = waitMs !== 0
-    let renewal: ReturnType<typeof setInterval> | undefined
-    let limit: ReturnType<typeof setTimeout> | undefined
+    let renewal: Timer | undefined
+    let limit: Timer | undefined
     try {
-      const since = new Elapsed()
+      const since = new Elapsed(runtime)
       const { succeeded, results } = await store.transaction({
         if: [keys.holder, keys.last].map((key) => ({ key, absent: true as const })),
         then: this.#taking,
@@ -78,24 +79,24 @@ export class Waiter {
       this.#ahead = textOf(results[0])
       if (this.#ahead !== '') this.#renew()
       this.throwIfGivenUp()
-      renewal = setInterval(() => this.#renew(), ttlMs / 3)
-      if (waitMs !== undefined) limit = setTimeout(() => this.giveUp(this.#held), Math.max(waitMs - since.ms, 0))
+      renewal = runtime.every(ttlMs / 3, () => this.#renew())
+      if (waitMs !== undefined) limit = runtime.after(Math.max(waitMs - since.ms, 0), () => this.giveUp(this.#held))
       while (this.#ahead !== '') this.#ahead = await this.#gone(keys.waiting(this.#ahead))
       return await this.#takeNext()
     } catch (error) {
       this.#leave()
       throw error
     } finally {
-      clearTimeout(limit)
-      clearInterval(renewal)
+      limit?.cancel()
+      renewal?.cancel()
     }
   }
 
   async #takeNext(): Promise<Got> {
-    const { store, keys, id } = this.#options
+    const { store, runtime, keys, id } = this.#options
     for (;;) {
       await this.#gone(keys.holder)
-      const since = new Elapsed()
+      const since = new Elapsed(runtime)
       const { succeeded, results } = await store.transaction({
         if: [{ key: keys.holder, absent: true }],
         then: [...this.#taking, { delete: this.#mine }, { get: keys.last }],
@@ -164,7 +165,7 @@ export class Waiter {
     const { store } = this.#options
     const watch = store.watch(key)
     this.#watch = watch
-    const stopLooking = endInTime(store, key)
+    const stopLooking = endInTime(this.#options, key)
     const { length } = new TextEncoder().encode(key)
     let value = ''
     try {
@@ -193,18 +194,18 @@ export class Waiter {
  * Looks at the key when its time is over: that ends it at once, also if many others end at this moment. Returns how to
  * stop that.
  */
-function endInTime(store: LeaseStore, key: string): () => void {
-  let timer: ReturnType<typeof setTimeout> | undefined
+function endInTime({ store, runtime }: Claim, key: string): () => void {
+  let timer: Timer | undefined
   let isOver = false
   const look = async () => {
     const leftMs = await store.ttl(key).catch(() => LOOK_MS)
     if (leftMs === null || isOver) return
-    timer = setTimeout(look, Math.min(Math.max(leftMs, LOOK_MS), MOST_TIMER_MS))
+    timer = runtime.after(Math.min(Math.max(leftMs, LOOK_MS), MOST_TIMER_MS), look)
   }
   void look()
   return () => {
     isOver = true
-    clearTimeout(timer)
+    timer?.cancel()
   }
 }
 

@@ -4,6 +4,7 @@ import { type Ask, Watch, type WatchOptions } from '../execution/watch.ts'
 import type { Bytes } from '../machine/commands.ts'
 import type { Connection, GroupAnswer } from './connection.ts'
 import { Links, type LinksOptions } from './links.ts'
+import type { Platform } from './platform.ts'
 
 /** While nothing changes, a replica answers every few seconds: it is not asked so often whether it is there. */
 const SILENCE_MS = 3000
@@ -21,6 +22,7 @@ const ELSEWHERE: readonly ErrorCode[] = [ErrorCode.notReady, ErrorCode.closed, E
 export class Watching {
   readonly #urls: readonly string[]
   readonly #options: () => LinksOptions
+  readonly #platform: Platform
   #links: Links | null = null
   readonly #open = new Set<Watch>()
   #closed = false
@@ -29,7 +31,8 @@ export class Watching {
   #foreign = false
 
   /** @param options as they are when the first watch begins */
-  constructor(urls: readonly string[], options: () => LinksOptions) {
+  constructor(urls: readonly string[], options: () => LinksOptions, platform: Platform) {
+    this.#platform = platform
     this.#urls = urls
     this.#options = options
   }
@@ -75,7 +78,7 @@ export class Watching {
       }
       const { outcome, code, message } = answer
       if (outcome !== 'unknown' && !ELSEWHERE.includes(code)) throw new CommandError(code, 'refused', message)
-      if (code === ErrorCode.busy) await new Promise((resolve) => setTimeout(resolve, BUSY_MS))
+      if (code === ErrorCode.busy) await new Promise<void>((resolve) => this.#platform.after(BUSY_MS, resolve))
       this.#links?.avoid(connection)
     }
     return null
@@ -83,7 +86,7 @@ export class Watching {
 
   /** Null if it has to be looked for again. */
   async #link(): Promise<Connection | null> {
-    this.#links ??= new Links(this.#urls, withSilence(this.#options()), {
+    this.#links ??= new Links(this.#urls, withSilence(this.#options()), this.#platform, {
       wanted: () => this.#open.size > 0,
       up: () => this.#wake(),
       notReady: (connection) => connection.close(),

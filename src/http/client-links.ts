@@ -19,6 +19,7 @@ import { proofOf } from '../machine/credentials.ts'
 import type { Accounts, Principal } from '../node/access/accounts.ts'
 import type { Logger } from '../node/logger.ts'
 import type { Answer, Requests } from '../node/requests.ts'
+import { type Runtime, systemRuntime, type Timer } from '../runtime.ts'
 import type { LinkEvents, LinkOptions, LinkSocket } from '../transport/link-server.ts'
 
 /** A link is closed if its client does not send its part of the handshake in this time. */
@@ -63,7 +64,7 @@ class ClientLink {
   principal: Principal
   /** What was said with a client that has named its user, until it proves that. */
   exchange: Exchange | null = null
-  handshakeTimer: NodeJS.Timeout | null = null
+  handshakeTimer: Timer | null = null
   /** Nobody needs to say any more that its user has changed. */
   endListening = () => {}
   inFlightBytes = 0
@@ -88,6 +89,7 @@ export class ClientLinks {
   readonly #accounts: Accounts
   readonly #secret: Uint8Array | null
   readonly #logger: Logger
+  readonly #runtime: Runtime
   readonly #links = new Set<ClientLink>()
   #answered: ClientLink[] = []
   /** The URLs that all admitted clients know. */
@@ -95,11 +97,18 @@ export class ClientLinks {
   /** How many were closed because the client broke the rules, or did not take its answers. */
   dropped = 0
 
-  constructor(replica: Requests, accounts: Accounts, secret: Uint8Array | null, logger: Logger) {
+  constructor(
+    replica: Requests,
+    accounts: Accounts,
+    secret: Uint8Array | null,
+    logger: Logger,
+    runtime: Runtime = systemRuntime,
+  ) {
     this.#replica = replica
     this.#accounts = accounts
     this.#secret = secret
     this.#logger = logger
+    this.#runtime = runtime
     this.#told = replica.clientUrls
   }
 
@@ -336,12 +345,11 @@ export class ClientLinks {
   /** Drops the link unless its handshake goes on in this time. */
   #waitFor(link: ClientLink, why: string, timeMs: number): void {
     this.#endHandshake(link)
-    link.handshakeTimer = setTimeout(() => this.#drop(link, why), timeMs)
+    link.handshakeTimer = this.#runtime.after(timeMs, () => this.#drop(link, why))
   }
 
   #endHandshake(link: ClientLink): void {
-    if (link.handshakeTimer === null) return
-    clearTimeout(link.handshakeTimer)
+    link.handshakeTimer?.cancel()
     link.handshakeTimer = null
   }
 }

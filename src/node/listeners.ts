@@ -1,3 +1,4 @@
+import { type Runtime, systemRuntime, type Timer } from '../runtime.ts'
 import type { Requests } from './requests.ts'
 
 /** Who hears nothing cannot tell whether there is nothing to hear: after this time without a quorum it is sent away. */
@@ -15,19 +16,21 @@ interface Listener {
 }
 
 /** When somebody is to look for a replica again, in ms from now: at random, as many others do the same. */
-export function someMs(): number {
-  return Math.round(PATIENCE_MS + Math.random() * SPREAD_MS)
+export function someMs(runtime: Runtime = systemRuntime): number {
+  return Math.round(PATIENCE_MS + runtime.random() * SPREAD_MS)
 }
 
 /** Those who ask for nothing and only listen. While the replica is not ready they hear nothing: others hear more. */
 export class Listeners {
   readonly #replica: Pick<Requests, 'notReady'>
+  readonly #runtime: Runtime
   readonly #open = new Map<object, Listener>()
   #readyMs = 0
-  #timer: NodeJS.Timeout | undefined
+  #timer: Timer | undefined
 
-  constructor(replica: Pick<Requests, 'notReady'>) {
+  constructor(replica: Pick<Requests, 'notReady'>, runtime: Runtime = systemRuntime) {
     this.#replica = replica
+    this.#runtime = runtime
   }
 
   /** Now: the replica is ready. */
@@ -38,19 +41,19 @@ export class Listeners {
   /** @param end called once, unless the listener is deleted before */
   add(listener: object, end: () => void): void {
     if (this.#open.has(listener)) return
-    this.#open.set(listener, { sinceMs: performance.now(), patienceMs: someMs(), end })
-    this.#timer ??= setInterval(() => this.#look(), LOOK_MS)
+    this.#open.set(listener, { sinceMs: this.#runtime.now(), patienceMs: someMs(this.#runtime), end })
+    this.#timer ??= this.#runtime.every(LOOK_MS, () => this.#look())
   }
 
   delete(listener: object): void {
     this.#open.delete(listener)
     if (this.#open.size > 0) return
-    clearInterval(this.#timer)
+    this.#timer?.cancel()
     this.#timer = undefined
   }
 
   #look(): void {
-    const nowMs = performance.now()
+    const nowMs = this.#runtime.now()
     if (this.canHear) this.#readyMs = nowMs
     if (nowMs - this.#readyMs < PATIENCE_MS) return
     for (const [listener, { sinceMs, patienceMs, end }] of this.#open) {

@@ -3,6 +3,7 @@ import { effortOf } from '../machine/glob.ts'
 import type { Accounts, Principal } from '../node/access/accounts.ts'
 import type { Listeners } from '../node/listeners.ts'
 import type { Requests } from '../node/requests.ts'
+import type { Runtime } from '../runtime.ts'
 import type { Channels, Kind } from './channels.ts'
 import { type Args, MAX_NAME_BYTES } from './parser.ts'
 import { NO_INTEGER, type Plan, Refusal } from './plan.ts'
@@ -56,6 +57,7 @@ export interface Table {
 /** What all connections of a Redis port share. */
 export interface Port {
   readonly replica: Requests
+  readonly runtime: Runtime
   readonly accounts: Accounts
   readonly table: Table
   /** Of the clients that are connected. */
@@ -141,7 +143,7 @@ export class Call {
 
   /** Ms since 1970. */
   get nowMs(): number {
-    this.#nowMs ??= Date.now()
+    this.#nowMs ??= this.port.runtime.wall()
     return this.#nowMs
   }
 

@@ -1,7 +1,9 @@
 import type { Socket } from 'node:net'
+import type { Duplex } from 'node:stream'
 import { ErrorCode } from '../errors.ts'
 import { plainHost } from '../node/identity/addresses.ts'
 import type { Answer } from '../node/requests.ts'
+import type { Runtime, Timer } from '../runtime.ts'
 import type { Context, Port } from './call.ts'
 import { planOf } from './execute.ts'
 import { Group } from './group.ts'
@@ -41,6 +43,9 @@ const ELSEWHERE: readonly ErrorCode[] = [ErrorCode.notReady, ErrorCode.diskFull]
 /** A client that was told good-bye has this much time to close its end. */
 export const CLOSE_MS = 1000
 
+/** The byte stream of one client, which may be half open: TCP, TLS, or the simulator's. */
+export type ClientSocket = Duplex & Pick<Socket, 'localAddress' | 'remoteAddress' | 'remotePort'>
+
 export interface ConnectionOptions {
   readonly port: Port
   readonly id: number
@@ -66,8 +71,9 @@ export interface ConnectionOptions {
  */
 export class Connection implements Wire {
   readonly session: Session
-  readonly #socket: Socket
+  readonly #socket: ClientSocket
   readonly #options: ConnectionOptions
+  readonly #runtime: Runtime
   readonly #parser = new Parser()
   /** Where the first command of a group stands, and where the others do. */
   readonly #first: Context
@@ -82,25 +88,27 @@ export class Connection implements Wire {
   #unsent: Buffer[] = []
   /** Replies of a group that is not answered as a whole: no message may come between them. */
   #begun: Buffer[] = []
-  #parting: NodeJS.Timeout | null = null
+  #parting: Timer | null = null
   /** Ends the connection if it reads nothing until then. */
-  #silence: NodeJS.Timeout | null = null
+  #silence: Timer | null = null
   /** Of pushed ones only. */
   #unsentBytes = 0
   /** What was kept when it was last compared. */
   #lookedBytes = 0
 
-  constructor(socket: Socket, options: ConnectionOptions) {
+  constructor(socket: ClientSocket, options: ConnectionOptions) {
     this.#socket = socket
     this.#options = options
+    this.#runtime = options.port.runtime
     this.session = new Session(options.id, options.address, this, options.port.accounts.anonymous)
     this.session.host = plainHost(socket.localAddress ?? '')
+    this.session.sinceMs = this.session.lastMs = this.#runtime.now()
     const { port } = options
     this.#first = { session: this.session, port, isFirst: true, isQueued: false }
     this.#other = { ...this.#first, isFirst: false }
     socket.on('data', (chunk) => {
       if (this.session.isOver) return
-      this.session.lastMs = performance.now()
+      this.session.lastMs = this.#runtime.now()
       this.#parser.push(chunk)
       this.#go()
     })
@@ -161,9 +169,9 @@ export class Connection implements Wire {
   }
 
   #isSilent(isSilent: boolean): void {
-    if (isSilent) this.#silence ??= setTimeout(() => this.cutOff(), SILENT_MS).unref()
+    if (isSilent) this.#silence ??= this.#runtime.after(SILENT_MS, () => this.cutOff()).unref()
     else if (this.#silence !== null) {
-      clearTimeout(this.#silence)
+      this.#silence.cancel()
       this.#silence = null
     }
   }
@@ -176,7 +184,7 @@ export class Connection implements Wire {
   /** Says good-bye: what was written is sent, if it takes no longer than this. */
   leave(mostMs = SILENT_MS): void {
     this.session.isOver = true
-    part(this.#socket, mostMs)
+    part(this.#socket, mostMs, this.#runtime)
   }
 
   /** What was taken from the client is answered, also if it has said good-bye. */
@@ -185,13 +193,14 @@ export class Connection implements Wire {
   }
 
   #partLater(): void {
-    this.#parting ??= setTimeout(() => {
+    const partIfRefusing = () => {
       this.#parting = null
       const { id, forWrites } = this.#options.port.replica
       if ((id !== null && forWrites.includes(id)) || this.#socket.destroyed) return
       this.session.isOver = true
       if (!this.#isAnswering) this.leave()
-    }, REFUSING_MS).unref()
+    }
+    this.#parting ??= this.#runtime.after(REFUSING_MS, partIfRefusing).unref()
   }
 
   #go(): void {
@@ -316,13 +325,13 @@ export class Connection implements Wire {
     out.version = this.session.version
     let next = replies.next()
     if (next.done !== true) {
-      const end = performance.now() + TURN_MS
-      while (next.done !== true && performance.now() < end) next = replies.next()
+      const end = this.#runtime.now() + TURN_MS
+      while (next.done !== true && this.#runtime.now() < end) next = replies.next()
     }
     if (out.length > 0) this.#begun.push(out.take())
     if (next.done !== true) {
       this.#isInFlight = true
-      setImmediate(() => {
+      this.#runtime.soon(() => {
         this.#isInFlight = false
         this.#guard(() => this.#write(replies))
         this.#go()
@@ -335,8 +344,8 @@ export class Connection implements Wire {
 }
 
 /** Ends a connection behind what was written, also if the other side does not close it. */
-export function part(socket: Socket, mostMs: number): void {
-  const closeIn = (ms: number) => setTimeout(() => socket.destroy(), ms).unref()
+export function part(socket: ClientSocket, mostMs: number, runtime: Runtime): void {
+  const closeIn = (ms: number) => runtime.after(ms, () => socket.destroy()).unref()
   socket.once('finish', () => closeIn(CLOSE_MS))
   socket.end()
   closeIn(mostMs)

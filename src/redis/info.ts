@@ -39,14 +39,14 @@ function textOf(name: string, section: Section): string {
 }
 
 const SECTIONS: Readonly<Record<string, (port: Port, sizes: readonly number[]) => Section>> = {
-  server: ({ port, counts }) => {
-    const seconds = Math.floor((performance.now() - counts.sinceMs) / 1000)
+  server: ({ port, counts, runtime }) => {
+    const seconds = Math.floor((runtime.now() - counts.sinceMs) / 1000)
     return {
       redis_version: REDIS_VERSION,
       redis_mode: 'standalone',
       process_id: process.pid,
       tcp_port: port,
-      server_time_usec: Date.now() * 1000,
+      server_time_usec: runtime.wall() * 1000,
       uptime_in_seconds: seconds,
       uptime_in_days: Math.floor(seconds / 86_400),
     }

@@ -3,6 +3,7 @@ import { databaseOf } from '../machine/databases.ts'
 import { askReplica } from '../node/embedded-calls.ts'
 import type { Logger } from '../node/logger.ts'
 import type { Requests } from '../node/requests.ts'
+import type { Runtime } from '../runtime.ts'
 import type { Channels } from './channels.ts'
 
 /** After an error events begin again after this time. */
@@ -18,15 +19,17 @@ export class KeyspaceEvents {
   readonly #channels: Channels
   readonly #flush: () => void
   readonly #logger: Logger
+  readonly #runtime: Runtime
   #watch: Watch | null = null
   #isOver = false
 
   /** @param flush sends what was published */
-  constructor(replica: Requests, channels: Channels, flush: () => void, logger: Logger) {
+  constructor(replica: Requests, channels: Channels, flush: () => void, logger: Logger, runtime: Runtime) {
     this.#replica = replica
     this.#channels = channels
     this.#flush = flush
     this.#logger = logger
+    this.#runtime = runtime
   }
 
   /** Begins or ends, if the first has come or the last has gone. */
@@ -37,11 +40,12 @@ export class KeyspaceEvents {
     this.#watch = watch
     this.#publish(watch).catch((error) => {
       this.#logger.warn({ error: error.message }, 'no events of keys are sent for a moment')
-      setTimeout(() => {
+      const retry = () => {
         if (this.#watch !== watch) return
         this.#watch = null
         this.look()
-      }, AGAIN_MS).unref()
+      }
+      this.#runtime.after(AGAIN_MS, retry).unref()
     })
   }
 

@@ -1,5 +1,6 @@
 import { formatAddress, isAnyHost, isLoopback } from '../node/identity/addresses.ts'
 import { MAX_NOTICE_BYTES, type Members, type Requests } from '../node/requests.ts'
+import { type Runtime, systemRuntime, type Timer } from '../runtime.ts'
 import type { Question } from './call.ts'
 import { type Channels, KINDS, type Kind } from './channels.ts'
 import { partsOf } from './commands/sentinel.ts'
@@ -49,11 +50,12 @@ export class Notices {
   readonly addresses = new Map<number, string>()
   readonly #replica: Requests
   readonly #channels: Channels
+  readonly #runtime: Runtime
   readonly #out = new Reply()
   readonly #open = new Map<string, Open>()
   #asked = 0
   #address = ''
-  #timer: NodeJS.Timeout | null = null
+  #timer: Timer | null = null
   /** The ids of the other members that were up at the last look. */
   #up: readonly number[] = []
   /** Looks until the next announcement, and from there to the one behind it. */
@@ -61,9 +63,10 @@ export class Notices {
   #pause = 1
   #end: () => void = () => {}
 
-  constructor(replica: Requests, channels: Channels) {
+  constructor(replica: Requests, channels: Channels, runtime: Runtime = systemRuntime) {
     this.#replica = replica
     this.#channels = channels
+    this.#runtime = runtime
   }
 
   /** @param address at which clients reach this port */
@@ -75,7 +78,7 @@ export class Notices {
 
   close(): void {
     this.#end()
-    if (this.#timer !== null) clearTimeout(this.#timer)
+    this.#timer?.cancel()
     for (const { done } of [...this.#open.values()]) done()
   }
 
@@ -88,11 +91,11 @@ export class Notices {
     const missing = new Set(this.#others().filter((id) => this.addresses.has(id)))
     if (missing.size === 0) return done()
     const number = String(++this.#asked)
-    const timer = setTimeout(() => open.done(), ANSWER_MS)
+    const timer = this.#runtime.after(ANSWER_MS, () => open.done())
     const open: Open = {
       ...{ counted, missing },
       done: () => {
-        clearTimeout(timer)
+        timer.cancel()
         if (this.#open.delete(number)) done()
       },
     }
@@ -124,7 +127,7 @@ export class Notices {
       this.#looks = this.#pause - 1
       this.#pause = Math.min(2 * this.#pause, MOST_LOOKS)
     }
-    this.#timer = setTimeout(() => this.#look(), LOOK_MS).unref()
+    this.#timer = this.#runtime.after(LOOK_MS, () => this.#look()).unref()
   }
 
   #tell(words: readonly (string | Buffer)[]): void {

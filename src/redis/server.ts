@@ -8,6 +8,7 @@ import { Listeners } from '../node/listeners.ts'
 import { type Logger, SILENT } from '../node/logger.ts'
 import { secretBytes } from '../node/options.ts'
 import type { Requests } from '../node/requests.ts'
+import { type Runtime, systemRuntime } from '../runtime.ts'
 import { listen } from '../transport/links.ts'
 import { Strangers, watchHandshakes } from '../transport/strangers.ts'
 import type { Counts, Port, Question } from './call.ts'
@@ -15,7 +16,7 @@ import { Channels } from './channels.ts'
 import { TABLE } from './commands/index.ts'
 import { partsOf } from './commands/sentinel.ts'
 import { endWatch } from './commands/transactions.ts'
-import { CLOSE_MS, Connection, part } from './connection.ts'
+import { CLOSE_MS, type ClientSocket, Connection, part } from './connection.ts'
 import { KeyspaceEvents } from './keyspace.ts'
 import { prepareLua } from './lua.ts'
 import { atHost, atHostOf, Notices } from './notices.ts'
@@ -79,20 +80,25 @@ export async function serveRedis(replica: Requests, options: RedisOptions): Prom
     throw new EpaxosError(ErrorCode.configuration, what)
   }
   await prepareLua()
-  const server = new RedisPort(replica, { ...options, secret })
+  const server = new RedisPort(replica, { ...options, secret }, systemRuntime)
   await server.listen()
   return server
 }
 
-class RedisPort implements Port, RedisServer {
+/**
+ * What the clients of one replica share. It serves TCP or TLS after {@link listen}. With another transport, call
+ * {@link start} instead, and {@link accept} for each connection.
+ */
+export class RedisPort implements Port, RedisServer {
   readonly replica: Requests
+  readonly runtime: Runtime
   readonly accounts: Accounts
   readonly table = TABLE
   readonly channels = new Channels()
   readonly scripts = new KnownScripts()
   readonly waiters: Waiters
   readonly host: string
-  readonly counts: Counts = { connections: 0, refused: 0, commands: 0, sinceMs: performance.now() }
+  readonly counts: Counts
   readonly settings = new Map<string, string>()
   memoryLimit = 0
   readonly masterNames = new Set(['mymaster'])
@@ -120,20 +126,22 @@ class RedisPort implements Port, RedisServer {
   #warnedAtMs = Number.NEGATIVE_INFINITY
   #endFlush: () => void = () => {}
 
-  constructor(replica: Requests, options: RedisOptions & { readonly secret: Uint8Array | null }) {
+  constructor(replica: Requests, options: RedisOptions & { readonly secret: Uint8Array | null }, runtime: Runtime) {
     const { host, port, advertise, secret, maxConnections, logger = SILENT } = options
     this.replica = replica
-    this.listeners = new Listeners(replica)
-    this.waiters = new Waiters(replica)
+    this.runtime = runtime
+    this.counts = { connections: 0, refused: 0, commands: 0, sinceMs: runtime.now() }
+    this.listeners = new Listeners(replica, runtime)
+    this.waiters = new Waiters(replica, runtime)
     this.#advertise = advertise
-    this.#notices = new Notices(replica, this.channels)
+    this.#notices = new Notices(replica, this.channels, runtime)
     this.host = host
     this.port = port
     // The port of HTTP logs the changes of users.
     this.accounts = new Accounts(replica, secret, { ...SILENT, error: (...line) => logger.error(...line) })
     this.#maxConnections = maxConnections ?? Number.POSITIVE_INFINITY
     this.#logger = logger
-    this.#keyspace = new KeyspaceEvents(replica, this.channels, () => this.#flush(), logger)
+    this.#keyspace = new KeyspaceEvents(replica, this.channels, () => this.#flush(), logger, runtime)
     this.#strangers = new Strangers({
       limit: MAX_STRANGERS,
       graceMs: STRANGER_GRACE_MS,
@@ -147,13 +155,13 @@ class RedisPort implements Port, RedisServer {
   #createServer(): Server {
     const sockets = { allowHalfOpen: true, noDelay: true, keepAlive: true, keepAliveInitialDelay: KEEP_ALIVE_MS }
     const { tls } = this.replica.security
-    if (tls === null) return createServer(sockets, (socket) => this.#connected(socket))
+    if (tls === null) return createServer(sockets, (socket) => this.accept(socket))
     const server = createTlsServer({ ...sockets, handshakeTimeout: HANDSHAKE_TIMEOUT_MS, ...tls.options })
     tls.serve(server)
     this.#endHandshakes = watchHandshakes(server, {
       strangers: this.#shaking,
       hasRoom: (shaking) => !this.#isFull(shaking) || this.#shaking.evictOne() || this.#strangers.evictOne(),
-      opened: (socket) => this.#connected(socket),
+      opened: (socket) => this.accept(socket),
       failed: (why, isGone) => isGone || this.#warn({ why }, 'clients of Redis are cut off'),
     })
     return server
@@ -195,9 +203,14 @@ class RedisPort implements Port, RedisServer {
   async listen(): Promise<void> {
     this.port = await listen(this.#server, { host: this.host, port: this.port })
     this.#server.on('error', (error) => this.#logger.warn({ error: error.message }, 'a connection was not taken'))
+    this.start()
+    this.replica.security.listens(this.host, 'clients of Redis')
+  }
+
+  /** Subscribes to the turns of the replica, and announces this port to the other members. */
+  start(): void {
     this.#endFlush = this.replica.onTurn(() => this.#flush())
     this.#notices.start(this.#address)
-    this.replica.security.listens(this.host, 'clients of Redis')
   }
 
   async close(): Promise<void> {
@@ -242,7 +255,8 @@ class RedisPort implements Port, RedisServer {
     }
   }
 
-  #connected(socket: Socket): void {
+  /** Serves a new connection, or refuses it if there are too many. */
+  accept(socket: ClientSocket): void {
     this.counts.connections++
     socket.on('error', () => {})
     if (this.#isFull(0) && !this.#strangers.evictOne()) return this.#refuse(socket)
@@ -283,10 +297,10 @@ class RedisPort implements Port, RedisServer {
     connections.reduce((most, next) => (next.keptBytes > most.keptBytes ? next : most)).cutOff()
   }
 
-  #refuse(socket: Socket): void {
+  #refuse(socket: ClientSocket): void {
     this.#refused()
     socket.write('-ERR max number of clients reached\r\n')
-    part(socket, CLOSE_MS)
+    part(socket, CLOSE_MS, this.runtime)
     socket.resume()
   }
 
@@ -298,8 +312,8 @@ class RedisPort implements Port, RedisServer {
 
   /** A flood of connections must not become a flood of log lines. */
   #warn(fields: object, message: string): void {
-    if (performance.now() - this.#warnedAtMs < WARNING_INTERVAL_MS) return
-    this.#warnedAtMs = performance.now()
+    if (this.runtime.now() - this.#warnedAtMs < WARNING_INTERVAL_MS) return
+    this.#warnedAtMs = this.runtime.now()
     this.#logger.warn(fields, message)
   }
 

@@ -40,7 +40,8 @@ export class Session {
   readonly wire: Wire
   /** The address of this machine at which the client has come in. */
   host = ''
-  readonly sinceMs = performance.now()
+  /** When the client connected, by the monotonic clock of the port. */
+  sinceMs = 0
   name = ''
   library = ''
   libraryVersion = ''
@@ -58,7 +59,7 @@ export class Session {
   hasEnded = false
   /** The client waits for elements: ends that. */
   endWait: ((why: Woken) => void) | null = null
-  lastMs = performance.now()
+  lastMs = 0
   lastCommand = ''
   /** The names that it listens to, one character per byte. */
   readonly channels = new Set<string>()

@@ -3,6 +3,7 @@ import { encodeGroup } from '../execution/groups.ts'
 import type { KeyWatch } from '../machine/key-watches.ts'
 import { sizesCommand } from '../machine/queries.ts'
 import type { Answer, Requests } from '../node/requests.ts'
+import { type Runtime, systemRuntime } from '../runtime.ts'
 
 /** What a client waits for: elements of a list or of a sorted set, of which each is for one, or entries of a stream. */
 export type Awaited = 'list' | 'zset' | 'stream'
@@ -46,6 +47,7 @@ const CONFIRM_MS = 100
  */
 export class Waiters {
   readonly #replica: Requests
+  readonly #runtime: Runtime
   readonly #queues = new Map<string, Queue>()
   readonly #changed = new Set<Queue>()
   /** Their time is over, if there is nothing for them. */
@@ -53,7 +55,8 @@ export class Waiters {
   #isConfirmDue = false
   #confirmedMs = Number.NEGATIVE_INFINITY
 
-  constructor(replica: Requests) {
+  constructor(replica: Requests, runtime: Runtime = systemRuntime) {
+    this.#runtime = runtime
     this.#replica = replica
   }
 
@@ -101,7 +104,7 @@ export class Waiters {
     this.#ending.add(waiter)
     if (this.#isConfirmDue) return
     this.#isConfirmDue = true
-    setTimeout(() => this.#confirm(), Math.max(0, this.#confirmedMs + CONFIRM_MS - performance.now()))
+    this.#runtime.after(Math.max(0, this.#confirmedMs + CONFIRM_MS - this.#runtime.now()), () => this.#confirm())
   }
 
   /** A read of everything: after it the replica has whatever was answered anywhere. One of a key has only that key. */
@@ -109,7 +112,7 @@ export class Waiters {
     this.#isConfirmDue = false
     const ending = [...this.#ending]
     if (ending.length === 0) return
-    this.#confirmedMs = performance.now()
+    this.#confirmedMs = this.#runtime.now()
     this.#replica.read(encodeGroup([sizesCommand()]), 'linearizable', (answer) => {
       for (const waiter of ending) {
         if (!this.#ending.delete(waiter) || waiter.isAsking) continue

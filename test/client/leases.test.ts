@@ -5,12 +5,21 @@ import { Elapsed, Lease, type LeaseStore, leaseKeys } from '../../src/client/lea
 import { Leases } from '../../src/client/leases.ts'
 import type { TransactionAnswer } from '../../src/machine/calls.ts'
 import type { Transaction } from '../../src/machine/commands.ts'
+import { systemRuntime } from '../../src/runtime.ts'
 import { until } from '../support/until.ts'
 
 /** One that somebody has just got. */
 function leaseOf(store: LeaseStore, ttlMs: number): Lease {
-  const claim = { store, name: 'x', keys: leaseKeys('locks', 'x'), id: 'me', value: 'mine', ttlMs }
-  return new Lease(claim, { token: 1, since: new Elapsed() }, () => {})
+  const claim = {
+    store,
+    runtime: systemRuntime,
+    name: 'x',
+    keys: leaseKeys('locks', 'x'),
+    id: 'me',
+    value: 'mine',
+    ttlMs,
+  }
+  return new Lease(claim, { token: 1, since: new Elapsed(systemRuntime) }, () => {})
 }
 
 const test = suite('a lock that is won at the moment when its caller gives up')

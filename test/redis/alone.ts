@@ -12,6 +12,7 @@ import { Reply, type Version } from '../../src/redis/reply.ts'
 import { KnownScripts } from '../../src/redis/scripts.ts'
 import { Session } from '../../src/redis/session.ts'
 import { RedisStore } from '../../src/redis/store.ts'
+import { systemRuntime } from '../../src/runtime.ts'
 
 const NO_WIRE = { push() {}, close() {}, leave() {} }
 
@@ -32,6 +33,7 @@ export class Alone {
     this.store = store
     const port = {
       table: TABLE,
+      runtime: systemRuntime,
       counts: { commands: 0 },
       memoryLimit: 0,
       replica: { keys: store },

@@ -1,6 +1,7 @@
 import { latin1 } from '../../execution/bytes.ts'
 import { collectionCommand } from '../../machine/collection-command.ts'
 import { type CommandResult, Outcome } from '../../machine/command-results.ts'
+import type { Timer } from '../../runtime.ts'
 import type { Call, Command, CommandGroup } from '../call.ts'
 import { checkKeys } from '../permission.ts'
 import { answer, type Plan, Refusal, refused, SYNTAX } from '../plan.ts'
@@ -145,7 +146,7 @@ class Wait implements Waiter {
   seen = ''
   readonly #call: Call
   readonly #attempt: Plan
-  #timer: NodeJS.Timeout | undefined
+  #timer: Timer | undefined
   #isOver = false
   #hasWaited = false
   #why: Woken = 'ask'
@@ -157,7 +158,7 @@ class Wait implements Waiter {
     this.#attempt = attempt
     this.keys = keys.length === 1 ? keys : [...new Map(keys.map((key) => [latin1(key), key])).values()]
     this.type = type
-    if (timeoutMs > 0) this.#timer = setTimeout(() => this.#end(), Math.min(timeoutMs, MOST_MS))
+    if (timeoutMs > 0) this.#timer = call.port.runtime.after(Math.min(timeoutMs, MOST_MS), () => this.#end())
   }
 
   /** Where all keys are absent there is nothing to ask for: most who wait never write to the log. */
@@ -208,7 +209,7 @@ class Wait implements Waiter {
       isAlone: true,
       wait: (done) => {
         // It ended while others were before it.
-        if (this.#isOver) return void setImmediate(done)
+        if (this.#isOver) return port.runtime.soon(done)
         this.#done = done
         this.#hasWaited = true
         // Without a quorum nothing comes: others have more.
@@ -244,7 +245,7 @@ class Wait implements Waiter {
 
   #leave(): void {
     const { port, session } = this.#call
-    clearTimeout(this.#timer)
+    this.#timer?.cancel()
     session.endWait = null
     port.listeners.delete(this)
     port.waiters.leave(this)

@@ -25,7 +25,9 @@ export const CONNECTION: CommandGroup = {
       row('getname', 'The name of this connection.', '', ({ session }) => textOrNothing(session.name)),
       row('setname name', 'Names this connection.', '', setName),
       row('setinfo LIB-NAME|LIB-VER value', 'Says which library the client uses.', '', setInfo),
-      row('info', 'This connection, in one line.', '', ({ session }) => answer((out) => out.verbatim(line(session)))),
+      row('info', 'This connection, in one line.', '', ({ session, port }) =>
+        answer((out) => out.verbatim(line(session, port.runtime.now()))),
+      ),
       row('list [TYPE type | ID id …]', 'The connections of this replica, one in each line.', '', list),
       row('kill [address] [ID id] [ADDR address] [TYPE type] [SKIPME yes|no]', 'Closes connections here.', '', kill),
       row('unblock client-id [TIMEOUT | ERROR]', 'Ends the waiting of a client.', '', unblock),
@@ -208,7 +210,7 @@ function list(call: Call): Plan {
     chosen = chosen.filter(({ id }) => ids.has(id))
   } else if (call.count === 3 && call.word(1) === 'TYPE') chosen = chosen.filter(ofType(call, 2))
   else if (call.count > 1) throw new Refusal(SYNTAX)
-  return answer((out) => out.verbatim(chosen.map(line).join('')))
+  return answer((out) => out.verbatim(chosen.map((session) => line(session, call.port.runtime.now())).join('')))
 }
 
 const TYPES: readonly string[] = ['normal', 'pubsub', 'master', 'replica', 'slave']
@@ -220,10 +222,9 @@ function ofType(call: Call, at: number): (session: Session) => boolean {
   return ({ subscriptions, shardChannels }) => type === (subscriptions + shardChannels.size > 0 ? 'pubsub' : 'normal')
 }
 
-function line(session: Session): string {
+function line(session: Session, nowMs: number): string {
   const { id, address, name, sinceMs, lastMs, database, queue, version, lastCommand } = session
-  const now = performance.now()
-  const seconds = (ms: number) => Math.floor((now - ms) / 1000)
+  const seconds = (ms: number) => Math.floor((nowMs - ms) / 1000)
   const { channels, patterns, shardChannels } = session
   const fields = {
     ...{ id, addr: address, name, age: seconds(sinceMs), idle: seconds(lastMs) },

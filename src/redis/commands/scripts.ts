@@ -66,7 +66,7 @@ function evaluate(call: Call, find: (call: Call) => KnownScript, isReadOnly = fa
     keys: Array.from({ length: count }, (_, at) => call.key(at + 3)),
     args: call.args.slice(3 + count),
     database: session.database,
-    seed: Math.floor(Math.random() * 2 ** 32),
+    seed: Math.floor(call.port.runtime.random() * 2 ** 32),
     version: session.version,
     isReadOnly: isReadOnly || script.isReadOnly,
     lacksMemory: isShort,

@@ -30,7 +30,7 @@ export const SERVER: CommandGroup = {
     row('wait numreplicas timeout', 'Others that have what was answered.', '', wait),
     row('save', 'Does nothing: what was answered is on the disks of a majority.', 'no_multi', () => OK),
     row('bgsave [SCHEDULE]', 'The same.', '', () => answer((out) => out.status('Background saving started'))),
-    row('lastsave', 'The time of the last save: now.', 'fast', () => answer((out) => out.integer(seconds()))),
+    row('lastsave', 'The time of the last save: now.', 'fast', lastSave),
     row('monitor', 'Refused, with a reason.', '', () => refused(NO_MONITOR)),
     row('shutdown [NOSAVE | SAVE]', 'Refused, with a reason.', 'no_multi', () => refused(NO_SHUTDOWN)),
     container('config', 'Tells the settings that clients ask for.', [
@@ -72,7 +72,9 @@ function memoryUsage(call: Call): Plan {
   return reading([collectionCommand('memory', [call.key(1)], [], call.session.version)], 0, writeAnswer)
 }
 
-const seconds = () => Math.floor(Date.now() / 1000)
+function lastSave({ port }: Call): Plan {
+  return answer((out) => out.integer(Math.floor(port.runtime.wall() / 1000)))
+}
 
 function info(call: Call): Plan {
   const { port } = call

@@ -132,14 +132,14 @@ function keys(call: Call): Plan {
 function randomKey(call: Call): Plan {
   const { session } = call
   const { database } = session
-  const first = Math.floor(Math.random() * END)
+  const first = Math.floor(call.port.runtime.random() * END)
   let key: Uint8Array | null = null
   const walk = (from: number, isAgain: boolean): Plan =>
     query(step(database, from, FEW), {
       isFiltered: true,
       more(result) {
         const { cursor, found } = readStep(result, session)
-        key = found[Math.floor(Math.random() * found.length)]?.slice() ?? null
+        key = found[Math.floor(call.port.runtime.random() * found.length)]?.slice() ?? null
         if (key !== null || (isAgain && (cursor === 0 || cursor > first))) return null
         return walk(cursor, isAgain || cursor === 0)
       },

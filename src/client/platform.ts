@@ -1,0 +1,17 @@
+import { type Runtime, systemRuntime } from '../runtime.ts'
+import { openSocket } from './socket.ts'
+
+/** All that the client library takes from its environment. Implementations: {@link systemPlatform}, the simulator's. */
+export interface Platform extends Runtime {
+  readonly openSocket: typeof openSocket
+  /** Returns bytes that no other client will draw. */
+  randomBytes(count: number): Uint8Array
+}
+
+/** The platform of Node, or of a browser. */
+export const systemPlatform: Platform = {
+  ...systemRuntime,
+  openSocket,
+  // Web pages without TLS have no `crypto.randomUUID`.
+  randomBytes: (count) => crypto.getRandomValues(new Uint8Array(count)),
+}
