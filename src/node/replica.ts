@@ -34,10 +34,10 @@ import { Reasons } from './reasons.ts'
 import type {
   Backup,
   ChangeRequest,
-  Consistency,
   Instances,
   Members,
   QuickStatus,
+  ReadMode,
   Requests,
   Respond,
   Status,
@@ -274,8 +274,8 @@ export class Replica<Machine extends StateMachine = StateMachine> extends Embedd
     this.#runner.requests.submit(group, respond)
   }
 
-  read(group: Uint8Array, consistency: Consistency, respond: Respond, min = ''): void {
-    this.#runner.requests.read(group, consistency, respond, min)
+  read(group: Uint8Array, mode: ReadMode, respond: Respond, min = ''): void {
+    this.#runner.requests.read(group, mode, respond, min)
   }
 
   get token(): string {

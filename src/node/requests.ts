@@ -51,6 +51,13 @@ export function refusalBy(error: unknown): Exclude<Answer, { outcome: 'done' }> 
  */
 export type { Consistency }
 
+/**
+ * `ordered` is `linearizable` for a pipeline: each read of the group behaves as if it had been submitted after the
+ * response to the one before. That holds up to the first read without a result (`crowded`, for example); the caller
+ * must repeat that read and all later ones.
+ */
+export type ReadMode = Consistency | 'ordered'
+
 /** A backup as a file's bytes. */
 export interface Backup {
   /** Of the whole file. */
@@ -186,7 +193,7 @@ export interface Requests {
    * before this returns. An empty stale group is answered if the replica is ready. `min` is the token of a `min` read,
    * whose commands each read one key.
    */
-  read(group: Uint8Array, consistency: Consistency, respond: Respond, min?: string): void
+  read(group: Uint8Array, mode: ReadMode, respond: Respond, min?: string): void
 
   /**
    * Names everything that has executed here so far, what is being answered included: a `min` read with this token sees

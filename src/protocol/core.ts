@@ -24,7 +24,16 @@ import type { Read } from './open-reads.ts'
 import { onPreAccept, onPreAcceptOk, propose } from './preaccept.ts'
 import type { Votes } from './quorums.ts'
 import { followRows, whyOutOfRange } from './ranges.ts'
-import { beginReads, lookAfterReads, onProbe, onProbeOk, probePeer, settle, wakeReads } from './reads.ts'
+import {
+  beginReads,
+  countUnwritten,
+  lookAfterReads,
+  onProbe,
+  onProbeOk,
+  probePeer,
+  settle,
+  wakeReads,
+} from './reads.ts'
 import type { InstanceRecord, RowRecord } from './records.ts'
 import { onRecover, onRecoverOk } from './recover.ts'
 import { onValidate, onValidateOk, onWaiting, reconsiderWaits } from './validate.ts'
@@ -248,6 +257,11 @@ export class Core extends Context {
   readUpTo(read: Read, upTo: Vector): void {
     this.#mayRead()
     settle(this, read, upTo)
+  }
+
+  /** See {@link countUnwritten}. */
+  countUnwritten(reads: readonly Read[], executed: Vector): number {
+    return countUnwritten(this, reads, executed)
   }
 
   #mayRead(): void {

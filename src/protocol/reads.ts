@@ -205,6 +205,16 @@ function writes(footprint: Footprint, { lo, hi }: Read): boolean {
   return false
 }
 
+/**
+ * How many of the reads, from the first one on, have keys that this replica has certainly not written since `executed`
+ * was its executed prefix.
+ */
+export function countUnwritten(context: Context, reads: readonly Read[], executed: Vector): number {
+  // The index no longer holds the writes of truncated instances.
+  if (context.rows.some(({ row, dropped }) => dropped > (executed[row] as number))) return 0
+  return context.engine.writersBeyond(keysOf(reads), executed)[0] ?? reads.length
+}
+
 /** The instance has executed, became a no-op, or its payload became known: reads that waited for it go on. */
 export function wakeReads(context: Context, row: number, slot: number): void {
   const readers = context.reads.waiting[row] as Map<number, WaitingRead[]>

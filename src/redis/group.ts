@@ -104,7 +104,7 @@ export class Group {
     // Its reply leaves out what the client may not read.
     const isFiltered = this.#plans[0]?.isFiltered === true
     const asked = isFiltered ? replica : (this.#asker as Principal)
-    if (this.#reads) asked.read(group, this.#isSlow ? 'log' : 'linearizable', respond)
+    if (this.#reads) asked.read(group, this.#isSlow ? 'log' : 'ordered', respond)
     else asked.submit(group, respond)
   }
 
@@ -121,8 +121,8 @@ export class Group {
 
   /**
    * Writes the replies. Returns what has to be asked before the others: the rest of a long read; or reads whose results
-   * did not fit beside those before them, or took longer, with everything behind them; or a script that has to run in
-   * another way: the replicas refused everything behind it. Pauses after what {@link isLong}.
+   * did not fit beside those before them, took longer, or would be out of order, with everything behind them; or a
+   * script that has to run in another way: the replicas refused everything behind it. Pauses after what {@link isLong}.
    */
   *reply(answer: Answer | null, out: Reply): Generator<void, Group | null> {
     const isBegun = this.#plans[0]?.isBegun === true

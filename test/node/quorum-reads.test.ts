@@ -14,7 +14,7 @@ import { PARTS_AFTER_MS } from '../../src/node/clients/reads.ts'
 import { realClock } from '../../src/node/clock.ts'
 import { EpochRunner } from '../../src/node/epochs/epoch-runner.ts'
 import { SILENT } from '../../src/node/logger.ts'
-import type { Answer, Consistency } from '../../src/node/requests.ts'
+import type { Answer, ReadMode } from '../../src/node/requests.ts'
 import { MessageType, Mode } from '../../src/protocol/messages.ts'
 import { DEFAULT_TIMING } from '../../src/protocol/timing.ts'
 import type { Journal } from '../../src/storage/journal.ts'
@@ -60,9 +60,9 @@ async function withMembers(
   }
 }
 
-function read(member: EpochRunner, commands: readonly Uint8Array[], consistency: Consistency): Promise<Answer> {
+function read(member: EpochRunner, commands: readonly Uint8Array[], mode: ReadMode): Promise<Answer> {
   return new Promise((resolve) => {
-    member.requests.read(encodeGroup(commands), consistency, (answer) => {
+    member.requests.read(encodeGroup(commands), mode, (answer) => {
       resolve(answer.outcome === 'done' ? { ...answer, results: answer.results.slice() } : answer)
     })
   })
@@ -161,6 +161,22 @@ test('one key that is being written for long does not hold up the others of its 
     assert.equal(valuesOf(await read(second.member, gets, 'linearizable')), ['crowded', '1'])
     assert.ok(performance.now() - askedMs >= PARTS_AFTER_MS, 'it waits for all keys first')
     assert.is(second.member.member.reads.counts.inParts, 1)
+  }))
+
+test('ordered reads stop behind the first key that is written after the probe; unordered reads do not', () =>
+  withMembers(5000, async ([first]) => {
+    const { member } = first as Opened
+    await read(member, [putCommand('a', '1'), putCommand('b', '1'), putCommand('c', '1')], 'log')
+    const gets = ['a', 'b', 'c'].map((key) => getCommand(key))
+    const whileWriting = async (key: string, mode: ReadMode) => {
+      const [, got] = await Promise.all([read(member, [putCommand(key, '1')], 'log'), read(member, gets, mode)])
+      return valuesOf(got)
+    }
+    assert.equal(await whileWriting('a', 'ordered'), ['1', 'crowded', 'crowded'])
+    assert.equal(await whileWriting('b', 'ordered'), ['1', '1', 'crowded'])
+    assert.equal(await whileWriting('c', 'ordered'), ['1', '1', '1'])
+    assert.equal(await whileWriting('other', 'ordered'), ['1', '1', '1'])
+    assert.equal(await whileWriting('a', 'linearizable'), ['1', '1', '1'])
   }))
 
 test('many groups that wait for such a key are answered in part over several turns', () =>

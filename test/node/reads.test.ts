@@ -30,6 +30,8 @@ function openReads() {
           opened.asked = reads
         },
         readUpTo() {},
+        countUnwritten: () => 0,
+        executed: { vector: [] },
       },
       machine: new KeyValueStore(),
       time: () => null,

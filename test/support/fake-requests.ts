@@ -8,10 +8,10 @@ import { SILENT } from '../../src/node/logger.ts'
 import type {
   Backup,
   ChangeRequest,
-  Consistency,
   Instances,
   Members,
   QuickStatus,
+  ReadMode,
   Requests,
   Respond,
   Status,
@@ -113,7 +113,7 @@ export class FakeRequests implements Requests {
     else setImmediate(answer)
   }
 
-  read(group: Uint8Array, _: Consistency, respond: Respond): void {
+  read(group: Uint8Array, _: ReadMode, respond: Respond): void {
     this.submit(group, respond)
   }
 

@@ -139,6 +139,11 @@ export class Replicas {
     })
   }
 
+  /** The valve through which replica `from` sends to replica `to`. Needs the option `valves`. */
+  valve(from: number, to: number): Valve {
+    return this.#valves[from]?.[to] as Valve
+  }
+
   async #openValves(): Promise<void> {
     const open = () => Promise.all(this.#peers.map((port) => Valve.open(port)))
     this.#valves = await Promise.all(this.#peers.map(open))

@@ -15,7 +15,7 @@ import { mayDo } from '../../machine/permission.ts'
 import { ALL_ROLES, grantText, NO_ROLES, Role, type Roles } from '../../machine/roles.ts'
 import { DEFAULT_USER, type User } from '../../machine/users.ts'
 import { type Logger, SILENT } from '../logger.ts'
-import { type Consistency, type Requests, type Respond, refusalBy } from '../requests.ts'
+import { type ReadMode, type Requests, type Respond, refusalBy } from '../requests.ts'
 import { Attempts, Passwords } from './passwords.ts'
 
 const NOBODY = new Uint8Array(KEY_BYTES)
@@ -296,9 +296,9 @@ export class Principal {
     if (passed !== null) this.#replica.submit(passed, this.#heard(group, respond))
   }
 
-  read(group: Uint8Array, consistency: Consistency, respond: Respond, min?: string): void {
+  read(group: Uint8Array, mode: ReadMode, respond: Respond, min?: string): void {
     const passed = this.#pass(group, respond)
-    if (passed !== null) this.#replica.read(passed, consistency, this.#heard(group, respond), min)
+    if (passed !== null) this.#replica.read(passed, mode, this.#heard(group, respond), min)
   }
 
   /** The group for the replica; null if it was refused. */

@@ -7,7 +7,7 @@ import { Durations } from '../../metrics/durations.ts'
 import type { Numbers } from '../../metrics/numbers.ts'
 import type { Core } from '../../protocol/core.ts'
 import { type Clock, realClock } from '../clock.ts'
-import { type Consistency, type Respond, refusalBy } from '../requests.ts'
+import { type Consistency, type ReadMode, type Respond, refusalBy } from '../requests.ts'
 import type { Expiries } from './expiries.ts'
 import type { Proposals } from './proposals.ts'
 import type { Freshness } from './readiness.ts'
@@ -72,7 +72,8 @@ export class ClientRequests {
     this.read(group, 'log', respond)
   }
 
-  read(group: Uint8Array, consistency: Consistency, respond: Respond, min = ''): void {
+  read(group: Uint8Array, mode: ReadMode, respond: Respond, min = ''): void {
+    const consistency = mode === 'ordered' ? 'linearizable' : mode
     const counted = this.answers.counted(respond)
     const isWatching = isWatch(group)
     const reason = this.#whyNot(isWatching ? 'linearizable' : consistency)
@@ -84,7 +85,7 @@ export class ClientRequests {
     try {
       if (isWatching) answering.watches.submit(group, counted)
       else if (isQuery) ask(answering, group, consistency, counted, min)
-      else this.#give(answering, group, consistency, counted, min)
+      else this.#give(answering, group, mode, counted, min)
     } catch (error) {
       return counted(refusalBy(error))
     }
@@ -124,16 +125,16 @@ export class ClientRequests {
   }
 
   /** Throws an `EpaxosError` if the part refuses it; otherwise `respond` is called later. */
-  #give(to: Answering, group: Uint8Array, consistency: Consistency, respond: Respond, min: string): void {
+  #give(to: Answering, group: Uint8Array, mode: ReadMode, respond: Respond, min: string): void {
     const nowMs = this.#clock.now()
-    if (consistency === 'min') {
+    if (mode === 'min') {
       if (to.reads.submit(group, nowMs, upTo(to, min), respond)) return
       throw new EpaxosError(ErrorCode.badCommand, 'a min read is of commands that each read one key')
     }
     // Several keys at once, or of a machine that names no key: only the log orders that. And whoever reads a key whose
     // time is over ends it there, before he reads.
-    const isQuorumRead = consistency === 'linearizable' && to.expiries.before(group) === null
-    if (isQuorumRead && to.reads.submit(group, nowMs, null, respond)) return
+    const isQuorumRead = mode !== 'log' && to.expiries.before(group) === null
+    if (isQuorumRead && to.reads.submit(group, nowMs, null, respond, mode === 'ordered')) return
     to.proposals.submit(group, nowMs, respond)
   }
 }

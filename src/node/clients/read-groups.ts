@@ -1,3 +1,4 @@
+import type { Vector } from '../../engine/engine.ts'
 import { EpaxosError, ErrorCode } from '../../errors.ts'
 import { Ahead } from '../../execution/batch-run.ts'
 import { GroupKind, GroupReader } from '../../execution/groups.ts'
@@ -39,6 +40,8 @@ export interface ReadGroup {
   open: boolean
   /** It has waited for so long that it is answered in part. */
   inParts: boolean
+  /** The executed prefix before the probe was sent, if the reads must take effect in their order; otherwise null. */
+  orderedSince: Vector | null
 }
 
 /** All reads of one key that arrived in one turn, mostly one; or all queries of a turn. */
@@ -101,8 +104,16 @@ export class Line {
       throw new EpaxosError(ErrorCode.busy, `too many ${this.#name} are waiting`)
     }
     const group = {
-      ...{ bytes: bytes.slice(), sinceMs, respond, line: this, count },
-      ...{ reads: [], left: count, open: true, inParts: false },
+      bytes: bytes.slice(),
+      sinceMs,
+      respond,
+      line: this,
+      count,
+      reads: [],
+      left: count,
+      open: true,
+      inParts: false,
+      orderedSince: null,
     }
     this.groups.add(group)
     this.#count += count
@@ -132,8 +143,11 @@ export class AppliedReads {
     this.#ahead = new Ahead(machine)
   }
 
-  /** Applies the commands of a group that was opened before; those that `reads` says are not done are `crowded`. */
-  apply(bytes: Uint8Array, reads: readonly StateRead[] | null): Uint8Array {
+  /**
+   * Applies the first `count` commands of a group that was opened before. The others are `crowded`, and so are those
+   * that `reads` says are not done.
+   */
+  apply(bytes: Uint8Array, reads: readonly StateRead[] | null, count = Number.POSITIVE_INFINITY): Uint8Array {
     const [reader, results] = [this.#reader, this.#results]
     reader.reopen(bytes, 0)
     this.#ahead.begin(bytes)
@@ -143,7 +157,7 @@ export class AppliedReads {
       this.#ahead.step()
       const { commandStart, commandEnd } = reader
       const isDone = reads === null || (reads[reader.index] as StateRead).done
-      if (isDone && this.work < MAX_GROUP_WORK) {
+      if (isDone && reader.index < count && this.work < MAX_GROUP_WORK) {
         this.work += results.read(this.#machine, bytes, commandStart, commandEnd)
       } else results.add(Status.crowded, NOTHING)
     }

@@ -6,6 +6,7 @@ import { GROUP_HEADER_BYTES, GroupReader } from '../../execution/groups.ts'
 import { addFootprint, addTime, type Queries, refusalOf, type StateMachine } from '../../execution/machine.ts'
 import { ResultWriter } from '../../execution/results.ts'
 import type { Core } from '../../protocol/core.ts'
+import type { ExecutedSet } from '../../protocol/executed.ts'
 import type { Respond } from '../requests.ts'
 import type { PartOptions, TurnPart } from '../turn-part.ts'
 import type { VoidGroup } from './proposals.ts'
@@ -30,7 +31,12 @@ const QUERIES_MS = 5
 type Needed = 'linearizable' | Vector | 'stale'
 
 interface ReadsOptions extends Pick<PartOptions, 'machine' | 'time' | 'clock' | 'arm' | 'requestTimeoutMs'> {
-  readonly core: Pick<Core, 'read' | 'readUpTo'>
+  readonly core: Pick<Core, 'read' | 'readUpTo' | 'countUnwritten'> & { readonly executed: Pick<ExecutedSet, 'vector'> }
+}
+
+/** A group of reads that the next epoch takes over. */
+export interface CarriedReads extends VoidGroup {
+  readonly isOrdered: boolean
 }
 
 /**
@@ -98,8 +104,9 @@ export class Reads implements TurnPart {
    * if it is not a group of commands that each read one key and nothing else. Throws an `EpaxosError` for a group that
    * is refused.
    * @param upTo the state must contain every instance up to there, and nobody is asked; null to ask a quorum
+   * @param isOrdered the reads take effect in their order: see `ReadMode`
    */
-  submit(bytes: Uint8Array, nowMs: number, upTo: Vector | null, respond: Respond): boolean {
+  submit(bytes: Uint8Array, nowMs: number, upTo: Vector | null, respond: Respond, isOrdered = false): boolean {
     if (!this.#readsSingleKeys(bytes)) return false
     const { count } = this.#reader
     let group: ReadGroup
@@ -109,6 +116,7 @@ export class Reads implements TurnPart {
       this.counts.refused++
       throw error
     }
+    if (isOrdered && count > 1) group.orderedSince = this.#options.core.executed.vector
     for (let i = 0; i < count; i++) {
       const lo = this.#lanes[2 * i] as number
       const hi = this.#lanes[2 * i + 1] as number
@@ -228,7 +236,7 @@ export class Reads implements TurnPart {
       else this.counts.inParts++
       const { bytes, reads, respond } = group
       this.#close(group)
-      const results = this.#applied.apply(bytes, reads)
+      const results = this.#applied.apply(bytes, reads, this.#countInOrder(group))
       budget.spend((reads.length - 1) * COMMAND_WORK + bytes.length + this.#applied.work)
       respond({ outcome: 'done', results })
     }
@@ -237,6 +245,14 @@ export class Reads implements TurnPart {
     this.#ready.splice(0, this.#next)
     this.#next = 0
     this.#look()
+  }
+
+  /**
+   * How many reads of the group may be applied now. A read whose key was not written since the probe takes effect at
+   * the time of the probe. The first other read takes effect later, so the probe is too old for the reads behind it.
+   */
+  #countInOrder({ reads, orderedSince }: ReadGroup): number {
+    return orderedSince === null ? reads.length : this.#options.core.countUnwritten(reads, orderedSince) + 1
   }
 
   /** Answers queries for a while, at the end of a turn: what is answered here is sent with the next one. */
@@ -308,12 +324,13 @@ export class Reads implements TurnPart {
    * The epoch is closed: the next one has to be asked (protocol.md §11). Returns the groups of the first kind; the
    * others are refused when the member ends.
    */
-  handOver(): VoidGroup[] {
+  handOver(): CarriedReads[] {
     const { requestTimeoutMs } = this.#options
     this.#forget()
     return [...this.#keys.groups].map((group) => {
       this.#close(group)
-      return { group: group.bytes, deadlineMs: group.sinceMs + requestTimeoutMs, waiters: [group.respond] }
+      const deadlineMs = group.sinceMs + requestTimeoutMs
+      return { group: group.bytes, deadlineMs, waiters: [group.respond], isOrdered: group.orderedSince !== null }
     })
   }
 

@@ -12,13 +12,14 @@ import type { Checkpointer } from '../checkpoints/checkpointer.ts'
 import type { EpochStart } from '../checkpoints/epoch-start.ts'
 import { type Seal, writeFirstCheckpoint } from '../checkpoints/write-checkpoint.ts'
 import type { VoidGroup } from '../clients/proposals.ts'
+import type { CarriedReads } from '../clients/reads.ts'
 import { type Respond, refusalBy } from '../requests.ts'
 import type { Composition } from './composition.ts'
 
 /** What clients wait for when an epoch ends. */
 export interface InFlight {
   readonly proposals: readonly VoidGroup[]
-  readonly reads: readonly VoidGroup[]
+  readonly reads: readonly CarriedReads[]
 }
 
 /** None of it has executed, or will. */
@@ -230,9 +231,9 @@ export class EpochEnd {
     for (const { group, deadlineMs, waiters } of carried.proposals) {
       for (const respond of waiters) retake(respond, () => proposals.submit(group, nowMs, respond, deadlineMs))
     }
-    for (const { group, deadlineMs, waiters } of carried.reads) {
+    for (const { group, deadlineMs, waiters, isOrdered } of carried.reads) {
       const sinceMs = deadlineMs - options.requestTimeoutMs
-      for (const respond of waiters) retake(respond, () => void reads.submit(group, sinceMs, null, respond))
+      for (const respond of waiters) retake(respond, () => void reads.submit(group, sinceMs, null, respond, isOrdered))
     }
   }
 }
