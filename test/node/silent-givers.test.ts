@@ -1,5 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { MessageType } from '../../src/protocol/messages.ts'
 import { expectInstalled, type Giver, World } from './transfer.ts'
 
 /** Two peers have a checkpoint, and something happens to the first one while it gives. */
@@ -93,6 +94,40 @@ test('peers that take longer than half a second to answer are asked in turn, and
   world.delayMs = 700
   await world.until(() => world.installed !== null, 2000)
   expectInstalled(world, 600_000)
+})
+
+test('chunks that overtake each other are kept, and none is requested twice', async () => {
+  const { world } = await begun()
+  world.jitterMs = 200
+  await world.until(() => world.installed !== null)
+  expectInstalled(world, SIZE)
+  assert.ok(world.arrivedBytes < 1.01 * SIZE, `${world.arrivedBytes} bytes arrived`)
+})
+
+test('each lost chunk costs one silence, and does not raise the timeout', async () => {
+  const size = 4 * SIZE
+  const { world } = await begun(size)
+  const toLose = new Set([2, 22, 42, 62, 82, 102])
+  world.drops = (message) => message.type === MessageType.checkpointChunk && toLose.delete(message.chunk)
+  await world.until(() => world.installed !== null)
+  expectInstalled(world, size)
+  assert.is(toLose.size, 0)
+  assert.ok(world.nowMs < 12_000, `${world.nowMs} ms`)
+})
+
+test('one silence doubles the timeout once, however many chunks arrive twice after it', async () => {
+  const { world, one, two } = await begun()
+  await world.until(() => (world.fetcher.progress?.receivedBytes ?? 0) > 0)
+  // Requests and chunks are late for a while, so a whole window is requested and sent twice.
+  world.delayMs = 1500
+  for (const sinceMs = world.nowMs; world.nowMs - sinceMs < 500; ) await world.step()
+  world.delayMs = 0
+  world.linkBytes = 40_000
+  await world.until(() => (world.fetcher.progress?.receivedBytes ?? 0) > 0.8 * SIZE)
+  assert.ok(world.arrivedBytes > 0.85 * SIZE, 'chunks arrived twice')
+  one.stopped = true
+  const ms = await untilNext(world, two)
+  assert.ok(ms <= 7000, `the next sender was asked after ${ms} ms`)
 })
 
 test('it says who writes the checkpoint that it waits for, and how far that is', async () => {

@@ -89,6 +89,10 @@ export class World {
   linkBytes = Number.POSITIVE_INFINITY
   /** Before a message arrives. */
   delayMs = 0
+  /** Each chunk is delayed by up to this much more, so chunks overtake each other. */
+  jitterMs = 0
+  /** Messages for which this returns true are lost. */
+  drops: (message: CheckpointMessage) => boolean = () => false
   readonly #random: Random
   #inFlight: { from: number; to: number; message: CheckpointMessage; left: number; dueMs: number }[] = []
 
@@ -104,8 +108,10 @@ export class World {
 
   send(from: number, to: number, message: CheckpointMessage): void {
     const left = message.type === MessageType.checkpointChunk ? message.bytes.length : 100
-    const dueMs = this.nowMs + this.delayMs
-    if (!this.#random.chance(this.loss)) this.#inFlight.push({ from, to, message, left, dueMs })
+    const jitters = this.jitterMs > 0 && message.type === MessageType.checkpointChunk
+    const dueMs = this.nowMs + this.delayMs + (jitters ? this.#random.below(this.jitterMs) : 0)
+    const isLost = this.#random.chance(this.loss) || this.drops(message)
+    if (!isLost) this.#inFlight.push({ from, to, message, left, dueMs })
     this.mostUnsent = Math.max(this.mostUnsent, this.unsentBytes(from))
   }
 

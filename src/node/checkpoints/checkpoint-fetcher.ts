@@ -74,11 +74,12 @@ export class CheckpointFetcher {
   #row = -1
   #lastRow = -1
   #receiver: CheckpointReceiver | null = null
-  /** Chunks that came and wait for the disk, in order. */
-  #queue: Uint8Array[] = []
-  /** The next chunk to come, and the end of those asked for. Numbers count the seal, which is 0. */
-  #next = 0
+  /** Chunks that wait for the disk or for an earlier chunk, by number. Numbers count the seal, which is 0. */
+  readonly #unwritten = new Map<number, Uint8Array>()
+  /** The end of the chunks that were requested. */
   #asked = 0
+  /** For each silence, the chunk that was missing and was requested again, until a second copy of it arrives. */
+  readonly #retried = new Set<number>()
   /** Something asynchronous is in progress: the disk, or the installation. */
   #busy = false
   #heardMs = 0
@@ -138,6 +139,8 @@ export class CheckpointFetcher {
     if (!isNeeded) return this.#giveUp()
     const receiver = this.#receiver
     if (receiver !== null && receiver.received === receiver.chunkCount) return this.#work(() => this.#install(receiver))
+    // A chunk may have arrived between the last write and the end of that work.
+    if (receiver !== null && this.#unwritten.has(receiver.received + 1)) return this.#work(() => this.#write())
     if (this.#row < 0 && nowMs >= this.#askAtMs) this.#choose()
     else if (this.#row >= 0 && nowMs - this.#heardMs > this.#mostSilentMs) this.#onSilence()
     this.#tell()
@@ -145,6 +148,13 @@ export class CheckpointFetcher {
 
   get #mostSilentMs(): number {
     return this.#begun ? SILENCE_MS * this.#patience : BEGIN_MS
+  }
+
+  /** The first chunk that has not arrived. */
+  get #next(): number {
+    let next = (this.#receiver?.received ?? 0) + 1
+    while (this.#unwritten.has(next)) next++
+    return next
   }
 
   /** The link to the peer has closed: the next one is asked, or this one if it is back by then. */
@@ -164,13 +174,19 @@ export class CheckpointFetcher {
     }
     this.#heard()
     if (chunk === 0) return this.#onSeal(number, bytes)
-    if (number !== this.#receiver?.origin.number) return
-    // It was on its way when it was asked for again.
-    if (chunk < this.#next) this.#bePatient()
-    if (chunk !== this.#next) return
-    this.#next++
+    if (this.#hasBegunWith(row) && number === this.#receiver?.origin.number) this.#onChunk(chunk, bytes)
+  }
+
+  /** Keeps every requested chunk, in whatever order it arrives. */
+  #onChunk(chunk: number, bytes: Uint8Array): void {
+    if (chunk < this.#next) {
+      // A second copy of a retried chunk shows that the link was slow, and had lost nothing.
+      if (this.#retried.delete(chunk)) this.#bePatient()
+      return
+    }
+    if (chunk >= this.#asked) return
     this.#begun = true
-    this.#queue.push(bytes)
+    this.#unwritten.set(chunk, bytes)
     if (!this.#busy) this.#work(() => this.#write())
   }
 
@@ -212,8 +228,15 @@ export class CheckpointFetcher {
   #end(): void {
     this.active = false
     this.#row = -1
-    this.#queue = []
+    this.#detach()
+  }
+
+  /** Lets go of the checkpoint that was arriving, and of all that is known about its chunks. */
+  #detach(): void {
     this.#receiver = null
+    this.#unwritten.clear()
+    this.#retried.clear()
+    this.#asked = 0
   }
 
   #giveUp(): void {
@@ -238,10 +261,9 @@ export class CheckpointFetcher {
 
   #restart(): void {
     this.#heardMs = this.#nowMs
-    this.#queue = []
     const receiver = this.#receiver
     if (receiver === null || !this.#hasBegunWith(this.#row)) return this.#send(0, 0, 1)
-    this.#next = this.#asked = receiver.received + 1
+    this.#asked = this.#next
     this.#since = { ms: this.#nowMs, received: receiver.received }
     this.#askMore()
   }
@@ -269,7 +291,10 @@ export class CheckpointFetcher {
   }
 
   #onSilence(): void {
-    if (this.#begun && ++this.#silences <= MAX_SILENCES) return this.#restart()
+    if (this.#begun && ++this.#silences <= MAX_SILENCES) {
+      this.#retried.add(this.#next)
+      return this.#restart()
+    }
     if (this.#begun) this.#bePatient()
     this.#leave(0)
   }
@@ -290,7 +315,7 @@ export class CheckpointFetcher {
     this.#begun = true
     this.#writes = null
     this.#work(async () => {
-      this.#receiver = null
+      this.#detach()
       this.#receiver = await this.#options.store.receive({ giver, number }, seal)
       // Its chunks, and then a checkpoint of our own.
       if (!this.#options.hasSpace(2 * this.#receiver.bytes)) throw noSpace(this.#receiver.bytes)
@@ -301,8 +326,9 @@ export class CheckpointFetcher {
 
   async #write(): Promise<void> {
     const receiver = this.#receiver as CheckpointReceiver
-    for (let chunk = this.#queue.shift(); chunk !== undefined; chunk = this.#queue.shift()) {
-      await receiver.append(chunk)
+    for (let chunk = receiver.received + 1; this.#unwritten.has(chunk); chunk++) {
+      await receiver.append(this.#unwritten.get(chunk) as Uint8Array)
+      this.#unwritten.delete(chunk)
       this.#heard()
       if (this.#row >= 0) this.#askMore()
     }
@@ -320,7 +346,7 @@ export class CheckpointFetcher {
   }
 
   async #drop(receiver: CheckpointReceiver): Promise<void> {
-    this.#receiver = null
+    this.#detach()
     await receiver.discard()
   }
 
@@ -343,7 +369,6 @@ export class CheckpointFetcher {
     if (!isForeign && code !== ErrorCode.storage) return failed(error)
     logger.error({ error: error.message }, 'a checkpoint of a peer is given up')
     if (this.#receiver !== null) await this.#drop(this.#receiver)
-    this.#queue = []
     this.#leave(isForeign ? 0 : REFUSED_MS)
   }
 
