@@ -4,6 +4,7 @@ import { batch } from '../support/batches.ts'
 import { throws } from '../support/throws.ts'
 import { Decisions } from './decisions.ts'
 import { Violation } from './violation.ts'
+import { Watcher } from './watcher.ts'
 
 const test = suite('the check of decisions')
 
@@ -36,6 +37,23 @@ test('a restarted replica that executes such a pair in the other order is a viol
   decisions.committed(0, 0, 1, [0, 0, 0])
   const restarted = decisions.execution(2)
   throws(() => restarted.executed(0, 1), [Violation, /^Order/])
+})
+
+test('a restarted replica may announce less only in a closed epoch, and only by no-ops', () => {
+  const watcher = new Watcher(REPLICAS)
+  const { decisions } = watcher
+  decisions.learned(1, 1, batch('x', 'a').footprint)
+  decisions.learned(1, 3, batch('y', 'b').footprint)
+  for (const [index, deps] of [[0, 0, 0], null, [0, 0, 0], null].entries()) decisions.committed(1, 1, index + 1, deps)
+  const upTo = (slot: number) => ({ executed: [0, slot, 0], committed: [0, 4, 0] })
+  watcher.announces(0, upTo(4), null)
+
+  const restarted = decisions.execution(0)
+  restarted.executed(1, 1)
+  throws(() => watcher.announces(0, upTo(1), restarted), [Violation, /^E falls/], 'the batch 1.3 is missing')
+  restarted.executed(1, 3)
+  throws(() => watcher.announces(0, upTo(1), null), [Violation, /^E falls/], 'the epoch is open')
+  watcher.announces(0, upTo(1), restarted)
 })
 
 test.run()

@@ -74,6 +74,11 @@ export class Decisions {
     return count
   }
 
+  /** Whether the instance is decided as a no-op. */
+  isNoop(row: number, slot: number): boolean {
+    return this.#decided.get(`${row}.${slot}`)?.deps === null
+  }
+
   learned(row: number, slot: number, footprint: Footprint): void {
     const id = `${row}.${slot}`
     const known = this.#payloads.get(id)

@@ -210,7 +210,8 @@ export class WatchedMember {
   says(to: number, message: AnyMessage): void {
     if (message.type === MessageType.heartbeat) {
       if (this.#of.isOwn && !this.#of.isOvertaken()) {
-        this.#world.judge(() => this.#watcher.announces(this.#of.row, message))
+        const closedWith = this.executor?.closed === true ? (this.#watched as WatchedLife).execution : null
+        this.#world.judge(() => this.#watcher.announces(this.#of.row, message, closedWith))
       }
       return
     }

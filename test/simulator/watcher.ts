@@ -40,16 +40,25 @@ export class Watcher {
     })
   }
 
-  /** What any life of a replica announced as executed, every later one knows to be committed (protocol.md §10). */
-  announces(replica: number, { executed, committed }: Heartbeat): void {
+  /**
+   * What any life of a replica announced as executed, every later one knows to be committed and has executed
+   * (protocol.md §10). There is one exception: a no-op has no order relative to the change that closes an epoch, so a
+   * restarted replica may close the epoch before no-ops that an earlier life executed.
+   *
+   * @param closedWith what this life has executed, if it has closed the epoch; otherwise null
+   */
+  announces(replica: number, heartbeat: Pick<Heartbeat, 'executed' | 'committed'>, closedWith: Execution | null): void {
+    const { executed, committed } = heartbeat
     const announced = this.#announced[replica] as number[]
     for (const [row, slot] of executed.entries()) {
       const before = announced[row] as number
       if ((committed[row] as number) < before) {
         throw new Violation('Durable', `${replica} announced ${row}.${before} as executed, and has lost its commit`)
       }
-      if (slot < before)
+      for (let lost = slot + 1; lost <= before; lost++) {
+        if (closedWith !== null && (closedWith.has(row, lost) || this.decisions.isNoop(row, lost))) continue
         throw new Violation('E falls', `${replica} announced ${row}.${before} as executed, now ${slot}`)
+      }
       announced[row] = Math.max(before, slot)
     }
   }
