@@ -97,6 +97,28 @@ test('the least limit that is named is enough to start a cluster', () =>
     for (const replica of replicas) assert.is((await replica.kill('SIGTERM')).code, 0)
   }))
 
+for (const [limit, warmsUp] of [
+  [128, false],
+  [420, true],
+] as const) {
+  test(`with ${limit} descriptors the warm-up takes none of those that clients may use`, () =>
+    withFolder(async (folder) => {
+      const [place] = (await places(1, folder)) as [Place]
+      const replica = limited(`-n ${limit}`, [...place.args, '--warm-up-ms', '60000'])
+      await until(() => /"ready"/.test(replica.stderr), 'the replica')
+      const maxConnections = Number(replica.logs.find(({ msg }) => msg === 'started')?.maxConnections)
+      const agents = Array.from({ length: maxConnections }, () => new Agent({ keepAlive: true, maxSockets: 1 }))
+      for (const endMs = performance.now() + 2000; performance.now() < endMs; await pause(100)) {
+        const statuses = await Promise.all(agents.map((agent) => putOver(agent, place.url)))
+        assert.equal([...new Set(statuses)], [204])
+      }
+      for (const agent of agents) agent.destroy()
+      const warnings = replica.logs.map(({ msg }) => String(msg)).filter((msg) => /warm-up|practise/.test(msg))
+      assert.equal(warnings, warmsUp ? [] : ['warm-up skipped: too few file descriptors; raise ulimit -n'])
+      assert.is((await replica.kill('SIGTERM')).code, 0)
+    }))
+}
+
 test('too little address space for the journal or the engine is refused with 2, and says what helps', () =>
   withFolder(async (folder) => {
     const [place] = (await places(1, folder)) as [Place]

@@ -17,7 +17,7 @@ import { defined, type Given, readSecret, tlsOf, wrong } from '../settings.ts'
 import { Ending, endBy, STOP_GRACE_MS } from '../stop.ts'
 import { openLog } from './log.ts'
 import { tuneV8 } from './v8.ts'
-import { warmUp } from './warm-up.ts'
+import { WARM_UP_DESCRIPTORS, warmUp } from './warm-up.ts'
 
 /** Runs one replica with the key-value store until it is asked to stop or fails; resolves with the exit code. */
 export async function runReplica(given: Given<typeof description.flags>): Promise<number> {
@@ -29,10 +29,11 @@ export async function runReplica(given: Given<typeof description.flags>): Promis
   try {
     const ending = new Ending()
     const options = optionsOf(given, logger, (error) => ending.fail(error))
-    const maxConnections = clientConnections(descriptorLimit(), options.peers?.length ?? MAX_REPLICAS)
+    const spare = clientConnections(descriptorLimit(), options.peers?.length ?? MAX_REPLICAS)
+    const shares = shareDescriptors(spare, given.settings.warmUpMs, logger)
     const replica = await Replica.create(options)
     if (options.tls !== undefined) hangUp = () => void reloadCertificate(replica, logger)
-    await serve(replica, given, { ...options, maxConnections }, ending)
+    await serve(replica, given, { ...options, ...shares }, ending)
     if (ending.failure !== null) throw ending.failure
     logger.info({}, 'stopped')
     return ReplicaExit.stopped
@@ -43,6 +44,20 @@ export async function runReplica(given: Given<typeof description.flags>): Promis
   } finally {
     Ending.letGo()
   }
+}
+
+interface Shares {
+  readonly maxConnections: number
+  /** 0 if there is no warm-up. */
+  readonly warmUpMs: number
+}
+
+/** Divides the spare file descriptors between clients and the warm-up, which is skipped if it needs more than half. */
+function shareDescriptors(spare: number, warmUpMs: number, logger: Logger): Shares {
+  if (warmUpMs === 0) return { maxConnections: spare, warmUpMs }
+  if (spare >= 2 * WARM_UP_DESCRIPTORS) return { maxConnections: spare - WARM_UP_DESCRIPTORS, warmUpMs }
+  logger.warn({ spare, needed: 2 * WARM_UP_DESCRIPTORS }, 'warm-up skipped: too few file descriptors; raise ulimit -n')
+  return { maxConnections: spare, warmUpMs: 0 }
 }
 
 async function reloadCertificate(replica: Replica, logger: Logger): Promise<void> {
@@ -59,11 +74,11 @@ async function reloadCertificate(replica: Replica, logger: Logger): Promise<void
 async function serve(
   replica: Replica,
   given: Given<typeof description.flags>,
-  options: ReplicaOptions & { readonly logger: Logger; readonly maxConnections: number },
+  options: ReplicaOptions & Shares & { readonly logger: Logger },
   ending: Ending,
 ): Promise<void> {
-  const { client, redis, allowedOrigins, openPaths, warmUpMs } = given.settings
-  const { logger, secret = null } = options
+  const { client, redis, allowedOrigins, openPaths } = given.settings
+  const { logger, secret = null, warmUpMs } = options
   const servers: { close(): Promise<void> }[] = []
   const practice = new AbortController()
   let practising: Promise<void> | null = null

@@ -18,6 +18,9 @@ const REPLICAS = 3
 /** Each has one write in flight. */
 const LINKS = 30
 
+/** The file descriptors that a warm-up needs: both ends of each connection, and three replicas. About 100 are used. */
+export const WARM_UP_DESCRIPTORS = 2 * LINKS + 24 * REPLICAS
+
 /** Keys of a link: some writes make a new one, most do not. */
 const KEYS = 50
 
