@@ -13,7 +13,7 @@ interface Store {
 type Reply = number | string | null | readonly Reply[]
 
 /** The codes for the first words of refusals. */
-const CODES: { readonly [word: string]: ErrorCode } = { WRONGTYPE: ErrorCode.wrongType, TRYAGAIN: ErrorCode.clock }
+const CODES: { readonly [word: string]: ErrorCode } = { WRONGTYPE: ErrorCode.wrongType }
 
 const OTHER_TYPE = 'the key has a string, or a collection of another type: `epaxos keys KEY --values` shows which'
 

@@ -35,6 +35,11 @@ export const Outcome = {
   wrongType: 9,
   /** Script: the store does not keep its text, and only its name was sent. As for `undeclared`. */
   unknownScript: 10,
+  /**
+   * A script or a collection command needs the agreed time, and the replica that received it did not know the time.
+   * Nothing was changed, and a transaction or sequence that contains the command is rolled back.
+   */
+  noTime: 11,
 } as const
 export type Outcome = (typeof Outcome)[keyof typeof Outcome]
 
@@ -64,7 +69,7 @@ const NO_VALUE = new Uint8Array(0)
 /** The result of any command except a transaction. Throws an `EpaxosError` with code `malformed` for anything else. */
 export function readResult(result: Uint8Array): CommandResult {
   const outcome = result[0]
-  if (outcome === undefined || outcome > Outcome.unknownScript) throw malformed()
+  if (outcome === undefined || outcome > Outcome.noTime) throw malformed()
   return { outcome: outcome as Outcome, value: result.length === 1 ? NO_VALUE : result.subarray(1) }
 }
 
@@ -177,6 +182,7 @@ const FAILURES: { readonly [outcome in Outcome]?: readonly [code: ErrorCode, why
   [Outcome.undeclared]: [ErrorCode.badCommand, 'the script touches a key that it does not declare'],
   [Outcome.invalid]: [ErrorCode.badCommand, 'the command cannot be applied'],
   [Outcome.unknownScript]: [ErrorCode.badCommand, 'the store does not keep the text of the script'],
+  [Outcome.noTime]: [ErrorCode.clock, 'the replica does not know the time'],
   [Outcome.wrongType]: [ErrorCode.wrongType, 'the key has a collection, and no string'],
 }
 

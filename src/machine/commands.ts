@@ -33,7 +33,7 @@ import { assertNames } from '../execution/given.ts'
  * | set | lifetime, u8 {@link OnlyIf}, u8 whether the old value is returned, value |
  * | expire | lifetime, u8 {@link OnlyIfDeadline} |
  * | getAndExpire | lifetime |
- * | look | u8 whether the value is returned |
+ * | look | u8 {@link LookFlag} |
  * | script (without a key) | see script-command.ts |
  * | copy | a seed, u8 flag, the other key: see {@link copyCommand} |
  * | collection | a seed, and what else is in collection-command.ts |
@@ -198,10 +198,17 @@ export function deleteCommand(key: Bytes): Uint8Array {
   return item(Code.delete, key, EMPTY)
 }
 
-/** Reads the deadline of a key, its tag and the length of its value; on demand the value, too. See `readLook`. */
-export function lookCommand(key: Bytes, { value = false } = {}): Uint8Array {
+/** The flags of a look. */
+export const LookFlag = { value: 1, withoutTime: 2 } as const
+
+/**
+ * Reads the deadline of a key, its tag and the length of its value; on demand the value, too. See `readLook`.
+ * @param options `time: false` if the caller uses neither the time nor the remaining TTL: otherwise a transaction with
+ *   this command is refused while the time is not known
+ */
+export function lookCommand(key: Bytes, { value = false, time = true } = {}): Uint8Array {
   const payload = new Uint8Array(TIME_BYTES + 1)
-  payload[TIME_BYTES] = value ? 1 : 0
+  payload[TIME_BYTES] = (value ? LookFlag.value : 0) | (time ? 0 : LookFlag.withoutTime)
   return item(Code.look, key, payload)
 }
 

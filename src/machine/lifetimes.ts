@@ -1,7 +1,7 @@
 import { equalBytes, readU64, writeU32, writeU64 } from '../execution/bytes.ts'
 import type { ResultBuffer } from '../execution/result-buffer.ts'
 import { type Item, NO_STRING, Outcome, type Place, tell, tellValue, writeValue } from './command-results.ts'
-import { LIFETIME_BYTES, LifetimeKind, OnlyIf, OnlyIfDeadline, TAG_BYTES, TIME_BYTES } from './commands.ts'
+import { LIFETIME_BYTES, LifetimeKind, LookFlag, OnlyIf, OnlyIfDeadline, TAG_BYTES, TIME_BYTES } from './commands.ts'
 import type { Table } from './table.ts'
 
 // Operations that have to do with deadlines.
@@ -114,7 +114,7 @@ function tagOf(table: Table, entry: number): Uint8Array {
 export function look(table: Table, item: Item, result: ResultBuffer): Outcome {
   const { bytes, keyEnd, entry } = item
   const outcome = entry < 0 ? Outcome.absent : Outcome.done
-  const isWanted = bytes[keyEnd + TIME_BYTES] === 1
+  const isWanted = ((bytes[keyEnd + TIME_BYTES] as number) & LookFlag.value) !== 0
   if (isWanted && entry >= 0 && table.records.isCollection(entry)) return tell(Outcome.wrongType, result)
   result.u8(outcome)
   const sentMs = readU64(bytes, keyEnd)

@@ -18,6 +18,7 @@ import {
   isTimed,
   LIFETIME_BYTES,
   LifetimeKind,
+  LookFlag,
   MAX_KEY_BYTES,
   MAX_VALUE_BYTES,
   maxItems,
@@ -383,16 +384,23 @@ export function stampCommand(
     if (!isTimed(code)) continue
     const nowMs = now()
     if (isSeeded(code)) seeds.write(bytes, keyEnd + TIME_BYTES)
-    // A lifetime that depends on the time cannot do without, nor can a look in a transaction, which must not be done by
-    // halves. What a script does has its own; a command on collections fails only if it needs the time.
-    const hasLifetime = code !== Code.look && !isSeeded(code)
-    const needsTime = hasLifetime
-      ? (bytes[keyEnd + TIME_BYTES] as number) >= LifetimeKind.after
-      : code === Code.look && whole === Code.transaction
-    if (nowMs === null && needsTime) {
+    if (nowMs === null && needsTime(code, bytes[keyEnd + TIME_BYTES] as number, isList(whole))) {
       const why = 'this replica does not know the time: its clock and those of others differ'
       throw new EpaxosError(ErrorCode.clock, why)
     }
     writeU64(bytes, keyEnd, nowMs ?? 0)
   }
+}
+
+/**
+ * Whether a timed item is known to need the time before it runs. Scripts and collection commands find that out when
+ * they are applied (`Outcome.noTime`).
+ *
+ * @param first the byte of its payload that follows the time
+ */
+function needsTime(code: Code, first: number, isInList: boolean): boolean {
+  if (isSeeded(code)) return false
+  // The reader of a single look reports the missing time. In a transaction, the other operations would be applied.
+  if (code === Code.look) return isInList && (first & LookFlag.withoutTime) === 0
+  return first >= LifetimeKind.after
 }

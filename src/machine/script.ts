@@ -20,6 +20,8 @@ export interface ScriptEnding {
   readonly reply: Uint8Array
   /** What it did must be taken back. */
   readonly isCutOff: boolean
+  /** It was cut off because one of its commands needs the time, and the script was stamped without it. */
+  readonly lacksTime?: boolean
   /** About how long it took, in ns; the same at every replica. */
   readonly work: number
 }
@@ -102,6 +104,7 @@ function tellEnding(ending: ScriptEnding | null, room: number, result: ResultBuf
     return tell(Outcome.undeclared, result)
   }
   result.addWork(ending.work)
+  if (ending.lacksTime === true) return tell(Outcome.noTime, result)
   if (ending.reply.length > room) {
     if (room === MAX_SCRIPT_REPLY_BYTES) return tell(Outcome.tooLarge, result)
     result.halt(false)

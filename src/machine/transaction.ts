@@ -27,8 +27,8 @@ export type ApplyItem = (table: Table, bytes: Uint8Array, start: number, end: nu
 
 /**
  * Applies a transaction or a sequence, `bytes[start, end)`: the conditions choose a branch, and its operations run in
- * order; each sees the effects of those before it. None is applied if one of a transaction fails, or if a script
- * of either has to be sent again.
+ * order; each sees the effects of those before it. None is applied if one of a transaction fails, if a script of
+ * either has to be sent again, or if an operation of either lacks the time: clients retry that as a whole.
  */
 export function applyTransaction(
   table: Table,
@@ -65,7 +65,7 @@ export function applyTransaction(
       const size = result.written
       result.u32(0)
       outcome = apply(table, bytes, at + 4, itemEnd(bytes, at), result)
-      if (isHalted(outcome) || (isFailure(outcome) && !isSequence)) return false
+      if (isHalted(outcome) || outcome === Outcome.noTime || (isFailure(outcome) && !isSequence)) return false
       result.patchU32(size, result.written - size - 4)
       const isTooMuch = table.attemptBytes > MAX_TRANSACTION_BYTES || result.work - work > MAX_TRANSACTION_WORK
       if (!isTooMuch && result.written - TRANSACTION_RESULT_HEADER_BYTES <= MAX_TRANSACTION_RESULT_BYTES) continue

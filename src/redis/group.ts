@@ -7,7 +7,7 @@ import { MAX_SCRIPT_REPLY_BYTES, roomyScript, wideScript, withText } from '../ma
 import type { Principal } from '../node/access/accounts.ts'
 import type { Answer, Requests } from '../node/requests.ts'
 import { asOne, type Plan, replyOf } from './plan.ts'
-import { failed, missing, notDone } from './refusals.ts'
+import { failed, missing, NO_TIME, notDone } from './refusals.ts'
 import type { Reply } from './reply.ts'
 
 /** A group has at most so many commands, and is closed by so many bytes: what follows goes in the next one. */
@@ -190,6 +190,10 @@ export function write(plan: Plan, result: Uint8Array, out: Reply): Plan | null {
     const operations = plan.operations.map((command) => withText(command, textOf) ?? command)
     if (operations.some((command, at) => command !== plan.operations[at])) return { ...plan, operations }
     out.error('NOSCRIPT No matching script. Please use EVAL.')
+    return null
+  }
+  if (result[0] === Outcome.noTime) {
+    fail(plan, NO_TIME, out)
     return null
   }
   if (result[0] === Outcome.cramped) {

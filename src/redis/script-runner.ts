@@ -74,7 +74,8 @@ export class RedisScripts implements ScriptRunner {
       call: (args, version) => commands.call(args, version as Version),
     })
     const work = STEP_WORK * steps + CALL_WORK * commands.count
-    return { reply: isCutOff ? reply : withMessages(commands.messages, reply), isCutOff, work }
+    const { messages, lacksTime } = commands
+    return { reply: isCutOff ? reply : withMessages(messages, reply), isCutOff, lacksTime, work }
   }
 }
 
@@ -84,6 +85,8 @@ class ScriptCommands {
   readonly messages: Message[] = []
   /** How many it has called. */
   count = 0
+  /** See {@link ScriptEnding.lacksTime}. */
+  lacksTime = false
   readonly #script: SentScript
   readonly #apply: (command: Uint8Array) => Applied
   readonly #out: Reply
@@ -122,8 +125,10 @@ class ScriptCommands {
     }
     const reply = out.take()
     // No script expects that the time is unknown. Its client tries again, so nothing of this try may stay.
-    if (this.#script.nowMs === null && reply.toString('latin1', 0, TRY_AGAIN.length) === TRY_AGAIN)
+    if (this.#script.nowMs === null && reply.toString('latin1', 0, TRY_AGAIN.length) === TRY_AGAIN) {
+      this.lacksTime = true
       throw new CutOff(reply)
+    }
     return { reply, bytes }
   }
 

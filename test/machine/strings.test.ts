@@ -395,7 +395,9 @@ test('a set returns the old value, an empty one unlike none; a lifetime needs th
   const stamp = (command: Uint8Array) => machine.stamp(command, 0, command.length, () => null)
   throws(() => stamp(setCommand('k', 'v', { ttl: { inMs: 1 } })), 'clock')
   throws(() => stamp(sequenceCommand([getCommand('k'), expireCommand('k', { atMs: 1 })])), 'clock')
-  stamp(sequenceCommand([setCommand('k', 'v', { ttl: 'keep' }), expireCommand('k', 'persist'), lookCommand('k')]))
+  stamp(sequenceCommand([setCommand('k', 'v', { ttl: 'keep' }), expireCommand('k', 'persist')]))
+  stamp(sequenceCommand([lookCommand('k', { time: false })]))
+  throws(() => stamp(sequenceCommand([lookCommand('k')])), 'clock')
   throws(() => stamp(transactionCommand({ then: [{ ttl: 'k' }] })), 'clock', 'a transaction is not done by halves')
 })
 

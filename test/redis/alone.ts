@@ -28,6 +28,8 @@ export class Alone {
   readonly #out = new Reply()
   readonly #result = new ResultBuffer()
   nowMs = 1_700_000_000_000
+  /** If false, commands are stamped as by a replica that does not know the agreed time. */
+  knowsTime = true
 
   constructor(store: KeyValueStore = new RedisStore()) {
     this.store = store
@@ -53,7 +55,9 @@ export class Alone {
         break
       }
       for (const end of this.store.deadlines.before(command, 0, command.length, this.nowMs)) this.#apply(end)
-      plan = write(plan, this.#apply(command), this.#out)
+      const next: Plan | null = write(plan, this.#apply(command), this.#out)
+      if (next === null) for (const _ of plan.rest?.(this.#out) ?? []);
+      plan = next
     }
     return this.#out.take()
   }
@@ -68,7 +72,7 @@ export class Alone {
       for (const _ of store.queries.prepare(bytes, 0, bytes.length) ?? []);
       store.queries.answer(bytes, 0, bytes.length, result)
     } else {
-      store.stamp(bytes, 0, bytes.length, () => this.nowMs)
+      store.stamp(bytes, 0, bytes.length, () => (this.knowsTime ? this.nowMs : null))
       store.apply(bytes, 0, bytes.length, result)
     }
     return result.copy()

@@ -1,6 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { FootprintBuilder } from '../../src/engine/footprint.ts'
+import { Outcome } from '../../src/machine/command-results.ts'
 import { deleteCommand, ITEM_HEADER_BYTES, putCommand } from '../../src/machine/commands.ts'
 import { Role, Roles } from '../../src/machine/roles.ts'
 import {
@@ -25,7 +26,7 @@ interface Given extends Partial<Omit<Script, 'keys'>> {
   readonly nowMs?: number | null
 }
 
-/** Runs a script; returns its reply without ends of lines, or `undeclared`. */
+/** Runs a script; returns its reply without ends of lines, `undeclared`, or `no time`. */
 function run(store: RedisStore, text: string, given: Given = {}): string {
   const { keys = 'k', isWide = false, nowMs = NOW, ...others } = given
   const names = keys === '' ? [] : keys.split(' ').map((key) => Buffer.from(key, 'latin1'))
@@ -36,7 +37,8 @@ function run(store: RedisStore, text: string, given: Given = {}): string {
   const sent = isWide ? wideScript(command) : command
   store.stamp(sent, 0, sent.length, () => nowMs)
   const result = Buffer.from(apply(store, sent))
-  if (result[0] === 7) return 'undeclared'
+  if (result[0] === Outcome.undeclared) return 'undeclared'
+  if (result[0] === Outcome.noTime) return 'no time'
   const reply = result.toString('latin1', 1).replaceAll('\r\n', ' ').trim()
   return reply.replace(/ script: .*\.$/, '')
 }
@@ -61,12 +63,12 @@ test('the time is that of the script', () => {
   assert.match(run(store, longest, { nowMs: NOW + 1 }), 'invalid expire time')
 })
 
-test('errors keep their code, by which clients know that they may try again', () => {
+test('a script that lacks the time has an outcome of its own, by which clients know that they may try again', () => {
   const store = new RedisStore()
   const early = "return redis.call('set', KEYS[1], 1, 'EX', 5)"
-  assert.match(run(store, early, { nowMs: null }), /^-TRYAGAIN this replica does not know the time/)
-  assert.match(run(store, early.replace('call', 'pcall'), { nowMs: null }), /^-TRYAGAIN/)
-  assert.match(run(store, "return redis.call('time')", { nowMs: null }), /^-TRYAGAIN/)
+  assert.is(run(store, early, { nowMs: null }), 'no time')
+  assert.is(run(store, early.replace('call', 'pcall'), { nowMs: null }), 'no time')
+  assert.is(run(store, "return redis.call('time')", { nowMs: null }), 'no time')
 })
 
 test('a script that lacks the time is undone: no counter stays without its lifetime', () => {
@@ -74,7 +76,7 @@ test('a script that lacks the time is undone: no counter stays without its lifet
   const calls = ["'pexpire', KEYS[1], 1000", "'xadd', KEYS[2], '*', 'event', 'added'", "'time'"]
   for (const call of calls.flatMap((args) => [`call(${args})`, `pcall(${args})`])) {
     const text = `redis.call('incr', KEYS[1]) redis.${call} return 1`
-    assert.match(run(store, text, { keys: 'k events', nowMs: null }), /^-TRYAGAIN/, call)
+    assert.is(run(store, text, { keys: 'k events', nowMs: null }), 'no time', call)
     assert.is(store.size, 0, call)
   }
   assert.is(run(store, "return redis.call('incr', KEYS[1])", { nowMs: null }), ':1', 'others need none')

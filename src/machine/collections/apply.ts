@@ -117,7 +117,11 @@ export function applyCollection(table: Table, item: Item, result: ResultBuffer):
   if (operation.writes === 0) runLimited(operation, work, command.version, pages, MAX_ANSWER_BYTES)
   else if (mayMultiply || asksGroups(work) || takesSeveral(command.name, command.args.length)) {
     table.attempt(() => runLimited(operation, work, command.version, pages, MAX_TAKEN_BYTES))
+  } else if (command.nowMs === 0) {
+    // The command may read the time after its first change.
+    table.attempt(() => run(operation, work, command.version))
   } else run(operation, work, command.version)
+  if (work.lacksTime) return tell(Outcome.noTime, result)
   result.u8(Outcome.done)
   result.bytes(answer.written)
   return Outcome.done

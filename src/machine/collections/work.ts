@@ -15,7 +15,6 @@ export const SYNTAX = 'ERR syntax error'
 export const NO_INTEGER = 'ERR value is not an integer or out of range'
 export const NO_FLOAT = 'ERR value is not a valid float'
 export const WRONG_TYPE = 'WRONGTYPE Operation against a key holding the wrong kind of value'
-const NO_TIME = 'TRYAGAIN the replicas have not agreed on the time yet'
 
 /** To look an element up, or to keep it for later, takes as long as a walk over so many bytes. */
 export const ELEMENT_BYTES = 100
@@ -28,6 +27,8 @@ export class Work {
   readonly keys: readonly Uint8Array[]
   readonly args: readonly Uint8Array[]
   readonly out: Answer
+  /** The command has read {@link nowMs}, and was stamped without a time: its outcome is `noTime`. */
+  lacksTime = false
   readonly #table: Table
   readonly #pages: Pages
   readonly #moment: Moment
@@ -52,10 +53,12 @@ export class Work {
     this.out = out
   }
 
+  /** The agreed time of the command, in ms since 1970. Throws a {@link Refused} if it has none. */
   get nowMs(): number {
     const { nowMs } = this.#moment
-    if (nowMs === 0) throw new Refused(NO_TIME)
-    return nowMs
+    if (nowMs !== 0) return nowMs
+    this.lacksTime = true
+    throw new Refused('TRYAGAIN the time is not known')
   }
 
   /** The command is about to do what takes as long as a walk over so many bytes: see `Pages.walk`. */

@@ -129,7 +129,7 @@ function remaining(call: Call, unit: number): Plan {
 }
 
 function deadline(call: Call, unit: number): Plan {
-  return reading([lookCommand(call.key(1))], 0, (out, [result]) => {
+  return reading([lookCommand(call.key(1), { time: false })], 0, (out, [result]) => {
     const look = result && readLook(result)
     if (!look) out.integer(NO_KEY)
     else if (look.deadlineMs === null) out.integer(NO_DEADLINE)

@@ -160,7 +160,7 @@ function append(call: Call): Plan {
 }
 
 function strLen(call: Call): Plan {
-  return reading([lookCommand(call.key(1))], 0, (out, [result]) => {
+  return reading([lookCommand(call.key(1), { time: false })], 0, (out, [result]) => {
     const look = result && readLook(result)
     if (look?.isCollection) out.error(failed(Outcome.wrongType))
     else out.integer(look?.length ?? 0)

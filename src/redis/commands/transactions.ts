@@ -54,7 +54,7 @@ function watch(call: Call): Plan {
   const keys = call.args.slice(1).map((_, at) => Uint8Array.from(call.key(at + 1)))
   if (watched.conditions.length + keys.length > MAX_WATCHED)
     throw new Refusal(`ERR at most ${MAX_WATCHED} keys are watched`)
-  const looks = keys.map((key) => lookCommand(key))
+  const looks = keys.map((key) => lookCommand(key, { time: false }))
   const plan = reading(looks, 0, (out, results) => {
     const conditions = keys.map((key, at) => {
       const look = readLook(results[at] as CommandResult)
