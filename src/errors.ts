@@ -107,12 +107,22 @@ export function reasonOf(error: Error & { readonly code?: string }): string {
   return message === 'socket hang up' ? 'it closed the connection without a word, as a port with TLS does' : message
 }
 
+/** V8's complete messages. A part of a message proves nothing, because messages may quote the input of a client. */
+const OUT_OF_MEMORY: ReadonlySet<string> = new Set([
+  'Maximum call stack size exceeded',
+  'Array buffer allocation failed',
+])
+
 /**
- * Whether the memory or the stack of this process had no room. That depends on the machine, so it must stop a replica
- * that executes a command: others go on, and would have another state.
+ * Returns whether the error, from any realm, reports a stack overflow or a failed allocation. Other replicas may not
+ * have that error, so it must stop a replica that executes a write: as a result it would make the replicas diverge.
  */
 export function isLackOfMemory(error: unknown): boolean {
-  return error instanceof RangeError && /call stack|allocation failed/.test(error.message)
+  if (Object.prototype.toString.call(error) !== '[object Error]') return false
+  const { message, code } = error as Error & { readonly code?: unknown }
+  const className = Object.getPrototypeOf(error)?.constructor?.name
+  if (className === 'RangeError') return OUT_OF_MEMORY.has(message)
+  return className === 'Error' && code === 'ERR_MEMORY_ALLOCATION_FAILED'
 }
 
 /** For clients: `refused` is certainly not done, `unknown` may be done. */

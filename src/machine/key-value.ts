@@ -215,10 +215,8 @@ export class KeyValueStore implements StateMachine {
   }
 
   stateHash(): string {
-    if (this.users.size === 0) return this.#table.hash
-    const { lo, hi } = this.#table.totals
-    const { hash } = this.users
-    return hex((hi + hash.hi) | 0) + hex((lo + hash.lo) | 0)
+    const [keys, users, texts] = [this.#table.totals, this.users.hash, this.texts.hash]
+    return hex((keys.hi + users.hi + texts.hi) | 0) + hex((keys.lo + users.lo + texts.lo) | 0)
   }
 }
 

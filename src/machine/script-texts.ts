@@ -1,6 +1,6 @@
 import { EpaxosError, ErrorCode } from '../errors.ts'
 import { fromLatin1, latin1 } from '../execution/bytes.ts'
-import { type ChunkReader, ChunkWriter } from '../execution/chunks.ts'
+import { type ChunkReader, ChunkWriter, type Lanes, lanesOf } from '../execution/chunks.ts'
 import { MAX_VALUE_BYTES } from './commands.ts'
 
 /** Of all texts; the one that came first goes first. */
@@ -17,6 +17,8 @@ export const NAME_BYTES = 20
 export class ScriptTexts {
   readonly #texts = new Map<string, Uint8Array>()
   #bytes = 0
+  /** The sum of the hashes of all names. A name is the SHA-1 of its text, so the sum covers the texts. */
+  hash: Lanes = { lo: 0, hi: 0 }
 
   get size(): number {
     return this.#texts.size
@@ -32,11 +34,18 @@ export class ScriptTexts {
     if (this.#texts.has(key)) return
     this.#texts.set(key, text.slice())
     this.#bytes += text.length
+    this.#addHash(name, 1)
     for (const [oldest, { length }] of this.#texts) {
       if (this.#bytes <= MAX_BYTES || oldest === key) break
       this.#texts.delete(oldest)
       this.#bytes -= length
+      this.#addHash(fromLatin1(oldest), -1)
     }
+  }
+
+  #addHash(name: Uint8Array, sign: 1 | -1): void {
+    const { lo, hi } = lanesOf([name])
+    this.hash = { lo: (this.hash.lo + sign * lo) | 0, hi: (this.hash.hi + sign * hi) | 0 }
   }
 
   /** The part of an image, as they are now: it is read later, while others come. */
@@ -59,6 +68,7 @@ export class ScriptTexts {
     this.#texts.clear()
     for (const [name, text] of others.#texts) this.#texts.set(name, text)
     this.#bytes = others.#bytes
+    this.hash = others.hash
   }
 }
 

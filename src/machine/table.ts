@@ -263,27 +263,31 @@ export class Table {
   }
 
   /**
-   * Takes back everything that `work` changes, unless it returns true; returns what it returns. Attempts may be nested.
-   * It copies no value: until the end of the outermost attempt, records are kept as they were.
+   * Rolls back everything that `work` changes if it returns false or throws; returns what it returns. Attempts may be
+   * nested. It copies no value: until the end of the outermost attempt, records are kept as they were.
    */
   attempt(work: () => boolean): boolean {
     const outer = this.#changes
     if (outer === null) this.#triedFrom = this.writtenBytes
     const changes = outer ?? []
     const first = changes.length
-    this.#changes = changes
     const made = this.#made
     if (made.size > 0) this.#made = new Set()
-    const isDone = this.annex === null ? work() : this.annex.attempt(work)
-    // What was taken back is free again.
-    if (outer === null || !isDone) this.#made.clear()
-    if (this.#made !== made) {
-      for (const record of this.#made) made.add(record)
-      this.#made = made
+    this.#changes = changes
+    let isDone = false
+    try {
+      isDone = this.annex === null ? work() : this.annex.attempt(work)
+      return isDone
+    } finally {
+      // What was taken back is free again.
+      if (outer === null || !isDone) this.#made.clear()
+      if (this.#made !== made) {
+        for (const record of this.#made) made.add(record)
+        this.#made = made
+      }
+      if (!isDone) while (changes.length > first) this.#takeBack(changes.pop() as Change | Contents)
+      if (outer === null) this.#settle(changes)
     }
-    if (!isDone) while (changes.length > first) this.#takeBack(changes.pop() as Change | Contents)
-    if (outer === null) this.#settle(changes)
-    return isDone
   }
 
   /** How many bytes of values the outermost attempt has written so far. */

@@ -1,3 +1,4 @@
+import { isLackOfMemory } from '../errors.ts'
 import { GROUP_HEADER_BYTES, MAX_GROUP_BYTES } from '../execution/groups.ts'
 import { type CommandResult, Outcome } from '../machine/command-results.ts'
 import { type Condition, sequenceCommand } from '../machine/commands.ts'
@@ -114,7 +115,7 @@ export function writing(operations: readonly Uint8Array[], reply: Plan['reply'],
 
 /**
  * Has the plan write its reply, or an error in its place: nothing may throw within the turn of a replica. What cannot
- * be read came from another state machine.
+ * be read came from another state machine. Only in a script does it throw a lack of memory, which stops the replica.
  */
 export function replyOf(plan: Plan, results: readonly CommandResult[], out: Reply, result: Uint8Array = NOTHING): void {
   const { length } = out
@@ -123,6 +124,7 @@ export function replyOf(plan: Plan, results: readonly CommandResult[], out: Repl
     if (isWrong) out.error(failed(Outcome.wrongType))
     else plan.reply(out, results, result)
   } catch (error) {
+    if (out.isReplicated && isLackOfMemory(error)) throw error
     out.rewind(length)
     out.error(error instanceof Refusal ? error.message : `ERR ${(error as Error).message}`)
   }

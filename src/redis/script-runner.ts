@@ -59,7 +59,7 @@ const NO_ACCESS =
  * version of these.
  */
 export class RedisScripts implements ScriptRunner {
-  readonly #out = new Reply()
+  readonly #out = new Reply({ isReplicated: true })
 
   nameOf(text: Uint8Array): Uint8Array {
     return createHash('sha1').update(text).digest()
@@ -214,8 +214,8 @@ class Failure extends Error {}
 function find(args: Buffer[], problem: string): Command {
   try {
     return TABLE.find(args)
-  } catch {
-    throw new Refusal(problem)
+  } catch (error) {
+    throw error instanceof Refusal ? new Refusal(problem) : error
   }
 }
 

@@ -141,10 +141,16 @@ export class Pages implements Annex {
   attempt(work: () => boolean): boolean {
     const ended = this.ended
     const { length } = ended
-    if (this.table.attempt(work)) return true
-    ended.length = length
-    this.ended = ended
-    return false
+    let isDone = false
+    try {
+      isDone = this.table.attempt(work)
+      return isDone
+    } finally {
+      if (!isDone) {
+        ended.length = length
+        this.ended = ended
+      }
+    }
   }
 
   /** Frees some pages of collections that have ended. Not in an attempt. */

@@ -9,6 +9,7 @@ import { Table } from '../table.ts'
 import { readTable, writeTable } from '../table-snapshot.ts'
 import { readCall, timeOf, writeAnswer, writeReason, writeTime } from './call.ts'
 import { checkCommands } from './check.ts'
+import { imitatesLackOfMemory } from './imitation.ts'
 import { type Ending, keysOf, runCommand } from './run.ts'
 import { assertJson } from './text.ts'
 import type { JsonCommands, JsonRead, JsonUpdate } from './types.ts'
@@ -106,17 +107,20 @@ export class JsonMachine<Commands extends JsonCommands = JsonCommands> implement
       throw new EpaxosError(ErrorCode.outdated, why)
     }
     let work = end - start
-    let ending: Ending | null = null
-    try {
-      const keys = keysOf(command, args)
+    const run = (given: unknown[]): Ending => {
+      const keys = keysOf(command, given)
       const values = keys.map((key) => this.#textOf(key))
       for (const text of values) work += text?.length ?? 0
       // `keys` may have changed its arguments.
       const copies = readCall(bytes, start, end).args
-      ending = runCommand(command, keys, values, copies, timeOf(bytes, start))
+      return runCommand(command, keys, values, copies, timeOf(bytes, start))
+    }
+    let ending: Ending | null = null
+    try {
+      ending = run(args)
     } catch (error) {
-      // Depends on the machine: the others may go on, with another state.
-      if (isLackOfMemory(error)) throw error
+      // Other replicas may have enough memory, so a real lack of it must not become a result.
+      if (isLackOfMemory(error) && !imitatesLackOfMemory(() => run(readCall(bytes, start, end).args))) throw error
       writeReason(error, result)
     }
     for (const [key, value] of ending?.changes ?? []) {
