@@ -70,6 +70,20 @@ export const elect = {
   examples: [['epaxos elect scheduler -- node scheduler.js', 'on each machine: one works, and the others wait']],
 } as const
 
+export const raiseTokens = {
+  name: 'raise-tokens',
+  args: ['<FLOOR>'],
+  summary: 'Makes all new fencing tokens and election terms greater than FLOOR.',
+  flags: askingFlags,
+  notes: [
+    'A restored cluster continues with the tokens of its backup, so it issues tokens again that the old cluster has',
+    'already issued. Run this before clients connect, with a FLOOR above every token of the old cluster. It applies to',
+    'all locks and elections, including those that the backup does not have. It never lowers the floor.',
+    'Exit codes: 0 done, 2 wrong usage, 3 outcome unknown (run it again), 4 no replica reached, or refused.',
+  ].join('\n'),
+  examples: [['epaxos raise-tokens 1000000', 'the next holder of each lock gets at least 1000001']],
+} as const
+
 export const prompt = {
   name: 'prompt',
   summary: 'Opens a prompt for these commands, as `epaxos` alone does in a terminal.',

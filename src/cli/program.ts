@@ -3,7 +3,7 @@ import { CommanderError, Command as Parser } from 'commander'
 import { FORMAT_VERSION } from '../codec/limits.ts'
 import { EpaxosError, ErrorCode } from '../errors.ts'
 import { VERSION } from '../version.ts'
-import { elect, lock, prompt, watch } from './client-commands.ts'
+import { elect, lock, prompt, raiseTokens, watch } from './client-commands.ts'
 import { type Command, command, parserOf, quiet, shielded, UsageError } from './command.ts'
 import * as commands from './commands.ts'
 import { complain } from './complain.ts'
@@ -38,6 +38,7 @@ const GROUPS: Readonly<Record<string, readonly Command[]>> = {
     command(commands.backup, async (given) => (await import('./backup.ts')).runBackup(given)),
     command(commands.resume, async (given) => (await import('./backup.ts')).runResume(given)),
     command(commands.restore, async (given) => (await import('./restore.ts')).runRestore(given)),
+    command(raiseTokens, async (given) => (await import('./raise-tokens.ts')).runRaiseTokens(given)),
     command(commands.importing, async (given) => (await import('./import/run.ts')).runImport(given)),
     command(upgrade, runUpgrade),
   ],

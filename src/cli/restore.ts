@@ -38,6 +38,7 @@ async function restoreMember(options: Omit<RestoreBackupOptions, 'machine' | 'pr
     ['restored', `${data}: replica ${id} of ${replicas} of cluster ${cluster}`],
     ['from', `${file}, taken ${about.takenAt} from cluster ${about.cluster}`],
     ['digest', `${digest}: the same at every member of the new cluster`],
+    ['locks', 'fencing tokens continue from the backup: see `epaxos raise-tokens --help`'],
   ] as const
   process.stdout.write(listed(rows))
 }

@@ -133,6 +133,11 @@ export interface Queries {
    * all replicas, until it returns false. An empty `after` is before all keys. Returns whether all keys were visited.
    */
   each(prefix: Uint8Array, after: Uint8Array, visit: (...entry: Parameters<EntryListener>) => boolean): boolean
+  /**
+   * Whether {@link each} leaves out the key `bytes[start, end)` although it begins with the prefix. Watches of that
+   * prefix then leave out its changes, too.
+   */
+  hides?(prefix: Uint8Array, bytes: Uint8Array, start: number, end: number): boolean
 }
 
 /** A state that is read from chunks, beside the present one. */

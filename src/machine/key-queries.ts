@@ -24,7 +24,7 @@ const PAGE_BYTES = 1 << 20
 /** Homes that one step of a scan looks at: a millisecond, where hardly any key has the prefix. */
 const HOMES_PER_SCAN = 1 << 13
 
-/** Answers the queries of queries.ts from a table. */
+/** Answers the queries of queries.ts from a table. Only a page with a reserved prefix shows reserved keys. */
 export class KeyQueries implements Queries {
   readonly #table: Table
 
@@ -51,8 +51,12 @@ export class KeyQueries implements Queries {
 
   order(): Iterable<unknown> | null {
     const table = this.#table
-    table.order ??= new KeyOrder(table.records)
-    return table.order.isWhole ? null : table.order.build()
+    const orders = [table, table.reserved ?? table].map((one) => (one.order ??= new KeyOrder(one.records)))
+    return orders.every(({ isWhole }) => isWhole) ? null : build(orders)
+  }
+
+  hides(prefix: Uint8Array, bytes: Uint8Array, start: number, end: number): boolean {
+    return this.#table.tableFor(bytes, start, end) !== this.#table.tableFor(prefix)
   }
 
   each(
@@ -60,7 +64,7 @@ export class KeyQueries implements Queries {
     after: Uint8Array,
     visit: (...entry: [...Parameters<EntryListener>, type: number]) => boolean,
   ): boolean {
-    const { records, order } = this.#table
+    const { records, order } = this.#table.tableFor(prefix)
     // Whichever is later.
     const isAfter = compareBytes(after, 0, after.length, prefix, 0, prefix.length) >= 0
     for (const record of (order as KeyOrder).from(isAfter ? after : prefix)) {
@@ -93,6 +97,10 @@ export class KeyQueries implements Queries {
     })
     if (!isWhole) result.patchU32(moreAt, 1)
   }
+}
+
+function* build(orders: readonly KeyOrder[]): Iterable<void> {
+  for (const order of orders) yield* order.build()
 }
 
 function writeSizes(table: Table, result: ResultBuffer): void {

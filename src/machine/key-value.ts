@@ -41,6 +41,8 @@ export class KeyValueStore implements StateMachine {
   readonly #scripts: ScriptRunner | null
   readonly #makeTable: () => Table
   readonly #table: Table
+  /** The keys of locks and elections: see reserved-keys.ts. */
+  readonly #reserved: Table
   readonly #pages: Pages
   readonly #seeds: Seeds
 
@@ -53,11 +55,13 @@ export class KeyValueStore implements StateMachine {
     this.#scripts = scripts
     this.#makeTable = makeTable
     this.#table = makeTable()
+    this.#reserved = makeTable()
+    this.#table.reserved = this.#reserved
     this.#pages = new Pages(new Table())
     this.#table.annex = this.#pages
     this.#seeds = new Seeds(random() * 2 ** 32, random() * 2 ** 32)
     this.queries = new KeyQueries(this.#table)
-    this.deadlines = new KeyDeadlines(this.#table, this.#pages)
+    this.deadlines = new KeyDeadlines(this.#table, this.#reserved, this.#pages)
   }
 
   /** For what may take much longer than its bytes and its result suggest. */
@@ -71,7 +75,7 @@ export class KeyValueStore implements StateMachine {
   }
 
   get size(): number {
-    return this.#table.size
+    return this.#table.size + this.#reserved.size
   }
 
   /** Of all collections, with those that are not freed yet. */
@@ -85,10 +89,11 @@ export class KeyValueStore implements StateMachine {
 
   set changed(listener: ChangeListener | null) {
     this.#table.changed = listener
+    this.#reserved.changed = listener
   }
 
   has(key: Uint8Array): boolean {
-    return this.#table.find(key, 0, key.length) >= 0
+    return this.#table.tableFor(key).find(key, 0, key.length) >= 0
   }
 
   /** Of the collection of a key; null if the key has none. */
@@ -139,14 +144,14 @@ export class KeyValueStore implements StateMachine {
   apply(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
     const code = bytes[start] as number
     const table = this.#table
-    const { writtenBytes } = table
+    const writtenBytes = table.writtenBytes + this.#reserved.writtenBytes
     if (isList(code)) applyTransaction(table, bytes, start, end, result, this.#applyItem)
     else if (code === Code.script || code === Code.collection || code === Code.copy) {
       this.#applyItem(table, bytes, start, end, result)
     } else if (isOfUsers(code)) this.users.apply(bytes, start, end, result)
     else applyOperation(table, bytes, start, end, result)
     // A small command may rewrite large values.
-    const written = table.writtenBytes - writtenBytes
+    const written = table.writtenBytes + this.#reserved.writtenBytes - writtenBytes
     if (code !== Code.script && written > end - start) result.addWork(written)
     if (this.#pages.ended.length > 0) this.#pages.free()
   }
@@ -165,21 +170,25 @@ export class KeyValueStore implements StateMachine {
 
   *snapshot(): Iterable<Uint8Array> {
     yield* writeTable(this.#table)
+    if (this.#reserved.size > 0) yield* joined([RESERVED], writeTable(this.#reserved))
     yield* this.users.image()
     yield* this.#parts(this.#pages.snapshot())
   }
 
   capture(): MachineImage {
     const keys = this.#table.capture()
+    const reserved = this.#reserved.size === 0 ? null : this.#reserved.capture()
     const pages = this.#pages.capture()
-    if (this.users.size === 0 && pages === null && this.texts.size === 0) return keys
+    if (reserved === null && this.users.size === 0 && pages === null && this.texts.size === 0) return keys
+    const reservedChunks = reserved === null ? [] : joined([RESERVED], reserved.chunks)
     return {
-      chunks: joined(keys.chunks, this.users.image(), this.#parts(pages?.chunks ?? null)),
+      chunks: joined(keys.chunks, reservedChunks, this.users.image(), this.#parts(pages?.chunks ?? null)),
       get waitingBytes() {
-        return keys.waitingBytes + (pages?.waitingBytes ?? 0)
+        return keys.waitingBytes + (reserved?.waitingBytes ?? 0) + (pages?.waitingBytes ?? 0)
       },
       release: () => {
         keys.release()
+        reserved?.release()
         pages?.release()
       },
     }
@@ -200,13 +209,16 @@ export class KeyValueStore implements StateMachine {
 
   restoring(chunks: Iterable<Uint8Array>): Restoring {
     const table = this.#makeTable()
+    const reserved = this.#makeTable()
+    table.reserved = reserved
     const pages = new Pages(new Table())
     const users = new Users()
     const texts = new ScriptTexts()
     return {
-      steps: read({ table, pages, users, texts }, chunks),
+      steps: read({ table, reserved, pages, users, texts }, chunks),
       finish: () => {
         this.#table.become(table)
+        this.#reserved.become(reserved)
         this.#pages.become(pages)
         this.users.replace(users)
         this.texts.become(texts)
@@ -215,8 +227,9 @@ export class KeyValueStore implements StateMachine {
   }
 
   stateHash(): string {
-    const [keys, users, texts] = [this.#table.totals, this.users.hash, this.texts.hash]
-    return hex((keys.hi + users.hi + texts.hi) | 0) + hex((keys.lo + users.lo + texts.lo) | 0)
+    const parts = [this.#table.totals, this.#reserved.totals, this.users.hash, this.texts.hash]
+    const sum = (lane: 'lo' | 'hi') => hex(parts.reduce((total, part) => (total + part[lane]) | 0, 0))
+    return sum('hi') + sum('lo')
   }
 }
 
@@ -225,10 +238,14 @@ function* joined(...parts: readonly Iterable<Uint8Array>[]): Iterable<Uint8Array
 }
 
 /** Those of older versions end behind the keys. Without users, and without collections, nothing is said of them. */
-function* read({ table, pages, users, texts }: Parts, chunks: Iterable<Uint8Array>): Iterable<void> {
+function* read({ table, reserved, pages, users, texts }: Parts, chunks: Iterable<Uint8Array>): Iterable<void> {
   const source = new ChunkReader(chunks)
   yield* readTable(table, source)
   let count = source.hasEnded ? 0 : source.u32()
+  if (count === HAS_RESERVED) {
+    yield* readTable(reserved, source)
+    count = source.hasEnded ? 0 : source.u32()
+  }
   if (count !== 0 && count !== HAS_MORE) {
     users.read(source, count)
     count = source.hasEnded ? 0 : source.u32()
@@ -245,6 +262,7 @@ function* read({ table, pages, users, texts }: Parts, chunks: Iterable<Uint8Arra
 
 interface Parts {
   readonly table: Table
+  readonly reserved: Table
   readonly pages: Pages
   readonly users: Users
   readonly texts: ScriptTexts
@@ -253,6 +271,10 @@ interface Parts {
 /** Stands before the scripts and the pages in an image, where the number of the users could be. */
 const HAS_MORE = 0xffff_ffff
 const MORE = new Uint8Array(4).fill(0xff)
+
+/** This marker precedes the reserved keys in a snapshot. That section is optional, and follows the other keys. */
+const HAS_RESERVED = 0xffff_fffe
+const RESERVED = Uint8Array.of(0xfe, 0xff, 0xff, 0xff)
 
 /** The command that ends the fields of a hash whose time is over. */
 const END = 'hlapse'
@@ -264,18 +286,22 @@ function endFields(key: Uint8Array, timeMs: number): Uint8Array {
 /** Makes the commands by which keys expire. */
 class KeyDeadlines implements MachineDeadlines {
   readonly #table: Table
+  readonly #reserved: Table
   readonly #pages: Pages
 
-  constructor(table: Table, pages: Pages) {
+  constructor(table: Table, reserved: Table, pages: Pages) {
     this.#table = table
+    this.#reserved = reserved
     this.#pages = pages
   }
 
   get nextMs(): number {
-    return Math.min(this.#table.records.deadlines.nextMs, this.#pages.table.records.deadlines.nextMs)
+    const keysMs = Math.min(this.#table.records.deadlines.nextMs, this.#reserved.records.deadlines.nextMs)
+    return Math.min(keysMs, this.#pages.table.records.deadlines.nextMs)
   }
 
   *due(timeMs: number, isWanted: (hash: number, deadlineMs: number) => boolean): Iterable<Uint8Array | null> {
+    yield* this.#dueIn(this.#reserved, timeMs, isWanted, 0, lapseCommand)
     yield* this.#dueIn(this.#table, timeMs, isWanted, 0, lapseCommand)
     yield* this.#dueIn(this.#pages.table, timeMs, isWanted, TIMER_BYTES, endFields)
   }
@@ -311,7 +337,8 @@ class KeyDeadlines implements MachineDeadlines {
     const commands: Uint8Array[] = []
     for (const item of isCommand(bytes, start, end) ? itemsOf(bytes, start, end) : []) {
       for (const key of touchedKeys(item)) {
-        const deadlineMs = this.#table.records.deadline(this.#table.find(key, 0, key.length))
+        const table = this.#table.tableFor(key)
+        const deadlineMs = table.records.deadline(table.find(key, 0, key.length))
         if (deadlineMs > 0 && deadlineMs <= timeMs) commands.push(lapseCommand(key, deadlineMs))
         const fieldsMs = this.#pages.timer(key)
         if (fieldsMs > 0 && fieldsMs <= timeMs) commands.push(endFields(key, timeMs))

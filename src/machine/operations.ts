@@ -29,6 +29,7 @@ import {
   TRANSACTION_HEADER_BYTES,
 } from './commands.ts'
 import { expire, getAndExpire, lapse, look, set } from './lifetimes.ts'
+import { isReserved, RESERVED_PREFIXES, reservedPrefixOf } from './reserved-keys.ts'
 import { readScript, type SentScript, TextForm } from './script-command.ts'
 import { add, addFloat, append, clear, increment, moveTo, readStep, setBit, setRange } from './strings.ts'
 import type { Table } from './table.ts'
@@ -195,7 +196,7 @@ function keysOfCollection(key: Uint8Array, command: CollectionCommand): readonly
  * has checked it; what a faulty replica passed on anyway gives `invalid`.
  */
 export function applyOperation(
-  table: Table,
+  keys: Table,
   bytes: Uint8Array,
   start: number,
   end: number,
@@ -207,6 +208,7 @@ export function applyOperation(
   const keyEnd = keyStart + keyLength
   const isKey = keyLength > 0 && keyLength <= MAX_KEY_BYTES
   if (keyEnd > end || (!isKey && code !== Code.clear)) return tell(Outcome.invalid, result)
+  const table = isForOneString(code) ? keys.tableFor(bytes, keyStart, keyEnd) : keys
   // The most frequent ones, for which the rest would be a detour.
   if (code === Code.put) {
     table.put(bytes, keyStart, keyEnd, bytes, keyEnd, end)
@@ -219,6 +221,11 @@ export function applyOperation(
   const entry = table.find(bytes, keyStart, keyEnd)
   if (entry >= 0 && table.records.isCollection(entry) && !OF_ANY_TYPE.has(code)) return tell(Outcome.wrongType, result)
   return known.apply(table, { bytes, keyStart, keyEnd, end, entry }, result)
+}
+
+/** Whether an operation works on a single string key. Only those can name a reserved key. */
+function isForOneString(code: number): boolean {
+  return code !== Code.collection && code !== Code.rename && code !== Code.copy && code !== Code.clear
 }
 
 /** These do the same whatever the key has. */
@@ -298,6 +305,9 @@ function checkItem(bytes: Uint8Array, start: number, end: number, keys: Footprin
   if (rest < 0 || (rest > 0 && known.more === 0)) throw bad('its length')
   if (rest > known.more) throw tooLarge(`a value or another key of ${rest} bytes is too large`)
   if (known.isRight?.(bytes, keyEnd, end) === false) throw bad('what follows the key')
+  if (known.otherAt > 0 && (isReserved(bytes, keyStart, keyEnd) || isReserved(bytes, keyEnd + known.otherAt, end))) {
+    throw reserved('be renamed or copied')
+  }
   if (isOfUsers(code)) {
     if (!isUserName(latin1(bytes, keyStart, keyEnd))) throw bad('the name of a user')
     keys?.write(USERS_KEY)
@@ -307,6 +317,8 @@ function checkItem(bytes: Uint8Array, start: number, end: number, keys: Footprin
   else if (known.reads) keys?.read(bytes, keyStart, keyEnd)
   else keys?.write(bytes, keyStart, keyEnd)
   if (known.otherAt > 0) keys?.write(bytes, keyEnd + known.otherAt, end)
+  const floorKey = code === Code.increment ? reservedPrefixOf(bytes, keyStart, keyEnd) : null
+  if (floorKey !== null) keys?.read(floorKey)
 }
 
 function addCollectionKeys(item: CheckedItem, keys: FootprintBuilder | null): void {
@@ -319,6 +331,7 @@ function addCollectionKeys(item: CheckedItem, keys: FootprintBuilder | null): vo
     keys.unchanging++
   }
   for (const { key, isWritten } of keysOfCollection(bytes.subarray(keyStart, keyEnd), command)) {
+    if (isReserved(key)) throw reserved('hold collections')
     if (isWritten) keys.write(key)
     else keys.read(key)
   }
@@ -342,6 +355,11 @@ function addScriptKeys(bytes: Uint8Array, start: number, end: number, keys: Foot
 
 function bad(what: string): EpaxosError {
   return new EpaxosError(ErrorCode.badCommand, `not a command of the key-value machine: ${what}`)
+}
+
+function reserved(action: string): EpaxosError {
+  const message = `keys under ${RESERVED_PREFIXES.join(' and ')} are reserved for locks, and cannot ${action}`
+  return new EpaxosError(ErrorCode.badCommand, message)
 }
 
 function tooLarge(what: string): EpaxosError {

@@ -1,5 +1,6 @@
 import { EpaxosError, ErrorCode } from '../errors.ts'
 import { equalBytes, readU16, writeU16 } from '../execution/bytes.ts'
+import { nameStart } from './databases.ts'
 
 /** What a user may do with the keys that have a prefix. Each role includes those before it. */
 export const Role = { read: 1, write: 2, admin: 3 } as const
@@ -31,10 +32,11 @@ export class Roles {
 
   /** Whether the role is given for the key `bytes[start, end)`; or for all keys that begin with these bytes. */
   has(role: Role, bytes: Uint8Array = EVERYTHING, start = 0, end: number = bytes.length): boolean {
+    const from = nameStart(bytes, start, end)
     for (const grant of this.grants) {
       const { length } = grant.prefix
-      if (grant.role < role || length > end - start) continue
-      if (equalBytes(bytes, start, start + length, grant.prefix, 0, length)) return true
+      if (grant.role < role || length > end - from) continue
+      if (equalBytes(bytes, from, from + length, grant.prefix, 0, length)) return true
     }
     return false
   }

@@ -3,6 +3,7 @@ import type { ResultBuffer } from '../execution/result-buffer.ts'
 import { copyCollection } from './collections/copy.ts'
 import { type Item, Outcome, type Place, tell, tellText } from './command-results.ts'
 import { MAX_KEY_BYTES, MAX_VALUE_BYTES, STEP_BYTES } from './commands.ts'
+import { reservedPrefixOf } from './reserved-keys.ts'
 import { MARK, type Table } from './table.ts'
 
 const DECIMAL = /^([+-]?)(\d*)\.?(\d*)(?:e([+-]?\d{1,4}))?$/i
@@ -116,8 +117,15 @@ export function readStep(bytes: Uint8Array, at: number): number {
 export function increment(table: Table, item: Item, result: ResultBuffer): Outcome {
   const { bytes, keyEnd, end, entry } = item
   if (end - keyEnd !== STEP_BYTES) return tell(Outcome.invalid, result)
-  const sum = counterOf(table, entry) + readStep(bytes, keyEnd)
+  const sum = Math.max(counterOf(table, entry), floorOf(table, item)) + readStep(bytes, keyEnd)
   return Number.isSafeInteger(sum) ? putText(table, item, String(sum), result) : tell(Outcome.notCounter, result)
+}
+
+/** The token floor that applies to a reserved key (reserved-keys.ts); −∞ if there is none, and for other keys. */
+function floorOf(table: Table, { bytes, keyStart, keyEnd }: Place): number {
+  const key = reservedPrefixOf(bytes, keyStart, keyEnd)
+  const floor = key === null ? 0 : counterOf(table, table.find(key, 0, key.length))
+  return floor > 0 ? floor : Number.NEGATIVE_INFINITY
 }
 
 /** Adds to a 64-bit integer. */

@@ -36,11 +36,15 @@ export function* readTable(table: Table, source: ChunkReader): Iterable<void> {
     const deadlineMs = hasDeadline ? source.u64() : 0
     const stampMs = hasStamp ? source.u64() : 0
     const entry = source.view(keyLength + valueLength)
-    table.put(entry, 0, keyLength, entry, keyLength, entry.length, deadlineMs, stampMs, isCollection)
+    // Snapshots of 0.1.0 have the reserved keys among the others.
+    const owner = table.tableFor(entry, 0, keyLength)
+    owner.put(entry, 0, keyLength, entry, keyLength, entry.length, deadlineMs, stampMs, isCollection)
     if (left % ENTRIES_PER_STEP === 0) yield
   }
   const { totals } = table
-  if (totals.count !== count || totals.lo !== lo || totals.hi !== hi) throw damaged('is not what its table was')
+  const reserved = table.reserved?.totals ?? { count: 0, lo: 0, hi: 0 }
+  const hasSameHash = ((totals.lo + reserved.lo) | 0) === lo && ((totals.hi + reserved.hi) | 0) === hi
+  if (totals.count + reserved.count !== count || !hasSameHash) throw damaged('is not what its table was')
 }
 
 function damaged(what: string): EpaxosError {

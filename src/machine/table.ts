@@ -7,6 +7,7 @@ import { KeyOrder } from './key-order.ts'
 import { KeyWatches } from './key-watches.ts'
 import { Announced, GrowingPlaces } from './places.ts'
 import { GENERATIONS, Records } from './records.ts'
+import { isReserved } from './reserved-keys.ts'
 import { TableImage, type TableTotals } from './table-image.ts'
 
 const FIRST_HOMES = 128
@@ -75,6 +76,8 @@ export class Table {
   annex: Annex | null = null
   /** They hear of the same. */
   readonly watches = new KeyWatches()
+  /** The table of the reserved keys (reserved-keys.ts), if there is one. It takes part in each {@link attempt}. */
+  reserved: Table | null = null
   /** Null until somebody asks for keys in order. */
   order: KeyOrder | null = null
   records = new Records()
@@ -110,6 +113,11 @@ export class Table {
 
   get totals(): TableTotals {
     return { count: this.size, lo: this.#sumLo, hi: this.#sumHi }
+  }
+
+  /** The table that holds the key `bytes[start, end)`, or the keys with this prefix: this one or {@link reserved}. */
+  tableFor(bytes: Uint8Array, start = 0, end = bytes.length): Table {
+    return this.reserved !== null && isReserved(bytes, start, end) ? this.reserved : this
   }
 
   /** The entry of a key, or -1. Its hash is in `hashed` afterwards. */
@@ -276,7 +284,9 @@ export class Table {
     this.#changes = changes
     let isDone = false
     try {
-      isDone = this.annex === null ? work() : this.annex.attempt(work)
+      const { annex, reserved } = this
+      const withReserved = reserved === null ? work : () => reserved.attempt(work)
+      isDone = annex === null ? withReserved() : annex.attempt(withReserved)
       return isDone
     } finally {
       // What was taken back is free again.
@@ -292,7 +302,7 @@ export class Table {
 
   /** How many bytes of values the outermost attempt has written so far. */
   get attemptBytes(): number {
-    return this.writtenBytes - this.#triedFrom
+    return this.writtenBytes - this.#triedFrom + (this.reserved?.attemptBytes ?? 0)
   }
 
   /**

@@ -85,9 +85,10 @@ function itemEnd(bytes: Uint8Array, at: number): number {
   return at + 4 + readU32(bytes, at)
 }
 
-function conditionHolds(table: Table, bytes: Uint8Array, start: number, end: number): boolean {
+function conditionHolds(keys: Table, bytes: Uint8Array, start: number, end: number): boolean {
   const keyStart = start + ITEM_HEADER_BYTES
   const keyEnd = keyStart + readU16(bytes, start + 2)
+  const table = keys.tableFor(bytes, keyStart, keyEnd)
   if (bytes[start] === Code.unchanged) return isUnchanged(table, { bytes, keyStart, keyEnd, end })
   const entry = table.find(bytes, keyStart, keyEnd)
   if (bytes[start] === Code.equals) return hasValue(table, entry, bytes, keyEnd, end)

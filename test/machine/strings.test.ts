@@ -263,7 +263,8 @@ class CountedTable extends Table {
 
 test('all keys are cleared at once, beside an image, a watch and keys in order; a failure brings them back', () => {
   const table = new CountedTable()
-  const store = new KeyValueStore(() => table)
+  const tables: Table[] = [table]
+  const store = new KeyValueStore(() => tables.pop() ?? new Table())
   const gone: string[] = []
   const fill = () => {
     for (let i = 0; i < 300; i++) apply(store, putCommand(`k${i}`, `v${i}`))
@@ -296,7 +297,8 @@ test('all keys are cleared at once, beside an image, a watch and keys in order; 
 
 test('all keys are cleared at once also behind other changes of a sequence, which all are taken back together', () => {
   const table = new CountedTable()
-  const store = new KeyValueStore(() => table)
+  const tables: Table[] = [table]
+  const store = new KeyValueStore(() => tables.pop() ?? new Table())
   const ttl = { inMs: 5000 }
   for (const key of ['a', 'b', 'c']) applyAt(store, setCommand(key, 'old', { ttl }), 1)
   const before = store.stateHash()

@@ -295,7 +295,7 @@ export class Watches implements TurnPart {
       // The client has seen it at another replica.
       if (has(seen, row, slot)) continue
       read.push({ row, first: slot, count: 1 })
-      copyChanges(changes, prefix, this.#out)
+      copyChanges(changes, prefix, this.#out, this.#options.machine.queries)
     }
     if (position < log.end) this.#comeBack()
     const now = this.#executedAt(log)

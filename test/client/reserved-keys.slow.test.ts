@@ -1,0 +1,153 @@
+// biome-ignore-all lint/suspicious/noThenProperty: the branch of a transaction is named so
+import { join } from 'node:path'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { type Client, connect, type Lease } from '../../src/client/index.ts'
+import { serveClients } from '../../src/http/server.ts'
+import { clearCommand } from '../../src/machine/string-commands.ts'
+import { restoreBackup } from '../../src/node/checkpoints/restore-backup.ts'
+import { Replica } from '../../src/node/replica.ts'
+import { serveRedis } from '../../src/redis/index.ts'
+import { RedisStore } from '../../src/redis/store.ts'
+import { Client as RedisClient } from '../redis/conversation.ts'
+import { runCli, withFolder } from '../support/cli.ts'
+import { freePorts } from '../support/ports.ts'
+import { rejects } from '../support/throws.ts'
+import { addUser } from '../support/users.ts'
+
+const test = suite('locks in the reserved keyspace')
+
+/**
+ * Written by epaxos 0.1.0 after `put('greeting', 'hello')`, three holders of the lock `job` and two leaders of
+ * `scheduler`, while the lock `held` had its first holder.
+ */
+const BACKUP_0_1_0 = join(import.meta.dirname, 'locks-0.1.0.backup')
+
+interface Cluster {
+  readonly replica: Replica
+  readonly url: string
+  readonly db: Client
+  readonly redis: RedisClient
+}
+
+/** Runs `body` with a cluster of one replica, which is empty or restored from a backup. */
+function withCluster(backup: string | null, body: (cluster: Cluster) => Promise<void>): Promise<void> {
+  return withFolder(async (folder) => {
+    const data = join(folder, 'data')
+    if (backup !== null) await restoreBackup({ file: backup, data, id: 0, replicas: 1, machine: new RedisStore() })
+    const [peerPort, port] = (await freePorts(2)) as [number, number]
+    const replica = await Replica.open({ id: 0, peers: [`127.0.0.1:${peerPort}`], data, machine: new RedisStore() })
+    await replica.ready()
+    const http = await serveClients(replica, { host: '127.0.0.1', port })
+    const server = await serveRedis(replica, { host: '127.0.0.1', port: 0 })
+    const url = `http://127.0.0.1:${port}`
+    const db = await connect(url)
+    const redis = new RedisClient(server.port)
+    try {
+      await body({ replica, url, db, redis })
+    } finally {
+      redis.close()
+      await db.close()
+      await Promise.all([http.close(), server.close()])
+      await replica.close()
+    }
+  })
+}
+
+/** Whether a write with the documented condition on the token of the lock is applied. */
+async function writesUnder(db: Client, lock: Lease): Promise<boolean> {
+  const condition = { key: `locks/${lock.name}/token`, equals: String(lock.token) }
+  return (await db.transaction({ if: [condition], then: [{ put: 'guarded', value: 'x' }] })).succeeded
+}
+
+const BULK_DELETIONS: Readonly<Record<string, (cluster: Cluster) => Promise<unknown>>> = {
+  FLUSHDB: ({ redis }) => redis.ask('flushdb'),
+  FLUSHALL: ({ redis }) => redis.ask('flushall'),
+  'FLUSHALL in MULTI': async ({ redis }) => {
+    for (const line of ['multi', 'flushall', 'exec']) await redis.ask(line)
+  },
+  'a script that deletes what KEYS finds': ({ redis }) =>
+    redis.ask(`eval "for _, key in ipairs(redis.call('keys', '*')) do redis.call('del', key) end" 0`),
+  'the clear command': async ({ db }) => {
+    for (const prefix of ['locks/', 'l', '']) await db.execute(clearCommand({ prefix }))
+  },
+  'deleting every listed key': async ({ db }) => {
+    for (const key of (await db.keys()).keys) await db.delete(key)
+  },
+}
+
+for (const [name, deleteAll] of Object.entries(BULK_DELETIONS)) {
+  test(`${name} leaves locks, elections and their tokens`, () =>
+    withCluster(null, async (cluster) => {
+      const { db } = cluster
+      const lock = await db.lock('job', { ttlMs: 600_000 })
+      const leadership = await db.elect('job', { ttlMs: 600_000 })
+      await db.put('data', 'x')
+      await deleteAll(cluster)
+      assert.is(await db.get('data'), null)
+      await rejects(db.lock('job', { waitMs: 0 }), 'held')
+      await rejects(db.elect('job', { waitMs: 0 }), 'held')
+      assert.ok(await writesUnder(db, lock))
+      await Promise.all([lock.release(), leadership.resign()])
+      await deleteAll(cluster)
+      assert.equal([(await db.lock('job')).token, (await db.elect('job')).term], [2, 2])
+      assert.not(await writesUnder(db, lock))
+    }))
+}
+
+test('listings and watches include the keys of locks only if their prefix is reserved', () =>
+  withCluster(null, async ({ db }) => {
+    await db.lock('early')
+    const watches = ['', 'lock', 'locks/'].map((prefix) => db.watch(prefix, { present: true })[Symbol.asyncIterator]())
+    for (const watch of watches.slice(0, 2)) assert.is((await watch.next()).value?.type, 'current')
+    await db.lock('late')
+    await db.put('locksmith', 'x')
+    const firstKeys = await Promise.all(watches.map(async (watch) => (await watch.next()).value?.key))
+    assert.equal(firstKeys, ['locksmith', 'locksmith', 'locks/early/holder'])
+    for (const prefix of ['', 'lock']) assert.equal((await db.keys(prefix)).keys, ['locksmith'])
+    assert.equal((await db.keys('locks/late/')).keys, ['locks/late/holder', 'locks/late/token'])
+  }))
+
+test('a role for locks/NAME takes that lock, and neither another lock nor the floor of the tokens', () =>
+  withCluster(null, async ({ replica, url, db }) => {
+    await db.put('locks/', '100')
+    await addUser(replica, 'root', 'a password', 'admin')
+    await addUser(replica, 'worker', 'a password', 'write:locks/job', 'write:guarded')
+    const worker = await connect(url, { user: 'worker', password: 'a password' })
+    try {
+      const first = await worker.lock('job')
+      assert.ok(await writesUnder(worker, first))
+      const waiting = worker.lock('job')
+      await first.release()
+      assert.equal([first.token, (await waiting).token], [101, 102])
+      await rejects(worker.lock('other'), 'forbidden')
+      await rejects(worker.put('locks/', '1'), 'forbidden')
+    } finally {
+      await worker.close()
+    }
+  }))
+
+test('a backup of 0.1.0 carries its tokens into the reserved keyspace', () =>
+  withCluster(BACKUP_0_1_0, async ({ db, redis }) => {
+    assert.equal((await db.keys()).keys, ['greeting'])
+    await redis.ask('flushall')
+    const tokens = [await db.lock('job'), await db.elect('scheduler'), await db.lock('held')].map(({ token }) => token)
+    assert.equal(tokens, [4, 3, 2])
+  }))
+
+test('epaxos raise-tokens raises the tokens of all locks and elections, also unknown ones, and never lowers them', () =>
+  withCluster(BACKUP_0_1_0, async ({ db, url }) => {
+    const raise = (floor: string) => runCli(['raise-tokens', floor, '--url', url])
+    const before = await db.lock('running', { ttlMs: 600_000 })
+    assert.is((await raise('5000')).stdout, 'New tokens and terms are greater than 5000.\n')
+    assert.is((await raise('7')).stdout, 'New tokens and terms are greater than 5000.\n')
+    const leases = [await db.lock('job'), await db.lock('new'), await db.elect('scheduler')]
+    assert.equal(
+      leases.map(({ token }) => token),
+      [5001, 5001, 5001],
+    )
+    assert.ok(await writesUnder(db, before))
+    for (const floor of ['many', '1.5', '9007199254740991']) assert.is((await raise(floor)).code, 2)
+  }))
+
+test.run()
