@@ -31,7 +31,18 @@ export const MIN_SESSION_LIFETIME_MS = 60_000
  */
 export type Answer =
   | { readonly outcome: 'done'; readonly results: Uint8Array }
-  | { readonly outcome: Outcome; readonly code: ErrorCode; readonly message: string }
+  | {
+      readonly outcome: Outcome
+      readonly code: ErrorCode
+      readonly message: string
+      /**
+       * Present if the outcome is unknown and this replica may still execute the group. Call it before the callback
+       * returns: `listener` then gets the results if that happens. They are valid until it returns.
+       */
+      readonly onLateResults?: (listener: LateListener) => void
+    }
+
+export type LateListener = (results: Uint8Array) => void
 
 export type Told = (from: number, notice: Uint8Array) => void
 

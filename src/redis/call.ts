@@ -7,6 +7,7 @@ import type { Runtime } from '../runtime.ts'
 import type { Channels, Kind } from './channels.ts'
 import { type Args, MAX_NAME_BYTES } from './parser.ts'
 import { NO_INTEGER, type Plan, Refusal } from './plan.ts'
+import type { PutBacks } from './put-backs.ts'
 import type { Reply } from './reply.ts'
 import type { KnownScripts } from './scripts.ts'
 import type { Session } from './session.ts'
@@ -66,6 +67,7 @@ export interface Port {
   readonly listeners: Listeners
   readonly scripts: KnownScripts
   readonly waiters: Waiters
+  readonly putBacks: PutBacks
   /** The ids of the other members whose Redis ports are known. */
   readonly others: readonly number[]
   /** The id of a replica that takes writes, or else is ready: this one if it does; null if none is known. */

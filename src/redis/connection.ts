@@ -311,7 +311,14 @@ export class Connection implements Wire {
   }
 
   #answer(group: Group, answer: Answer | null): void {
-    if (!this.#socket.writable) return group.undo(answer, this.#options.port.replica)
+    const { putBacks } = this.#options.port
+    if (answer?.outcome === 'unknown' && group.hasPops) {
+      answer.onLateResults?.((results) => this.#guard(() => group.putBack(results, putBacks)))
+    }
+    if (!this.#socket.writable) {
+      if (answer?.outcome === 'done') group.putBack(answer.results, putBacks)
+      return
+    }
     if (answer?.outcome === 'refused' && ELSEWHERE.includes(answer.code)) this.#partLater()
     // In a later turn, the results are gone.
     const isKept = group.isLong && answer?.outcome === 'done'

@@ -7,6 +7,7 @@ import { MAX_SCRIPT_REPLY_BYTES, roomyScript, wideScript, withText } from '../ma
 import type { Principal } from '../node/access/accounts.ts'
 import type { Answer, Requests } from '../node/requests.ts'
 import { asOne, type Plan, replyOf } from './plan.ts'
+import type { PutBacks } from './put-backs.ts'
 import { failed, missing, NO_TIME, notDone } from './refusals.ts'
 import type { Reply } from './reply.ts'
 
@@ -63,6 +64,10 @@ export class Group {
     return this.#isLong
   }
 
+  get hasPops(): boolean {
+    return this.#plans.some(({ isPop }) => isPop)
+  }
+
   /** The replies can be written at once. */
   get isReady(): boolean {
     return this.#commands.length === 0 && this.#plans[0]?.wait === undefined
@@ -108,14 +113,14 @@ export class Group {
     else asked.submit(group, respond)
   }
 
-  /** Nobody gets the results any more: what can be taken back is, also if its user has lost his roles meanwhile. */
-  undo(answer: Answer | null, replica: Requests): void {
-    if (answer?.outcome !== 'done') return
-    const results = new ResultReader(answer.results)
-    for (const plan of this.#plans.filter((one) => commandOf(one) !== undefined)) {
+  /** The client never gets these results of the group: puts back what its pops have removed. */
+  putBack(groupResults: Uint8Array, putBacks: PutBacks): void {
+    const results = new ResultReader(groupResults)
+    for (const plan of this.#plans) {
+      const command = commandOf(plan)
+      if (command === undefined) continue
       results.next()
-      const command = results.status === Status.applied ? (plan.undo?.(results.result) ?? null) : null
-      if (command !== null) replica.submit(encodeGroup([command]), () => {})
+      if (plan.isPop && results.status === Status.applied) putBacks.add(command, results.result)
     }
   }
 

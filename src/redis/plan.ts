@@ -41,8 +41,8 @@ export interface Plan {
   next?(): Plan | null
   /** Its reply is an error of the replica: neither {@link more} nor {@link reply} follows. */
   failed?(): void
-  /** The client is gone and never gets the result: the command that takes it back, or null. */
-  undo?(result: Uint8Array): Uint8Array | null
+  /** Its only operation is a pop (pops.ts): the elements are put back if the reply is never sent. */
+  readonly isPop?: boolean
   /** What has to be asked next, before there is a reply; null for nothing. For plans that are alone. */
   more?(result: Uint8Array, results: readonly CommandResult[]): Plan | null
   /** One of its scripts has touched an undeclared key since the plan was made. */

@@ -21,6 +21,7 @@ import { KeyspaceEvents } from './keyspace.ts'
 import { prepareLua } from './lua.ts'
 import { atHost, atHostOf, Notices } from './notices.ts'
 import { answer, type Plan } from './plan.ts'
+import { PutBacks } from './put-backs.ts'
 import { Reply } from './reply.ts'
 import { KnownScripts } from './scripts.ts'
 import type { Session } from './session.ts'
@@ -97,6 +98,7 @@ export class RedisPort implements Port, RedisServer {
   readonly channels = new Channels()
   readonly scripts = new KnownScripts()
   readonly waiters: Waiters
+  readonly putBacks: PutBacks
   readonly host: string
   readonly counts: Counts
   readonly settings = new Map<string, string>()
@@ -133,6 +135,7 @@ export class RedisPort implements Port, RedisServer {
     this.counts = { connections: 0, refused: 0, commands: 0, sinceMs: runtime.now() }
     this.listeners = new Listeners(replica, runtime)
     this.waiters = new Waiters(replica, runtime)
+    this.putBacks = new PutBacks(replica, runtime, logger)
     this.#advertise = advertise
     this.#notices = new Notices(replica, this.channels, runtime)
     this.host = host
@@ -216,6 +219,7 @@ export class RedisPort implements Port, RedisServer {
   async close(): Promise<void> {
     this.#notices.close()
     this.#keyspace.close()
+    this.putBacks.close()
     this.#endFlush()
     this.#flush()
     const closed = new Promise<void>((resolve) => this.#server.close(() => resolve()))

@@ -32,8 +32,8 @@ export const REPLICA: readonly Mutant[] = [
     patches: [
       {
         file: 'node/clients/proposals.ts',
-        from: "this.#answer(entry, { outcome: 'unknown', code, message })",
-        to: "this.#answer(entry, { outcome: 'refused', code, message })",
+        from: "this.#answer(entry, { outcome: 'unknown', code, message, onLateResults })",
+        to: "this.#answer(entry, { outcome: 'refused', code, message, onLateResults })",
       },
     ],
     hunter: { by: 'simulator' },

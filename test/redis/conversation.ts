@@ -93,6 +93,11 @@ export class Client {
     this.#socket.pause()
   }
 
+  /** Sends nothing from now on, but still reads. */
+  end(): void {
+    this.#socket.end()
+  }
+
   close(): void {
     this.#socket.destroy()
   }

@@ -6,7 +6,7 @@ import { groupEnd } from '../../execution/results.ts'
 import type { Numbers } from '../../metrics/numbers.ts'
 import type { Core } from '../../protocol/core.ts'
 import type { Batch } from '../../protocol/messages.ts'
-import type { Answer, Respond } from '../requests.ts'
+import type { Answer, LateListener, Respond } from '../requests.ts'
 import type { PartOptions, TurnPart } from '../turn-part.ts'
 import { Admission, divide, Gathering, type GatheringOptions, keysHeldUp } from './gathering.ts'
 import type { UpdateLimits } from './update-limits.ts'
@@ -26,6 +26,8 @@ interface Entry {
   /** The key by which a repetition finds it; null without a session. */
   readonly key: string | null
   deadlineMs: number
+  /** Listeners of clients that were told that the outcome is unknown. They do not keep the group alive. */
+  late?: LateListener[]
 }
 
 interface Executed {
@@ -218,6 +220,7 @@ export class Proposals implements TurnPart {
   run(budget: Budget): void {
     while (this.#next < this.#executed.length && !budget.spent) {
       const { entry, results } = this.#executed[this.#next] as Executed
+      if (entry.late !== undefined) for (const listener of entry.late.splice(0)) listener(results)
       const respond = entry.waiters.shift()
       if (entry.waiters.length === 0) this.#next++
       if (respond === undefined) continue
@@ -334,7 +337,13 @@ export class Proposals implements TurnPart {
     const given: Entry[] = []
     for (const entry of this.#allEntries()) if (entry.waiters.length > 0 && which(entry)) given.push(entry)
     // Whoever hears it may ask anew at once.
-    for (const entry of given) this.#answer(entry, { outcome: 'unknown', code, message })
+    for (const entry of given) {
+      const onLateResults = (listener: LateListener) => {
+        entry.late ??= []
+        entry.late.push(listener)
+      }
+      this.#answer(entry, { outcome: 'unknown', code, message, onLateResults })
+    }
   }
 
   #answer(entry: Entry, answer: Answer): void {

@@ -6,7 +6,7 @@ import type { Call, Command, CommandGroup } from '../call.ts'
 import { checkKeys } from '../permission.ts'
 import { answer, type Plan, Refusal, refused, SYNTAX } from '../plan.ts'
 import { notDone } from '../refusals.ts'
-import type { Reply } from '../reply.ts'
+import { type Reply, textsOf } from '../reply.ts'
 import { row } from '../table.ts'
 import type { Awaited, Waiter, Woken } from '../waiting.ts'
 import { ELEMENT_ROOM, keysAt, optionAt, planOf } from './collections.ts'
@@ -30,26 +30,32 @@ export const BLOCKING: readonly CommandGroup[] = [
   {
     name: 'list',
     commands: [
-      waiting('blpop key [key …] timeout', 'LPOP that waits.', { type: 'list', timeoutAt: -1, undo: 'lpush' }),
-      waiting('brpop key [key …] timeout', 'RPOP that waits.', { type: 'list', timeoutAt: -1, undo: 'rpush' }),
+      waiting('blpop key [key …] timeout', 'LPOP that waits.', { type: 'list', timeoutAt: -1 }),
+      waiting('brpop key [key …] timeout', 'RPOP that waits.', { type: 'list', timeoutAt: -1 }),
       waiting('blmove key new-key LEFT|RIGHT LEFT|RIGHT timeout', 'LMOVE that waits.', {
-        ...{ type: 'list', timeoutAt: -1, isOfFirst: true },
+        type: 'list',
+        timeoutAt: -1,
+        isOfFirst: true,
       }),
       waiting('brpoplpush key new-key timeout', 'An old form of BLMOVE.', {
-        ...{ type: 'list', timeoutAt: -1, isOfFirst: true },
+        type: 'list',
+        timeoutAt: -1,
+        isOfFirst: true,
       }),
       waiting('blmpop timeout numkeys key [key …] LEFT|RIGHT [COUNT count]', 'LMPOP that waits.', {
-        ...{ type: 'list', timeoutAt: 1 },
+        type: 'list',
+        timeoutAt: 1,
       }),
     ],
   },
   {
     name: 'sorted-set',
     commands: [
-      waiting('bzpopmin key [key …] timeout', 'ZPOPMIN that waits.', { type: 'zset', timeoutAt: -1, undo: 'zadd' }),
-      waiting('bzpopmax key [key …] timeout', 'ZPOPMAX that waits.', { type: 'zset', timeoutAt: -1, undo: 'zadd' }),
+      waiting('bzpopmin key [key …] timeout', 'ZPOPMIN that waits.', { type: 'zset', timeoutAt: -1 }),
+      waiting('bzpopmax key [key …] timeout', 'ZPOPMAX that waits.', { type: 'zset', timeoutAt: -1 }),
       waiting('bzmpop timeout numkeys key [key …] MIN|MAX [COUNT count]', 'ZMPOP that waits.', {
-        ...{ type: 'zset', timeoutAt: 1, undo: 'zadd' },
+        type: 'zset',
+        timeoutAt: 1,
       }),
     ],
   },
@@ -77,13 +83,11 @@ interface Waiting {
   readonly timeoutAt: number
   /** It waits only for its first key. */
   readonly isOfFirst?: boolean
-  /** What brings back what it took, if its client has gone meanwhile; by default where `LEFT` or `RIGHT` says. */
-  readonly undo?: 'lpush' | 'rpush' | 'zadd'
 }
 
 /** A command that waits until there is something for it. In transactions and scripts it takes what is there. */
-function blocking(command: Command, call: Call, { type, timeoutAt, isOfFirst = false, undo }: Waiting): Plan | null {
-  const { operations, reads, room, reply } = planOf(command, call, { room: ELEMENT_ROOM })
+function blocking(command: Command, call: Call, { type, timeoutAt, isOfFirst = false }: Waiting): Plan | null {
+  const { operations, reads, room, reply, isPop = false } = planOf(command, call, { room: ELEMENT_ROOM })
   const timeoutMs = timeoutOf(call, timeoutAt < 0 ? call.count + timeoutAt : timeoutAt)
   if (call.isQueued) return { operations, reads, room, reply }
   // It takes its place among those who wait when its turn has come, and the keys are as those before have left them.
@@ -99,11 +103,8 @@ function blocking(command: Command, call: Call, { type, timeoutAt, isOfFirst = f
     if (hasCount) call.number(last + 3, 1, Infinity, 'ERR count should be greater than 0')
   }
   const keys = places.map((at) => call.key(at))
-  // What was moved to another list is not lost.
-  const giveBack = (result: Uint8Array) =>
-    isOfFirst ? null : undoing(result, undo ?? (call.word(last + 1) === 'LEFT' ? 'lpush' : 'rpush'), call)
   // Idle workers come here thousands of times a second: spreading an object would take a tenth of their time.
-  const attempt = { operations, reads, room, reply, undo: giveBack }
+  const attempt = { operations, reads, room, reply, isPop }
   return new Wait(call, attempt, isOfFirst ? keys.slice(0, 1) : keys, type, timeoutMs).plan
 }
 
@@ -186,17 +187,26 @@ class Wait implements Waiter {
       ...this.#attempt,
       isAlone: true,
       failed: () => this.#leave(),
-      more: (_, [result]) => {
+      more: (bytes, [result]) => {
+        // A blocked client that has ended its side gets no reply, as in Redis: it has most likely closed the socket.
+        if (this.#hasWaited && this.#why === 'gone' && this.#attempt.isPop) {
+          this.#call.port.putBacks.add(this.#attempt.operations[0] as Uint8Array, bytes)
+          return this.#ending
+        }
         const head = result?.outcome === Outcome.done ? headOf(result.value) : ''
         const isRefused = this.#hasWaited && this.type === 'stream' && head.startsWith('-')
         // `XREAD` goes on waiting for a stream, whatever the key has meanwhile.
         const isEmpty = /^(\*-1|\$-1|_)/.test(head) || (isRefused && this.#attempt.reads)
         if (isEmpty && !this.#isOver) return this.#waiting
         this.#leave()
-        if (isEmpty && this.#why !== 'ask') return { ...answer((out) => this.#reply(out)), isAlone: true }
+        if (isEmpty && this.#why !== 'ask') return this.#ending
         return isRefused && !this.#isStream ? refused('UNBLOCKED the stream key no longer exists') : null
       },
     }
+  }
+
+  get #ending(): Plan {
+    return { ...answer((out) => this.#reply(out)), isAlone: true }
   }
 
   get #waiting(): Plan {
@@ -254,31 +264,4 @@ class Wait implements Waiter {
 
 function headOf(value: Uint8Array): string {
   return Buffer.from(value.subarray(0, 3)).toString('latin1')
-}
-
-/** All texts and numbers of an answer. */
-function textsOf(value: Uint8Array): Buffer[] {
-  const bytes = Buffer.from(value)
-  const texts: Buffer[] = []
-  for (let at = 0; at < bytes.length; ) {
-    const end = bytes.indexOf('\r\n', at)
-    const [kind, rest] = [String.fromCharCode(bytes[at] as number), bytes.subarray(at + 1, end)]
-    at = end + 2
-    if (kind === ',') texts.push(rest)
-    else if (kind === '$') {
-      texts.push(bytes.subarray(at, at + Number(rest)))
-      at += Number(rest) + 2
-    }
-  }
-  return texts
-}
-
-/** Gives back the elements of an answer, which begins with their key; null if it has none. */
-function undoing(result: Uint8Array, name: 'lpush' | 'rpush' | 'zadd', call: Call): Uint8Array | null {
-  if (result[0] !== Outcome.done) return null
-  const [key, ...elements] = textsOf(result.subarray(1))
-  if (key === undefined || elements.length === 0) return null
-  const stored = call.args.findIndex((arg) => arg.equals(key))
-  // The last one that was taken comes first again; scores stand before their members, and newer ones stay.
-  return collectionCommand(name, [call.key(stored)], [...(name === 'zadd' ? ['NX'] : []), ...elements.reverse()])
 }

@@ -5,6 +5,7 @@ import { MAX_KEY_BYTES, MAX_VALUE_BYTES } from '../../machine/commands.ts'
 import type { Call, Command, CommandGroup } from '../call.ts'
 import type { Args } from '../parser.ts'
 import { type Plan, Refusal, SYNTAX } from '../plan.ts'
+import { isPop } from '../pops.ts'
 import { failed } from '../refusals.ts'
 import type { Reply } from '../reply.ts'
 import { container, row } from '../table.ts'
@@ -367,6 +368,7 @@ export function planOf(command: Command, call: Call, options: PlanOptions = {}):
     reads,
     room: takesSeveral(name, args.length) ? MAX_TAKEN_BYTES : room,
     isUnbounded: reads,
+    isPop: isPop(name),
     reply: writeAnswer,
   }
 }
