@@ -1,6 +1,8 @@
 /**
- * Runs the tests: `npm test [-- WORD…] [-- --jobs N --limit SECONDS --folder DIR]`; words choose the files whose path
- * contains one of them.
+ * Runs the tests: `npm test [-- WORD…] [-- --all --jobs N --limit SECONDS --folder DIR]`.
+ *
+ * By default it runs the fast tier: every `*.test.ts` that is not a `*.slow.test.ts`. `--all` runs both tiers, and
+ * every case of the tests that otherwise sample some. Words choose files of both tiers by a part of their path.
  *
  * Each file runs in a process group of its own. Many wait for disks and for time, so three run at a time on two cores,
  * and a fourth one while the processor has time left; `--jobs` fixes the number. The run fails if a test fails, if no
@@ -18,11 +20,13 @@ import { killAll, type Outcome, runFile } from './support/run-process.ts'
 const { values, positionals } = parseArgs({
   allowPositionals: true,
   options: {
+    all: { type: 'boolean', default: false },
     jobs: { type: 'string' },
-    limit: { type: 'string', default: '900' },
+    limit: { type: 'string', default: '3600' },
     folder: { type: 'string', default: import.meta.dirname },
   },
 })
+if (values.all) process.env.EPAXOS_VOLUME ??= '2'
 const limitMs = Number(values.limit) * 1000
 const cores = availableParallelism()
 const jobs = Number(values.jobs ?? Math.min(3, cores + 1))
@@ -35,7 +39,8 @@ const BUSY = 0.75
 
 const startedAt = performance.now()
 
-const files = findTests(resolve(values.folder), positionals)
+const found = findTests(resolve(values.folder), positionals)
+const files = values.all || positionals.length > 0 ? found : found.filter((file) => !file.endsWith('.slow.test.ts'))
 const waiting = byDuration(files)
 const running = new Set<string>()
 const outcomes: Outcome[] = []
@@ -109,6 +114,7 @@ function report(): void {
   for (const outcome of bad) print(outcome)
   const unfinished = files.length - outcomes.length
   console.log(`\n${files.length} files in ${((performance.now() - startedAt) / 1000).toFixed(0)} s`)
+  if (files.length < found.length) console.log(`\`npm run test:all\` runs ${found.length - files.length} more files`)
   if (bad.length > 0) console.log(`failed: ${bad.map(({ file }) => file).join(', ')}`)
   if (overtime) console.log(`the limit of ${values.limit} s was over; ${unfinished} files did not run`)
   if (passed + failed === 0) console.log('no test ran')

@@ -8,6 +8,7 @@ import type { Connection } from '../../src/client/connection.ts'
 import { GroupReader } from '../../src/execution/groups.ts'
 import { checkCommand } from '../../src/machine/operations.ts'
 import { killAllCli, runCli, withFolder } from '../support/cli.ts'
+import { freshSeed, Random } from '../support/random.ts'
 import { until } from '../support/until.ts'
 
 const test = suite('epaxos bench')
@@ -122,8 +123,9 @@ test('Zipf: the keys are drawn as often as they should be, by all lanes alike', 
 test('quantiles are those of HdrHistogram, for latencies that lie far apart', () => {
   const latencies = new Latencies()
   const histogram = build({ highestTrackableValue: 1e9, numberOfSignificantValueDigits: 3 })
+  const random = new Random(freshSeed())
   for (let i = 0; i < 100_000; i++) {
-    const micros = Math.ceil(100 * (1 - Math.random()) ** -1.5)
+    const micros = Math.ceil(100 * (1 - random.next()) ** -1.5)
     latencies.add(micros, 1)
     histogram.recordValue(micros)
   }

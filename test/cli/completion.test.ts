@@ -3,9 +3,11 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { runCli, withFolder } from '../support/cli.ts'
+import { requiring } from '../support/requirements.ts'
 import { suite } from '../support/suite.ts'
 
 const test = suite('epaxos completion')
+const inTerminal = requiring(test, 'script', 'bash')
 
 const TYPED = [
   ['repl\t--durab\tf\t--no-f\t--id \t3', ['replica', '--durability', 'fsync', '--no-founding', '--id', '3']],
@@ -18,7 +20,7 @@ const TYPED = [
   ['demo-r\t', ['demo-r']],
 ] as const
 
-test('in bash, a tab completes commands, flags, their values and files', () =>
+inTerminal('in bash, a tab completes commands, flags, their values and files', () =>
   withFolder(async (folder) => {
     const { stdout: script } = await runCli(['completion', 'bash'])
     writeFileSync(join(folder, 'a-file'), '')
@@ -35,15 +37,14 @@ test('in bash, a tab completes commands, flags, their values and files', () =>
       typed.trimEnd().split('\n'),
       TYPED.map(([, words]) => words.map((word) => `<${word}>`).join('')),
     )
-  }))
-
-const here = (shell: string) => spawnSync(shell, ['--version']).error === undefined
+  }),
+)
 
 for (const [shell, check] of [
   ['zsh', '-n'],
   ['fish', '--no-execute'],
 ] as const) {
-  ;(here(shell) ? test : test.skip)(`${shell} can read its script`, async () => {
+  requiring(test, shell)(`${shell} can read its script`, async () => {
     const { stdout } = await runCli(['completion', shell])
     const { status, stderr } = spawnSync(shell, [check, '/dev/stdin'], { input: stdout, encoding: 'utf8' })
     assert.equal([status, stderr], [0, ''])

@@ -1,15 +1,17 @@
-import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
+import { type ChildProcess, spawn } from 'node:child_process'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import * as assert from 'uvu/assert'
 import { freePortRange } from '../../src/cli/ports.ts'
 import { DEFAULT_JOURNAL, JOURNAL_KINDS, type JournalKind } from '../../src/storage/journal.ts'
 import { Cli, killAllCli, withFolder } from '../support/cli.ts'
+import { requiring } from '../support/requirements.ts'
 import { isRunning } from '../support/running.ts'
 import { sideBySide } from '../support/side-by-side.ts'
 import { until } from '../support/until.ts'
 
 const test = sideBySide('a replica whose disk hangs', 4)
+const withStrace = requiring(test, 'strace --attach')
 
 test.after(killAllCli)
 
@@ -19,9 +21,8 @@ const LATER_MS = 700
 /** No limit that a test reaches. */
 const LONG_MS = 3_000_000
 
-/** From now on the disk does not answer this process; null where processes cannot be traced. */
-async function hang(pid: number): Promise<ChildProcess | null> {
-  if (spawnSync('strace', ['-V']).error) return null
+/** From now on the disk does not answer this process. */
+async function hang(pid: number): Promise<ChildProcess> {
   const calls = 'fsync,fdatasync,pwritev'
   const delay = ['-e', `trace=${calls}`, '-e', `inject=${calls}:delay_enter=600000000`]
   const strace = spawn('strace', ['-f', '-o', '/dev/null', ...delay, '-p', String(pid)], {
@@ -32,10 +33,11 @@ async function hang(pid: number): Promise<ChildProcess | null> {
     said += text
   })
   await until(() => /attached|not permitted/.test(said) || strace.exitCode !== null, 'strace')
-  return /attached/.test(said) ? strace : null
+  assert.match(said, /attached/)
+  return strace
 }
 
-/** Stops a replica that waits for its disk. Resolves with the signal that ended it; null if it cannot be traced. */
+/** Stops a replica that waits for its disk. Resolves with the signal that ended it; null if none did. */
 async function endOf(
   journal: JournalKind,
   requestTimeoutMs: number,
@@ -48,7 +50,6 @@ async function endOf(
     const cli = new Cli(['replica', '--id', '0', ...where, ...how])
     await until(() => /"ready"/.test(cli.stderr), 'the replica')
     const strace = await hang(cli.pid)
-    if (strace === null) return null
     try {
       void fetch(`http://127.0.0.1:${port + 1}/kv/k`, { method: 'PUT', body: 'v' }).catch(() => {})
       await until(() => /"not ready: the disk hangs"/.test(cli.stderr), 'the line about the disk')
@@ -65,22 +66,22 @@ async function endOf(
 }
 
 for (const journal of JOURNAL_KINDS) {
-  test(`ends within a limit when it is asked to stop, and says why: journal ${journal}`, async () => {
+  withStrace(`ends within a limit when it is asked to stop, and says why: journal ${journal}`, async () => {
     const signal = await endOf(journal, 100, async (cli) => {
       cli.process.kill('SIGTERM')
       await until(() => /does not stop in time/.test(cli.stderr), 'the reason')
     })
-    assert.ok(signal === null || signal === 'SIGTERM', `${signal}`)
+    assert.is(signal, 'SIGTERM')
   })
 }
 
-test('ends at once at a second signal', async () => {
+withStrace('ends at once at a second signal', async () => {
   const signal = await endOf(DEFAULT_JOURNAL, LONG_MS, async (cli) => {
     cli.process.kill('SIGTERM')
     await pause(LATER_MS)
     cli.process.kill('SIGINT')
   })
-  assert.ok(signal === null || signal === 'SIGINT', `${signal}`)
+  assert.is(signal, 'SIGINT')
 })
 
 test('a cluster whose replicas do not stop ends at once at a second signal, and they with it', () =>

@@ -1,4 +1,3 @@
-import { spawnSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import { readdirSync, readFileSync, statSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -16,9 +15,11 @@ import { DEFAULT_JOURNAL, JOURNAL_KINDS, type Journal, type JournalKind } from '
 import { openCheckpoints } from '../../src/storage/lmdb-checkpoints.ts'
 import { Cli, killAllCli, PROGRAM, runCli, withFolder } from '../support/cli.ts'
 import { freePorts } from '../support/ports.ts'
+import { IN_PID_NAMESPACE, requiring } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 
 const test = suite('epaxos inspect')
+const inContainer = requiring(test, 'process namespaces')
 
 test.after(killAllCli)
 
@@ -135,21 +136,19 @@ for (const kind of JOURNAL_KINDS) {
     }))
 }
 
-test('works from another container, where both have the same process id', () =>
+inContainer('works from another container, where both have the same process id', () =>
   withFolder(async (folder) => {
-    const container = ['unshare', '--pid', '--fork', '--kill-child', '--mount-proc']
-    if (spawnSync('unshare', [...container.slice(1), 'true']).status !== 0)
-      return console.log('skipped: there are no process namespaces')
     const [port, client] = await freePorts(2)
     const where = ['--peers', `127.0.0.1:${port}`, '--client', `127.0.0.1:${client}`, '--data', folder]
-    const program = [...container, process.execPath, PROGRAM]
+    const program = [...IN_PID_NAMESPACE, process.execPath, PROGRAM]
     const replica = new Cli(['replica', '--id', '0', ...where], {}, program)
     await until(() => /"started"/.test(replica.stderr), 'the start')
     const { code, stdout, stderr } = await new Cli(['inspect', folder], {}, program).exited()
     await replica.kill()
     assert.equal([code, stderr], [0, ''], stdout)
     assert.match(stdout, /^in use {7}yes: /m)
-  }))
+  }),
+)
 
 test('damage is found by its place, and ends with 1', () =>
   withFolder(async (folder) => {

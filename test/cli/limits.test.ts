@@ -11,12 +11,15 @@ import { descriptorLimit, freeAddressSpace } from '../../src/system/limits.ts'
 import { allReadyAt } from '../live/cluster.ts'
 import { Cli, killAllCli, PROGRAM, runCli, withFolder } from '../support/cli.ts'
 import { freePorts } from '../support/ports.ts'
+import { requiring } from '../support/requirements.ts'
 import { testServers } from '../support/servers.ts'
 import { throws } from '../support/throws.ts'
 import { HANG_MS, until } from '../support/until.ts'
 import { some } from '../support/volumes.ts'
 
 const test = suite('limits of the system')
+const withPrlimit = requiring(test, 'prlimit', '/proc')
+const withProc = requiring(test, '/proc')
 
 test.after(killAllCli)
 
@@ -119,7 +122,7 @@ for (const [limit, warmsUp] of [
     }))
 }
 
-test('too little address space for the journal or the engine is refused with 2, and says what helps', () =>
+withProc('too little address space for the journal or the engine is refused with 2, and says what helps', () =>
   withFolder(async (folder) => {
     const [place] = (await places(1, folder)) as [Place]
     const journal = /the journal needs 65\.0 GiB of address space.*ulimit -v/
@@ -141,9 +144,10 @@ test('too little address space for the journal or the engine is refused with 2, 
     const reference = limited('-v 80000000', [...place.args, '--engine', 'reference', '--durability', 'memory'])
     await until(() => reference.ended || /"started"/.test(reference.stderr), 'the start')
     assert.not(reference.ended)
-  }))
+  }),
+)
 
-test('clients that hold connections take no descriptor from the peers, and cost nothing', () =>
+withProc('clients that hold connections take no descriptor from the peers, and cost nothing', () =>
   withFolder(async (folder) => {
     const all = await places(3, folder)
     const [first, second, third] = all as [Place, Place, Place]
@@ -169,33 +173,37 @@ test('clients that hold connections take no descriptor from the peers, and cost 
     const logged = (replicas[0] as Cli).logs.filter(({ msg }) => /connections/.test(String(msg)))
     assert.ok(logged.length > 0 && logged.length < 20, `${logged.length} lines say so`)
     assert.not(again.ended)
-  }))
+  }),
+)
 
-test('when descriptors run out later, what is open goes on, what is new is refused, and all goes on afterwards', () =>
-  withFolder(async (folder) => {
-    for (const { kind: server } of testServers) {
-      const [place] = (await places(1, join(folder, server))) as [Place]
-      const replica = new Cli([...place.args, '--server', server])
-      await allReadyAt([place.url])
-      const agent = new Agent({ keepAlive: true, maxSockets: 1 })
-      assert.is(await putOver(agent, place.url), 204)
-      const open = readdirSync(`/proc/${replica.pid}/fd`).length
-      setDescriptors(replica.pid, open - 1)
-      const sockets = Array.from({ length: 20 }, () => [dial(place.clientPort), dial(place.peerPort)]).flat()
-      await pause(300)
-      for (let i = 0; i < 20; i++) assert.is(await putOver(agent, place.url), 204)
-      const [idleFrom, cpuBefore] = [performance.now(), cpuMs(replica.pid)]
-      await pause(1000)
-      const share = (cpuMs(replica.pid) - cpuBefore) / (performance.now() - idleFrom)
-      assert.ok(share < 0.5, `${server}: no spinning, but ${share.toFixed(2)} of a processor`)
-      for (const socket of sockets) socket.destroy()
-      setDescriptors(replica.pid, open + 50)
-      await allReadyAt([place.url])
-      assert.is((await runCli(['put', 'k', 'v', '--url', place.url])).code, 0)
-      agent.destroy()
-      assert.is((await replica.kill('SIGTERM')).code, 0)
-    }
-  }))
+withPrlimit(
+  'when descriptors run out later, what is open goes on, what is new is refused, and all goes on afterwards',
+  () =>
+    withFolder(async (folder) => {
+      for (const { kind: server } of testServers) {
+        const [place] = (await places(1, join(folder, server))) as [Place]
+        const replica = new Cli([...place.args, '--server', server])
+        await allReadyAt([place.url])
+        const agent = new Agent({ keepAlive: true, maxSockets: 1 })
+        assert.is(await putOver(agent, place.url), 204)
+        const open = readdirSync(`/proc/${replica.pid}/fd`).length
+        setDescriptors(replica.pid, open - 1)
+        const sockets = Array.from({ length: 20 }, () => [dial(place.clientPort), dial(place.peerPort)]).flat()
+        await pause(300)
+        for (let i = 0; i < 20; i++) assert.is(await putOver(agent, place.url), 204)
+        const [idleFrom, cpuBefore] = [performance.now(), cpuMs(replica.pid)]
+        await pause(1000)
+        const share = (cpuMs(replica.pid) - cpuBefore) / (performance.now() - idleFrom)
+        assert.ok(share < 0.5, `${server}: no spinning, but ${share.toFixed(2)} of a processor`)
+        for (const socket of sockets) socket.destroy()
+        setDescriptors(replica.pid, open + 50)
+        await allReadyAt([place.url])
+        assert.is((await runCli(['put', 'k', 'v', '--url', place.url])).code, 0)
+        agent.destroy()
+        assert.is((await replica.kill('SIGTERM')).code, 0)
+      }
+    }),
+)
 
 function caught(act: () => void): Error {
   try {

@@ -7,9 +7,11 @@ import { wordsOf } from '../../src/cli/prompt.ts'
 import { logText } from '../../src/cli/replica/log.ts'
 import { PROGRAM, plainEnvironment, withFolder } from '../support/cli.ts'
 import { Replicas } from '../support/replicas.ts'
+import { requiring } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 
 const test = suite('epaxos in a terminal')
+const inTerminal = requiring(test, 'script')
 let replicas: Replicas
 
 test.before(async () => {
@@ -42,7 +44,7 @@ async function type(home: string, steps: readonly (readonly [shows: string, keys
   }
 }
 
-test('opens a prompt, which completes commands and keys, and remembers its lines', () =>
+inTerminal('opens a prompt, which completes commands and keys, and remembers its lines', () =>
   withFolder(async (home) => {
     const prompt = `${new URL(replicas.url(0)).host}> `
     await type(home, [
@@ -65,9 +67,10 @@ test('opens a prompt, which completes commands and keys, and remembers its lines
       [prompt, '\x1b[A\r'],
       ['\n42', '\x04'],
     ])
-  }))
+  }),
+)
 
-test('the log of a replica is text there, in which nothing obeys what others have sent', async () => {
+inTerminal('the log of a replica is text there, in which nothing obeys what others have sent', async () => {
   const line = `'${process.execPath}' '${PROGRAM}' replica --id 0 --client 127.0.0.1:1`
   const terminal = spawnSync('script', ['-qec', line, '/dev/null'], { env: plainEnvironment(), encoding: 'utf8' })
   assert.match(terminal.stdout, /^\d\d:\d\d:\d\d {2}replica 0 {2}fatal: --peers is missing {2}code=configuration\r\n$/)

@@ -8,6 +8,7 @@ import * as assert from 'uvu/assert'
 import { ask } from '../../src/cli/http.ts'
 import { Cli, type CliOptions, type CliResult, killAllCli, runCli, withFolder } from '../support/cli.ts'
 import { freePorts } from '../support/ports.ts'
+import { requiring } from '../support/requirements.ts'
 import { testServers } from '../support/servers.ts'
 import { sideBySide } from '../support/side-by-side.ts'
 import { throws } from '../support/throws.ts'
@@ -15,6 +16,7 @@ import { HANG_MS, until } from '../support/until.ts'
 import { some } from '../support/volumes.ts'
 
 const test = sideBySide('epaxos replica', 2)
+const withProc = requiring(test, '/proc')
 
 test.after(killAllCli)
 
@@ -123,7 +125,7 @@ test('packages that were installed for another system are refused with 2, and sa
     )
   }))
 
-test('a data directory that the file system does not make is refused with 4, and not tried for ever', async () => {
+withProc('a data directory that the file system does not make is refused with 4, and not tried for ever', async () => {
   const { args } = await alone('/proc/epaxos')
   const cli = new Cli(args)
   await until(() => cli.ended, 'its end')

@@ -8,11 +8,13 @@ import { freePortRange } from '../../src/cli/ports.ts'
 import { allReadyAt } from '../live/cluster.ts'
 import { Cli, killAllCli, PROGRAM, runCli, withFolder } from '../support/cli.ts'
 import { isFree } from '../support/ports.ts'
+import { requiring } from '../support/requirements.ts'
 import { isRunning } from '../support/running.ts'
 import { until } from '../support/until.ts'
 import { some } from '../support/volumes.ts'
 
 const test = suite('signals, and readers that go away')
+const withProc = requiring(test, '/proc', 'bash')
 
 test.after(killAllCli)
 
@@ -29,7 +31,7 @@ async function clusterFlags(folder: string): Promise<{ flags: string[]; firstPor
   return { flags: [...ports, '--data', join(folder, 'data')], firstPort }
 }
 
-test('a replica goes on at SIGHUP, at whatever moment it comes, and says so in one line', () =>
+withProc('a replica goes on at SIGHUP, at whatever moment it comes, and says so in one line', () =>
   withFolder(async (folder) => {
     for (const delayMs of some('moments of signals', [0, 100, null], 1)) {
       const port = await freePortRange(2)
@@ -49,7 +51,8 @@ test('a replica goes on at SIGHUP, at whatever moment it comes, and says so in o
       assert.is(cli.logs.at(-1)?.msg, 'stopped')
       assert.ok(cli.logs.filter(({ msg }) => /^SIGHUP/.test(String(msg))).length <= 1)
     }
-  }))
+  }),
+)
 
 test('a cluster stops in order when its terminal is closed, which sends SIGHUP to all of them', () =>
   withFolder(async (folder) => {
@@ -78,7 +81,7 @@ async function untilCaught(pid: number): Promise<void> {
 const MOMENTS_MS = { SIGINT: [20, 200], SIGTERM: [0, 20, 100, 300] }
 
 for (const name of ['SIGINT', 'SIGTERM'] as const) {
-  test(`a replica that gets ${name} while it is being loaded, or at any moment of its start, ends with 0`, () =>
+  withProc(`a replica that gets ${name} while it is being loaded, or at any moment of its start, ends with 0`, () =>
     withFolder(async (folder) => {
       for (const delayMs of some('moments of signals', MOMENTS_MS[name], 1)) {
         const port = await freePortRange(2)
@@ -89,7 +92,8 @@ for (const name of ['SIGINT', 'SIGTERM'] as const) {
         const { code, stderr } = await cli.kill(name)
         assert.is(code, 0, `${delayMs} ms: ${stderr}`)
       }
-    }))
+    }),
+  )
 }
 
 test('a command whose reader goes away ends quietly', async () => {
@@ -107,24 +111,27 @@ test('a cluster whose reader goes away stops its replicas in order, quietly', ()
     for (let i = 0; i < 6; i++) assert.ok(await isFree(firstPort + i))
   }))
 
-test('a bench and a demo whose reader goes away, or that are told to stop, leave no process and no folder behind', () =>
-  withFolder(async (folder) => {
-    const bench = new Cli(['bench', '--durability', 'memory', '--data', folder, '--seconds', '60'], { group: true })
-    await until(() => childrenOf(bench.pid).length === 3, 'the replicas')
-    const replicas = childrenOf(bench.pid)
-    await pause(1500)
-    const { code, stderr } = await bench.kill('SIGTERM')
-    assert.equal([code, stderr], [1, ''])
-    assert.not.ok(replicas.some(isRunning))
-    assert.equal(readdirSync(folder), [])
-    assert.is((await bash('$EPAXOS demo | head -1')).stderr, '')
-  }))
+withProc(
+  'a bench and a demo whose reader goes away, or that are told to stop, leave no process and no folder behind',
+  () =>
+    withFolder(async (folder) => {
+      const bench = new Cli(['bench', '--durability', 'memory', '--data', folder, '--seconds', '60'], { group: true })
+      await until(() => childrenOf(bench.pid).length === 3, 'the replicas')
+      const replicas = childrenOf(bench.pid)
+      await pause(1500)
+      const { code, stderr } = await bench.kill('SIGTERM')
+      assert.equal([code, stderr], [1, ''])
+      assert.not.ok(replicas.some(isRunning))
+      assert.equal(readdirSync(folder), [])
+      assert.is((await bash('$EPAXOS demo | head -1')).stderr, '')
+    }),
+)
 
 function childrenOf(pid: number): number[] {
   return readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8').split(' ').filter(Boolean).map(Number)
 }
 
-test('output on a full disk is reported, with 3, and ends no cluster', () =>
+withProc('output on a full disk is reported, with 3, and ends no cluster', () =>
   withFolder(async (folder) => {
     const { code, stderr } = await bash('$EPAXOS --help > /dev/full')
     assert.is(code, 3)
@@ -139,9 +146,10 @@ test('output on a full disk is reported, with 3, and ends no cluster', () =>
     await allReadyAt([url])
     assert.is((await runCli(['put', 'k', 'v', '--url', url])).code, 0)
     assert.is((await cli.kill('SIGTERM')).code, 3)
-  }))
+  }),
+)
 
-test('a log that cannot be written ends no replica, and what is lost is logged when it can be written again', () =>
+withProc('a log that cannot be written ends no replica, and what is lost is logged when it can be written again', () =>
   withFolder(async (folder) => {
     const port = await freePortRange(2)
     const where = `--peers 127.0.0.1:${port} --client 127.0.0.1:${port + 1} --data ${join(folder, '0')}`
@@ -153,6 +161,7 @@ test('a log that cannot be written ends no replica, and what is lost is logged w
       assert.is((await runCli(['put', 'k', 'v', '--url', url])).code, 0, target)
       assert.is((await cli.kill('SIGTERM')).code, 0, target)
     }
-  }))
+  }),
+)
 
 test.run()

@@ -7,6 +7,7 @@ import { ReplicaExit, replicaExit } from '../../src/outcomes.ts'
 import { cannotListen } from '../../src/transport/links.ts'
 import { VERSION } from '../../src/version.ts'
 import { withFolder } from '../support/cli.ts'
+import { requiring } from '../support/requirements.ts'
 import { suite } from '../support/suite.ts'
 import { rejects, throws } from '../support/throws.ts'
 import { commandsOfUnit, settingsOf } from './command-lines.ts'
@@ -14,8 +15,6 @@ import { at, container, image, manifest, pathOf, queries, textOf, variablesIn, v
 import { parseYaml, type Yaml } from './yaml.ts'
 
 const test = suite('the files of deploy/')
-
-const here = (program: string) => spawnSync(program, ['--version']).error === undefined
 
 const MACHINE = { STATE_DIRECTORY: '/var/lib/epaxos', CREDENTIALS_DIRECTORY: '/run/credentials/epaxos.service' }
 
@@ -31,7 +30,7 @@ test('epaxos takes the command line of the unit, with the variables of a machine
   assert.is((await settingsOf(line, { ...MACHINE, ...variablesOf(later) })).founding, false)
 })
 
-;(here('systemd-analyze') ? test : test.skip)('systemd accepts the unit, and finds it well confined', () => {
+requiring(test, 'systemd-analyze')('systemd accepts the unit, and finds it well confined', () => {
   const verified = spawnSync('systemd-analyze', ['verify', pathOf('epaxos.service')], { encoding: 'utf8' })
   assert.equal([verified.status, verified.stderr], [0, ''])
   const options = ['security', '--offline=yes', '--threshold=20', pathOf('epaxos.service')]
@@ -96,26 +95,24 @@ test('the parts of the manifest for Kubernetes fit together', () => {
   assert.is(at(set, 'spec', 'podManagementPolicy'), 'Parallel')
 })
 
-;(here('promtool') ? test : test.skip)(
-  'Prometheus accepts its configuration and every query, and alerts when it should',
-  () =>
-    withFolder(async (folder) => {
-      const rules = queries().map((expr, i) => ({
-        record: `query:${i}`,
-        expr: expr.replaceAll('$__rate_interval', '5m'),
-      }))
-      const file = join(folder, 'queries.yaml')
-      // JSON is YAML.
-      writeFileSync(file, JSON.stringify({ groups: [{ name: 'queries', rules }] }))
-      for (const args of [
-        ['check', 'config', '--syntax-only', pathOf('prometheus.yaml')],
-        ['check', 'rules', pathOf('alerts.yaml'), file],
-        ['test', 'rules', join(import.meta.dirname, 'alerts.test.yaml')],
-      ]) {
-        const { status, stderr } = spawnSync('promtool', args, { encoding: 'utf8' })
-        assert.equal([status, stderr], [0, ''])
-      }
-    }),
+requiring(test, 'promtool')('Prometheus accepts its configuration and every query, and alerts when it should', () =>
+  withFolder(async (folder) => {
+    const rules = queries().map((expr, i) => ({
+      record: `query:${i}`,
+      expr: expr.replaceAll('$__rate_interval', '5m'),
+    }))
+    const file = join(folder, 'queries.yaml')
+    // JSON is YAML.
+    writeFileSync(file, JSON.stringify({ groups: [{ name: 'queries', rules }] }))
+    for (const args of [
+      ['check', 'config', '--syntax-only', pathOf('prometheus.yaml')],
+      ['check', 'rules', pathOf('alerts.yaml'), file],
+      ['test', 'rules', join(import.meta.dirname, 'alerts.test.yaml')],
+    ]) {
+      const { status, stderr } = spawnSync('promtool', args, { encoding: 'utf8' })
+      assert.equal([status, stderr], [0, ''])
+    }
+  }),
 )
 
 test('the page of operation explains every metric that has an alert', () => {
@@ -135,7 +132,7 @@ test('with TLS, the replicas of Kubernetes get three files, and tell others a UR
   assert.equal([settings.tlsCa, settings.tlsCert, settings.tlsKey], ['/tls/ca.crt', '/tls/tls.crt', '/tls/tls.key'])
 })
 
-;(here('kubectl') ? test : test.skip)('kubectl adds what TLS changes to the manifest', () => {
+requiring(test, 'kubectl')('kubectl adds what TLS changes to the manifest', () => {
   const { status, stdout } = spawnSync('kubectl', ['kustomize', pathOf('.')], { encoding: 'utf8' })
   assert.is(status, 0)
   assert.is(stdout.match(/path: \/(livez|readyz)\n +port: clients\n +scheme: HTTPS/g)?.length, 2)

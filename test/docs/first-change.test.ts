@@ -2,14 +2,16 @@ import { spawnSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import * as assert from 'uvu/assert'
 import { inCopy } from '../mutants/copy.ts'
+import { requiring } from '../support/requirements.ts'
 import { suite } from '../support/suite.ts'
 import { blocksOf } from './page.ts'
 
 const test = suite('the first change of docs/architecture.md')
+const withGit = requiring(test, 'git')
 
 const PAGE = new URL('../../docs/architecture.md', import.meta.url)
 
-test('it applies to the source, and its test passes', () => {
+withGit('it applies to the source, and its test passes', () => {
   const [diff] = blocksOf(readFileSync(PAGE, 'utf8')).filter(({ language }) => language === 'diff')
   assert.ok(diff !== undefined)
   inCopy([], (cwd) => {

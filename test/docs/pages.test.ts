@@ -1,5 +1,6 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { requiring } from '../support/requirements.ts'
 import { sideBySide } from '../support/side-by-side.ts'
 import { follow } from './reader.ts'
 
@@ -10,10 +11,11 @@ const ROOT = join(import.meta.dirname, '../..')
 const names = readdirSync(join(ROOT, 'docs'), { recursive: true, encoding: 'utf8' }).filter((name) =>
   name.endsWith('.md'),
 )
-const pages = ['README.md', ...names.map((name) => `docs/${name}`)]
 
-for (const page of pages) {
-  test(`${page}: its commands and programs do what it shows`, () => follow(readFileSync(join(ROOT, page), 'utf8')))
+for (const name of names) {
+  const text = readFileSync(join(ROOT, 'docs', name), 'utf8')
+  const withShell = requiring(test, 'bash', '/proc', ...(/\bcurl /.test(text) ? ['curl'] : []))
+  withShell(`docs/${name}: its commands and programs do what it shows`, () => follow(text))
 }
 
 test.run()

@@ -1,15 +1,17 @@
 import { suite } from 'uvu'
+import { requiring } from '../support/requirements.ts'
 import { rejects } from '../support/throws.ts'
 import { follow } from './reader.ts'
 
 const test = suite('the reader of the pages')
+const withShell = requiring(test, 'bash', '/proc')
 
 /** A page with these blocks. */
 function page(...blocks: readonly (readonly [info: string, text: string])[]): string {
   return `# A page\n${blocks.map(([info, text]) => `\n\`\`\`${info}\n${text}\n\`\`\`\n`).join('')}`
 }
 
-test('follows a page whose commands and programs do what it shows', () =>
+withShell('follows a page whose commands and programs do what it shows', () =>
   follow(
     page(
       ['sh', 'name=world\necho "hello $name 10.0.0.1:7001 /var/lib/epaxos/0"'],
@@ -28,7 +30,8 @@ test('follows a page whose commands and programs do what it shows', () =>
       ['sh', 'sudo nobody has this'],
       ['', 'a picture'],
     ),
-  ))
+  ),
+)
 
 const BROKEN = [
   [
@@ -73,7 +76,7 @@ const BROKEN = [
 ] as const
 
 for (const [what, blocks, why] of BROKEN) {
-  test(`refuses a page with ${what}`, () => rejects(follow(page(...blocks)), why))
+  withShell(`refuses a page with ${what}`, () => rejects(follow(page(...blocks)), why))
 }
 
 test.run()

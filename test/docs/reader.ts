@@ -1,4 +1,3 @@
-import { spawnSync } from 'node:child_process'
 import { chmodSync, mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -6,6 +5,7 @@ import { transform } from 'esbuild'
 import { freePortRange } from '../../src/cli/ports.ts'
 import { logText } from '../../src/cli/replica/log.ts'
 import { plainEnvironment } from '../support/cli.ts'
+import { isAvailable } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 import { type Block, blocksOf } from './page.ts'
 import { isShown } from './shown.ts'
@@ -20,8 +20,8 @@ const ROOT = join(import.meta.dirname, '../..')
 const NOT_RUN =
   /^(sudo|systemctl|journalctl|kubectl|docker|npm (ci --prefix scripts|test|run (check|chaos|mutants|model-check)\b))/
 
-/** Programs that a page uses, and that a test machine may lack. */
-const LACKING = ['redis-cli'].filter((name) => spawnSync(name, ['--version']).error !== undefined)
+/** Programs that pages use and that this machine lacks. A block that calls one of them is not run. */
+const LACKING = ['redis-cli', 'curl'].filter((name) => !isAvailable(name))
 
 /** What a command says when it takes longer than a second. */
 const PROGRESS = /^epaxos: \w+: (waits for .*|.* MiB, \d+ %)\n/gm
@@ -92,7 +92,8 @@ class Reader {
   /** In a terminal with a name, commands may go on after they have printed what is shown, until it is used again. */
   async #runCommands(name: string, text: string, shown: Block | null): Promise<void> {
     const lines = text.trim().split('\n')
-    if (lines.every((line) => NOT_RUN.test(line) || LACKING.includes(line.split(' ')[0] as string))) return
+    if (lines.every((line) => NOT_RUN.test(line))) return
+    if (lines.some((line) => LACKING.includes(line.split(' ')[0] as string))) return
     const terminal = await this.#terminal(name)
     const file = join(this.#folder, '.home', name, 'commands')
     writeFileSync(file, this.#here(text, name))

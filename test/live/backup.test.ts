@@ -5,11 +5,13 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Cli, type CliResult, PROGRAM, runCli, withFolder } from '../support/cli.ts'
 import { freePorts } from '../support/ports.ts'
+import { requiring } from '../support/requirements.ts'
 import { some } from '../support/volumes.ts'
 import { ChangingCluster } from './changing-cluster.ts'
 import { LiveCluster, until } from './cluster.ts'
 
 const test = suite('live cluster, backup and restore')
+const withMounts = requiring(test, 'mount namespaces')
 
 const WRITERS = 6
 
@@ -329,7 +331,7 @@ function onDiskOf(bytes: number, folder: string, args: readonly string[]): Promi
   return new Cli(args, {}, [...before, process.execPath, PROGRAM]).exited()
 }
 
-test('on a disk that is too small a backup leaves nothing, and a restore nothing that a replica starts on', () =>
+withMounts('on a disk that is too small a backup leaves nothing, and a restore nothing that a replica starts on', () =>
   withFolder(async (folder) => {
     const [file, small] = [join(folder, 'backup'), join(folder, 'small')]
     await LiveCluster.use({ replicas: 1 }, async (cluster) => {
@@ -343,6 +345,7 @@ test('on a disk that is too small a backup leaves nothing, and a restore nothing
     const full = await onDiskOf(4 * MEBIBYTE, small, args)
     assert.is(full.code, 4, full.stderr)
     assert.match(full.stderr, /\(disk_full\)/)
-  }))
+  }),
+)
 
 test.run()

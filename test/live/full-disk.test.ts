@@ -1,6 +1,4 @@
-import { spawnSync } from 'node:child_process'
 import { closeSync, mkdirSync, openSync, rmSync, writeFileSync, writeSync } from 'node:fs'
-import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { suite } from 'uvu'
@@ -10,6 +8,7 @@ import type { Status } from '../../src/node/requests.ts'
 import { JOURNAL_KINDS } from '../../src/storage/journal.ts'
 import { Client } from '../redis/conversation.ts'
 import { runCli } from '../support/cli.ts'
+import { requiring } from '../support/requirements.ts'
 import { throws } from '../support/throws.ts'
 import { LiveCluster, until } from './cluster.ts'
 
@@ -208,19 +207,15 @@ const TESTS: readonly Test[] = [
   })),
 ]
 
-const [program, ...args] = onSmallDisk(tmpdir())
-const mounts = spawnSync(program, [...args, 'true']).status === 0
-if (!mounts) console.log('skipped: no file system can be mounted here, so no disk is full')
+const withMounts = requiring(test, 'mount namespaces', '/proc')
+
 for (const { title, full, flags = [], body } of TESTS) {
-  if (!mounts) test.skip(title, () => {})
-  else {
-    test(title, () =>
-      LiveCluster.use(
-        { flags, before: (folder, id) => (full.includes(id) ? onSmallDisk(join(folder, `${id}`)) : []) },
-        async (cluster) => body(cluster),
-      ),
-    )
-  }
+  withMounts(title, () =>
+    LiveCluster.use(
+      { flags, before: (folder, id) => (full.includes(id) ? onSmallDisk(join(folder, `${id}`)) : []) },
+      async (cluster) => body(cluster),
+    ),
+  )
 }
 
 test.run()

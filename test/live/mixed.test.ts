@@ -1,9 +1,9 @@
-import { spawnSync } from 'node:child_process'
 import { readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Client, connect } from '../../src/client/index.ts'
+import { requiring } from '../support/requirements.ts'
 import { testServers } from '../support/servers.ts'
 import { volume } from '../support/volumes.ts'
 import { LiveCluster, until } from './cluster.ts'
@@ -70,9 +70,11 @@ else {
 const WRITES = 50
 const STARTING = 20
 
-if (spawnSync('strace', ['-V']).status !== 0) console.log('skipped: no strace here, so syncs are not counted')
-else {
-  test('a write is one write to the disk at each replica, or two where its commit is written by itself', async () => {
+const withStrace = requiring(test, 'strace')
+
+withStrace(
+  'a write is one write to the disk at each replica, or two where its commit is written by itself',
+  async () => {
     let counts: number[] = []
     const trace = (folder: string, id: number) => join(folder, `strace-${id}`)
     const before = (folder: string, id: number) => [
@@ -102,8 +104,8 @@ else {
     for (const count of counts) {
       assert.ok(count >= WRITES && count <= most, `a replica wrote ${count} times for ${WRITES} puts`)
     }
-  })
-}
+  },
+)
 
 /** The writes of the journal, which alone uses this call, as a table of `strace -c` counts them. */
 function countWrites(path: string): number {

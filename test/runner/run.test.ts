@@ -50,6 +50,23 @@ test('passes when all tests pass, and prints the sum of their volumes', async ()
   assert.match(output, /things: 40\n/)
 })
 
+test('runs slow files only with --all, or when a word chooses them', async () => {
+  const files = { quick: PASSING, 'long.slow': `${HEAD}test('a', () => {})\ntest('b', () => {})\ntest.run()` }
+  assert.is((await run(files)).lastLine, '1 passed, 0 failed')
+  assert.is((await run(files, '--all')).lastLine, '3 passed, 0 failed')
+  assert.is((await run(files, 'long.slow')).lastLine, '2 passed, 0 failed')
+})
+
+test('skips a test whose requirement is missing, and says which', async () => {
+  const needs = `import { requiring } from '../../test/support/requirements.ts'
+${HEAD}requiring(test, 'sh')('runs', () => {})
+requiring(test, 'sh', 'no-such-program')('would fail', () => assert.unreachable())
+test.run()`
+  const { code, output, lastLine } = await run({ needs })
+  assert.equal([code, lastLine], [0, '1 passed, 0 failed, 1 skipped'])
+  assert.match(output, 'skipped, needs no-such-program: would fail')
+})
+
 test('fails when a test fails, when a hook fails and when one is left out, saying how many', async () => {
   const { code, output, lastLine } = await run({
     fails: `${HEAD}test('fails', () => assert.is(1, 2))\ntest('passes', () => {})\ntest.run()`,

@@ -1,4 +1,3 @@
-import { spawnSync } from 'node:child_process'
 import { existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { mkdtemp, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -7,6 +6,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { FileJournal } from '../../src/storage/file-journal.ts'
 import { readValues } from '../../src/storage/segment.ts'
+import { requiring } from '../support/requirements.ts'
 import { journalCompliance, until, watchDurable } from './compliance.ts'
 import { testValue, withDirectory } from './processes.ts'
 
@@ -37,9 +37,10 @@ const file = suite('journal in files')
 const SYNCS = ['fsync', 'fdatasync', 'msync', 'sync_file_range']
 const CALLS = ['openat', 'pwritev', 'pwrite64', ...SYNCS]
 
-file('a group is one write, which waits for the disk, and nothing is flushed besides', () =>
+const withStrace = requiring(file, 'strace')
+
+withStrace('a group is one write, which waits for the disk, and nothing is flushed besides', () =>
   withDirectory(async (directory, start) => {
-    if (spawnSync('strace', ['-V']).error) return console.log('skipped: there is no strace')
     const [path, log] = [join(directory, 'journal'), join(directory, 'strace')]
     const earlier = await FileJournal.open(path)
     earlier.append(testValue(1))

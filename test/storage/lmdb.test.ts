@@ -1,4 +1,3 @@
-import { spawnSync } from 'node:child_process'
 import { mkdtemp, readFile, rm, stat, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -8,6 +7,7 @@ import * as assert from 'uvu/assert'
 import { createJournal } from '../../src/storage/directory.ts'
 import { LmdbJournal } from '../../src/storage/lmdb.ts'
 import { freshSeed } from '../support/random.ts'
+import { requiring } from '../support/requirements.ts'
 import { volume } from '../support/volumes.ts'
 import { journalCompliance, text, until, watchDurable } from './compliance.ts'
 import { testValue, withDirectory } from './processes.ts'
@@ -100,9 +100,10 @@ lmdb('a damaged file is an error or does not matter: it never ends the process',
   }),
 )
 
-lmdb('every durable group is a sync of the disk', () =>
+const withStrace = requiring(lmdb, 'strace')
+
+withStrace('every durable group is a sync of the disk', () =>
   withDirectory(async (directory, start) => {
-    if (spawnSync('strace', ['-V']).error) return console.log('skipped: there is no strace')
     const counts = join(directory, 'strace')
     const strace = ['strace', '-f', '-c', '-e', 'trace=fsync,fdatasync,msync', '-o', counts]
     const path = join(directory, 'journal')

@@ -5,6 +5,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { EpaxosError } from '../../src/errors.ts'
 import { DirectoryLock, isLocked } from '../../src/storage/lock.ts'
+import { requiring } from '../support/requirements.ts'
 import { rejects } from '../support/throws.ts'
 import { volume } from '../support/volumes.ts'
 import { nextTurn } from './compliance.ts'
@@ -187,7 +188,9 @@ lock('a copy of a locked directory is not locked', () =>
   }),
 )
 
-lock('a directory that cannot be written is an error of the storage', () =>
+const withProc = requiring(lock, '/proc')
+
+withProc('a directory that cannot be written is an error of the storage', () =>
   rejects(DirectoryLock.acquire('/proc'), 'storage'),
 )
 

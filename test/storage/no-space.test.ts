@@ -1,8 +1,7 @@
-import { spawnSync } from 'node:child_process'
-import { tmpdir } from 'node:os'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { JOURNAL_KINDS } from '../../src/storage/journal.ts'
+import { requiring } from '../support/requirements.ts'
 import { withDirectory } from './processes.ts'
 
 const test = suite('journals without space')
@@ -13,26 +12,25 @@ function onSmallDisk(directory: string, size = '16m'): string[] {
   return ['unshare', '--user', '--map-root-user', '--mount', 'sh', '-c', mount, directory]
 }
 
-const [program, ...args] = onSmallDisk(tmpdir()) as [string, ...string[]]
-const mounts = spawnSync(program, [...args, 'true']).status === 0
-if (!mounts) console.log('skipped: no file system can be mounted here, so no disk is full')
-for (const kind of mounts ? JOURNAL_KINDS : []) {
-  test(`${kind}: writes wait for space, again and again, and nothing is lost or done twice`, () =>
+const withMounts = requiring(test, 'mount namespaces')
+
+for (const kind of JOURNAL_KINDS) {
+  withMounts(`${kind}: writes wait for space, again and again, and nothing is lost or done twice`, () =>
     withDirectory(async (directory, start) => {
       const child = start(['full', directory, kind], onSmallDisk(directory))
       assert.is(await child.exited(), 0, child.errors.join('\n'))
       assert.equal(child.lines, ['true 0 0'])
-    }))
+    }),
+  )
 }
 
-if (mounts) {
-  test('a checkpoint without space fails before LMDB does, which could spoil the memory of the process', () =>
-    withDirectory(async (directory, start) => {
-      const child = start(['full-checkpoints', directory], onSmallDisk(directory, '8m'))
-      assert.is(await child.exited(), 0, child.errors.join('\n'))
-      assert.equal(child.lines, ['finished 1', 'storage', 'latest 1', 'finished 3', 'latest 3'])
-      assert.equal(child.errors, [], 'LMDB reports what it fails at')
-    }))
-}
+withMounts('a checkpoint without space fails before LMDB does, which could spoil the memory of the process', () =>
+  withDirectory(async (directory, start) => {
+    const child = start(['full-checkpoints', directory], onSmallDisk(directory, '8m'))
+    assert.is(await child.exited(), 0, child.errors.join('\n'))
+    assert.equal(child.lines, ['finished 1', 'storage', 'latest 1', 'finished 3', 'latest 3'])
+    assert.equal(child.errors, [], 'LMDB reports what it fails at')
+  }),
+)
 
 test.run()

@@ -1,4 +1,3 @@
-import { spawnSync } from 'node:child_process'
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
@@ -8,6 +7,7 @@ import { FileJournal } from '../../src/storage/file-journal.ts'
 import { JOURNAL_KINDS, type JournalKind } from '../../src/storage/journal.ts'
 import { readSegments, type Segment } from '../../src/storage/segment.ts'
 import { type Frame, HEADER_BYTES } from '../../src/storage/segment-format.ts'
+import { requiring } from '../support/requirements.ts'
 import { watchDurable } from './compliance.ts'
 import { type Child, testValue, withDirectory } from './processes.ts'
 
@@ -17,8 +17,7 @@ import { type Child, testValue, withDirectory } from './processes.ts'
  */
 const test = suite('what the disk has refused')
 
-const hasStrace = spawnSync('strace', ['-V']).error === undefined
-if (!hasStrace) console.log('skipped: there is no strace')
+const withStrace = requiring(test, 'strace')
 
 /** Its value has 6017 bytes, so no later write makes its sectors durable by accident. */
 const LAST = 17
@@ -102,30 +101,30 @@ function withoutMetaPage([before, after]: [Files, Files]): Files {
   return after
 }
 
-for (const kind of hasStrace ? JOURNAL_KINDS : []) {
-  test(`the last write is on the disk before anything is durable that comes after it: ${kind}`, () =>
+for (const kind of JOURNAL_KINDS) {
+  withStrace(`the last write is on the disk before anything is durable that comes after it: ${kind}`, () =>
     withDirectory(async (directory, start) => {
       const path = join(directory, 'journal')
       const files = await write(path, kind)
       await restartThenLosePower(path, kind === 'file' ? files[0] : withoutMetaPage(files), start)
       assert.is(await lastOf(path), LAST + 1)
-    }))
+    }),
+  )
 }
 
-if (hasStrace) {
-  test('what is left of an unfinished write does not look like damage behind the next one', () =>
-    withDirectory(async (directory, start) => {
-      const path = join(directory, 'journal')
-      const [, disk] = await write(path, 'file')
-      const [{ last }] = readSegments(path, false) as [Segment]
-      const { position, bytes } = last as Frame
-      const end = position + bytes
-      // A start has found a long one that was unfinished, and has made free space of it: the disk has refused that.
-      disk.get('1')?.fill(7, end + HEADER_BYTES, end + 50_000)
-      await restartThenLosePower(path, disk, start)
-      assert.is(await lastOf(path), LAST + 1)
-    }))
-}
+withStrace('what is left of an unfinished write does not look like damage behind the next one', () =>
+  withDirectory(async (directory, start) => {
+    const path = join(directory, 'journal')
+    const [, disk] = await write(path, 'file')
+    const [{ last }] = readSegments(path, false) as [Segment]
+    const { position, bytes } = last as Frame
+    const end = position + bytes
+    // A start has found a long one that was unfinished, and has made free space of it: the disk has refused that.
+    disk.get('1')?.fill(7, end + HEADER_BYTES, end + 50_000)
+    await restartThenLosePower(path, disk, start)
+    assert.is(await lastOf(path), LAST + 1)
+  }),
+)
 
 test('a start removes no file for a last write that the disk may lack', () =>
   withDirectory(async (path) => {
@@ -151,33 +150,31 @@ function refusing(call: string, path: string, error: string, when: string): stri
   return ['env', 'UV_THREADPOOL_SIZE=1', 'strace', '-f', '-o', '/dev/null', '-P', path, ...inject]
 }
 
-if (hasStrace) {
-  test('if the disk refuses the last write again, a start waits for space, and ends for any other reason', () =>
-    withDirectory(async (directory, start) => {
-      const path = join(directory, 'journal')
-      await write(path, 'file')
-      const broken = start(['groups', path, '1'], refusing('pwrite64', join(path, '1'), 'EIO', '1'))
-      assert.is.not(await broken.exited(), 0)
-      assert.match(broken.errors.join('\n'), /The journal cannot be written: EIO/)
-      assert.equal(broken.lines, [])
-      assert.is(await lastOf(path), LAST)
-      const full = start(['groups', path, '1'], refusing('pwrite64', join(path, '1'), 'ENOSPC', '1..3'))
-      assert.is(await full.exited(), 0, full.errors.join('\n'))
-      assert.is(await lastOf(path), LAST + 1)
-    }))
-}
+withStrace('if the disk refuses the last write again, a start waits for space, and ends for any other reason', () =>
+  withDirectory(async (directory, start) => {
+    const path = join(directory, 'journal')
+    await write(path, 'file')
+    const broken = start(['groups', path, '1'], refusing('pwrite64', join(path, '1'), 'EIO', '1'))
+    assert.is.not(await broken.exited(), 0)
+    assert.match(broken.errors.join('\n'), /The journal cannot be written: EIO/)
+    assert.equal(broken.lines, [])
+    assert.is(await lastOf(path), LAST)
+    const full = start(['groups', path, '1'], refusing('pwrite64', join(path, '1'), 'ENOSPC', '1..3'))
+    assert.is(await full.exited(), 0, full.errors.join('\n'))
+    assert.is(await lastOf(path), LAST + 1)
+  }),
+)
 
-if (hasStrace) {
-  test('a meta page that the disk has refused to LMDB does not look like damage at the next start', () =>
-    withDirectory(async (directory, start) => {
-      const path = join(directory, 'journal')
-      await write(path, 'lmdb')
-      // Of the thread that commits: a page and two meta pages. No other thread writes so often.
-      const broken = start(['groups', path, '3'], refusing('pwrite64', join(path, 'data.mdb'), 'EIO', '3'))
-      assert.is.not(await broken.exited(), 0)
-      assert.is(await lastOf(path), LAST + 1)
-    }))
-}
+withStrace('a meta page that the disk has refused to LMDB does not look like damage at the next start', () =>
+  withDirectory(async (directory, start) => {
+    const path = join(directory, 'journal')
+    await write(path, 'lmdb')
+    // Of the thread that commits: a page and two meta pages. No other thread writes so often.
+    const broken = start(['groups', path, '3'], refusing('pwrite64', join(path, 'data.mdb'), 'EIO', '3'))
+    assert.is.not(await broken.exited(), 0)
+    assert.is(await lastOf(path), LAST + 1)
+  }),
+)
 
 test('without a descriptor left, values are written and read, and what needs a new file waits for one', () =>
   withDirectory(async (directory, start) => {

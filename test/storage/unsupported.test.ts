@@ -1,8 +1,8 @@
-import { spawnSync } from 'node:child_process'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { JOURNAL_KINDS } from '../../src/storage/journal.ts'
+import { requiring } from '../support/requirements.ts'
 import { withDirectory } from './processes.ts'
 
 /** File systems on a network, and those of programs, do not know every call, or answer it with nonsense. */
@@ -20,11 +20,11 @@ const ANSWERS: readonly [what: string, call: string, answer: string][] = [
 /** For two checkpoints. */
 const LONGEST_MS = 60_000
 
-const hasStrace = spawnSync('strace', ['-V']).error === undefined
-if (!hasStrace) console.log('skipped: there is no strace')
-for (const [what, call, answer] of hasStrace ? ANSWERS : []) {
+const withStrace = requiring(test, 'strace')
+
+for (const [what, call, answer] of ANSWERS) {
   for (const kind of JOURNAL_KINDS) {
-    test(`a replica starts, writes and takes checkpoints though ${what}: ${kind}`, () =>
+    withStrace(`a replica starts, writes and takes checkpoints though ${what}: ${kind}`, () =>
       withDirectory(async (directory, start) => {
         // With -D the process that is started, and killed at the end, is the replica.
         const strace = [
@@ -43,7 +43,8 @@ for (const [what, call, answer] of hasStrace ? ANSWERS : []) {
         while (Number(replica.lines.at(-1) ?? 0) < 2) await replica.said(replica.lines.length + 1)
         clearTimeout(end)
         assert.equal(replica.errors, [])
-      }))
+      }),
+    )
   }
 }
 

@@ -1,7 +1,7 @@
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join, relative } from 'node:path'
 
-/** Milliseconds by file, of the last whole run on this machine. */
+/** Milliseconds by file, from the last runs of a whole tier on this machine. */
 const DURATIONS_FILE = 'build/test-durations.json'
 
 /**
@@ -32,6 +32,7 @@ const LONGEST = [
   'cli/cluster',
   'cli/signals',
   'cli/bench',
+  'smoke/',
 ]
 
 /** Longest first, so that no long file is alone at the end; files that never ran come before. */
@@ -39,7 +40,7 @@ export function byDuration(files: readonly string[]): string[] {
   const known = readDurations()
   const durationOf = (file: string) => known[file] ?? Number.POSITIVE_INFINITY
   const placeOf = (file: string) => {
-    const place = LONGEST.findIndex((name) => file.endsWith(`${name}.test.ts`))
+    const place = LONGEST.findIndex((name) => file.includes(name))
     return place < 0 ? LONGEST.length : place
   }
   return [...files].sort((a, b) => durationOf(b) - durationOf(a) || placeOf(a) - placeOf(b) || (a < b ? -1 : 1))
@@ -48,7 +49,7 @@ export function byDuration(files: readonly string[]): string[] {
 export function rememberDurations(outcomes: readonly { readonly file: string; readonly durationMs: number }[]): void {
   const durations = Object.fromEntries(outcomes.map(({ file, durationMs }) => [file, Math.round(durationMs)]))
   mkdirSync('build', { recursive: true })
-  writeFileSync(DURATIONS_FILE, `${JSON.stringify(durations, null, 2)}\n`)
+  writeFileSync(DURATIONS_FILE, `${JSON.stringify({ ...readDurations(), ...durations }, null, 2)}\n`)
 }
 
 function readDurations(): Partial<Record<string, number>> {

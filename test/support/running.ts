@@ -1,9 +1,11 @@
 import { readFileSync } from 'node:fs'
+import { isAvailable } from './requirements.ts'
 
-/** Whether the process runs. A zombie does not. */
+/** Whether the process runs. A zombie does not; without /proc it cannot be told from a running process. */
 export function isRunning(pid: number): boolean {
   try {
     process.kill(pid, 0)
+    if (!isAvailable('/proc')) return true
     const stat = readFileSync(`/proc/${pid}/stat`, 'latin1')
     return !stat.slice(stat.lastIndexOf(')') + 2).startsWith('Z')
   } catch (error) {

@@ -4,6 +4,7 @@ type Body = () => unknown
 
 export interface SideBySide {
   (name: string, body: Body): void
+  skip(name: string): void
   after(hook: Body): void
   run(): void
 }
@@ -36,5 +37,9 @@ export function sideBySide(title: string, lanes = 3): SideBySide {
     end.catch(() => {})
     test(name, () => end)
   }
-  return Object.assign(add, { after: (hook: Body) => test.after(async () => void (await hook())), run: test.run })
+  return Object.assign(add, {
+    skip: (name: string) => test.skip(name),
+    after: (hook: Body) => test.after(async () => void (await hook())),
+    run: test.run,
+  })
 }

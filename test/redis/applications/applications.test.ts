@@ -23,7 +23,8 @@ interface Run {
 const all = readdirSync(FOLDER).filter((file) => extname(file) in programs && !file.startsWith('usual.'))
 const missing = all.filter((file) => programs[extname(file)] === null)
 const present = all.filter((file) => !missing.includes(file))
-const files = [...some('applications of Redis', present, 4), ...missing]
+const chosen = some('applications of Redis', present, 4)
+const files = [...chosen, ...missing]
 const runs = new Map<string, Run>()
 /** Of each replica: how many clients worked with it before the first one was killed. */
 let atWork: readonly number[]
@@ -58,8 +59,8 @@ test.before(() =>
   }),
 )
 
-// Of a few it would say little.
-const ofAll = files.length === all.length ? test : test.skip
+// The distribution of a few clients would say little.
+const ofAll = chosen.length === all.length ? test : test.skip
 ofAll('nearly all work with the replica that is killed', () => {
   const [first = 0, ...others] = atWork
   assert.ok(first > 2 * others.reduce((sum, count) => sum + count), `${atWork}`)
