@@ -29,7 +29,7 @@ const PROGRESS = /^epaxos: \w+: (waits for .*|.* MiB, \d+ %)\n/gm
 /** What a replica logs: a reader has a terminal, in which it is text. */
 const LOGGED = /^\{"level":.*\}\n/gm
 
-/** Blocks that are not run here; `first-change.test.ts` applies a diff. */
+/** Blocks that are not run here; `first-change.slow.test.ts` applies a diff. */
 const PASSIVE = ['', 'text', 'json', 'dockerfile', 'diff']
 
 /**

@@ -1,7 +1,7 @@
 /**
- * Runs in namespaces of its own (see names.test.ts), where the only name server takes questions and says nothing. Three
- * replicas have each other's names in /etc/hosts; one is killed and its name goes; later another one is killed and
- * started again. Prints how long it takes in ms until the two answer clients.
+ * Runs in namespaces of its own (see names.slow.test.ts), where the only name server takes questions and says nothing.
+ * Three replicas have each other's names in /etc/hosts; one is killed and its name goes; later another one is killed
+ * and started again. Prints how long it takes in ms until the two answer clients.
  */
 import { execFileSync } from 'node:child_process'
 import { createSocket } from 'node:dgram'

@@ -138,7 +138,7 @@ export const DURABILITY: readonly Mutant[] = [
         to: 'if (frame === null) {',
       },
     ],
-    hunter: { by: 'test', file: 'storage/power-loss.test.ts' },
+    hunter: { by: 'test', file: 'storage/power-loss.slow.test.ts' },
   },
   {
     name: 'what is left of an unfinished write stays behind the next one',
@@ -149,14 +149,14 @@ export const DURABILITY: readonly Mutant[] = [
         to: 'this.#fill(this.#end, this.#end)',
       },
     ],
-    hunter: { by: 'test', file: 'storage/power-loss.test.ts' },
+    hunter: { by: 'test', file: 'storage/power-loss.slow.test.ts' },
   },
   {
     name: 'a journal cuts off values that were not written yet',
     patches: [
       { file: 'storage/file-journal.ts', from: 'cut: Math.min(this.#cutBefore, upTo + 1)', to: 'cut: this.#cutBefore' },
     ],
-    hunter: { by: 'test', file: 'storage/power-loss.test.ts' },
+    hunter: { by: 'test', file: 'storage/power-loss.slow.test.ts' },
   },
   {
     name: 'a write into the journal files ends before the disk has it',
@@ -172,7 +172,7 @@ export const DURABILITY: readonly Mutant[] = [
         to: '',
       },
     ],
-    hunter: { by: 'test', file: 'storage/refused.test.ts' },
+    hunter: { by: 'test', file: 'storage/refused.slow.test.ts' },
   },
   {
     name: 'the number of a meta page of LMDB is believed',
@@ -183,6 +183,6 @@ export const DURABILITY: readonly Mutant[] = [
         to: 'transactionOf(readPage(Number(page))) >= 0n)',
       },
     ],
-    hunter: { by: 'test', file: 'storage/meta-pages.test.ts' },
+    hunter: { by: 'test', file: 'storage/meta-pages.slow.test.ts' },
   },
 ]

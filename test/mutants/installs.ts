@@ -2,7 +2,7 @@ import type { Mutant } from './mutant.ts'
 
 const INSTALL = 'protocol/image.ts'
 const bySimulator = { by: 'simulator', variant: 'absences' } as const
-const byTest = { by: 'test', file: 'protocol/install.test.ts' } as const
+const byTest = { by: 'test', file: 'protocol/install.slow.test.ts' } as const
 const byRelay = { by: 'simulator', variant: 'relay' } as const
 
 /** Defects of taking over what has executed at a peer (protocol.md §10, "Install, never merge"). */

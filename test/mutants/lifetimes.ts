@@ -1,7 +1,7 @@
 import type { Mutant } from './mutant.ts'
 
-const EXPIRIES = { by: 'test', file: 'node/expiries.test.ts' } as const
-const LOCKS = { by: 'test', file: 'node/locks.test.ts' } as const
+const EXPIRIES = { by: 'test', file: 'node/expiries.slow.test.ts' } as const
+const LOCKS = { by: 'test', file: 'node/locks.slow.test.ts' } as const
 
 /** Who knows the time goes on with its own clock, however long others are away. */
 const BY_ITSELF = {
@@ -103,7 +103,7 @@ export const LIFETIMES: readonly Mutant[] = [
   {
     name: 'the time is known although it may be another one at another member',
     patches: [BY_ITSELF],
-    hunter: { by: 'test', file: 'node/clocks-apart.test.ts' },
+    hunter: { by: 'test', file: 'node/clocks-apart.slow.test.ts' },
   },
   {
     name: 'locks by clocks that ran apart while a member was away',
@@ -130,7 +130,7 @@ export const LIFETIMES: readonly Mutant[] = [
         to: '      return get.call(signal)\n',
       },
     ],
-    hunter: { by: 'test', file: 'client/locks.test.ts' },
+    hunter: { by: 'test', file: 'client/locks.slow.test.ts' },
   },
   {
     name: 'whoever comes last may take a lock before those who wait',
@@ -141,6 +141,6 @@ export const LIFETIMES: readonly Mutant[] = [
         to: 'if: [keys.holder].map(',
       },
     ],
-    hunter: { by: 'test', file: 'client/locks.test.ts' },
+    hunter: { by: 'test', file: 'client/locks.slow.test.ts' },
   },
 ]

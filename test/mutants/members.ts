@@ -3,7 +3,7 @@ import type { Mutant } from './mutant.ts'
 const INCARNATIONS = 'node/identity/incarnations.ts'
 const NEWCOMER = 'node/identity/newcomer.ts'
 
-const EMPTIED = { by: 'test', file: 'epochs/emptied.test.ts' } as const
+const EMPTIED = { by: 'test', file: 'epochs/emptied.slow.test.ts' } as const
 
 /** Defects of knowing who the members are (protocol.md §9). */
 export const MEMBERS: readonly Mutant[] = [

@@ -27,7 +27,7 @@ export const SCRIPTS: readonly Mutant[] = [
         to: 'hashesIn(footprint).some(',
       },
     ],
-    hunter: { by: 'test', file: 'redis/script-runner.test.ts' },
+    hunter: { by: 'test', file: 'redis/script-runner.slow.test.ts' },
   },
   {
     name: 'a script that is cut off keeps what it did',
@@ -64,6 +64,6 @@ export const SCRIPTS: readonly Mutant[] = [
   {
     name: 'a lifetime in a script is checked by the clock of the replica',
     patches: [{ file: 'redis/commands/lifetimes.ts', from: 'BigInt(call.nowMs)', to: 'BigInt(Date.now())' }],
-    hunter: { by: 'test', file: 'redis/script-runner.test.ts' },
+    hunter: { by: 'test', file: 'redis/script-runner.slow.test.ts' },
   },
 ]

@@ -1,7 +1,7 @@
 import type { Mutant } from './mutant.ts'
 
 const WATCHES = 'node/clients/watches.ts'
-const hunter = { by: 'test', file: 'node/watches.test.ts' } as const
+const hunter = { by: 'test', file: 'node/watches.slow.test.ts' } as const
 
 /** Defects after which a client that watches keys misses a change, or sees a key go back (protocol.md §7). */
 export const WATCHING: readonly Mutant[] = [

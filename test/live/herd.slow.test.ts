@@ -11,7 +11,7 @@ const test = suite('live cluster, keys that end together')
 
 /**
  * `EPAXOS_HERD=200000` sets so many. It measures times, so nothing else may run on the machine. Without real time,
- * `test/node/expiries.test.ts` does the same.
+ * `test/node/expiries.slow.test.ts` does the same.
  */
 const KEYS = Number(process.env.EPAXOS_HERD ?? 0)
 if (KEYS === 0) console.log('skipped: EPAXOS_HERD does not say how many keys end together')
