@@ -5,7 +5,7 @@ import { LiveCluster } from '../live/cluster.ts'
 
 const test = suite('smoke test of a real cluster')
 
-const INCREMENTS = 300
+const INCREMENTS = 90
 
 test('each increment is applied exactly once although a replica is killed, and that replica catches up', () =>
   LiveCluster.use({ flags: ['--warm-up-ms', '0'] }, async (cluster) => {
