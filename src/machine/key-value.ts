@@ -5,6 +5,7 @@ import type { ChangeListener, MachineDeadlines, MachineImage, Restoring, StateMa
 import type { ResultBuffer } from '../execution/result-buffer.ts'
 import { collectionCommand, hasName } from './collection-command.ts'
 import { progressOf, sizeOf, type TypeName, typeAt } from './collections/collection.ts'
+import { undeliveredOf } from './collections/consumer-group.ts'
 import { Pages, TIMER_BYTES } from './collections/pages.ts'
 import { Code, ITEM_HEADER_BYTES, isList, isOfUsers } from './commands.ts'
 import { KeyQueries } from './key-queries.ts'
@@ -104,6 +105,11 @@ export class KeyValueStore implements StateMachine {
   /** What changes when the stream of a key gets entries, or loses a group; empty if the key has no stream. */
   progressOf(key: Uint8Array): string {
     return progressOf(this.#table, key)
+  }
+
+  /** How many entries of a stream are not yet delivered to a consumer group; null if either does not exist. */
+  undeliveredOf(key: Uint8Array, group: Uint8Array): number | null {
+    return undeliveredOf(this.#table, key, group)
   }
 
   /** How many elements the collection of a key has; 0 if the key has none of this type. */

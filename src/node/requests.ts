@@ -191,7 +191,10 @@ export interface Requests {
   readonly users: Users | null
 
   /** Says whether keys change in the state of this replica; null if its machine is no key-value store. */
-  readonly keys: Pick<KeyValueStore, 'has' | 'progressOf' | 'sizeOf' | 'texts' | 'typeOf' | 'watch' | 'unwatch'> | null
+  readonly keys: Pick<
+    KeyValueStore,
+    'has' | 'progressOf' | 'sizeOf' | 'texts' | 'typeOf' | 'undeliveredOf' | 'watch' | 'unwatch'
+  > | null
 
   /**
    * Submits a group of commands (groups.ts); its bytes are copied. `respond` is called exactly once: at once if the

@@ -1,4 +1,4 @@
-import { latin1 } from '../execution/bytes.ts'
+import { fromLatin1, latin1 } from '../execution/bytes.ts'
 import { encodeGroup } from '../execution/groups.ts'
 import type { KeyWatch } from '../machine/key-watches.ts'
 import { sizesCommand } from '../machine/queries.ts'
@@ -16,9 +16,11 @@ export interface Waiter {
   /** Each once. */
   readonly keys: readonly Uint8Array[]
   readonly type: Awaited
+  /** The consumer group of an `XREADGROUP`, with one character per byte. */
+  readonly group?: string | undefined
   /** Its command is on its way. */
   isAsking: boolean
-  /** How far its streams were when it asked last. */
+  /** How far the streams of an `XREAD` were when it asked last. */
   seen: string
   /** Called once after each {@link Waiters.wait}. */
   woken: (why: Woken) => void
@@ -28,10 +30,16 @@ export interface Waiter {
 interface Queue {
   readonly key: Uint8Array
   readonly watch: KeyWatch
-  /** For elements. */
-  readonly takers: Set<Waiter>
-  /** For entries of a stream. */
-  readonly readers: Set<Waiter>
+  /** The waiters by {@link lineOf}. No line is empty. */
+  readonly lines: Map<string, Set<Waiter>>
+}
+
+/** The line of `XREAD` clients: each of them gets every entry. */
+const READERS = 'stream'
+
+/** Names the line of a waiter. Except among {@link READERS}, each element or entry goes to one waiter of a line. */
+function lineOf({ type, group }: Waiter): string {
+  return group === undefined ? type : `group ${group}`
 }
 
 /**
@@ -42,8 +50,8 @@ const CONFIRM_MS = 100
 
 /**
  * Clients that wait for elements. Each waits at its replica, which hears of all changes: when there is something, as
- * many ask for it as there are elements, the first one first. Between replicas the log decides who gets it; whoever
- * gets nothing waits on, at its old place.
+ * many ask for it as there are elements (or undelivered entries, for a consumer group), the first one first. Between
+ * replicas the log decides who gets it; whoever gets nothing waits on, at its old place.
  */
 export class Waiters {
   readonly #replica: Requests
@@ -62,15 +70,17 @@ export class Waiters {
 
   /** How many wait now. */
   get count(): number {
-    const all = new Set([...this.#queues.values()].flatMap(({ takers, readers }) => [...takers, ...readers]))
+    const lines = [...this.#queues.values()].flatMap((queue) => [...queue.lines.values()])
+    const all = new Set(lines.flatMap((line) => [...line]))
     return [...all].filter(({ isAsking }) => !isAsking).length
   }
 
   /** From now on it has its place. It may ask, or {@link wait}. */
   enter(waiter: Waiter): void {
+    const name = lineOf(waiter)
     for (const key of waiter.keys) {
-      const queue = this.#queues.get(latin1(key)) ?? this.#open(key)
-      queue[waiter.type === 'stream' ? 'readers' : 'takers'].add(waiter)
+      const { lines } = this.#queues.get(latin1(key)) ?? this.#open(key)
+      lines.set(name, (lines.get(name) ?? new Set<Waiter>()).add(waiter))
     }
     waiter.seen = this.#progressOf(waiter)
     waiter.isAsking = true
@@ -80,7 +90,8 @@ export class Waiters {
   wait(waiter: Waiter): void {
     waiter.isAsking = false
     // Something may have come since it has asked.
-    if (waiter.type !== 'stream') for (const queue of this.#queuesOf(waiter)) this.#serveTakers(queue)
+    const name = lineOf(waiter)
+    if (name !== READERS) for (const queue of this.#queuesOf(waiter)) this.#serve(queue, name)
     else if (this.#hasSomething(waiter)) this.#ask(waiter)
   }
 
@@ -88,15 +99,16 @@ export class Waiters {
   leave(waiter: Waiter): void {
     this.#ending.delete(waiter)
     const queues = this.#queuesOf(waiter)
-    for (const { key, watch, takers, readers } of queues) {
-      takers.delete(waiter)
-      readers.delete(waiter)
-      if (takers.size + readers.size > 0) continue
+    const name = lineOf(waiter)
+    for (const { key, watch, lines } of queues) {
+      const line = lines.get(name)
+      if (line?.delete(waiter) && line.size === 0) lines.delete(name)
+      if (lines.size > 0) continue
       this.#replica.keys?.unwatch(watch)
       this.#queues.delete(latin1(key))
     }
     // What it did not take is for the next one.
-    for (const queue of queues) this.#serveTakers(queue)
+    if (name !== READERS) for (const queue of queues) this.#serve(queue, name)
   }
 
   /** Its time is over: it hears `timeout` if there is certainly nothing. All that end together ask once. */
@@ -133,7 +145,7 @@ export class Waiters {
       this.#changed.add(queue)
     }
     const watch = this.#replica.keys?.watch([{ key, unchanged: new Uint8Array(0) }], told) as KeyWatch
-    const queue: Queue = { key, watch, takers: new Set(), readers: new Set() }
+    const queue: Queue = { key, watch, lines: new Map() }
     this.#queues.set(latin1(key), queue)
     return queue
   }
@@ -142,22 +154,29 @@ export class Waiters {
     const queues = [...this.#changed]
     this.#changed.clear()
     for (const queue of queues) {
-      this.#serveTakers(queue)
-      for (const reader of queue.readers) if (!reader.isAsking && this.#hasSomething(reader)) this.#ask(reader)
+      for (const [name, line] of queue.lines) {
+        if (name !== READERS) this.#serve(queue, name)
+        else for (const reader of line) if (!reader.isAsking && this.#hasSomething(reader)) this.#ask(reader)
+      }
     }
   }
 
-  /** As many are woken as there are elements; whoever is on its way counts. Those behind them are not looked at. */
-  #serveTakers({ key, takers }: Queue): void {
-    const { keys } = this.#replica
-    const type = keys?.typeOf(key)
-    if (type !== 'list' && type !== 'zset') return
-    let left = keys?.sizeOf(key, type) ?? 0
-    for (const taker of takers) {
-      if (taker.type !== type) continue
+  /** Wakes as many of a line as there are elements; whoever is on its way counts. The others are not looked at. */
+  #serve({ key, lines }: Queue, name: string): void {
+    let left: number | undefined
+    for (const waiter of lines.get(name) ?? []) {
+      left ??= this.#available(key, waiter)
       if (left-- === 0) break
-      if (!taker.isAsking) this.#ask(taker)
+      if (!waiter.isAsking) this.#ask(waiter)
     }
+  }
+
+  /** How many waiters of this one's line would get a reply from the key. Without their group, all get an error. */
+  #available(key: Uint8Array, { type, group }: Waiter): number {
+    const { keys } = this.#replica
+    if (keys === null) return 0
+    if (group === undefined) return keys.sizeOf(key, type)
+    return keys.undeliveredOf(key, fromLatin1(group)) ?? Number.POSITIVE_INFINITY
   }
 
   #ask(waiter: Waiter): void {
@@ -167,12 +186,11 @@ export class Waiters {
   }
 
   #hasSomething(waiter: Waiter): boolean {
-    const { keys, type, seen } = waiter
-    if (type === 'stream') return this.#progressOf(waiter) !== seen
-    return keys.some((key) => (this.#replica.keys?.sizeOf(key, type) ?? 0) > 0)
+    if (lineOf(waiter) === READERS) return this.#progressOf(waiter) !== waiter.seen
+    return waiter.keys.some((key) => this.#available(key, waiter) > 0)
   }
 
-  #progressOf({ keys, type }: Waiter): string {
-    return type === 'stream' ? keys.map((key) => this.#replica.keys?.progressOf(key)).join() : ''
+  #progressOf(waiter: Waiter): string {
+    return lineOf(waiter) === READERS ? waiter.keys.map((key) => this.#replica.keys?.progressOf(key)).join() : ''
   }
 }

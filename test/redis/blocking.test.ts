@@ -44,6 +44,16 @@ async function waits(id: number, command: string): Promise<Client> {
   return client
 }
 
+/** Replica 1 refuses the next request that is submitted to its log. */
+function refuseNextWrite(): void {
+  const replica = replicas.replica(1)
+  const { submit } = replica
+  replica.submit = (_, respond) => {
+    replica.submit = submit
+    respond({ outcome: 'refused', code: 'busy', message: 'too much' })
+  }
+}
+
 test('a push at one replica reaches those who wait at another one, the first one first', async () => {
   const first = await waits(1, 'blpop jobs 0')
   const second = await waits(1, 'brpop others jobs 0')
@@ -131,6 +141,84 @@ test('streams tell all who wait, and a group each entry once', async () => {
   assert.equal(new Set(read.flat().map((reply) => /5-\d/.exec(reply)?.[0])), new Set(['5-2', '5-3']))
 })
 
+/** Counts the requests that replica 1 submits to the log while `body` runs. */
+async function submittedDuring(body: () => Promise<void>): Promise<number> {
+  const replica = replicas.replica(1)
+  const { submit } = replica
+  let count = 0
+  replica.submit = (group, respond) => {
+    count++
+    submit.call(replica, group, respond)
+  }
+  try {
+    await body()
+  } finally {
+    replica.submit = submit
+  }
+  return count
+}
+
+/** Blocks consumers of one group at replica 1, in the order in which they are returned. */
+async function consumers(count: number, key: string, group: string): Promise<Client[]> {
+  const blocked: Client[] = []
+  for (let i = 0; i < count; i++) {
+    blocked.push(await waits(1, `xreadgroup group ${group} consumer${i} count 1 block 0 streams ${key} >`))
+  }
+  return blocked
+}
+
+test('an XADD wakes only as many consumers of each group as there are entries, the oldest first', async () => {
+  const other = clientOf(0)
+  for (const group of ['many', 'few']) await other.ask(`xgroup create tasks ${group} $ mkstream`)
+  const [many, few] = [await consumers(20, 'tasks', 'many'), await consumers(2, 'tasks', 'few')]
+  const receives = async (client: Client | undefined, id: string) => {
+    assert.match(String(await client?.replies(1)), id)
+  }
+  const forOne = await submittedDuring(async () => {
+    await other.ask('xadd tasks 1-1 a b')
+    for (const client of [many[0], few[0]]) await receives(client, '1-1')
+  })
+  assert.is(forOne, 2)
+  const forThree = await submittedDuring(async () => {
+    await other.ask(`eval "for i = 2, 4 do redis.call('xadd', KEYS[1], '1-' .. i, 'a', 'b') end" 1 tasks`)
+    for (const at of [1, 2, 3]) await receives(many[at], `1-${at + 1}`)
+    await receives(few[1], '1-2')
+  })
+  assert.is(forThree, 4)
+})
+
+test('all consumers of a group are woken when the group or its stream is deleted', async () => {
+  const other = clientOf(0)
+  for (const line of ['xgroup destroy doomed group', 'del doomed']) {
+    await other.ask('xgroup create doomed group $ mkstream')
+    const blocked = await consumers(3, 'doomed', 'group')
+    await other.ask(line)
+    for (const client of blocked) assert.match(String(await client.replies(1)), /^-(NOGROUP|UNBLOCKED)/)
+  }
+})
+
+test('if the woken consumer of a group is refused, the next one gets the entry', async () => {
+  const other = clientOf(0)
+  await other.ask('xgroup create passed group $ mkstream')
+  const [first, second] = (await consumers(2, 'passed', 'group')) as [Client, Client]
+  refuseNextWrite()
+  await other.ask('xadd passed 1-1 a b')
+  assert.match(String(await first.replies(1)), /^-TRYAGAIN/)
+  assert.match(String(await second.replies(1)), '1-1')
+})
+
+test('a consumer that does not read its earlier replies holds up no other consumer of its group', async () => {
+  const [slow, other] = [clientOf(1), clientOf(1)]
+  await other.ask('setrange bulky 999999 v')
+  await other.ask('xgroup create shared group $ mkstream')
+  slow.pause()
+  slow.write(`${'get bulky\r\n'.repeat(30)}xreadgroup group group slow block 0 streams shared >\r\n`)
+  await other.untilReply('client list', /cmd=xreadgroup/)
+  const [waiting] = await consumers(1, 'shared', 'group')
+  await other.ask('xadd shared 1-1 a b')
+  assert.match(String(await waiting?.replies(1)), '1-1')
+})
+
 test('a wait goes on when a key has something else, and says it where Redis does', async () => {
   const other = clientOf(0)
   assert.is(await other.ask('set text value'), '+OK')
@@ -144,12 +232,7 @@ test('a wait that was refused takes no place from those who wait later', async (
   const [refused, other] = [clientOf(1), clientOf(0)]
   assert.is(await other.ask('rpush refused a'), ':1')
   assert.is(await refused.ask('llen refused'), ':1')
-  const replica = replicas.replica(1)
-  const { submit } = replica
-  replica.submit = (_, respond) => {
-    replica.submit = submit
-    respond({ outcome: 'refused', code: 'busy', message: 'too much' })
-  }
+  refuseNextWrite()
   assert.match(await refused.ask('blpop refused 0'), /^-TRYAGAIN/)
   assert.is(await other.ask('lpop refused'), '$1 a')
   const later = await waits(1, 'blpop refused 20')

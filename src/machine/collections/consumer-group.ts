@@ -1,7 +1,11 @@
 import { latin1, readU32, readU64, writeU32, writeU64 } from '../../execution/bytes.ts'
+import type { Table } from '../table.ts'
+import { Collection, typeAt } from './collection.ts'
 import { type Entry, entryOf } from './entries.ts'
+import type { Pages } from './pages.ts'
+import { scratch } from './spans.ts'
 import { Stream } from './stream.ts'
-import { compareIds, ID_BYTES, type Id, LAST_ID } from './stream-ids.ts'
+import { compareIds, FIRST_ID, ID_BYTES, type Id, LAST_ID } from './stream-ids.ts'
 import type { Tree } from './tree.ts'
 import { Refused, type Work } from './work.ts'
 
@@ -225,6 +229,21 @@ export function findGroup(
   const stream = new Stream(found)
   const value = found.tree(1).get(name as Uint8Array)
   return { stream, group: value === null ? null : Group.of(stream, { key: name as Uint8Array, value }) }
+}
+
+/**
+ * How many entries of the stream of a key are not yet delivered to a group; null if there is no such stream or group.
+ * Call it between commands.
+ */
+export function undeliveredOf(table: Table, key: Uint8Array, name: Uint8Array): number | null {
+  if (typeAt(table, key) !== 'stream') return null
+  scratch.clear()
+  // Only a write asks for the name of new pages.
+  const found = Collection.of(table, table.annex as Pages, key, () => NOTHING, table.find(key, 0, key.length))
+  const value = found.tree(1).get(name)
+  if (value === null) return null
+  const stream = new Stream(found)
+  return found.count - stream.placesOf(FIRST_ID, Group.of(stream, { key: name, value }).last)[1]
 }
 
 /** The group that the first argument names. */

@@ -109,7 +109,7 @@ function blocking(command: Command, call: Call, { type, timeoutAt, isOfFirst = f
 }
 
 /** `XREAD` and `XREADGROUP`, which wait with the option `BLOCK`. */
-function blockingRead(command: Command, call: Call): Plan {
+function blockingRead(command: Command, call: Call): Plan | null {
   const places = keysAt(command, call)
   const at = optionAt(call, 'BLOCK')
   const attempt = planOf(command, call)
@@ -117,8 +117,14 @@ function blockingRead(command: Command, call: Call): Plan {
   const timeoutMs = call.number(at + 1, -Infinity, Infinity, 'ERR timeout is not an integer or out of range')
   if (timeoutMs < 0) throw new Refusal('ERR timeout is negative')
   const keys = places.map((place) => call.key(place))
+  if (command.name === 'xreadgroup') {
+    // A consumer must not hold a place in the line of its group before its command can be sent.
+    if (!call.isFirst) return null
+    const group = call.args[optionAt(call, 'GROUP') + 1] as Buffer
+    return new Wait(call, attempt, keys, 'stream', timeoutMs, latin1(group)).plan
+  }
   const wait = (plan: Plan) => new Wait(call, plan, keys, 'stream', timeoutMs).plan
-  const isOpen = (place: number) => command.name === 'xread' && call.word(place + places.length) === '$'
+  const isOpen = (place: number) => call.word(place + places.length) === '$'
   if (!places.some(isOpen)) return wait(attempt)
   // From what is the last entry now.
   const last = collectionCommand('xlast', keys, [], 2)
@@ -143,6 +149,7 @@ function timeoutOf(call: Call, at: number): number {
 class Wait implements Waiter {
   readonly keys: readonly Uint8Array[]
   readonly type: Awaited
+  readonly group: string | undefined
   isAsking = false
   seen = ''
   readonly #call: Call
@@ -153,12 +160,20 @@ class Wait implements Waiter {
   #why: Woken = 'ask'
   #done: (() => void) | null = null
 
-  constructor(call: Call, attempt: Plan, keys: readonly Uint8Array[], type: Awaited, timeoutMs: number) {
+  constructor(
+    call: Call,
+    attempt: Plan,
+    keys: readonly Uint8Array[],
+    type: Awaited,
+    timeoutMs: number,
+    group?: string,
+  ) {
     checkKeys(attempt, call.session)
     this.#call = call
     this.#attempt = attempt
     this.keys = keys.length === 1 ? keys : [...new Map(keys.map((key) => [latin1(key), key])).values()]
     this.type = type
+    this.group = group
     if (timeoutMs > 0) this.#timer = call.port.runtime.after(Math.min(timeoutMs, MOST_MS), () => this.#end())
   }
 
