@@ -44,7 +44,10 @@ export interface LeaseStore {
 /** The replicas may end a lifetime so much early, because their clocks differ. */
 const EARLY_MS = 200
 
-/** Clocks may run apart by this part of the time. */
+/**
+ * The lease assumes that the clock of this client is slower than the agreed time by at most this fraction. A clock that
+ * is slewed faster than that breaks the assumption, and the client cannot detect it (docs/consistency.md, Locks).
+ */
 const DRIFT = 0.001
 
 /** The keys of a lock, or of a leadership. Their last part says what they are, so no two names share a key. */

@@ -363,7 +363,7 @@ const CLIENT_KINDS: ReadonlySet<GroupKind> = new Set([GroupKind.commands, GroupK
  * §8).
  *
  * @param group the bytes of exactly one group
- * @param now see `StateMachine.stamp`
+ * @param now see `StateMachine.stamp`; null if the group was stamped before, and keeps that time
  * @throws EpaxosError with code `malformed`, `too_large`, or what the machine's `footprint` throws; `keys` is then
  *   unchanged
  */
@@ -371,7 +371,7 @@ export function prepareGroup(
   group: Uint8Array,
   machine: StateMachine,
   keys: FootprintBuilder,
-  now: () => number | null = () => null,
+  now: (() => number | null) | null = () => null,
 ): PreparedGroup {
   const reader = prepareReader
   const mark = keys.mark()
@@ -394,14 +394,14 @@ function prepareCommands(
   reader: GroupReader,
   machine: StateMachine,
   keys: FootprintBuilder,
-  now: () => number | null,
+  now: (() => number | null) | null,
 ): readonly [updates: number, changes: number] {
   let [updates, changes] = [0, 0]
   while (reader.next()) {
     const { commandStart, commandEnd } = reader
     const { writes, unchanging } = keys
     machine.footprint(group, commandStart, commandEnd, keys)
-    machine.stamp?.(group, commandStart, commandEnd, now)
+    if (now !== null) machine.stamp?.(group, commandStart, commandEnd, now)
     const onlyReads = keys.writes === writes
     if (!onlyReads) updates++
     if (keys.writes - writes > keys.unchanging - unchanging) changes++

@@ -83,7 +83,7 @@ export const LIFETIMES: readonly Mutant[] = [
     patches: [
       {
         file: 'node/clients/agreed-time.ts',
-        from: '    return this.#isKnown ? Math.floor(nowMs + (this.#aheadMs as number)) : null\n',
+        from: '    return this.#reason === null ? Math.floor(nowMs + (this.#aheadMs as number)) : null\n',
         to: '    return Math.floor(this.#options.clock.wall())\n',
       },
     ],

@@ -12,19 +12,22 @@ interface Machine {
   off: number
   ahead: number
   silent: boolean
+  /** Both of its clocks gain this fraction of the time that passes. */
+  slew: number
   readonly time: AgreedTime
 }
 
 /** Members that hear each other every 100 ms. Each has a wall clock and a monotonic one, which may jump. */
 class Members {
   nowMs = 0
+  roundTripMs = 2
   readonly warnings: string[] = []
   readonly all: readonly Machine[]
 
   constructor(offs: readonly number[]) {
     const logger = { ...SILENT, warn: (about: { reason?: string }) => this.warnings.push(about.reason ?? '') }
     this.all = offs.map((off, row) => {
-      const machine = { off, ahead: row * 777, silent: false }
+      const machine = { off, ahead: row * 777, silent: false, slew: 0 }
       const clock = { now: () => this.nowMs + machine.ahead, wall: () => BEGIN_MS + this.nowMs + machine.off }
       return Object.assign(machine, { time: new AgreedTime({ clock, logger, members: offs.length }) })
     })
@@ -36,8 +39,12 @@ class Members {
         for (const [peer, from] of this.all.entries()) {
           if (peer === row || from.silent || to.silent) continue
           const [wallMs, ownMs] = [BEGIN_MS + this.nowMs + from.off, this.nowMs + from.ahead]
-          to.time.heard(peer, wallMs, ownMs, 2)
+          to.time.heard(peer, wallMs, ownMs, this.roundTripMs)
         }
+      }
+      for (const machine of this.all) {
+        machine.off += machine.slew * every
+        machine.ahead += machine.slew * every
       }
     }
   }
@@ -159,6 +166,55 @@ test('is known for a day without a member, while the clocks of the others do not
     assert.is(a !== null && b !== null, minute < 60, `after ${minute + 1} minutes`)
   }
   assert.ok(members.warnings.includes('the clocks of the members that are heard differ'))
+})
+
+test('stays within 140 ms, or becomes unknown, while one member is down and the clock of another is slewed', () => {
+  for (const slew of [0.002, 0.01, 0.05, -0.05, 0.1, -0.1]) {
+    for (const [roundTripMs, slewsBeforeMs] of [
+      [2, 0],
+      [300, 0],
+      [2, 5000],
+    ] as const) {
+      const members = new Members([0, 0, 0])
+      members.roundTripMs = roundTripMs
+      members.run(1000)
+      const [, slewed, down] = members.all as [Machine, Machine, Machine]
+      slewed.slew = slew
+      members.run(slewsBeforeMs)
+      down.silent = true
+      for (const endMs = members.nowMs + 400 / Math.abs(slew); members.nowMs < endMs; ) {
+        members.run(200, 200)
+        const wrong = members.wrongBy.filter((ms) => ms !== null)
+        const spreadMs = Math.max(0, ...wrong) - Math.min(0, ...wrong)
+        assert.ok(spreadMs <= 140, `${members.wrongBy} at a slew of ${slew}, round trip ${roundTripMs} ms`)
+      }
+      assert.equal(members.wrongBy, [null, null, null])
+    }
+  }
+})
+
+test('stays known and right at all members while the slewed clock is outvoted', () => {
+  const members = new Members([0, 0, 0])
+  members.run(1000)
+  ;(members.all[1] as Machine).slew = 0.1
+  for (let i = 0; i < 300; i++) {
+    members.run(200, 200)
+    for (const wrong of members.wrongBy) assert.ok(wrong !== null && Math.abs(wrong) <= 21, `${members.wrongBy}`)
+  }
+})
+
+test('is not known at a member whose clock was slewed while its process was paused', () => {
+  const members = new Members([0, 0, 0])
+  members.run(1000)
+  const [, paused, down] = members.all as [Machine, Machine, Machine]
+  down.silent = true
+  paused.silent = true
+  paused.slew = 0.05
+  members.run(10_000)
+  paused.time.abandon()
+  paused.silent = false
+  members.run(200)
+  assert.is(paused.time.now(), null)
 })
 
 test('is not known for a while when a monotonic clock jumps, and no deadline passes more than 200 ms early', () => {

@@ -146,7 +146,6 @@ test('is never 200 ms apart while two know it', () => {
     hour.run()
     assert.ok(hour.mostApartMs < APART_MS, `seed ${seed}: ${hour.mostApartMs} ms apart`)
     asked += hour.asked
-    console.log('XX', hour.known / hour.asked)
     known += hour.known
   }
   assert.ok(known > 0.4 * asked, `seed ${first}: known ${known} times of ${asked}`)

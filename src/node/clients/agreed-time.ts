@@ -1,6 +1,5 @@
 import type { Clock } from '../clock.ts'
 import type { Logger } from '../logger.ts'
-import type { TurnPart } from '../turn-part.ts'
 
 /** Clocks that differ by more do not agree; and a time that jumps by more is not believed. */
 export const TOLERANCE_MS = 200
@@ -11,8 +10,14 @@ export const TOLERANCE_MS = 200
  */
 const MOST_WRONG_MS = 80
 
-/** Two clocks run apart by this part of the time at most: NTP makes each up to 500 ppm faster or slower. */
+/**
+ * Clocks that are not being corrected drift apart by at most this fraction of the time: 500 ppm each. Whatever they
+ * move beyond that is measured (see {@link Baseline}): chrony slews a clock by up to 8.3 %.
+ */
 const DRIFT = 0.001
+
+/** The fastest slew that the error bounds allow for, as a fraction of the time. */
+const MAX_SLEW = 0.1
 
 /** What was measured longer ago does not count. */
 const FRESH_MS = 1000
@@ -27,7 +32,7 @@ const SETTLE_MS = 1500
 const ENOUGH_TRIPS = 3
 const SHORT_TRIP_MS = 20
 
-/** A busy replica reads its clock so much too late, beside the time that a heartbeat takes. */
+/** A clock offset that has moved by less than this may be a measurement error: a busy replica reads its clock late. */
 const NOISE_MS = 20
 
 /** Between two measurements while nothing is heard. */
@@ -51,6 +56,30 @@ interface Heard {
   shortestMs: number
 }
 
+/**
+ * The offset of a wall clock from the monotonic clock here, as far as its movement has been accounted for. Comparing
+ * each measurement with the previous one would take a steady slew for noise, however far it gets.
+ */
+class Baseline {
+  #offsetMs: number | null = null
+  #atMs = 0
+
+  /**
+   * Takes a measurement. Returns by how many ms the offset has moved beyond {@link DRIFT}, once that is more than
+   * noise, and otherwise 0. Returns infinity for the first measurement: nothing is known about the time before it.
+   */
+  moved(offsetMs: number, nowMs: number): number {
+    const differenceMs = this.#offsetMs === null ? Number.POSITIVE_INFINITY : offsetMs - this.#offsetMs
+    // The allowance of a long silence would hide a recent slew.
+    const driftMs = DRIFT * Math.min(Math.max(nowMs - this.#atMs, 0), FRESH_MS)
+    const excessMs = Math.max(Math.abs(differenceMs) - driftMs, 0)
+    const isNoise = excessMs <= NOISE_MS
+    this.#offsetMs = isNoise ? offsetMs - Math.sign(differenceMs) * excessMs : offsetMs
+    this.#atMs = nowMs
+    return isNoise ? 0 : excessMs
+  }
+}
+
 export interface AgreedTimeOptions {
   readonly clock: Pick<Clock, 'now' | 'wall'>
   readonly logger: Logger
@@ -65,11 +94,16 @@ export interface AgreedTimeOptions {
  * are heard; while the clocks of these are so far apart that the time of another member, which hears others, may be a
  * different one; or when a measurement contradicts the time that was known before: then some clock has jumped, perhaps
  * the monotonic one here.
+ *
+ * One instance serves all consecutive epochs that have the same members.
  */
-export class AgreedTime implements TurnPart {
+export class AgreedTime {
   readonly #options: AgreedTimeOptions
   /** By row. */
   readonly #heard: (Heard | null)[]
+  /** By row. They outlast {@link abandon}: a clock also moves while it is not heard. */
+  readonly #baselines: readonly Baseline[]
+  readonly #ownBaseline = new Baseline()
   /** How far it is ahead of the monotonic clock; null if it was never known, or contradicted. */
   #aheadMs: number | null = null
   /** What it may become after a contradiction, and since when the clocks agree about that. */
@@ -77,7 +111,12 @@ export class AgreedTime implements TurnPart {
   #wasContradicted = false
   /** It is as exact as if it had been the median of all clocks then, and they had run apart since. */
   #exactMs = Number.NEGATIVE_INFINITY
-  #isKnown = false
+  /** When a clock was last seen to move beyond {@link DRIFT}. */
+  #movedAtMs = Number.NEGATIVE_INFINITY
+  /** How wrong the oldest measurement in use may have become, if it is the clock here that has moved since. */
+  #staleMs = 0
+  /** Why the time was not known at the last measurement; null if it was known. */
+  #reason: string | null = TOO_FEW
   #measuredMs = Number.NEGATIVE_INFINITY
   /** How far the own wall clock is ahead of the monotonic one. */
   #ownMs: number | null = null
@@ -90,6 +129,7 @@ export class AgreedTime implements TurnPart {
   constructor(options: AgreedTimeOptions) {
     this.#options = options
     this.#heard = Array.from({ length: options.members }, () => null)
+    this.#baselines = this.#heard.map(() => new Baseline())
   }
 
   /** In ms since 1970, a whole number; null if it is not known. */
@@ -97,7 +137,12 @@ export class AgreedTime implements TurnPart {
     const nowMs = this.#options.clock.now()
     this.#compareOwn(nowMs)
     if (Math.abs(nowMs - this.#measuredMs) > MEASURE_MS) this.#measure(nowMs)
-    return this.#isKnown ? Math.floor(nowMs + (this.#aheadMs as number)) : null
+    return this.#reason === null ? Math.floor(nowMs + (this.#aheadMs as number)) : null
+  }
+
+  /** Whether the time is unknown only because too few members have been heard, as after a start. */
+  get isBeingMeasured(): boolean {
+    return this.now() === null && this.#reason === TOO_FEW
   }
 
   /**
@@ -130,11 +175,9 @@ export class AgreedTime implements TurnPart {
       this.abandon()
       this.#contradict()
     }
-    // A wall clock was set, or all clocks of a machine have stood still: the median may be another one by as much.
-    const jumpMs = before === null ? 0 : Math.abs(said.wallMs - before.wallMs) - driftMs
-    const noiseMs = NOISE_MS + (roundTripMs + (before?.tripMs ?? 0)) / 2
-    if (jumpMs > noiseMs) this.#exactMs -= jumpMs / DRIFT
-    this.#heard[row] = withMore(this.#heard[row] ?? null, said)
+    const heard = withMore(this.#heard[row] ?? null, said)
+    this.#heard[row] = heard
+    if (counts(heard, nowMs)) this.#account(this.#baselines[row] as Baseline, heard.wallMs, nowMs)
     this.#measure(nowMs)
   }
 
@@ -160,10 +203,19 @@ export class AgreedTime implements TurnPart {
     this.#ownMs = ownMs
   }
 
+  /** A clock that was set or slewed, here or at a peer, may have moved the median away from the time by as much. */
+  #account(baseline: Baseline, offsetMs: number, nowMs: number): void {
+    const movedMs = baseline.moved(offsetMs, nowMs)
+    if (movedMs === 0) return
+    this.#exactMs -= movedMs / DRIFT
+    this.#movedAtMs = nowMs
+  }
+
   #measure(nowMs: number): void {
     this.#measuredMs = nowMs
+    this.#account(this.#ownBaseline, this.#ownMs as number, nowMs)
     const why = this.#whyUnknown(nowMs)
-    this.#isKnown = why === null
+    this.#reason = why
     const { logger } = this.#options
     if (why === null) {
       if (this.#isTold) logger.info({ offMs: this.numbers.timeOffMs }, 'the time is known again')
@@ -190,6 +242,8 @@ export class AgreedTime implements TurnPart {
     if (leastMs === undefined || mostMs === undefined) return TOO_FEW
     const heardMs = heard.map(({ atMs }) => atMs).sort((a, b) => b - a)
     this.#confirmedMs = heardMs[Math.floor(members / 2) - 1] ?? nowMs
+    const oldestMs = heardMs.at(-1) ?? nowMs
+    this.#staleMs = oldestMs < this.#movedAtMs ? MAX_SLEW * (nowMs - oldestMs) : 0
     if (this.#aheadMs === null) return this.#settle(leastMs, mostMs, nowMs)
     const aheadMs = Math.min(Math.max(this.#aheadMs, leastMs), mostMs)
     if (Math.abs(aheadMs - this.#aheadMs) > TOLERANCE_MS) return this.#contradict()
@@ -208,7 +262,7 @@ export class AgreedTime implements TurnPart {
 
   /** @param leastMs the median of all clocks is not before that, and not after `mostMs` */
   #follow(aheadMs: number, leastMs: number, mostMs: number, nowMs: number): void {
-    const wrongMs = Math.max(aheadMs - leastMs, mostMs - aheadMs)
+    const wrongMs = Math.max(aheadMs - leastMs, mostMs - aheadMs) + this.#staleMs
     this.#exactMs = Math.max(this.#exactMs, nowMs - wrongMs / DRIFT)
     this.#aheadMs = aheadMs
   }

@@ -13,6 +13,7 @@ import type { Proposals } from './proposals.ts'
 import type { Freshness } from './readiness.ts'
 import type { Reads } from './reads.ts'
 import type { StaleReads } from './stale-reads.ts'
+import type { TimeHold } from './time-hold.ts'
 import type { Watches } from './watches.ts'
 
 /** What answers clients in one epoch: parts of its member. */
@@ -23,6 +24,7 @@ export interface Answering {
   readonly proposals: Proposals
   readonly reads: Reads
   readonly staleReads: StaleReads
+  readonly timeHold: TimeHold
   readonly watches: Watches
   readonly freshness: Freshness
   readonly epoch: number
@@ -85,7 +87,7 @@ export class ClientRequests {
     try {
       if (isWatching) answering.watches.submit(group, counted)
       else if (isQuery) ask(answering, group, consistency, counted, min)
-      else this.#give(answering, group, mode, counted, min)
+      else this.#giveOrHold(answering, group, mode, counted, min)
     } catch (error) {
       return counted(refusalBy(error))
     }
@@ -124,9 +126,15 @@ export class ClientRequests {
     return reason === null && consistency === 'min' && this.#answering?.suspended === true ? 'the disk is full' : reason
   }
 
-  /** Throws an `EpaxosError` if the part refuses it; otherwise `respond` is called later. */
-  #give(to: Answering, group: Uint8Array, mode: ReadMode, respond: Respond, min: string): void {
+  /** Throws an `EpaxosError` if the request is refused at once; otherwise `respond` is called later. */
+  #giveOrHold(to: Answering, group: Uint8Array, mode: ReadMode, respond: Respond, min: string): void {
     const nowMs = this.#clock.now()
+    if (!to.timeHold.mustHold(group, mode === 'log')) return this.#give(to, group, mode, respond, min, nowMs)
+    to.timeHold.hold(group, respond, (copy) => this.#give(to, copy, mode, respond, min, nowMs))
+  }
+
+  /** @param nowMs when the request arrived: its timeout counts from then */
+  #give(to: Answering, group: Uint8Array, mode: ReadMode, respond: Respond, min: string, nowMs: number): void {
     if (mode === 'min') {
       if (to.reads.submit(group, nowMs, upTo(to, min), respond)) return
       throw new EpaxosError(ErrorCode.badCommand, 'a min read is of commands that each read one key')

@@ -118,7 +118,7 @@ export class Expiries implements TurnPart {
       this.#lookMs = endedMs + REST * Math.min(endedMs - nowMs, FAR_MS)
     }
     try {
-      proposals.submit(encodeGroup(commands), clock.now(), answered, undefined, true)
+      proposals.submit(encodeGroup(commands), clock.now(), answered, undefined, 'due')
       arm()
       this.#isRunning = true
     } catch (error) {

@@ -48,8 +48,9 @@ export class Gathering {
   /**
    * Copies the group behind the gathered ones and checks it there, because the check changes its bytes. Then it is
    * either added or dropped. Throws what {@link prepareGroup} throws.
+   * @param isStamped the group keeps the time that it has
    */
-  prepare(group: Uint8Array): PreparedGroup {
+  prepare(group: Uint8Array, isStamped = false): PreparedGroup {
     const end = this.length + group.length
     if (end > this.#commands.length) {
       const larger = new Uint8Array(Math.max(end, 2 * this.#commands.length))
@@ -61,7 +62,7 @@ export class Gathering {
     const { machine, place, time } = this.#options
     const copy = this.#commands.subarray(this.length, end)
     if (copy[GROUP_KIND_AT] === GroupKind.open) giveName(copy, place(this.#opened++ % 2 ** 32))
-    return prepareGroup(copy, machine, this.#keys, time)
+    return prepareGroup(copy, machine, this.#keys, isStamped ? null : time)
   }
 
   /** Adds the group of so many bytes that was prepared last. If it `leads`, it stays in one batch with the next one. */

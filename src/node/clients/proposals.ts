@@ -112,15 +112,17 @@ export class Proposals implements TurnPart {
    * Otherwise `respond` is called exactly once, later.
    *
    * @param deadlineMs when it is answered as unknown; the request timeout from now on if absent
-   * @param isDue it ends what is due in the state, and comes from no client
+   * @param origin `due`: it ends what is due in the state, and comes from no client. `carried`: the previous epoch has
+   *   stamped it, and it keeps that time, because this epoch may not know the time yet
    */
   submit(
     group: Uint8Array,
     nowMs: number,
     respond: Respond,
     deadlineMs = nowMs + this.#options.requestTimeoutMs,
-    isDue = false,
+    origin: 'client' | 'due' | 'carried' = 'client',
   ): void {
+    const isDue = origin === 'due'
     if (this.#isTooMuch(group, nowMs) && !this.#isRepetition(group)) throw new EpaxosError(ErrorCode.busy, BUSY)
     // What is due may be much: clients do not wait for it in one batch.
     if (isDue || (this.#gathering.length > 0 && this.#isFull(group, nowMs))) this.#close()
@@ -129,7 +131,7 @@ export class Proposals implements TurnPart {
       this.#gathering.add(this.#prepareSomewhere(first), first.length, true)
       this.#entries.push({ waiters: [], key: null, deadlineMs: Number.POSITIVE_INFINITY })
     }
-    const prepared = this.#prepareSomewhere(group)
+    const prepared = this.#prepareSomewhere(group, origin === 'carried')
     const key = keyOf(prepared)
     const running = key === null ? undefined : this.#bySession.get(key)
     if (running !== undefined) {
@@ -353,14 +355,14 @@ export class Proposals implements TurnPart {
   }
 
   /** In the gathered batch, or in the next one if the batch has no room for the keys of the group. */
-  #prepareSomewhere(group: Uint8Array): PreparedGroup {
+  #prepareSomewhere(group: Uint8Array, isStamped = false): PreparedGroup {
     try {
-      return this.#gathering.prepare(group)
+      return this.#gathering.prepare(group, isStamped)
     } catch (error) {
       const full = error instanceof EpaxosError && error.code === ErrorCode.tooLarge && this.#gathering.length > 0
       if (!full) throw error
       this.#close()
-      return this.#gathering.prepare(group)
+      return this.#gathering.prepare(group, isStamped)
     }
   }
 

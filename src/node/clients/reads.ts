@@ -107,7 +107,19 @@ export class Reads implements TurnPart {
    * @param isOrdered the reads take effect in their order: see `ReadMode`
    */
   submit(bytes: Uint8Array, nowMs: number, upTo: Vector | null, respond: Respond, isOrdered = false): boolean {
-    if (!this.#readsSingleKeys(bytes)) return false
+    if (!this.#readsSingleKeys(bytes, this.#options.time)) return false
+    this.#add(bytes, nowMs, upTo, respond, isOrdered)
+    return true
+  }
+
+  /** Like {@link submit}, for a group of the previous epoch. It keeps its stamp: the time may not be known yet. */
+  takeOver({ group, deadlineMs, isOrdered }: CarriedReads, respond: Respond): void {
+    this.#readsSingleKeys(group, null)
+    this.#add(group, deadlineMs - this.#options.requestTimeoutMs, null, respond, isOrdered)
+  }
+
+  /** Adds the group that {@link #readsSingleKeys} has opened. */
+  #add(bytes: Uint8Array, nowMs: number, upTo: Vector | null, respond: Respond, isOrdered: boolean): void {
     const { count } = this.#reader
     let group: ReadGroup
     try {
@@ -124,22 +136,21 @@ export class Reads implements TurnPart {
     }
     this.hasWork = true
     if (count === 0) this.#ready.push(group)
-    return true
   }
 
-  /** Opens the group, and puts the hashes of its keys into `#lanes`. */
-  #readsSingleKeys(bytes: Uint8Array): boolean {
+  /** Opens the group, and puts the hashes of its keys into `#lanes`. Stamps it unless `time` is null. */
+  #readsSingleKeys(bytes: Uint8Array, time: PartOptions['time'] | null): boolean {
     const reader = this.#reader
     if (!isOneGroup(reader, bytes)) return false
     if (2 * reader.count > this.#lanes.length) this.#lanes = new Uint32Array(4 * reader.count)
     const keys = this.#footprint
-    const { machine, time } = this.#options
+    const { machine } = this.#options
     while (reader.next()) {
       keys.clear()
       addFootprint(machine, bytes, reader.commandStart, reader.commandEnd, keys)
       if (!keys.isOneRead()) return false
       // `hashed` stays as it is.
-      addTime(machine, bytes, reader.commandStart, reader.commandEnd, time)
+      if (time !== null) addTime(machine, bytes, reader.commandStart, reader.commandEnd, time)
       this.#lanes[2 * reader.index] = hashed.lo
       this.#lanes[2 * reader.index + 1] = hashed.hi
     }

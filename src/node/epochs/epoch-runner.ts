@@ -250,8 +250,12 @@ export class EpochRunner {
   }
 
   #make(engine: Engine, startNonce: Uint8Array, sessions: SessionTable | null): Member {
+    const previous = this.#now.member
+    const { members } = this.#now.identity as MemberIdentity
+    const keepsTime = previous !== null && haveSameMembers(previous.options.identity.members, members)
     const member: Member = new Member({
       ...this.#options,
+      time: keepsTime ? previous.time : undefined,
       transport: this.#links.ofMember,
       ...{ engine, startNonce, sessions, identity: this.#now.identity as MemberIdentity },
       told: (from, notice) => {

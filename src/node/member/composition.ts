@@ -17,6 +17,7 @@ import { Freshness, Readiness } from '../clients/readiness.ts'
 import { Reads } from '../clients/reads.ts'
 import { StaleReads } from '../clients/stale-reads.ts'
 import { Sweeper } from '../clients/sweeper.ts'
+import { TimeHold } from '../clients/time-hold.ts'
 import { Brake, UpdateLimits } from '../clients/update-limits.ts'
 import { WATCHED, Watches } from '../clients/watches.ts'
 import { Handshakes } from '../identity/handshakes.ts'
@@ -48,6 +49,7 @@ export abstract class Composition {
   readonly watches: Watches
   readonly freshness: Freshness
   readonly time: AgreedTime
+  readonly timeHold: TimeHold
   readonly readiness: Readiness
   readonly sweeper: Sweeper
   /** Null if no checkpoints are kept. */
@@ -81,7 +83,7 @@ export abstract class Composition {
     const { id, members } = identity
     const row = rowOf(members, id)
     machine.useLevel?.(members.level)
-    this.time = new AgreedTime({ clock, logger, members: members.members.length })
+    this.time = options.time ?? new AgreedTime({ clock, logger, members: members.members.length })
     const readBatch = journal === null ? null : batchReader(journal, members)
     this.recorder = new Recorder(this)
     this.core = new Core({
@@ -161,6 +163,7 @@ export abstract class Composition {
       clusterId: () => this.incarnations.standing.clusterId ?? '',
       tell: () => this.frames.notify(WATCHED),
     })
+    this.timeHold = new TimeHold({ ...parts, time: this.time })
     this.freshness = new Freshness(this.core)
     this.readiness = new Readiness({
       ...{ ...parts, proposals: this.proposals },

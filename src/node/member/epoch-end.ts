@@ -229,11 +229,11 @@ export class EpochEnd {
     const { proposals, reads, options } = this.#member
     const nowMs = options.clock.now()
     for (const { group, deadlineMs, waiters } of carried.proposals) {
-      for (const respond of waiters) retake(respond, () => proposals.submit(group, nowMs, respond, deadlineMs))
+      for (const respond of waiters)
+        retake(respond, () => proposals.submit(group, nowMs, respond, deadlineMs, 'carried'))
     }
-    for (const { group, deadlineMs, waiters, isOrdered } of carried.reads) {
-      const sinceMs = deadlineMs - options.requestTimeoutMs
-      for (const respond of waiters) retake(respond, () => void reads.submit(group, sinceMs, null, respond, isOrdered))
+    for (const read of carried.reads) {
+      for (const respond of read.waiters) retake(respond, () => reads.takeOver(read, respond))
     }
   }
 }

@@ -13,6 +13,7 @@ import type { Journal } from '../../storage/journal.ts'
 import type { MemberIdentity, MemberTransport } from '../../transport/transport.ts'
 import type { EpochStart } from '../checkpoints/epoch-start.ts'
 import type { CheckpointLimits } from '../checkpoints/write-checkpoint.ts'
+import type { AgreedTime } from '../clients/agreed-time.ts'
 import type { Clock } from '../clock.ts'
 import type { NewcomerRules } from '../identity/newcomer.ts'
 import type { Logger } from '../logger.ts'
@@ -38,6 +39,8 @@ export interface MemberOptions {
    * both come from the disk.
    */
   readonly sessions: SessionTable | null
+  /** The agreed time of the previous epoch, if that had the same members. */
+  readonly time?: AgreedTime | undefined
   /** Of a replica with a disk that belongs to no founded cluster yet, as far as it knows. */
   readonly newcomer?: NewcomerRules
   /** Null for durability "memory": everything counts as durable at once. */

@@ -92,11 +92,11 @@ export class Member extends Composition implements Answering {
 
   constructor(options: MemberOptions) {
     super(options)
-    const { proposals, reads, watches, staleReads, freshness, readiness } = this
-    const { handshakes, sweeper, time, expiries, frames, brake, space, checkpointer, catchUp } = this
-    const requests = [proposals, reads, watches, staleReads, freshness, readiness]
+    const { proposals, reads, watches, staleReads, timeHold, freshness, readiness } = this
+    const { handshakes, sweeper, expiries, frames, brake, space, checkpointer, catchUp } = this
+    const requests = [proposals, reads, watches, staleReads, timeHold, freshness, readiness]
     // The point of a checkpoint is after everything else of a turn.
-    const others = [handshakes, sweeper, time, expiries, frames, brake, space, checkpointer, catchUp]
+    const others = [handshakes, sweeper, expiries, frames, brake, space, checkpointer, catchUp]
     this.#parts = [...requests, ...others].filter((part) => part !== null)
     this.#turns = new Turns(this, this.#epochEnd, this.#parts)
   }

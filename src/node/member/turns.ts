@@ -94,6 +94,7 @@ export class Turns {
     const { identity, transport, logger } = this.#member.options
     logger.warn({ stalledMs: Math.round(stalledMs) }, 'the process was stopped: it links anew')
     for (const part of this.#parts) part.abandon?.(ErrorCode.timeout, 'the replica was stopped meanwhile')
+    this.#member.time.abandon()
     for (const { id } of identity.members.members) if (id !== identity.id) transport.drop(id)
     return true
   }

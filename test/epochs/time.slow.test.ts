@@ -1,0 +1,141 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import type { EpaxosError } from '../../src/errors.ts'
+import { encodeGroup } from '../../src/execution/groups.ts'
+import { onlyResult, ResultReader } from '../../src/execution/results.ts'
+import { done } from '../../src/machine/calls.ts'
+import { collectionCommand } from '../../src/machine/collection-command.ts'
+import { readResult, remainingMs } from '../../src/machine/command-results.ts'
+import { getCommand, lookCommand, putCommand } from '../../src/machine/commands.ts'
+import { setCommand } from '../../src/machine/string-commands.ts'
+import { MAX_HOLD_MS } from '../../src/node/clients/time-hold.ts'
+import type { EpochRunner } from '../../src/node/epochs/epoch-runner.ts'
+import type { Consistency } from '../../src/node/requests.ts'
+import { renewed } from '../../src/protocol/membership.ts'
+import { quietOptions } from '../simulator/quiet.ts'
+import { World } from '../simulator/world.ts'
+import { referenceEngine } from '../support/engine-makers.ts'
+import { type Replica, reached, settled } from './steps.ts'
+
+const test = suite('the agreed time across starts and epoch changes')
+
+/** One way. At this distance, measuring the time takes three heartbeats, and becoming ready takes less. */
+const DELAY_MS = 15
+
+const withTtl = (key: string, value = 'v') => setCommand(key, value, { ttl: { inMs: 60_000 } })
+
+/** Three replicas of the key-value store that have just been started. */
+function started(delayMs = DELAY_MS): World {
+  const options = { ...quietOptions(3, { requestTimeoutMs: 10_000 }), machine: 'kv' as const }
+  const world = new World(options, referenceEngine, {}, { delayMs: () => delayMs, fate: () => [delayMs] })
+  for (const replica of world.replicas) replica.start()
+  return world
+}
+
+let names = 0
+
+/** Resolves with `done`, or with the code of the refusal or failure. */
+function send({ runner }: Replica, command: Uint8Array, how: Consistency = 'log'): Promise<string> {
+  // The simulator identifies a write by the first command of its group.
+  const commands = how === 'log' ? [getCommand(`~${++names}`), command] : [command]
+  return new Promise((resolve) => {
+    runner?.requests.read(encodeGroup(commands), how, (answer) => {
+      if (answer.outcome !== 'done') return resolve(answer.code)
+      try {
+        if (how === 'log') done(lastResult(answer.results))
+        else remainingMs(readResult(onlyResult(answer.results)))
+        resolve('done')
+      } catch (error) {
+        resolve((error as EpaxosError).code)
+      }
+    })
+  })
+}
+
+function lastResult(results: Uint8Array): Uint8Array {
+  const reader = new ResultReader(results)
+  reader.next()
+  reader.next()
+  return reader.result
+}
+
+function valueAt({ runner }: Replica, key: string): string {
+  return Buffer.from(readResult(runner?.requests.readStale(getCommand(key)) as Uint8Array).value).toString()
+}
+
+const knowsTime = ({ runner }: Replica) => runner?.member.time.now() !== null
+
+/** Proposes the next epoch with the same members. */
+function rollOver({ runner }: Replica): Promise<void> {
+  const { member } = runner as EpochRunner
+  return member.reconfigure(
+    renewed(member.options.identity.members, ({ id }) => member.incarnationOf(id) as Uint8Array),
+  )
+}
+
+test('requests that need the time wait for it after a start, and later writes stay behind them', async () => {
+  const world = started()
+  const [, , two] = world.replicas as [Replica, Replica, Replica]
+  await reached(world, () => two.ready, 'founded')
+  assert.not.ok(knowsTime(two))
+  const commands = [withTtl('k', 'first'), putCommand('k', 'second'), collectionCommand('xadd', ['s'], ['*', 'f', 'v'])]
+  const outcomes = await settled(world, Promise.all(commands.map((command) => send(two, command))))
+  assert.equal(outcomes, ['done', 'done', 'done'])
+  assert.is(valueAt(two, 'k'), 'second')
+})
+
+test('no request fails for lack of the time while the epoch changes', async () => {
+  const world = started()
+  const [zero, one] = world.replicas as [Replica, Replica]
+  await reached(world, () => world.isAtRest() && world.replicas.every(knowsTime), 'founded')
+  await settled(world, send(one, withTtl('k')))
+  const outcomes: Promise<string>[] = []
+  void rollOver(zero)
+  for (let after = 0; after < 30; after += Number(one.epoch === 1 && one.ready)) {
+    assert.ok(world.time.now < 5000, 'the next epoch begins')
+    outcomes.push(send(one, withTtl('k')), send(one, collectionCommand('xadd', ['s'], ['*', 'f', 'v'])))
+    outcomes.push(send(one, lookCommand('k'), 'linearizable'))
+    await world.run(8)
+  }
+  const seen = new Set(await settled(world, Promise.all(outcomes)))
+  assert.is(one.epoch, 1)
+  assert.equal([...seen].sort(), ['done', 'not_ready'])
+})
+
+test('the next epoch goes on with the time while a member is down and the other two clocks differ', async () => {
+  const world = started()
+  const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
+  one.wallOffMs = 3_600_000
+  await reached(world, () => world.isAtRest() && world.replicas.every(knowsTime), 'founded')
+  two.crash()
+  await world.run(2000)
+  await settled(world, rollOver(zero))
+  await reached(world, () => zero.epoch === 1 && zero.ready, 'the next epoch has begun')
+  assert.is(await settled(world, send(zero, withTtl('k'))), 'done')
+})
+
+test('a replica that cannot measure the time holds requests once, for 1 s, and refuses them in order', async () => {
+  // Heartbeats with a round trip of more than 400 ms measure nothing.
+  const world = started(210)
+  const [zero] = world.replicas as [Replica]
+  await reached(world, () => zero.ready, 'founded')
+  const sinceMs = world.time.now
+  const held = await settled(world, Promise.all([send(zero, withTtl('k')), send(zero, putCommand('k', 'second'))]))
+  assert.equal(held, ['clock', 'clock'])
+  const refusedMs = world.time.now
+  assert.ok(refusedMs - sinceMs >= MAX_HOLD_MS && refusedMs - sinceMs < MAX_HOLD_MS + 100, `${refusedMs - sinceMs} ms`)
+  assert.is(await send(zero, withTtl('k')), 'clock')
+  assert.is(await settled(world, send(zero, collectionCommand('hset', ['h'], ['f', 'v']))), 'done')
+})
+
+test('a held request is refused as not ready when its replica loses the quorum', async () => {
+  const world = started(210)
+  const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
+  await reached(world, () => zero.ready, 'founded')
+  const held = send(zero, withTtl('k'))
+  one.crash()
+  two.crash()
+  assert.is(await settled(world, held), 'not_ready')
+})
+
+test.run()
