@@ -9,6 +9,7 @@ import {
   type Welcome,
 } from '../codec/client.ts'
 import { frames } from '../codec/frame.ts'
+import { ORDERED_SINCE_VERSION } from '../codec/limits.ts'
 import { EpaxosError, ErrorCode, type Outcome, reasonOf } from '../errors.ts'
 import { assertNames } from '../execution/given.ts'
 import { encodeGroup } from '../execution/groups.ts'
@@ -185,6 +186,11 @@ export class Connection {
   /** The cluster has another state machine than the key-value store. */
   get otherMachine(): boolean {
     return (this.#welcome as Welcome).otherMachine
+  }
+
+  /** Whether the replica takes requests that are `ordered`. */
+  get takesOrdered(): boolean {
+    return (this.#welcome as Welcome).version >= ORDERED_SINCE_VERSION
   }
 
   get closed(): boolean {

@@ -73,6 +73,11 @@ export class Group {
     this.deadlineMs = deadlineMs
   }
 
+  /** Whether it goes through the log, in the order of the calls. */
+  get isLogged(): boolean {
+    return this.how.consistency === 'log'
+  }
+
   /** Whether it certainly has no effect yet, and nothing else was asked for. */
   get isNew(): boolean {
     return !this.mayBeDone && !this.entries.some(({ reads }) => reads)

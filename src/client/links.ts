@@ -94,6 +94,11 @@ export class Links {
     throw new EpaxosError(ErrorCode.unreachable, reasons.map(({ message }) => message).join('; '))
   }
 
+  /** Whether a link that is no longer used still owes answers. */
+  get hasRetired(): boolean {
+    return this.#retired.size > 0
+  }
+
   /** Something waits for a link. */
   want(): void {
     if (this.#idles) this.#wake()

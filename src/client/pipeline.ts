@@ -1,3 +1,4 @@
+import { RETRY_ELSEWHERE } from '../codec/client-messages.ts'
 import { MAX_GROUP_BYTES } from '../codec/limits.ts'
 import { CommandError, EpaxosError, ErrorCode } from '../errors.ts'
 import { encodeExpire, encodeOpen } from '../execution/groups.ts'
@@ -29,9 +30,6 @@ const NO_COMMAND = new Uint8Array(0)
 
 const TICK_MS = 50
 const EXPIRE_TIMEOUT_MS = 500
-
-/** A replica that answers this certainly did nothing, and another replica may do it. */
-const ELSEWHERE: readonly ErrorCode[] = [ErrorCode.notReady, ErrorCode.clock, ErrorCode.diskFull, ErrorCode.closed]
 
 export interface PipelineOptions extends LinksOptions {
   /**
@@ -252,18 +250,35 @@ export class Pipeline {
       if (this.#waiting.length > 0) this.links.want()
       return
     }
+    const mayWrite = !this.#awaitsOtherLink(connection)
     while (this.#waiting.length > 0 && !connection.closed) {
       if (this.#pauses() || costAt(connection) > this.#congestion.limitBytes) return
       if (this.#isMixed) this.#waiting.sort(byOrder)
       this.#isMixed = false
-      const group = this.#waiting.shift() as Group
+      const group = mayWrite ? this.#waiting.shift() : this.#takeRead()
+      if (group === undefined) return
       this.#waitingBytes -= group.bytes.length
       group.connection = connection
       group.sentMs = this.#platform.now()
       this.#congestion.sent(group.sentMs)
-      const asked = { ...group.how, tokens: true }
+      const asked = { ...group.how, tokens: true, ordered: group.isLogged && connection.takesOrdered }
       connection.send(group.bytes, (answer) => this.#onAnswer(group, connection, answer), asked)
     }
+  }
+
+  /**
+   * Whether a link that the client has left still owes the response to a write. That write may yet be applied there, or
+   * be refused and retried: in both cases a write that is sent now could overtake it.
+   */
+  #awaitsOtherLink(current: Connection): boolean {
+    if (!this.links.hasRetired) return false
+    return [...this.#open].some(({ isLogged, connection }) => isLogged && connection !== null && connection !== current)
+  }
+
+  /** Removes the first waiting group that does not go through the log, and so has no place in the order of writes. */
+  #takeRead(): Group | undefined {
+    const at = this.#waiting.findIndex(({ isLogged }) => !isLogged)
+    return at < 0 ? undefined : this.#waiting.splice(at, 1)[0]
   }
 
   /** Whether nothing may be sent for a while; then this sees to it that it goes on afterwards. */
@@ -340,7 +355,7 @@ export class Pipeline {
       this.#wait(group)
       const cost = costAt(connection) + group.bytes.length
       if (this.#congestion.refused(cost, group.sentMs, this.#platform.now())) this.links.avoid(connection)
-    } else if (ELSEWHERE.includes(refusal.code)) {
+    } else if (RETRY_ELSEWHERE.includes(refusal.code)) {
       this.#wait(group)
       this.links.avoid(connection)
     } else if (length === 1 || (refusal.code === ErrorCode.readOnly && group.isNew)) {

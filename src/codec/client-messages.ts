@@ -1,3 +1,5 @@
+import type { ErrorCode } from '../errors.ts'
+
 /**
  * The client protocol (schemas/client.fbs), for the server and for clients in Node and browsers. Messages share frames,
  * as between replicas: `frame(parts)`.
@@ -59,6 +61,9 @@ export interface Welcome {
 export const CONSISTENCIES = ['log', 'linearizable', 'stale', 'min'] as const
 export type Consistency = (typeof CONSISTENCIES)[number]
 
+/** A replica that refuses a request with one of these codes has not applied it, and another replica may. */
+export const RETRY_ELSEWHERE: readonly ErrorCode[] = ['not_ready', 'clock', 'disk_full', 'closed']
+
 /**
  * `id` is the client's number for the answer, below 2³². `group` is opaque here. In a decoded message it is a view into
  * the frame. `min` is the token that the request carries; empty for none.
@@ -71,6 +76,11 @@ export interface Request {
   readonly min: string
   /** Whether the response brings a token; it includes `min`. */
   readonly tokens: boolean
+  /**
+   * Once an ordered request was refused with one of {@link RETRY_ELSEWHERE}, the replica refuses all later ordered
+   * requests of the link in the same way. The client retries them in their order on another link.
+   */
+  readonly ordered: boolean
 }
 
 /**

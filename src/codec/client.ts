@@ -37,6 +37,9 @@ const EPXC = 0x4358_5045
 /** Requests, and responses to what was done: the place of each field in its table, in the order of the schema. */
 const REQUEST = shape(EPXC, ClientMessageType.request, 14, [4, 8, 12, 0, 13])
 const REQUEST_WITH_TOKEN = shape(EPXC, ClientMessageType.request, 18, [4, 8, 16, 12, 17])
+/** Replicas before version 7 refuse a table with this field. */
+const ORDERED = shape(EPXC, ClientMessageType.request, 15, [4, 8, 12, 0, 13, 14])
+const ORDERED_WITH_TOKEN = shape(EPXC, ClientMessageType.request, 19, [4, 8, 16, 12, 17, 18])
 const RESPONSE = shape(EPXC, ClientMessageType.response, 13, [4, 8, 12])
 const RESPONSE_WITH_TOKEN = shape(EPXC, ClientMessageType.response, 21, [4, 8, 20, 0, 0, 12, 16])
 
@@ -49,20 +52,21 @@ const encoder = new TextEncoder()
 const writer = new Writer()
 
 /** How a request is to be answered; by default through the log, without a token. */
-export type Asked = Partial<Pick<Request, 'consistency' | 'min' | 'tokens'>>
+export type Asked = Partial<Pick<Request, 'consistency' | 'min' | 'tokens' | 'ordered'>>
 
 /**
  * The message with its size in front, ready for `frame`; the caller owns the bytes. Throws `too_large` for a group or a
  * token beyond the limit.
  */
 export function encodeRequest(id: number, group: Uint8Array, asked: Asked = {}): Uint8Array {
-  const { consistency = 'log', min = '', tokens = false } = asked
+  const { consistency = 'log', min = '', tokens = false, ordered = false } = asked
   writer.start()
-  writer.begin(min === '' ? REQUEST : REQUEST_WITH_TOKEN)
+  if (ordered) writer.begin(min === '' ? ORDERED : ORDERED_WITH_TOKEN)
+  else writer.begin(min === '' ? REQUEST : REQUEST_WITH_TOKEN)
   writer.uint32(id)
   writer.ubytes(group, MAX_GROUP_BYTES, 'bytes of a request')
   if (min !== '') writer.ubytes(encoder.encode(min), MAX_TOKEN_BYTES, 'bytes of a token')
-  writer.uint32(CONSISTENCIES.indexOf(consistency) | (tokens ? 1 << 8 : 0))
+  writer.uint32(CONSISTENCIES.indexOf(consistency) | (tokens ? 1 << 8 : 0) | (ordered ? 1 << 16 : 0))
   return writer.finish()
 }
 
@@ -160,7 +164,7 @@ function welcomeOf(from: Reader): Welcome {
 }
 
 function requestOf(from: Reader): Request {
-  from.enter('Request', 5)
+  from.enter('Request', 6)
   return {
     type: ClientMessageType.request,
     id: from.uint32(0, 'id'),
@@ -168,6 +172,7 @@ function requestOf(from: Reader): Request {
     consistency: CONSISTENCIES[from.within(from.byte(2, 'consistency'), 0, 3, 'consistency')] as Consistency,
     min: from.has(3) ? textOf(from.inPlace(3, MAX_TOKEN_BYTES, 'min')) : '',
     tokens: from.flag(4, 'tokens'),
+    ordered: from.flag(5, 'ordered'),
   }
 }
 

@@ -28,8 +28,11 @@ export const READABLE = `${OLDEST_FORMAT} to ${FORMAT_VERSION}`
  * The version of the client protocol. Clients and replicas speak the lower one of theirs: what a later version adds is
  * said only to those that have it.
  */
-export const CLIENT_VERSION = 6
+export const CLIENT_VERSION = 7
 export const OLDEST_CLIENT_VERSION = 6
+
+/** The first version of the client protocol whose requests may be `ordered`. */
+export const ORDERED_SINCE_VERSION = 7
 
 /**
  * The longest frame on any link: a batch at its limits, and the other messages of a turn. A receiver must be able to

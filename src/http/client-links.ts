@@ -10,6 +10,7 @@ import {
   type Hello,
   type Request,
 } from '../codec/client.ts'
+import { RETRY_ELSEWHERE } from '../codec/client-messages.ts'
 import { frames } from '../codec/frame.ts'
 import { CLIENT_VERSION, MAX_FRAME_BYTES, NONCE_BYTES, OLDEST_CLIENT_VERSION } from '../codec/limits.ts'
 import { readToken, union } from '../codec/token.ts'
@@ -68,6 +69,8 @@ class ClientLink {
   /** Nobody needs to say any more that its user has changed. */
   endListening = () => {}
   inFlightBytes = 0
+  /** The refusal of an ordered request, which all later ordered requests get, too: see `Request.ordered`. */
+  fence: EpaxosError | null = null
   /** Encoded answers of this turn. */
   parts: Uint8Array[] = []
   /** Frames that were not handed to the system. */
@@ -241,9 +244,10 @@ export class ClientLinks {
   }
 
   #onRequest(link: ClientLink, request: Request): void {
-    const { id, group, consistency, min } = request
+    const { id, group, consistency, min, ordered } = request
     const cost = group.length + REQUEST_OVERHEAD_BYTES
     try {
+      if (ordered && link.fence !== null) throw link.fence
       // Before anything is done: the answer puts the token together with its own.
       if (min !== '') readToken(min, this.#replica.clusterId ?? '')
       const unread = consistency === 'log' ? 0 : link.unsentBytes
@@ -255,6 +259,9 @@ export class ClientLinks {
     link.inFlightBytes += cost
     const respond = (answer: Answer): void => {
       link.inFlightBytes -= cost
+      if (ordered && answer.outcome === 'refused' && RETRY_ELSEWHERE.includes(answer.code)) {
+        link.fence ??= new EpaxosError(answer.code, answer.message)
+      }
       this.#respond(link, request, answer)
     }
     if (consistency === 'log') link.principal.submit(group, respond)

@@ -116,7 +116,7 @@ test('what is beyond a limit is not encoded, and what is at it is', () => {
     MAX_RESULTS_BYTES,
   )
   assert.equal(fromClient(encodeRequest(1, nothing, { consistency: 'stale' })), [
-    { type: 4, id: 1, group: nothing, consistency: 'stale', min: '', tokens: false },
+    { type: 4, id: 1, group: nothing, consistency: 'stale', min: '', tokens: false, ordered: false },
   ])
   throws(() => fromServer(encodeChallenge({ nonce: new Uint8Array(31), needsSecret: true })), 'malformed')
 })

@@ -17,7 +17,7 @@ const test = suite('bytes')
 const KNOWN_MESSAGES: Readonly<Record<number, string>> = { 11: 'dfcbc2f39723f21a6e0265efebfb2d66' }
 const KNOWN_RECORDS: Readonly<Record<number, string>> = { 11: '4fed09981b1172ef8754bccc2ed2ee70' }
 const KNOWN_MEMBERSHIPS: Readonly<Record<number, string>> = { 11: '2c67910cf8f7306440bc39be08303535' }
-const KNOWN_CLIENT_MESSAGES: Readonly<Record<number, string>> = { 6: '615e0c808ef1b1ce26624de262e2ae17' }
+const KNOWN_CLIENT_MESSAGES: Readonly<Record<number, string>> = { 7: '038ff6651637a9701951a002f75e4a71' }
 
 const ROUNDS = 50
 

@@ -260,6 +260,7 @@ export function clientMessage(random: Random, type: client.ClientMessageType): C
       return {
         ...{ type, id, group: bytes(random, random.below(100)), consistency: random.pick(client.CONSISTENCIES) },
         ...{ min: random.pick(['', '', 'ab12-0-1.2.3']), tokens: random.chance(0.5) },
+        ordered: random.chance(0.5),
       }
     case client.ClientMessageType.response: {
       const outcome = random.pick(Object.values(client.ResponseOutcome))

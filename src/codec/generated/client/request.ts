@@ -69,8 +69,13 @@ tokens():boolean {
   return offset ? !!this.bb!.readInt8(this.bb_pos + offset) : false;
 }
 
+ordered():boolean {
+  const offset = this.bb!.__offset(this.bb_pos, 14);
+  return offset ? !!this.bb!.readInt8(this.bb_pos + offset) : false;
+}
+
 static startRequest(builder:flatbuffers.Builder) {
-  builder.startObject(5);
+  builder.startObject(6);
 }
 
 static addId(builder:flatbuffers.Builder, id:number) {
@@ -117,19 +122,24 @@ static addTokens(builder:flatbuffers.Builder, tokens:boolean) {
   builder.addFieldInt8(4, +tokens, +false);
 }
 
+static addOrdered(builder:flatbuffers.Builder, ordered:boolean) {
+  builder.addFieldInt8(5, +ordered, +false);
+}
+
 static endRequest(builder:flatbuffers.Builder):flatbuffers.Offset {
   const offset = builder.endObject();
   builder.requiredField(offset, 6) // group
   return offset;
 }
 
-static createRequest(builder:flatbuffers.Builder, id:number, groupOffset:flatbuffers.Offset, consistency:Consistency, minOffset:flatbuffers.Offset, tokens:boolean):flatbuffers.Offset {
+static createRequest(builder:flatbuffers.Builder, id:number, groupOffset:flatbuffers.Offset, consistency:Consistency, minOffset:flatbuffers.Offset, tokens:boolean, ordered:boolean):flatbuffers.Offset {
   Request.startRequest(builder);
   Request.addId(builder, id);
   Request.addGroup(builder, groupOffset);
   Request.addConsistency(builder, consistency);
   Request.addMin(builder, minOffset);
   Request.addTokens(builder, tokens);
+  Request.addOrdered(builder, ordered);
   return Request.endRequest(builder);
 }
 }
