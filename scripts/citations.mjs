@@ -10,15 +10,14 @@ import { fileURLToPath } from 'node:url'
 const root = join(dirname(fileURLToPath(import.meta.url)), '..')
 const protocol = readFileSync(join(root, 'docs/protocol.md'), 'utf8')
 const headings = new Set([...protocol.matchAll(/^## §(\d+) /gm)].map(([, section]) => section))
-const tracked = () =>
-  execFileSync('git', ['ls-files', '-z'], { cwd: root, encoding: 'utf8' })
-    .split('\0')
-    .filter((path) => /\.(ts|mjs|md|fbs)$/.test(path))
+const tracked = execFileSync('git', ['ls-files', '-z'], { cwd: root, encoding: 'utf8' })
+  .split('\0')
+  .filter((path) => /\.(ts|mjs|md|fbs)$/.test(path))
 const given = process.argv.slice(2)
 
 const problems = []
 let cited = 0
-for (const file of given.length > 0 ? given : tracked().map((path) => join(root, path))) {
+for (const file of given.length > 0 ? given : tracked.map((path) => join(root, path))) {
   // A citation may stand at the end of a line of a comment.
   const text = readFileSync(file, 'utf8').replaceAll(/\n[ \t]*(\/\/|\*)?[ \t]*/g, ' ')
   for (const [, section] of text.matchAll(/protocol\.md §(\d+)/g)) {

@@ -4,10 +4,12 @@ import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { withFolder } from '../support/cli.ts'
+import { requiring } from '../support/requirements.ts'
 
 const test = suite('the check of citations')
+const withGit = requiring(test, 'git')
 
-test('a section of the protocol that is there may be cited, also over two lines; another one fails', () =>
+withGit('a section of the protocol that is there may be cited, also over two lines; another one fails', () =>
   withFolder(async (folder) => {
     const [good, bad] = [join(folder, 'good.ts'), join(folder, 'bad.ts')]
     writeFileSync(good, '/**\n * As in protocol.md\n * §4.\n */\n')
