@@ -31,7 +31,7 @@ const lockFlags = {
   ),
 } as const
 
-/** Of `lock` and `elect`, which differ in nothing else. */
+/** What the help says about both `lock` and `elect`. */
 const holding = {
   args: ['<NAME>', '<COMMAND...>'],
   usage: '<NAME> [options] -- <COMMAND...>',
@@ -41,8 +41,9 @@ const holding = {
     'have the lock. Ctrl-C and other signals are passed on to them.',
     '',
     'After `kill -9` of epaxos itself, or SIGSTOP, COMMAND RUNS ON while others get the lock; so does what has left',
-    `its process group (setsid). Where that would do harm, compare ${LOCK_TOKEN}, which COMMAND finds in its`,
-    'environment: a number that is greater for each holder. Refuse a smaller one than you have seen.',
+    'its session (setsid), or, on other systems than Linux, its process group (timeout). Where that would do harm,',
+    `compare ${LOCK_TOKEN}, which COMMAND finds in its environment: a number that is greater for each holder.`,
+    'Refuse a smaller one than you have seen.',
     '',
     'COMMAND has no terminal of its own: it can read what is typed, but not ask for passwords at /dev/tty.',
     'Exit codes: that of COMMAND, or 128 and the number of the signal that has ended it; 2 wrong usage, 123 the lock',
@@ -55,10 +56,16 @@ export const lock = {
   ...holding,
   name: 'lock',
   summary: 'Runs a command while nobody else in the cluster has the lock NAME.',
-  flags: lockFlags,
+  flags: {
+    ...lockFlags,
+    minHold: duration(
+      'keep the lock for at least this time from the start of COMMAND, even if COMMAND or epaxos ends sooner',
+      ['0s', '24d'],
+    ),
+  },
   examples: [
     ['epaxos lock backup -- ./backup.sh --all', 'waits until nobody else makes a backup'],
-    ['epaxos lock nightly --wait 0 -- ./report.sh', 'on each machine by cron: one of them does it'],
+    ['epaxos lock nightly --wait 0 --min-hold 5m -- ./report.sh', 'by cron on each machine: one of them runs it'],
   ],
 } as const
 

@@ -5,7 +5,7 @@ import { EpaxosError, ErrorCode } from '../errors.ts'
 import type { elect, lock } from './client-commands.ts'
 import { complain } from './complain.ts'
 import { clientOf } from './connect.ts'
-import { ProcessGroup } from './process-group.ts'
+import { ProcessSession } from './process-session.ts'
 import { type Given, LOCK_TOKEN, wrong } from './settings.ts'
 import { askToStop, endBy } from './stop.ts'
 
@@ -36,11 +36,13 @@ const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2']
 const AWAY: readonly ErrorCode[] = [ErrorCode.timeout, ErrorCode.notReady, ErrorCode.busy, ErrorCode.clock]
 const RETRY_MS = 1000
 
-type LockFlags = typeof lock.flags
+/** The flags that `lock` and `elect` have in common. */
+type CommonFlags = Omit<typeof lock.flags, 'minHold'>
 type Take = (client: Client, name: string, options: LockOptions) => Promise<Lease>
 
-export function runLock(given: Given<LockFlags>): Promise<number> {
-  return runHolding('lock', given, (client, name, options) => client.lock(name, options))
+export function runLock(given: Given<typeof lock.flags>): Promise<number> {
+  const { minHold: minHoldMs = 0 } = given.settings
+  return runHolding('lock', given, (client, name, options) => client.lock(name, { ...options, minHoldMs }))
 }
 
 export function runElect(given: Given<typeof elect.flags>): Promise<number> {
@@ -49,14 +51,15 @@ export function runElect(given: Given<typeof elect.flags>): Promise<number> {
 }
 
 /** Runs a command while this process has the lock, and gives that back. Resolves with the exit code. */
-async function runHolding(word: string, given: Given<LockFlags>, take: Take): Promise<number> {
+async function runHolding(word: string, given: Given<CommonFlags>, take: Take): Promise<number> {
   if (process.platform === 'win32') throw wrong(`${word} needs process groups, which Windows does not have`)
+  const [name = '', ...line] = given.positionals
+  if (line[0] === '') throw wrong('COMMAND is empty')
   const asked = new AbortController()
   let onSignal: (signal: NodeJS.Signals) => void = (signal) => asked.abort(signal)
   for (const signal of SIGNALS) process.on(signal, () => onSignal(signal))
   process.on('SIGTSTP', () => complain(`${word}: it cannot be suspended, because the lock would be lost`))
 
-  const [name = '', ...line] = given.positionals
   const { ttl: ttlMs = TTL_MS, wait: waitMs, timeoutMs } = given.settings
   let waiting: ReturnType<typeof setTimeout> | undefined
   let client: Client | null = null
@@ -68,9 +71,9 @@ async function runHolding(word: string, given: Given<LockFlags>, take: Take): Pr
       return take(client as Client, name, { ...options, ttlMs, signal: asked.signal })
     })
     clearTimeout(waiting)
-    const group = new ProcessGroup(line, { ...process.env, [LOCK_TOKEN]: String(lease.token) })
-    onSignal = (signal) => group.signal(signal)
-    end = await endOf(word, group, lease, ttlMs)
+    const session = new ProcessSession(line, { ...process.env, [LOCK_TOKEN]: String(lease.token) })
+    onSignal = (signal) => session.signal(signal)
+    end = await endOf(word, session, lease, ttlMs)
   } catch (error) {
     if (asked.signal.aborted) end = asked.signal.reason
     else end = reportedEnd(word, error as NodeJS.ErrnoException)
@@ -110,25 +113,30 @@ async function patiently(
   }
 }
 
-/** Resolves when all processes of the group have ended, which is before the lock may have another holder. */
-async function endOf(word: string, group: ProcessGroup, lease: Lease, ttlMs: number): Promise<number | NodeJS.Signals> {
+/** Resolves when all processes of the session have ended, which is before the lock may have another holder. */
+async function endOf(
+  word: string,
+  session: ProcessSession,
+  lease: Lease,
+  ttlMs: number,
+): Promise<number | NodeJS.Signals> {
   let isLost = false
   const look = () => {
     if (lease.held && lease.leftMs > ttlMs / 2) return
     if (!isLost) complain(`${word}: ${lease.name} ${lease.held ? 'is not renewed' : 'is lost'}: the command must end`)
     const isLate = !lease.held || lease.leftMs < Math.min(KILL_MS, ttlMs / 10)
-    if (isLate || !isLost) group.signal(isLate ? 'SIGKILL' : 'SIGTERM')
+    if (isLate || !isLost) session.signal(isLate ? 'SIGKILL' : 'SIGTERM')
     isLost = true
   }
   const looking = setInterval(look, LOOK_MS)
-  const kill = () => group.signal('SIGKILL')
+  const kill = () => session.signal('SIGKILL')
   process.on('exit', kill)
   const left = 'the command has ended, and the lock is held until all that it has started ends, too'
   let telling: ReturnType<typeof setTimeout> | undefined
   try {
-    const end = await group.commandEnded()
+    const end = await session.commandEnded()
     telling = setTimeout(() => complain(`${word}: ${left}`), WAITING_MS)
-    await group.allEnded()
+    await session.allEnded()
     return isLost ? LockExit.lost : end
   } finally {
     clearTimeout(telling)

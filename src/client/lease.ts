@@ -78,6 +78,8 @@ export interface Claim {
   /** Of the key that says who has it, which expires unless it is renewed. */
   readonly value: string
   readonly ttlMs: number
+  /** Others cannot get the lock for so long after it was taken, even if it is released; 0 for no minimum. */
+  readonly minHoldMs: number
 }
 
 export interface Got {
@@ -105,6 +107,8 @@ export class Lease {
   readonly #claim: Claim
   readonly #ended: (lease: Lease) => void
   readonly #loss = new AbortController()
+  /** The time since the lock was taken; null if it arrived already expired, so that nothing has run under it. */
+  readonly #age: Elapsed | null
   #since: Elapsed
   #released: Promise<void> | null = null
   #renewal: Timer
@@ -116,6 +120,7 @@ export class Lease {
     this.#claim = claim
     this.#ended = ended
     this.#since = since
+    this.#age = this.leftMs > 0 ? new Elapsed(claim.runtime) : null
     this.signal = watchful(this.#loss.signal, () => this.#look())
     this.#expiry = this.#untilExpiry()
     this.#renewal = claim.runtime.after(claim.ttlMs / 3, () => this.#renew())
@@ -127,7 +132,10 @@ export class Lease {
     return this.#released === null
   }
 
-  /** Gives the lock back, if it is not lost. Should no replica answer, its lifetime ends it. */
+  /**
+   * Gives the lock back, if it is not lost. Should no replica answer, its lifetime ends it. It does not wait for the
+   * minimum hold time: the replicas keep the lock for the rest of that.
+   */
   release(): Promise<void> {
     this.#released ??= this.#end()
     return this.#released
@@ -145,6 +153,11 @@ export class Lease {
     // By the clock here: the lifetime began after the request was sent.
     const { ttlMs } = this.#claim
     return ttlMs * (1 - DRIFT) - EARLY_MS - this.#since.ms
+  }
+
+  /** What remains of the minimum hold time; 0 or less once that is over. */
+  get #minHoldLeftMs(): number {
+    return this.#age === null ? 0 : Math.ceil(this.#claim.minHoldMs - this.#age.ms)
   }
 
   /** A timer may fire a little early. Then some time is left, and it is set again. */
@@ -174,7 +187,7 @@ export class Lease {
     try {
       const { succeeded } = await store.transaction({
         if: [{ key, equals: value }],
-        then: [{ put: key, value, ttlMs }],
+        then: [{ put: key, value, ttlMs: Math.max(ttlMs, this.#minHoldLeftMs) }],
       })
       // An answer that comes too late gives nothing back.
       if (!this.held) return
@@ -195,7 +208,12 @@ export class Lease {
     this.#expiry.cancel()
     this.#ended(this)
     const { store, keys, value } = this.#claim
-    await free(store, keys.holder, value)
+    const key = keys.holder
+    const ttlMs = this.#minHoldLeftMs
+    if (ttlMs <= 0) return await free(store, key, value)
+    // The key gets another value, so that a renewal that is still in flight does not extend it.
+    const released = { put: key, value: 'released', ttlMs }
+    await store.transaction({ if: [{ key, equals: value }], then: [released] }).catch(() => {})
   }
 }
 

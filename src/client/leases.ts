@@ -19,9 +19,14 @@ export interface LockOptions {
   readonly waitMs?: number
   /** Ends the waiting: then the call rejects with its reason. */
   readonly signal?: AbortSignal
+  /**
+   * Nobody else gets the lock for so many ms after it was taken, even if it is released sooner or this process dies.
+   * With `waitMs: 0`, a short job that starts on several machines at about the same time runs once. Default 0.
+   */
+  readonly minHoldMs?: number
 }
 
-export interface ElectOptions extends LockOptions {
+export interface ElectOptions extends Omit<LockOptions, 'minHoldMs'> {
   /** What the others learn about the leader, for example its address. */
   readonly value?: string
 }
@@ -69,7 +74,7 @@ export class Leases {
   }
 
   async lock(name: string, options: LockOptions): Promise<Lease> {
-    built(() => assertNames('a lock', options, LOCK_OPTIONS))
+    built(() => assertNames('a lock', options, ['minHoldMs', ...LOCK_OPTIONS]))
     return this.#take(leaseKeys('locks', name), name, options, '', Lease)
   }
 
@@ -122,15 +127,17 @@ export class Leases {
   async #take<Kind extends Lease>(
     keys: LeaseKeys,
     name: string,
-    { ttlMs = 10_000, waitMs, signal }: LockOptions,
+    { ttlMs = 10_000, waitMs, signal, minHoldMs = 0 }: LockOptions,
     shown: string,
     Kind: new (...args: ConstructorParameters<typeof Lease>) => Kind,
   ): Promise<Kind> {
     checkMs('ttlMs', ttlMs, LEAST_TTL_MS, MOST_TTL_MS)
     if (waitMs !== undefined) checkMs('waitMs', waitMs, 0, MOST_WAIT_MS)
+    checkMs('minHoldMs', minHoldMs, 0, MOST_WAIT_MS)
     signal?.throwIfAborted()
     const id = hexOf(this.#platform.randomBytes(ID_LENGTH / 2))
-    const claim: Claim = { store: this.#store, runtime: this.#platform, name, keys, id, value: `${id}${shown}`, ttlMs }
+    const value = `${id}${shown}`
+    const claim: Claim = { store: this.#store, runtime: this.#platform, name, keys, id, value, ttlMs, minHoldMs }
     const waiter = new Waiter(claim)
     const abort = () => waiter.giveUp(signal?.reason)
     signal?.addEventListener('abort', abort)

@@ -121,8 +121,8 @@ export class Waiter {
   }
 
   get #taking(): Operation[] {
-    const { keys, value } = this.#options
-    return [{ increment: keys.token }, this.#stay(keys.holder, value)]
+    const { keys, value, ttlMs, minHoldMs } = this.#options
+    return [{ increment: keys.token }, { put: keys.holder, value, ttlMs: Math.max(ttlMs, minHoldMs) }]
   }
 
   #stay(key: string, value: string): Operation {

@@ -4,6 +4,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { freePortRange } from '../../src/cli/ports.ts'
 import { Cli, killAllCli, runCli, withFolder } from '../support/cli.ts'
+import { requiring } from '../support/requirements.ts'
 import { isRunning } from '../support/running.ts'
 import { until } from '../support/until.ts'
 
@@ -94,8 +95,58 @@ test('a command that Ctrl-C ends takes the shell along, and so does one that nev
   assert.is((await locked('loop', 'true', '--wait', '0').exited()).code, 0)
 })
 
+/** `timeout` moves itself and its command to a process group of their own. */
+const withTimeout = requiring(test, '/proc', 'timeout')
+
+/** Runs `work` under `timeout` inside a locked script. Resolves with the pid of the work when that has started. */
+async function lockedWithTimeout(name: string, work: string, rest: string): Promise<[Cli, number]> {
+  const holder = locked(name, `timeout 60 sh -c 'echo $$; exec >&- 2>&-; ${work}' 2>&- ${rest}`)
+  return [holder, Number((await holder.says(/(\d+)\n/))[1])]
+}
+
+/** Whether the process still ran when `epaxos lock` ended. Ends it. */
+async function outlives(holder: Cli, pid: number): Promise<boolean> {
+  await until(() => holder.process.exitCode !== null, 'the end of epaxos lock')
+  const runs = isRunning(pid)
+  if (runs) process.kill(pid, 'SIGKILL')
+  return runs
+}
+
+withTimeout('work that has left the process group is killed when the lock is lost', async () => {
+  const [holder, pid] = await lockedWithTimeout('taken', 'trap "" TERM; exec sleep 60', '; true')
+  await runCli(['del', 'locks/taken/holder', '--url', url])
+  assert.equal([await outlives(holder, pid), holder.process.exitCode], [false, 123])
+})
+
+withTimeout('a signal reaches work that has left the process group', async () => {
+  const [holder, pid] = await lockedWithTimeout('signalled', 'exec sleep 60', '; true')
+  holder.process.kill('SIGTERM')
+  assert.not(await outlives(holder, pid))
+})
+
+withTimeout('the lock is held until work that has left the process group has ended', async () => {
+  const [holder, pid] = await lockedWithTimeout('background', 'exec sleep 60', '& sleep 1')
+  try {
+    await until(() => holder.stderr !== '' || holder.process.exitCode !== null, 'the end of the script')
+    assert.is((await locked('background', 'true', '--wait', '0').exited()).code, 124)
+  } finally {
+    process.kill(pid, 'SIGKILL')
+  }
+  await holder.exited()
+  assert.is((await locked('background', 'true', '--wait', '0').exited()).code, 0)
+})
+
+test('the cron example of the help runs a short job once, although the machines start in turn', async () => {
+  const [, flags = ''] = /epaxos lock nightly (.*) -- /.exec((await runCli(['lock', '--help'])).stdout) ?? []
+  const codes: (number | null)[] = []
+  for (let machine = 0; machine < 3; machine++) {
+    codes.push((await locked('nightly', 'sleep 0.3', ...flags.split(' ')).exited()).code)
+  }
+  assert.equal(codes, [0, 124, 124])
+})
+
 test('wrong usage is 2, and nobody there is 125', async () => {
-  for (const args of [['a'], ['a', '--ttl', '4s', '--', 'true'], ['a', 'ls', '-la']]) {
+  for (const args of [['a'], ['a', '--ttl', '4s', '--', 'true'], ['a', 'ls', '-la'], ['a', '']]) {
     assert.is((await runCli(['lock', ...args, '--url', url])).code, 2, String(args))
   }
   const { code, stderr } = await runCli(['lock', 'a', '--url', 'http://127.0.0.1:1', '--', 'true'])

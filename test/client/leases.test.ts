@@ -9,7 +9,7 @@ import { systemRuntime } from '../../src/runtime.ts'
 import { until } from '../support/until.ts'
 
 /** One that somebody has just got. */
-function leaseOf(store: LeaseStore, ttlMs: number): Lease {
+function leaseOf(store: LeaseStore, ttlMs: number, minHoldMs = 0): Lease {
   const claim = {
     store,
     runtime: systemRuntime,
@@ -18,6 +18,7 @@ function leaseOf(store: LeaseStore, ttlMs: number): Lease {
     id: 'me',
     value: 'mine',
     ttlMs,
+    minHoldMs,
   }
   return new Lease(claim, { token: 1, since: new Elapsed(systemRuntime) }, () => {})
 }
@@ -116,6 +117,19 @@ test('a renewal that is never answered does not cost the lock: the next one does
   await pause(2000)
   assert.ok(lease.held)
   await lease.release()
+})
+
+test('a lock that arrives already expired is freed without waiting for its minimum hold time', async () => {
+  const store = new OneLock()
+  const answer = store.transaction.bind(store)
+  const sent: unknown[] = []
+  store.transaction = (transaction) => {
+    sent.push(transaction.then)
+    return answer(transaction)
+  }
+  // The safety margin of a lease is longer than this TTL.
+  await leaseOf(store, 100, 60_000).release()
+  assert.equal(sent, [[{ delete: 'locks/x/holder' }]])
 })
 
 test.run()

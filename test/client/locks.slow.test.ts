@@ -175,6 +175,31 @@ test('a lock is renewed while it is held; one whose key somebody deletes is lost
   await lock.release()
 })
 
+test('a lock stays taken for its minimum hold time: from the start, after a renewal, and when released', async () => {
+  const ttlOf = async () => (await db.ttl('locks/minimum/holder')) as number
+  const lock = await db.lock('minimum', { ttlMs: 9000, minHoldMs: 600_000 })
+  assert.ok((await ttlOf()) > 500_000)
+  await pause(4000)
+  assert.ok((await ttlOf()) > 500_000)
+  await lock.release()
+  const leftMs = await ttlOf()
+  assert.ok(leftMs > 500_000 && leftMs <= 596_000, `${leftMs}`)
+  await rejects(db.lock('minimum', { waitMs: 0 }), 'held')
+  await rejects(db.lock('minimum', { minHoldMs: -1 }), 'bad_command')
+})
+
+test('a released lock is free when its minimum hold time is over, not when its TTL is', async () => {
+  const options = { ttlMs: 600_000, minHoldMs: 1500 }
+  const startedMs = performance.now()
+  await (await db.lock('brief hold', options)).release()
+  const second = await db.lock('brief hold', options)
+  // The replicas may end a TTL 200 ms early.
+  assert.ok(performance.now() - startedMs >= 1300)
+  await pause(1600)
+  await second.release()
+  assert.is(await db.get('locks/brief hold/holder'), null)
+})
+
 test('closing a client gives its locks back and ends its waiting', async () => {
   const client = await connect(replicas.urls)
   const lock = await client.lock('closed')
