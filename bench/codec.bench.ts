@@ -36,7 +36,7 @@ const messages: Readonly<Record<string, AnyMessage>> = {
   AcceptOk: { type: MessageType.acceptOk, ...about, ballot: 0 },
   Commit: { type: MessageType.commit, ...about, ballot: 0, command: Command.batch, deps, batch: null },
   Heartbeat: {
-    ...{ type: MessageType.heartbeat, epoch: 0, sentMs: 1e6, echoMs: 1e6 },
+    ...{ type: MessageType.heartbeat, epoch: 0, sentMs: 1e6, echoMs: 1e6, sums: deps },
     ...{ committed: deps, executed: deps, floor: deps, journal: 7e6, state: 0, rowFloor: 0, wallMs: 0, refuses: 0 },
   },
   Probe: {

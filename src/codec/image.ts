@@ -15,7 +15,8 @@ import { MAX_BATCH_BYTES, MAX_FOOTPRINT_WORDS, MAX_FRAME_BYTES } from './limits.
  * ```
  * u32 identifier "EPXI" · u32 format version · u32 replicas
  * per part: u8 kind, then
- *   head      u32 epoch · u64 slot · floor, dropped, executed: vectors · per row: u32 count, u64 slots
+ *   head      u32 epoch · u64 slot · floor, dropped, executed: vectors · per row: u32 count, u64 slots ·
+ *             per row: u32 sum of changes · per row: u32 change of each of those slots
  *   executed  u8 row · u64 slot · u8 flags · u64 value and u32 record of its batch · u64 ballot · vector unless no-op ·
  *             u32 words of the footprint, words · u32 bytes of the batch, bytes; what there is, the flags say
  *   open      u32 bytes · the record, as a journal value
@@ -63,7 +64,8 @@ function writePart(writer: ChunkWriter, part: ImagePart, level: Level): void {
   }
 }
 
-function writeHead(writer: ChunkWriter, { epoch, slot, floor, dropped, executed, beyond }: ImageHead): void {
+function writeHead(writer: ChunkWriter, head: ImageHead): void {
+  const { epoch, slot, floor, dropped, executed, beyond, sums, changes } = head
   writer.u32(epoch)
   writer.u64(slot)
   for (const vector of [floor, dropped, executed]) writeVector(writer, vector)
@@ -71,6 +73,7 @@ function writeHead(writer: ChunkWriter, { epoch, slot, floor, dropped, executed,
     writer.u32(slots.length)
     writeVector(writer, slots)
   }
+  for (const word of [sums, ...changes].flat()) writer.u32(word >>> 0)
 }
 
 function writeExecuted(writer: ChunkWriter, part: ExecutedPart): void {
@@ -140,7 +143,9 @@ function readHead(reader: ChunkReader, replicas: number): ImageHead {
     dropped.every((slot, row) => slot <= (executed[row] as number)),
     'what has not executed is forgotten',
   )
-  return { epoch, slot, floor, dropped, executed, beyond }
+  const sums = executed.map(() => reader.u32() | 0)
+  const changes = beyond.map((slots) => slots.map(() => reader.u32() | 0))
+  return { epoch, slot, floor, dropped, executed, beyond, sums, changes }
 }
 
 function readExecuted(reader: ChunkReader, replicas: number): ExecutedPart {

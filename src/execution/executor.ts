@@ -30,10 +30,11 @@ interface ExecutorOptions {
   isChecked?(slot: number, batch: Batch): boolean
   /**
    * Called for each executed instance, in order: it is to be entered as executed. `results` holds the results of its
-   * groups (results.ts) in bytes of their own; null for a no-op and for the instances of other rows. It may commit
+   * groups (results.ts) in bytes of their own; null for a no-op and for the instances of other rows. `change` is
+   * the difference that the instance has made to `StateMachine.stateSum`, a signed 32-bit integer. It may commit
    * further instances, but must not call `run`.
    */
-  onExecuted(row: number, slot: number, results: Uint8Array | null): void
+  onExecuted(row: number, slot: number, results: Uint8Array | null, change: number): void
   /**
    * A change of the members executes (protocol.md §11): returns whether it counts. After the component of one that
    * counts nothing executes any more. Nothing counts if it is left out.
@@ -67,6 +68,8 @@ interface Present {
   readonly batch: Batch | null
   /** Null where nobody is answered: only the replica that proposed a batch answers its clients. */
   readonly results: ResultWriter | null
+  /** `StateMachine.stateSum` before its first command. Between its slices only reads touch the machine. */
+  readonly sumBefore: number
 }
 
 /**
@@ -255,7 +258,7 @@ export class Executor {
     const { batchOf, ownRow, isChecked } = this.#options
     const batch = batchOf(row, slot)
     const results = row === ownRow ? this.#results : null
-    this.#present = { row, slot, batch, results }
+    this.#present = { row, slot, batch, results, sumBefore: this.#stateSum }
     if (batch === null) this.#counts.noops++
     else if ((row === ownRow && isChecked?.(slot, batch) === true) || areGroups(batch.commands, this.#group)) {
       this.#batch.begin(batch.commands, results, row)
@@ -266,12 +269,17 @@ export class Executor {
   /** Returns whether the instance has ended. */
   #goOn(budget: Budget): boolean {
     if (!this.#batch.goOn(budget)) return false
-    const { row, slot, batch, results } = this.#present as Present
+    const { row, slot, batch, results, sumBefore } = this.#present as Present
+    const change = (this.#stateSum - sumBefore) | 0
     this.#present = null
     this.#members--
     this.#counts.instances++
-    this.#options.onExecuted(row, slot, batch === null || results === null ? null : results.take())
+    this.#options.onExecuted(row, slot, batch === null || results === null ? null : results.take(), change)
     return true
+  }
+
+  get #stateSum(): number {
+    return this.#options.machine.stateSum?.() ?? 0
   }
 
   #reconfigure(membership: Uint8Array): boolean {

@@ -79,6 +79,16 @@ export interface StateMachine {
   /** A hash of the state, equal for equal states. If it is absent, the snapshot is hashed. */
   stateHash?(): string
   /**
+   * A 32-bit hash of the state that is the sum, modulo 2³², of one hash for each key and its value. With it, replicas
+   * detect divergence under load; without it, only while nothing executes. It is called twice for each batch, so keep
+   * it up to date in `apply`.
+   *
+   * A command must change it by the same amount at every replica, in whichever order commands that do not interfere are
+   * applied. Otherwise healthy replicas stop. To add or change it in a running cluster, raise {@link version} and
+   * follow {@link useLevel}: a machine without this method counts as one that returns 0.
+   */
+  stateSum?(): number
+  /**
    * A listener for the keys that commands change. A machine that can be watched has this property, null until somebody
    * listens; then `apply` calls it after each change of a key. A restore does not: everything may have changed.
    * Nor does a command that removes very many keys: it takes the listener away.

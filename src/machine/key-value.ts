@@ -234,8 +234,12 @@ export class KeyValueStore implements StateMachine {
 
   stateHash(): string {
     const parts = [this.#table.totals, this.#reserved.totals, this.users.hash, this.texts.hash]
-    const sum = (lane: 'lo' | 'hi') => hex(parts.reduce((total, part) => (total + part[lane]) | 0, 0))
-    return sum('hi') + sum('lo')
+    return hex(parts.reduce((total, { hi }) => (total + hi) | 0, 0)) + hex(this.stateSum())
+  }
+
+  /** All changes of users interfere with each other, and so do all changes of script texts: each is like one key. */
+  stateSum(): number {
+    return (this.#table.sum + this.#reserved.sum + this.users.hash.lo + this.texts.hash.lo) | 0
   }
 }
 

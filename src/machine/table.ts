@@ -111,6 +111,11 @@ export class Table {
     return hex(this.#sumHi) + hex(this.#sumLo)
   }
 
+  /** The low 32 bits of {@link hash}. */
+  get sum(): number {
+    return this.#sumLo
+  }
+
   get totals(): TableTotals {
     return { count: this.size, lo: this.#sumLo, hi: this.#sumHi }
   }

@@ -123,8 +123,8 @@ export class Context {
   images = 0
   /** What had executed, durably or not, at the last heartbeat. */
   lastExecuted: readonly number[] = []
-  /** Since when some peer has had another state after the same instances, in ms; null if none has. */
-  differentSinceMs: number | null = null
+  /** The last time at which a peer began to differ from this replica after the same instances, in ms. */
+  differentSinceMs = 0
   /** When the open instances are checked again. */
   lookMs = 0
   /** When the reaches of the rows are updated to their highest slots. */

@@ -387,12 +387,16 @@ export class Core extends Context {
     return instance.batch
   }
 
-  /** The instance has executed here: its batch leaves memory, now or when every member has executed it. */
-  markExecuted(row: number, slot: number): void {
+  /**
+   * The instance has executed here: its batch leaves memory, now or when every member has executed it.
+   * @param change the difference that it has made to `StateMachine.stateSum`, a signed 32-bit integer
+   */
+  markExecuted(row: number, slot: number, change = 0): void {
     const instance = this.find(row, slot)
     assert(instance?.committed === true, 'an instance is executed after its commit', row, slot)
     const batch = instance.command === Command.batch ? instance.batch : null
     this.executed.add(row, slot)
+    this.row(row).sums.add(slot, change, this.executed.prefix(row))
     this.progress?.(instance, 'executed', null)
     // It may have waited for what became known a moment ago: a no-op, or a payload that does not interfere.
     this.durably.executed(row, slot, Math.max(instance.comNumber, this.lastNumber))

@@ -1,6 +1,6 @@
-import { contradiction } from './assert.ts'
 import type { Context } from './context.ts'
-import { equal, union } from './executed.ts'
+import { compareStates, stateToSay, sumsToSay, truncateSums } from './divergence.ts'
+import { union } from './executed.ts'
 import { floorToSay, raiseFloor } from './floor.ts'
 import type { Row } from './instance.ts'
 import { askForLost } from './liveness.ts'
@@ -21,6 +21,8 @@ export function sendHeartbeats(context: Context): void {
   const executed = context.durably.set.vector
   const journal = context.durableNumber
   const state = stateToSay(context)
+  truncateSums(context)
+  const sums = sumsToSay(context, executed)
   const floor = context.saidFloor
   // A proposal that was made until now may not name it, and leaves when its journal value is durable: it goes first.
   const next = floorToSay(context)
@@ -40,6 +42,7 @@ export function sendHeartbeats(context: Context): void {
       floor,
       journal,
       state,
+      sums,
       rowFloor: rowFloorToSay(context),
       wallMs: context.options.wallClocks?.now() ?? 0,
       refuses: context.options.refuses?.() ?? Refuses.nothing,
@@ -87,7 +90,7 @@ export function onHeartbeat(context: Context, from: number, message: Heartbeat):
   peer.journal = Math.max(peer.journal, message.journal)
   peer.refuses = message.refuses
   peer.rowFloor = Math.max(peer.rowFloor, Math.min(message.rowFloor, reachOf(context, from)))
-  compareStates(context, from, message)
+  compareStates(context, peer, message)
   if (message.echoMs > 0) {
     const measured = Math.max(0, context.nowMs - message.echoMs)
     peer.roundTripMs = peer.roundTripMs === 0 ? measured : peer.roundTripMs + (measured - peer.roundTripMs) * SMOOTHING
@@ -116,39 +119,4 @@ export function suspect(context: Context): Peer[] {
   )
   for (const peer of silent) peer.alive = false
   return silent
-}
-
-/** A difference must last this long, in ms: every peer that is up has reported its state in that time. */
-const LASTING_MS = 1000
-
-/**
- * The hash of the state for a heartbeat, or 0. Only a state that has not changed since the last heartbeat is reported:
- * under load hashes would cost time, and nobody could compare them. It must be the state after what the heartbeat
- * names as executed, all of which is durable.
- */
-function stateToSay(context: Context): number {
-  const executed = context.executed.vector
-  const stands = equal(executed, context.lastExecuted) && equal(executed, context.durably.set.vector)
-  context.lastExecuted = executed
-  return stands ? (context.options.stateHash?.() ?? 0) : 0
-}
-
-/**
- * Different states after the same instances: silence would be the worst outcome (protocol.md §9). The replica stops,
- * unless more members agree with it than disagree: one broken member must not stop the others.
- */
-function compareStates(context: Context, from: number, { state, executed }: Heartbeat): void {
-  if (state === 0 || !equal(context.executed.vector, executed)) return
-  const own = context.options.stateHash?.() ?? 0
-  if (own === 0) return
-  context.peers.of(from).agrees = own === state
-  const opinions = context.peers.others.map(({ agrees }) => agrees)
-  const against = opinions.filter((agrees) => agrees === false).length
-  if (against === 0) context.differentSinceMs = null
-  else context.differentSinceMs ??= context.nowMs
-  const agreeing = 1 + opinions.filter((agrees) => agrees === true).length
-  if (against < agreeing || context.nowMs < (context.differentSinceMs as number) + LASTING_MS) return
-  const why = `${against} of the others have another state after the same instances, [${executed}]`
-  if (context.options.differs === undefined) throw contradiction(why)
-  context.options.differs(why)
 }

@@ -21,6 +21,10 @@ export interface ImageHead {
   readonly executed: Vector
   /** Per row: the executed slots after the first gap, ascending. */
   readonly beyond: readonly (readonly number[])[]
+  /** Per row: the sum of the changes of the slots up to `executed` (change-sums.ts). */
+  readonly sums: readonly number[]
+  /** Per row: the change of each slot in `beyond`. */
+  readonly changes: readonly (readonly number[])[]
 }
 
 /** An executed instance that is not forgotten. */
@@ -58,7 +62,8 @@ export class Image {
   #held = true
 
   constructor(context: Context) {
-    const { executed } = context
+    const { executed, rows } = context
+    const beyond = rows.map(({ row }) => executed.beyond(row))
     this.#context = context
     this.#number = context.nextNumber - 1
     this.head = {
@@ -67,7 +72,9 @@ export class Image {
       floor: context.floor,
       dropped: context.dropped,
       executed: executed.vector,
-      beyond: context.rows.map(({ row }) => executed.beyond(row)),
+      beyond,
+      sums: rows.map(({ row, sums }) => sums.upTo(executed.prefix(row)) as number),
+      changes: rows.map(({ row, sums }) => (beyond[row] as number[]).map((slot) => sums.earlyChange(slot))),
     }
     this.#open = context.rows.flatMap((row) => [...row.open].flatMap((instance) => recordsOf(context, instance)))
     context.images++
@@ -155,13 +162,21 @@ export function restore(context: Context, part: ImagePart): void {
   }
 }
 
-function restoreHead(context: Context, { slot, floor, dropped, executed, beyond }: ImageHead): void {
+function restoreHead(context: Context, head: ImageHead): void {
+  const { slot, floor, dropped, executed, beyond } = head
   context.ownSlots.restore(slot)
   context.floor = floor
   context.executed.restore(executed, beyond)
   context.durably.set.restore(executed, beyond)
   for (const row of context.rows) row.restore(dropped[row.row] as number, executed[row.row] as number)
+  restoreSums(context, head)
   context.engine.restart(dropped)
+}
+
+function restoreSums({ rows }: Context, { executed, beyond, sums, changes }: ImageHead): void {
+  for (const [at, row] of rows.entries()) {
+    row.sums.restore(executed[at] as number, sums[at] as number, beyond[at] ?? [], changes[at] ?? [])
+  }
 }
 
 function restoreExecuted(context: Context, part: ExecutedPart): void {
@@ -176,7 +191,7 @@ function restoreExecuted(context: Context, part: ExecutedPart): void {
 export function nothingExecuted(epoch: number, replicas: number): ImageHead {
   const zeros = new Array<number>(replicas).fill(0)
   const beyond = zeros.map(() => [])
-  return { epoch, slot: 0, floor: zeros, dropped: zeros, executed: zeros, beyond }
+  return { epoch, slot: 0, floor: zeros, dropped: zeros, executed: zeros, beyond, sums: zeros, changes: beyond }
 }
 
 /** An image that consists of its head. */
@@ -230,6 +245,7 @@ export function install(context: Context, parts: Iterable<ImagePart>): Installed
   context.executed.restore(head.executed, head.beyond)
   context.durably.hold(executedOf(head.executed, head.beyond))
   context.floor = union(context.floor, head.floor)
+  restoreSums(context, head)
   for (const row of context.rows) {
     row.advanceCommitted()
     // An own slot that has executed is in use, whoever remembers it.

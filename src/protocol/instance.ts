@@ -1,6 +1,7 @@
 import type { Vector } from '../engine/engine.ts'
 import { assert } from './assert.ts'
 import type { Attempt } from './attempt.ts'
+import { ChangeSums } from './change-sums.ts'
 import { zeros } from './executed.ts'
 import { type Batch, batchBytes, Command, Mode, Phase, type Waiting } from './messages.ts'
 import type { Votes } from './quorums.ts'
@@ -224,6 +225,7 @@ function blockOf(slot: number): number {
 /** The instances of one row, and how far they are all committed. */
 export class Row {
   readonly row: number
+  readonly sums: ChangeSums = new ChangeSums()
   /** What has not executed. */
   readonly #instances = new Map<number, Instance>()
   /** What has executed and is not forgotten. */

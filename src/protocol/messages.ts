@@ -206,6 +206,8 @@ export interface Heartbeat {
   readonly journal: number
   /** A hash of the state after `executed`, below 2^53; 0 for none. */
   readonly state: number
+  /** Per row: 1 plus the unsigned sum of the changes of the slots up to `executed` (change-sums.ts); 0 for none. */
+  readonly sums: Vector
   /** The sender names every own slot up to here in all that it computes (protocol.md §9). */
   readonly rowFloor: number
   /** When it was sent, since 1970, as the machine of the sender believes; 0 if the sender has no such clock. */

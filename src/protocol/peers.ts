@@ -108,8 +108,10 @@ export interface Peer {
   journal: number
   /** What it refuses its clients: one of `Refuses`. */
   refuses: number
-  /** Whether its state after the same instances was the same; null if they were never compared. */
-  agrees: boolean | null
+  /** What differed when it was last compared with this replica: the sums of these rows, or the hash of the state. */
+  readonly differences: Set<number | 'hash'>
+  /** By row: a sum that it has reported for a slot that this replica has yet to execute. */
+  readonly pendingSums: Map<number, { readonly slot: number; readonly sum: number }>
 }
 
 /** The other members, and which of them can be counted on. */
@@ -144,7 +146,8 @@ export class Peers {
       unhelped: 0,
       journal: 0,
       refuses: Refuses.nothing,
-      agrees: null,
+      differences: new Set(),
+      pendingSums: new Map(),
     }))
     this.others = this.#peers.filter(({ id }) => id !== self)
   }

@@ -14,7 +14,7 @@ const test = suite('bytes')
  * By the format version, and for clients by the version of their protocol: digests of what samples become. Whoever
  * changes only `samples.ts` writes the new ones here.
  */
-const KNOWN_MESSAGES: Readonly<Record<number, string>> = { 11: 'dfcbc2f39723f21a6e0265efebfb2d66' }
+const KNOWN_MESSAGES: Readonly<Record<number, string>> = { 11: '88a1a0245cbfe03ebdde730502680351' }
 const KNOWN_RECORDS: Readonly<Record<number, string>> = { 11: '4fed09981b1172ef8754bccc2ed2ee70' }
 const KNOWN_MEMBERSHIPS: Readonly<Record<number, string>> = { 11: '2c67910cf8f7306440bc39be08303535' }
 const KNOWN_CLIENT_MESSAGES: Readonly<Record<number, string>> = { 7: '038ff6651637a9701951a002f75e4a71' }

@@ -77,7 +77,7 @@ const messages: readonly [AnyMessage, string, object][] = [
     {
       type: MessageType.heartbeat,
       ...{ epoch: 3, sentMs: 1.5, echoMs: 0.25, committed: [1, 2, 3], executed: [0, 1, 2], floor: [0, 0, 1] },
-      ...{ journal: 9, state: 2 ** 33, rowFloor: 4, wallMs: 2.5, refuses: 1 },
+      ...{ journal: 9, state: 2 ** 33, sums: [0, 1, 2 ** 32], rowFloor: 4, wallMs: 2.5, refuses: 1 },
     },
     'Heartbeat',
     {
@@ -91,6 +91,7 @@ const messages: readonly [AnyMessage, string, object][] = [
       state: { lo: 0, hi: 2 },
       row_floor: { lo: 4, hi: 0 },
       wall_us: { lo: 2500, hi: 0 },
+      sums: [...wholes(0, 1), { lo: 0, hi: 1 }],
       refuses: 1,
     },
   ],

@@ -108,6 +108,7 @@ export function message(random: Random, type: MessageType, replicas: number): An
       const numbers = {
         journal: whole(random),
         state: whole(random),
+        sums: vector(random, replicas),
         rowFloor: whole(random),
         wallMs: 0,
         refuses: random.below(3),

@@ -84,6 +84,7 @@ const MEMBERS = {
     loadAhead: 0,
     stamp: 0,
     stateHash: 0,
+    stateSum: 0,
     changed: 0,
     queries: 0,
     deadlines: 0,

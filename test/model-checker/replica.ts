@@ -274,7 +274,7 @@ export class Replica {
     const none = new Array<number>(this.#replicas).fill(0)
     const message: Message = {
       ...{ type: MessageType.heartbeat, epoch: this.#members.epoch, sentMs: 1, echoMs: 0, journal: 0, state: 0 },
-      ...{ committed: none, executed: none, floor: none, rowFloor: this.#core.slot, wallMs: 0, refuses: 0 },
+      ...{ committed: none, executed: none, floor: none, sums: none, rowFloor: this.#core.slot, wallMs: 0, refuses: 0 },
     }
     for (let to = 0; to < this.#replicas; to++) if (to !== this.id) this.#outputs.push({ to, message })
   }
@@ -306,6 +306,7 @@ export class Replica {
       echoMs: 0,
       journal: 0,
       state: 0,
+      sums: new Array<number>(this.#replicas).fill(0),
       rowFloor: 0,
       wallMs: 0,
       refuses: 0,

@@ -1,6 +1,7 @@
 import { CHANGES } from './changes.ts'
 import { CHECKPOINTS } from './checkpoints.ts'
 import { COLLECTIONS } from './collections.ts'
+import { DIVERGENCE } from './divergence.ts'
 import { DURABILITY } from './durability.ts'
 import { EPOCH_RULES } from './epochs.ts'
 import { EXECUTION } from './execution.ts'
@@ -35,6 +36,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...CHANGES,
   ...LEVELS,
   ...EXECUTION,
+  ...DIVERGENCE,
   ...REPLICA,
   ...SCRIPTS,
   ...COLLECTIONS,

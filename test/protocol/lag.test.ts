@@ -58,7 +58,14 @@ test('a broken member alone lifts no bound as long as the others can go on witho
   const claim = (from: number, slot: number): void => {
     const committed = [slot, 0, 0, 0, 0]
     const about = { epoch: 0, sentMs: 1, echoMs: 1, journal: 0, state: 0, rowFloor: 0, wallMs: 0, refuses: 0 }
-    replica.receive(from, { type: heartbeat, ...about, committed, executed: committed, floor: zeros(5) })
+    replica.receive(from, {
+      type: heartbeat,
+      ...about,
+      committed,
+      executed: committed,
+      floor: zeros(5),
+      sums: zeros(5),
+    })
   }
   const propose = (): void => {
     const about = { epoch: 0, row: 0, slot: far, mode: Mode.all }

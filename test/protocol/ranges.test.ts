@@ -51,7 +51,7 @@ const VALID: { readonly [name: string]: Fields } = {
   waiting: { row: 0, slot: 1, count: 1, deps: [0, 0, 0] },
   nack: { row: 0, slot: 1, ballot: 3 },
   tryRecover: { row: 0, slot: 1 },
-  heartbeat: { sentMs: 1, echoMs: 1, committed: [1, 1, 1], executed: [1, 1, 1], floor: [0, 0, 0] },
+  heartbeat: { sentMs: 1, echoMs: 1, committed: [1, 1, 1], executed: [1, 1, 1], floor: [0, 0, 0], sums: [0, 0, 0] },
 }
 
 function messageOf(name: string, changes: Fields = {}): Message {

@@ -290,6 +290,7 @@ each('25: slots around 2³²', (maker) => {
       floor: [0, 0, 0],
       journal: 0,
       state: 0,
+      sums: [0, 0, 0],
       rowFloor: 0,
       wallMs: 0,
       refuses: 0,

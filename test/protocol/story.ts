@@ -93,7 +93,7 @@ export class Story {
   announce(id: number, to: number): void {
     const none = new Array<number>(this.cluster.replicas.length).fill(0)
     this.at(to).receive(id, {
-      ...{ type: MessageType.heartbeat, epoch: 0, sentMs: 1, echoMs: 0, journal: 0, state: 0 },
+      ...{ type: MessageType.heartbeat, epoch: 0, sentMs: 1, echoMs: 0, journal: 0, state: 0, sums: none },
       ...{ committed: none, executed: none, floor: none, rowFloor: this.at(id).core.slot, wallMs: 0, refuses: 0 },
     })
   }

@@ -1,6 +1,6 @@
 import type { FootprintBuilder } from '../../src/engine/footprint.ts'
 import { EpaxosError } from '../../src/errors.ts'
-import { ChunkReader, ChunkWriter } from '../../src/execution/chunks.ts'
+import { ChunkReader, ChunkWriter, lanesOf } from '../../src/execution/chunks.ts'
 import type { StateMachine } from '../../src/execution/machine.ts'
 import type { ResultBuffer } from '../../src/execution/result-buffer.ts'
 import type { Level } from '../../src/protocol/level.ts'
@@ -13,12 +13,14 @@ const decoder = new TextDecoder()
  * lost, repeated or reordered update shows in every later read.
  *
  * From version 1 on footprints name other keys, and snapshots have another order, and so another hash: replicas that do
- * not follow the level of their epoch miss what interferes, or take each other for broken.
+ * not follow the level of their epoch miss what interferes, or take each other for broken. Only that
+ * version has a `stateSum`.
  */
 export class ListMachine implements StateMachine {
   readonly version: number = 1
   #lists = new Map<string, string[]>()
   #isLater = false
+  #sum = 0
 
   useLevel({ machine }: Level): void {
     this.#isLater = machine > 0
@@ -39,7 +41,16 @@ export class ListMachine implements StateMachine {
     const list = this.#lists.get(key) ?? []
     if (verb === 'r') return result.text(list.join(','))
     this.#lists.set(key, list)
+    this.#addToSum(key, list.length, value)
     result.text(String(list.push(value)))
+  }
+
+  stateSum(): number {
+    return this.#isLater ? this.#sum : 0
+  }
+
+  #addToSum(key: string, index: number, value: string): void {
+    this.#sum = (this.#sum + lanesOf([encoder.encode(`${key} ${index} ${value}`)]).lo) | 0
   }
 
   *snapshot(): Iterable<Uint8Array> {
@@ -61,6 +72,9 @@ export class ListMachine implements StateMachine {
       .filter((line) => line !== '')
       .map((line) => line.split(' '))
     this.#lists = new Map(lines.map(([key, ...list]) => [key as string, list]))
+    this.#sum = 0
+    for (const [key, list] of this.#lists)
+      for (const [index, value] of list.entries()) this.#addToSum(key, index, value)
   }
 }
 

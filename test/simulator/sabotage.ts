@@ -8,4 +8,6 @@ export interface Sabotage {
   readonly engine?: (engine: Engine) => Engine
   readonly journal?: (journal: Journal, process: SimulatedProcess) => Journal
   readonly member?: (member: Pick<Member, 'executor'>) => void
+  /** The state machine is not deterministic, so replicas are right to find that their states differ. */
+  readonly diverges?: true
 }

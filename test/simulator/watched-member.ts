@@ -95,6 +95,16 @@ export class WatchedMember {
     this.#said = []
     if (this.#of.isOwn) this.#watcher.said(said)
     this.#watched?.look(said.length > 0)
+    this.#checkComparisons()
+  }
+
+  /** A single comparison that finds a difference is a false alarm, even if it is too brief to stop a replica. */
+  #checkComparisons(): void {
+    if (this.#world.sabotage.diverges) return
+    for (const { id, differences } of this.core?.peers.others ?? []) {
+      if (differences.size === 0) continue
+      throw new Violation('State', `row ${this.#of.row} finds a difference from row ${id}: ${[...differences]}`)
+    }
   }
 
   lookAtAll(): void {

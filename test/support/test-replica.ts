@@ -3,7 +3,7 @@ import type { Engine, Vector } from '../../src/engine/engine.ts'
 import { hashed, hashKey } from '../../src/engine/footprint.ts'
 import { Core } from '../../src/protocol/core.ts'
 import { contains, executedOf } from '../../src/protocol/executed.ts'
-import type { ImageHead, Installed } from '../../src/protocol/image.ts'
+import { type ImageHead, type Installed, nothingExecuted } from '../../src/protocol/image.ts'
 import type { Instance } from '../../src/protocol/instance.ts'
 import { OWN_LEVEL } from '../../src/protocol/level.ts'
 import { type Batch, Command, type Message } from '../../src/protocol/messages.ts'
@@ -128,7 +128,7 @@ export class TestReplica {
   /** Begins anew, from a checkpoint of somebody who has forgotten all that had executed. */
   beginAfter(executed: Vector): void {
     const head = { epoch: 0, slot: executed[this.id] as number, floor: executed, dropped: executed, executed }
-    const part = { kind: 'head', head: { ...head, beyond: executed.map(() => []) } } as const
+    const part = { kind: 'head', head: { ...nothingExecuted(0, executed.length), ...head } } as const
     const image = {
       head: part.head,
       release: () => {},

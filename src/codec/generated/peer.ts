@@ -466,7 +466,7 @@ function writeTruncated(to: Writer, value: types.Truncated): void {
 }
 
 function readHeartbeat(from: Reader): types.Heartbeat {
-  from.enter('Heartbeat', 11)
+  from.enter('Heartbeat', 12)
   return {
     type: 15,
     epoch: from.uint32(0, 'epoch'),
@@ -479,13 +479,14 @@ function readHeartbeat(from: Reader): types.Heartbeat {
     state: from.whole(7, 'state'),
     rowFloor: from.whole(8, 'row_floor'),
     wallMs: from.ms(9, 'wall_us'),
-    refuses: from.within(from.byte(10, 'refuses'), 0, 2, 'refuses'),
+    sums: from.wholes(10, 'sums'),
+    refuses: from.within(from.byte(11, 'refuses'), 0, 2, 'refuses'),
   }
 }
 
 const HEARTBEAT = [
-  shape(0x50585045, 15, 68, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60]),
-  shape(0x50585045, 15, 69, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68]),
+  shape(0x50585045, 15, 72, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68]),
+  shape(0x50585045, 15, 73, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 72]),
 ]
 
 function writeHeartbeat(to: Writer, value: types.Heartbeat): void {
@@ -500,6 +501,7 @@ function writeHeartbeat(to: Writer, value: types.Heartbeat): void {
   to.whole(value.state)
   to.whole(value.rowFloor)
   to.whole(Math.round(value.wallMs * 1000))
+  to.wholes(value.sums, 'sums')
   if (value.refuses !== 0) to.uint32(value.refuses)
 }
 

@@ -162,6 +162,10 @@ export class JsonMachine<Commands extends JsonCommands = JsonCommands> implement
   stateHash(): string {
     return this.#table.hash
   }
+
+  stateSum(): number {
+    return this.#table.sum
+  }
 }
 
 function* read(table: Table, source: ChunkReader): Iterable<void> {

@@ -260,7 +260,7 @@ export class StateOnly {
       ...{ engine, machine, executed: this.core.executed, ownRow: row },
       ...(sessions !== undefined && { sessions }),
       batchOf: (row, slot) => this.core.batchToExecute(row, slot),
-      onExecuted: (row, slot) => this.core.markExecuted(row, slot),
+      onExecuted: (row, slot, _, change) => this.core.markExecuted(row, slot, change),
       // What comes after a change is void (protocol.md §11).
       reconfigure: (bytes) => {
         const next = membershipIn(bytes)

@@ -115,8 +115,8 @@ export abstract class Composition {
         return batch
       },
       isChecked: (slot, batch) => this.proposals.isOwn(slot, batch),
-      onExecuted: (row, slot, results) => {
-        this.core.markExecuted(row, slot)
+      onExecuted: (row, slot, results, change) => {
+        this.core.markExecuted(row, slot, change)
         this.watches.executed(row, slot)
         if (results !== null) this.proposals.executed(slot, results, clock.now())
       },

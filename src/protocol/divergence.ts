@@ -1,0 +1,96 @@
+import type { Vector } from '../engine/engine.ts'
+import { contradiction } from './assert.ts'
+import type { Context } from './context.ts'
+import { equal } from './executed.ts'
+import type { Heartbeat } from './messages.ts'
+import type { Peer } from './peers.ts'
+
+// Replicas compare their states in heartbeats (protocol.md §9, Divergence): the whole hash while nothing executes, and
+// the sums of change-sums.ts at all times.
+
+/** A difference must last this long, in ms: every peer that is up has reported its state in that time. */
+const LASTING_MS = 1000
+
+/**
+ * The hash of the state for a heartbeat, or 0. Only a state that has not changed since the last heartbeat is reported:
+ * under load hashes would cost time, and nobody could compare them. It must be the state after what the heartbeat
+ * names as executed, all of which is durable.
+ */
+export function stateToSay(context: Context): number {
+  const executed = context.executed.vector
+  const stands = equal(executed, context.lastExecuted) && equal(executed, context.durably.set.vector)
+  context.lastExecuted = executed
+  return stands ? (context.options.stateHash?.() ?? 0) : 0
+}
+
+/** Returns `Heartbeat.sums` for a heartbeat that names `executed`. */
+export function sumsToSay(context: Context, executed: Vector): Vector {
+  return executed.map((slot, row) => reportedSum(context, row, slot))
+}
+
+function reportedSum(context: Context, row: number, slot: number): number {
+  const sum = context.row(row).sums.upTo(slot)
+  return sum === null ? 0 : (sum >>> 0) + 1
+}
+
+/** Drops the sums that no peer will report any more, after the pending reports have been compared with them. */
+export function truncateSums(context: Context): void {
+  for (const peer of context.peers.others) comparePending(context, peer)
+  for (const { sums, dropped } of context.rows) sums.truncate(dropped)
+}
+
+/** Compares what a heartbeat reports with the state of this replica. Throws `contradiction` if that is outvoted. */
+export function compareStates(context: Context, peer: Peer, heartbeat: Heartbeat): void {
+  compareHashes(context, peer, heartbeat)
+  comparePending(context, peer)
+  for (const [row, sum] of heartbeat.sums.entries()) {
+    const slot = heartbeat.executed[row] as number
+    if (sum === 0) continue
+    if (slot <= context.executed.prefix(row)) compareSums(context, peer, row, slot, sum)
+    // The oldest report stays: a replica that always lags would never reach the newest one.
+    else if (!peer.pendingSums.has(row)) peer.pendingSums.set(row, { slot, sum })
+  }
+  stopIfOutvoted(context)
+}
+
+function compareHashes(context: Context, peer: Peer, { state, executed }: Heartbeat): void {
+  if (state === 0 || !equal(context.executed.vector, executed)) return
+  const own = context.options.stateHash?.() ?? 0
+  if (own !== 0) record(context, peer, 'hash', own === state)
+}
+
+function comparePending(context: Context, peer: Peer): void {
+  for (const [row, { slot, sum }] of peer.pendingSums) {
+    if (slot > context.executed.prefix(row)) continue
+    peer.pendingSums.delete(row)
+    compareSums(context, peer, row, slot, sum)
+  }
+}
+
+function compareSums(context: Context, peer: Peer, row: number, slot: number, sum: number): void {
+  const own = reportedSum(context, row, slot)
+  if (own !== 0) record(context, peer, row, own === sum)
+}
+
+function record(context: Context, { differences }: Peer, compared: number | 'hash', isEqual: boolean): void {
+  if (isEqual) return void differences.delete(compared)
+  if (differences.size === 0) context.differentSinceMs = context.nowMs
+  differences.add(compared)
+}
+
+/**
+ * The replica stops unless more members agree with it than differ: one broken member must not stop the others. A peer
+ * that has been down since before the difference counts for neither side.
+ */
+function stopIfOutvoted(context: Context): void {
+  const { peers, differentSinceMs, nowMs, options } = context
+  let [agreeing, against] = [1, 0]
+  for (const { differences, alive, heartbeatMs } of peers.others) {
+    if (differences.size > 0) against++
+    else if (alive || heartbeatMs >= differentSinceMs) agreeing++
+  }
+  if (against < agreeing || nowMs < differentSinceMs + LASTING_MS) return
+  const why = `${against} of the others have another state after the same instances, [${context.executed.vector}]`
+  if (options.differs === undefined) throw contradiction(why)
+  options.differs(why)
+}

@@ -1,0 +1,52 @@
+import type { Mutant } from './mutant.ts'
+
+const SUMS = 'protocol/change-sums.ts'
+const IMAGE = 'protocol/image.ts'
+
+/** Defects in the detection of divergence (protocol.md §9). Those that the simulator finds raise false alarms. */
+export const DIVERGENCE: readonly Mutant[] = [
+  {
+    name: 'states are compared only while nothing executes',
+    patches: [
+      { file: 'protocol/divergence.ts', from: '    if (sum === 0) continue\n', to: '    if (sum >= 0) continue\n' },
+    ],
+    hunter: { by: 'test', file: 'epochs/divergence.slow.test.ts' },
+  },
+  {
+    name: 'a replica that lags keeps only the newest sum of a peer',
+    patches: [{ file: 'protocol/divergence.ts', from: 'else if (!peer.pendingSums.has(row)) peer.', to: 'else peer.' }],
+    hunter: { by: 'test', file: 'protocol/states.test.ts' },
+  },
+  {
+    name: 'the change of a slot behind a gap is lost',
+    patches: [{ file: SUMS, from: '      this.#append(this.earlyChange(next))\n', to: '      this.#append(0)\n' }],
+    hunter: { by: 'simulator' },
+  },
+  {
+    name: 'a restart forgets the sums of changes',
+    patches: [
+      {
+        file: IMAGE,
+        from: '  restoreSums(context, head)\n  context.engine.restart(dropped)\n',
+        to: '  restoreSums(context, { ...head, sums: head.sums.map(() => 0) })\n  context.engine.restart(dropped)\n',
+      },
+    ],
+    hunter: { by: 'simulator' },
+  },
+  {
+    name: 'a checkpoint forgets the changes behind a gap',
+    patches: [{ file: IMAGE, from: '.map((slot) => sums.earlyChange(slot))', to: '.map(() => 0)' }],
+    hunter: { by: 'test', file: 'protocol/states.test.ts' },
+  },
+  {
+    name: 'an install keeps the own sums of changes',
+    patches: [
+      {
+        file: IMAGE,
+        from: '  context.floor = union(context.floor, head.floor)\n  restoreSums(context, head)\n',
+        to: '  context.floor = union(context.floor, head.floor)\n',
+      },
+    ],
+    hunter: { by: 'simulator', variant: 'absences' },
+  },
+]
