@@ -229,7 +229,7 @@ export class Connection implements Wire {
     this.#isWorking = true
     try {
       // Without the replies before them, later commands would run as if these had been done.
-      while (!this.#isInFlight && this.#socket.writable && this.#socket.writableLength < MAX_UNREAD_BYTES) {
+      while (!this.#isInFlight && this.#socket.writable && this.#mayAddReplies) {
         const group = this.#nextGroup()
         if (group.isEmpty) break
         this.#submit(group)
@@ -238,6 +238,11 @@ export class Connection implements Wire {
       this.#isWorking = false
     }
     this.#read()
+  }
+
+  /** A blocking command that has begun goes on in any case: it holds a place in a line, and others wait behind it. */
+  get #mayAddReplies(): boolean {
+    return this.#socket.writableLength < MAX_UNREAD_BYTES || this.session.endWait !== null
   }
 
   /** Reads on, or lets the client wait. */
@@ -315,19 +320,22 @@ export class Connection implements Wire {
     if (answer?.outcome === 'unknown' && group.hasPops) {
       answer.onLateResults?.((results) => this.#guard(() => group.putBack(results, putBacks)))
     }
-    if (!this.#socket.writable) {
-      if (answer?.outcome === 'done') group.putBack(answer.results, putBacks)
-      return
-    }
+    if (!this.#socket.writable) return this.#discard(group, answer)
     if (answer?.outcome === 'refused' && ELSEWHERE.includes(answer.code)) this.#partLater()
     // In a later turn, the results are gone.
     const isKept = group.isLong && answer?.outcome === 'done'
-    this.#write(group.reply(isKept ? { ...answer, results: answer.results.slice() } : answer, this.#options.out))
+    const kept = isKept ? { ...answer, results: answer.results.slice() } : answer
+    this.#write(group.reply(kept, this.#options.out), group, kept)
+  }
+
+  /** The connection has closed before any reply of the group was sent. */
+  #discard(group: Group, answer: Answer | null): void {
+    if (answer?.outcome === 'done') group.putBack(answer.results, this.#options.port.putBacks)
   }
 
   /** Writes replies as long as this turn may take; all are sent together. */
-  #write(replies: Generator<void, Group | null>): void {
-    if (!this.#socket.writable) return
+  #write(replies: Generator<void, Group | null>, group: Group, answer: Answer | null): void {
+    if (!this.#socket.writable) return this.#discard(group, answer)
     const { out } = this.#options
     out.version = this.session.version
     let next = replies.next()
@@ -340,7 +348,7 @@ export class Connection implements Wire {
       this.#isInFlight = true
       this.#runtime.soon(() => {
         this.#isInFlight = false
-        this.#guard(() => this.#write(replies))
+        this.#guard(() => this.#write(replies, group, answer))
         this.#go()
       })
       return

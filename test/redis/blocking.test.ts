@@ -219,6 +219,39 @@ test('a consumer that does not read its earlier replies holds up no other consum
   assert.match(String(await waiting?.replies(1)), '1-1')
 })
 
+test('a client that blocks right behind unread replies holds up no other client of its key', async () => {
+  const other = clientOf(1)
+  await other.ask('setrange bulky 999999 v')
+  await other.ask('xgroup create stuck:stream group $ mkstream')
+  const cases = [
+    ['xreadgroup group group any count 1 block 0 streams stuck:stream >', 'xadd stuck:stream * job b'],
+    ['blpop stuck:list 0', 'rpush stuck:list job'],
+  ] as const
+  for (const [block, add] of cases) {
+    const slow = clientOf(1)
+    slow.pause()
+    // These replies fit into one group, so they reach the socket only after the blocking command has been sent.
+    slow.write(`${'get bulky\r\n'.repeat(7)}${block}\r\n`)
+    await other.untilReply('client list', new RegExp(`cmd=${block.split(' ')[0]}`))
+    const waiting = clientOf(1)
+    waiting.write(`${block}\r\n`)
+    await other.untilReply('info clients', /blocked_clients:2/)
+    await other.ask(add)
+    await other.untilReply('info clients', /blocked_clients:1/)
+    await other.ask(add)
+    assert.match(String(await waiting.replies(1)), 'job')
+  }
+})
+
+test('consumers are woken when their group is moved back, and behind one that reads with COUNT', async () => {
+  const other = clientOf(0)
+  for (const id of ['1-1', '1-2']) await other.ask(`xadd rewound ${id} a b`)
+  await other.ask('xgroup create rewound group $')
+  const blocked = await consumers(2, 'rewound', 'group')
+  await other.ask('xgroup setid rewound group 0')
+  for (const [at, client] of blocked.entries()) assert.match(String(await client.replies(1)), `1-${at + 1}`)
+})
+
 test('a wait goes on when a key has something else, and says it where Redis does', async () => {
   const other = clientOf(0)
   assert.is(await other.ask('set text value'), '+OK')

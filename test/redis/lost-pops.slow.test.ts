@@ -91,6 +91,20 @@ test('a pop that does not block is put back if its connection is closed before t
   await admin.untilReply('lrange killed 0 -1', /^\*2 \$1 a \$1 b$/)
 })
 
+test('a pop is put back if its connection is closed while the replies behind it are computed', async () => {
+  const [worker, admin] = [connect(), connect()]
+  await admin.ask('rpush computed a')
+  await admin.ask('setrange long 1000 v')
+  const id = (await worker.ask('client id')).slice(1)
+  // These replies take seconds, over many turns, and are sent together with that of the pop.
+  worker.write(`lpop computed\r\n${'lcs long long len\r\n'.repeat(1000)}`)
+  await admin.untilReply('llen computed', /^:0$/)
+  await admin.ask(`client kill id ${id}`)
+  await until(() => worker.isClosed, 'the end of the connection')
+  assert.is(worker.heard, '')
+  await admin.untilReply('lrange computed 0 -1', /^\*1 \$1 a$/)
+})
+
 test('an element is put back if its blocked client disconnects between the wake-up and the pop', async () => {
   const [worker, admin] = [connect(), connect()]
   worker.write('blpop woken 0\r\n')

@@ -116,10 +116,10 @@ function blockingRead(command: Command, call: Call): Plan | null {
   if (at < 0 || call.isQueued) return attempt
   const timeoutMs = call.number(at + 1, -Infinity, Infinity, 'ERR timeout is not an integer or out of range')
   if (timeoutMs < 0) throw new Refusal('ERR timeout is negative')
+  // A client must not hold a place in a line before its command can be sent.
+  if (!call.isFirst) return null
   const keys = places.map((place) => call.key(place))
   if (command.name === 'xreadgroup') {
-    // A consumer must not hold a place in the line of its group before its command can be sent.
-    if (!call.isFirst) return null
     const group = call.args[optionAt(call, 'GROUP') + 1] as Buffer
     return new Wait(call, attempt, keys, 'stream', timeoutMs, latin1(group)).plan
   }
