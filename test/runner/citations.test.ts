@@ -19,6 +19,7 @@ withGit('a section of the protocol that is there may be cited, also over two lin
     assert.equal([check(good).status, check(good).stdout], [0, ''])
     assert.is(check(good, bad).status, 1)
     assert.match(check(bad).stdout, /bad\.ts: protocol\.md has no §99/)
-  }))
+  }),
+)
 
 test.run()
