@@ -56,7 +56,7 @@ export function compareStates(context: Context, peer: Peer, heartbeat: Heartbeat
 function compareHashes(context: Context, peer: Peer, { state, executed }: Heartbeat): void {
   if (state === 0 || !equal(context.executed.vector, executed)) return
   const own = context.options.stateHash?.() ?? 0
-  if (own !== 0) record(context, peer, 'hash', own === state)
+  if (own !== 0) noteResult(context, peer, 'hash', own === state)
 }
 
 function comparePending(context: Context, peer: Peer): void {
@@ -69,10 +69,10 @@ function comparePending(context: Context, peer: Peer): void {
 
 function compareSums(context: Context, peer: Peer, row: number, slot: number, sum: number): void {
   const own = reportedSum(context, row, slot)
-  if (own !== 0) record(context, peer, row, own === sum)
+  if (own !== 0) noteResult(context, peer, row, own === sum)
 }
 
-function record(context: Context, { differences }: Peer, compared: number | 'hash', isEqual: boolean): void {
+function noteResult(context: Context, { differences }: Peer, compared: number | 'hash', isEqual: boolean): void {
   if (isEqual) return void differences.delete(compared)
   if (differences.size === 0) context.differentSinceMs = context.nowMs
   differences.add(compared)
