@@ -4,8 +4,9 @@ import { ChunkReader, hex } from '../execution/chunks.ts'
 import type { ChangeListener, MachineDeadlines, MachineImage, Restoring, StateMachine } from '../execution/machine.ts'
 import type { ResultBuffer } from '../execution/result-buffer.ts'
 import { collectionCommand, hasName } from './collection-command.ts'
-import { progressOf, sizeOf, type TypeName, typeAt } from './collections/collection.ts'
+import { fieldsDue, progressOf, sizeOf, type TypeName, typeAt } from './collections/collection.ts'
 import { undeliveredOf } from './collections/consumer-group.ts'
+import { MAX_REMOVED } from './collections/field-lifetimes.ts'
 import { Pages, TIMER_BYTES } from './collections/pages.ts'
 import { Code, ITEM_HEADER_BYTES, isList, isOfUsers } from './commands.ts'
 import { KeyQueries } from './key-queries.ts'
@@ -289,8 +290,8 @@ const RESERVED = Uint8Array.of(0xfe, 0xff, 0xff, 0xff)
 /** The command that ends the fields of a hash whose time is over. */
 const END = 'hlapse'
 
-function endFields(key: Uint8Array, timeMs: number): Uint8Array {
-  return collectionCommand(END, [key], [String(timeMs)])
+function endFields(key: Uint8Array, timeMs: number, ...options: readonly string[]): Uint8Array {
+  return collectionCommand(END, [key], [String(Math.floor(timeMs)), ...options])
 }
 
 /** Makes the commands by which keys expire. */
@@ -311,9 +312,17 @@ class KeyDeadlines implements MachineDeadlines {
   }
 
   *due(timeMs: number, isWanted: (hash: number, deadlineMs: number) => boolean): Iterable<Uint8Array | null> {
-    yield* this.#dueIn(this.#reserved, timeMs, isWanted, 0, lapseCommand)
-    yield* this.#dueIn(this.#table, timeMs, isWanted, 0, lapseCommand)
-    yield* this.#dueIn(this.#pages.table, timeMs, isWanted, TIMER_BYTES, endFields)
+    const lapse = (key: Uint8Array, deadlineMs: number) => [lapseCommand(key, deadlineMs)]
+    yield* this.#dueIn(this.#reserved, timeMs, isWanted, 0, lapse)
+    yield* this.#dueIn(this.#table, timeMs, isWanted, 0, lapse)
+    yield* this.#dueIn(this.#pages.table, timeMs, isWanted, TIMER_BYTES, (key) => this.#purge(key, timeMs))
+  }
+
+  /** Each field takes a step, as each key does: so a round of expiries stays short, however many fields are due. */
+  *#purge(key: Uint8Array, timeMs: number): Iterable<Uint8Array | null> {
+    const count = Math.min(fieldsDue(this.#table, this.#pages, key, Math.floor(timeMs)), MAX_REMOVED)
+    yield endFields(key, timeMs, 'PURGE')
+    for (let step = 1; step < count; step++) yield null
   }
 
   /** @param skipped bytes in front of each key */
@@ -322,7 +331,7 @@ class KeyDeadlines implements MachineDeadlines {
     timeMs: number,
     isWanted: (hash: number, deadlineMs: number) => boolean,
     skipped: number,
-    end: (key: Uint8Array, deadlineMs: number) => Uint8Array,
+    end: (key: Uint8Array, deadlineMs: number) => Iterable<Uint8Array | null>,
   ): Iterable<Uint8Array | null> {
     const open = [0]
     for (;;) {
@@ -333,7 +342,7 @@ class KeyDeadlines implements MachineDeadlines {
       const [record, deadlineMs] = [records.deadlines.recordAt(position), records.deadlines.at(position)]
       if (isWanted(records.shareLo(record) >>> 0, deadlineMs)) {
         const key = records.bytes(record).subarray(records.keyStart(record) + skipped, records.valueStart(record))
-        yield end(key, deadlineMs)
+        yield* end(key, deadlineMs)
       } else yield null
     }
   }

@@ -40,10 +40,13 @@ export class KeyWatches {
     }
   }
 
-  /** The key, with one character per byte, has been written or removed. */
-  changed(key: string): void {
+  /**
+   * The key, with one character per byte, has been written or removed.
+   * @param isQuiet only the consumer groups of a stream have changed, which does not count for `hasChanged`
+   */
+  changed(key: string, isQuiet = false): void {
     for (const watch of this.byKey.get(key) ?? []) {
-      watch.hasChanged = true
+      if (!isQuiet) watch.hasChanged = true
       watch.told?.()
     }
   }

@@ -1,5 +1,6 @@
 import { equalBytes, readU64, writeU32, writeU64 } from '../execution/bytes.ts'
 import type { ResultBuffer } from '../execution/result-buffer.ts'
+import { contentHash } from './collections/collection.ts'
 import { type Item, NO_STRING, Outcome, type Place, tell, tellValue, writeValue } from './command-results.ts'
 import { LIFETIME_BYTES, LifetimeKind, LookFlag, OnlyIf, OnlyIfDeadline, TAG_BYTES, TIME_BYTES } from './commands.ts'
 import type { Table } from './table.ts'
@@ -82,11 +83,10 @@ export function getAndExpire(table: Table, item: Item, result: ResultBuffer): Ou
 }
 
 function changeDeadline(table: Table, { bytes, keyStart, keyEnd, entry }: Item, deadlineMs: number): void {
-  const stampMs = readU64(bytes, keyEnd)
-  const isLater = deadlineMs > 0 && stampMs > table.records.stamp(entry)
   if (deadlineMs === PASSED) table.remove(bytes, keyStart, keyEnd)
-  else if (isLater || deadlineMs !== table.records.deadline(entry))
-    table.expire(bytes, keyStart, keyEnd, deadlineMs, stampMs)
+  else if (deadlineMs > 0 || table.records.deadline(entry) > 0) {
+    table.expire(bytes, keyStart, keyEnd, deadlineMs, readU64(bytes, keyEnd))
+  }
 }
 
 /** Deletes the key if its deadline is still the one of the command. */
@@ -105,8 +105,9 @@ const time = new Uint8Array(TIME_BYTES)
 function tagOf(table: Table, entry: number): Uint8Array {
   const { records } = table
   writeU64(tag, 0, records.deadline(entry))
-  writeU32(tag, 8, records.shareLo(entry))
-  writeU32(tag, 12, records.shareHi(entry))
+  const [lo, hi] = contentHash(table, entry)
+  writeU32(tag, 8, lo)
+  writeU32(tag, 12, hi)
   writeU32(tag, 16, records.isCollection(entry) ? NO_STRING : records.valueEnd(entry) - records.valueStart(entry))
   return tag
 }

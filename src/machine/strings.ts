@@ -176,7 +176,9 @@ export function setBit(table: Table, item: Item, result: ResultBuffer): Outcome 
   const bit = 0x80 >>> (offset & 7)
   const old = (value[at] as number) & bit
   value[at] = bytes[keyEnd + 4] === 1 ? (value[at] as number) | bit : (value[at] as number) & ~bit
-  table.put(bytes, keyStart, keyEnd, value, 0, value.length, table.records.deadline(entry))
+  if (((value[at] as number) & bit) !== old || at >= lengthOf(table, entry)) {
+    table.put(bytes, keyStart, keyEnd, value, 0, value.length, table.records.deadline(entry))
+  }
   return tellText(old === 0 ? '0' : '1', result)
 }
 

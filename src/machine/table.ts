@@ -30,7 +30,7 @@ interface Change {
   /** Of `before`; 0 for none. */
   readonly deadlineMs: number
   readonly after: number
-  /** Whether those who listen hear of it. */
+  /** False for a removal that nobody hears of, and for a quiet {@link Table.put}. */
   readonly isTold: boolean
 }
 
@@ -146,6 +146,7 @@ export class Table {
    * @param deadlineMs when the key expires, in ms since 1970; 0 for never
    * @param stampMs see {@link Records.stamp}: that of the key stays if it is later
    * @param isCollection the value is that of a collection, or a page of one, and no string
+   * @param isQuiet the change of a collection is announced, but does not abort a `WATCH`
    */
   put(
     bytes: Uint8Array,
@@ -157,6 +158,7 @@ export class Table {
     deadlineMs = 0,
     stampMs = 0,
     isCollection = false,
+    isQuiet = false,
   ): void {
     const { records } = this
     const present = this.find(bytes, start, end)
@@ -183,8 +185,9 @@ export class Table {
       const length = valueEnd - valueStart
       const record = records.make(bytes, start, end, length, this.#generation, deadlineMs > 0, isCollection)
       records.setValue(record, value, valueStart, valueEnd, shareLo, shareHi, isCollection)
-      this.#replace(lo | 0, present, record)
-      if (isCollection && this.#changes !== null) this.#made.add(record)
+      this.#replace(lo | 0, present, record, !isQuiet)
+      // A later change must not hide in the record of a quiet one.
+      if (isCollection && this.#changes !== null && !isQuiet) this.#made.add(record)
       if (deadlineMs > 0) {
         records.setDeadline(record, deadlineMs)
         records.setStamp(record, latestMs)
@@ -194,7 +197,7 @@ export class Table {
     this.#sumHi = (this.#sumHi + shareHi) | 0
     if (isCollection) this.annex?.begin(bytes, start, end, value, valueStart)
     if (this.#isHeard && this.#changes === null) {
-      if (isCollection) this.#tell(bytes, start, end)
+      if (isCollection) this.#tellCollection(bytes, start, end, isQuiet)
       else this.#tell(bytes, start, end, value, valueStart, valueEnd)
     }
   }
@@ -434,7 +437,8 @@ export class Table {
       const record = after === NONE ? before : after
       const [bytes, start, end] = [records.bytes(record), records.keyStart(record), records.valueStart(record)]
       const valueEnd = after === NONE ? end : records.valueEnd(record)
-      if (this.#isHeard && after !== NONE && records.isCollection(after)) this.#tell(bytes, start, end)
+      if (this.#isHeard && after !== NONE && records.isCollection(after))
+        this.#tellCollection(bytes, start, end, !isTold)
       else if (this.#isHeard && isTold) this.#tell(bytes, start, end, after === NONE ? null : bytes, end, valueEnd)
       if (before !== NONE) records.free(before)
     }
@@ -447,6 +451,11 @@ export class Table {
   #tell(...[bytes, start, end, ...rest]: Parameters<ChangeListener>): void {
     if (this.watches.byKey.size > 0) this.watches.changed(latin1(bytes, start, end))
     this.changed?.(bytes, start, end, ...rest)
+  }
+
+  #tellCollection(bytes: Uint8Array, start: number, end: number, isQuiet: boolean): void {
+    if (this.watches.byKey.size > 0) this.watches.changed(latin1(bytes, start, end), isQuiet)
+    this.changed?.(bytes, start, end)
   }
 
   /** Tells the listener that all these keys are gone. If they are many, that would hold up all others. */

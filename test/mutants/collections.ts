@@ -1,6 +1,12 @@
 import type { Mutant } from './mutant.ts'
 
-/** Defects by which replicas would keep the same collection in different ways, or lose or repeat what it had. */
+const LIKE_REDIS = { by: 'test', file: 'redis/like-redis.test.ts' } as const
+const FIELD_TTL = { by: 'test', file: 'redis/field-ttl.test.ts' } as const
+
+/**
+ * Defects by which replicas would keep the same collection in different ways, lose or repeat what it had, or
+ * treat it differently from Redis.
+ */
 export const COLLECTIONS: readonly Mutant[] = [
   {
     name: 'where a collection is divided depends on how many images were written',
@@ -39,5 +45,55 @@ export const COLLECTIONS: readonly Mutant[] = [
       },
     ],
     hunter: { by: 'simulator', variant: 'strings' },
+  },
+  {
+    name: 'a list that is rotated loses its TTL',
+    patches: [{ file: 'machine/collections/list.ts', from: 'if (!isRotation) list.save()', to: 'list.save()' }],
+    hunter: LIKE_REDIS,
+  },
+  {
+    name: 'HINCRBY removes the TTL of its field',
+    patches: [
+      { file: 'machine/collections/hash.ts', from: 'fromLatin1(next(text)), true)', to: 'fromLatin1(next(text)))' },
+    ],
+    hunter: FIELD_TTL,
+  },
+  {
+    name: 'reading pending entries again does not reset their idle time',
+    patches: [
+      {
+        file: 'machine/collections/stream-groups.ts',
+        from: 'deliveredMs: work.nowMs, deliveries: deliveries + 1 })',
+        to: 'deliveredMs: 1, deliveries: deliveries + 1 })',
+      },
+    ],
+    hunter: LIKE_REDIS,
+  },
+  {
+    name: 'a change of a consumer group aborts a WATCH',
+    patches: [{ file: 'machine/collections/collection.ts', from: 'true, this.#hasOnlyGroupChanges)', to: 'true)' }],
+    hunter: LIKE_REDIS,
+  },
+  {
+    name: 'a delayed command counts the TTL of a field from its own time',
+    patches: [
+      {
+        file: 'machine/collections/field-lifetimes.ts',
+        from: 'Math.max(work.nowMs, stampOf(hash, key))',
+        to: 'work.nowMs',
+      },
+    ],
+    hunter: FIELD_TTL,
+  },
+  {
+    name: 'a write keeps the TTL of a field that has expired',
+    patches: [
+      {
+        file: 'machine/collections/hash.ts',
+        from: 'if (isExpired(hash, key)) removeField(hash, key)',
+        to: 'if (isExpired(hash, key) && !keepsLifetime) removeField(hash, key)',
+      },
+    ],
+    hunter: FIELD_TTL,
   },
 ]

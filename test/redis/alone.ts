@@ -52,14 +52,26 @@ export class Alone {
       const command = commandOf(plan)
       if (command === undefined) {
         replyOf(plan, [], this.#out)
+        this.#finish(plan)
         break
       }
       for (const end of this.store.deadlines.before(command, 0, command.length, this.nowMs)) this.#apply(end)
       const next: Plan | null = write(plan, this.#apply(command), this.#out)
-      if (next === null) for (const _ of plan.rest?.(this.#out) ?? []);
+      if (next === null) this.#finish(plan)
       plan = next
     }
     return this.#out.take()
+  }
+
+  /** Runs commands that are separated by `; `, and returns the last reply on one line. */
+  say(commands: string): string {
+    const replies = commands.split('; ').map((command) => this.ask(command.split(' ')))
+    return String(replies.at(-1)).replaceAll('\r\n', ' ').trimEnd()
+  }
+
+  /** Writes the rest of a reply that a connection would spread over several turns. */
+  #finish(plan: Plan): void {
+    for (const _ of plan.rest?.(this.#out) ?? []);
   }
 
   #apply(command: Uint8Array): Uint8Array {

@@ -181,13 +181,15 @@ test('a count that a stream cannot keep is refused, and not cut off', () => {
   const counts = [
     ['xclaim s g c 0 1 RETRYCOUNT', 2 ** 32 - 1, 'xpending s g - + 1'],
     ['xsetid s 1 ENTRIESADDED', 2 ** 52, 'xinfo stream s'],
-    ['xgroup setid s g 1 ENTRIESREAD', 2 ** 52, 'xinfo groups s'],
   ] as const
   for (const [line, most, question] of counts) {
     assert.is(ask(`${line} ${most + 1}`), `-ERR value is out of range, must be at most ${most}`)
     ask(`${line} ${most}`)
     assert.match(ask(question), `:${most}`)
   }
+  // As in Redis, a group has read at most what was added.
+  ask(`xgroup setid s g 1 ENTRIESREAD ${2 ** 53}`)
+  assert.match(ask('xinfo groups s'), `:${2 ** 52}`)
 })
 
 test('a value that reads like an option is none', () => {

@@ -1,5 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { apply } from '../support/apply.ts'
 import { strayPages } from '../support/stray-pages.ts'
 import { Alone } from './alone.ts'
 
@@ -136,11 +137,15 @@ test('are none that name many keys: their time does not grow with the square', (
 test('fields that are due together end in several commands', () => {
   const alone = new Alone()
   alone.ask(['hsetex', 'k', 'px', '10', 'fields', '3000', ...times(3000, (at) => [String(at), 'v'])])
+  alone.ask(['hset', 'k', 'live', 'v'])
   alone.nowMs += 10
-  assert.equal(
-    [1, 2].map(() => String(alone.ask(['hlen', 'k']))),
-    [':1000\r\n', ':0\r\n'],
-  )
+  const { store } = alone
+  const areLeft = [1, 2].map(() => {
+    const [expiry] = store.deadlines.due(alone.nowMs, () => true)
+    apply(store, expiry as Uint8Array)
+    return store.deadlines.nextMs <= alone.nowMs
+  })
+  assert.equal(areLeft, [true, false])
 })
 
 test.run()

@@ -3,13 +3,18 @@ import type { Random } from '../support/random.ts'
 /** Commands on collections, drawn with their edge cases: few keys of all types, few members, and wrong arguments. */
 
 const KEYS = ['h', 'l', 's', 'z', 'x', 'a', 'b', 'c']
-const MEMBERS = ['a', 'b', 'c', 'd', 'e', 'foo', '', '1', '-1', '10', 'a b', 'é']
+export const MEMBERS = ['a', 'b', 'c', 'd', 'e', 'foo', '', '1', '-1', '10', 'a b', 'é']
 const NUMBERS = ['0', '1', '2', '3', '-1', '-2', '5', '10', '-10', '100', '1.5', 'x', '', '9223372036854775807']
 const SCORES = ['0', '1', '2', '3', '-1', '1.5', '2.25', 'inf', '-inf', '+inf', '1e3', 'x', '(1', 'nan']
 const LEX = ['-', '+', '[a', '(a', '[c', '(c', '[foo', 'a']
-const IDS = ['0-1', '1-1', '2-0', '3-3', '5', '5-1', '0-0', 'x', '7-*']
+const IDS = ['0-1', '1-0', '1-1', '2-0', '2-1', '2-2', '3', '3-1']
+const ODD_IDS = ['0-0', 'x', '7-*', '-', '+', '$', '>', '(1-1', '9-9']
 
 type Draw = (random: Random) => string | readonly string[]
+
+function drawn(random: Random, parts: readonly (Draw | string)[]): string[] {
+  return parts.flatMap((part) => (typeof part === 'string' ? part : part(random)))
+}
 
 const key: Draw = (random) => random.pick(KEYS)
 /** Mostly of the type that the command is for. */
@@ -22,7 +27,7 @@ const number: Draw = (random) => random.pick(NUMBERS)
 const small: Draw = (random) => random.pick(random.chance(0.9) ? ['0', '1', '2', '3', '-1', '-2'] : NUMBERS)
 const score: Draw = (random) => random.pick(random.chance(0.9) ? SCORES.slice(0, 10) : SCORES)
 const lex: Draw = (random) => random.pick(LEX)
-const id: Draw = (random) => random.pick(IDS)
+const id: Draw = (random) => random.pick(random.chance(0.95) ? IDS : ODD_IDS)
 const some =
   (...draws: readonly Draw[]): Draw =>
   (random) =>
@@ -30,11 +35,15 @@ const some =
 const maybe =
   (...parts: readonly (Draw | string)[]): Draw =>
   (random) =>
-    random.chance(0.3) ? parts.flatMap((part) => (typeof part === 'string' ? part : part(random))) : []
+    random.chance(0.3) ? drawn(random, parts) : []
 const one =
-  (...words: readonly string[]): Draw =>
+  (...choices: readonly (Draw | string)[]): Draw =>
   (random) =>
-    random.pick(words)
+    drawn(random, [random.pick(choices)])
+const all =
+  (...parts: readonly (Draw | string)[]): Draw =>
+  (random) =>
+    drawn(random, parts)
 /** A number of keys, and these. */
 const keys =
   (usual: string): Draw =>
@@ -59,17 +68,28 @@ const ids: Draw = (random) => {
   return ['IDS', random.chance(0.97) ? String(found.length) : '9', ...found]
 }
 const type = one('u1', 'i5', 'u8', 'i64', 'u63', 'i16', 'u64')
-const bits: Draw = (random) =>
-  [
-    ...random.pick<readonly (Draw | string)[]>([
-      ['GET', type, small],
-      ['SET', type, small, number],
-      ['INCRBY', type, one('#1', '3', '0'), number],
-      ['OVERFLOW', one('WRAP', 'SAT', 'FAIL')],
-    ]),
-  ].flatMap((part) => (typeof part === 'string' ? part : part(random)))
+const bits = one(
+  all('GET', type, small),
+  all('SET', type, small, number),
+  all('INCRBY', type, one('#1', '3', '0'), number),
+  all('OVERFLOW', one('WRAP', 'SAT', 'FAIL')),
+)
 
-export const COMMANDS: { readonly [name: string]: readonly (Draw | string)[] } = {
+// A TTL either has passed already or outlasts the test, so no result depends on when a server removes expired data.
+const ttl = one('5000000', '7000000', '7000000', '0', '-1')
+const atSeconds = one('66666666666', '55555555555', '5')
+const atMs = one('66666666666666', '55555555555555', '5')
+const expiry = one(all('EX', ttl), all('PX', ttl), all('EXAT', atSeconds), all('PXAT', atMs))
+const onlyIf = maybe(one('NX', 'XX', 'GT', 'LT'))
+
+const string = one('a', 'b', 'c', key)
+const group = one('g', 'g', 'k')
+const consumer = one('u', 'v')
+const idle = one('0', '0', '0', '500000', '-1')
+const entriesRead = maybe('ENTRIESREAD', small)
+const trim = one(all('MAXLEN', maybe('='), small), all('MINID', maybe('='), id))
+
+const COMMANDS: { readonly [name: string]: readonly (Draw | string)[] } = {
   hset: [h, some(member, member)],
   hmset: [h, some(member, member)],
   hsetnx: [h, member, member],
@@ -83,21 +103,24 @@ export const COMMANDS: { readonly [name: string]: readonly (Draw | string)[] } =
   hlen: [h],
   hstrlen: [h, member],
   hincrby: [h, member, number],
-  hpexpire: [h, one('0', '-1'), maybe(one('NX', 'XX', 'GT', 'LT')), fields, maybe(one('NX', 'XX', 'y'))],
-  hpexpireat: [h, one('66666666666666', '55555555555555', '5'), maybe(one('NX', 'XX', 'GT', 'LT')), fields],
+  hincrbyfloat: [h, member, one('0', '1.5', '-2', 'x')],
+  hexpire: [h, ttl, onlyIf, fields],
+  hpexpire: [h, ttl, onlyIf, fields, maybe(one('NX', 'XX', 'y'))],
+  hexpireat: [h, atSeconds, onlyIf, fields],
+  hpexpireat: [h, atMs, onlyIf, fields],
+  httl: [h, fields],
+  hpttl: [h, fields],
+  hexpiretime: [h, fields],
   hpexpiretime: [h, fields],
   hpersist: [h, fields],
   hgetdel: [h, fields],
-  hgetex: [h, maybe(one('PERSIST')), maybe('PXAT', one('66666666666666', '7')), fields, maybe(one('PERSIST', 'EX'))],
+  hgetex: [h, maybe('PERSIST'), maybe(expiry), fields, maybe(one('PERSIST', 'EX'))],
   hsetex: [
     h,
     maybe(one('FNX', 'FXX')),
-    maybe('PXAT', one('66666666666666', '7')),
-    'FIELDS',
-    '1',
-    member,
-    member,
-    maybe(one('FXX', 'y')),
+    maybe(one(expiry, 'KEEPTTL')),
+    one(all('FIELDS', '1', member, member), all('FIELDS', '2', member, member, member, member)),
+    maybe(one('FXX', 'y', expiry)),
   ],
   lpush: [l, some(member)],
   rpush: [l, some(member)],
@@ -162,35 +185,45 @@ export const COMMANDS: { readonly [name: string]: readonly (Draw | string)[] } =
   zinterstore: [key, keys('z'), ...combined],
   zdiffstore: [key, keys('z')],
   zintercard: [keys('z'), maybe('LIMIT', small)],
-  xadd: [x, maybe('NOMKSTREAM'), way, maybe('MAXLEN', small), way, id, some(member, member)],
+  xadd: [x, maybe('NOMKSTREAM'), way, maybe(trim), way, id, some(member, member)],
+  // Most IDs that are drawn are refused as too small, so these keep the stream growing.
+  'xadd x': [maybe(maybe(way), trim), one('1-*', '2-*', '2-*', '2-*', '3-*'), member, member],
+  'xadd x 2-*': [member, member],
   xlen: [x],
-  xrange: [x, one('-', '0-1', '2', '(1-1'), one('+', '5', '3-3', '(5'), maybe('COUNT', small)],
-  xrevrange: [x, one('+', '5', '3-3'), one('-', '0-1', '2'), maybe('COUNT', small)],
+  xrange: [x, one('-', id, '(1-1'), one('+', id, '(3'), maybe('COUNT', small)],
+  xrevrange: [x, one('+', id), one('-', id), maybe('COUNT', small)],
   xdel: [x, some(id)],
   xdelex: [x, way, ids, way],
-  xackdel: [x, one('g', 'k'), way, ids],
-  xtrim: [x, way, one('MAXLEN', 'MINID'), small, way],
-  xread: [maybe('COUNT', small), one('STREAMS'), x, one('0', '1-1', '$', '3')],
-  'xgroup create': [x, one('g', 'k'), one('0', '$', '2'), maybe('MKSTREAM')],
-  'xgroup destroy': [x, one('g', 'k')],
-  'xgroup createconsumer': [x, one('g', 'k'), one('u', 'v')],
-  'xgroup delconsumer': [x, one('g', 'k'), one('u', 'v')],
-  'xgroup setid': [x, one('g', 'k'), one('0', '$', '2')],
-  xreadgroup: [
-    one('GROUP'),
-    one('g', 'k'),
-    one('u', 'v'),
-    maybe('COUNT', small),
-    maybe('NOACK'),
-    one('STREAMS'),
+  xackdel: [x, group, way, ids],
+  xtrim: [x, way, trim, way],
+  xsetid: [x, id, maybe('ENTRIESADDED', one('0', '1', '3', '10', '-1', 'x')), maybe('MAXDELETEDID', id)],
+  xread: [maybe('COUNT', small), 'STREAMS', x, one('0', '$', '+', id)],
+  'xgroup create': [x, group, one('0', '$', id), maybe('MKSTREAM'), entriesRead],
+  'xgroup create x g': [one('0', '$'), 'MKSTREAM'],
+  'xgroup destroy': [x, one('k')],
+  'xgroup createconsumer': [x, group, consumer],
+  'xgroup delconsumer': [x, group, consumer],
+  'xgroup setid': [x, group, one('0', '$', id), entriesRead],
+  xreadgroup: ['GROUP', group, consumer, maybe('COUNT', small), maybe('NOACK'), 'STREAMS', x, one('>', '0', id)],
+  'xreadgroup GROUP g': [consumer, maybe('COUNT', '1'), 'STREAMS', one(all('x', '>'), all('x', x, '>', one('>', '0')))],
+  xack: [x, group, some(id)],
+  xpending: [x, group, maybe(maybe('IDLE', idle), one('-', id), one('+', id), small, maybe(consumer))],
+  xclaim: [
     x,
-    one('>', '>', '>', '0', '2'),
+    group,
+    consumer,
+    idle,
+    some(id),
+    maybe(one(all('IDLE', one('900000', '-5', 'x')), all('TIME', one('1000', '-1', '66666666666666', 'x')))),
+    maybe('RETRYCOUNT', one('0', '3', '-1', 'x')),
+    maybe('FORCE'),
+    maybe('JUSTID'),
+    maybe(maybe('LASTID', id)),
   ],
-  xack: [x, one('g', 'k'), some(id)],
-  xpending: [x, one('g', 'k')],
-  xclaim: [x, one('g', 'k'), one('u', 'v'), one('0'), some(id), maybe('FORCE'), maybe('JUSTID')],
-  xautoclaim: [x, one('g', 'k'), one('u', 'v'), one('0'), id, maybe('COUNT', small), maybe('JUSTID')],
+  xautoclaim: [x, group, consumer, idle, one('0', id), maybe('COUNT', small), maybe('JUSTID')],
   'xinfo groups': [x],
+  'xinfo consumers': [x, group],
+  'xinfo stream': [x, maybe('FULL', maybe('COUNT', small))],
   bitop: [one('AND', 'OR', 'XOR', 'NOT', 'ONE', 'DIFF', 'x'), key, some(one('a', 'b', 'c'))],
   bitfield: [one('a', 'b', 'c'), some(bits)],
   sort: [one('l', 's', 'z', 'h'), maybe('DESC'), limit, maybe(one('ALPHA', 'ASC')), maybe('GET', one('#', 'w_*'))],
@@ -198,29 +231,85 @@ export const COMMANDS: { readonly [name: string]: readonly (Draw | string)[] } =
   'sort l': [one('BY'), one('w_*'), maybe('DESC'), limit, maybe('STORE', key)],
   'set w_a': [number],
   'set w_1': [number],
+  get: [key],
+  strlen: [key],
+  append: [key, member],
+  set: [string, member, maybe(one('NX', 'XX')), maybe('GET'), maybe(one(expiry, 'KEEPTTL'))],
+  setnx: [string, member],
+  setex: [string, ttl, member],
+  getset: [string, member],
+  getdel: [string],
+  getex: [string, maybe(one(all('PX', '7000000'), all('PXAT', atMs), 'PERSIST'))],
+  mset: [some(string, member)],
+  setrange: [string, one('0', '1', '3', '-1'), member],
+  setbit: [string, one('0', '1', '9', '30'), one('0', '1')],
+  incrby: [string, number],
+  incrbyfloat: [string, one('0', '1.5', '-2')],
   type: [key],
   del: [key],
   exists: [key],
   rename: [key, key],
   renamenx: [key, key],
   copy: [key, key, maybe('REPLACE')],
-  get: [key],
-  strlen: [key],
-  append: [key, member],
-  set: [one('a', 'b', 'c'), member, maybe('GET')],
+  expire: [key, ttl, onlyIf],
+  pexpire: [key, ttl, onlyIf],
+  expireat: [key, atSeconds, onlyIf],
+  pexpireat: [key, atMs, onlyIf],
+  'pexpire h': ['7000000'],
+  'pexpire l': ['7000000'],
+  'pexpire s': ['7000000'],
+  'pexpire z': ['7000000'],
+  'pexpire x': ['7000000'],
+  ttl: [key],
+  pttl: [key],
   persist: [key],
 }
 
 const NAMES = Object.keys(COMMANDS)
+const ON_ANY_KEY = /^(del|rename|renamenx|copy|p?expire(at)?|persist)$/
+const STREAMS = /^(x|pexpire x)/
+/** Streams have the most state, so they get most runs. */
+const FAMILIES = [
+  /^(h|pexpire h)/,
+  /^(l|rp|sort l|pexpire l)/,
+  /^(s(?!et|ort|tr)|pexpire s)/,
+  /^(z|sort z|pexpire z)/,
+  /^(set|get|bit|incr|append|mset|strlen)/,
+  /^/,
+  STREAMS,
+  STREAMS,
+  STREAMS,
+]
 
-export function randomCommand(random: Random): string[] {
-  const name = random.pick(NAMES)
-  const args = (COMMANDS[name] ?? []).flatMap((draw) => (typeof draw === 'string' ? draw : draw(random)))
+/**
+ * Draws the commands for one run of a test: most of those for one type, and some that work on any key. A few commands
+ * that keep meeting each other reach states that a mix of all commands almost never does.
+ */
+export function randomMix(random: Random): string[] {
+  const family = random.pick(FAMILIES)
+  return NAMES.filter((name) => random.chance(family.test(name) ? 0.8 : ON_ANY_KEY.test(name) ? 0.4 : 0.01))
+}
+
+/** @param mix the result of {@link randomMix}; by default all commands */
+export function randomCommand(random: Random, mix: readonly string[] = NAMES): string[] {
+  const name = random.pick(mix)
+  const args = drawn(random, COMMANDS[name] ?? [])
   if (random.chance(0.01)) args.pop()
   return [...name.split(' '), ...args]
 }
 
+/** The arguments of a command that may be keys. */
+export function keysIn(command: readonly string[]): string[] {
+  return [...new Set(command.filter((arg) => KEYS.includes(arg) || arg.startsWith('w_') || arg === 'e'))]
+}
+
 /** Replies without an order: sorted before they are compared. Of pairs, each is one. */
 export const UNORDERED: { readonly [name: string]: 1 | 2 } = {
-  ...{ hgetall: 2, hkeys: 1, hvals: 1, smembers: 1, sinter: 1, sunion: 1, sdiff: 1 },
+  hgetall: 2,
+  hkeys: 1,
+  hvals: 1,
+  smembers: 1,
+  sinter: 1,
+  sunion: 1,
+  sdiff: 1,
 }

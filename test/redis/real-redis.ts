@@ -53,6 +53,12 @@ export class RealRedis {
     return new RealRedis(port, server, connect(port, '127.0.0.1').setNoDelay(true))
   }
 
+  /** A second connection to the same server. It ends with the server. */
+  anotherClient(): RealRedis {
+    const socket = connect(this.port, '127.0.0.1').setNoDelay(true)
+    return new RealRedis(this.port, this.#process, socket)
+  }
+
   /** Sends commands at once; resolves with the bytes of their replies, one character each. */
   async ask(commands: readonly (readonly string[])[]): Promise<string[]> {
     const parts = commands.flatMap((args) => [

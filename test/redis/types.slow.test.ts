@@ -1,41 +1,27 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Version } from '../../src/redis/reply.ts'
+import { RedisStore } from '../../src/redis/store.ts'
 import { Random } from '../support/random.ts'
 import { rounds, volume } from '../support/volumes.ts'
 import { Alone } from './alone.ts'
-import { endOf } from './conversation.ts'
-import { randomCommand, UNORDERED } from './random-commands.ts'
+import { Differential } from './differential.ts'
+import { keysIn, randomCommand, randomMix } from './random-commands.ts'
 import { RealRedis, redisProgram } from './real-redis.ts'
 
 /**
- * Random commands of all types, here and at a real Redis: the same bytes come back. Each run draws the same ones: the
- * words of a rare error are no fault of a change. `EPAXOS_SEED=N` draws others.
+ * Random commands of all types run here and on a real Redis: the replies are the same bytes, the keys are equal
+ * afterwards, and the same commands abort a `WATCH`. Each run draws the same commands, so that it fails only because of
+ * the change under test. `EPAXOS_SEED=N` draws others.
  */
 const test = suite('all types answer like a Redis beside them')
 
-const COMMANDS = rounds(6500)
-const AT_ONCE = 50
-/** After so many, both begin without any keys. */
-const FRESH = 5000
+/** Each round starts without keys, and has its own mix of commands. */
+const ROUNDS = rounds(40)
+const COMMANDS = 200
 
 const program = redisProgram()
 if (program === null) console.log('there is no Redis 8: see .ci/run')
-
-/** Elements without an order, or pairs of them, are sorted. */
-function sorted(name: string, reply: string): string {
-  const parts = UNORDERED[name]
-  if (parts === undefined || !'*~%'.includes(reply[0] as string)) return reply
-  const start = reply.indexOf('\r\n') + 2
-  const elements: string[] = []
-  for (let at = start; at < reply.length; ) {
-    let end = at
-    for (let i = 0; i < parts; i++) end = endOf(reply, end)
-    elements.push(reply.slice(at, end))
-    at = end
-  }
-  return reply.slice(0, start) + elements.sort().join('')
-}
 
 for (const version of [2, 3] as const) {
   const title = `in version ${version} of the protocol`
@@ -45,24 +31,60 @@ for (const version of [2, 3] as const) {
 
 async function compare(program: string, version: Version): Promise<void> {
   const seed = Number(process.env.EPAXOS_SEED ?? 1)
-  const random = new Random(seed)
-  const [redis, alone] = [await RealRedis.start(program), new Alone()]
+  const random = new Random(2 * seed + version)
+  const redis = await RealRedis.start(program)
   try {
-    await redis.ask([['hello', String(version)]])
-    for (let sent = 0; sent < COMMANDS; sent += AT_ONCE) {
-      const commands = Array.from({ length: AT_ONCE }, () => randomCommand(random))
-      if (sent % FRESH === 0) commands[0] = ['flushall']
-      const expected = await redis.ask(commands)
-      for (const [at, args] of commands.entries()) {
-        const [name = ''] = args
-        const reply = alone.ask(args, version).toString('latin1')
-        assert.is(sorted(name, reply), sorted(name, expected[at] as string), `${args.join(' ')}, EPAXOS_SEED=${seed}`)
+    const both = new Differential(redis, new RedisStore(), version)
+    for (let round = 0; round < ROUNDS; round++) {
+      await both.reset()
+      const mix = randomMix(random)
+      const history: string[] = []
+      while (history.length < COMMANDS) {
+        const command = randomCommand(random, mix)
+        history.push(command.join(' '))
+        const keys = keysIn(command)
+        const difference = await both.run(command, keys.length === 0 ? 'a' : random.pick(keys), random.chance(0.3))
+        if (difference === null) continue
+        const { what, ours, theirs } = difference
+        assert.is(ours, theirs, `${what} differs with EPAXOS_SEED=${seed}, after:\n${history.join('\n')}`)
       }
     }
-    volume('commands compared with those of a real Redis', COMMANDS)
+    volume('commands compared with those of a real Redis', ROUNDS * COMMANDS)
   } finally {
     redis.stop()
   }
+}
+
+/** What both sides have, a change of the store alone, and what must differ after `TYPE` of the key. */
+const PLANTED = [
+  ['rpush l a', 'lset l 0 b', /^lrange/],
+  ['sadd s a', 'expireat s 55555555555', /^pexpiretime/],
+  ['hset h a 1', 'hexpireat h 55555555555 FIELDS 1 a', /^hpexpiretime/],
+  ['xgroup create x g 0 MKSTREAM', 'xgroup setid x g 1-0', /^xinfo/],
+  ['zadd z 1 a', 'rename z e; rename e z', /^watch/],
+] as const
+
+const NOTICES = 'the comparison notices a difference that the reply does not show'
+if (program === null) test.skip(NOTICES)
+else {
+  test(NOTICES, async () => {
+    const redis = await RealRedis.start(program)
+    try {
+      const store = new RedisStore()
+      const both = new Differential(redis, store, 2)
+      await both.reset()
+      for (const [setup, change, what] of PLANTED) {
+        const [key] = keysIn(setup.split(' ')) as [string]
+        assert.is(await both.run(setup.split(' '), key), null)
+        // The key is watched when `run` returns its promise.
+        const difference = both.run(['type', key], key)
+        new Alone(store).say(change)
+        assert.match((await difference)?.what ?? 'nothing', what)
+      }
+    } finally {
+      redis.stop()
+    }
+  })
 }
 
 test.run()

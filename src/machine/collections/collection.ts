@@ -1,8 +1,9 @@
-import { latin1 } from '../../execution/bytes.ts'
+import { hashed, hashKey } from '../../engine/footprint.ts'
+import { equalBytes, latin1 } from '../../execution/bytes.ts'
 import type { Table } from '../table.ts'
 import type { Pages } from './pages.ts'
-import { type Root, readRoot, type Top, writeRoot } from './root.ts'
-import { copyOf, EMPTY } from './spans.ts'
+import { expiredUntil, type Root, readRoot, type Top, timeBytes, writeRoot } from './root.ts'
+import { copyOf, EMPTY, scratch } from './spans.ts'
 import { type NameRun, Tree } from './tree.ts'
 
 /** The types of collections, as `TYPE` names them; a record has the position in this list. */
@@ -78,8 +79,16 @@ export class Collection {
     return tree
   }
 
+  /** The number of elements, without the fields of a hash that have expired but are still stored. */
   get count(): number {
-    return this.elements.count
+    const untilMs = this.type === 'hash' ? expiredUntil(this) : 0
+    return this.elements.count - (untilMs === 0 ? 0 : this.fieldsDueAt(untilMs))
+  }
+
+  /** How many stored fields of a hash have an expiry time up to `timeMs`. */
+  fieldsDueAt(timeMs: number): number {
+    // No key of the tree is only a time.
+    return ~this.tree(2).find(timeBytes(timeMs + 1))
   }
 
   /** Writes the record after a change. A collection without elements ends, unless it is a stream. */
@@ -96,8 +105,32 @@ export class Collection {
     while (present.at(-1)?.count === 0) present.pop()
     const { bytes, start, end } = writeRoot({ type, run, extra: this.extra, tops: present })
     const deadlineMs = table.records.deadline(table.find(key, 0, key.length))
-    table.put(key, 0, key.length, bytes, start, end, deadlineMs, 0, true)
+    table.put(key, 0, key.length, bytes, start, end, deadlineMs, 0, true, this.#hasOnlyGroupChanges)
   }
+
+  /** Whether this is a stream whose entries are unchanged: an addition changes `extra`, and a removal the count. */
+  get #hasOnlyGroupChanges(): boolean {
+    const { extra, tops } = this.#root
+    if (this.type !== 'stream' || this.count !== (tops[0]?.count ?? 0)) return false
+    return equalBytes(extra, 0, extra.length, this.extra, 0, this.extra.length)
+  }
+}
+
+/**
+ * The 64-bit hash by which `WATCH` and the condition `unchanged` recognize the contents of a record. For a stream it
+ * leaves out the consumer groups, as Redis does: even a consumer that polls in vain changes its idle time.
+ */
+export function contentHash({ records }: Table, record: number): readonly [lo: number, hi: number] {
+  const [bytes, start] = [records.bytes(record), records.valueStart(record)]
+  if (!records.isCollection(record) || TYPES[bytes[start] as number] !== 'stream') {
+    return [records.shareLo(record), records.shareHi(record)]
+  }
+  const { extra, tops } = readRoot(bytes, start, records.valueEnd(record))
+  const { content } = tops[0] ?? NO_ENTRIES
+  hashKey(extra)
+  const { lo, hi } = hashed
+  hashKey(content.bytes, content.start, content.end)
+  return [lo ^ hashed.lo, hi ^ hashed.hi]
 }
 
 /** What changes when the stream of a key gets entries, or loses a group; empty if the key has no stream. */
@@ -108,6 +141,14 @@ export function progressOf(table: Table, key: Uint8Array): string {
   const { extra, tops } = readRoot(records.bytes(record), records.valueStart(record), records.valueEnd(record))
   // It has the last id, and how many entries were ever added.
   return `${latin1(extra)} ${tops[1]?.count ?? 0}`
+}
+
+/** How many stored fields of the hash of a key have an expiry time up to `timeMs`. Not during a command. */
+export function fieldsDue(table: Table, pages: Pages, key: Uint8Array, timeMs: number): number {
+  if (typeAt(table, key) !== 'hash') return 0
+  scratch.clear()
+  const record = table.find(key, 0, key.length)
+  return Collection.of(table, pages, key, () => NOTHING, record).fieldsDueAt(timeMs)
 }
 
 /** The type of the collection of a key; null if the key has none. */

@@ -2,7 +2,7 @@ import { latin1 } from '../../execution/bytes.ts'
 import type { Collection } from './collection.ts'
 import { entryOf } from './entries.ts'
 import { memberKey } from './members.ts'
-import { nextLifetime, TIME_BYTES, timeAt, timeBytes } from './root.ts'
+import { expiredUntil, TIME_BYTES, timeAt, timeBytes } from './root.ts'
 import { type Operations, Refused, reads, type Work, writes } from './work.ts'
 
 const NOTHING = new Uint8Array(0)
@@ -10,8 +10,18 @@ const NOTHING = new Uint8Array(0)
 /** What the commands answer for each field. */
 const Code = { noField: -2, noLifetime: -1, unmet: 0, done: 1, deleted: 2 } as const
 
-/** So many fields end by one command, which takes some tens of ms; the others stay due. */
-const MOST_ENDED = 2000
+/** One command removes at most so many expired fields, which takes some tens of ms. */
+export const MAX_REMOVED = 2000
+
+/** Stands for an expiry time that has passed when it is set: the field is deleted at once. */
+export const PASSED = -1
+
+/** The TTL that a command gives to fields. */
+export interface Ttl {
+  /** The time since 1970 if `isTime`, and otherwise a duration. */
+  readonly ms: number
+  readonly isTime: boolean
+}
 
 /** `HEXPIRE` and its family: fields of hashes that end by themselves. */
 export const FIELD_LIFETIMES: Operations = {
@@ -19,8 +29,8 @@ export const FIELD_LIFETIMES: Operations = {
   hpexpire: writes((work) => expire(work, 1, false)),
   hexpireat: writes((work) => expire(work, 1000, true)),
   hpexpireat: writes((work) => expire(work, 1, true)),
-  httl: reads((work) => tell(work, (deadlineMs) => Math.max(0, Math.ceil((deadlineMs - work.nowMs) / 1000)))),
-  hpttl: reads((work) => tell(work, (deadlineMs) => Math.max(0, deadlineMs - work.nowMs))),
+  httl: reads((work) => tell(work, (deadlineMs, stampMs) => Math.ceil(remainingMs(work, deadlineMs, stampMs) / 1000))),
+  hpttl: reads((work) => tell(work, (deadlineMs, stampMs) => remainingMs(work, deadlineMs, stampMs))),
   hexpiretime: reads((work) => tell(work, (deadlineMs) => Math.ceil(deadlineMs / 1000))),
   hpexpiretime: reads((work) => tell(work, (deadlineMs) => deadlineMs)),
   hpersist: writes((work) => {
@@ -32,47 +42,106 @@ export const FIELD_LIFETIMES: Operations = {
       return Code.done
     })
   }),
-  /** Removes the fields whose time is over: how they end at all replicas. */
-  hlapse: writes((work) => {
-    const hash = work.find(work.keys[0], 'hash')
-    const atMs = work.number(0)
-    let count = 0
-    while (hash !== null && count < MOST_ENDED && nextLifetime(hash) > 0 && nextLifetime(hash) <= atMs) {
-      const key = hash.tree(2).at(0).key.slice(TIME_BYTES)
-      setLifetime(hash, key, 0)
-      hash.elements.delete(key)
-      count++
-    }
-    if (count > 0) hash?.save()
-    work.out.integer(count)
-  }),
+  hlapse: writes(lapse),
 }
 
-/** When a field ends, by its key in the first tree; 0 for never. */
+/**
+ * `hlapse key time [PURGE]` expires all fields that are due at a time. If they are too many to remove at once, it only
+ * records that they have expired, which hides them from all commands. With `PURGE` it also removes some of them.
+ */
+function lapse(work: Work): void {
+  const hash = work.find(work.keys[0], 'hash')
+  const atMs = Math.min(Math.max(0, work.number(0)), Number.MAX_SAFE_INTEGER - 1)
+  const due = hash?.fieldsDueAt(atMs) ?? 0
+  work.out.integer(due)
+  if (hash === null || due === 0) return
+  const inOrder = hash.tree(2)
+  const [beforeMs, untilMs] = [expiredUntil(hash), timeAt(inOrder.at(due - 1).key)]
+  setTimes(hash, Math.max(beforeMs, untilMs))
+  // A hash without live fields is removed as a whole when it is saved.
+  const removes = hash.count > 0 && (due <= MAX_REMOVED || work.word(1) === 'PURGE')
+  for (let left = removes ? Math.min(due, MAX_REMOVED) : 0; left > 0; left--) {
+    removeField(hash, inOrder.at(0).key.slice(TIME_BYTES))
+  }
+  if (removes || untilMs > beforeMs) hash.save()
+}
+
+/** When a field expires, by its key in the first tree; 0 for never. */
 export function lifetimeOf(hash: Collection, key: Uint8Array): number {
   const value = hash.tree(1).get(key)
   return value === null ? 0 : timeAt(value)
 }
 
-/** @param deadlineMs 0 for none */
-export function setLifetime(hash: Collection, key: Uint8Array, deadlineMs: number): void {
+/** The latest time of the commands that gave a field its TTL; 0 if it has none. */
+function stampOf(hash: Collection, key: Uint8Array): number {
+  const value = hash.tree(1).get(key)
+  return value === null ? 0 : timeAt(value, TIME_BYTES)
+}
+
+/** Whether a field has expired, but is still stored. */
+export function isExpired(hash: Collection, key: Uint8Array): boolean {
+  const untilMs = expiredUntil(hash)
+  if (untilMs === 0) return false
+  const deadlineMs = lifetimeOf(hash, key)
+  return deadlineMs > 0 && deadlineMs <= untilMs
+}
+
+/** The value of a field, by its key in the first tree: a view, until the hash changes. Null if absent or expired. */
+export function liveValue(hash: Collection | null, key: Uint8Array): Uint8Array | null {
+  return hash === null || isExpired(hash, key) ? null : hash.elements.get(key)
+}
+
+/** Removes a field with its TTL; returns whether it was stored. */
+export function removeField(hash: Collection, key: Uint8Array): boolean {
+  if (hash.extra.length > 0) setLifetime(hash, key, 0)
+  return hash.elements.delete(key)
+}
+
+/**
+ * The expiry time that a TTL gives to a field, or {@link PASSED}. As for keys (../lifetimes.ts), a duration counts from
+ * the latest command that gave the field a TTL, so a delayed command does not undo a later renewal.
+ */
+export function deadlineOf(work: Work, hash: Collection, key: Uint8Array, { ms, isTime }: Ttl): number {
+  const nowMs = isTime ? work.nowMs : Math.max(work.nowMs, stampOf(hash, key))
+  const deadlineMs = isTime ? ms : nowMs + ms
+  // The field must not count as one of those that have expired already.
+  return deadlineMs > nowMs ? Math.max(deadlineMs, expiredUntil(hash) + 1) : PASSED
+}
+
+function remainingMs(work: Work, deadlineMs: number, stampMs: number): number {
+  return Math.max(0, deadlineMs - Math.max(work.nowMs, stampMs))
+}
+
+/**
+ * @param deadlineMs 0 for none
+ * @param sentMs the time of the command, if it sets a TTL
+ */
+export function setLifetime(hash: Collection, key: Uint8Array, deadlineMs: number, sentMs = 0): void {
   const [ofFields, inOrder] = [hash.tree(1), hash.tree(2)]
   const presentMs = lifetimeOf(hash, key)
-  if (presentMs === deadlineMs) return
-  const placed = (timeMs: number) => {
-    const bytes = new Uint8Array(TIME_BYTES + key.length)
-    bytes.set(timeBytes(timeMs))
-    bytes.set(key, TIME_BYTES)
-    return bytes
-  }
-  if (presentMs > 0) inOrder.delete(placed(presentMs))
+  if (presentMs > 0) inOrder.delete(behindTime(presentMs, key))
+  else if (deadlineMs === 0) return
   if (deadlineMs === 0) ofFields.delete(key)
   else {
-    ofFields.put(key, entryOf(key, timeBytes(deadlineMs)))
-    inOrder.put(placed(deadlineMs), entryOf(placed(deadlineMs), NOTHING))
+    ofFields.put(key, entryOf(key, behindTime(deadlineMs, timeBytes(Math.max(sentMs, stampOf(hash, key))))))
+    const placed = behindTime(deadlineMs, key)
+    inOrder.put(placed, entryOf(placed, NOTHING))
   }
-  const next = inOrder.count === 0 ? 0 : timeAt(inOrder.at(0).key)
-  hash.extra = next === 0 ? NOTHING : timeBytes(next)
+  setTimes(hash, expiredUntil(hash))
+}
+
+/** Updates the earliest expiry time of a hash, and sets {@link expiredUntil} if a stored field expires by `untilMs`. */
+function setTimes(hash: Collection, untilMs: number): void {
+  const inOrder = hash.tree(2)
+  const nextMs = inOrder.count === 0 ? 0 : timeAt(inOrder.at(0).key)
+  hash.extra = nextMs === 0 ? NOTHING : behindTime(nextMs, nextMs <= untilMs ? timeBytes(untilMs) : NOTHING)
+}
+
+function behindTime(timeMs: number, rest: Uint8Array): Uint8Array {
+  const bytes = new Uint8Array(TIME_BYTES + rest.length)
+  bytes.set(timeBytes(timeMs))
+  bytes.set(rest, TIME_BYTES)
+  return bytes
 }
 
 /** The fields behind `FIELDS numfields`, which stand at an argument. */
@@ -93,28 +162,27 @@ interface FieldOptions {
   readonly fields: readonly Uint8Array[]
   /** Empty if there is none. */
   readonly condition: string
-  /** When the fields end: 0 for never, null if the command does not say. */
-  readonly deadlineMs: number | null
-  readonly keeps: boolean
+  /** Null if the command sets none. */
+  readonly ttl: Ttl | null
+  /** The command has `PERSIST` or `KEEPTTL`. */
+  readonly stays: boolean
 }
 
 /** The options of `HGETEX` and `HSETEX`, in any order, with `FIELDS` among them. */
 export function fieldOptions(work: Work, conditions: readonly string[], stay: 'PERSIST' | 'KEEPTTL'): FieldOptions {
-  let deadlineMs: number | null = null
-  let keeps = false
+  let ttl: Ttl | null = null
+  let stays = false
   const lifetime = (word: string, at: number): number => {
     if (word !== stay && !/^(EX|PX)(AT)?$/.test(word)) return 0
-    if (deadlineMs !== null || keeps) {
+    if (ttl !== null || stays) {
       throw new Refused(`ERR Only one of EX, PX, EXAT, PXAT or ${stay} arguments can be specified`)
     }
     if (word === stay) {
-      if (stay === 'PERSIST') deadlineMs = 0
-      else keeps = true
+      stays = true
       return 1
     }
     if (at + 1 >= work.args.length) throw new Refused('ERR missing expire time')
-    // 0 stands for never.
-    deadlineMs = Math.max(1, deadlineAt(work, at + 1, word.startsWith('EX') ? 1000 : 1, word.endsWith('AT')))
+    ttl = ttlAt(work, at + 1, word.startsWith('EX') ? 1000 : 1, word.endsWith('AT'))
     return 2
   }
   const found = optionsOf(work, 0, {
@@ -125,7 +193,7 @@ export function fieldOptions(work: Work, conditions: readonly string[], stay: 'P
     badCount: 'ERR invalid number of fields',
     other: lifetime,
   })
-  return { ...found, deadlineMs, keeps }
+  return { ...found, ttl, stays }
 }
 
 interface Grammar {
@@ -175,37 +243,37 @@ function each(work: Work, fields: readonly Uint8Array[], act: (hash: Collection,
   let hasChanged = false
   for (const field of fields) {
     const key = memberKey(field)
-    const code = hash === null || hash.elements.find(key) < 0 ? Code.noField : act(hash, key)
+    const code = hash === null || liveValue(hash, key) === null ? Code.noField : act(hash, key)
     hasChanged ||= code > 0
     work.out.integer(code)
   }
   if (hasChanged) hash?.save()
 }
 
-function tell(work: Work, shown: (deadlineMs: number) => number): void {
+function tell(work: Work, shown: (deadlineMs: number, stampMs: number) => number): void {
   const hash = work.find(work.keys[0], 'hash')
   const fields = fieldsOf(work, 0)
   work.out.array(fields.length)
   for (const field of fields) {
     const key = memberKey(field)
     const deadlineMs = hash === null ? 0 : lifetimeOf(hash, key)
-    if (hash === null || hash.elements.find(key) < 0) work.out.integer(Code.noField)
-    else work.out.integer(deadlineMs === 0 ? Code.noLifetime : shown(deadlineMs))
+    if (hash === null || liveValue(hash, key) === null) work.out.integer(Code.noField)
+    else work.out.integer(deadlineMs === 0 ? Code.noLifetime : shown(deadlineMs, stampOf(hash, key)))
   }
 }
 
-/** The deadline that a number in an argument means, in ms since 1970. */
-export function deadlineAt(work: Work, at: number, unitMs: number, isTime: boolean): number {
+/** Reads the TTL in an argument. */
+function ttlAt(work: Work, at: number, unitMs: number, isTime: boolean): Ttl {
   const given = work.number(at)
   if (given < 0) throw new Refused('ERR invalid expire time, must be >= 0')
   if (given * unitMs > 2 ** 46) throw new Refused(`ERR invalid expire time in '${work.name}' command`)
-  return isTime ? given * unitMs : work.nowMs + given * unitMs
+  return { ms: given * unitMs, isTime }
 }
 
 function expire(work: Work, unitMs: number, isTime: boolean): void {
   // A wrong type is said first.
   work.find(work.keys[0], 'hash')
-  const deadlineMs = deadlineAt(work, 0, unitMs, isTime)
+  const ttl = ttlAt(work, 0, unitMs, isTime)
   const { fields, condition } = optionsOf(work, 1, {
     parts: 1,
     conditions: ['NX', 'XX', 'GT', 'LT'],
@@ -215,7 +283,7 @@ function expire(work: Work, unitMs: number, isTime: boolean): void {
     other: () => 0,
   })
   each(work, fields, (hash, key) => {
-    const presentMs = lifetimeOf(hash, key)
+    const [presentMs, deadlineMs] = [lifetimeOf(hash, key), deadlineOf(work, hash, key, ttl)]
     const isMet =
       condition === '' ||
       (condition === 'NX' && presentMs === 0) ||
@@ -224,12 +292,8 @@ function expire(work: Work, unitMs: number, isTime: boolean): void {
       (condition === 'GT' && presentMs > 0 && deadlineMs > presentMs) ||
       (condition === 'LT' && (presentMs === 0 || deadlineMs < presentMs))
     if (!isMet) return Code.unmet
-    if (deadlineMs > work.nowMs) {
-      setLifetime(hash, key, deadlineMs)
-      return Code.done
-    }
-    setLifetime(hash, key, 0)
-    hash.elements.delete(key)
-    return Code.deleted
+    if (deadlineMs === PASSED) removeField(hash, key)
+    else setLifetime(hash, key, deadlineMs, work.nowMs)
+    return deadlineMs === PASSED ? Code.deleted : Code.done
   })
 }

@@ -2,9 +2,20 @@ import { fromLatin1, latin1 } from '../../execution/bytes.ts'
 import { addDecimals, INFINITE, MAX_NUMBER_LENGTH } from '../strings.ts'
 import type { Collection } from './collection.ts'
 import { type Entry, entryOf } from './entries.ts'
-import { fieldOptions, fieldsOf, lifetimeOf, setLifetime } from './field-lifetimes.ts'
+import {
+  deadlineOf,
+  fieldOptions,
+  fieldsOf,
+  isExpired,
+  lifetimeOf,
+  liveValue,
+  PASSED,
+  removeField,
+  setLifetime,
+} from './field-lifetimes.ts'
 import { memberKey, randomPlaces, scan, writeMember } from './members.ts'
-import { NO_FLOAT, type Operations, Refused, reads, SYNTAX, type Work, writes } from './work.ts'
+import { expiredUntil } from './root.ts'
+import { ELEMENT_BYTES, NO_FLOAT, type Operations, Refused, reads, SYNTAX, type Work, writes } from './work.ts'
 
 const INTEGER = /^(0|-?[1-9]\d{0,18})$/
 
@@ -18,7 +29,7 @@ export const HASHES: Operations = {
   hsetnx: writes((work) => {
     const hash = work.open(work.keys[0], 'hash')
     const [field, value] = work.args as [Uint8Array, Uint8Array]
-    const isNew = hash.elements.find(memberKey(field)) < 0
+    const isNew = fieldOf(hash, field) === null
     if (isNew) {
       put(hash, field, value)
       hash.save()
@@ -46,7 +57,7 @@ export const HASHES: Operations = {
   hgetall: reads((work) => {
     const hash = work.find(work.keys[0], 'hash')
     work.out.map(hash?.count ?? 0)
-    for (const entry of hash?.elements.entries() ?? []) {
+    for (const entry of liveEntries(work, hash)) {
       writeMember(work, entry)
       work.out.bytes(entry.value)
     }
@@ -54,12 +65,12 @@ export const HASHES: Operations = {
   hkeys: reads((work) => {
     const hash = work.find(work.keys[0], 'hash')
     work.out.array(hash?.count ?? 0)
-    for (const entry of hash?.elements.entries() ?? []) writeMember(work, entry)
+    for (const entry of liveEntries(work, hash)) writeMember(work, entry)
   }),
   hvals: reads((work) => {
     const hash = work.find(work.keys[0], 'hash')
     work.out.array(hash?.count ?? 0)
-    for (const entry of hash?.elements.entries() ?? []) work.out.bytes(entry.value)
+    for (const entry of liveEntries(work, hash)) work.out.bytes(entry.value)
   }),
   hincrby: writes((work) => {
     const step = work.integer(1)
@@ -86,7 +97,13 @@ export const HASHES: Operations = {
   hrandfield: reads(random),
   hscan: reads((work) => {
     const hash = work.find(work.keys[0], 'hash')
-    scan(work, hash?.elements, 2, (entry) => work.out.bytes(entry.value))
+    scan(
+      work,
+      hash?.elements,
+      2,
+      (entry) => work.out.bytes(entry.value),
+      (entry) => isLive(work, hash as Collection, entry),
+    )
   }),
   hgetex: writes(getEx),
   hsetex: writes(setEx),
@@ -106,34 +123,36 @@ export const HASHES: Operations = {
 /** Reads fields, and changes when they end. */
 function getEx(work: Work): void {
   const hash = work.find(work.keys[0], 'hash')
-  const { fields, deadlineMs } = fieldOptions(work, [], 'PERSIST')
+  const { fields, ttl, stays: persists } = fieldOptions(work, [], 'PERSIST')
   work.out.array(fields.length)
   let hasChanged = false
   for (const field of fields) {
     writeValue(work, hash, field)
     const key = memberKey(field)
-    if (hash === null || hash.elements.find(key) < 0 || deadlineMs === null) continue
-    if (deadlineMs === 0 && lifetimeOf(hash, key) === 0) continue
+    if (hash === null || liveValue(hash, key) === null) continue
+    if (ttl === null && (!persists || lifetimeOf(hash, key) === 0)) continue
     hasChanged = true
-    if (deadlineMs > 0 && deadlineMs <= work.nowMs) remove(hash, field)
-    else setLifetime(hash, key, deadlineMs)
+    const deadlineMs = ttl === null ? 0 : deadlineOf(work, hash, key, ttl)
+    if (deadlineMs === PASSED) removeField(hash, key)
+    else setLifetime(hash, key, deadlineMs, ttl === null ? 0 : work.nowMs)
   }
   if (hasChanged) hash?.save()
 }
 
 /** Sets fields together with when they end. */
 function setEx(work: Work): void {
-  const { fields: given, condition, deadlineMs, keeps } = fieldOptions(work, ['FNX', 'FXX'], 'KEEPTTL')
+  const { fields: given, condition, ttl, stays: keeps } = fieldOptions(work, ['FNX', 'FXX'], 'KEEPTTL')
   const hash = work.open(work.keys[0], 'hash')
   const fields = given.filter((_, i) => i % 2 === 0)
-  const isMet = (field: Uint8Array) => hash.elements.find(memberKey(field)) >= 0 === (condition === 'FXX')
+  const isMet = (field: Uint8Array) => (fieldOf(hash, field) !== null) === (condition === 'FXX')
   if (condition !== '' && !fields.every(isMet)) return work.out.integer(0)
   for (const [i, field] of fields.entries()) {
     const key = memberKey(field)
-    if (deadlineMs !== null && deadlineMs <= work.nowMs) remove(hash, field)
+    const deadlineMs = ttl === null ? 0 : deadlineOf(work, hash, key, ttl)
+    if (deadlineMs === PASSED) removeField(hash, key)
     else {
-      put(hash, field, given[2 * i + 1] as Uint8Array, keeps)
-      if (deadlineMs !== null) setLifetime(hash, key, deadlineMs)
+      put(hash, field, given[2 * i + 1] as Uint8Array, keeps || ttl !== null)
+      if (ttl !== null) setLifetime(hash, key, deadlineMs, work.nowMs)
     }
   }
   hash.save()
@@ -142,7 +161,36 @@ function setEx(work: Work): void {
 
 /** A view, valid until the hash changes; null if there is no such field. */
 function fieldOf(hash: Collection | null, field: Uint8Array | undefined): Uint8Array | null {
-  return hash?.elements.get(memberKey(field as Uint8Array)) ?? null
+  return liveValue(hash, memberKey(field as Uint8Array))
+}
+
+/** Whether the field of an entry has not expired. */
+function isLive(work: Work, hash: Collection, entry: Entry): boolean {
+  if (expiredUntil(hash) === 0) return true
+  work.spend(ELEMENT_BYTES)
+  return !isExpired(hash, entry.key)
+}
+
+function liveEntries(work: Work, hash: Collection | null): Iterable<Entry> {
+  if (hash === null) return []
+  return expiredUntil(hash) === 0 ? hash.elements.entries() : withoutExpired(work, hash)
+}
+
+function* withoutExpired(work: Work, hash: Collection): Iterable<Entry> {
+  for (const entry of hash.elements.entries()) if (isLive(work, hash, entry)) yield entry
+}
+
+/** Returns a function that finds the entry of the nth field that has not expired. */
+function liveEntryAt(work: Work, hash: Collection): (n: number) => Entry {
+  const { elements } = hash
+  if (expiredUntil(hash) === 0) return (n) => elements.at(n)
+  const places: number[] = []
+  let place = 0
+  for (const entry of elements.entries()) {
+    if (isLive(work, hash, entry)) places.push(place)
+    place++
+  }
+  return (n) => elements.at(places[n] as number)
 }
 
 function writeValue({ out }: Work, hash: Collection | null, field: Uint8Array | undefined): void {
@@ -154,16 +202,15 @@ function writeValue({ out }: Work, hash: Collection | null, field: Uint8Array | 
 /** Returns whether the field is new. Its lifetime ends, unless it is kept. */
 function put(hash: Collection, field: Uint8Array, value: Uint8Array, keepsLifetime = false): boolean {
   const key = memberKey(field)
-  if (hash.extra.length > 0 && !keepsLifetime) setLifetime(hash, key, 0)
+  if (isExpired(hash, key)) removeField(hash, key)
+  else if (hash.extra.length > 0 && !keepsLifetime) setLifetime(hash, key, 0)
   return hash.elements.put(key, entryOf(key, value))
 }
 
 /** Returns whether there was such a field. */
 function remove(hash: Collection | null, field: Uint8Array): boolean {
-  if (hash === null) return false
   const key = memberKey(field)
-  if (hash.extra.length > 0) setLifetime(hash, key, 0)
-  return hash.elements.delete(key)
+  return hash !== null && !isExpired(hash, key) && removeField(hash, key)
 }
 
 /** Returns how many fields are new. */
@@ -199,13 +246,13 @@ function random(work: Work): void {
   if (count !== null && Math.abs(count) > 2 ** 31) throw new Refused(NO_RANGE)
   const hash = work.find(work.keys[0], 'hash')
   if (hash === null) return count === null ? out.nothing() : out.array(0)
-  const { elements } = hash
-  if (count === null) return writeMember(work, elements.at(work.random(hash.count)))
+  const entryAt = liveEntryAt(work, hash)
+  if (count === null) return writeMember(work, entryAt(work.random(hash.count)))
   const places = randomPlaces(work, count, hash.count)
   if (hasValues) out.pairs(places.length)
   else out.array(places.length)
   for (const place of places) {
-    const entry: Entry = elements.at(place)
+    const entry = entryAt(place)
     if (hasValues) out.pair()
     writeMember(work, entry)
     if (hasValues) out.bytes(entry.value)

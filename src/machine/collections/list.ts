@@ -172,8 +172,10 @@ function move(work: Work, from: End, to: End): void {
   const place = from === 'LEFT' ? 0 : list.count - 1
   const element = list.elements.at(place).value.slice()
   list.elements.splice(place, place + 1)
-  list.save()
-  add(work.open(target, 'list'), to, [element])
+  // A list that is rotated must not be saved in between: it would lose its TTL while it is empty.
+  const isRotation = equalBytes(source, 0, source.length, target, 0, target.length)
+  if (!isRotation) list.save()
+  add(isRotation ? list : work.open(target, 'list'), to, [element])
   work.out.bytes(element)
 }
 

@@ -45,8 +45,15 @@ const MAX_EFFORT = 128
  * also if the walk goes on at another replica: a cursor is the hash of the next member.
  *
  * @param write the answer for one entry, which has so many parts
+ * @param isLive false for an entry that is left out
  */
-export function scan(work: Work, tree: Tree | undefined, parts: number, write: (entry: Entry) => void): void {
+export function scan(
+  work: Work,
+  tree: Tree | undefined,
+  parts: number,
+  write: (entry: Entry) => void,
+  isLive = (_: Entry) => true,
+): void {
   const { out, args } = work
   const problem = 'ERR invalid cursor'
   const cursor = Number(work.integer(0, problem))
@@ -78,7 +85,7 @@ export function scan(work: Work, tree: Tree | undefined, parts: number, write: (
         break
       }
       work.spend((pattern?.length ?? 0) + effort * (entry.keyEnd - entry.keyStart))
-      if (pattern === null || matches(pattern, memberOf(entry))) found.push(place)
+      if (isLive(entry) && (pattern === null || matches(pattern, memberOf(entry)))) found.push(place)
       last = hash
       seen++
       place++

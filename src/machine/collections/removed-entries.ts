@@ -59,12 +59,12 @@ export function asksGroups(work: Work): boolean {
 
 const Code = { absent: -1, deleted: 1, needed: 2 } as const
 
-/** Deletes an entry of a stream with these groups; returns a {@link Code}. */
-function remove(work: Work, stream: Stream, groups: readonly Group[], way: Way, id: Id): number {
+/** Prepares the groups of a stream for the removal of an entry. Returns false if the entry must stay. */
+function release(work: Work, groups: readonly Group[], way: Way, id: Id): boolean {
   if (way !== 'KEEPREF') work.spend(LOOK_BYTES * groups.length)
-  if (way === 'ACKED' && groups.some((group) => isAhead(group, id) || group.pending(id) !== null)) return Code.needed
+  if (way === 'ACKED' && groups.some((group) => isAhead(group, id) || group.pending(id) !== null)) return false
   if (way === 'DELREF') for (const group of groups) group.acknowledge(id)
-  return stream.delete(id) ? Code.deleted : Code.absent
+  return true
 }
 
 /** Whether the group has yet to read the entry. */
@@ -107,7 +107,8 @@ function each(work: Work, stream: Stream | null, texts: readonly string[], way: 
     const id = ids[at]
     if (stream === null || id === undefined || group?.acknowledge(id) === false) out.integer(Code.absent)
     else {
-      const code = remove(work, stream, groups, way, id)
+      let code: number = Code.needed
+      if (release(work, groups, way, id)) code = stream.delete(id) ? Code.deleted : Code.absent
       // What groups knew of it may have gone without an entry.
       hasChanged ||= group !== null || code === Code.deleted || way === 'DELREF'
       // It was there for the group.
@@ -150,8 +151,8 @@ export function trimOf(work: Work, isAdding: boolean): TrimOptions {
         throw new Refused('ERR syntax error, MAXLEN and MINID options at the same time are not compatible')
       }
       kind = option
-      sign = /^[~=]$/.test(work.text(at + 1)) ? work.text(++at) : ''
-      if (++at >= work.args.length) throw new Refused(SYNTAX)
+      sign = at + 2 < work.args.length && /^[~=]$/.test(work.text(at + 1)) ? work.text(++at) : ''
+      at++
       if (option === 'MINID') least = readId(work.text(at))
       else most = work.number(at)
       if (most < 0) throw new Refused('ERR The MAXLEN argument must be >= 0.')
@@ -173,7 +174,7 @@ export function trimmed(work: Work, stream: Stream, { most, least, way, isRough,
   const { count } = entries
   const end = Math.min(limit, least === null ? Math.max(0, count - most) : stream.placeOf(least))
   if (way === 'KEEPREF') {
-    stream.cut(end)
+    entries.splice(0, end)
     return end
   }
   const groups = groupsOf(stream)
@@ -181,9 +182,9 @@ export function trimmed(work: Work, stream: Stream, { most, least, way, isRough,
     // What stays in front counts for a length, and not for an id.
     if (entries.count - (least === null ? 0 : place) <= count - end) break
     const id = stream.idAt(place)
-    if (remove(work, stream, groups, way, id) === Code.deleted) continue
-    if (isRough || groups.some((group) => isAhead(group, id))) break
-    place++
+    if (release(work, groups, way, id)) entries.splice(place, place + 1)
+    else if (isRough || groups.some((group) => isAhead(group, id))) break
+    else place++
   }
   return count - entries.count
 }

@@ -115,7 +115,7 @@ export function writeRoot({ type, run, extra, tops }: Root): Span {
 /** When the next field of a hash ends, whose record is `bytes[start, …)`; 0 if none does, or if it is no hash. */
 export function nextLifetimeIn(bytes: Uint8Array, start: number): number {
   const extra = start + 2 + (bytes[start + 1] === 1 ? RUN_BYTES : 0)
-  return bytes[start] === 0 && bytes[extra] === TIME_BYTES ? timeAt(bytes, extra + 1) : 0
+  return bytes[start] === 0 && bytes[extra] !== 0 ? timeAt(bytes, extra + 1) : 0
 }
 
 /** Of a time. */
@@ -137,7 +137,15 @@ export function timeAt(bytes: Uint8Array, at = 0): number {
   return swapped(readU32(bytes, at)) * 2 ** 32 + swapped(readU32(bytes, at + 4))
 }
 
-/** When the next field of a hash ends; 0 if none does. */
+/**
+ * The earliest expiry time among the stored fields of a hash; 0 if none has a TTL. The `extra` of a hash is empty, or
+ * holds this time, or this time and {@link expiredUntil}.
+ */
 export function nextLifetime({ extra }: Pick<Root, 'extra'>): number {
-  return extra.length === TIME_BYTES ? timeAt(extra) : 0
+  return extra.length === 0 ? 0 : timeAt(extra)
+}
+
+/** The fields of a hash with an expiry time up to this one have expired, but are still stored; 0 if there are none. */
+export function expiredUntil({ extra }: Pick<Root, 'extra'>): number {
+  return extra.length > TIME_BYTES ? timeAt(extra, TIME_BYTES) : 0
 }

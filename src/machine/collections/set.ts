@@ -42,6 +42,7 @@ export const SETS: Operations = {
     const member = work.args[0] as Uint8Array
     if (set === null) return work.out.integer(0)
     work.find(to, 'set')
+    if (latin1(from) === latin1(to)) return work.out.integer(has(set, member) ? 1 : 0)
     const isThere = set.elements.delete(memberKey(member))
     if (isThere) {
       set.save()

@@ -1,6 +1,7 @@
 import { compareBytes, fromLatin1, latin1 } from '../../execution/bytes.ts'
 import { databaseOf, storedKey } from '../databases.ts'
 import { entryOf } from './entries.ts'
+import { liveValue } from './field-lifetimes.ts'
 import { memberKey, memberOf } from './members.ts'
 import { readScore, SCORE_BYTES } from './scores.ts'
 import { ELEMENT_BYTES, type Operations, Refused, reads, SYNTAX, type Work, WRONG_TYPE, writes } from './work.ts'
@@ -119,7 +120,7 @@ function valueFor(work: Work, source: Uint8Array, pattern: string, element: Uint
   const found = work.other(storedKey(database, name))
   if (!hasField) return found instanceof Uint8Array ? copied(work, found) : null
   if (found === null || found instanceof Uint8Array || found.type !== 'hash') return null
-  const value = found.elements.get(memberKey(fromLatin1(pattern.slice(arrow + 2))))
+  const value = liveValue(found, memberKey(fromLatin1(pattern.slice(arrow + 2))))
   return value === null ? null : copied(work, value)
 }
 

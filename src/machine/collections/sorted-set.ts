@@ -28,7 +28,7 @@ export const SORTED_SETS: Operations = {
     const score = (present ?? 0) + step
     if (Number.isNaN(score)) throw new Refused(NO_NUMBER)
     put(set, member, score, present)
-    set.save()
+    if (score !== present) set.save()
     work.out.double(scoreText(score))
   }),
   zrem: writes((work) => {

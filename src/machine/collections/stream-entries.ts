@@ -118,12 +118,16 @@ export function writeStreams({ out }: Work, streams: readonly { key: Uint8Array;
   }
 }
 
+const ONLY_FOR_GROUPS =
+  'ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.'
+
 function read(work: Work): void {
   const { count, ids } = readOptions(work, 0)
   const found = work.keys.flatMap((key, at) => {
     const text = ids[at] as string
-    const id = text === '$' || text === '+' ? null : readId(text)
     const collection = work.find(key, 'stream')
+    if (text === '>') throw new Refused(ONLY_FOR_GROUPS)
+    const id = text === '$' || text === '+' ? null : readId(text)
     if (collection === null) return []
     const stream = new Stream(collection)
     const { entries } = stream
@@ -145,8 +149,12 @@ function setId(work: Work): void {
   let [added, deleted] = [null as number | null, null as Id | null]
   for (let at = 1; at < args.length; at += 2) {
     const option = work.word(at)
-    if (option === 'ENTRIESADDED') added = work.count(at + 1, 0, 'ERR entries_added must be positive', MOST_ENTRIES)
-    else if (option === 'MAXDELETEDID') deleted = readId(work.text(at + 1))
+    if (at + 1 === args.length) throw new Refused(SYNTAX)
+    if (option === 'ENTRIESADDED') {
+      added = work.number(at + 1)
+      if (added < 0) throw new Refused('ERR entries_added must be positive')
+      if (added > MOST_ENTRIES) throw new Refused(`ERR value is out of range, must be at most ${MOST_ENTRIES}`)
+    } else if (option === 'MAXDELETEDID') deleted = readId(work.text(at + 1))
     else throw new Refused(SYNTAX)
   }
   if (deleted !== null && compareIds(id, deleted) < 0) {
@@ -156,6 +164,9 @@ function setId(work: Work): void {
   if (found === null) throw new Refused('ERR no such key')
   const stream = new Stream(found)
   const { count } = stream.entries
+  if (compareIds(id, stream.deleted) < 0) {
+    throw new Refused('ERR The ID specified in XSETID is smaller than current max_deleted_entry_id')
+  }
   if (count > 0 && compareIds(id, stream.idAt(count - 1)) < 0) {
     throw new Refused('ERR The ID specified in XSETID is smaller than the target stream top item')
   }

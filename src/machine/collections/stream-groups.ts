@@ -12,10 +12,10 @@ import {
   prefixOf,
   UNKNOWN,
 } from './consumer-group.ts'
-import { MOST_ENTRIES, Stream } from './stream.ts'
+import { Stream } from './stream.ts'
 import { readOptions, writeEntry, writeStreams } from './stream-entries.ts'
 import { compareIds, endOf, FIRST_ID, type Id, idIn, idText, LAST_ID, neighbour, readId } from './stream-ids.ts'
-import { ELEMENT_BYTES, type Operations, Refused, reads, SYNTAX, type Work, writes } from './work.ts'
+import { badOptions, ELEMENT_BYTES, type Operations, Refused, reads, SYNTAX, type Work, writes } from './work.ts'
 
 const ALL = Number.POSITIVE_INFINITY
 
@@ -27,10 +27,10 @@ const ALL = Number.POSITIVE_INFINITY
 export const STREAM_GROUPS: Operations = {
   'xgroup|create': writes(create),
   'xgroup|setid': writes((work) => {
-    const { stream, group } = groupOf(work)
     const read = readCount(work, 2)
-    group.last = positionOf(work, stream, 1)
-    group.read = read
+    const { stream, group } = groupOf(work)
+    group.last = positionOf(work.text(1), stream)
+    group.read = Math.min(read, stream.added)
     group.save()
     stream.save()
     work.out.ok()
@@ -80,11 +80,10 @@ export const STREAM_GROUPS: Operations = {
   xautoclaim: writes(claimSome),
 }
 
-/** What an id in a command about groups means; `$` is the last one. */
-function positionOf(work: Work, stream: Stream | null, at: number): Id {
-  if (work.text(at) === '$') return stream?.last ?? FIRST_ID.slice()
-  if (/^[-+]$/.test(work.text(at))) return endOf(work.text(at), true)
-  return readId(work.text(at))
+/** The ID in an argument of `XGROUP SETID`, which may also be `$`, `-` or `+`. */
+function positionOf(text: string, stream: Stream): Id {
+  if (text === '$') return stream.last
+  return text === '-' || text === '+' ? endOf(text, true) : readId(text)
 }
 
 /** `ENTRIESREAD count`, among the options from an argument on. */
@@ -93,8 +92,9 @@ function readCount(work: Work, first: number): number {
   for (let at = first; at < work.args.length; at++) {
     const option = work.word(at)
     if (option === 'ENTRIESREAD' && at + 1 < work.args.length) {
-      read = work.count(++at, UNKNOWN, 'ERR value for ENTRIESREAD must be positive or -1', MOST_ENTRIES)
-    } else if (option !== 'MKSTREAM') throw new Refused(SYNTAX)
+      read = work.number(++at)
+      if (read < UNKNOWN) throw new Refused('ERR value for ENTRIESREAD must be positive or -1')
+    } else if (option !== 'MKSTREAM' || work.name !== 'xgroup|create') throw badOptions(work)
   }
   return read
 }
@@ -106,11 +106,11 @@ function create(work: Work): void {
   if (found === null && !makes) throw new Refused(NO_KEY)
   const stream = new Stream(found ?? work.make(work.keys[0] as Uint8Array, 'stream'))
   const name = newName(work, 0)
-  const last = positionOf(work, stream, 1)
+  const last = work.text(1) === '$' ? stream.last : readId(work.text(1))
   if (stream.collection.tree(1).find(name) >= 0) {
     throw new Refused('BUSYGROUP Consumer Group name already exists')
   }
-  new Group(stream, name, last, read).save()
+  new Group(stream, name, last, Math.min(read, stream.added)).save()
   stream.save()
   work.out.ok()
 }
@@ -121,15 +121,18 @@ function read(work: Work): void {
   const [name, consumerName] = [work.args[1] as Uint8Array, newName(work, 2)]
   // A key may be named twice: each would write the stream as it has found it.
   const byKey = new Map<string, Group | null>()
+  const starts: (Id | null)[] = []
   const groups = work.keys.map((key, at) => {
     const group = byKey.get(latin1(key)) ?? findGroup(work, key, name).group
     byKey.set(latin1(key), group)
-    if (group !== null) return group
-    throw new Refused(
-      `NOGROUP No such key '${nameOf(work, at)}' or consumer group '${latin1(name)}' in XREADGROUP with GROUP option`,
-    )
+    if (group === null) {
+      throw new Refused(
+        `NOGROUP No such key '${nameOf(work, at)}' or consumer group '${latin1(name)}' in XREADGROUP with GROUP option`,
+      )
+    }
+    starts.push(startOf(ids[at] as string))
+    return group
   })
-  const starts = ids.map((id) => (id === '>' ? null : readId(id)))
   const streams = groups.flatMap((group, at) => {
     const key = work.keys[at] as Uint8Array
     const start = starts[at] as Id | null
@@ -138,12 +141,22 @@ function read(work: Work): void {
     const found =
       start === null
         ? deliverNew(work, group, consumerName, count, isSilent)
-        : gotBefore(group, consumerName, start, count)
+        : deliverAgain(work, group, consumerName, start, count)
     work.spend(ELEMENT_BYTES * found.length)
     group.stream.save()
     return start === null && found.length === 0 ? [] : { key, write: () => writeEntries(work, group.stream, found) }
   })
   writeStreams(work, streams)
+}
+
+/** The ID after which `XREADGROUP` reads the pending entries of a consumer; null for new entries. */
+function startOf(text: string): Id | null {
+  if (text !== '$' && text !== '+') return text === '>' ? null : readId(text)
+  throw new Refused(
+    `ERR The ${text} ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer ` +
+      `by specifying a proper ID, or use the > ID to get new messages. The ${text} ID would just return an empty ` +
+      'result set.',
+  )
 }
 
 /** Gives the next entries to a consumer, and returns their ids. */
@@ -153,21 +166,28 @@ function deliverNew(work: Work, group: Group, consumer: Uint8Array, most: number
   const end = Math.min(stream.entries.count, place + most)
   if (place >= end) return []
   const ids = Array.from(stream.entries.entries(place, end), idIn)
+  const { first } = stream
   for (const id of ids) {
-    const counts = group.read !== UNKNOWN && !stream.lacksBehind(id)
+    // The count goes on only if no entry between the group's position and this one was trimmed or deleted.
+    const counts = group.read !== UNKNOWN && compareIds(group.last, first) >= 0 && !stream.lacksBehind(group.last)
     group.read = counts ? group.read + 1 : (stream.countUpTo(id) ?? UNKNOWN)
     group.last = id
     if (!isSilent) group.deliver({ id, consumer, deliveredMs: work.nowMs, deliveries: 1 })
   }
   group.save()
-  group.saveConsumer({ ...(group.consumer(consumer) as Consumer), activeMs: work.nowMs })
+  if (!isSilent) group.saveConsumer({ ...(group.consumer(consumer) as Consumer), activeMs: work.nowMs })
   return ids
 }
 
-/** What a consumer has got before, and not acknowledged. */
-function gotBefore(group: Group, consumer: Uint8Array, behind: Id, most: number): Id[] {
-  const from = neighbour(behind)
-  return from === null ? [] : group.pendingOf(consumer, from, most).map(({ id }) => id)
+/** Returns the IDs of a consumer's pending entries after an ID. Each entry that still exists counts as delivered. */
+function deliverAgain(work: Work, group: Group, consumer: Uint8Array, after: Id, max: number): Id[] {
+  const from = neighbour(after)
+  const found = from === null ? [] : group.pendingOf(consumer, from, max)
+  for (const { id, deliveries } of found) {
+    work.spend(ELEMENT_BYTES)
+    if (group.stream.has(id)) group.deliver({ id, consumer, deliveredMs: work.nowMs, deliveries: deliveries + 1 })
+  }
+  return found.map(({ id }) => id)
 }
 
 /** Of one that was deleted only its id is left. */
@@ -189,9 +209,9 @@ function pending(work: Work): void {
   const idleMs = hasIdle ? work.number(2) : 0
   const at = hasIdle ? 3 : 1
   if (args.length > 1 && (args.length < at + 3 || args.length > at + 4)) throw new Refused(SYNTAX)
+  const most = args.length > 1 ? Math.max(0, work.number(at + 2)) : ALL
   const [from, to] =
     args.length > 1 ? [endOf(work.text(at), true), endOf(work.text(at + 1), false)] : [FIRST_ID, LAST_ID]
-  const most = args.length > 1 ? Math.max(0, work.number(at + 2)) : ALL
   const { group } = findGroup(work, work.keys[0], args[0])
   if (group === null) {
     throw new Refused(`NOGROUP No such key '${nameOf(work)}' or consumer group '${work.text(0)}'`)
@@ -250,18 +270,21 @@ function claim(work: Work): void {
   let at = 3
   const ids: Id[] = []
   for (; /^\d+(-\d+)?$/.test(work.text(at)); at++) ids.push(readId(work.text(at)))
-  let [deliveredMs, deliveries, isForced, isBare] = [work.nowMs, null as number | null, false, false]
+  let [deliveredMs, retryCount, isForced, isBare] = [work.nowMs, -1, false, false]
   let last: Id | null = null
   for (; at < args.length; at++) {
     const option = work.word(at)
+    const number = () => work.number(++at, `ERR Invalid ${option} option argument for XCLAIM`)
     if (option === 'FORCE') isForced = true
     else if (option === 'JUSTID') isBare = true
-    else if (option === 'IDLE' && at + 1 < args.length) deliveredMs = work.nowMs - work.number(++at)
-    else if (option === 'TIME' && at + 1 < args.length) deliveredMs = work.number(++at)
-    else if (option === 'RETRYCOUNT' && at + 1 < args.length) deliveries = work.count(++at, 0, SYNTAX, MOST_DELIVERIES)
+    else if (option === 'IDLE' && at + 1 < args.length) deliveredMs = work.nowMs - number()
+    else if (option === 'TIME' && at + 1 < args.length) deliveredMs = number()
+    else if (option === 'RETRYCOUNT' && at + 1 < args.length) retryCount = number()
     else if (option === 'LASTID' && at + 1 < args.length) last = readId(work.text(++at))
     else throw new Refused(`ERR Unrecognized XCLAIM option '${work.text(at)}'`)
   }
+  if (retryCount > MOST_DELIVERIES) throw new Refused(`ERR value is out of range, must be at most ${MOST_DELIVERIES}`)
+  if (deliveredMs < 0 || deliveredMs > work.nowMs) deliveredMs = work.nowMs
   const consumer = claimer(work, group)
   if (last !== null && compareIds(last, group.last) > 0) {
     group.last = last
@@ -275,9 +298,10 @@ function claim(work: Work): void {
       return false
     }
     if (present === null ? !isForced : work.nowMs - present.deliveredMs < idleMs) return false
-    const before = present?.deliveries ?? 0
-    const next = deliveries ?? (isBare ? before : before + 1)
-    group.deliver({ id, consumer, deliveredMs: Math.max(0, Math.min(deliveredMs, work.nowMs)), deliveries: next })
+    // An entry that FORCE makes pending starts with one delivery.
+    const before = present?.deliveries ?? 1
+    const deliveries = retryCount >= 0 ? retryCount : before + (isBare ? 0 : 1)
+    group.deliver({ id, consumer, deliveredMs, deliveries })
     return true
   })
   if (claimed.length > 0) group.saveConsumer({ ...(group.consumer(consumer) as Consumer), activeMs: work.nowMs })

@@ -2,7 +2,7 @@ import { type Group, groupOf, groupsOf, UNKNOWN } from './consumer-group.ts'
 import { Stream } from './stream.ts'
 import { writeEntry } from './stream-entries.ts'
 import { FIRST_ID, idText } from './stream-ids.ts'
-import { type Operations, Refused, reads, SYNTAX, type Work } from './work.ts'
+import { badOptions, type Operations, Refused, reads, type Work } from './work.ts'
 
 const ALL = Number.POSITIVE_INFINITY
 
@@ -29,7 +29,7 @@ export const STREAM_INFO: Operations = {
     }
   }),
   'xinfo|consumers': reads((work) => {
-    const { group } = groupOf(work)
+    const { group } = groupOf(work, 'ERR no such key')
     const consumers = group.consumers()
     work.out.array(consumers.length)
     for (const { name, seenMs, activeMs } of consumers) {
@@ -55,19 +55,21 @@ function writeProgress({ out }: Work, { stream, last, read }: Group): void {
   else out.integer(read)
   out.text('lag')
   if (stream.entries.count === 0) out.integer(0)
+  else if (stream.isAllAfter(last)) out.integer(stream.entries.count)
   else if (passed === null) out.nothing()
   else out.integer(stream.added - passed)
 }
 
 function describe(work: Work): void {
   const { args, out } = work
-  const isFull = work.word(0) === 'FULL'
-  if (args.length > 0 && (!isFull || (args.length !== 1 && (args.length !== 3 || work.word(1) !== 'COUNT')))) {
-    throw new Refused(SYNTAX)
-  }
-  const most = args.length === 3 ? Math.max(0, work.number(2)) || ALL : 10
   const found = work.find(work.keys[0], 'stream')
   if (found === null) throw new Refused('ERR no such key')
+  const isFull = work.word(0) === 'FULL'
+  if (args.length > 0 && (!isFull || (args.length !== 1 && (args.length !== 3 || work.word(1) !== 'COUNT')))) {
+    throw badOptions(work)
+  }
+  const count = args.length === 3 ? work.number(2) : -1
+  const most = count < 0 ? 10 : count || ALL
   const stream = new Stream(found)
   const { entries, added, first } = stream
   out.map(isFull ? 9 : 10)

@@ -31,6 +31,7 @@ export class Stream {
     this.collection.extra.set(id)
   }
 
+  /** The highest ID that was deleted by name. Trimming does not change it, as in Redis. */
   get deleted(): Id {
     return this.collection.extra.slice(ID_BYTES, 2 * ID_BYTES)
   }
@@ -86,24 +87,25 @@ export class Stream {
     return true
   }
 
-  /** Removes the first entries. */
-  cut(count: number): void {
-    if (count === 0) return
-    const last = this.idAt(count - 1)
-    if (compareIds(last, this.deleted) > 0) this.deleted = last
-    this.entries.splice(0, count)
-  }
-
   /** How many entries were added up to an id, that one included; null if that is not known any more. */
   countUpTo(id: Id): number | null {
     const { added, last, entries, first, deleted } = this
     if (added === 0) return 0
     const order = compareIds(id, last)
     if (entries.count === 0 && order <= 0) return added
+    if (compareIds(id, FIRST_ID) > 0 && compareIds(id, deleted) < 0) return null
     if (order >= 0) return order === 0 ? added : null
-    const isWhole = compareIds(deleted, first) < 0
     const place = compareIds(id, first)
-    return isWhole && place <= 0 ? added - entries.count + (place === 0 ? 1 : 0) : null
+    return this.#hasNoGaps && place <= 0 ? added - entries.count + (place === 0 ? 1 : 0) : null
+  }
+
+  /** Whether all entries come after the ID, with no deleted ones between them. */
+  isAllAfter(id: Id): boolean {
+    return compareIds(id, this.first) < 0 && this.#hasNoGaps
+  }
+
+  get #hasNoGaps(): boolean {
+    return compareIds(this.deleted, FIRST_ID) === 0 || compareIds(this.deleted, this.first) < 0
   }
 
   /** Whether an entry behind the id was deleted, as far as is known. */

@@ -107,6 +107,7 @@ function bitfield(work: Work, isReadOnly: boolean): void {
     value = longer
   }
   work.out.array(fields.length)
+  let hasChanged = false
   for (const field of fields) {
     const old = readField(value, field)
     if (field.kind === 'GET') {
@@ -119,10 +120,11 @@ function bitfield(work: Work, isReadOnly: boolean): void {
     if (next === null) work.out.nothing()
     else {
       writeField(value, field, next)
+      hasChanged ||= next !== old
       work.out.integer(field.kind === 'SET' ? old : next)
     }
   }
-  if (isWritten) work.putString(key, value)
+  if (hasChanged || value.length > (present?.length ?? 0)) work.putString(key, value)
 }
 
 function readField(value: Uint8Array, { offset, bits, isSigned }: Field): bigint {

@@ -187,6 +187,14 @@ export class Work {
   }
 }
 
+/** The error for options that a subcommand such as `XINFO STREAM` does not have. */
+export function badOptions({ name }: Work): Refused {
+  const [container = '', subcommand] = name.split('|')
+  return new Refused(
+    `ERR unknown subcommand or wrong number of arguments for '${subcommand}'. Try ${container.toUpperCase()} HELP.`,
+  )
+}
+
 /** A key of the store as its client names it. */
 export function shown(key: Uint8Array): Uint8Array {
   return databaseOf(key)[1]
