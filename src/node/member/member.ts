@@ -309,6 +309,8 @@ export class Member extends Composition implements Answering {
   }
 
   tell(notice: Uint8Array): void {
+    // A peer takes any frame as proof that its sender has completed the bootstrap (`Incarnations.spoke`).
+    if (!this.incarnations.founded) return
     this.frames.notify(notice)
     this.#turns.arm()
   }
