@@ -1,3 +1,4 @@
+import { APPLICATIONS } from './applications.ts'
 import { CHANGES } from './changes.ts'
 import { CHECKPOINTS } from './checkpoints.ts'
 import { COLLECTIONS } from './collections.ts'
@@ -43,4 +44,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...READ_MUTANTS,
   ...WATCHING,
   ...LIFETIMES,
+  ...APPLICATIONS,
 ]

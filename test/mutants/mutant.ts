@@ -1,9 +1,20 @@
+import type { ScenarioName } from '../simulator/applications/applications.ts'
+
 /**
  * `absences`: members are away for long. `relay`: members come back just before those that have everything are gone.
  * `strings`: clients also use lifetimes, scripts and users. `clocks apart`: the same after minutes without a member.
  * `changes`: the members change. `two programs`: members run two programs, and the cluster rises.
+ * A scenario: applications do only that, on the Redis port and the client library. `json`: they use a `jsonMachine`.
  */
-export type Variant = 'absences' | 'relay' | 'strings' | 'clocks apart' | 'changes' | 'two programs'
+export type Variant =
+  | 'absences'
+  | 'relay'
+  | 'strings'
+  | 'clocks apart'
+  | 'changes'
+  | 'two programs'
+  | ScenarioName
+  | 'json'
 
 /**
  * What hunts a mutant: the simulator, over seeds; the model checker, within bounds; a story of changing members; or a

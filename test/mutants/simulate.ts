@@ -3,16 +3,32 @@
  * if it found something, with 0 if the time ended first.
  */
 import { parseArgs } from 'node:util'
+import type { ScenarioName } from '../simulator/applications/applications.ts'
 import { drawOptions, type Options, withRelay } from '../simulator/options.ts'
 import { type Outcome, Simulation } from '../simulator/simulation.ts'
-import { withAbsences, withChanges, withClocksApart, withStrings, withTwoPrograms } from '../simulator/variants.ts'
+import {
+  withAbsences,
+  withApplications,
+  withChanges,
+  withClocksApart,
+  withStrings,
+  withTwoPrograms,
+} from '../simulator/variants.ts'
 import { referenceEngine, wasmEngine } from '../support/engine-makers.ts'
 import type { Variant } from './mutant.ts'
 
 /** The length of each safety phase: many short ones. */
 const DURATION_MS = 2000
 
-const VARIANTS: Record<Variant | 'drawn', (options: Options) => Options> = {
+/** Null if the seed draws no applications on the key-value store. */
+function withScenario(name: ScenarioName): (options: Options) => Options | null {
+  return (drawn) => {
+    const { applications, ...options } = withChanges(withApplications(withStrings({ ...drawn, machine: 'kv' })))
+    return applications === undefined ? null : { ...options, applications: { ...applications, scenarios: [name] } }
+  }
+}
+
+const VARIANTS: Record<Variant | 'drawn', (options: Options) => Options | null> = {
   drawn: (options) => options,
   absences: withAbsences,
   relay: withRelay,
@@ -20,6 +36,15 @@ const VARIANTS: Record<Variant | 'drawn', (options: Options) => Options> = {
   changes: (options) => withChanges(withStrings(options)),
   'two programs': (options) => withTwoPrograms(withChanges({ ...options, machine: 'list' })),
   'clocks apart': (options) => withClocksApart({ ...options, machine: 'kv' }),
+  writes: withScenario('writes'),
+  reads: withScenario('reads'),
+  transactions: withScenario('transactions'),
+  queues: withScenario('queues'),
+  leases: withScenario('leases'),
+  json: (drawn) => {
+    const options = withApplications({ ...drawn, machine: 'list' })
+    return options.machine === 'json' ? withChanges(options) : null
+  },
 }
 
 const { values } = parseArgs({
@@ -39,6 +64,7 @@ async function main(): Promise<void> {
   let outcome: Outcome | null = null
   for (let seed = 1; performance.now() < end && outcome?.failure == null; seed++) {
     const options = VARIANTS[(values.variant as Variant | undefined) ?? 'drawn'](drawOptions(seed, DURATION_MS))
+    if (options === null) continue
     // Half of them change no members.
     if (['changes', 'two programs'].includes(values.variant ?? '') && options.changes === undefined) continue
     if (values.replicas !== undefined && options.replicas !== Number(values.replicas)) continue

@@ -15,7 +15,7 @@ import { drawOptions, type Options } from './options.ts'
 import { type Outcome, Simulation } from './simulation.ts'
 import { Violation } from './violation.ts'
 
-/** Messages that are always there, and those that nobody sends here: notices are of servers for clients. */
+/** Messages that are always there, and those that only some variants send. */
 const UNSENT = ['heartbeat', 'logAsk', 'logEntry', 'logEnd', 'notice']
 const SENT = Object.keys(MessageType).filter((name) => !UNSENT.includes(name))
 
@@ -34,6 +34,31 @@ export const STRING_PATHS: readonly string[] = [
   'refused: clock',
   'minutes without a member',
   ...CLOCK_FAULT_KINDS.map((kind) => `fault ${kind}`),
+]
+
+/** What only `Applications` reach. */
+export const APPLICATION_PATHS: readonly string[] = [
+  'Redis commands in order',
+  'Redis error UNKNOWN',
+  'Redis error LOADING',
+  'Redis error NOSCRIPT',
+  'pipelined reads that overlap both writes',
+  'MULTI without the time',
+  'EXEC done under WATCH',
+  'EXEC aborted by WATCH',
+  'named scripts on a hash tag',
+  'jobs delivered',
+  'jobs put back',
+  'blocked clients woken',
+  'message notice',
+  'library writes in order',
+  'library requests refused: clock',
+  'library requests refused: not_ready',
+  'library links lost with requests in flight',
+  'library requests answered from a session',
+  'library locks taken',
+  'library locks lost',
+  'calls of a jsonMachine',
 ]
 
 /** What is only reached where the members change. */
@@ -133,6 +158,7 @@ export const RARE_PATHS: readonly string[] = [
   ...SENT.map((name) => `message ${name}`),
   ...STRING_PATHS,
   ...CHANGE_PATHS,
+  ...APPLICATION_PATHS,
 ]
 
 /** Runs the options with each engine, which must give the same trace. */

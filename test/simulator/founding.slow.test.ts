@@ -70,6 +70,14 @@ for (const [name, first] of KINDS) {
   })
 }
 
+test('the notices of Redis ports do not make a replica believe that the bootstrap is complete', async () => {
+  const applications = { redis: 0, library: 0, scenarios: [], thinkMs: 0, delayMs: 0, breakMs: 0 }
+  const { failure } = await runWith({ ...optionsOf({ starts: [0, 0, 900] }), machine: 'kv', applications }, [
+    wasmEngine,
+  ])
+  assert.is(failure, null, String(failure?.stack))
+})
+
 test('a disk lost at any step: it comes back, or all begin again, and nothing answered is lost', async () => {
   let begunAgain = 0
   const losses = [2, 3, 5].flatMap((replicas) =>

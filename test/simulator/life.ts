@@ -1,6 +1,6 @@
 import type { StateMachine } from '../../src/execution/machine.ts'
 import { type EpochStart, peersIn } from '../../src/node/checkpoints/epoch-start.ts'
-import type { ClientRequests } from '../../src/node/clients/client-requests.ts'
+import type { Answering, ClientRequests } from '../../src/node/clients/client-requests.ts'
 import { EpochRunner } from '../../src/node/epochs/epoch-runner.ts'
 import type { Needs } from '../../src/node/epochs/upgrade.ts'
 import { asMember, firstOf } from '../../src/node/identity/newcomer.ts'
@@ -83,7 +83,7 @@ export class Life {
   /** Null where nobody looks. */
   readonly space: SimulatedSpace | null
   readonly #journal: Journal
-  /** Called for each request that is lost when the process ends. */
+  /** Called when the process ends: for each request that is lost then, and see {@link onEnd}. */
   readonly #held = new Set<() => void>()
   /** Promises of this life that are open. */
   #unsettled = 0
@@ -176,10 +176,15 @@ export class Life {
     const begin = requests.begin.bind(requests)
     requests.begin = (answering) => {
       begin(answering)
-      this.#watch.begin(answering)
+      this.#begin(answering)
     }
-    if (members !== null && !this.runner.isLeaving) this.#watch.begin(this.runner.member)
+    if (members !== null && !this.runner.isLeaving) this.#begin(this.runner.member)
     this.process.afterwards = () => this.#watch.look()
+  }
+
+  #begin(member: Answering): void {
+    this.#watch.begin(member)
+    this.#world.onMember(this, member)
   }
 
   /** The file that says so is written whatever the process does; that it hears of it is another matter. */
@@ -251,6 +256,11 @@ export class Life {
     void this.#transport.close()
     while (this.#unsettled > 0) this.settle()
     for (const lost of this.#held) lost()
+  }
+
+  /** Calls `listener` when the process ends. */
+  onEnd(listener: () => void): void {
+    this.#held.add(listener)
   }
 
   /** Gives a request to the member; calls `lost` instead of `respond` if the process ends before the answer. */

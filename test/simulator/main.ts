@@ -2,15 +2,16 @@
  * Simulates whole clusters of the shipped code on virtual time; a seed determines everything:
  *
  *     npm run simulate -- --seed N [--minutes M] [--seeds COUNT] [--engine wasm|reference|both] [--absences] [--shrink]
- *     npm run simulate -- --seeds COUNT --only upgrades|collections
+ *     npm run simulate -- --seeds COUNT --only upgrades|collections|applications|redis|json
  *     npm run simulate -- --options '{…}'
  *
  * `--minutes` is the virtual length of the safety phase. `--seeds` makes it a campaign over COUNT seeds from N on,
  * which also fails if a rare path was never reached. With `--absences` members are away for long, and must fetch
  * checkpoints. `--shrink` looks for a shorter way to the first failure. `--options` runs exactly these options. Without
- * them, some runs also have clients of lifetimes and scripts (`withStrings`), and in half of them the members change
- * (`withChanges`). `--only` leaves out the seeds that do not draw two programs, or clients of collections; such a
- * campaign need not reach every rare path.
+ * them, some runs also have clients of lifetimes and scripts (`withStrings`), or applications on the Redis port and the
+ * client library (`withApplications`), and in half of them the members change (`withChanges`). `--only` keeps the seeds
+ * that draw two programs, clients of collections, any applications, those on the key-value store (`redis`), or those on
+ * a `jsonMachine`; such a campaign need not reach every rare path.
  */
 import { parseArgs } from 'node:util'
 import { type EngineMaker, engineMakers, referenceEngine, wasmEngine } from '../support/engine-makers.ts'
@@ -20,7 +21,7 @@ import { drawOptions, type Options } from './options.ts'
 import { countersText, failureText, outcomeLine } from './report.ts'
 import { Shrinker } from './shrink.ts'
 import type { Outcome } from './simulation.ts'
-import { withAbsences, withChanges, withStrings, withUpgrades } from './variants.ts'
+import { withAbsences, withApplications, withChanges, withStrings, withUpgrades } from './variants.ts'
 
 const { values } = parseArgs({
   options: {
@@ -44,6 +45,9 @@ const ENGINES: Readonly<Record<string, readonly EngineMaker[]>> = {
 const ONLY: Readonly<Record<string, (options: Options) => boolean>> = {
   upgrades: ({ upgrades }) => upgrades !== undefined,
   collections: ({ strings }) => strings !== undefined,
+  applications: ({ applications }) => applications !== undefined,
+  redis: ({ applications, machine }) => applications !== undefined && machine === 'kv',
+  json: ({ machine }) => machine === 'json',
 }
 
 const engines = ENGINES[values.engine]
@@ -51,7 +55,7 @@ const isWanted = values.only === undefined ? () => true : ONLY[values.only]
 const seed = values.seed === undefined ? freshSeed() : Number(values.seed)
 const seeds = Number(values.seeds)
 const altered = (options: Options) =>
-  withUpgrades(withChanges(withStrings(values.absences ? withAbsences(options) : options)))
+  withUpgrades(withChanges(withApplications(withStrings(values.absences ? withAbsences(options) : options))))
 const minutes = values.minutes === undefined ? undefined : Number(values.minutes)
 if (
   engines === undefined ||

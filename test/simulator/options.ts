@@ -7,6 +7,7 @@ import { MAX_SLOTS_AHEAD } from '../../src/protocol/ranges.ts'
 import { DEFAULT_TIMING, type Timing } from '../../src/protocol/timing.ts'
 import { MAX_BACKPRESSURE_BYTES } from '../../src/transport/transport.ts'
 import { Random } from '../support/random.ts'
+import type { ApplicationOptions } from './applications/applications.ts'
 import type { ChangeOptions } from './changes.ts'
 import {
   drawCheckpointFaults,
@@ -19,7 +20,7 @@ import {
 import type { SpaceLimits } from './simulated-space.ts'
 import type { UpgradeOptions } from './upgrades.ts'
 
-export type MachineKind = 'kv' | 'list' | 'print'
+export type MachineKind = 'kv' | 'list' | 'print' | 'json'
 
 export interface ClientOptions {
   readonly count: number
@@ -133,6 +134,8 @@ export interface Options {
   readonly keys: KeyOptions
   /** Clients of another kind, if there are any. */
   readonly strings?: StringOptions
+  /** Clients of the Redis port and of the client library, if there are any. */
+  readonly applications?: ApplicationOptions
   /** The members never change where it is left out. */
   readonly changes?: ChangeOptions
   /** Absent: all run the same program. */

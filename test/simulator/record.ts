@@ -65,7 +65,18 @@ export class Record {
   /** Requests of sessions that were applied anywhere. */
   readonly #applied = new Set<string>()
   readonly #reader = new GroupReader()
+  readonly #unstamped: (command: string) => string
   #moment = 0
+  /**
+   * Called with each group, one character per byte, when it is first executed. Returns true for a group of other
+   * clients, which is not recorded.
+   */
+  isForeign: ((group: string) => boolean) | null = null
+
+  /** @param unstamped see `Workload.unstamped` */
+  constructor(unstamped = (command: string) => command) {
+    this.#unstamped = unstamped
+  }
 
   /** The last moment so far. */
   get now(): number {
@@ -149,13 +160,14 @@ export class Record {
       reader.open(commands, at)
       // Members who notice the same at the same time ask for the same change.
       if (reader.count === 0 || reader.kind === GroupKind.reconfigure) continue
+      if (this.isForeign?.(latin1(commands, at, reader.end))) continue
       const { hasSession, first } = reader
       reader.next()
       // Several replicas may propose the same expiry of a key. Other machines have no command that begins so.
       if (!hasSession && commands[reader.commandStart] === Code.lapse) continue
       const name = hasSession
         ? sessionGroup(reader.session(), first)
-        : latin1(commands, reader.commandStart, reader.commandEnd)
+        : this.#unstamped(latin1(commands, reader.commandStart, reader.commandEnd))
       const moments = this.#executedAt.get(name) ?? []
       if (moments.length > 0 && !hasSession) throw new Violation('Exactly once', `${name} is executed twice`)
       moments.push(++this.#moment)

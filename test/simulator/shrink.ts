@@ -79,6 +79,7 @@ const SIMPLER: readonly ((options: Options) => Options)[] = [
   (o) => ({ ...o, backups: o.backups.slice(0, o.backups.length / 2) }),
   (o) => ({ ...o, backups: o.backups.slice(o.backups.length / 2) }),
   ({ strings: _, ...others }) => others,
+  ({ applications: _, ...others }) => others,
   (o) => ({ ...o, keys: { ...o.keys, transactions: 0 } }),
   (o) => ({ ...o, keys: { ...o.keys, reads: 0 } }),
   (o) => ({ ...o, keys: { ...o.keys, pools: [1] } }),

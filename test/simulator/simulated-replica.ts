@@ -226,6 +226,7 @@ export class SimulatedReplica {
     this.#life = life
     this.#leftBefore = life.runner.isLeaving
     life.process.wallOffMs = this.#wallOffMs
+    this.#world.onLife(life)
     life.start()
   }
 

@@ -3,6 +3,7 @@ import { SESSION_LIFETIME_MS } from '../../src/node/requests.ts'
 import type { EngineMaker } from '../support/engine-makers.ts'
 import { strayPages } from '../support/stray-pages.ts'
 import { Aftermath } from './aftermath.ts'
+import { Applications } from './applications/applications.ts'
 import { Backups } from './backups.ts'
 import { Changes } from './changes.ts'
 import { SimulatedClient } from './client.ts'
@@ -41,6 +42,7 @@ export class Simulation {
   readonly #world: World
   readonly #clients: SimulatedClient[]
   readonly #stringClients: StringClients
+  readonly #applications: Applications | null
   readonly #faults: Faults
   readonly #backups: Backups
   readonly #upgrades: Upgrades
@@ -50,6 +52,7 @@ export class Simulation {
     this.#world = world
     this.#clients = Array.from({ length: options.clients.count }, (_, id) => new SimulatedClient(world, id))
     this.#stringClients = new StringClients(world, allPlays(world))
+    this.#applications = options.applications === undefined ? null : new Applications(world, options.applications)
     this.#faults = new Faults(world, this.#clients, new Changes(world))
     this.#backups = new Backups(world)
     this.#upgrades = new Upgrades(world)
@@ -75,6 +78,7 @@ export class Simulation {
     await this.#runApart()
     for (const client of this.#clients) client.start()
     this.#stringClients.start()
+    this.#applications?.start()
     this.#faults.plan(options.faults)
     this.#backups.plan(options.backups)
     this.#upgrades.begin()
@@ -118,6 +122,7 @@ export class Simulation {
     this.#faults.end()
     for (const client of this.#clients) client.stop()
     this.#stringClients.stop()
+    this.#applications?.stop()
     this.#backups.end()
     // Who must come to rest without the others is drawn before anybody knows who the members will be.
     const isLive = ({ id }: SimulatedReplica) => options.changes !== undefined || survivors.includes(id)
@@ -132,6 +137,7 @@ export class Simulation {
     await this.#upgrades.end()
     await this.#readEverything()
     await this.#stringClients.judge()
+    await this.#applications?.judge()
     await this.#untilAtRest()
     if (options.changes !== undefined) {
       await new Aftermath(world, this.#clients[0] as SimulatedClient).run()

@@ -2,6 +2,7 @@ import { quorums } from '../../src/protocol/quorums.ts'
 import { MAX_SLOTS_AHEAD } from '../../src/protocol/ranges.ts'
 import { DEFAULT_TIMING } from '../../src/protocol/timing.ts'
 import type { Random } from '../support/random.ts'
+import type { ApplicationOptions } from './applications/applications.ts'
 import { drawChanges, drawClockFaults, type Fault } from './fault-plan.ts'
 import { type Options, stream } from './options.ts'
 
@@ -145,5 +146,66 @@ export function withClocksApart(options: Options): Options {
     },
     clockRates: [0, 1, 2].map((id) => 1 + (id === replica ? 0 : (id + 1) % 3 === replica ? fastest : -fastest)),
     faults: [],
+  }
+}
+
+/**
+ * In some runs, the same with applications that use the Redis port and the client library. They get the clocks of
+ * {@link withStrings}, so this variant comes after that one. Some runs of the list machine get a `jsonMachine` instead.
+ */
+export function withApplications(options: Options): Options {
+  const random = stream(options.seed, 'with applications')
+  if (options.machine === 'list' && random.chance(0.3)) {
+    const { strings, ...json } = withStrings({ ...options, machine: 'kv' })
+    if (strings === undefined || strings.absence !== undefined) return options
+    const applications = { ...drawApplications(random), redis: 0, scenarios: ['writes', 'transactions'] as const }
+    return mostlyAvailable({ ...json, machine: 'json', applications }, random)
+  }
+  const { strings } = options
+  if (strings === undefined || strings.absence !== undefined || random.chance(0.4)) return options
+  // The applications take the place of most other clients, so that the run costs about as much.
+  const few = { ...strings, clients: 1, thinkMs: 200 }
+  return mostlyAvailable({ ...options, strings: few, applications: drawApplications(random) }, random)
+}
+
+/**
+ * Applications get little done where most messages are lost, so most of their runs have a better network. In all of
+ * them, replicas are cut off for longer than their clients wait: what they have accepted is applied after the timeouts.
+ */
+function mostlyAvailable(options: Options, random: Random): Options {
+  const { network, faults, replicas, durationMs, requestTimeoutMs } = options
+  const isolations = [0.2, 0.6].map(
+    (share): Fault => ({
+      atMs: durationMs * (share + 0.2 * random.next()),
+      kind: 'partition',
+      side: [random.below(replicas)],
+      how: 'silent',
+      forMs: 1.2 * requestTimeoutMs,
+    }),
+  )
+  if (random.chance(0.25)) return { ...options, faults: [...faults, ...isolations] }
+  const losses = {
+    loss: Math.min(network.loss, 0.01),
+    lostCommit: Math.min(network.lostCommit, 0.2),
+    lostOk: 0,
+    deaf: 0,
+  }
+  const delays = {
+    distanceMs: Math.min(network.distanceMs, 5),
+    jitterMs: Math.min(network.jitterMs, 10),
+    bytesPerMs: 0,
+  }
+  return { ...options, faults: [...faults, ...isolations], network: { ...network, ...losses, ...delays } }
+}
+
+function drawApplications(random: Random): ApplicationOptions {
+  const all = ['writes', 'reads', 'transactions', 'queues', 'leases'] as const
+  return {
+    redis: 2 + random.below(4),
+    library: 2 + random.below(2),
+    scenarios: random.chance(0.3) ? all : [random.pick(all), random.pick(all)],
+    thinkMs: random.pick([20, 100]),
+    delayMs: random.pick([0.1, 1, 10]),
+    breakMs: random.pick([0, 500, 3000]),
   }
 }

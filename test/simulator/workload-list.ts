@@ -2,7 +2,7 @@ import { ListMachine } from './list-machine.ts'
 import type { KeyOptions } from './options.ts'
 import type { Ask, Workload } from './workload.ts'
 
-interface ListAsk extends Ask {
+export interface ListAsk extends Ask {
   readonly key: string
   /** Null to read. */
   readonly value: string | null

@@ -2,6 +2,7 @@ import type { StateMachine } from '../../src/execution/machine.ts'
 import type { Model } from '../linearizability/history.ts'
 import type { Random } from '../support/random.ts'
 import type { KeyOptions, MachineKind, Options } from './options.ts'
+import { jsonWorkload } from './workload-json.ts'
 import { keyValueWorkload } from './workload-key-value.ts'
 import { listWorkload } from './workload-list.ts'
 import { printWorkload } from './workload-print.ts'
@@ -21,6 +22,8 @@ export interface Workload<Input extends Ask = Ask> {
   readonly command: (input: Input) => Uint8Array
   /** A command that changes nothing that is judged, and occurs once; null if all commands occur once. */
   readonly marker: ((unique: string) => Uint8Array) | null
+  /** Returns a command, one character per byte, without what its replica has filled in. Absent if that is nothing. */
+  readonly unstamped?: (command: string) => string
   /** The result in words, as the model returns it. */
   readonly output: (input: Input, result: Uint8Array) => string
   /** Operations that show the whole state of the pool. */
@@ -70,6 +73,7 @@ export class Pools {
 const WORKLOADS: Record<MachineKind, (keys: KeyOptions) => Workload> = {
   kv: (keys) => keyValueWorkload(keys) as unknown as Workload,
   list: (keys) => listWorkload(keys) as unknown as Workload,
+  json: (keys) => jsonWorkload(keys) as unknown as Workload,
   print: () => printWorkload() as unknown as Workload,
 }
 

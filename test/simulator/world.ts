@@ -1,4 +1,5 @@
 import type { CheckpointLimits } from '../../src/node/checkpoints/write-checkpoint.ts'
+import type { Answering } from '../../src/node/clients/client-requests.ts'
 import { GUEST_EPOCH } from '../../src/node/epochs/other-epoch-links.ts'
 import { knows } from '../../src/protocol/level.ts'
 import type { Membership } from '../../src/protocol/membership.ts'
@@ -11,7 +12,7 @@ import { AgeWatch } from './age-watch.ts'
 import { Counters } from './counters.ts'
 import { Epochs } from './epochs.ts'
 import { InstallWatch } from './install-watch.ts'
-import type { Stage } from './life.ts'
+import type { Life, Stage } from './life.ts'
 import { makeNetwork } from './network.ts'
 import { Operator } from './operator.ts'
 import { type Options, stream } from './options.ts'
@@ -42,7 +43,7 @@ export class World {
   readonly epochs: Epochs
   readonly operator: Operator
   /** What clients saw. */
-  readonly record = new Record()
+  readonly record: Record
   /** What sweeps of sessions did. */
   readonly sweeps: SweepWatch
   readonly installs = new InstallWatch(this.counters)
@@ -58,6 +59,10 @@ export class World {
   healed = false
   /** Called when a replica is at such a point. */
   onStage: (replica: SimulatedReplica, stage: Stage) => void = () => {}
+  /** Called when a process of a replica is about to start. */
+  onLife: (life: Life) => void = () => {}
+  /** Called when a process begins to take part in an epoch. */
+  onMember: (life: Life, member: Answering) => void = () => {}
   #present: { readonly members: Membership | null; readonly replicas: readonly SimulatedReplica[] }
 
   /** @param network instead of what the options say */
@@ -68,6 +73,8 @@ export class World {
     network: Partial<MemoryNetworkOptions> = {},
   ) {
     this.options = options
+    this.workload = workloadOf(options)
+    this.record = new Record(this.workload.unstamped)
     this.sweeps = new SweepWatch(this.counters, this.record, new AgeWatch(this.counters, this.time, options))
     this.makeEngine = engine.make
     this.founders = members(options.replicas, options.fastCrashes)
@@ -76,7 +83,6 @@ export class World {
     this.epochs.hasLifetimes = options.strings !== undefined
     this.sabotage = sabotage
     this.network = makeNetwork(this, network)
-    this.workload = workloadOf(options)
     this.pools = new Pools(options.keys)
     this.diskRandom = stream(options.seed, 'disk')
     this.bytesPerMs = options.checkpoints.bytesPerMs

@@ -1,6 +1,7 @@
 import { latin1 } from '../../src/execution/bytes.ts'
 import { deleteCommand } from '../../src/machine/commands.ts'
 import { KeyValueStore } from '../../src/machine/key-value.ts'
+import { RESERVED_PREFIXES } from '../../src/machine/reserved-keys.ts'
 import { apply } from './apply.ts'
 
 /**
@@ -12,10 +13,12 @@ export function strayPages(store: KeyValueStore): number {
   copy.restore(store.snapshot())
   for (const _ of copy.queries.order() ?? []);
   const keys: Uint8Array[] = []
-  copy.queries.each(new Uint8Array(0), new Uint8Array(0), (bytes, start, end) => {
-    keys.push(bytes.slice(start, end))
-    return true
-  })
+  for (const prefix of ['', ...RESERVED_PREFIXES]) {
+    copy.queries.each(Buffer.from(prefix), new Uint8Array(0), (bytes, start, end) => {
+      keys.push(bytes.slice(start, end))
+      return true
+    })
+  }
   for (const key of keys) apply(copy, deleteCommand(key))
   if (copy.size > 0) throw new Error(`${copy.size} keys stay, ${keys.map((key) => latin1(key))}`)
   for (const _ of copy.snapshot());

@@ -1,0 +1,81 @@
+import type { Mutant, Patch, Variant } from './mutant.ts'
+
+function mutant(name: string, variant: Variant, ...patches: Patch[]): Mutant {
+  return { name, patches, hunter: { by: 'simulator', variant } }
+}
+
+/** Defects of the Redis port and of the client library. Each check of `../simulator/applications` finds one. */
+export const APPLICATIONS: readonly Mutant[] = [
+  mutant('application: a MULTI goes on after a command that lacks the time', 'transactions', {
+    file: 'machine/collections/apply.ts',
+    from: '  if (work.lacksTime) return tell(Outcome.noTime, result)\n',
+    to: '',
+  }),
+  mutant('application: EXEC relies on what its own replica has seen of the watched keys', 'transactions', {
+    file: 'redis/commands/transactions.ts',
+    from: '    ...(conditions.length > 0 && { conditions }),\n',
+    to: '',
+  }),
+  mutant('application: a pop that is applied after its UNKNOWN reply is not put back', 'queues', {
+    file: 'redis/connection.ts',
+    from: "    if (answer?.outcome === 'unknown' && group.hasPops) {",
+    to: "    if (answer?.outcome === 'unknown' && group.isEmpty) {",
+  }),
+  mutant('application: a pop is put back although its reply is sent', 'queues', {
+    file: 'redis/connection.ts',
+    from: "    if (answer?.outcome === 'refused' &&",
+    to:
+      "    if (answer?.outcome === 'done') group.putBack(answer.results, putBacks)\n" +
+      "    if (answer?.outcome === 'refused' &&",
+  }),
+  mutant('application: the reads of a pipeline take effect in any order', 'reads', {
+    file: 'redis/group.ts',
+    from: "this.#isSlow ? 'log' : 'ordered'",
+    to: "this.#isSlow ? 'log' : 'linearizable'",
+  }),
+  mutant('application: a Redis connection has several groups in flight', 'writes', {
+    file: 'redis/connection.ts',
+    from: 'while (!this.#isInFlight && this.#socket.writable',
+    to: 'while (this.#socket.writable',
+  }),
+  mutant('application: a change of a key wakes no blocked client', 'queues', {
+    file: 'redis/waiting.ts',
+    from: '      this.#changed.add(queue)\n',
+    to: '',
+  }),
+  mutant('application: a published message stays at its replica', 'queues', {
+    file: 'redis/server.ts',
+    from: '    this.#notices.publish(kind, channel, message)\n',
+    to: '',
+  }),
+  mutant('application: a notice is sent before the bootstrap is complete', 'writes', {
+    file: 'node/member/member.ts',
+    from: '    if (!this.incarnations.founded) return\n    this.frames.notify',
+    to: '    this.frames.notify',
+  }),
+  mutant('application: a replica accepts a library write behind one that it has refused', 'writes', {
+    file: 'http/client-links.ts',
+    from: '      if (ordered && link.fence !== null) throw link.fence\n',
+    to: '',
+  }),
+  mutant('application: the library writes on a new link while the old one owes a response', 'writes', {
+    file: 'client/pipeline.ts',
+    from: 'const mayWrite = !this.#awaitsOtherLink(connection)',
+    to: 'const mayWrite = true',
+  }),
+  mutant('application: the library sends a write again without a session', 'writes', {
+    file: 'client/pipeline.ts',
+    from: 'if (group.numbering !== null || group.entries.every(({ reads }) => reads)) return this.#wait(group)',
+    to: 'if (!group.settled) return this.#wait(group)',
+  }),
+  mutant('application: a lease outlasts its key', 'leases', {
+    file: 'client/lease.ts',
+    from: ' - EARLY_MS - ',
+    to: ' + 5 * EARLY_MS - ',
+  }),
+  mutant('application: a jsonMachine orders a call only by its first key', 'json', {
+    file: 'machine/json/machine.ts',
+    from: 'for (const key of keysOf(command, args)) {',
+    to: 'for (const key of keysOf(command, args).slice(0, 1)) {',
+  }),
+]

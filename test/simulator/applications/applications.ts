@@ -1,0 +1,195 @@
+import { CommandError } from '../../../src/errors.ts'
+import type { Life } from '../life.ts'
+import { Violation } from '../violation.ts'
+import type { World } from '../world.ts'
+import { Host } from './host.ts'
+import { Leases } from './leases.ts'
+import { LibraryClient } from './library-client.ts'
+import { Queues } from './queues.ts'
+import { ReadOrder } from './read-order.ts'
+import { type Command, Failure, RedisClient, type Reply } from './redis-client.ts'
+import { APP, type Inspector, type Scenario } from './scenario.ts'
+import { Servers } from './servers.ts'
+import { Transactions } from './transactions.ts'
+import { WakeUps } from './wake-ups.ts'
+import { WriteOrder } from './write-order.ts'
+
+export type ScenarioName = 'writes' | 'reads' | 'transactions' | 'queues' | 'leases'
+
+export interface ApplicationOptions {
+  /** The number of Redis clients, and of clients of the library. */
+  readonly redis: number
+  readonly library: number
+  /** What they do: few scenarios in one run make each of them more contended. */
+  readonly scenarios: readonly ScenarioName[]
+  /** The mean pause between two steps of a client. */
+  readonly thinkMs: number
+  /** The longest one-way delay between a client and a replica. */
+  readonly delayMs: number
+  /** The mean time until a connection breaks; 0 for never. */
+  readonly breakMs: number
+}
+
+/** After the faults, the applications end within this time, and so do the last checks. */
+const LIVENESS_MS = 120_000
+
+/** The pause before a client tries again after a failure. */
+const RETRY_MS = 100
+
+/** Applications that use the shipped Redis port and the shipped client library, as users do. */
+export class Applications {
+  readonly #world: World
+  readonly #options: ApplicationOptions
+  readonly #servers = new Map<Life, Servers>()
+  readonly #queues: Queues
+  readonly #scenarios: readonly Scenario[]
+  readonly #hosts: Host[] = []
+  #running = 0
+  #isStopped = false
+
+  /** Must be called before any replica starts. */
+  constructor(world: World, options: ApplicationOptions) {
+    this.#world = world
+    this.#options = options
+    this.#queues = new Queues(world)
+    const all: Record<ScenarioName, Scenario> = {
+      writes: new WriteOrder(),
+      reads: new ReadOrder(),
+      transactions: new Transactions(),
+      queues: this.#queues,
+      leases: new Leases(),
+    }
+    this.#scenarios = [...new Set(options.scenarios)].map((name) => all[name])
+    // Both the servers and the library go on in microtasks.
+    world.time.unsettled++
+    world.onLife = (life) => this.#serve(life)
+    world.onMember = (life, { proposals }) => this.#queues.watch(life, proposals)
+    world.record.isForeign = (group) => {
+      if (!group.includes(APP)) return false
+      this.#queues.executed(group)
+      return true
+    }
+  }
+
+  start(): void {
+    for (let i = 0; i < this.#options.redis; i++) this.#run(`redis${i}`, (host) => this.#useRedis(host))
+    for (let i = 0; i < this.#options.library; i++) this.#run(`library${i}`, (host) => this.#useLibrary(host))
+  }
+
+  /** Each application finishes its step, and ends. */
+  stop(): void {
+    this.#isStopped = true
+  }
+
+  /** Waits until the applications have ended, and checks what they have left. */
+  async judge(): Promise<void> {
+    await this.#untilEnded('applications do not end')
+    this.#run('inspector', async (host) => {
+      const inspector = new LastClient(host)
+      const scenarios: readonly Scenario[] = [...this.#scenarios, new WakeUps(this.#world)]
+      for (const scenario of scenarios) {
+        await (this.#isJson ? scenario.checkJson?.(inspector) : scenario.checkStore?.(inspector))
+      }
+    })
+    await this.#untilEnded('the last checks of the applications get no replies')
+    for (const { process } of this.#hosts) process.end()
+  }
+
+  get #isJson(): boolean {
+    return this.#world.options.machine === 'json'
+  }
+
+  #serve(life: Life): void {
+    const servers = new Servers(this.#world, life)
+    servers.onRedisWrite = (bytes) => this.#queues.written(bytes)
+    this.#servers.set(life, servers)
+  }
+
+  #run(name: string, application: (host: Host) => Promise<void>): void {
+    const host = new Host(this.#world, name, this.#servers)
+    this.#hosts.push(host)
+    this.#running++
+    application(host)
+      .catch((error) => this.#world.fail(error))
+      .finally(() => this.#running--)
+  }
+
+  async #untilEnded(what: string): Promise<void> {
+    const world = this.#world
+    if ((await world.until(() => this.#running === 0, LIVENESS_MS)) || world.failure !== null) return
+    throw new Violation('Liveness', `${what}; ${world.state}`)
+  }
+
+  async #useRedis(host: Host): Promise<void> {
+    const { random, world } = host
+    const scenarios = this.#scenarios.filter(({ redis }) => redis !== undefined)
+    // Some clients give up before the replica does.
+    const timeoutMs = random.pick([0.5, 4, 4]) * world.options.requestTimeoutMs
+    while (scenarios.length > 0 && !this.#isStopped) {
+      // Most clients ask a Sentinel, which names a replica that is ready.
+      const ready = world.members.filter((replica) => replica.ready)
+      const replicas = ready.length > 0 && random.chance(0.8) ? ready : world.members
+      const client = new RedisClient(host, random.pick(replicas), timeoutMs)
+      while (client.isOpen && !this.#isStopped && !random.chance(client.isLoading ? 0.5 : 0.02)) {
+        await random.pick(scenarios).redis?.(client)
+        await this.#think(host)
+      }
+      client.close()
+      await host.sleep(2 * RETRY_MS * random.next())
+    }
+  }
+
+  async #useLibrary(host: Host): Promise<void> {
+    const { random } = host
+    const step = this.#isJson ? 'json' : 'library'
+    const scenarios = this.#scenarios.filter((scenario) => scenario[step] !== undefined)
+    while (scenarios.length > 0 && !this.#isStopped) {
+      const client = await LibraryClient.connect(host, random.chance(0.8))
+      while (client !== null && !this.#isStopped && !random.chance(0.01)) {
+        await random.pick(scenarios)[step]?.(client)
+        await this.#think(host)
+      }
+      await client?.db.close()
+      await host.sleep(RETRY_MS)
+    }
+  }
+
+  #think(host: Host): Promise<void> {
+    return host.sleep(2 * host.random.next() * this.#options.thinkMs)
+  }
+}
+
+class LastClient implements Inspector {
+  readonly #host: Host
+
+  constructor(host: Host) {
+    this.#host = host
+  }
+
+  connectAll(): RedisClient[] {
+    return this.#host.world.members.map((replica) => new RedisClient(this.#host, replica, LIVENESS_MS))
+  }
+
+  async insist(...commands: readonly Command[]): Promise<readonly Reply[]> {
+    const { world, random } = this.#host
+    for (; ; await this.sleep(RETRY_MS)) {
+      const client = new RedisClient(this.#host, random.pick(world.members), 4 * world.options.requestTimeoutMs)
+      const reply = await client.transaction(commands)
+      client.close()
+      if (!(reply instanceof Failure)) return reply as readonly Reply[]
+    }
+  }
+
+  async numbers(...keys: readonly string[]): Promise<readonly number[]> {
+    for (; ; await this.sleep(RETRY_MS)) {
+      const client = await LibraryClient.connect(this.#host, false)
+      const numbers = await client?.attempt('numbers', client.db.call('numbers', keys))
+      await client?.db.close()
+      if (numbers !== undefined && !(numbers instanceof CommandError)) return numbers
+    }
+  }
+
+  sleep(ms: number): Promise<void> {
+    return this.#host.sleep(ms)
+  }
+}

@@ -1,0 +1,166 @@
+import { Duplex } from 'node:stream'
+import { ClientLinks } from '../../../src/http/client-links.ts'
+import { KeyValueStore } from '../../../src/machine/key-value.ts'
+import { Users } from '../../../src/machine/users.ts'
+import { Accounts } from '../../../src/node/access/accounts.ts'
+import { ClientUrls } from '../../../src/node/client-urls.ts'
+import { type Logger, SILENT } from '../../../src/node/logger.ts'
+import type { Requests } from '../../../src/node/requests.ts'
+import { Security } from '../../../src/node/security.ts'
+import { LOWEST_LEVEL } from '../../../src/protocol/level.ts'
+import { RedisPort } from '../../../src/redis/server.ts'
+import type { Life } from '../life.ts'
+import { stream } from '../options.ts'
+import { Violation } from '../violation.ts'
+import type { World } from '../world.ts'
+import { runtimeOf } from './runtime.ts'
+import type { Wire } from './wire.ts'
+
+/** The URL at which the client library reaches the replica with this peer address. */
+export function urlOf(address: string): string {
+  return `ws://${address}/client`
+}
+
+/** The shipped servers for clients, in one process of a replica. */
+export class Servers {
+  /** Called with all that the Redis port writes to an open socket. */
+  onRedisWrite: (bytes: Buffer) => void = () => {}
+  readonly #life: Life
+  readonly #links: ClientLinks
+  /** Null unless the state machine is the key-value store. */
+  readonly #redis: RedisPort | null
+  readonly #wires = new Set<Wire>()
+
+  constructor(world: World, life: Life) {
+    const { id, number, address } = life.boot
+    const runtime = runtimeOf(life.process, stream(world.options.seed, `servers ${id} ${number}`))
+    const replica = requestsOf(life)
+    const logger: Logger = {
+      ...SILENT,
+      error: (fields, message) => world.fail(new Violation('Failure', `${message}: ${JSON.stringify(fields)}`)),
+    }
+    this.#life = life
+    this.#links = new ClientLinks(replica, new Accounts(replica, null, logger), null, logger, runtime)
+    replica.onTurn(() => this.#links.flush())
+    const options = { host: '127.0.0.1', port: 6379, advertise: address, secret: null, logger }
+    this.#redis = replica.keys === null ? null : new RedisPort(replica, options, runtime)
+    this.#redis?.start()
+    life.onEnd(() => {
+      for (const wire of this.#wires) wire.break()
+    })
+  }
+
+  /** Accepts a connection of a Redis client. */
+  acceptRedis(wire: Wire): void {
+    const socket: Duplex = new Duplex({
+      allowHalfOpen: true,
+      read: () => {},
+      write: (bytes: Buffer, _, done) => {
+        this.onRedisWrite(bytes)
+        end.send(bytes)
+        done()
+      },
+      final: (done) => {
+        end.close()
+        done()
+      },
+      destroy: (error, done) => {
+        end.close()
+        done(error)
+      },
+    })
+    const end = wire.server({
+      data: (bytes) => socket.push(Buffer.from(bytes)),
+      end: () => socket.push(null),
+      reset: () => socket.destroy(),
+    })
+    const addresses = { localAddress: '127.0.0.1', remoteAddress: '127.0.0.1', remotePort: this.#wires.size }
+    this.#accept(wire, () => this.#redis?.accept(Object.assign(socket, addresses)))
+  }
+
+  /** Accepts a WebSocket of the client library. Each piece of data is one message. */
+  acceptLibrary(wire: Wire): void {
+    this.#accept(wire, () => {
+      let isOpen = true
+      const close = () => {
+        isOpen = false
+        end.close()
+      }
+      const closed = () => {
+        if (isOpen) events.closed('')
+        close()
+      }
+      const end = wire.server({ data: (bytes) => isOpen && events.message(bytes, true), end: closed, reset: closed })
+      const events = this.#links.opened({
+        remoteAddress: '127.0.0.1',
+        bufferedBytes: 0,
+        isSecure: false,
+        send: (message) => end.send(message as Uint8Array),
+        ping: () => {},
+        speaksFor: () => false,
+        settle: () => {},
+        end: close,
+        close,
+      })
+    })
+  }
+
+  #accept(wire: Wire, accept: () => void): void {
+    this.#wires.add(wire)
+    this.#life.process.run(accept)
+  }
+}
+
+/** What the servers do not use: backups, changes of the members, and diagnostics. */
+type Unused = 'backup' | 'change' | 'status' | 'quickStatus' | 'instances' | 'numbers'
+
+/**
+ * What `Replica` is for its servers, on the runner of a simulated process. It has no users, whichever the state has:
+ * passwords are hashed on other threads, which no seed controls.
+ */
+function requestsOf({ runner, process, machine, boot }: Life): Requests {
+  const keys = machine instanceof KeyValueStore ? machine : null
+  const idOf = () => (runner.members === null ? null : runner.id)
+  const urls = new ClientUrls(idOf, urlOf(boot.address))
+  const requests: Omit<Requests, Unused> = {
+    security: new Security(null, SILENT),
+    keys,
+    users: keys === null ? null : new Users(),
+    clientUrl: urlOf(boot.address),
+    get id() {
+      return idOf()
+    },
+    get clusterId() {
+      return runner.clusterId
+    },
+    get clientUrls() {
+      for (const { id, address } of runner.members?.members ?? []) urls.learn(id, urlOf(address))
+      return urls.list(runner.members)
+    },
+    get notReady() {
+      return runner.notReady
+    },
+    get token() {
+      return runner.requests.token
+    },
+    get ageMs() {
+      return runner.requests.ageMs
+    },
+    get forWrites() {
+      return runner.forWrites
+    },
+    // Microtasks call these, too. They run outside of any event of the process, which may have ended just before.
+    submit: (group, respond) => process.run(() => runner.requests.submit(group, respond)),
+    read: (...request) => process.run(() => runner.requests.read(...request)),
+    members() {
+      const { epoch = 0, nextId = 0, isReadOnly = false, level = LOWEST_LEVEL, members = [] } = runner.members ?? {}
+      const isUp = (id: number) => id === runner.id || runner.isUp(id)
+      const listed = members.map(({ id, address }) => ({ id, address, client: urls.of(id), up: isUp(id) }))
+      return { epoch, nextId, leaving: runner.isLeaving, readOnly: isReadOnly, level, members: listed }
+    },
+    tell: (notice) => process.run(() => runner.tell(notice)),
+    onTold: (listener) => runner.onTold(listener),
+    onTurn: (listener) => runner.onTurn(listener),
+  }
+  return requests as Requests
+}

@@ -1,0 +1,54 @@
+import { jsonCall } from '../../src/machine/json/call.ts'
+import { jsonMachine } from '../../src/machine/json/machine.ts'
+import { agreedTime } from '../../src/machine/json/run.ts'
+import type { KeyOptions } from './options.ts'
+import type { Workload } from './workload.ts'
+import { type ListAsk, listWorkload } from './workload-list.ts'
+
+const oneKey = (key: string) => [key]
+
+/** `append` and `list` are for the clients with a model, the others for the applications. */
+const STORE = jsonMachine({
+  append: {
+    keys: oneKey,
+    run: ([list = []]: string[][], _key: string, value: string) => ({
+      values: [[...list, value]],
+      answer: list.length + 1,
+    }),
+  },
+  list: { keys: oneKey, read: ([list = []]: string[][], _key: string) => list.join() },
+  increment: {
+    keys: (key: string) => [key, `${key}:time`],
+    run: ([count = 0, timeMs]: number[], _key: string, needsTime: boolean) => ({
+      values: [count + 1, needsTime ? agreedTime() : timeMs],
+      answer: count + 1,
+    }),
+  },
+  transfer: {
+    keys: (from: string, to: string) => [from, to],
+    run: ([from = 0, to = 0]: number[], _from: string, _to: string, by: number) => ({ values: [from - by, to + by] }),
+  },
+  numbers: {
+    keys: (keys: readonly string[]) => keys,
+    read: (values: (number | undefined)[], _keys: readonly string[]) => values.map((value) => value ?? 0),
+  },
+})
+
+export type JsonStore = typeof STORE
+
+/** A call begins with one byte, and the time that its replica fills in. */
+const UNSTAMPED = '\0'.repeat(9)
+
+/** The workload of lists, on a `jsonMachine`. */
+export function jsonWorkload(keys: KeyOptions): Workload<ListAsk> {
+  const callOf = ({ key, value }: Pick<ListAsk, 'key' | 'value'>) =>
+    value === null ? jsonCall('list', [key]) : jsonCall('append', [key, value])
+  return {
+    ...listWorkload(keys),
+    machine: () => STORE.fresh(),
+    command: (input) => callOf(input).command,
+    marker: (unique) => callOf({ key: unique, value: null }).command,
+    output: (input, result) => String(callOf(input).parse(result)),
+    unstamped: (command) => UNSTAMPED + command.slice(UNSTAMPED.length),
+  }
+}
