@@ -42,6 +42,8 @@ function withoutTime(): Alone {
     'xreadgroup group group first count 1 streams s >',
   ]
   for (const command of setup) assert.not.match(ask(client, command), /^-/)
+  // A script's text is cached even if the script is refused, and the state hash covers that cache.
+  for (const command of NEED_TIME) if (command[0] === 'eval') ask(client, ['script', 'load', command[1] as string])
   client.knowsTime = false
   return client
 }
