@@ -205,8 +205,11 @@ export const importing = {
     'move, run it with --replace --delete until little differs, stop the applications, run it once more, and start',
     'them with the addresses of the cluster. With redis://HOST:PORT/N only database N is copied. The password of the',
     'Redis is in the URL, or in REDISCLI_AUTH. Users and functions are not copied.',
+    '',
+    'Given any node of a Redis Cluster, it copies from all primaries. It refuses a source that may lack keys: a',
+    'replica that is not in sync, a server that is loading, a Sentinel, or a Redis Cluster that is resharding.',
     'Exit codes: 0 the cluster has what the Redis has, 1 something differs, or was refused, 2 wrong usage, 4 one of',
-    'them does not answer: run it again.',
+    'them does not respond, or cannot be used.',
   ].join('\n'),
   examples: [
     ['epaxos import redis://10.0.0.9:6379', 'what is missing in the cluster on this machine'],

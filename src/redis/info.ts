@@ -75,7 +75,8 @@ const SECTIONS: Readonly<Record<string, (port: Port, sizes: readonly number[]) =
     pubsub_patterns: [...channels.names('patterns')].length,
   }),
   // Clients take a server that is no master for one that refuses writes.
-  replication: () => ({ role: 'master', connected_slaves: 0 }),
+  // The ID is the same at all replicas of a cluster: `epaxos import` recognizes its own target by it.
+  replication: ({ replica }) => ({ role: 'master', connected_slaves: 0, master_replid: replica.clusterId ?? '' }),
   // Of Redis Cluster, which shares out the keys.
   cluster: () => ({ cluster_enabled: 0 }),
   epaxos: ({ replica }) => {

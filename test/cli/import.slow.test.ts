@@ -113,7 +113,8 @@ else {
 }
 
 test('a key whose lifetime ends while it is read is not copied without one', async () => {
-  const answers = { INFO: '$4\r\ndb0:', SELECT: '+OK', SCAN: '*2\r\n$1\r\n0\r\n*1\r\n$4\r\nlock', TYPE: '+string' }
+  const INFO = '$16\r\n# Keyspace\r\ndb0:'
+  const answers = { INFO, SELECT: '+OK', SCAN: '*2\r\n$1\r\n0\r\n*1\r\n$4\r\nlock', TYPE: '+string' }
   const ending = { ...answers, PTTL: ':0', GET: '$1\r\nv', EXISTS: ':1' }
   const source = createServer((socket) => {
     socket.on('error', () => {})

@@ -40,14 +40,16 @@ export class RealRedis {
     })
   }
 
-  static async start(program: string): Promise<RealRedis> {
+  /** @param options the first arguments of the server, which may begin with a configuration file */
+  static async start(program: string, options: readonly string[] = []): Promise<RealRedis> {
     const [port] = (await freePorts(1)) as [number]
-    const server = spawn(program, ['--port', String(port), '--bind', '127.0.0.1', '--save', '', '--appendonly', 'no'])
+    const storage = options.includes('--sentinel') ? [] : ['--save', '', '--appendonly', 'no']
+    const server = spawn(program, [...options, '--port', String(port), '--bind', '127.0.0.1', ...storage])
     await new Promise<void>((resolve, reject) => {
       server.once('error', reject)
       server.once('exit', () => reject(new Error('redis-server has ended')))
       server.stdout.on('data', (said) => {
-        if (String(said).includes('Ready to accept connections')) resolve()
+        if (/Ready to accept connections|Sentinel ID is/.test(String(said))) resolve()
       })
     })
     return new RealRedis(port, server, connect(port, '127.0.0.1').setNoDelay(true))

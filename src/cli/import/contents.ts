@@ -3,7 +3,7 @@ import { type Line, type Reply, ReplyError } from './connection.ts'
 /** Sends a command to one store. Rejects with the error that it answers. */
 export type Ask = (line: Line) => Promise<Reply>
 
-/** The commands that make a key as it is, without its lifetime. Two keys are equal if these are. */
+/** The commands that make a key as it is, without its TTL; none for a missing key. Two keys are equal if these are. */
 export type Contents = readonly Line[]
 
 /** Arguments of one command: a large collection is made in pieces. */
@@ -12,10 +12,10 @@ const PIECE = 500
 const PIECE_BYTES = 1 << 20
 
 /** How each type is read and made again, under the name `into`. */
-const TYPES: { readonly [type: string]: (ask: Ask, key: Buffer, into: Buffer) => Promise<Contents | null> } = {
+const TYPES: { readonly [type: string]: (ask: Ask, key: Buffer, into: Buffer) => Promise<Contents> } = {
   async string(ask, key, into) {
     const value = (await ask(['GET', key])) as Buffer | null
-    return value && [['SET', into, value]]
+    return value === null ? [] : [['SET', into, value]]
   },
   async list(ask, key, into) {
     return pieces(['RPUSH', into], (await ask(['LRANGE', key, '0', '-1'])) as Buffer[])
@@ -29,22 +29,22 @@ const TYPES: { readonly [type: string]: (ask: Ask, key: Buffer, into: Buffer) =>
     const scored = found.flatMap(([member, score]) => [String(Number(score)).replace('NaN', String(score)), member])
     return pieces(['ZADD', into], scored)
   },
-  async hash(ask, key, into) {
-    const found = pairs((await ask(['HGETALL', key])) as Buffer[]).sort(([a], [b]) => Buffer.compare(a, b))
-    const fields = found.map(([field]) => field)
-    return [...pieces(['HSET', into], found.flat()), ...(await fieldLifetimes(ask, key, into, fields))]
-  },
+  hash: hashContents,
   stream: streamContents,
 }
 
-/** Null if the key is gone. Rejects if the store refuses, or has a type that is not one of Redis itself. */
-export async function contentsOf(ask: Ask, key: Buffer, into: Buffer): Promise<Contents | null> {
+/** Rejects if the store refuses, or has a type that is not one of Redis itself. */
+export async function contentsOf(ask: Ask, key: Buffer, into: Buffer): Promise<Contents> {
   const type = String(await ask(['TYPE', key]))
-  if (type === 'none') return null
+  if (type === 'none') return []
   const read = TYPES[type]
   if (read === undefined) throw new ReplyError(`the type ${type} is that of a module`)
-  const contents = await read(ask, key, into)
-  return contents?.length === 0 ? null : contents
+  return await read(ask, key, into)
+}
+
+/** The contents without the hash fields that have expired at this time, in ms since 1970. */
+export function withoutFieldsExpiredAt(contents: Contents, timeMs: number): Contents {
+  return contents.filter(([name, , , expiryMs]) => name !== 'HSETEX' || Number(expiryMs) > timeMs)
 }
 
 export function isSame(one: Contents, other: Contents): boolean {
@@ -81,58 +81,89 @@ function pairs<T>(flat: readonly T[]): [T, T][] {
   return Array.from({ length: flat.length / 2 }, (_, i) => [flat[2 * i] as T, flat[2 * i + 1] as T])
 }
 
-/** Fields have lifetimes from Redis 7.4 on: an earlier one does not know the question. */
-async function fieldLifetimes(ask: Ask, key: Buffer, into: Buffer, fields: readonly Buffer[]): Promise<Contents> {
-  const lines: Line[] = []
-  for (const some of parts(fields)) {
-    const times = await ask(['HPEXPIRETIME', key, 'FIELDS', String(some.length), ...some]).catch((error) => {
-      if (/unknown command/i.test((error as Error).message)) return null
-      throw error
-    })
-    if (times === null) break
-    for (const [i, time] of (times as number[]).entries()) {
-      if (time > 0) lines.push(['HPEXPIREAT', into, String(time), 'FIELDS', '1', some[i] as Buffer])
-    }
-  }
-  return lines
+/** The reply of `HPEXPIRETIME` for a field without a TTL. That for a missing field is negative, too. */
+const NO_TTL = -1
+
+async function hashContents(ask: Ask, key: Buffer, into: Buffer): Promise<Contents> {
+  const found = pairs((await ask(['HGETALL', key])) as Buffer[]).sort(([a], [b]) => Buffer.compare(a, b))
+  const times = await expiryTimes(ask, key, found)
+  const fields = found.map((pair, i) => ({ pair, expiryMs: times[i] ?? NO_TTL }))
+  const permanent = fields.filter(({ expiryMs }) => expiryMs === NO_TTL).flatMap(({ pair }) => pair)
+  // The field that expires last comes first, so that the key exists from the first command on.
+  const expiring = fields.filter(({ expiryMs }) => expiryMs > 0).sort((a, b) => b.expiryMs - a.expiryMs)
+  return [
+    ...pieces(['HSET', into], permanent),
+    ...expiring.map(({ pair, expiryMs }) => ['HSETEX', into, 'PXAT', String(expiryMs), 'FIELDS', '1', ...pair]),
+  ]
 }
 
+/** The reply of `HPEXPIRETIME` for each field; empty for a Redis before 7.4, whose fields have no TTLs. */
+async function expiryTimes(ask: Ask, key: Buffer, found: readonly [Buffer, Buffer][]): Promise<number[]> {
+  const times: number[] = []
+  try {
+    for (const some of parts(found.map(([field]) => field))) {
+      times.push(...((await ask(['HPEXPIRETIME', key, 'FIELDS', String(some.length), ...some])) as number[]))
+    }
+  } catch (error) {
+    if (!/unknown command/i.test((error as Error).message)) throw error
+  }
+  return times
+}
+
+type Fields = { readonly [name: string]: Reply }
+
 /** A map that Redis answers as a list of names and values. */
-const fieldsOf = (reply: Reply | undefined) =>
+const fieldsOf = (reply: Reply | undefined): Fields =>
   Object.fromEntries(pairs(reply as Reply[]).map(([name, value]) => [String(name), value]))
 
-const textOf = (reply: Reply | undefined) => String(reply ?? -1)
-
+/**
+ * An entry can be pending although it was deleted. `XCLAIM` makes only an existing entry pending, so such an entry is
+ * added as a placeholder, and removed at the end.
+ */
 async function streamContents(ask: Ask, key: Buffer, into: Buffer): Promise<Contents> {
   const stream = fieldsOf(await ask(['XINFO', 'STREAM', key, 'FULL', 'COUNT', '0']))
-  const entries = stream.entries as [Buffer, Buffer[]][]
-  const ids = new Set(entries.map(([id]) => String(id)))
-  const last = stream['last-generated-id'] as Buffer
-  // Redis 7.0 knows what was deleted; an earlier one does not say.
-  const added = stream['entries-added']
-  const counts = added == null ? [] : ['ENTRIESADDED', textOf(added), 'MAXDELETEDID', stream['max-deleted-entry-id']]
+  const groups = (stream.groups as Reply[]).map(fieldsOf)
+  const entries = new Map((stream.entries as [Buffer, Buffer[]][]).map(([id, fields]) => [String(id), fields]))
+  const pendingIds = new Set(groups.flatMap(pendingOf).map(([id]) => String(id)))
+  const placeholders = [...pendingIds].filter((id) => !entries.has(id)).sort(compareIds)
+  const ids = [...entries.keys(), ...placeholders].sort(compareIds)
+  // Older placeholders are trimmed, because XDEL would raise the stream's highest deleted ID.
+  const [firstId] = entries.keys()
+  const deleted = placeholders.filter((id) => firstId !== undefined && compareIds(id, firstId) > 0)
+  // Redis before 7.0 has neither of these two.
+  const added = String(stream['entries-added'] ?? ids.length)
+  const maxDeletedId = String(stream['max-deleted-entry-id'] ?? deleted.at(-1) ?? '0-0')
   return [
     // A stream without entries begins with a group.
     ['XGROUP', 'CREATE', into, 'import', '0', 'MKSTREAM'],
     ['XGROUP', 'DESTROY', into, 'import'],
-    ...entries.map(([id, fields]) => ['XADD', into, id, ...fields]),
-    ['XSETID', into, last, ...(counts as Buffer[])],
-    ...(stream.groups as Reply[]).flatMap((group) => groupContents(into, fieldsOf(group), ids)),
+    ...ids.map((id) => ['XADD', into, id, ...(entries.get(id) ?? ['', ''])]),
+    ['XSETID', into, stream['last-generated-id'] as Buffer, 'ENTRIESADDED', added, 'MAXDELETEDID', maxDeletedId],
+    ...groups.flatMap((group) => groupContents(into, group)),
+    ...pieces(['XDEL', into], deleted),
+    ['XTRIM', into, 'MAXLEN', String(entries.size)],
   ]
 }
 
-/** Entries that are pending and deleted cannot be claimed: nobody would get them. */
-function groupContents(into: Buffer, group: { readonly [name: string]: Reply }, ids: ReadonlySet<string>): Contents {
+/** Stream IDs are two decimal numbers with a dash between them. */
+function compareIds(one: string, other: string): number {
+  const [a, b] = [one, other].map((id) => id.replace(/\d+/g, (digits) => digits.padStart(20, '0'))) as [string, string]
+  return a < b ? -1 : Number(a > b)
+}
+
+/** The pending entries of a group: ID, consumer, delivery time and count. The field's name depends on the version. */
+function pendingOf(group: Fields): [Buffer, Buffer, number, number][] {
+  return (group.pel ?? group.pending) as [Buffer, Buffer, number, number][]
+}
+
+function groupContents(into: Buffer, group: Fields): Contents {
   const name = group.name as Buffer
-  const read = group['entries-read'] == null ? [] : ['ENTRIESREAD', textOf(group['entries-read'])]
-  // Its name depends on the version.
-  const all = (group.pel ?? group.pending) as [Buffer, Buffer, number, number][]
-  const pending = all.filter(([id]) => ids.has(String(id)))
+  const read = group['entries-read'] == null ? [] : ['ENTRIESREAD', String(group['entries-read'])]
   const consumers = (group.consumers as Reply[]).map((consumer) => fieldsOf(consumer).name as Buffer)
   return [
     ['XGROUP', 'CREATE', into, name, group['last-delivered-id'] as Buffer, ...read],
     ...consumers.map((consumer) => ['XGROUP', 'CREATECONSUMER', into, name, consumer]),
-    ...pending.map(([id, consumer, time, count]) => {
+    ...pendingOf(group).map(([id, consumer, time, count]) => {
       const state = ['TIME', String(time), 'RETRYCOUNT', String(count), 'FORCE', 'JUSTID']
       return ['XCLAIM', into, name, consumer, '0', id, ...state]
     }),

@@ -1,0 +1,119 @@
+import type { Login, Reply } from './connection.ts'
+import type { Ask } from './contents.ts'
+import { Server, type ServerInfo } from './server.ts'
+
+const SLOTS = 16_384
+
+/** Consecutive hash slots of a Redis Cluster, and the primary that serves them. */
+interface SlotRange {
+  readonly first: number
+  readonly last: number
+  readonly host: string
+  readonly port: number
+  /** The node ID of the primary. */
+  readonly id: string
+}
+
+/** A server that holds a part of the keys, and what it said when the import began. */
+interface Shard {
+  readonly server: Server
+  readonly info: ServerInfo
+}
+
+/**
+ * The Redis that is imported: one server, or all primaries of a Redis Cluster. An import deletes what the source lacks
+ * and reports success if nothing differs, so the source must be complete from the first key to the last.
+ */
+export class Source {
+  /** By node ID; a single server has the empty one. */
+  readonly #shards = new Map<string, Shard>()
+  /** Every connection that was opened. */
+  readonly #servers: Server[] = []
+  /** Null for a single server. */
+  #slots: readonly SlotRange[] | null = null
+
+  /** Connects to the server of the URL, and to the rest of its cluster. Rejects if the source is not complete. */
+  async connect(url: URL, login: Login): Promise<void> {
+    const first = await this.#open(url, login)
+    if (!first.info.isClusterNode) this.#shards.set('', first)
+    else {
+      this.#slots = await slotsOf(first.server)
+      for (const { id, host, port } of this.#slots) {
+        if (!this.#shards.has(id)) this.#shards.set(id, await this.#open(withAddress(url, host, port), login))
+      }
+    }
+    await this.verify()
+  }
+
+  /** The servers among which the keys are divided. */
+  get shards(): readonly Shard[] {
+    return [...this.#shards.values()]
+  }
+
+  get isCluster(): boolean {
+    return this.#slots !== null
+  }
+
+  /** Resolves with the server that has the key, if any has it. */
+  async ownerOf(key: Buffer): Promise<Ask> {
+    const { ask } = (this.shards[0] as Shard).server
+    if (this.#slots === null) return ask
+    const slot = (await ask(['CLUSTER', 'KEYSLOT', key])) as number
+    const { id } = this.#slots.find(({ last }) => slot <= last) as SlotRange
+    return (this.#shards.get(id) as Shard).server.ask
+  }
+
+  /** Rejects unless the source is still complete, and still the one to which {@link connect} connected. */
+  async verify(): Promise<void> {
+    await Promise.all([...this.#shards].map(([id, shard]) => this.#verifyShard(id, shard)))
+  }
+
+  close(): void {
+    for (const server of this.#servers) server.close()
+  }
+
+  async #open(url: URL, login: Login): Promise<Shard> {
+    const server = await Server.open(url, login)
+    this.#servers.push(server)
+    const info = await server.inspect()
+    if (info.databases === null) throw new Error(`${server.name} does not show all its keys to this user`)
+    return { server, info }
+  }
+
+  async #verifyShard(id: string, { server, info }: Shard): Promise<void> {
+    if ((await server.inspect()).replicationId !== info.replicationId) {
+      throw new Error(`${server.name} has a new replication ID, so its data may have been replaced: run it again`)
+    }
+    if (this.#slots === null) return
+    const [myself = ''] = /^\S+ \S+ myself.*/m.exec(String(await server.ask(['CLUSTER', 'NODES']))) ?? []
+    if (!myself.startsWith(id)) throw new Error(`${server.name} is not the node ${id} that announces this address`)
+    // A node lists the slots that it migrates or imports in brackets, on its own line.
+    if (myself.includes(' [')) throw new Error(`${server.name} is moving slots: run it again after the resharding`)
+    if (ownersOf(await slotsOf(server)) !== ownersOf(this.#slots)) {
+      throw new Error(`the slots of the Redis Cluster have moved, according to ${server.name}: run it again`)
+    }
+  }
+}
+
+/** The slot ranges that a node knows, ascending. Rejects unless they cover all slots. */
+async function slotsOf(server: Server): Promise<SlotRange[]> {
+  const reply = (await server.ask(['CLUSTER', 'SLOTS'])) as [number, number, [Reply, number, Reply]][]
+  const ranges = reply.map(([first, last, [host, port, id]]) => {
+    return { first, last, host: String(host ?? ''), port, id: String(id) }
+  })
+  const count = ranges.reduce((sum, { first, last }) => sum + last - first + 1, 0)
+  if (count !== SLOTS) throw new Error(`the Redis Cluster of ${server.name} serves only ${count} of ${SLOTS} slots`)
+  return ranges.sort((a, b) => a.first - b.first)
+}
+
+function ownersOf(ranges: readonly SlotRange[]): string {
+  return ranges.map(({ last, id }) => `${last} ${id}`).join()
+}
+
+/** The URL with another address, and the same login. A node that announces no host has that of the URL. */
+function withAddress(url: URL, host: string, port: number): URL {
+  const other = new URL(url)
+  if (host !== '') other.hostname = host.includes(':') ? `[${host}]` : host
+  other.port = String(port)
+  return other
+}

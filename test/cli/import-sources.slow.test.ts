@@ -1,0 +1,296 @@
+import { once } from 'node:events'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { type AddressInfo, connect as connectTcp, createServer } from 'node:net'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { setTimeout as pause } from 'node:timers/promises'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { connect } from '../../src/client/index.ts'
+import { type RedisServer, serveRedis } from '../../src/redis/index.ts'
+import { RedisStore } from '../../src/redis/store.ts'
+import { converse } from '../redis/conversation.ts'
+import { RealRedis, redisProgram } from '../redis/real-redis.ts'
+import { type CliResult, killAllCli, runCli } from '../support/cli.ts'
+import { freePorts } from '../support/ports.ts'
+import { Replicas } from '../support/replicas.ts'
+import { rejects } from '../support/throws.ts'
+
+const test = suite('epaxos import checks its source and its copies')
+
+const program = redisProgram()
+
+let replicas: Replicas
+/** The Redis ports of two replicas of the target cluster. */
+let servers: [RedisServer, RedisServer]
+const cleanups: (() => void)[] = []
+
+test.before(async () => {
+  replicas = await Replicas.open({ machine: () => new RedisStore() })
+  const serve = (id: number) => serveRedis(replicas.replica(id), { host: '127.0.0.1', port: 0 })
+  servers = [await serve(0), await serve(1)]
+})
+test.before.each(async () => void (await target('flushall')))
+test.after.each(() => {
+  for (const cleanup of cleanups.splice(0).reverse()) cleanup()
+})
+test.after(async () => {
+  await killAllCli()
+  await replicas.close()
+  await Promise.all(servers.map((server) => server.close()))
+})
+
+/** Sends commands to the target cluster, and resolves with their replies. */
+function target(...lines: string[]): Promise<string[]> {
+  return converse(servers[0].port, lines)
+}
+
+function runImport(from: number, flags: readonly string[] = [], to = servers[0].port): Promise<CliResult> {
+  return runCli(['import', `redis://127.0.0.1:${from}`, '--to', `redis://127.0.0.1:${to}`, ...flags])
+}
+
+function newFolder(): string {
+  const folder = mkdtempSync(join(tmpdir(), 'epaxos-redis-'))
+  cleanups.push(() => rmSync(folder, { recursive: true, force: true, maxRetries: 5 }))
+  return folder
+}
+
+async function startRedis(...options: string[]): Promise<RealRedis> {
+  const redis = await RealRedis.start(program as string, [...options, '--dir', newFolder()])
+  cleanups.push(() => redis.stop())
+  return redis
+}
+
+/** Sends commands whose arguments are separated by blanks, and resolves with the last reply. */
+async function ask(redis: RealRedis, ...lines: string[]): Promise<string> {
+  return (await redis.ask(lines.map((line) => line.split(' ')))).at(-1) as string
+}
+
+async function untilReply(redis: RealRedis, line: string, pattern: RegExp): Promise<void> {
+  while (!pattern.test(await ask(redis, line))) await pause(50)
+}
+
+/**
+ * Starts a proxy to the port, and resolves with its own port. The first request that contains `word` is passed to
+ * `intercept`, and what that resolves with is sent in its place.
+ */
+async function startProxy(port: number, word: string, intercept: (request: string) => Promise<string>) {
+  let hasIntercepted = false
+  const proxy = createServer(async (client) => {
+    const server = connectTcp(port, '127.0.0.1')
+    server.on('error', () => client.destroy()).pipe(client)
+    try {
+      for await (const request of client.setEncoding('latin1')) {
+        const isFirst = !hasIntercepted && request.includes(word)
+        hasIntercepted ||= isFirst
+        server.write(isFirst ? await intercept(request) : request, 'latin1')
+      }
+    } catch {
+      // The import has reset the connection.
+    }
+    server.destroy()
+  }).listen(0, '127.0.0.1')
+  await once(proxy, 'listening')
+  cleanups.push(() => proxy.close())
+  return (proxy.address() as AddressInfo).port
+}
+
+/** A proxy that runs `action` once, before the first request that contains `word` reaches the server. */
+function before(port: number, word: string, action: () => Promise<unknown>): Promise<number> {
+  return startProxy(port, word, (request) => action().then(() => request))
+}
+
+/** Checks that `import --delete` from the port fails with the message, and deletes nothing. */
+async function assertRefused(port: number, message: RegExp): Promise<void> {
+  await target('set precious 1')
+  const { code, stderr } = await runImport(port, ['--replace', '--delete'])
+  assert.equal([code, ...(await target('get precious'))], [4, '$1 1'])
+  assert.match(stderr, message)
+}
+
+const SLOT_RANGES = ['0 5460', '5461 10922', '10923 16383']
+
+/** Starts a Redis Cluster with one primary for each range of slots. */
+async function startRedisCluster(ranges = SLOT_RANGES): Promise<RealRedis[]> {
+  const nodes: RealRedis[] = []
+  for (const [index, range] of ranges.entries()) {
+    const [busPort] = await freePorts(1)
+    const options = ['--cluster-enabled', 'yes', '--cluster-require-full-coverage', 'no']
+    const node = await startRedis(...options, '--cluster-port', String(busPort))
+    await ask(node, `cluster set-config-epoch ${index + 1}`, `cluster addslotsrange ${range}`)
+    for (const other of nodes) await ask(other, `cluster meet 127.0.0.1 ${node.port} ${busPort}`)
+    nodes.push(node)
+  }
+  const formed = new RegExp(`cluster_state:ok.*cluster_size:${ranges.length}`, 's')
+  for (const node of nodes) await untilReply(node, 'cluster info', formed)
+  return nodes
+}
+
+const idOf = async (node: RealRedis) => (await ask(node, 'cluster myid')).split('\r\n')[1]
+
+test('copies all of a Redis Cluster from any node, and deletes only what no node has', async () => {
+  const nodes = await startRedisCluster()
+  const [first] = nodes as [RealRedis]
+  // Each node accepts the keys of its own slots.
+  const writes = Array.from({ length: 300 }, (_, i) => (i % 2 === 0 ? `set key${i} ${i}` : `rpush key${i} ${i}`))
+  for (const node of nodes) await ask(node, ...writes)
+  await target('set stale 1')
+  const { code, stdout } = await runImport(first.port, ['--delete'])
+  assert.equal([code, ...(await target('dbsize'))], [0, ':300'])
+  assert.match(stdout, /^300 keys +copied\n1 keys +removed here\n$/)
+  assert.match((await runImport((nodes[2] as RealRedis).port, ['--delete'])).stdout, /^300 keys +equal\n$/)
+})
+
+test('refuses a Redis Cluster that moves a slot, also during the import, or that has lost a primary', async () => {
+  const [first, second, third] = (await startRedisCluster()) as [RealRedis, RealRedis, RealRedis]
+  await ask(second, `cluster setslot 6000 migrating ${await idOf(third)}`)
+  await assertRefused(first.port, /is moving slots/)
+  await ask(second, 'cluster setslot 6000 stable')
+
+  const move = `cluster setslot 6000 node ${await idOf(third)}`
+  const moveSlot = () => Promise.all([first, second, third].map((node) => ask(node, move)))
+  const { code, stderr } = await runImport(first.port, ['--delete'], await before(servers[0].port, 'SCAN', moveSlot))
+  assert.equal([code, ...(await target('dbsize'))], [4, ':1'])
+  assert.match(stderr, /the slots of the Redis Cluster have moved/)
+
+  third.stop()
+  await assertRefused(first.port, new RegExp(`127.0.0.1:${third.port}: `))
+})
+
+test('refuses a Redis Cluster in which the address of a node leads to another node', async () => {
+  const [first, second] = (await startRedisCluster()) as [RealRedis, RealRedis]
+  await ask(second, `config set cluster-announce-port ${first.port}`)
+  await untilReply(first, 'cluster slots', new RegExp(`(:${first.port}\\r.*){2}`, 's'))
+  await assertRefused(first.port, /is not the node \w+ that announces this address/)
+})
+
+test('refuses a Redis Cluster with unassigned slots', async () => {
+  const [node] = (await startRedisCluster(['0 5460'])) as [RealRedis]
+  await assertRefused(node.port, /serves only 5461 of 16384 slots/)
+})
+
+test('refuses a replica that has not synced or has lost its primary, and copies from one that is in sync', async () => {
+  const primary = await startRedis('--requirepass', 'secret', '--repl-diskless-sync-delay', '0')
+  await ask(primary, 'auth secret', 'set greeting hello')
+  // The replica cannot sync until it knows the password.
+  const replica = await startRedis('--replicaof', '127.0.0.1', String(primary.port))
+  await assertRefused(replica.port, /is a replica that is not in sync/)
+
+  await ask(replica, 'config set masterauth secret')
+  await untilReply(replica, 'info replication', /master_link_status:up/)
+  assert.is((await runImport(replica.port, ['--delete'])).code, 0)
+  assert.equal(await target('keys *'), ['*1 $8 greeting'])
+
+  primary.stop()
+  await untilReply(replica, 'info replication', /master_link_status:down/)
+  await assertRefused(replica.port, /is a replica that is not in sync/)
+})
+
+test('deletes nothing if the source starts to replicate another data set during the import', async () => {
+  const [source, empty] = [await startRedis(), await startRedis('--repl-diskless-sync-delay', '0')]
+  await ask(source, 'set precious 1')
+  const port = await before(source.port, 'EXISTS', async () => {
+    await ask(source, `replicaof 127.0.0.1 ${empty.port}`)
+    await untilReply(source, 'info replication', /master_link_status:up/)
+  })
+  await assertRefused(port, /has a new replication ID/)
+})
+
+test('refuses a Sentinel', async () => {
+  const file = join(newFolder(), 'sentinel.conf')
+  writeFileSync(file, '')
+  await assertRefused((await startRedis(file, '--sentinel')).port, /is a Sentinel/)
+})
+
+test('refuses a server that is loading its data', async () => {
+  const slowly = ['--key-load-delay', '100000', '--loading-process-events-interval-bytes', '1024']
+  const source = await startRedis('--enable-debug-command', 'yes', '--rdbcompression', 'no', ...slowly)
+  await ask(source, 'debug populate 5000 key 1024')
+  const reloader = connectTcp(source.port, '127.0.0.1').on('error', () => {})
+  cleanups.push(() => reloader.destroy())
+  reloader.write('debug reload\r\n')
+  await untilReply(source, 'info persistence', /\nloading:1/)
+  await assertRefused(source.port, /is still loading its data/)
+})
+
+test('refuses a source that does not say what it is', async () => {
+  const source = await startRedis('--rename-command', 'INFO', '')
+  await assertRefused(source.port, /cannot be checked, because INFO failed/)
+})
+
+test('refuses the target cluster itself, also through another replica', async () => {
+  await assertRefused(servers[1].port, /the source and the target are the same/)
+})
+
+test('--replace --delete leaves locks and their tokens, also if the source has keys with their names', async () => {
+  const source = await startRedis()
+  await ask(source, 'set locks/job/token 0')
+  const db = await connect(replicas.urls)
+  try {
+    const lock = await db.lock('job', { ttlMs: 600_000 })
+    assert.match((await runImport(source.port, ['--replace', '--delete'])).stdout, /^1 keys +copied\n$/)
+    await rejects(db.lock('job', { waitMs: 0 }), 'held')
+    await lock.release()
+    assert.is((await db.lock('job')).token, 2)
+  } finally {
+    await db.close()
+  }
+})
+
+test('copies pending entries that were deleted or trimmed from their stream', async () => {
+  const source = await startRedis()
+  for (const key of ['some', 'trimmed', 'emptied']) {
+    const entries = [8, 9, 10, 11].map((id) => `xadd ${key} ${id}-0 job ${id}`)
+    await ask(source, ...entries, `xgroup create ${key} g 0`, `xreadgroup group g ann streams ${key} >`)
+  }
+  await ask(source, 'xtrim some maxlen 3', 'xdel some 10-0', 'xtrim trimmed maxlen 1', 'xtrim emptied maxlen 0')
+  assert.match((await runImport(source.port)).stdout, /^3 keys +copied\n$/)
+  for (const key of ['some', 'trimmed', 'emptied']) {
+    const lines = [`xpending ${key} g`, `xrange ${key} - +`]
+    assert.equal(await target(...lines), await converse(source.port, lines))
+  }
+})
+
+test('a hash field that expires while its hash is read is not copied without its TTL', async () => {
+  const source = await startRedis()
+  await ask(source, 'hset session name ada code 1234', 'hpexpire session 600000 fields 1 code')
+  const port = await before(source.port, 'HPEXPIRETIME', () => ask(source, 'hpexpire session 0 fields 1 code'))
+  assert.is((await runImport(port)).code, 0)
+  assert.equal(await target('hkeys session'), ['*1 $4 name'])
+})
+
+test('a slow copy does not extend a TTL', async () => {
+  const source = await startRedis()
+  await ask(source, 'rpush list a', 'pexpire list 600000')
+  assert.is((await runImport(source.port, [], await before(servers[0].port, 'RPUSH', () => pause(4000)))).code, 0)
+  const leftMs = Number((await ask(source, 'pttl list')).slice(1))
+  const [copy = ''] = await target('pttl list')
+  assert.ok(Number(copy.slice(1)) < leftMs + 2000, `${copy} against ${leftMs}`)
+})
+
+test('a key that reads back differently is not reported as copied', async () => {
+  const source = await startRedis()
+  await ask(source, 'zadd scores 1234.5 ada')
+  const port = await startProxy(servers[0].port, 'ZADD', async (request) => request.replace('1234.5', '1234.6'))
+  const { code, stdout, stderr } = await runImport(source.port, [], port)
+  assert.is(code, 1)
+  assert.match(stdout, /^1 keys +written, but read back differently\n$/)
+  assert.match(stderr, 'database 0: "scores"')
+})
+
+test('a collection whose first pieces were flushed during the copy does not appear', async () => {
+  const source = await startRedis()
+  // The last element reaches the target well after the first piece.
+  const elements = [...new Array(30).fill('x'.repeat(100_000)), 'last']
+  await ask(source, `rpush list ${elements.join(' ')}`)
+  const port = await before(servers[0].port, 'last', async () => {
+    while ((await target('dbsize'))[0] === ':0') await pause(20)
+    await target('flushall')
+  })
+  const { code, stdout } = await runImport(source.port, [], port)
+  assert.equal([code, ...(await target('dbsize'))], [1, ':0'])
+  assert.match(stdout, /^1 keys +refused\n$/)
+})
+
+if (program === null) console.log('there is no Redis 8: see .ci/run')
+else test.run()
