@@ -82,7 +82,9 @@ ${ReplicaExit.internal}; a port that is taken, with ${ReplicaExit.configuration}
       refused_by_peers: 'Never start this copy again. Replace the member: see [members.md](members.md#a-lost-disk).',
       outdated: 'Start the new version there: the cluster uses what it has (`epaxos upgrade`).',
       removed: 'Nothing. To use the machine again, empty the directory and join.',
-      contradiction: 'Keep the directory and the log, and report it. Replace the member.',
+      contradiction:
+        'Keep the directory and the log, and report it. ' +
+        'Replace the member, or [recover the cluster](backup.md#replicas-have-diverged) if no majority runs.',
     },
   },
   {

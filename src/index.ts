@@ -38,6 +38,7 @@ export type { JsonCommands, JsonRead, JsonUpdate } from './machine/json/types.ts
 export { PrintingMachine } from './machine/printing.ts'
 export * from './machine/string-commands.ts'
 export { type RestoreBackupOptions, type RestoredBackup, restoreBackup } from './node/checkpoints/restore-backup.ts'
+export { type BackUpSurvivorOptions, backUpSurvivor } from './node/checkpoints/survivor.ts'
 export type { Logger } from './node/logger.ts'
 export type { ReplicaOptions } from './node/options.ts'
 export { Replica } from './node/replica.ts'

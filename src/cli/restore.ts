@@ -1,7 +1,6 @@
 import { type RestoreBackupOptions, restoreBackup } from '../node/checkpoints/restore-backup.ts'
-import { type MayBeLost, readSurvivor } from '../node/checkpoints/survivor.ts'
+import { backUpSurvivor, type MayBeLost } from '../node/checkpoints/survivor.ts'
 import { RedisStore } from '../redis/store.ts'
-import { NewFile } from '../storage/new-file.ts'
 import type { restore } from './commands.ts'
 import { Exit, listed, progressOf, reportFailure } from './output.ts'
 import type { Given } from './settings.ts'
@@ -20,7 +19,7 @@ export async function runRestore({ settings, positionals }: Given<typeof restore
     throw wrong(`--id ${id} is not a member of ${replicas}: ids count from 0`)
   }
   try {
-    if (fromSurvivor !== undefined) await backUpSurvivor(fromSurvivor, file)
+    if (fromSurvivor !== undefined) await backUpDirectory(fromSurvivor, file)
     if (data !== undefined) {
       await restoreMember({ file, data, id: id as number, replicas: replicas as number, cluster, journal })
     }
@@ -43,21 +42,10 @@ async function restoreMember(options: Omit<RestoreBackupOptions, 'machine' | 'pr
   process.stdout.write(listed(rows))
 }
 
-async function backUpSurvivor(directory: string, file: string): Promise<void> {
-  const created = await NewFile.create(file)
-  try {
-    const survivor = await readSurvivor(directory, new RedisStore(), new Date().toISOString())
-    for (const piece of survivor.pieces) await created.write(piece)
-    await created.finish()
-    const { header, mayBeLost } = survivor
-    process.stdout.write(
-      listed([['backup', `${file}: the state of ${directory}, executed ${header.executed.join(' ')}`]]),
-    )
-    process.stdout.write(lostText(mayBeLost, header.id))
-  } catch (error) {
-    await created.abandon()
-    throw error
-  }
+async function backUpDirectory(data: string, file: string): Promise<void> {
+  const { header, mayBeLost } = await backUpSurvivor({ data, file, machine: new RedisStore() })
+  process.stdout.write(listed([['backup', `${file}: the state of ${data}, executed ${header.executed.join(' ')}`]]))
+  process.stdout.write(lostText(mayBeLost, header.id))
 }
 
 /** What an operator must know before clients come back. */

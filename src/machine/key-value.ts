@@ -3,6 +3,7 @@ import { readU16 } from '../execution/bytes.ts'
 import { ChunkReader, hex } from '../execution/chunks.ts'
 import type { ChangeListener, MachineDeadlines, MachineImage, Restoring, StateMachine } from '../execution/machine.ts'
 import type { ResultBuffer } from '../execution/result-buffer.ts'
+import { ProtocolError } from '../protocol/assert.ts'
 import { collectionCommand, hasName } from './collection-command.ts'
 import { fieldsDue, progressOf, sizeOf, type TypeName, typeAt } from './collections/collection.ts'
 import { undeliveredOf } from './collections/consumer-group.ts'
@@ -160,7 +161,19 @@ export class KeyValueStore implements StateMachine {
     // A small command may rewrite large values.
     const written = table.writtenBytes + this.#reserved.writtenBytes - writtenBytes
     if (code !== Code.script && written > end - start) result.addWork(written)
-    if (this.#pages.ended.length > 0) this.#pages.free()
+    if (this.#pages.ended.length > 0) this.#freePages()
+  }
+
+  /**
+   * A read that throws normally fails alone. But reads free pages too, and a failure in the middle of that would leak
+   * pages, or corrupt the checkpoint that is being written. So it stops the replica.
+   */
+  #freePages(): void {
+    try {
+      this.#pages.free()
+    } catch (cause) {
+      throw new ProtocolError(`the pages of a deleted collection cannot be freed: ${cause}`, { cause })
+    }
   }
 
   loadAhead(bytes: Uint8Array, ranges: Int32Array, count: number): void {

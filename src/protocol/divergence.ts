@@ -11,6 +11,10 @@ import type { Peer } from './peers.ts'
 /** A difference must last this long, in ms: every peer that is up has reported its state in that time. */
 const LASTING_MS = 1000
 
+const RECOVERY =
+  'If a majority still runs, replace this member. Otherwise restore a new cluster from the directory of one replica: ' +
+  'see docs/backup.md#replicas-have-diverged'
+
 /**
  * The hash of the state for a heartbeat, or 0. Only a state that has not changed since the last heartbeat is reported:
  * under load hashes would cost time, and nobody could compare them. It must be the state after what the heartbeat
@@ -91,6 +95,6 @@ function stopIfOutvoted(context: Context): void {
   }
   if (against < agreeing || nowMs < differentSinceMs + LASTING_MS) return
   const why = `${against} of the others have another state after the same instances, [${context.executed.vector}]`
-  if (options.differs === undefined) throw contradiction(why)
+  if (options.differs === undefined) throw contradiction(`${why}. ${RECOVERY}`)
   options.differs(why)
 }

@@ -1,13 +1,16 @@
 import { runInNewContext } from 'node:vm'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { ChunkWriter } from '../../src/execution/chunks.ts'
 import { ResultBuffer } from '../../src/execution/result-buffer.ts'
+import { ResultWriter } from '../../src/execution/results.ts'
 import { collectionCommand } from '../../src/machine/collection-command.ts'
 import { deleteCommand, getCommand, putCommand, sequenceCommand } from '../../src/machine/commands.ts'
 import { jsonCall } from '../../src/machine/json/call.ts'
 import { jsonMachine } from '../../src/machine/json/machine.ts'
 import { scriptCommand } from '../../src/machine/script-command.ts'
 import { Table } from '../../src/machine/table.ts'
+import { ProtocolError } from '../../src/protocol/assert.ts'
 import { TABLE } from '../../src/redis/commands/index.ts'
 import { RedisStore } from '../../src/redis/store.ts'
 import { apply } from '../support/apply.ts'
@@ -135,6 +138,22 @@ test('a collection whose deletion is rolled back by an exception keeps its pages
   throws(() => store.apply(command, 0, command.length, result), RangeError)
   apply(store, putCommand('k', '2'))
   assert.equal([store.sizeOf(utf8('list'), 'list'), store.pages, strayPages(store)], [500, pages, 0])
+})
+
+test('a failed allocation while a read frees pages stops the replica', () => {
+  const store = new RedisStore()
+  const elements = Array.from({ length: 5000 }, (_, i) => `element ${i}`.padEnd(100))
+  apply(store, collectionCommand('rpush', [utf8('list')], elements))
+  apply(store, deleteCommand('list'))
+  // While a checkpoint is written, each page is copied before it is freed.
+  const image = store.capture()
+  const read = getCommand('k')
+  const results = new ResultWriter()
+  results.beginGroup()
+  withMethod(ChunkWriter.prototype, 'bytes', failAllocation, () => {
+    throws(() => results.read(store, read, 0, read.length), [ProtocolError, /allocation failed/])
+  })
+  image.release()
 })
 
 test('a failed allocation for the reply to a command of a script stops the replica', () => {

@@ -1,7 +1,9 @@
 import { loadEngine } from '../../engine/index.ts'
 import { EpaxosError, ErrorCode } from '../../errors.ts'
 import { gathered } from '../../execution/chunks.ts'
+import { assertNames } from '../../execution/given.ts'
 import type { StateMachine } from '../../execution/machine.ts'
+import { JsonMachine } from '../../machine/json/machine.ts'
 import type { ImagePart } from '../../protocol/image.ts'
 import { versionsOf } from '../../protocol/level.ts'
 import { foundingMembers, type Membership, rowOf } from '../../protocol/membership.ts'
@@ -12,6 +14,7 @@ import { DataDirectory, readIdentity } from '../../storage/directory.ts'
 import { storageError } from '../../storage/environment.ts'
 import type { Journal } from '../../storage/journal.ts'
 import { openCheckpoints } from '../../storage/lmdb-checkpoints.ts'
+import { NewFile } from '../../storage/new-file.ts'
 import { realClock } from '../clock.ts'
 import { Incarnations } from '../identity/incarnations.ts'
 import { knownWith, machineIn } from '../identity/own-directory.ts'
@@ -34,6 +37,37 @@ export interface Survivor {
   readonly mayBeLost: MayBeLost
   /** A backup of it, iterated once. */
   readonly pieces: Iterable<Uint8Array>
+}
+
+export interface BackUpSurvivorOptions {
+  /** The data directory of a replica that is stopped. */
+  readonly data: string
+  /** The path of the backup; it must not exist. */
+  readonly file: string
+  /** An empty machine of the kind that the cluster has. It executes the journal since the last checkpoint. */
+  readonly machine: StateMachine
+}
+
+/**
+ * Writes a backup from the data directory of a stopped replica, for a cluster that has lost its majority or whose
+ * replicas have diverged (docs/backup.md). The backup lacks the updates that this replica had not executed.
+ *
+ * @throws EpaxosError `exists`, `foreign_directory`, `locked` while the replica runs, `damaged`, `disk_full`,
+ *   `storage`, or `configuration`
+ */
+export async function backUpSurvivor(options: BackUpSurvivorOptions): Promise<Omit<Survivor, 'pieces'>> {
+  assertNames('a backup of a survivor', options, ['data', 'file', 'machine'], ErrorCode.configuration)
+  const machine = options.machine instanceof JsonMachine ? options.machine.fresh() : options.machine
+  const created = await NewFile.create(options.file)
+  try {
+    const { pieces, ...survivor } = await readSurvivor(options.data, machine, new Date().toISOString())
+    for (const piece of pieces) await created.write(piece)
+    await created.finish()
+    return survivor
+  } catch (error) {
+    await created.abandon()
+    throw error
+  }
 }
 
 /** Chunks of a machine may be of any size. */
