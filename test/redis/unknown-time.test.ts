@@ -42,8 +42,9 @@ function withoutTime(): Alone {
     'xreadgroup group group first count 1 streams s >',
   ]
   for (const command of setup) assert.not.match(ask(client, command), /^-/)
-  // A script's text is cached even if the script is refused, and the state hash covers that cache.
-  for (const command of NEED_TIME) if (command[0] === 'eval') ask(client, ['script', 'load', command[1] as string])
+  // The store caches the text even of a script that is rolled back, and its hash covers that cache. Without keys, each
+  // script fails before it writes, or changes nothing.
+  for (const command of NEED_TIME) if (command[0] === 'eval') ask(client, ['eval', command[1] as string, '0'])
   client.knowsTime = false
   return client
 }
