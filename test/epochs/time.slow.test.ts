@@ -8,7 +8,7 @@ import { collectionCommand } from '../../src/machine/collection-command.ts'
 import { readResult, remainingMs } from '../../src/machine/command-results.ts'
 import { getCommand, lookCommand, putCommand } from '../../src/machine/commands.ts'
 import { setCommand } from '../../src/machine/string-commands.ts'
-import { MAX_HOLD_MS } from '../../src/node/clients/time-hold.ts'
+import { MAX_HOLD_MS, WARM_UP_MS } from '../../src/node/clients/time-hold.ts'
 import type { EpochRunner } from '../../src/node/epochs/epoch-runner.ts'
 import type { Consistency } from '../../src/node/requests.ts'
 import { renewed } from '../../src/protocol/membership.ts'
@@ -125,7 +125,17 @@ test('a replica that cannot measure the time holds requests once, for 1 s, and r
   const refusedMs = world.time.now
   assert.ok(refusedMs - sinceMs >= MAX_HOLD_MS && refusedMs - sinceMs < MAX_HOLD_MS + 100, `${refusedMs - sinceMs} ms`)
   assert.is(await send(zero, withTtl('k')), 'clock')
-  assert.is(await settled(world, send(zero, collectionCommand('hset', ['h'], ['f', 'v']))), 'done')
+})
+
+test('after the hold, what may need the time is refused while the replica warms up, and goes on later', async () => {
+  const world = started(210)
+  const [zero] = world.replicas as [Replica]
+  await reached(world, () => zero.ready, 'founded')
+  const hset = () => settled(world, send(zero, collectionCommand('hset', ['h'], ['f', 'v'])))
+  assert.equal([await hset(), await hset()], ['clock', 'clock'])
+  assert.is(await settled(world, send(zero, putCommand('k', 'v'))), 'done')
+  await world.run(WARM_UP_MS)
+  assert.is(await hset(), 'done')
 })
 
 test('a held request is refused as not ready when its replica loses the quorum', async () => {

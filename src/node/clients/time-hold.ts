@@ -10,6 +10,9 @@ import { MAX_WAITING_BYTES } from './proposals.ts'
 /** Requests wait for the time for at most this long, and for at most half of the request timeout. */
 export const MAX_HOLD_MS = 1000
 
+/** A member counts as warming up for this long after its first request. */
+export const WARM_UP_MS = 5000
+
 /** The memory that a held request takes beside its bytes. */
 const REQUEST_BYTES = 256
 
@@ -28,8 +31,10 @@ interface HeldRequest {
  * a start, a change of the members or a reconnect, measuring takes up to three heartbeats. Writes that arrive behind a
  * held request are held, too, so that they keep their order.
  *
- * If the time is still unknown after {@link MAX_HOLD_MS}, the requests go on without it, and nothing more is held until
- * the time has been known again. Otherwise a replica that cannot measure it would delay every request.
+ * After {@link MAX_HOLD_MS}, nothing more is held until the time has been known again: a replica that cannot measure it
+ * must not delay every request. A member that is warming up is probably just too busy to measure, so it refuses these
+ * requests with `clock`, and clients retry at another replica. Later, they go on without the time: most commands that
+ * ask for it, such as `HSET` or the calls of a `jsonMachine`, never use it.
  */
 export class TimeHold implements TurnPart {
   readonly #options: TimeHoldOptions
@@ -37,20 +42,31 @@ export class TimeHold implements TurnPart {
   #heldBytes = 0
   /** When holding ends, in ms; null if nothing was held since the time was last known. */
   #untilMs: number | null = null
+  /** When the warm-up ends, in ms; null before the first request. */
+  #warmMs: number | null = null
 
   constructor(options: TimeHoldOptions) {
     this.#options = options
   }
 
-  /** Whether the group must be given to {@link hold}. Throws an `EpaxosError` for a group that is invalid. */
+  /** Whether the group must be given to {@link hold}. Throws an `EpaxosError` if it is invalid, or with `clock`. */
   mustHold(group: Uint8Array, isLogged: boolean): boolean {
     const { time, clock } = this.#options
+    this.#warmMs ??= clock.now() + WARM_UP_MS
     if (this.#held.length > 0 && isLogged) return true
     if (!time.isBeingMeasured) {
       if (this.#held.length === 0) this.#untilMs = null
       return false
     }
-    return clock.now() < (this.#untilMs ?? Number.POSITIVE_INFINITY) && this.#asksForTime(group)
+    if (clock.now() < (this.#untilMs ?? Number.POSITIVE_INFINITY)) return this.#asksForTime(group)
+    this.#refuseWhileWarmingUp(group)
+    return false
+  }
+
+  #refuseWhileWarmingUp(group: Uint8Array): void {
+    const { time, clock } = this.#options
+    if (!time.isBeingMeasured || clock.now() >= (this.#warmMs as number) || !this.#asksForTime(group)) return
+    throw new EpaxosError(ErrorCode.clock, 'this replica has not measured the agreed time yet')
   }
 
   /**
@@ -93,9 +109,13 @@ export class TimeHold implements TurnPart {
     let fence: Answer | null = null
     const refused: [Respond, Answer][] = []
     for (const { group, respond, submit } of this.#take()) {
+      if (fence !== null) {
+        refused.push([respond, fence])
+        continue
+      }
       try {
-        if (fence === null) submit(group)
-        else refused.push([respond, fence])
+        this.#refuseWhileWarmingUp(group)
+        submit(group)
       } catch (error) {
         const refusal = refusalBy(error)
         if (RETRY_ELSEWHERE.includes(refusal.code)) fence = refusal
