@@ -33,8 +33,8 @@ export const NEXT: readonly Patch[] = [
   },
   {
     file: 'machine/key-value.ts',
-    from: 'return this.#table.hash\n',
-    to: "return (present.isNext ? 'next' : '') + this.#table.hash\n",
+    from: 'return hex(parts.reduce(',
+    to: "return (present.isNext ? 'next' : '') + hex(parts.reduce(",
   },
   // Footprints.
   {

@@ -1,6 +1,7 @@
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
+import { fileURLToPath } from 'node:url'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Client, connect, type Watch } from '../../src/client/index.ts'
@@ -12,13 +13,16 @@ import { Clients } from '../chaos/clients.ts'
 import { RedisClient } from '../chaos/redis-client.ts'
 import { CONVERGE_MS, judge } from '../chaos/round.ts'
 import { LiveCluster, until } from '../live/cluster.ts'
+import type { RELEASES } from '../live/functions/bank.ts'
 import { copyWith } from '../mutants/copy.ts'
 import { Cli, runCli, withFolder } from '../support/cli.ts'
 import { freePorts } from '../support/ports.ts'
+import { programLine } from '../support/program.ts'
 import { freshSeed, Random } from '../support/random.ts'
 import { SeenCounters } from '../support/seen-counters.ts'
 import { some, volume } from '../support/volumes.ts'
 import { NEXT, NEXT_FORMAT } from './next.ts'
+import { SteadyCalls } from './steady-calls.ts'
 
 const test = suite('an upgrade of a running cluster')
 
@@ -87,6 +91,15 @@ class Counting {
   }
 }
 
+/** A write with a TTL, a read of that TTL, and `XADD *`. */
+function callsThatNeedTime(client: Client): (() => Promise<unknown>)[] {
+  return [
+    () => client.put('timed/key', 'v', { ttlMs: 60_000 }),
+    () => client.ttl('timed/key'),
+    () => client.stream('timed/stream').add({ field: 'v' }, 10),
+  ]
+}
+
 test('replicas get the next program one by one, some go back and forth, and then all use what is new', async () => {
   const seed = freshSeed()
   const programs: (readonly string[] | null)[] = [null, null, null]
@@ -96,6 +109,8 @@ test('replicas get the next program one by one, some go back and forth, and then
     const clients = await Clients.start(urls, redisPorts, new Random(seed), 'upgrade')
     const watching = await connect(cluster.urls())
     const counting = new Counting(cluster, watching)
+    const timed = await Promise.all(cluster.ids.map((id) => connect(cluster.urls(id))))
+    const timedCalls = new SteadyCalls(timed.flatMap(callsThatNeedTime))
     const restart = async (id: number, program: readonly string[] | null) => {
       programs[id] = program
       await cluster.stop(id, 'SIGTERM')
@@ -127,6 +142,12 @@ test('replicas get the next program one by one, some go back and forth, and then
       assert.is(await redis.send('attach', 'new', 'a'), ':1')
       assert.is(await redis.send('eval', "return 'banana'", '0'), '$6\r\nbAnAnA')
 
+      await timedCalls.stop()
+      assert.equal(timedCalls.failures, [], `seed ${seed}: no call that needs the time fails`)
+      assert.ok(timedCalls.done > 100)
+      // Nothing expires while the states are compared.
+      await watching.delete('timed/key')
+      volume('calls that need the time during an upgrade', timedCalls.done)
       await clients.stop()
       await counting.stop()
       assert.ok(counting.count > 100)
@@ -146,6 +167,8 @@ test('replicas get the next program one by one, some go back and forth, and then
     } finally {
       redis.close()
       counting.end()
+      await timedCalls.stop()
+      await Promise.all(timed.map((client) => client.close()))
       await clients.close()
       await watching.close()
     }
@@ -155,6 +178,37 @@ test('replicas get the next program one by one, some go back and forth, and then
     cluster.start(0)
     await until('the earlier program ends', async () => !cluster.isRunning(0))
     assert.match(cluster.crashes.join(), /needs a newer version/)
+  })
+})
+
+test('a rolling upgrade of a jsonMachine fails no call of a function that uses agreedTime()', async () => {
+  const bank = await programLine(fileURLToPath(new URL('../live/functions/replica.ts', import.meta.url)))
+  const releases = [1, 1, 1]
+  await LiveCluster.use({ program: (id) => [process.execPath, ...bank, `${releases[id]}`] }, async (cluster) => {
+    const clients = await Promise.all(cluster.ids.map((id) => connect<(typeof RELEASES)[1]>(cluster.urls(id))))
+    const [first] = clients as [(typeof clients)[number]]
+    await Promise.all([first.call('open', 'from', 1e9), first.call('open', 'to', 0)])
+    const calls = new SteadyCalls(clients.map((client) => () => client.call('move', 'from', 'to', 1, {})))
+    try {
+      for (const id of cluster.ids) {
+        await cluster.stop(id, 'SIGTERM')
+        releases[id] = 2
+        cluster.start(id)
+        await cluster.allReady()
+      }
+      const risen = await runCli(['upgrade', '--url', cluster.url(0)])
+      assert.is(risen.code, 0, risen.stderr)
+      await cluster.allReady()
+      const before = calls.done + calls.failures.length
+      await until('calls in the next epoch', async () => calls.done + calls.failures.length > before + 300)
+      await calls.stop()
+      assert.equal(calls.failures, [])
+      assert.is(await first.call('cents', 'to'), calls.done)
+      volume('calls that need the time during an upgrade', calls.done)
+    } finally {
+      await calls.stop()
+      await Promise.all(clients.map((client) => client.close()))
+    }
   })
 })
 
