@@ -20,6 +20,7 @@ import { RECOVERY } from './recovery.ts'
 import { REPLICA } from './replica.ts'
 import { SCRIPTS } from './scripts.ts'
 import { THRIFTY } from './thrifty.ts'
+import { TIME } from './time.ts'
 import { WATCHING } from './watches.ts'
 
 export const MUTANTS: readonly Mutant[] = [
@@ -43,6 +44,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...COLLECTIONS,
   ...READ_MUTANTS,
   ...WATCHING,
+  ...TIME,
   ...LIFETIMES,
   ...APPLICATIONS,
 ]

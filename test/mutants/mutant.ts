@@ -2,6 +2,7 @@ import type { ScenarioName } from '../simulator/applications/applications.ts'
 
 /**
  * `absences`: members are away for long. `relay`: members come back just before those that have everything are gone.
+ * `slews`: clocks are slewed under clients of locks. `no faults`: such clients meet only starts and epoch changes.
  * `strings`: clients also use lifetimes, scripts and users. `clocks apart`: the same after minutes without a member.
  * `changes`: the members change. `two programs`: members run two programs, and the cluster rises.
  * A scenario: applications do only that, on the Redis port and the client library. `json`: they use a `jsonMachine`.
@@ -9,6 +10,8 @@ import type { ScenarioName } from '../simulator/applications/applications.ts'
 export type Variant =
   | 'absences'
   | 'relay'
+  | 'slews'
+  | 'no faults'
   | 'strings'
   | 'clocks apart'
   | 'changes'

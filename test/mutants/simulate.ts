@@ -11,6 +11,8 @@ import {
   withApplications,
   withChanges,
   withClocksApart,
+  withoutFaults,
+  withSlews,
   withStrings,
   withTwoPrograms,
 } from '../simulator/variants.ts'
@@ -32,6 +34,8 @@ const VARIANTS: Record<Variant | 'drawn', (options: Options) => Options | null> 
   drawn: (options) => options,
   absences: withAbsences,
   relay: withRelay,
+  slews: (options) => withSlews(withManyLocks(options)),
+  'no faults': (options) => withChanges(withManyLocks(options)),
   strings: withStrings,
   changes: (options) => withChanges(withStrings(options)),
   'two programs': (options) => withTwoPrograms(withChanges({ ...options, machine: 'list' })),
@@ -45,6 +49,14 @@ const VARIANTS: Record<Variant | 'drawn', (options: Options) => Options | null> 
     const options = withApplications({ ...drawn, machine: 'list' })
     return options.machine === 'json' ? withChanges(options) : null
   },
+}
+
+/** Many clients of locks and TTLs, clocks that are right, and no faults. */
+function withManyLocks(options: Options): Options {
+  const strings = { clients: 20, thinkMs: 50, wallOffMs: [] }
+  const clients = { ...options.clients, operations: 1 }
+  const clockRates = options.clockRates.map(() => 1)
+  return withoutFaults({ ...options, machine: 'kv', durationMs: 3 * DURATION_MS, clients, strings, clockRates })
 }
 
 const { values } = parseArgs({

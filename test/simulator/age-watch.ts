@@ -28,7 +28,14 @@ export class AgeWatch {
     this.#counters = counters
     this.#time = time
     const jumps = new Set(faults.flatMap((fault) => (fault.kind === 'jump' ? [fault.replica] : [])))
-    const rates = clockRates.map((rate, replica) => (jumps.has(replica) ? Number.POSITIVE_INFINITY : rate))
+    const slewOf = (replica: number) =>
+      Math.max(
+        0,
+        ...faults.map((fault) =>
+          fault.kind === 'slew' && fault.replica % replicas === replica ? Math.abs(fault.rate) : 0,
+        ),
+      )
+    const rates = clockRates.map((rate, id) => (jumps.has(id) ? Number.POSITIVE_INFINITY : rate + slewOf(id)))
     const fastestFirst = rates.sort((a, b) => b - a)
     // The slowest of the fastest majority ends a tick; where the members change, that may be any one.
     const slowest = changes === undefined ? Math.floor(replicas / 2) : 0

@@ -33,6 +33,7 @@ export const STRING_PATHS: readonly string[] = [
   'changes of users that came too late',
   'refused: clock',
   'minutes without a member',
+  'fault slew',
   ...CLOCK_FAULT_KINDS.map((kind) => `fault ${kind}`),
 ]
 

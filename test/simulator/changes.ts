@@ -53,10 +53,13 @@ export class Changes {
     return true
   }
 
-  /** A cluster of one replica has only its own clock. */
+  /** A cluster of one replica has only its own clock, and slewed clocks must stay a minority. */
   get #mayLeaveWrongClockAlone(): boolean {
     const { members, options } = this.#world
-    return members.length - this.#open <= 2 && options.faults.some(({ kind }) => kind === 'wrongClock')
+    const left = members.length - this.#open - 1
+    const slewed = options.faults.filter(({ kind }) => kind === 'slew').length
+    if (slewed > 0) return left <= 2 * slewed
+    return left <= 1 && options.faults.some(({ kind }) => kind === 'wrongClock')
   }
 
   #request(what: 'add' | 'remove' | 'replace', id: number, members: number): ChangeRequest {

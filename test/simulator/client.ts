@@ -446,8 +446,8 @@ const FRESH = {
   how: 'log' as Consistency,
 }
 
-/** Refusals that may not happen again at another time, or at another replica. */
-const RETRIED: ReadonlySet<string> = new Set(['not_ready', 'busy', 'disk_full'])
+/** Refusals that may not happen again at another time, or at another replica. `TimeWatch` judges `clock`. */
+const RETRIED: ReadonlySet<string> = new Set(['not_ready', 'busy', 'disk_full', 'clock'])
 
 /** The same where the members change: clients may write again, in another epoch, or elsewhere. */
 const RETRIED_LATER: ReadonlySet<string> = new Set(['read_only', 'closed'])

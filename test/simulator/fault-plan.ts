@@ -2,6 +2,7 @@ import type { Cut } from '../support/memory-links.ts'
 import type { Random } from '../support/random.ts'
 import type { Stage } from './life.ts'
 import type { SpaceLimits } from './simulated-space.ts'
+import { MAX_SLEW } from './slew.ts'
 
 interface Planned {
   readonly atMs: number
@@ -84,6 +85,8 @@ export type Fault = Planned &
     | { readonly kind: 'jump'; readonly replica: number; readonly byMs: number }
     /** Its wall clock is set wrong, and right again. */
     | { readonly kind: 'wrongClock'; readonly replica: number; readonly offMs: number; readonly forMs: number }
+    /** Both of its clocks gain `rate` of the time for `forMs`, and then lose it again. */
+    | { readonly kind: 'slew'; readonly replica: number; readonly rate: number; readonly forMs: number }
     /** Its machine sleeps, and its monotonic clock stands still. */
     | { readonly kind: 'sleep'; readonly replica: number; readonly forMs: number }
     /** It is asked to change the members; `member` says which one leaves. */
@@ -143,6 +146,7 @@ export const CHANGE_KINDS = ['change', 'loseDisk', 'endWrites', 'atStage'] as co
 
 type RareKind =
   | 'shortDisk'
+  | 'slew'
   | (typeof CHECKPOINT_FAULT_KINDS)[number]
   | (typeof CLOCK_FAULT_KINDS)[number]
   | (typeof CHANGE_KINDS)[number]
@@ -260,6 +264,20 @@ export function drawClockFaults(random: Random, replicas: number, durationMs: nu
     atMs += forMs
   }
   return faults
+}
+
+/** Slews the clocks of a minority of the replicas. In half of the plans, another replica is down meanwhile. */
+export function drawSlews(random: Random, replicas: number, durationMs: number): Fault[] {
+  const first = random.below(replicas)
+  const count = replicas >= 5 && random.chance(0.5) ? 2 : 1
+  const faults = Array.from({ length: count }, (_, i): Fault => {
+    const rate = MAX_SLEW * random.pick([1, -1]) * random.pick([1, 1, random.next()])
+    const atMs = 500 + 1000 * random.next()
+    return { atMs, kind: 'slew', replica: (first + i) % replicas, rate, forMs: random.pick([0.4, 1]) * durationMs }
+  })
+  if (random.chance(0.5)) return faults
+  const replica = (first + count) % replicas
+  return [...faults, { atMs: 500 + 1500 * random.next(), kind: 'crash', replica, forMs: durationMs }]
 }
 
 /** Disks that are lost before the founding ends, several that are lost at a time, copies and strangers. */

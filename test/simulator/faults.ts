@@ -38,7 +38,9 @@ export class Faults {
       this.#world.time.after(fault.atMs, () => {
         if (this.#world.healed) return
         this.#world.happened(`fault ${fault.kind}`, 'replica' in fault ? fault.replica : '')
-        if (this.#strike(fault)) this.#world.counters.add(`fault ${fault.kind}`)
+        if (!this.#strike(fault)) return
+        this.#world.counters.add(`fault ${fault.kind}`)
+        this.#world.timeWatch?.struck(fault)
       })
     }
   }
@@ -153,6 +155,8 @@ export class Faults {
           if (!this.#world.healed || this.#world.options.changes !== undefined) replica.wallOffMs -= fault.offMs
         })
         return true
+      case 'slew':
+        return replica.slew.begin(this.#world.time.now, fault.rate, fault.forMs)
       case 'sleep': {
         const { life } = replica
         if (life === null || life.process.paused) return false

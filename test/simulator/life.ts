@@ -107,6 +107,7 @@ export class Life {
     this.boot = boot
     this.process = new SimulatedProcess(time, {
       rate: world.clockRate(id),
+      slew: boot.kind === 'stranger' ? undefined : world.replicas[id]?.slew,
       turnMs: options.turnMs,
       readingMs: options.changes?.readingMs ?? 0,
     })

@@ -1,9 +1,12 @@
 import type { Clock } from '../../src/node/clock.ts'
+import { Slew } from './slew.ts'
 import type { VirtualTime } from './time.ts'
 
 export interface ProcessOptions {
   /** How fast the clocks of its machine go; 1 is right. */
   readonly rate: number
+  /** How its machine is slewed beyond that; not at all by default. */
+  readonly slew?: Slew | undefined
   /** The time from the arrival of something to the turn that handles it, in ms. */
   readonly turnMs: number
   /** Work takes time: by so much its clock goes on from one reading to the next within a turn; 0 by default. */
@@ -27,6 +30,9 @@ export class SimulatedProcess implements Clock {
   readonly #time: VirtualTime
   readonly #options: ProcessOptions
   readonly #bornMs: number
+  readonly slew: Slew
+  /** What the slew has added before the process began, and during sleeps: its monotonic clock lacks that. */
+  #missedSlewMs: number
   /** How far the clock of its machine is wrong. */
   wallOffMs = 0
   /** Called after anything that happened to it. */
@@ -47,6 +53,8 @@ export class SimulatedProcess implements Clock {
     this.#time = time
     this.#options = options
     this.#bornMs = time.now
+    this.slew = options.slew ?? new Slew()
+    this.#missedSlewMs = this.slew.gainedMs(time.now)
   }
 
   /** Stops it until {@link letGo}, whoever resumes it meanwhile. */
@@ -101,6 +109,8 @@ export class SimulatedProcess implements Clock {
   #wake(): void {
     if (this.#asleepSinceMs === null) return
     this.sleptMs += Math.max(0, this.#time.now - this.#asleepSinceMs)
+    const awakeMs = Math.max(this.#time.now, this.#asleepSinceMs)
+    this.#missedSlewMs += this.slew.gainedMs(awakeMs) - this.slew.gainedMs(this.#asleepSinceMs)
     this.#asleepSinceMs = null
   }
 
@@ -130,14 +140,20 @@ export class SimulatedProcess implements Clock {
   now(): number {
     const { rate, readingMs = 0 } = this.#options
     const time = this.#asleepSinceMs ?? Math.max(this.#time.now, this.#worksUntilMs)
-    const nowMs = BOOT_MS + (time - this.#bornMs - this.sleptMs) * rate + this.#jumpedMs
+    const slewedMs = this.slew.gainedMs(time) - this.#missedSlewMs
+    const nowMs = BOOT_MS + (time - this.#bornMs - this.sleptMs) * rate + this.#jumpedMs + slewedMs
     if (readingMs === 0) return nowMs
     this.#lastMs = Math.max(nowMs, Math.min(this.#lastMs + readingMs, nowMs + MOST_WORK_MS))
     return this.#lastMs
   }
 
   wall(): number {
-    return WALL_MS + this.#time.now * this.#options.rate + this.wallOffMs
+    return WALL_MS + this.#time.now * this.#options.rate + this.wallOffMs + this.slew.gainedMs(this.#time.now)
+  }
+
+  /** How fast its clocks go now. */
+  get #rate(): number {
+    return this.#options.rate + this.slew.rateAt(this.#time.now)
   }
 
   soon(action: () => void): void {
@@ -146,7 +162,7 @@ export class SimulatedProcess implements Clock {
   }
 
   after(ms: number, action: () => void): void {
-    this.#timer(ms / this.#options.rate, action)
+    this.#timer(ms / this.#rate, action)
   }
 
   /** Timers follow the monotonic clock: they stand still during a sleep. */
@@ -169,7 +185,7 @@ export class SimulatedProcess implements Clock {
       if (!stopped) action()
     }
     const plan = (): void => {
-      this.#time.after(ms / this.#options.rate, () => {
+      this.#time.after(ms / this.#rate, () => {
         if (stopped || this.#ended) return
         // Ticks that a paused process missed become one.
         if (!waiting) {

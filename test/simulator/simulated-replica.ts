@@ -13,6 +13,7 @@ import { Directory } from './directory.ts'
 import { Excuses } from './excuses.ts'
 import { type Boot, bytesOf, type How, Life, type LifeKind } from './life.ts'
 import { stream } from './options.ts'
+import { Slew } from './slew.ts'
 import { EARLIER, FORCED, LATER } from './upgrades.ts'
 import { Violation } from './violation.ts'
 import type { World } from './world.ts'
@@ -36,6 +37,7 @@ export class SimulatedReplica {
   readonly id: number
   readonly address: string
   readonly excused = new Excuses()
+  readonly slew = new Slew()
   /** Writes take this much longer. */
   addedDiskMs = 0
   /** Springs when the replica says such a thing. */
@@ -227,6 +229,7 @@ export class SimulatedReplica {
     this.#leftBefore = life.runner.isLeaving
     life.process.wallOffMs = this.#wallOffMs
     this.#world.onLife(life)
+    this.#world.timeWatch?.watch(this, life)
     life.start()
   }
 

@@ -3,7 +3,7 @@ import { MAX_SLOTS_AHEAD } from '../../src/protocol/ranges.ts'
 import { DEFAULT_TIMING } from '../../src/protocol/timing.ts'
 import type { Random } from '../support/random.ts'
 import type { ApplicationOptions } from './applications/applications.ts'
-import { drawChanges, drawClockFaults, type Fault } from './fault-plan.ts'
+import { drawChanges, drawClockFaults, drawSlews, type Fault } from './fault-plan.ts'
 import { type Options, stream } from './options.ts'
 
 /**
@@ -121,7 +121,26 @@ export function withStrings(options: Options): Options {
       ? drawCutOffs(random, replicas, durationMs)
       : [...options.faults, ...drawClockFaults(random, replicas, durationMs)],
   }
-  return stream(seed, 'clocks that run apart').chance(0.1) ? withClocksApart(strings) : strings
+  if (stream(seed, 'clocks that run apart').chance(0.1)) return withClocksApart(strings)
+  const which = stream(seed, 'slews or no faults').next()
+  if (which < 0.25 && replicas > 2) return withSlews(strings)
+  return which > 0.85 ? withoutFaults(strings) : strings
+}
+
+/** The same with a minority of clocks that are slewed, instead of clocks that are set wrong. */
+export function withSlews(options: Options): Options {
+  const { seed, replicas, durationMs, faults } = options
+  const slews = drawSlews(stream(seed, 'slews'), replicas, durationMs)
+  return { ...options, faults: [...faults.filter(({ kind }) => kind !== 'wrongClock'), ...slews] }
+}
+
+/**
+ * The same without faults, on links that lose nothing. Then nothing excuses a replica that lacks the time: neither
+ * its start nor a change of the members (see `TimeWatch`).
+ */
+export function withoutFaults(options: Options): Options {
+  const network = { ...options.network, loss: 0, duplicate: 0, lostCommit: 0, lostOk: 0, deaf: 0, bytesPerMs: 0 }
+  return { ...options, network, faults: [] }
 }
 
 /** So much faster or slower than right a clock may be made by NTP. */

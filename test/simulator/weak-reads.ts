@@ -71,7 +71,8 @@ export class WeakReads {
     const { ageMs } = requests
     if (ageMs === null) return 0
     counters.add('stale reads with an age')
-    const freshMs = time.now - ageMs / this.#world.clockRate(boot.id) - process.sleptMs
+    const slowestRate = this.#world.clockRate(boot.id) - Math.abs(process.slew.rate)
+    const freshMs = time.now - ageMs / slowestRate - process.sleptMs
     return record.answeredBefore(freshMs, this.#keyOf(input))
   }
 

@@ -21,6 +21,7 @@ import type { Sabotage } from './sabotage.ts'
 import { type ReplicaOptions, SimulatedReplica } from './simulated-replica.ts'
 import { SweepWatch } from './sweep-watch.ts'
 import { VirtualTime } from './time.ts'
+import { TimeWatch } from './time-watch.ts'
 import { Trace } from './trace.ts'
 import { Violation } from './violation.ts'
 import { Pools, type Workload, workloadOf } from './workload.ts'
@@ -47,6 +48,8 @@ export class World {
   /** What sweeps of sessions did. */
   readonly sweeps: SweepWatch
   readonly installs = new InstallWatch(this.counters)
+  /** Null in runs without clients that need the time, where clocks may go at any rate. */
+  readonly timeWatch: TimeWatch | null
   readonly checkpointLimits: CheckpointLimits
   /** The pace of a checkpoint for which nobody waits. */
   bytesPerMs: number
@@ -81,6 +84,7 @@ export class World {
     this.epochs = new Epochs((what) => this.fail(new Violation('Epochs', what)), this.counters)
     this.epochs.members('the founders', this.founders)
     this.epochs.hasLifetimes = options.strings !== undefined
+    this.timeWatch = options.strings !== undefined || options.machine === 'json' ? new TimeWatch(this) : null
     this.sabotage = sabotage
     this.network = makeNetwork(this, network)
     this.pools = new Pools(options.keys)
