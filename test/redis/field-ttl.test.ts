@@ -1,5 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { ResultBuffer } from '../../src/execution/result-buffer.ts'
 import { collectionCommand } from '../../src/machine/collection-command.ts'
 import { RedisStore } from '../../src/redis/store.ts'
 import { apply } from '../support/apply.ts'
@@ -206,5 +207,38 @@ test('a pipeline on a hash with many expired fields does not wait for their remo
   for (let i = 0; i < 10; i++) client.say('hget h live')
   assert.is(client.store.pages, pages)
 })
+
+test('reads do not walk over the expired fields to find a few live ones', () => {
+  const client = overdue()
+  client.say('hlen h')
+  for (const name of ['hrandfield', 'hgetall', 'hkeys', 'hvals', 'encoding']) {
+    const [command, result] = [collectionCommand(name, ['h'], []), new ResultBuffer()]
+    result.begin()
+    client.store.apply(command, 0, command.length, result)
+    // A walk costs more than 400 ns per field.
+    assert.ok(result.work < 40 * MANY, `${name} took ${result.work} ns`)
+  }
+})
+
+for (const count of [1, 2, 7, 40, 400]) {
+  test(`${count} live fields among expired ones are all found, in the order that they have after the removal`, () => {
+    const client = new Alone()
+    fill(client, 'h', MANY, START + 50)
+    const live = Array.from({ length: count }, (_, i) => `live${i}`)
+    for (const [i, name] of live.entries()) client.say(`hsetex h ${i % 3 ? `PX ${900 - i} ` : ''}FIELDS 1 ${name} ${i}`)
+    client.nowMs += 50
+    const all = client.say('hgetall h')
+    assert.equal(
+      client
+        .say(`hrandfield h ${count}`)
+        .match(/live\d+/g)
+        ?.sort(),
+      live.sort(),
+    )
+    assert.match(client.say('hrandfield h -3'), /^\*3( \$\d live\d+){3}$/)
+    for (let round = 0; round < 2; round++) expireInBackground(client)
+    assert.is(client.say('hgetall h'), all)
+  })
+}
 
 test.run()

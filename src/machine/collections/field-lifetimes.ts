@@ -1,9 +1,9 @@
 import { latin1 } from '../../execution/bytes.ts'
 import type { Collection } from './collection.ts'
-import { entryOf } from './entries.ts'
+import { type Entry, entryOf } from './entries.ts'
 import { memberKey } from './members.ts'
 import { expiredUntil, TIME_BYTES, timeAt, timeBytes } from './root.ts'
-import { type Operations, Refused, reads, type Work, writes } from './work.ts'
+import { ELEMENT_BYTES, type Operations, Refused, reads, type Work, writes } from './work.ts'
 
 const NOTHING = new Uint8Array(0)
 
@@ -89,6 +89,51 @@ export function isExpired(hash: Collection, key: Uint8Array): boolean {
 /** The value of a field, by its key in the first tree: a view, until the hash changes. Null if absent or expired. */
 export function liveValue(hash: Collection | null, key: Uint8Array): Uint8Array | null {
   return hash === null || isExpired(hash, key) ? null : hash.elements.get(key)
+}
+
+/** Whether the field of an entry of the first tree has not expired. */
+export function isLive(work: Work, hash: Collection, entry: Entry): boolean {
+  if (expiredUntil(hash) === 0) return true
+  work.spend(ELEMENT_BYTES)
+  return !isExpired(hash, entry.key)
+}
+
+/** A search for one live field takes about as long as checking so many fields in a walk. */
+const SEARCH_COST = 32
+
+/**
+ * Maps numbers below `hash.count` to the places of fields in the first tree that have not expired. Different numbers
+ * get different places, in no particular order. The work is small for few numbers, however many fields have expired.
+ */
+export function livePlaces(work: Work, hash: Collection, numbers: number[]): number[] {
+  if (expiredUntil(hash) === 0) return numbers
+  if (numbers.length * SEARCH_COST < hash.elements.count) return numbers.map((n) => searchLive(work, hash, n))
+  const places: number[] = []
+  let place = 0
+  for (const entry of hash.elements.entries()) {
+    if (isLive(work, hash, entry)) places.push(place)
+    place++
+  }
+  return numbers.map((n) => places[n] as number)
+}
+
+/** The place of the nth live field. Those without a TTL count first, then the others from the latest expiry down. */
+function searchLive(work: Work, hash: Collection, n: number): number {
+  const [ofFields, inOrder] = [hash.tree(1), hash.tree(2)]
+  const placeOf = (key: Uint8Array) => {
+    work.spend(2 * ELEMENT_BYTES + key.length)
+    return hash.elements.find(key)
+  }
+  const withoutTtl = hash.elements.count - ofFields.count
+  if (n >= withoutTtl) return placeOf(inOrder.at(inOrder.count - 1 - (n - withoutTtl)).key.subarray(TIME_BYTES))
+  // The first two trees have the same order, so a binary search finds how many fields with a TTL precede this one.
+  let [low, high] = [0, ofFields.count]
+  while (low < high) {
+    const middle = (low + high) >>> 1
+    if (placeOf(ofFields.at(middle).key) - middle > n) high = middle
+    else low = middle + 1
+  }
+  return n + low
 }
 
 /** Removes a field with its TTL; returns whether it was stored. */

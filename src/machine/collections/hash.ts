@@ -7,7 +7,9 @@ import {
   fieldOptions,
   fieldsOf,
   isExpired,
+  isLive,
   lifetimeOf,
+  livePlaces,
   liveValue,
   PASSED,
   removeField,
@@ -15,7 +17,7 @@ import {
 } from './field-lifetimes.ts'
 import { memberKey, randomPlaces, scan, writeMember } from './members.ts'
 import { expiredUntil } from './root.ts'
-import { ELEMENT_BYTES, NO_FLOAT, type Operations, Refused, reads, SYNTAX, type Work, writes } from './work.ts'
+import { NO_FLOAT, type Operations, Refused, reads, SYNTAX, type Work, writes } from './work.ts'
 
 const INTEGER = /^(0|-?[1-9]\d{0,18})$/
 
@@ -164,33 +166,15 @@ function fieldOf(hash: Collection | null, field: Uint8Array | undefined): Uint8A
   return liveValue(hash, memberKey(field as Uint8Array))
 }
 
-/** Whether the field of an entry has not expired. */
-function isLive(work: Work, hash: Collection, entry: Entry): boolean {
-  if (expiredUntil(hash) === 0) return true
-  work.spend(ELEMENT_BYTES)
-  return !isExpired(hash, entry.key)
-}
-
+/** The entries of the fields that have not expired, in the order of the first tree. */
 function liveEntries(work: Work, hash: Collection | null): Iterable<Entry> {
   if (hash === null) return []
   return expiredUntil(hash) === 0 ? hash.elements.entries() : withoutExpired(work, hash)
 }
 
 function* withoutExpired(work: Work, hash: Collection): Iterable<Entry> {
-  for (const entry of hash.elements.entries()) if (isLive(work, hash, entry)) yield entry
-}
-
-/** Returns a function that finds the entry of the nth field that has not expired. */
-function liveEntryAt(work: Work, hash: Collection): (n: number) => Entry {
-  const { elements } = hash
-  if (expiredUntil(hash) === 0) return (n) => elements.at(n)
-  const places: number[] = []
-  let place = 0
-  for (const entry of elements.entries()) {
-    if (isLive(work, hash, entry)) places.push(place)
-    place++
-  }
-  return (n) => elements.at(places[n] as number)
+  const all = Array.from({ length: hash.count }, (_, n) => n)
+  for (const place of livePlaces(work, hash, all).sort((a, b) => a - b)) yield hash.elements.at(place)
 }
 
 function writeValue({ out }: Work, hash: Collection | null, field: Uint8Array | undefined): void {
@@ -246,13 +230,13 @@ function random(work: Work): void {
   if (count !== null && Math.abs(count) > 2 ** 31) throw new Refused(NO_RANGE)
   const hash = work.find(work.keys[0], 'hash')
   if (hash === null) return count === null ? out.nothing() : out.array(0)
-  const entryAt = liveEntryAt(work, hash)
-  if (count === null) return writeMember(work, entryAt(work.random(hash.count)))
-  const places = randomPlaces(work, count, hash.count)
+  const drawn = count === null ? [work.random(hash.count)] : randomPlaces(work, count, hash.count)
+  const places = livePlaces(work, hash, drawn)
+  if (count === null) return writeMember(work, hash.elements.at(places[0] as number))
   if (hasValues) out.pairs(places.length)
   else out.array(places.length)
   for (const place of places) {
-    const entry = entryAt(place)
+    const entry = hash.elements.at(place)
     if (hasValues) out.pair()
     writeMember(work, entry)
     if (hasValues) out.bytes(entry.value)

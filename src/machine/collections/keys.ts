@@ -50,11 +50,11 @@ function formOfString(value: Uint8Array): string {
 }
 
 /** As Redis 7.0 names them. */
-function formOf({ type, count, elements }: Collection): string {
+function formOf({ type, elements }: Collection): string {
   if (type === 'stream') return 'stream'
   if (type === 'list') return 'quicklist'
   const isSmall =
-    count <= FEW[type] &&
+    elements.count <= FEW[type] &&
     Array.from(elements.entries(), ({ bytes, keyStart, keyEnd, valueStart, end }) => {
       if (type === 'set') return isInteger(latin1(bytes, keyStart + 4, keyEnd))
       return keyEnd - keyStart - 4 <= SHORT_BYTES && end - valueStart <= SHORT_BYTES
