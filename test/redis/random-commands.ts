@@ -298,6 +298,20 @@ export function randomCommand(random: Random, mix: readonly string[] = NAMES): s
   return [...name.split(' '), ...args]
 }
 
+/**
+ * Whether the command is a float increment whose sum Redis may round, while the store adds decimals exactly
+ * (docs/redis.md). The increments above are multiples of 0.5, but other commands can leave any number in the key.
+ *
+ * @param ask returns the reply to a read, in RESP2
+ */
+export function mayRound(command: readonly string[], ask: (read: readonly string[]) => Buffer): boolean {
+  const [name, key = '', field = ''] = command
+  if (name !== 'incrbyfloat' && name !== 'hincrbyfloat') return false
+  const reply = ask(name === 'incrbyfloat' ? ['get', key] : ['hget', key, field])
+  const [, value = ''] = reply.toString('latin1').split('\r\n')
+  return /^-?[\d.]+(e-?\d+)?$/.test(value) && !/^-?\d{1,15}(\.5)?$/.test(value)
+}
+
 /** The arguments of a command that may be keys. */
 export function keysIn(command: readonly string[]): string[] {
   return [...new Set(command.filter((arg) => KEYS.includes(arg) || arg.startsWith('w_') || arg === 'e'))]

@@ -6,7 +6,7 @@ import { Random } from '../support/random.ts'
 import { rounds, volume } from '../support/volumes.ts'
 import { Alone } from './alone.ts'
 import { Differential } from './differential.ts'
-import { keysIn, randomCommand, randomMix } from './random-commands.ts'
+import { keysIn, mayRound, randomCommand, randomMix } from './random-commands.ts'
 import { RealRedis, redisProgram } from './real-redis.ts'
 
 /**
@@ -34,13 +34,16 @@ async function compare(program: string, version: Version): Promise<void> {
   const random = new Random(2 * seed + version)
   const redis = await RealRedis.start(program)
   try {
-    const both = new Differential(redis, new RedisStore(), version)
+    const store = new RedisStore()
+    const both = new Differential(redis, store, version)
+    const reader = new Alone(store)
     for (let round = 0; round < ROUNDS; round++) {
       await both.reset()
       const mix = randomMix(random)
       const history: string[] = []
       while (history.length < COMMANDS) {
         const command = randomCommand(random, mix)
+        if (mayRound(command, (read) => reader.ask(read))) continue
         history.push(command.join(' '))
         const keys = keysIn(command)
         const difference = await both.run(command, keys.length === 0 ? 'a' : random.pick(keys), random.chance(0.3))
