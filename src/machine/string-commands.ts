@@ -116,7 +116,8 @@ export function copyCommand(from: Bytes, to: Bytes, replace = false): Uint8Array
 /**
  * Deletes all keys that begin with `prefix`, except those that begin with `except`. Everything waits for it. The result
  * is their number in ASCII. The outcome is `tooLarge`, and none is deleted, if some keys stay and there are more than
- * 20,000 in all. The reserved keys, under `locks/` and `leaders/`, always stay.
+ * 20,000 in all. The reserved keys, under `locks/` and `leaders/`, always stay. An `except` of the single byte FF keeps
+ * the Redis databases other than 0, but not the keys that begin with FF 00 (databases.ts).
  */
 export function clearCommand(range: { readonly prefix?: Bytes; readonly except?: Bytes } = {}): Uint8Array {
   assertNames('a clearing', range, ['prefix', 'except'])

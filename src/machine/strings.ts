@@ -208,12 +208,16 @@ export function moveTo(table: Table, item: Item, other: number, isCopy: boolean,
 /**
  * Removes all keys that begin with the key, except those that begin with the payload, if there is one. Looks at every
  * key only if some of them stay. If these are too many, nothing is removed, and the outcome is `tooLarge`.
+ *
+ * A payload of only {@link MARK} keeps the databases other than 0, so it does not keep the escaped keys of database 0.
  */
 export function clear(table: Table, item: Place, result: ResultBuffer): Outcome {
   const { bytes, keyStart, keyEnd, end } = item
   const { size } = table
   const begin = beginningWith(table, bytes, keyStart, keyEnd)
-  const stay = keyEnd < end ? beginningWith(table, bytes, keyEnd, end) : 0
+  const keepsDatabases = end - keyEnd === 1 && bytes[keyEnd] === MARK
+  const excepted = keyEnd < end ? beginningWith(table, bytes, keyEnd, end) : 0
+  const stay = excepted !== null && keepsDatabases ? excepted - (table.marked[0] as number) : excepted
   // Those that stay may be others than those that begin with the key.
   const isKnown = begin !== null && stay !== null && (stay === 0 || keyStart === keyEnd)
   const gone = isKnown ? begin - stay : null
@@ -229,9 +233,12 @@ export function clear(table: Table, item: Place, result: ResultBuffer): Outcome 
     if (records.keyLength(record) < until - start) return false
     return equalBytes(records.bytes(record), at, at + until - start, bytes, start, until)
   }
+  const isEscaped = (record: number) =>
+    records.keyLength(record) > 1 && records.bytes(record)[records.keyStart(record) + 1] === 0
   let count = 0
   for (const record of table.entries()) {
-    if (!begins(record, keyStart, keyEnd) || (keyEnd < end && begins(record, keyEnd, end))) continue
+    const stays = keyEnd < end && begins(record, keyEnd, end) && !(keepsDatabases && isEscaped(record))
+    if (stays || !begins(record, keyStart, keyEnd)) continue
     table.remove(records.bytes(record), records.keyStart(record), records.valueStart(record))
     count++
   }

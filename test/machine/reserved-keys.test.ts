@@ -44,6 +44,15 @@ test('Redis commands neither see nor change a reserved key, and have an ordinary
   assert.is(run(redis.store, getCommand(TOKEN)), '7')
 })
 
+test('a Redis key with a reserved name does not keep FLUSHDB of many keys from being atomic', () => {
+  const redis = new Alone()
+  for (let i = 0; i < 21_000; i++) apply(redis.store, putCommand(`key${i}`, ''))
+  assert.is(redis.say('set leaders/board 1; multi; flushdb; exec'), '*1 +OK')
+  assert.is(redis.say('dbsize'), ':0')
+  redis.say('set leaders/board 1; set a 1; select 1; set leaders/board 1; select 0; flushdb')
+  assert.equal([redis.say('dbsize'), redis.say('select 1; dbsize')], [':0', ':1'])
+})
+
 test('a role for a reserved prefix also covers the Redis keys of that name, in database 0 only', () => {
   const roles = new Roles([parseGrant('write:leaders/a')])
   const may = (database: number, key: string) => roles.has(Role.write, storedKey(database, fromLatin1(key)))

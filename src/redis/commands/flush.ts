@@ -22,8 +22,8 @@ export function flushAll(call: Call): Plan {
 export function flushDb(call: Call): Plan {
   const { database } = call.session
   checkFlush(call)
-  const own = clearCommand({ prefix: databasePrefix(database) })
-  const operations = database === 0 ? [clearCommand({ except: databasePrefix(null) }), own] : [own]
+  const range = database === 0 ? { except: databasePrefix(null) } : { prefix: databasePrefix(database) }
+  const operations = [clearCommand(range)]
   if (call.isQueued) {
     return writing(operations, (out, results) => (results.every(isDone) ? out.ok() : out.error(TOO_MANY)))
   }
