@@ -5,6 +5,9 @@ import { setTimeout as pause } from 'node:timers/promises'
 
 const POLL_MS = 50
 
+/** The position of the thread count in /proc/PID/stat, counted from the state. */
+const THREADS_FIELD = 17
+
 /** Only Linux lists the processes of a session. */
 const HAS_PROC = process.platform === 'linux' && existsSync('/proc/self/stat')
 
@@ -57,9 +60,11 @@ function groupsIn(session: number): number[] {
 function groupOf(pid: string, session: number): number | null {
   try {
     const stat = readFileSync(`/proc/${pid}/stat`, 'latin1')
-    const [state, , group, ownSession] = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
-    // In a container, nothing may reap the processes that have ended.
-    return Number(ownSession) === session && state !== 'Z' && state !== 'X' ? Number(group) : null
+    const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
+    const [state, , group, ownSession] = fields
+    // In a container, nothing may reap the processes that have ended. The state is only that of the main thread.
+    const hasEnded = (state === 'Z' || state === 'X') && Number(fields[THREADS_FIELD]) <= 1
+    return Number(ownSession) === session && !hasEnded ? Number(group) : null
   } catch {
     return null
   }

@@ -136,6 +136,26 @@ withTimeout('the lock is held until work that has left the process group has end
   assert.is((await locked('background', 'true', '--wait', '0').exited()).code, 0)
 })
 
+/** Linux shows this process as a zombie, although its second thread runs on. */
+const WITHOUT_MAIN_THREAD = `import ctypes, os, threading, time
+threading.Thread(target=time.sleep, args=[60]).start()
+print(os.getpid(), flush=True)
+ctypes.CDLL(None).pthread_exit(None)`
+
+const withPython = requiring(test, '/proc', 'python3')
+
+withPython('the lock is held while a process whose main thread has ended runs on', async () => {
+  const holder = locked('threads', `python3 -c '${WITHOUT_MAIN_THREAD}' 2>&- &`)
+  const pid = Number((await holder.says(/(\d+)\n/))[1])
+  try {
+    await until(() => !isRunning(pid), 'the end of the main thread')
+    assert.is((await locked('threads', 'true', '--wait', '1s').exited()).code, 124)
+  } finally {
+    process.kill(pid, 'SIGKILL')
+  }
+  assert.is((await holder.exited()).code, 0)
+})
+
 test('the cron example of the help runs a short job once, although the machines start in turn', async () => {
   const [, flags = ''] = /epaxos lock nightly (.*) -- /.exec((await runCli(['lock', '--help'])).stdout) ?? []
   const codes: (number | null)[] = []
