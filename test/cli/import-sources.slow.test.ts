@@ -222,6 +222,51 @@ test('refuses the target cluster itself, also through another replica', async ()
   await assertRefused(servers[1].port, /the source and the target are the same/)
 })
 
+test('a database in --to is refused unless it is that of the source, and nothing is deleted', async () => {
+  const source = await startRedis()
+  await target('set precious 1')
+  const run = (from: string, to: string) => {
+    const urls = [`redis://127.0.0.1:${source.port}${from}`, '--to', `redis://127.0.0.1:${servers[0].port}${to}`]
+    return runCli(['import', ...urls, '--delete'])
+  }
+  const codes = [(await run('/0', '/3')).code, (await run('', '/3')).code, (await run('/3', '/3')).code]
+  assert.equal([...codes, ...(await target('get precious'))], [2, 2, 0, '$1 1'])
+})
+
+test('--delete reaches the databases that the source cannot select, such as all but 0 of a Redis Cluster', async () => {
+  const [node] = (await startRedisCluster(['0 16383'])) as [RealRedis]
+  for (const source of [node, await startRedis('--databases', '2')]) {
+    await ask(source, 'set stale 0')
+    await target('set stale 0', 'select 3', 'set stale 3')
+    const { code, stdout } = await runImport(source.port)
+    assert.equal([code, stdout.includes('only here')], [1, true])
+    assert.is((await runImport(source.port, ['--delete'])).code, 0)
+    assert.equal(await target('dbsize', 'select 3', 'dbsize'), [':1', '+OK', ':0'])
+  }
+})
+
+test('deletes nothing in a database that the user of the source may not select', async () => {
+  const source = await startRedis()
+  await ask(source, 'acl setuser default -select')
+  await assertRefused(source.port, /NOPERM/)
+})
+
+test('logs in at each node of a Redis Cluster as the user of the URL, with the password of REDISCLI_AUTH', async () => {
+  const nodes = await startRedisCluster()
+  for (const node of nodes) {
+    await ask(node, 'set a 1', 'set b 1', 'set c 1', 'acl setuser ann on >secret ~* +@all', 'acl setuser default off')
+  }
+  const urls = [`redis://ann@127.0.0.1:${nodes[0]?.port}`, '--to', `redis://127.0.0.1:${servers[0].port}`]
+  const { code, stdout } = await runCli(['import', ...urls], { env: { REDISCLI_AUTH: 'secret' } })
+  assert.equal([code, stdout.replace(/ +/g, ' ')], [0, '3 keys copied\n'])
+})
+
+test('a password with a bare percent sign is wrong usage', async () => {
+  const source = await startRedis()
+  const { code, stderr } = await runCli(['import', `redis://:50%off@127.0.0.1:${source.port}`])
+  assert.equal([code, stderr.includes('%25'), stderr.includes('50%off')], [2, true, false])
+})
+
 test('--replace --delete leaves locks and their tokens, also if the source has keys with their names', async () => {
   const source = await startRedis()
   await ask(source, 'set locks/job/token 0')

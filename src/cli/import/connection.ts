@@ -66,9 +66,9 @@ export class Connection {
     socket.setTimeout(0)
     const connection = new Connection(socket)
     socket.on('error', (error) => connection.#end(error))
-    const [name, secret] =
-      url.password === '' ? [username, password] : [url.username, url.password].map(decodeURIComponent)
     try {
+      const name = decodeURIComponent(url.username) || (url.password === '' ? username : undefined)
+      const secret = decodeURIComponent(url.password) || password
       if (secret !== undefined) await connection.ask(['AUTH', ...(name ? [name] : []), secret])
       return connection
     } catch (error) {

@@ -39,6 +39,10 @@ const LEFT: readonly Outcome[] = ['differs', 'large', 'inexact', 'extra', 'faile
 export async function runImport(given: Given<typeof importing.flags>): Promise<number> {
   const { to, user, tlsCa } = given.settings
   const [from, toUrl] = [given.positionals[0] as string, to].map(urlOf) as [URL, URL]
+  const only = databaseOf(from)
+  if ((databaseOf(toUrl) ?? only) !== only) {
+    throw wrong(`keys stay in their database: the source must end with ${toUrl.pathname} if --to does`)
+  }
   const password = readSecret(given)
   const authority = tlsCa === undefined ? {} : { ca: readPem(tlsCa, 'certificate of the authority') }
   const signal = stopSignal()
@@ -51,8 +55,9 @@ export async function runImport(given: Given<typeof importing.flags>): Promise<n
     if (source.shards.some(({ info: { replicationId } }) => replicationId && replicationId === info.replicationId)) {
       throw new Error(`the source and the target are the same: ${from.host} and ${toUrl.host} serve one data set`)
     }
+    if (only !== null && !(await source.select(only))) throw new Error(`${from.host} has no database ${only}`)
     const copy = new Import(source, target.ask, given.settings, signal)
-    for (const database of databasesOf(source, info, from)) await copy.database(database)
+    for (const database of only === null ? databasesOf(source, info) : [only]) await copy.database(database)
     await source.verify()
     process.stdout.write(copy.report())
     return signal.aborted || copy.isIncomplete ? Exit.failed : Exit.done
@@ -69,15 +74,19 @@ function urlOf(text: string): URL {
   if (!/^rediss?:\/\/[^/?#]+(\/\d*)?$/.test(text) || !URL.canParse(text)) {
     throw wrong(`not a URL redis://HOST:PORT: ${text.replace(/\/\/.*@/, '//…@')}`)
   }
+  if (/%(?![\da-f]{2})/i.test(text)) throw wrong('a percent sign in a URL must be written as %25')
   return new URL(text)
 }
 
-/** That of the URL, or all that have keys on one side. A Redis Cluster cannot select the databases of the target. */
-function databasesOf(source: Source, target: ServerInfo, { pathname }: URL): readonly number[] {
-  if (pathname.length > 1) return [Number(pathname.slice(1))]
+/** The database that a URL names; null for none. */
+function databaseOf({ pathname }: URL): number | null {
+  return pathname.length > 1 ? Number(pathname.slice(1)) : null
+}
+
+/** The databases that have keys on either side. */
+function databasesOf(source: Source, target: ServerInfo): readonly number[] {
   const theirs = source.shards.flatMap(({ info }) => info.databases ?? [])
-  const ours = source.isCluster ? [0] : (target.databases ?? [])
-  return [...new Set([...theirs, ...ours])].sort((a, b) => a - b)
+  return [...new Set([...theirs, ...(target.databases ?? [])])].sort((a, b) => a - b)
 }
 
 interface How {
@@ -112,14 +121,16 @@ class Import {
   }
 
   async database(number: number): Promise<void> {
-    const shards = this.#source.shards.map(({ server }) => server.ask)
-    await Promise.all([...shards, this.#target].map((ask) => ask(['SELECT', String(number)])))
+    const [isInSource] = await Promise.all([this.#source.select(number), this.#target(['SELECT', String(number)])])
+    const shards = isInSource ? this.#source.shards.map(({ server }) => server.ask) : []
     for (const shard of shards) {
       for await (const keys of this.#scan(shard)) {
         await this.#each(number, keys, (key) => copyKey(shard, this.#target, key, this.#how.replace))
       }
     }
-    for await (const keys of this.#scan(this.#target)) await this.#removeExtra(number, keys)
+    for await (const keys of this.#scan(this.#target)) {
+      await this.#removeExtra(number, isInSource ? await this.#missingInSource(number, keys) : keys)
+    }
   }
 
   /** The keys of the selected database in batches, until the import is asked to stop. */
@@ -147,16 +158,20 @@ class Import {
     )
   }
 
-  /** Reports or deletes those of the target's keys that the source does not have, such as a queue that is done. */
-  async #removeExtra(database: number, keys: readonly Buffer[]): Promise<void> {
-    const extra: Buffer[] = []
+  async #missingInSource(database: number, keys: readonly Buffer[]): Promise<Buffer[]> {
+    const missing: Buffer[] = []
     await this.#each(database, keys, async (key) => {
       const owner = await this.#source.ownerOf(key)
-      if ((await owner(['EXISTS', key])) === 0) extra.push(key)
+      if ((await owner(['EXISTS', key])) === 0) missing.push(key)
       return null
     })
+    return missing
+  }
+
+  /** Reports or deletes keys of the target that the source does not have, such as a queue that is done. */
+  async #removeExtra(database: number, extra: readonly Buffer[]): Promise<void> {
     if (extra.length === 0) return
-    // The replies count only if the source was complete when it gave them.
+    // A missing key means something only if the source was complete when it said so.
     await this.#source.verify()
     await this.#each(database, extra, async (key) => {
       if (!this.#how.delete) return 'extra'

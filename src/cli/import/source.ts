@@ -1,8 +1,11 @@
-import type { Login, Reply } from './connection.ts'
+import { type Login, type Reply, ReplyError } from './connection.ts'
 import type { Ask } from './contents.ts'
 import { Server, type ServerInfo } from './server.ts'
 
 const SLOTS = 16_384
+
+/** How a Redis Cluster, and a server with fewer databases, refuse `SELECT`. */
+const NO_DATABASE = /not allowed in cluster mode|DB index is out of range/
 
 /** Consecutive hash slots of a Redis Cluster, and the primary that serves them. */
 interface SlotRange {
@@ -50,8 +53,16 @@ export class Source {
     return [...this.#shards.values()]
   }
 
-  get isCluster(): boolean {
-    return this.#slots !== null
+  /** Selects a database at all servers. Resolves with false if the source has no such database. */
+  async select(database: number): Promise<boolean> {
+    try {
+      await Promise.all(this.shards.map(({ server }) => server.ask(['SELECT', String(database)])))
+      return true
+    } catch (error) {
+      const hasKeys = this.shards.some(({ info }) => info.databases?.includes(database))
+      if (!hasKeys && error instanceof ReplyError && NO_DATABASE.test(error.message)) return false
+      throw error
+    }
   }
 
   /** Resolves with the server that has the key, if any has it. */
