@@ -305,6 +305,8 @@ test('whatever a user sends, he neither sees nor changes what is not his', async
     const lines = Array.from({ length: 60 }, () => {
       const words = random.pick(commands).split('|')
       for (let more = random.below(5); more > 0; more--) words.push(random.pick(ARGUMENTS))
+      // A blocking pop of an empty key would wait for ever with a timeout of 0.
+      if (/^b[lrz]pop/.test(words[0] as string)) words.push('0.01')
       return `${random.chance(0.3) ? `eval "${ANY}" 0 ` : ''}${words.join(' ')}\r\n`
     })
     client.write(lines.join(''))
