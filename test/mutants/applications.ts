@@ -6,7 +6,7 @@ function mutant(name: string, variant: Variant, ...patches: Patch[]): Mutant {
 
 /** Defects of the Redis port and of the client library. Each check of `../simulator/applications` finds one. */
 export const APPLICATIONS: readonly Mutant[] = [
-  mutant('application: a MULTI goes on after a command that lacks the time', 'transactions', {
+  mutant('application: a MULTI goes on after a command that lacks the time', 'one wrong clock', {
     file: 'machine/collections/apply.ts',
     from: '  if (work.lacksTime) return tell(Outcome.noTime, result)\n',
     to: '',
@@ -53,12 +53,12 @@ export const APPLICATIONS: readonly Mutant[] = [
     from: '    if (!this.incarnations.founded) return\n    this.frames.notify',
     to: '    this.frames.notify',
   }),
-  mutant('application: a replica accepts a library write behind one that it has refused', 'writes', {
+  mutant('application: a replica accepts a library write behind one that it has refused', 'one wrong clock', {
     file: 'http/client-links.ts',
     from: '      if (ordered && link.fence !== null) throw link.fence\n',
     to: '',
   }),
-  mutant('application: the library writes on a new link while the old one owes a response', 'writes', {
+  mutant('application: the library writes on a new link while the old one owes a response', 'one wrong clock', {
     file: 'client/pipeline.ts',
     from: 'const mayWrite = !this.#awaitsOtherLink(connection)',
     to: 'const mayWrite = true',
@@ -73,9 +73,14 @@ export const APPLICATIONS: readonly Mutant[] = [
     from: ' - EARLY_MS - ',
     to: ' + 5 * EARLY_MS - ',
   }),
-  mutant('application: a jsonMachine orders a call only by its first key', 'json', {
+  mutant('application: the next holder of a lock gets the same token', 'leases', {
+    file: 'client/waiter.ts',
+    from: '{ increment: keys.token }',
+    to: '{ increment: keys.token, by: 0 }',
+  }),
+  mutant('application: a jsonMachine stores only the first change of a call', 'json', {
     file: 'machine/json/machine.ts',
-    from: 'for (const key of keysOf(command, args)) {',
-    to: 'for (const key of keysOf(command, args).slice(0, 1)) {',
+    from: 'of ending?.changes ?? []) {',
+    to: 'of ending?.changes.slice(0, 1) ?? []) {',
   }),
 ]

@@ -6,6 +6,7 @@ import type { ScenarioName } from '../simulator/applications/applications.ts'
  * `strings`: clients also use lifetimes, scripts and users. `clocks apart`: the same after minutes without a member.
  * `changes`: the members change. `two programs`: members run two programs, and the cluster rises.
  * A scenario: applications do only that, on the Redis port and the client library. `json`: they use a `jsonMachine`.
+ * `one wrong clock`: they write and use transactions while one of three replicas lacks the time.
  */
 export type Variant =
   | 'absences'
@@ -18,6 +19,7 @@ export type Variant =
   | 'two programs'
   | ScenarioName
   | 'json'
+  | 'one wrong clock'
 
 /**
  * What hunts a mutant: the simulator, over seeds; the model checker, within bounds; a story of changing members; or a

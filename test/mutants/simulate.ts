@@ -45,10 +45,21 @@ const VARIANTS: Record<Variant | 'drawn', (options: Options) => Options | null> 
   transactions: withScenario('transactions'),
   queues: withScenario('queues'),
   leases: withScenario('leases'),
+  'one wrong clock': withOneWrongClock,
   json: (drawn) => {
     const options = withApplications({ ...drawn, machine: 'list' })
     return options.machine === 'json' ? withChanges(options) : null
   },
+}
+
+function withOneWrongClock(drawn: Options): Options | null {
+  const options = withApplications(withoutFaults(withStrings({ ...drawn, machine: 'kv' })))
+  if (options.applications === undefined || options.replicas !== 3) return null
+  return {
+    ...options,
+    applications: { ...options.applications, library: 5, scenarios: ['writes', 'transactions'] },
+    faults: [{ atMs: 1000, kind: 'wrongClock', replica: 0, offMs: 5000, forMs: options.durationMs }],
+  }
 }
 
 /** Many clients of locks and TTLs, clocks that are right, and no faults. */

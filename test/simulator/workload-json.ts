@@ -26,7 +26,11 @@ const STORE = jsonMachine({
   },
   transfer: {
     keys: (from: string, to: string) => [from, to],
-    run: ([from = 0, to = 0]: number[], _from: string, _to: string, by: number) => ({ values: [from - by, to + by] }),
+    run([from = 0, to = 0]: number[], _from: string, _to: string, by: number) {
+      // Transfers do not commute, so replicas that order them differently diverge.
+      const amount = by + (Math.abs(to) % 3)
+      return { values: [from - amount, to + amount] }
+    },
   },
   numbers: {
     keys: (keys: readonly string[]) => keys,

@@ -145,7 +145,7 @@ export class Applications {
     const scenarios = this.#scenarios.filter((scenario) => scenario[step] !== undefined)
     while (scenarios.length > 0 && !this.#isStopped) {
       const client = await LibraryClient.connect(host, random.chance(0.8))
-      while (client !== null && !this.#isStopped && !random.chance(0.01)) {
+      while (client !== null && !this.#isStopped && !random.chance(0.05)) {
         await random.pick(scenarios)[step]?.(client)
         await this.#think(host)
       }

@@ -9,7 +9,9 @@ import { APP, type Inspector, type Scenario } from './scenario.ts'
 /** They share a hash tag, so a script that declares one of them may touch all. */
 const ACCOUNTS = ['a', 'b', 'c'].map((name) => `{${APP}bank}:${name}`)
 
-const TRANSFER = "redis.call('decrby', KEYS[1], ARGV[2]) return redis.call('incrby', ARGV[1], ARGV[2])"
+/** The amount depends on the undeclared account, so replicas that order two transfers differently diverge. */
+const TRANSFER = `local by = ARGV[2] + (redis.call('get', ARGV[1]) or 0) % 3
+redis.call('decrby', KEYS[1], by) return redis.call('incrby', ARGV[1], by)`
 const TRANSFER_SHA = createHash('sha1').update(TRANSFER).digest('hex')
 
 const EVENTS = `${APP}events`
