@@ -143,7 +143,9 @@ export class World {
     if (replica.life === null || replica.directory.durableEpoch < 0 || this.members.includes(replica)) return false
     // One whose program is too old is refused, until it gets the later one.
     const { level } = this.epochs.membersOf(this.epochs.latest) as Membership
-    return knows(replica.program, level) && this.#mayHear(replica, new Set([replica]))
+    if (!knows(replica.program, level) || !this.#mayHear(replica, new Set([replica]))) return false
+    // One that was removed before it had recorded the bootstrap is refused like a stranger.
+    return replica.directory.refresh().founded
   }
 
   /** Whether somebody that it knows is in the latest epoch, or can hear of it from others. */
