@@ -327,10 +327,7 @@ export class SimulatedClient {
   }
 
   #isRetried(code: string): boolean {
-    const { changes, strings } = this.#world.options
-    // A request that was held behind one that lacks the time is refused with it.
-    if (code === 'clock') return strings !== undefined
-    return RETRIED.has(code) || (changes !== undefined && RETRIED_LATER.has(code))
+    return RETRIED.has(code) || (this.#world.options.changes !== undefined && RETRIED_LATER.has(code))
   }
 
   /** No answer, or an answer of unknown outcome: what can be repeated is repeated, elsewhere. */
