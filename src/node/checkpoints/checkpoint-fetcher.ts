@@ -140,7 +140,7 @@ export class CheckpointFetcher {
     const receiver = this.#receiver
     if (receiver !== null && receiver.received === receiver.chunkCount) return this.#work(() => this.#install(receiver))
     // A chunk may have arrived between the last write and the end of that work.
-    if (receiver !== null && this.#unwritten.has(receiver.received + 1)) return this.#work(() => this.#write())
+    if (this.#canWrite) return this.#work(() => this.#write())
     if (this.#row < 0 && nowMs >= this.#askAtMs) this.#choose()
     else if (this.#row >= 0 && nowMs - this.#heardMs > this.#mostSilentMs) this.#onSilence()
     this.#tell()
@@ -155,6 +155,11 @@ export class CheckpointFetcher {
     let next = (this.#receiver?.received ?? 0) + 1
     while (this.#unwritten.has(next)) next++
     return next
+  }
+
+  /** Whether the chunk that the disk needs next has arrived. */
+  get #canWrite(): boolean {
+    return this.#receiver !== null && this.#unwritten.has(this.#receiver.received + 1)
   }
 
   /** The link to the peer has closed: the next one is asked, or this one if it is back by then. */
@@ -187,7 +192,7 @@ export class CheckpointFetcher {
     if (chunk >= this.#asked) return
     this.#begun = true
     this.#unwritten.set(chunk, bytes)
-    if (!this.#busy) this.#work(() => this.#write())
+    if (!this.#busy && this.#canWrite) this.#work(() => this.#write())
   }
 
   #onNotYet(row: number, { percent }: NotYet): void {
