@@ -73,9 +73,9 @@ export class Group {
     this.deadlineMs = deadlineMs
   }
 
-  /** Whether it goes through the log, in the order of the calls. */
-  get isLogged(): boolean {
-    return this.how.consistency === 'log'
+  /** Whether one of its commands may change something. Such groups keep the order of their calls. */
+  get writes(): boolean {
+    return this.entries.some(({ reads }) => !reads)
   }
 
   /** Whether it certainly has no effect yet, and nothing else was asked for. */

@@ -261,7 +261,7 @@ export class Pipeline {
       group.connection = connection
       group.sentMs = this.#platform.now()
       this.#congestion.sent(group.sentMs)
-      const asked = { ...group.how, tokens: true, ordered: group.isLogged && connection.takesOrdered }
+      const asked = { ...group.how, tokens: true, ordered: group.writes && connection.takesOrdered }
       connection.send(group.bytes, (answer) => this.#onAnswer(group, connection, answer), asked)
     }
   }
@@ -272,12 +272,15 @@ export class Pipeline {
    */
   #awaitsOtherLink(current: Connection): boolean {
     if (!this.links.hasRetired) return false
-    return [...this.#open].some(({ isLogged, connection }) => isLogged && connection !== null && connection !== current)
+    for (const group of this.#open) {
+      if (group.connection !== null && group.connection !== current && group.writes) return true
+    }
+    return false
   }
 
-  /** Removes the first waiting group that does not go through the log, and so has no place in the order of writes. */
+  /** Removes the first waiting group that only reads, and so has no place in the order of writes. */
   #takeRead(): Group | undefined {
-    const at = this.#waiting.findIndex(({ isLogged }) => !isLogged)
+    const at = this.#waiting.findIndex(({ writes }) => !writes)
     return at < 0 ? undefined : this.#waiting.splice(at, 1)[0]
   }
 

@@ -99,4 +99,31 @@ for (const session of ['named', false] as const) {
   })
 }
 
+test('a read through the log does not wait for a write that every replica refuses', async () => {
+  const fake = new FakeRequests(0)
+  const submit = fake.submit.bind(fake)
+  let isFull = true
+  let refusals = 0
+  fake.submit = (group, respond) => {
+    if (!isFull || !Buffer.from(group).includes('write-1')) return submit(group, respond)
+    refusals++
+    respond({ outcome: 'refused', code: 'disk_full', message: 'refused by the test' })
+  }
+  const server = await serveClients(fake, { host: '127.0.0.1', port: 0 })
+  const client = await connect([`http://127.0.0.1:${server.port}`], { session: 'named', requestTimeoutMs: 10_000 })
+  try {
+    const write = client.put('write-1', 'v').then(
+      () => 'done',
+      ({ code }) => code,
+    )
+    await until(() => refusals > 0, 'the first refusal')
+    await client.get('k', { consistency: 'log' })
+    isFull = false
+    assert.is(await write, 'done')
+  } finally {
+    await client.close()
+    await server.close()
+  }
+})
+
 test.run()

@@ -10,7 +10,7 @@ import { getCommand, lookCommand, putCommand } from '../../src/machine/commands.
 import { setCommand } from '../../src/machine/string-commands.ts'
 import { MAX_HOLD_MS, WARM_UP_MS } from '../../src/node/clients/time-hold.ts'
 import type { EpochRunner } from '../../src/node/epochs/epoch-runner.ts'
-import type { Consistency } from '../../src/node/requests.ts'
+import type { Answer, Consistency } from '../../src/node/requests.ts'
 import { renewed } from '../../src/protocol/membership.ts'
 import { quietOptions } from '../simulator/quiet.ts'
 import { World } from '../simulator/world.ts'
@@ -146,6 +146,26 @@ test('a held request is refused as not ready when its replica loses the quorum',
   one.crash()
   two.crash()
   assert.is(await settled(world, held), 'not_ready')
+})
+
+test('a replica without a quorum responds to min reads at once, although it cannot measure the time', async () => {
+  const world = started()
+  const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
+  await reached(world, () => world.isAtRest() && world.replicas.every(knowsTime), 'founded')
+  await settled(world, send(zero, collectionCommand('hset', ['h'], ['f', 'v'])))
+  const { requests } = zero.runner as EpochRunner
+  const { token } = requests
+  one.crash()
+  two.crash()
+  await reached(world, () => !zero.ready && !knowsTime(zero), 'the quorum is lost')
+  const sinceMs = world.time.now
+  const group = encodeGroup([collectionCommand('hget', ['h'], ['f'])])
+  const { outcome } = await settled(
+    world,
+    new Promise<Answer>((respond) => requests.read(group, 'min', respond, token)),
+  )
+  assert.is(outcome, 'done')
+  assert.ok(world.time.now - sinceMs < MAX_HOLD_MS / 2)
 })
 
 test.run()

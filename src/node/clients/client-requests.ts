@@ -129,7 +129,10 @@ export class ClientRequests {
   /** Throws an `EpaxosError` if the request is refused at once; otherwise `respond` is called later. */
   #giveOrHold(to: Answering, group: Uint8Array, mode: ReadMode, respond: Respond, min: string): void {
     const nowMs = this.#clock.now()
-    if (!to.timeHold.mustHold(group, mode === 'log')) return this.#give(to, group, mode, respond, min, nowMs)
+    // A `min` read needs no quorum, and a replica without one would wait for the time in vain.
+    const mayHold = mode !== 'min' || this.#replica.notReady === null
+    if (!mayHold || !to.timeHold.mustHold(group, mode === 'log'))
+      return this.#give(to, group, mode, respond, min, nowMs)
     to.timeHold.hold(group, respond, (copy) => this.#give(to, copy, mode, respond, min, nowMs))
   }
 
