@@ -41,7 +41,7 @@ const VARIANTS: Record<Variant | 'drawn', (options: Options) => Options | null> 
   'two programs': (options) => withTwoPrograms(withChanges({ ...options, machine: 'list' })),
   'clocks apart': (options) => withClocksApart({ ...options, machine: 'kv' }),
   writes: withScenario('writes'),
-  reads: withScenario('reads'),
+  reads: withLostCommits,
   transactions: withScenario('transactions'),
   queues: withScenario('queues'),
   leases: withScenario('leases'),
@@ -50,6 +50,15 @@ const VARIANTS: Record<Variant | 'drawn', (options: Options) => Options | null> 
     const options = withApplications({ ...drawn, machine: 'list' })
     return options.machine === 'json' ? withChanges(options) : null
   },
+}
+
+/** Pipelined reads wait for commits that are lost, and nothing else happens. */
+function withLostCommits(drawn: Options): Options | null {
+  const options = withApplications(withStrings({ ...drawn, machine: 'kv' }))
+  if (options.applications === undefined || options.replicas !== 3) return null
+  const network = { ...withoutFaults(options).network, distanceMs: 1, jitterMs: 1, lostCommit: 0.4, split: true }
+  const applications = { ...options.applications, scenarios: ['reads'] as const, delayMs: 0.1 }
+  return { ...options, network, applications, faults: [] }
 }
 
 function withOneWrongClock(drawn: Options): Options | null {

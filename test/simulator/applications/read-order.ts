@@ -18,12 +18,15 @@ export class ReadOrder implements Scenario {
     let written = 0
     let isWriting = true
     const write = async () => {
+      // A reader may hear of the second write first if the two have different coordinators.
+      const other = new RedisClient(host, random.pick(world.members), world.options.requestTimeoutMs)
       for (let round = 0; round < ROUNDS; round++) {
         const reply = await writer.call('INCR', keys.data)
         if (typeof reply !== 'number') break
         written = reply
-        await writer.call('SET', keys.flag, written)
+        await other.call('SET', keys.flag, written)
       }
+      other.close()
       isWriting = false
     }
     const read = async () => {
