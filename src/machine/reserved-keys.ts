@@ -10,12 +10,12 @@ export const RESERVED_PREFIXES = ['locks/', 'leaders/'] as const
 
 const PREFIXES: readonly Uint8Array[] = RESERVED_PREFIXES.map((prefix) => fromLatin1(prefix))
 
-/** Every prefix starts with this letter, so one comparison rules out most keys. */
-const FIRST_BYTE = 'l'.charCodeAt(0)
+/** Every prefix starts with this letter, so one comparison rules out most keys without a call. */
+export const RESERVED_FIRST_BYTE = 'l'.charCodeAt(0)
 
 /** The reserved prefix with which `bytes[start, end)` starts; null for an ordinary key. */
 export function reservedPrefixOf(bytes: Uint8Array, start = 0, end = bytes.length): Uint8Array | null {
-  if (bytes[start] !== FIRST_BYTE) return null
+  if (bytes[start] !== RESERVED_FIRST_BYTE) return null
   for (const prefix of PREFIXES) {
     const { length } = prefix
     if (end - start >= length && equalBytes(bytes, start, start + length, prefix, 0, length)) return prefix

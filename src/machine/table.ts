@@ -7,7 +7,7 @@ import { KeyOrder } from './key-order.ts'
 import { KeyWatches } from './key-watches.ts'
 import { Announced, GrowingPlaces } from './places.ts'
 import { GENERATIONS, Records } from './records.ts'
-import { isReserved } from './reserved-keys.ts'
+import { isReserved, RESERVED_FIRST_BYTE } from './reserved-keys.ts'
 import { TableImage, type TableTotals } from './table-image.ts'
 
 const FIRST_HOMES = 128
@@ -122,7 +122,8 @@ export class Table {
 
   /** The table that holds the key `bytes[start, end)`, or the keys with this prefix: this one or {@link reserved}. */
   tableFor(bytes: Uint8Array, start = 0, end = bytes.length): Table {
-    return this.reserved !== null && isReserved(bytes, start, end) ? this.reserved : this
+    if (bytes[start] !== RESERVED_FIRST_BYTE || this.reserved === null) return this
+    return isReserved(bytes, start, end) ? this.reserved : this
   }
 
   /** The entry of a key, or -1. Its hash is in `hashed` afterwards. */

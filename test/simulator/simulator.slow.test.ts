@@ -19,7 +19,7 @@ const DURATION_MS = 2000
  * then the last test takes others, too, and better ones are to be looked for.
  */
 const NEEDED = new Set([
-  ...[7010, 4237, 7112, 320000088, 4097, 340000249, 5059, 71004948, 71000075, 71000391],
+  ...[7010, 4237, 7112, 320000088, 4097, 340000249, 5059, 71000074, 71004948, 71000075, 71000391],
   ...[94, 3086, 15, 25, 37, 51, 61, 81],
 ])
 
@@ -33,7 +33,7 @@ const RARE_SEEDS = [
 ]
 
 /** In their full length. A recovery waits for another instance, until that becomes a no-op, or is committed. */
-const WAITING_SEEDS = [71004948, 71000075, 71000391]
+const WAITING_SEEDS = [71000074, 71004948, 71000075, 71000391]
 
 /**
  * The copy of a process decides otherwise; a founding is not heard of by a member that comes back; nor from the only

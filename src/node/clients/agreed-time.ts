@@ -98,6 +98,8 @@ export interface AgreedTimeOptions {
  * One instance serves all consecutive epochs that have the same members.
  */
 export class AgreedTime {
+  /** Until this time of the monotonic clock, in ms, enough members count as heard: see {@link isBeingMeasured}. */
+  heardUntilMs = Number.NEGATIVE_INFINITY
   readonly #options: AgreedTimeOptions
   /** By row. */
   readonly #heard: (Heard | null)[]
@@ -183,6 +185,7 @@ export class AgreedTime {
 
   /** The link to a peer has gone. */
   lost(row: number): void {
+    this.heardUntilMs = Number.NEGATIVE_INFINITY
     const before = this.#heard[row] ?? null
     if (before !== null) this.#heard[row] = { ...before, ownMs: null, trips: 0, shortestMs: Number.POSITIVE_INFINITY }
   }
@@ -190,7 +193,7 @@ export class AgreedTime {
   /** What was heard before does not count any more. */
   abandon(): void {
     this.#heard.fill(null)
-    this.#measuredMs = Number.NEGATIVE_INFINITY
+    this.#measuredMs = this.heardUntilMs = Number.NEGATIVE_INFINITY
   }
 
   /** If the own clocks part, somebody has set one, or the machine has slept, and the monotonic clock with it. */
@@ -239,10 +242,12 @@ export class AgreedTime {
     const silent = members - wallsMs.length
     // The median of all members is one of those between: the silent ones may say anything.
     const [leastMs, mostMs] = [wallsMs[lower - silent], wallsMs[upper]]
+    this.heardUntilMs = Number.NEGATIVE_INFINITY
     if (leastMs === undefined || mostMs === undefined) return TOO_FEW
     const heardMs = heard.map(({ atMs }) => atMs).sort((a, b) => b - a)
     this.#confirmedMs = heardMs[Math.floor(members / 2) - 1] ?? nowMs
     const oldestMs = heardMs.at(-1) ?? nowMs
+    this.heardUntilMs = oldestMs + FRESH_MS
     this.#staleMs = oldestMs < this.#movedAtMs ? MAX_SLEW * (nowMs - oldestMs) : 0
     if (this.#aheadMs === null) return this.#settle(leastMs, mostMs, nowMs)
     const aheadMs = Math.min(Math.max(this.#aheadMs, leastMs), mostMs)

@@ -8,6 +8,7 @@ import type { Numbers } from '../../metrics/numbers.ts'
 import type { Core } from '../../protocol/core.ts'
 import { type Clock, realClock } from '../clock.ts'
 import { type Consistency, type ReadMode, type Respond, refusalBy } from '../requests.ts'
+import type { AgreedTime } from './agreed-time.ts'
 import type { Expiries } from './expiries.ts'
 import type { Proposals } from './proposals.ts'
 import type { Freshness } from './readiness.ts'
@@ -24,6 +25,7 @@ export interface Answering {
   readonly proposals: Proposals
   readonly reads: Reads
   readonly staleReads: StaleReads
+  readonly time: Pick<AgreedTime, 'heardUntilMs'>
   readonly timeHold: TimeHold
   readonly watches: Watches
   readonly freshness: Freshness
@@ -129,8 +131,9 @@ export class ClientRequests {
   /** Throws an `EpaxosError` if the request is refused at once; otherwise `respond` is called later. */
   #giveOrHold(to: Answering, group: Uint8Array, mode: ReadMode, respond: Respond, min: string): void {
     const nowMs = this.#clock.now()
+    const isSteady = nowMs <= to.time.heardUntilMs && to.timeHold.heldBytes === 0
     // A `min` read needs no quorum, and a replica without one would wait for the time in vain.
-    const mayHold = mode !== 'min' || this.#replica.notReady === null
+    const mayHold = !isSteady && (mode !== 'min' || this.#replica.notReady === null)
     if (!mayHold || !to.timeHold.mustHold(group, mode === 'log'))
       return this.#give(to, group, mode, respond, min, nowMs)
     to.timeHold.hold(group, respond, (copy) => this.#give(to, copy, mode, respond, min, nowMs))

@@ -37,9 +37,10 @@ interface HeldRequest {
  * ask for it, such as `HSET` or the calls of a `jsonMachine`, never use it.
  */
 export class TimeHold implements TurnPart {
+  /** The memory that the held requests take, in bytes; 0 if none is held. */
+  heldBytes = 0
   readonly #options: TimeHoldOptions
   #held: HeldRequest[] = []
-  #heldBytes = 0
   /** When holding ends, in ms; null if nothing was held since the time was last known. */
   #untilMs: number | null = null
   /** When the warm-up ends, in ms; null before the first request. */
@@ -75,9 +76,9 @@ export class TimeHold implements TurnPart {
    */
   hold(group: Uint8Array, respond: Respond, submit: (group: Uint8Array) => void): void {
     const { clock, requestTimeoutMs } = this.#options
-    const bytes = this.#heldBytes + group.length + REQUEST_BYTES
+    const bytes = this.heldBytes + group.length + REQUEST_BYTES
     if (bytes > MAX_WAITING_BYTES) throw new EpaxosError(ErrorCode.busy, 'too many commands are waiting for the time')
-    this.#heldBytes = bytes
+    this.heldBytes = bytes
     this.#untilMs ??= clock.now() + Math.min(MAX_HOLD_MS, requestTimeoutMs / 2)
     this.#held.push({ group: Uint8Array.from(group), respond, submit })
   }
@@ -129,7 +130,7 @@ export class TimeHold implements TurnPart {
   #take(): HeldRequest[] {
     const held = this.#held
     this.#held = []
-    this.#heldBytes = 0
+    this.heldBytes = 0
     return held
   }
 
