@@ -4,6 +4,9 @@ import type { EpaxosError } from '../errors.ts'
 import type { Batch } from '../protocol/messages.ts'
 import { MAX_BATCH_BYTES, MAX_FOOTPRINT_WORDS, MAX_REPLICAS, MAX_UPPER_LANE, malformed } from './limits.ts'
 
+/** The position of an optional field that the message leaves out. */
+const ABSENT = -1
+
 /** An instance that stays open for a long time holds at most this much memory besides its own batch. */
 const SLAB_BYTES = 64 << 10
 
@@ -80,15 +83,20 @@ export class Reader {
   }
 
   byte(id: number, name: string): number {
-    return this.has(id) ? this.view.getUint8(this.#field(id, 1, name)) : 0
+    const at = this.#field(id, 1, name, true)
+    return at === ABSENT ? 0 : this.view.getUint8(at)
   }
 
   flag(id: number, name: string): boolean {
-    return this.within(this.byte(id, name), 0, 1, name) === 1
+    const at = this.#field(id, 1, name, true)
+    const value = at === ABSENT ? 0 : this.view.getUint8(at)
+    if (value > 1) throw outOfRange(value, 0, 1, name)
+    return value === 1
   }
 
   uint32(id: number, name: string): number {
-    return this.has(id) ? this.view.getUint32(this.#field(id, 4, name), true) : 0
+    const at = this.#field(id, 4, name, true)
+    return at === ABSENT ? 0 : this.view.getUint32(at, true)
   }
 
   /** Where the struct begins. */
@@ -207,9 +215,10 @@ export class Reader {
   }
 
   /** Where the field is, which must be there: a byte, or whole words. */
-  #field(id: number, size: number, name: string): number {
+  #field(id: number, size: number, name: string, isOptional = false): number {
     const entry = 4 + 2 * id
     const offset = entry < this.#vtableSize ? this.view.getUint16(this.#vtable + entry, true) : 0
+    if (offset === 0 && isOptional) return ABSENT
     if (offset < 4 || offset + size > this.#tableSize || (size !== 1 && (offset & 3) !== 0))
       throw misplaced(offset, size, this.#tableSize, name)
     return this.#table + offset

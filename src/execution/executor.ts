@@ -258,7 +258,7 @@ export class Executor {
     const { batchOf, ownRow, isChecked } = this.#options
     const batch = batchOf(row, slot)
     const results = row === ownRow ? this.#results : null
-    this.#present = { row, slot, batch, results, sumBefore: this.#stateSum }
+    this.#present = { row, slot, batch, results, sumBefore: this.#options.machine.stateSum?.() ?? 0 }
     if (batch === null) this.#counts.noops++
     else if ((row === ownRow && isChecked?.(slot, batch) === true) || areGroups(batch.commands, this.#group)) {
       this.#batch.begin(batch.commands, results, row)
@@ -270,16 +270,12 @@ export class Executor {
   #goOn(budget: Budget): boolean {
     if (!this.#batch.goOn(budget)) return false
     const { row, slot, batch, results, sumBefore } = this.#present as Present
-    const change = (this.#stateSum - sumBefore) | 0
+    const change = ((this.#options.machine.stateSum?.() ?? 0) - sumBefore) | 0
     this.#present = null
     this.#members--
     this.#counts.instances++
     this.#options.onExecuted(row, slot, batch === null || results === null ? null : results.take(), change)
     return true
-  }
-
-  get #stateSum(): number {
-    return this.#options.machine.stateSum?.() ?? 0
   }
 
   #reconfigure(membership: Uint8Array): boolean {

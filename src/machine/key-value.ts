@@ -253,7 +253,7 @@ export class KeyValueStore implements StateMachine {
 
   /** All changes of users interfere with each other, and so do all changes of script texts: each is like one key. */
   stateSum(): number {
-    return (this.#table.sum + this.#reserved.sum + this.users.hash.lo + this.texts.hash.lo) | 0
+    return (this.#table.sumLo + this.#reserved.sumLo + this.users.hash.lo + this.texts.hash.lo) | 0
   }
 }
 

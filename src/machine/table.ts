@@ -86,7 +86,8 @@ export class Table {
   /** The keys that are probably used next; see {@link loadAnnounced}. */
   readonly announced = new Announced()
   places = new GrowingPlaces(FIRST_HOMES)
-  #sumLo = 0
+  /** The low 32 bits of {@link hash}. Only the table changes them. */
+  sumLo = 0
   #sumHi = 0
   /** Of the attempt that is going on: a change, or all that there was before everything was cleared. */
   #changes: (Change | Contents)[] | null = null
@@ -108,16 +109,11 @@ export class Table {
 
   /** The sum over all entries of a 64-bit hash of key and value, as 16 hex digits. */
   get hash(): string {
-    return hex(this.#sumHi) + hex(this.#sumLo)
-  }
-
-  /** The low 32 bits of {@link hash}. */
-  get sum(): number {
-    return this.#sumLo
+    return hex(this.#sumHi) + hex(this.sumLo)
   }
 
   get totals(): TableTotals {
-    return { count: this.size, lo: this.#sumLo, hi: this.#sumHi }
+    return { count: this.size, lo: this.sumLo, hi: this.#sumHi }
   }
 
   /** The table that holds the key `bytes[start, end)`, or the keys with this prefix: this one or {@link reserved}. */
@@ -194,7 +190,7 @@ export class Table {
         records.setStamp(record, latestMs)
       }
     }
-    this.#sumLo = (this.#sumLo + shareLo) | 0
+    this.sumLo = (this.sumLo + shareLo) | 0
     this.#sumHi = (this.#sumHi + shareHi) | 0
     if (isCollection) this.annex?.begin(bytes, start, end, value, valueStart)
     if (this.#isHeard && this.#changes === null) {
@@ -229,7 +225,7 @@ export class Table {
     records.endDeadline(present)
     records.setDeadline(present, deadlineMs)
     records.setStamp(present, latestMs)
-    this.#sumLo = (this.#sumLo + shareLo) | 0
+    this.sumLo = (this.sumLo + shareLo) | 0
     this.#sumHi = (this.#sumHi + shareHi) | 0
     if (!this.#isHeard) return
     if (isCollection) this.#tell(bytes, start, end)
@@ -407,14 +403,14 @@ export class Table {
     const { records } = this
     this.#move(hash, after, before)
     if (after !== NONE) {
-      this.#sumLo = (this.#sumLo - records.shareLo(after)) | 0
+      this.sumLo = (this.sumLo - records.shareLo(after)) | 0
       this.#sumHi = (this.#sumHi - records.shareHi(after)) | 0
       records.free(after)
     }
     if (before === NONE) return
     records.comeBack(before)
     if (deadlineMs > 0) records.setDeadline(before, deadlineMs)
-    this.#sumLo = (this.#sumLo + records.shareLo(before)) | 0
+    this.sumLo = (this.sumLo + records.shareLo(before)) | 0
     this.#sumHi = (this.#sumHi + records.shareHi(before)) | 0
   }
 
@@ -486,7 +482,7 @@ export class Table {
     this.places = places
     this.marked = marked
     this.order = order
-    this.#sumLo = totals.lo
+    this.sumLo = totals.lo
     this.#sumHi = totals.hi
     this.#image = image
     // They name records of what was there before.
@@ -503,7 +499,7 @@ export class Table {
 
   #beforeChange(record: number): void {
     if (this.#image !== null) this.#image.save(record)
-    this.#sumLo = (this.#sumLo - this.records.shareLo(record)) | 0
+    this.sumLo = (this.sumLo - this.records.shareLo(record)) | 0
     this.#sumHi = (this.#sumHi - this.records.shareHi(record)) | 0
   }
 }

@@ -164,7 +164,7 @@ export class JsonMachine<Commands extends JsonCommands = JsonCommands> implement
   }
 
   stateSum(): number {
-    return this.#table.sum
+    return this.#table.sumLo
   }
 }
 

@@ -86,10 +86,13 @@ export class ClientRequests {
     const isQuery = !isWatching && answering.reads.asks(group)
     // Mostly answered before this returns.
     if (consistency === 'stale' && !isWatching && !isQuery) return answering.staleReads.submit(group, counted)
+    const nowMs = this.#clock.now()
+    const isSteady = nowMs <= answering.time.heardUntilMs && answering.timeHold.heldBytes === 0
     try {
       if (isWatching) answering.watches.submit(group, counted)
       else if (isQuery) ask(answering, group, consistency, counted, min)
-      else this.#giveOrHold(answering, group, mode, counted, min)
+      else if (isSteady) this.#give(answering, group, mode, counted, min, nowMs)
+      else this.#giveOrHold(answering, group, mode, counted, min, nowMs)
     } catch (error) {
       return counted(refusalBy(error))
     }
@@ -129,11 +132,9 @@ export class ClientRequests {
   }
 
   /** Throws an `EpaxosError` if the request is refused at once; otherwise `respond` is called later. */
-  #giveOrHold(to: Answering, group: Uint8Array, mode: ReadMode, respond: Respond, min: string): void {
-    const nowMs = this.#clock.now()
-    const isSteady = nowMs <= to.time.heardUntilMs && to.timeHold.heldBytes === 0
+  #giveOrHold(to: Answering, group: Uint8Array, mode: ReadMode, respond: Respond, min: string, nowMs: number): void {
     // A `min` read needs no quorum, and a replica without one would wait for the time in vain.
-    const mayHold = !isSteady && (mode !== 'min' || this.#replica.notReady === null)
+    const mayHold = mode !== 'min' || this.#replica.notReady === null
     if (!mayHold || !to.timeHold.mustHold(group, mode === 'log'))
       return this.#give(to, group, mode, respond, min, nowMs)
     to.timeHold.hold(group, respond, (copy) => this.#give(to, copy, mode, respond, min, nowMs))

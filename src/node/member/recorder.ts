@@ -363,14 +363,14 @@ export class Lookers {
   #begun = 0
   #windowMs = 0
 
-  get isWatched(): boolean {
-    return this.#seen.size > 0
-  }
+  isWatched = false
 
   look(seen: Seen): () => void {
     this.#seen.add(seen)
+    this.isWatched = true
     return () => {
       this.#seen.delete(seen)
+      this.isWatched = this.#seen.size > 0
       if (!this.isWatched) this.#open.clear()
     }
   }
