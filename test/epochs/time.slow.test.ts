@@ -8,7 +8,7 @@ import { collectionCommand } from '../../src/machine/collection-command.ts'
 import { readResult, remainingMs } from '../../src/machine/command-results.ts'
 import { getCommand, lookCommand, putCommand } from '../../src/machine/commands.ts'
 import { setCommand } from '../../src/machine/string-commands.ts'
-import { MAX_HOLD_MS, WARM_UP_MS } from '../../src/node/clients/time-hold.ts'
+import { MAX_HOLD_MS, REFUSAL_MS } from '../../src/node/clients/time-hold.ts'
 import type { EpochRunner } from '../../src/node/epochs/epoch-runner.ts'
 import type { Answer, Consistency } from '../../src/node/requests.ts'
 import { renewed } from '../../src/protocol/membership.ts'
@@ -127,15 +127,50 @@ test('a replica that cannot measure the time holds requests once, for 1 s, and r
   assert.is(await send(zero, withTtl('k')), 'clock')
 })
 
-test('after the hold, what may need the time is refused while the replica warms up, and goes on later', async () => {
+test('after the hold, what may need the time is refused for a few seconds, and goes on later', async () => {
   const world = started(210)
   const [zero] = world.replicas as [Replica]
   await reached(world, () => zero.ready, 'founded')
   const hset = () => settled(world, send(zero, collectionCommand('hset', ['h'], ['f', 'v'])))
   assert.equal([await hset(), await hset()], ['clock', 'clock'])
   assert.is(await settled(world, send(zero, putCommand('k', 'v'))), 'done')
-  await world.run(WARM_UP_MS)
+  await world.run(REFUSAL_MS)
   assert.is(await hset(), 'done')
+})
+
+test('a peer that restarts is no clock jump, although its last heartbeat is read after its link closed', async () => {
+  const world = started()
+  const [zero, , two] = world.replicas as [Replica, Replica, Replica]
+  await reached(world, () => world.isAtRest() && world.replicas.every(knowsTime), 'founded')
+  const { time, options } = (zero.runner as EpochRunner).member
+  two.crash()
+  await world.run(500)
+  // Each direction has its own connection. The monotonic clock of the old process is unrelated to that of the next.
+  time.heard(two.id, options.clock.wall(), 3_600_000, 2 * DELAY_MS)
+  two.start()
+  for (const endMs = world.time.now + 3000; world.time.now < endMs; await world.run(20)) assert.ok(knowsTime(zero))
+  assert.ok(two.ready)
+})
+
+test('each time a replica loses the time, it refuses XADD * so that clients can retry it elsewhere', async () => {
+  const world = started()
+  const [zero] = world.replicas as [Replica]
+  await reached(world, () => world.isAtRest() && world.replicas.every(knowsTime), 'founded')
+  const { requests, member } = zero.runner as EpochRunner
+  const xadd = async () => {
+    const group = encodeGroup([getCommand(`~${++names}`), collectionCommand('xadd', ['s'], ['*', 'f', 'v'])])
+    const answer = await settled(world, new Promise<Answer>((respond) => requests.read(group, 'log', respond)))
+    return answer.outcome === 'done' ? 'proposed' : `${answer.outcome}: ${answer.code}`
+  }
+  for (let period = 0; period < 2; period++) {
+    assert.is(await xadd(), 'proposed')
+    await world.run(2 * REFUSAL_MS)
+    zero.wallOffMs += 1000
+    await reached(world, () => !knowsTime(zero) && !member.time.isBeingMeasured, 'the clock has jumped')
+    assert.is(await xadd(), 'refused: clock')
+    assert.is(await settled(world, send(zero, putCommand('k', 'v'))), 'done')
+    await reached(world, () => knowsTime(zero), 'the time is known again')
+  }
 })
 
 test('a held request is refused as not ready when its replica loses the quorum', async () => {

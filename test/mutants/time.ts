@@ -22,8 +22,18 @@ export const TIME: readonly Mutant[] = [
   },
   {
     name: 'time: no request waits while the time is being measured',
-    patches: [{ file: 'node/clients/time-hold.ts', from: 'return this.#asksForTime(group)', to: 'return false' }],
+    patches: [{ file: 'node/clients/time-hold.ts', from: '(nowMs)) return true', to: '(nowMs)) return false' }],
     hunter: NO_FAULTS,
+  },
+  {
+    name: 'time: after a clock has jumped, requests are proposed without the time at once',
+    patches: [{ file: 'node/clients/time-hold.ts', from: '(time.now() !== null) {', to: '(!time.isBeingMeasured) {' }],
+    hunter: { by: 'test', file: 'epochs/time.slow.test.ts' },
+  },
+  {
+    name: 'time: the monotonic clock of a restarted peer is compared with that of its previous process',
+    patches: [{ file: 'node/member/member.ts', from: '    this.time.linked(row)\n', to: '' }],
+    hunter: { by: 'test', file: 'epochs/time.slow.test.ts' },
   },
   {
     name: 'time: the next epoch stamps carried requests again, before it has a link',

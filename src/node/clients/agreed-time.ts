@@ -46,7 +46,7 @@ const TOO_FEW = 'too few members are heard'
 /** The clocks of a peer, as ms that they are ahead of the monotonic clock here. */
 interface Heard {
   wallMs: number
-  /** Null since the link has gone: when it comes back, the peer may be another process. */
+  /** Null after the link has gone or come back: the peer may be another process. */
   ownMs: number | null
   atMs: number
   tripMs: number
@@ -98,8 +98,8 @@ export interface AgreedTimeOptions {
  * One instance serves all consecutive epochs that have the same members.
  */
 export class AgreedTime {
-  /** Until this time of the monotonic clock, in ms, enough members count as heard: see {@link isBeingMeasured}. */
-  heardUntilMs = Number.NEGATIVE_INFINITY
+  /** Until this time of the monotonic clock, in ms, the last measurement holds; minus infinity if it failed. */
+  knownUntilMs = Number.NEGATIVE_INFINITY
   readonly #options: AgreedTimeOptions
   /** By row. */
   readonly #heard: (Heard | null)[]
@@ -185,15 +185,24 @@ export class AgreedTime {
 
   /** The link to a peer has gone. */
   lost(row: number): void {
-    this.heardUntilMs = Number.NEGATIVE_INFINITY
+    this.knownUntilMs = Number.NEGATIVE_INFINITY
     const before = this.#heard[row] ?? null
     if (before !== null) this.#heard[row] = { ...before, ownMs: null, trips: 0, shortestMs: Number.POSITIVE_INFINITY }
+  }
+
+  /**
+   * The link to a peer is up, perhaps to another process with another monotonic clock. {@link lost} is not enough:
+   * the last heartbeats of the old process arrive on a connection of their own, and may be read after it.
+   */
+  linked(row: number): void {
+    const before = this.#heard[row] ?? null
+    if (before !== null) before.ownMs = null
   }
 
   /** What was heard before does not count any more. */
   abandon(): void {
     this.#heard.fill(null)
-    this.#measuredMs = this.heardUntilMs = Number.NEGATIVE_INFINITY
+    this.#measuredMs = this.knownUntilMs = Number.NEGATIVE_INFINITY
   }
 
   /** If the own clocks part, somebody has set one, or the machine has slept, and the monotonic clock with it. */
@@ -226,6 +235,7 @@ export class AgreedTime {
       this.#isTold = false
       return
     }
+    this.knownUntilMs = Number.NEGATIVE_INFINITY
     this.#unknownMs = Math.min(this.#unknownMs, nowMs)
     // Without a majority the replica is not ready, and says that already.
     if (this.#isTold || why === TOO_FEW || nowMs - this.#unknownMs < TOLD_AFTER_MS) return
@@ -242,12 +252,11 @@ export class AgreedTime {
     const silent = members - wallsMs.length
     // The median of all members is one of those between: the silent ones may say anything.
     const [leastMs, mostMs] = [wallsMs[lower - silent], wallsMs[upper]]
-    this.heardUntilMs = Number.NEGATIVE_INFINITY
     if (leastMs === undefined || mostMs === undefined) return TOO_FEW
     const heardMs = heard.map(({ atMs }) => atMs).sort((a, b) => b - a)
     this.#confirmedMs = heardMs[Math.floor(members / 2) - 1] ?? nowMs
     const oldestMs = heardMs.at(-1) ?? nowMs
-    this.heardUntilMs = oldestMs + FRESH_MS
+    this.knownUntilMs = oldestMs + FRESH_MS
     this.#staleMs = oldestMs < this.#movedAtMs ? MAX_SLEW * (nowMs - oldestMs) : 0
     if (this.#aheadMs === null) return this.#settle(leastMs, mostMs, nowMs)
     const aheadMs = Math.min(Math.max(this.#aheadMs, leastMs), mostMs)

@@ -25,7 +25,7 @@ export interface Answering {
   readonly proposals: Proposals
   readonly reads: Reads
   readonly staleReads: StaleReads
-  readonly time: Pick<AgreedTime, 'heardUntilMs'>
+  readonly time: Pick<AgreedTime, 'knownUntilMs'>
   readonly timeHold: TimeHold
   readonly watches: Watches
   readonly freshness: Freshness
@@ -87,7 +87,7 @@ export class ClientRequests {
     // Mostly answered before this returns.
     if (consistency === 'stale' && !isWatching && !isQuery) return answering.staleReads.submit(group, counted)
     const nowMs = this.#clock.now()
-    const isSteady = nowMs <= answering.time.heardUntilMs && answering.timeHold.heldBytes === 0
+    const isSteady = nowMs <= answering.time.knownUntilMs && answering.timeHold.heldBytes === 0
     try {
       if (isWatching) answering.watches.submit(group, counted)
       else if (isQuery) ask(answering, group, consistency, counted, min)

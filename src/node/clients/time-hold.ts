@@ -10,14 +10,14 @@ import { MAX_WAITING_BYTES } from './proposals.ts'
 /** Requests wait for the time for at most this long, and for at most half of the request timeout. */
 export const MAX_HOLD_MS = 1000
 
-/** A member counts as warming up for this long after its first request. */
-export const WARM_UP_MS = 5000
+/** Requests that ask for the time are held or refused for this long after the first one that finds it unknown. */
+export const REFUSAL_MS = 5000
 
 /** The memory that a held request takes beside its bytes. */
 const REQUEST_BYTES = 256
 
 interface TimeHoldOptions extends Pick<PartOptions, 'machine' | 'clock' | 'notReady' | 'arm' | 'requestTimeoutMs'> {
-  readonly time: Pick<AgreedTime, 'isBeingMeasured'>
+  readonly time: Pick<AgreedTime, 'now' | 'isBeingMeasured'>
 }
 
 interface HeldRequest {
@@ -31,20 +31,18 @@ interface HeldRequest {
  * a start, a change of the members or a reconnect, measuring takes up to three heartbeats. Writes that arrive behind a
  * held request are held, too, so that they keep their order.
  *
- * After {@link MAX_HOLD_MS}, nothing more is held until the time has been known again: a replica that cannot measure it
- * must not delay every request. A member that is warming up is probably just too busy to measure, so it refuses these
- * requests with `clock`, and clients retry at another replica. Later, they go on without the time: most commands that
- * ask for it, such as `HSET` or the calls of a `jsonMachine`, never use it.
+ * After {@link MAX_HOLD_MS}, or if the time is unknown for another reason, these requests are refused with `clock`, and
+ * clients retry at another replica: a command that finds out only while it executes that it needs the time would fail
+ * for good. If the time is still unknown after {@link REFUSAL_MS}, they go on without it: most commands that ask for
+ * it, such as `HSET` or the calls of a `jsonMachine`, never use it. All this starts again once the time has been known.
  */
 export class TimeHold implements TurnPart {
   /** The memory that the held requests take, in bytes; 0 if none is held. */
   heldBytes = 0
   readonly #options: TimeHoldOptions
   #held: HeldRequest[] = []
-  /** When holding ends, in ms; null if nothing was held since the time was last known. */
-  #untilMs: number | null = null
-  /** When the warm-up ends, in ms; null before the first request. */
-  #warmMs: number | null = null
+  /** When a request first asked for the unknown time, in ms; null if none has since the time was last known. */
+  #sinceMs: number | null = null
 
   constructor(options: TimeHoldOptions) {
     this.#options = options
@@ -53,21 +51,21 @@ export class TimeHold implements TurnPart {
   /** Whether the group must be given to {@link hold}. Throws an `EpaxosError` if it is invalid, or with `clock`. */
   mustHold(group: Uint8Array, isLogged: boolean): boolean {
     const { time, clock } = this.#options
-    this.#warmMs ??= clock.now() + WARM_UP_MS
     if (this.#held.length > 0 && isLogged) return true
-    if (!time.isBeingMeasured) {
-      if (this.#held.length === 0) this.#untilMs = null
+    if (time.now() !== null) {
+      if (this.#held.length === 0) this.#sinceMs = null
       return false
     }
-    if (clock.now() < (this.#untilMs ?? Number.POSITIVE_INFINITY)) return this.#asksForTime(group)
-    this.#refuseWhileWarmingUp(group)
-    return false
+    const nowMs = clock.now()
+    if (nowMs >= (this.#sinceMs ?? nowMs) + REFUSAL_MS || !this.#asksForTime(group)) return false
+    this.#sinceMs ??= nowMs
+    if (this.#mayWait(nowMs)) return true
+    throw unknownTime()
   }
 
-  #refuseWhileWarmingUp(group: Uint8Array): void {
-    const { time, clock } = this.#options
-    if (!time.isBeingMeasured || clock.now() >= (this.#warmMs as number) || !this.#asksForTime(group)) return
-    throw new EpaxosError(ErrorCode.clock, 'this replica has not measured the agreed time yet')
+  #mayWait(nowMs: number): boolean {
+    const { time, requestTimeoutMs } = this.#options
+    return time.isBeingMeasured && nowMs < (this.#sinceMs as number) + Math.min(MAX_HOLD_MS, requestTimeoutMs / 2)
   }
 
   /**
@@ -75,11 +73,9 @@ export class TimeHold implements TurnPart {
    * `submit` throws becomes a refusal. Throws an `EpaxosError` with code `busy` if too much is held.
    */
   hold(group: Uint8Array, respond: Respond, submit: (group: Uint8Array) => void): void {
-    const { clock, requestTimeoutMs } = this.#options
     const bytes = this.heldBytes + group.length + REQUEST_BYTES
     if (bytes > MAX_WAITING_BYTES) throw new EpaxosError(ErrorCode.busy, 'too many commands are waiting for the time')
     this.heldBytes = bytes
-    this.#untilMs ??= clock.now() + Math.min(MAX_HOLD_MS, requestTimeoutMs / 2)
     this.#held.push({ group: Uint8Array.from(group), respond, submit })
   }
 
@@ -88,11 +84,9 @@ export class TimeHold implements TurnPart {
   }
 
   poll(nowMs: number): void {
-    if (this.#untilMs === null) return
+    if (this.#sinceMs === null || this.#mayWait(nowMs)) return
     const { time, notReady, arm } = this.#options
-    const { isBeingMeasured } = time
-    if (isBeingMeasured && nowMs < this.#untilMs) return
-    if (!isBeingMeasured) this.#untilMs = null
+    if (time.now() !== null) this.#sinceMs = null
     if (this.#held.length === 0) return
     const reason = notReady()
     if (reason === null) this.#release()
@@ -115,7 +109,7 @@ export class TimeHold implements TurnPart {
         continue
       }
       try {
-        this.#refuseWhileWarmingUp(group)
+        if (this.#options.time.now() === null && this.#asksForTime(group)) throw unknownTime()
         submit(group)
       } catch (error) {
         const refusal = refusalBy(error)
@@ -143,4 +137,8 @@ export class TimeHold implements TurnPart {
     })
     return asks
   }
+}
+
+function unknownTime(): EpaxosError {
+  return new EpaxosError(ErrorCode.clock, 'this replica does not know the time at the moment')
 }

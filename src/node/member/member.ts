@@ -336,8 +336,10 @@ export class Member extends Composition implements Answering {
 
   /** A peer of this epoch may be sent to. */
   linkUp(peer: number): void {
+    const row = rowOf(this.options.identity.members, peer)
     this.core.advance(this.options.clock.now())
-    this.core.linkUp(rowOf(this.options.identity.members, peer))
+    this.core.linkUp(row)
+    this.time.linked(row)
     this.#turns.arm()
   }
 
