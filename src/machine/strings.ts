@@ -172,14 +172,18 @@ export function setBit(table: Table, item: Item, result: ResultBuffer): Outcome 
   const offset = readU32(bytes, keyEnd)
   const at = offset >>> 3
   if (at >= MAX_VALUE_BYTES) return tell(Outcome.tooLarge, result)
-  const value = longer(table, entry, at + 1)
+  const { records } = table
   const bit = 0x80 >>> (offset & 7)
-  const old = (value[at] as number) & bit
-  value[at] = bytes[keyEnd + 4] === 1 ? (value[at] as number) | bit : (value[at] as number) & ~bit
-  if (((value[at] as number) & bit) !== old || at >= lengthOf(table, entry)) {
-    table.put(bytes, keyStart, keyEnd, value, 0, value.length, table.records.deadline(entry))
+  const exists = at < lengthOf(table, entry)
+  const wasSet = exists && ((records.bytes(entry)[records.valueStart(entry) + at] as number) & bit) !== 0
+  const sets = bytes[keyEnd + 4] === 1
+  // Only a write counts as work, so a command that changes nothing must not copy the value.
+  if (!exists || wasSet !== sets) {
+    const value = longer(table, entry, at + 1)
+    value[at] = sets ? (value[at] as number) | bit : (value[at] as number) & ~bit
+    table.put(bytes, keyStart, keyEnd, value, 0, value.length, records.deadline(entry))
   }
-  return tellText(old === 0 ? '0' : '1', result)
+  return tellText(wasSet ? '1' : '0', result)
 }
 
 /** The other key, `bytes[other, end)`, gets what the key has, or a copy of it. A flag stands before the other key. */

@@ -120,12 +120,16 @@ const LARGE = Buffer.alloc(1 << 20, 'x')
 
 /** Each is called again and again, on values of 1 MiB. */
 const WORST = [
-  ...["'setbit', 'a', 0, 0", "'setrange', 'a', 0, 'x'", "'append', 'a', ''", "'expire', 'a', 9", "'getdel', 'a'"],
+  "'setbit', 'a', 0, 1) redis.call('setbit', 'a', 0, 0",
+  ...["'setrange', 'a', 0, 'x'", "'append', 'a', ''", "'expire', 'a', 9", "'getdel', 'a'"],
   ...["'copy', 'a', 'b', 'replace'", "'rename', 'a', 'a2') redis.call('rename', 'a2', 'a'", "'get', 'a'"],
   ...["'getrange', 'a', 0, 0", "'getbit', 'a', 0", "'bitcount', 'a'", "'bitpos', 'a', 0", "'object', 'encoding', 'a'"],
   ...["'mget', 'a', 'a', 'a', 'a', 'a'", "'incr', 'n'", "'incrbyfloat', 'f', '0.1'", "'no command'", "'get'"],
   ...["'exists', unpack(keys)", "'keys', '*'", "'keys', '*?b?*?c?*'", "'scan', 0, 'count', 1000", "'dbsize'"],
   "'publish', 'a', 'b'",
+  // These change nothing, so no write counts as their work.
+  "'setbit', 'a', 0, 0",
+  "'bitfield', 'a', 'incrby', 'u8', 0, 0",
 ]
 
 test('whatever the commands of a script cost, it ends soon', () => {

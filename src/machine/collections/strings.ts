@@ -103,6 +103,8 @@ function bitfield(work: Work, isReadOnly: boolean): void {
   if (end > 8 * MAX_BYTES) throw new Refused(TOO_LONG)
   if (isWritten) {
     const longer = new Uint8Array(Math.max(value.length, Math.ceil(end / 8)))
+    // The copy is work even if no field changes, and nothing is written.
+    work.spend(value.length)
     longer.set(value)
     value = longer
   }
