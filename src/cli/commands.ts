@@ -422,22 +422,6 @@ export const bench = {
   ],
 } as const
 
-export const maelstrom = {
-  name: 'maelstrom',
-  summary: 'One node for Maelstrom, on stdin and stdout: workloads lin-kv, txn-rw-register and txn-list-append.',
-  flags: {
-    engine: choice(['wasm', 'reference'], 'engine for dependencies and order', 'wasm'),
-    requestTimeoutMs: integer('N', 'time after which a request is answered as unknown', [1], 2000),
-  },
-  notes: 'It keeps nothing on disk. Exit codes: 0 stopped, 1 an invariant broke, 2 wrong usage.',
-  examples: [
-    [
-      'maelstrom test -w lin-kv --bin ./node --node-count 3 --time-limit 30 --nemesis partition',
-      'with a script ./node that runs: exec epaxos maelstrom',
-    ],
-  ],
-} as const
-
 export const SHELLS = ['bash', 'zsh', 'fish'] as const
 
 export const completion = {

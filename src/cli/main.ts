@@ -10,7 +10,6 @@ const EXIT_BEFORE_START = new Map([
   ['demo-replica', 0],
   ['top', 0],
   ['watch', 0],
-  ['maelstrom', 0],
   ['playground', 0],
   ['backup', 1],
   ['demo', 1],

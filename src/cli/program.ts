@@ -54,7 +54,6 @@ const GROUPS: Readonly<Record<string, readonly Command[]>> = {
     command(commands.demo, async (given) => (await import('./demo.ts')).runDemo(given.settings)),
     command(commands.demoReplica, async (given) => (await import('./demo.ts')).runDemoReplica(given.settings)),
     command(commands.bench, async (given) => (await import('./bench/run.ts')).runBench(given)),
-    command(commands.maelstrom, async (given) => (await import('./maelstrom/run.ts')).runMaelstrom(given.settings)),
     command(commands.completion, async ({ positionals: [shell] }) => {
       return (await import('./completion.ts')).runCompletion(shell, COMMANDS)
     }),

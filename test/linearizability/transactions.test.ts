@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { Step } from '../../src/cli/maelstrom/messages.ts'
+import type { Step } from '../maelstrom/messages.ts'
 import { freshSeed, Random } from '../support/random.ts'
 import { volume } from '../support/volumes.ts'
 import { check } from './checker.ts'

@@ -1,4 +1,4 @@
-import type { Step } from '../../src/cli/maelstrom/messages.ts'
+import type { Step } from '../maelstrom/messages.ts'
 import type { Model, Operation } from './history.ts'
 
 /** All keys of a history, by their JSON text. */

@@ -1,9 +1,13 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { createInterface } from 'node:readline'
 import { setTimeout as pause } from 'node:timers/promises'
-import type { Body, Message } from '../../src/cli/maelstrom/messages.ts'
-import { PROGRAM, plainEnvironment } from '../support/cli.ts'
+import { fileURLToPath } from 'node:url'
+import { plainEnvironment } from '../support/cli.ts'
+import { programLine } from '../support/program.ts'
 import type { Random } from '../support/random.ts'
+import type { Body, Message } from './messages.ts'
+
+const NODE = await programLine(fileURLToPath(new URL('main.ts', import.meta.url)))
 
 /** What the network does to messages between nodes. */
 export interface Weather {
@@ -100,7 +104,7 @@ export class MaelstromNetwork {
 
   #start(name: string): void {
     const { flags = [] } = this.#options
-    const child = spawn(process.execPath, [PROGRAM, 'maelstrom', ...flags], {
+    const child = spawn(process.execPath, [...NODE, ...flags], {
       stdio: ['pipe', 'pipe', 'pipe'],
       env: plainEnvironment(),
     })

@@ -1,9 +1,9 @@
 import { setTimeout as pause } from 'node:timers/promises'
-import type { Body, Step } from '../../src/cli/maelstrom/messages.ts'
 import type { Operation } from '../linearizability/history.ts'
 import type { RegisterInput, RegisterOutput } from '../linearizability/models.ts'
 import type { TransactionOutput } from '../linearizability/transactions.ts'
 import type { Random } from '../support/random.ts'
+import type { Body, Step } from './messages.ts'
 import type { MaelstromNetwork } from './network.ts'
 
 /** Maelstrom's error codes that leave the outcome open; all others mean certainly not done. */

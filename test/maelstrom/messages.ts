@@ -4,9 +4,15 @@ import {
   Outcome,
   readResult,
   readTransactionResult,
-} from '../../machine/command-results.ts'
-import { deleteCommand, getCommand, putCommand, sequenceCommand, transactionCommand } from '../../machine/commands.ts'
-import { appendCommand } from '../../machine/string-commands.ts'
+} from '../../src/machine/command-results.ts'
+import {
+  deleteCommand,
+  getCommand,
+  putCommand,
+  sequenceCommand,
+  transactionCommand,
+} from '../../src/machine/commands.ts'
+import { appendCommand } from '../../src/machine/string-commands.ts'
 
 export type Json = null | boolean | number | string | readonly Json[] | { readonly [name: string]: Json }
 

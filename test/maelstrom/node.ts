@@ -1,22 +1,20 @@
 import { randomBytes } from 'node:crypto'
 import { createInterface } from 'node:readline'
-import { INCARNATION_BYTES, NONCE_BYTES, START_NONCE_BYTES } from '../../codec/limits.ts'
-import { loadEngine, ReferenceEngine } from '../../engine/index.ts'
-import { CommandError, EpaxosError, ErrorCode } from '../../errors.ts'
-import { encodeGroup } from '../../execution/groups.ts'
-import { onlyResult } from '../../execution/results.ts'
-import { KeyValueStore } from '../../machine/key-value.ts'
-import { realClock } from '../../node/clock.ts'
-import { EpochRunner } from '../../node/epochs/epoch-runner.ts'
-import { foundingMembers } from '../../protocol/membership.ts'
-import { MAX_REPLICAS } from '../../protocol/quorums.ts'
-import { helloText, readAnswer, readHello, type Welcome, welcomeText } from '../../transport/handshake.ts'
-import { claimOf, refusalOfDialled, refusalOfDialler } from '../../transport/handshake-rules.ts'
-import type { Claim, Identity, Transport, TransportHandlers } from '../../transport/transport.ts'
-import type { maelstrom } from '../commands.ts'
-import { Exit } from '../output.ts'
-import type { Settings } from '../settings.ts'
-import { Ending } from '../stop.ts'
+import { Exit } from '../../src/cli/output.ts'
+import { Ending } from '../../src/cli/stop.ts'
+import { INCARNATION_BYTES, NONCE_BYTES, START_NONCE_BYTES } from '../../src/codec/limits.ts'
+import { loadEngine, ReferenceEngine } from '../../src/engine/index.ts'
+import { CommandError, EpaxosError, ErrorCode } from '../../src/errors.ts'
+import { encodeGroup } from '../../src/execution/groups.ts'
+import { onlyResult } from '../../src/execution/results.ts'
+import { KeyValueStore } from '../../src/machine/key-value.ts'
+import { realClock } from '../../src/node/clock.ts'
+import { EpochRunner } from '../../src/node/epochs/epoch-runner.ts'
+import { foundingMembers } from '../../src/protocol/membership.ts'
+import { MAX_REPLICAS } from '../../src/protocol/quorums.ts'
+import { helloText, readAnswer, readHello, type Welcome, welcomeText } from '../../src/transport/handshake.ts'
+import { claimOf, refusalOfDialled, refusalOfDialler } from '../../src/transport/handshake-rules.ts'
+import type { Claim, Identity, Transport, TransportHandlers } from '../../src/transport/transport.ts'
 import {
   type Body,
   MaelstromCode,
@@ -27,8 +25,14 @@ import {
   requestOf,
 } from './messages.ts'
 
+export interface NodeSettings {
+  readonly engine: 'wasm' | 'reference'
+  /** After this time, the outcome of a request is reported as unknown. */
+  readonly requestTimeoutMs: number
+}
+
 /** Runs one node on stdin and stdout until stdin ends, a signal stops it, or it fails; resolves with the exit code. */
-export async function runMaelstrom(settings: Settings<typeof maelstrom.flags>): Promise<number> {
+export async function runMaelstrom(settings: NodeSettings): Promise<number> {
   const ending = new Ending()
   const node = new MaelstromNode(settings, (error) => ending.fail(error))
   // The reader may be gone first.
@@ -65,14 +69,14 @@ function complain(fields: object, message: string): void {
  * again.
  */
 class MaelstromNode {
-  readonly #settings: Settings<typeof maelstrom.flags>
+  readonly #settings: NodeSettings
   readonly #failed: (error: Error) => void
   #name = ''
   #transport: MaelstromTransport | null = null
   #member: EpochRunner | null = null
 
   /** @param failed an invariant broke: the node has stopped */
-  constructor(settings: Settings<typeof maelstrom.flags>, failed: (error: Error) => void) {
+  constructor(settings: NodeSettings, failed: (error: Error) => void) {
     this.#settings = settings
     this.#failed = failed
   }
