@@ -3,6 +3,7 @@ import { readU16 } from '../execution/bytes.ts'
 import { ChunkReader, hex } from '../execution/chunks.ts'
 import type { ChangeListener, MachineDeadlines, MachineImage, Restoring, StateMachine } from '../execution/machine.ts'
 import type { ResultBuffer } from '../execution/result-buffer.ts'
+import { IS_KEY_VALUE_STORE } from '../execution/traits.ts'
 import { ProtocolError } from '../protocol/assert.ts'
 import { collectionCommand, hasName } from './collection-command.ts'
 import { fieldsDue, progressOf, sizeOf, type TypeName, typeAt } from './collections/collection.ts'
@@ -65,6 +66,10 @@ export class KeyValueStore implements StateMachine {
     this.#seeds = new Seeds(random() * 2 ** 32, random() * 2 ** 32)
     this.queries = new KeyQueries(this.#table)
     this.deadlines = new KeyDeadlines(this.#table, this.#reserved, this.#pages)
+  }
+
+  get [IS_KEY_VALUE_STORE](): boolean {
+    return true
   }
 
   /** For what may take much longer than its bytes and its result suggest. */

@@ -2,7 +2,7 @@ import { EpaxosError, ErrorCode } from '../errors.ts'
 import { assertNames } from '../execution/given.ts'
 import { snapshotChunks } from '../execution/image.ts'
 import type { StateMachine } from '../execution/machine.ts'
-import { JsonMachine } from '../machine/json/machine.ts'
+import { instantiate } from '../execution/traits.ts'
 import { FORMAT_VERSION, type Level } from '../protocol/level.ts'
 import { MAX_REPLICAS } from '../protocol/quorums.ts'
 import { DEFAULT_JOURNAL, JOURNAL_KINDS, type JournalKind } from '../storage/journal.ts'
@@ -143,7 +143,7 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
   assertNames('a replica', options, Object.keys(NAMES), ErrorCode.configuration)
   const { cluster = 'local', durability = 'fsync', engine = 'wasm', server } = options
   const { journal = DEFAULT_JOURNAL } = options
-  const machine = options.machine instanceof JsonMachine ? options.machine.fresh() : options.machine
+  const machine = instantiate(options.machine)
   const place = options.join === undefined ? founderOf(options) : joinerOf(options, options.join)
   for (const method of METHODS) {
     check(

@@ -55,3 +55,11 @@ export interface Account {
   /** The instance for which it waits here, or has waited longest; empty for none, or if that is not known. */
   readonly waitsFor: string
 }
+
+/** What a replica remembers of the keys that instances touch. */
+export interface KeyReach {
+  /** It knows the keys of all instances of so many last ms. */
+  readonly lastMs: number
+  /** Whether one of their batches had so many keys that some of them are not remembered. */
+  readonly isCut: boolean
+}

@@ -1,12 +1,4 @@
-import type { Account, InstanceEvent, Phase } from './events.ts'
-
-/** What a replica remembers of the keys that instances touch. */
-export interface KeyReach {
-  /** It knows the keys of all instances of so many last ms. */
-  readonly lastMs: number
-  /** Whether one of their batches had so many keys that some of them are not remembered. */
-  readonly isCut: boolean
-}
+import type { Account, InstanceEvent, KeyReach, Phase } from './events.ts'
 
 /** The answer to `GET /instances/ROW.SLOT` and to `GET /instances?key=KEY`. */
 export interface Lives {

@@ -3,6 +3,7 @@ import { EpaxosError, ErrorCode, isLackOfMemory } from '../../errors.ts'
 import { ChunkReader } from '../../execution/chunks.ts'
 import type { ChangeListener, MachineImage, Restoring, StateMachine } from '../../execution/machine.ts'
 import type { ResultBuffer } from '../../execution/result-buffer.ts'
+import { NEW_INSTANCE } from '../../execution/traits.ts'
 import type { Level } from '../../protocol/level.ts'
 import { KeyQueries } from '../key-queries.ts'
 import { Table } from '../table.ts'
@@ -57,6 +58,10 @@ export class JsonMachine<Commands extends JsonCommands = JsonCommands> implement
   /** The same functions, without a state: each replica has its own. */
   fresh(): JsonMachine<Commands> {
     return new JsonMachine(this.commands)
+  }
+
+  [NEW_INSTANCE](): StateMachine {
+    return this.fresh()
   }
 
   /** Whether the command is there, and changes nothing. */

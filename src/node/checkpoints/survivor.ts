@@ -3,7 +3,7 @@ import { EpaxosError, ErrorCode } from '../../errors.ts'
 import { gathered } from '../../execution/chunks.ts'
 import { assertNames } from '../../execution/given.ts'
 import type { StateMachine } from '../../execution/machine.ts'
-import { JsonMachine } from '../../machine/json/machine.ts'
+import { instantiate } from '../../execution/traits.ts'
 import type { ImagePart } from '../../protocol/image.ts'
 import { versionsOf } from '../../protocol/level.ts'
 import { foundingMembers, type Membership, rowOf } from '../../protocol/membership.ts'
@@ -57,7 +57,7 @@ export interface BackUpSurvivorOptions {
  */
 export async function backUpSurvivor(options: BackUpSurvivorOptions): Promise<Omit<Survivor, 'pieces'>> {
   assertNames('a backup of a survivor', options, ['data', 'file', 'machine'], ErrorCode.configuration)
-  const machine = options.machine instanceof JsonMachine ? options.machine.fresh() : options.machine
+  const machine = instantiate(options.machine)
   const created = await NewFile.create(options.file)
   try {
     const { pieces, ...survivor } = await readSurvivor(options.data, machine, new Date().toISOString())

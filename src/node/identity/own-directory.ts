@@ -1,6 +1,6 @@
 import { EpaxosError, ErrorCode } from '../../errors.ts'
 import type { StateMachine } from '../../execution/machine.ts'
-import { KeyValueStore } from '../../machine/key-value.ts'
+import { isKeyValueStore } from '../../execution/traits.ts'
 import { FORMAT_VERSION, type Level, type Versions, versionsOf } from '../../protocol/level.ts'
 import { rowOf } from '../../protocol/membership.ts'
 import type { CheckpointStore } from '../../storage/checkpoints.ts'
@@ -30,7 +30,7 @@ export function assertOwnDirectory(
 
 /** What a directory says of the machine whose state it holds. */
 export function machineIn(machine: StateMachine): Required<Versions> & Pick<Owner, 'otherMachine'> {
-  return { ...versionsOf(knownWith(machine)), otherMachine: !(machine instanceof KeyValueStore) }
+  return { ...versionsOf(knownWith(machine)), otherMachine: !isKeyValueStore(machine) }
 }
 
 /** The highest level that this program knows, with the machine. */

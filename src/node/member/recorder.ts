@@ -5,8 +5,15 @@ import { readU32 } from '../../execution/bytes.ts'
 import type { Executor } from '../../execution/executor.ts'
 import { GROUP_HEADER_BYTES, groupSize } from '../../execution/groups.ts'
 import { type BatchText, batchText } from '../../picture/batch-text.ts'
-import { type Account, eventOf, type InstanceEvent, type Path, PHASES, type Phase } from '../../picture/events.ts'
-import type { KeyReach } from '../../picture/life.ts'
+import {
+  type Account,
+  eventOf,
+  type InstanceEvent,
+  type KeyReach,
+  type Path,
+  PHASES,
+  type Phase,
+} from '../../picture/events.ts'
 import type { Core } from '../../protocol/core.ts'
 import type { Instance } from '../../protocol/instance.ts'
 import { type Batch, Command } from '../../protocol/messages.ts'

@@ -1,0 +1,22 @@
+/** What the state machines of this package tell a replica beyond `StateMachine`. None of it is public API. */
+import type { StateMachine } from './machine.ts'
+
+/** A method of a machine that is a definition, which many replicas may share: it returns an empty instance. */
+export const NEW_INSTANCE = Symbol('new instance')
+
+/** A property that is true for the key-value store. A data directory records it, and refuses the other kind. */
+export const IS_KEY_VALUE_STORE = Symbol('is key-value store')
+
+interface Traits {
+  [NEW_INSTANCE]?(): StateMachine
+  readonly [IS_KEY_VALUE_STORE]?: boolean
+}
+
+/** Returns the machine that holds the state of one replica. An invalid option is returned as it is. */
+export function instantiate(machine: StateMachine): StateMachine {
+  return (machine as Traits | undefined)?.[NEW_INSTANCE]?.() ?? machine
+}
+
+export function isKeyValueStore(machine: StateMachine): boolean {
+  return (machine as Traits)[IS_KEY_VALUE_STORE] === true
+}
