@@ -4,9 +4,9 @@
  * the clock, and without the time for which its thread waited for a core.
  */
 import { existsSync, readFileSync } from 'node:fs'
+import { Replica } from '../src/embedded/replica.ts'
 import { serveClients } from '../src/http/server.ts'
 import { KeyValueStore } from '../src/machine/key-value.ts'
-import { Replica } from '../src/node/replica.ts'
 
 const [data, peerPort, clientPort] = process.argv.slice(2)
 

@@ -4,13 +4,13 @@
  * processor time: on a busy machine a turn waits for others, too.
  */
 import { readFileSync } from 'node:fs'
+import { Replica } from '../src/embedded/replica.ts'
 import { encodeGroup } from '../src/execution/groups.ts'
 import { ResultBuffer } from '../src/execution/result-buffer.ts'
 import { onlyResult } from '../src/execution/results.ts'
 import { putCommand } from '../src/machine/commands.ts'
 import { KeyValueStore } from '../src/machine/key-value.ts'
 import { MAX_PAGE_KEYS, pageCommand, readPage, readScan, scanCommand } from '../src/machine/queries.ts'
-import { Replica } from '../src/node/replica.ts'
 import type { Consistency } from '../src/node/requests.ts'
 import { freePorts } from '../test/support/ports.ts'
 

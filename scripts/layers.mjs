@@ -47,8 +47,11 @@ const LAYERS = {
   ],
   // Bundlers for browsers replace `ws` by nothing.
   client: [['execution', 'machine', 'codec', 'transport'], ['ws']],
-  redis: [['execution', 'machine', 'transport', 'node', 'lua'], NODE],
-  http: [['execution', 'machine', 'picture', 'codec', 'transport', 'metrics', 'node', 'client', 'outcomes.ts'], NODE],
+  redis: [['execution', 'machine', 'transport', 'node', 'embedded', 'lua'], NODE],
+  http: [
+    ['execution', 'machine', 'picture', 'codec', 'transport', 'metrics', 'node', 'embedded', 'client', 'outcomes.ts'],
+    NODE,
+  ],
 }
 
 /** What every room of `src/node` may import from beside the rooms. The face of the library imports all of them. */

@@ -1,8 +1,8 @@
 import { isIP } from 'node:net'
+import type { StoreRequests } from '../embedded/requests.ts'
 import { EpaxosError, ErrorCode } from '../errors.ts'
 import type { Accounts, Principal } from '../node/access/accounts.ts'
 import { formatAddress, isAnyHost, isLoopback } from '../node/identity/addresses.ts'
-import type { Requests } from '../node/requests.ts'
 import type { Reply } from './exchange.ts'
 import type { Head } from './request.ts'
 
@@ -23,7 +23,13 @@ export class Access {
   readonly openPaths: readonly string[]
 
   /** Throws an `EpaxosError` with code `configuration` for a text that is no origin, or a path that stays shut. */
-  constructor(replica: Requests, accounts: Accounts, host: string, origins: readonly string[], openPaths = OPEN_PATHS) {
+  constructor(
+    replica: StoreRequests,
+    accounts: Accounts,
+    host: string,
+    origins: readonly string[],
+    openPaths = OPEN_PATHS,
+  ) {
     const wrong = openPaths.find((path) => !OPENABLE.includes(path))
     if (wrong !== undefined) throw new EpaxosError('configuration', `${wrong} cannot be open: ${OPENABLE.join(', ')}`)
     this.openPaths = openPaths

@@ -14,12 +14,13 @@ import { RETRY_ELSEWHERE } from '../codec/client-messages.ts'
 import { frames } from '../codec/frame.ts'
 import { CLIENT_VERSION, MAX_FRAME_BYTES, NONCE_BYTES, OLDEST_CLIENT_VERSION } from '../codec/limits.ts'
 import { readToken, union } from '../codec/token.ts'
+import type { StoreRequests } from '../embedded/requests.ts'
 import { EpaxosError, ErrorCode } from '../errors.ts'
 import type { Exchange } from '../machine/credentials.ts'
 import { proofOf } from '../machine/credentials.ts'
 import type { Accounts, Principal } from '../node/access/accounts.ts'
 import type { Logger } from '../node/logger.ts'
-import type { Answer, Requests } from '../node/requests.ts'
+import type { Answer } from '../node/requests.ts'
 import { type Runtime, systemRuntime, type Timer } from '../runtime.ts'
 import type { LinkEvents, LinkOptions, LinkSocket } from '../transport/link-server.ts'
 
@@ -88,7 +89,7 @@ class ClientLink {
  * one frame.
  */
 export class ClientLinks {
-  readonly #replica: Requests
+  readonly #replica: StoreRequests
   readonly #accounts: Accounts
   readonly #secret: Uint8Array | null
   readonly #logger: Logger
@@ -101,7 +102,7 @@ export class ClientLinks {
   dropped = 0
 
   constructor(
-    replica: Requests,
+    replica: StoreRequests,
     accounts: Accounts,
     secret: Uint8Array | null,
     logger: Logger,
@@ -135,7 +136,7 @@ export class ClientLinks {
 
   /** For clients that are admitted: the replica has an id, and its cluster has one. */
   #welcome(proof: Uint8Array = new Uint8Array(0)): Uint8Array {
-    const { id, clientUrls, clusterId } = this.#replica as Requests & { id: number; clusterId: string }
+    const { id, clientUrls, clusterId } = this.#replica as StoreRequests & { id: number; clusterId: string }
     const { epoch, leaving } = this.#replica.members()
     const otherMachine = this.#replica.users === null
     return encodeWelcome({ version: CLIENT_VERSION, id, clientUrls, clusterId, epoch, leaving, proof, otherMachine })

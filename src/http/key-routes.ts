@@ -1,4 +1,5 @@
 import { union } from '../codec/token.ts'
+import type { StoreRequests } from '../embedded/requests.ts'
 import { CommandError, EpaxosError, ErrorCode } from '../errors.ts'
 import { encodeGroup, type GroupOptions } from '../execution/groups.ts'
 import { onlyResult } from '../execution/results.ts'
@@ -26,9 +27,9 @@ import {
 import { jsonCall } from '../machine/json/call.ts'
 import { type Entry, MAX_PAGE_KEYS, pageCommand, type Range, readPage, ScanType } from '../machine/queries.ts'
 import type { Principal } from '../node/access/accounts.ts'
-import { askReplica } from '../node/embedded-calls.ts'
 import { type Listeners, someMs } from '../node/listeners.ts'
-import type { Answer, Consistency, Requests, Respond } from '../node/requests.ts'
+import { askReplica } from '../node/local-calls.ts'
+import type { Answer, Consistency, Respond } from '../node/requests.ts'
 import { ContentType, type Reply } from './exchange.ts'
 import { changeJson, jsonBytes, parseJson, parseTransaction, transactionJson } from './json.ts'
 import {
@@ -46,7 +47,7 @@ import {
 
 /** One request, with everything that outlives the call that brought it. */
 export interface Call {
-  readonly replica: Requests
+  readonly replica: StoreRequests
   readonly principal: Principal
   readonly reply: Reply
   readonly head: Head
@@ -288,7 +289,7 @@ export function watchOf(query: string, last: string): AskedWatch {
  */
 export async function sendChanges(
   reply: Reply,
-  replica: Pick<Requests, 'read'>,
+  replica: Pick<StoreRequests, 'read'>,
   asked: AskedWatch,
   listeners: Listeners,
 ): Promise<void> {

@@ -3,8 +3,8 @@ import { readFileSync } from 'node:fs'
 import { get as getPlain, type IncomingMessage } from 'node:http'
 import { get as getSecure } from 'node:https'
 import { json } from 'node:stream/consumers'
+import type { StoreRequests } from '../embedded/requests.ts'
 import { ErrorCode } from '../errors.ts'
-import type { Requests } from '../node/requests.ts'
 import type { InstanceEvent } from '../picture/events.ts'
 import { notLinkedTo } from '../picture/verdict.ts'
 import { type Packed, pack, type ReplicaStatus, type Told } from '../picture/wire.ts'
@@ -38,7 +38,7 @@ interface Page {
  * viewers get the same text, so it is made once; while nobody looks, nothing is made, and nobody is asked.
  */
 export class Looking {
-  readonly #replica: Requests
+  readonly #replica: StoreRequests
   readonly #peers: PeerQuestions
   readonly #viewers = new Set<Viewer>()
   #steps: Packed[] = []
@@ -46,7 +46,7 @@ export class Looking {
   #stop: () => void = () => {}
   #page: Page | null = null
 
-  constructor(replica: Requests) {
+  constructor(replica: StoreRequests) {
     this.#replica = replica
     this.#peers = new PeerQuestions(replica, (question) =>
       (question as { what?: unknown } | null)?.what === STATUS ? shownStatus(replica) : accountFor(replica, question),
@@ -149,7 +149,7 @@ export class Looking {
 }
 
 /** What viewers see of a replica. All members are asked for it once a second: it must cost little. */
-export function shownStatus(replica: Requests): ReplicaStatus {
+export function shownStatus(replica: StoreRequests): ReplicaStatus {
   const { id, ready, reason, epoch, replicas, roundTripMs, counts, ...others } = replica.quickStatus()
   const { fast, slow, recovered, commands } = counts
   const { journalWriteMs, oldestUncommittedMs, executed, warnings } = others
@@ -197,7 +197,7 @@ const ANSWER_MS = 500
  * What members that take no part say of themselves, by id: one whose disk is full is silent to the others, and answers
  * its clients. They get no secret. Never rejects.
  */
-export async function statesOfSilent(replica: Requests): Promise<Record<string, string>> {
+export async function statesOfSilent(replica: StoreRequests): Promise<Record<string, string>> {
   const states: Record<string, string> = {}
   const ask = async (id: number, client: string) => {
     try {

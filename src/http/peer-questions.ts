@@ -1,5 +1,6 @@
 import { randomInt } from 'node:crypto'
-import { MAX_NOTICE_BYTES, type Requests } from '../node/requests.ts'
+import type { StoreRequests } from '../embedded/requests.ts'
+import { MAX_NOTICE_BYTES } from '../node/requests.ts'
 import type { Account } from '../picture/events.ts'
 import type { Lives } from '../picture/life.ts'
 import { fieldsOf, keyPart, malformed } from './request.ts'
@@ -35,7 +36,7 @@ export interface Answers {
  * replica serves shows what the others know, and needs neither their addresses nor a way to them.
  */
 export class PeerQuestions {
-  readonly #replica: Requests
+  readonly #replica: StoreRequests
   readonly #answer: (question: unknown) => unknown
   readonly #open = new Map<number, Open>()
   /** Another port of the same replica counts from elsewhere: it hears the same answers. */
@@ -43,7 +44,7 @@ export class PeerQuestions {
   #end: () => void = () => {}
 
   /** @param answer what this replica says; for any question; if it throws, that is null */
-  constructor(replica: Requests, answer: (question: unknown) => unknown) {
+  constructor(replica: StoreRequests, answer: (question: unknown) => unknown) {
     this.#replica = replica
     this.#answer = answer
   }
@@ -156,7 +157,7 @@ export function instancesOf(name: string, query: string): AskedInstances {
  * What all members know about the instances. While they are asked, the members may change, and then rows and slots mean
  * others: so this replica says first what it knows, and those that are in another epoch count as silent.
  */
-export async function livesOf(replica: Requests, peers: PeerQuestions, asked: AskedInstances): Promise<Lives> {
+export async function livesOf(replica: StoreRequests, peers: PeerQuestions, asked: AskedInstances): Promise<Lives> {
   const { epoch, members } = replica.members()
   const wanted = 'key' in asked ? replica.instances.touching(asked.key, MOST_OF_KEY) : [asked]
   const reach = 'key' in asked ? replica.instances.reach : null
@@ -178,7 +179,7 @@ export async function livesOf(replica: Requests, peers: PeerQuestions, asked: As
 }
 
 /** Null for what is no such question, and for one about another epoch: its rows and slots are others. */
-export function accountFor(replica: Requests, question: unknown): Account | null {
+export function accountFor(replica: StoreRequests, question: unknown): Account | null {
   const { what, epoch, row, slot } = question as LifeQuestion
   if (what !== 'life' || epoch !== replica.members().epoch) return null
   const isOne = Number.isSafeInteger(row) && Number.isSafeInteger(slot) && slot > 0

@@ -1,11 +1,11 @@
 import { readToken } from '../codec/token.ts'
+import type { StoreRequests } from '../embedded/requests.ts'
 import { CommandError, EpaxosError, ErrorCode } from '../errors.ts'
 import { Role } from '../machine/roles.ts'
 import type { PortNumbers } from '../metrics/numbers.ts'
 import { type Accounts, Principal } from '../node/access/accounts.ts'
 import { Listeners } from '../node/listeners.ts'
 import type { Logger } from '../node/logger.ts'
-import type { Requests } from '../node/requests.ts'
 import { type Access, answerPage } from './access.ts'
 import { callCollection } from './collection-routes.ts'
 import { ContentType, type Reply } from './exchange.ts'
@@ -50,7 +50,7 @@ const MAX_BACKUPS = 2
 
 /** What answers requests, and what the port says of itself. */
 interface ClientPort {
-  readonly replica: Requests
+  readonly replica: StoreRequests
   readonly accounts: Accounts
   readonly access: Access
   readonly looking: Looking
@@ -65,7 +65,7 @@ interface ClientPort {
 /** The HTTP of the client port: plain requests for the key-value store, and those of operators. */
 export class Routes {
   readonly #port: ClientPort
-  readonly #replica: Requests
+  readonly #replica: StoreRequests
   readonly #listeners: Listeners
   /** That are being taken or read. */
   #backups = 0

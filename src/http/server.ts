@@ -1,6 +1,7 @@
 import { createServer, type IncomingMessage, type Server, type ServerOptions, type ServerResponse } from 'node:http'
 import { createServer as createTlsServer, type Server as TlsServer } from 'node:https'
 import type { Socket } from 'node:net'
+import { assertServable, type StoreRequests } from '../embedded/requests.ts'
 import { EpaxosError, ErrorCode } from '../errors.ts'
 import { assertNames } from '../execution/given.ts'
 import type { PortNumbers } from '../metrics/numbers.ts'
@@ -9,7 +10,6 @@ import { isLoopback } from '../node/identity/addresses.ts'
 import type { Logger } from '../node/logger.ts'
 import { SILENT } from '../node/logger.ts'
 import { secretBytes } from '../node/options.ts'
-import type { Requests } from '../node/requests.ts'
 import { MEANINGS } from '../outcomes.ts'
 import { listen } from '../transport/links.ts'
 import { Strangers, watchHandshakes } from '../transport/strangers.ts'
@@ -88,7 +88,8 @@ export interface ClientServer {
  * replaying its journal: until it is ready all client work is refused. Rejects with an `EpaxosError` with code
  * `configuration`, also for an address beyond loopback without a secret.
  */
-export async function serveClients(replica: Requests, options: ServeOptions): Promise<ClientServer> {
+export async function serveClients(replica: StoreRequests, options: ServeOptions): Promise<ClientServer> {
+  assertServable(replica)
   assertNames('a server', options, OPTIONS, ErrorCode.configuration)
   const { host, port: wanted } = options
   if (typeof host !== 'string' || !(wanted >= 0 && wanted <= 65_535)) {
@@ -109,7 +110,7 @@ const CLOSE_MS = 200
 
 /** Node's own parser reads plain HTTP; `ws` takes over the requests for the clients' WebSocket. */
 class ClientPort {
-  readonly replica: Requests
+  readonly replica: StoreRequests
   readonly accounts: Accounts
   readonly access: Access
   readonly looking: Looking
@@ -132,7 +133,7 @@ class ClientPort {
   #beyondLimit = 0
   #warnedAtMs = Number.NEGATIVE_INFINITY
 
-  constructor(replica: Requests, options: ServeOptions & { readonly secret: Uint8Array | null }) {
+  constructor(replica: StoreRequests, options: ServeOptions & { readonly secret: Uint8Array | null }) {
     const { host, allowedOrigins = [], openPaths, logger = SILENT, secret, isPrepared = () => true } = options
     this.#options = options
     this.replica = replica

@@ -4,10 +4,7 @@ import { FORMAT_VERSION, INCARNATION_BYTES, START_NONCE_BYTES } from '../codec/l
 import type { Engine } from '../engine/engine.ts'
 import { loadEngine, ReferenceEngine } from '../engine/index.ts'
 import { EpaxosError, ErrorCode } from '../errors.ts'
-import type { StateMachine } from '../execution/machine.ts'
 import { Watch, type WatchOptions } from '../execution/watch.ts'
-import { KeyValueStore } from '../machine/key-value.ts'
-import type { Users } from '../machine/users.ts'
 import { type Numbers, statusOf } from '../metrics/numbers.ts'
 import { isSameLevel, LOWEST_LEVEL, levelText } from '../protocol/level.ts'
 import type { Membership } from '../protocol/membership.ts'
@@ -24,10 +21,10 @@ import { ClientUrls } from './client-urls.ts'
 import { NEARLY_FULL } from './clients/update-limits.ts'
 import { realClock } from './clock.ts'
 import { closeDisk, type Disk, openDisk } from './disk.ts'
-import { askReplica, EmbeddedCalls } from './embedded-calls.ts'
 import { EpochRunner } from './epochs/epoch-runner.ts'
 import { formatAddress, whyNotAdvertised } from './identity/addresses.ts'
 import { asMember, firstOf } from './identity/newcomer.ts'
+import { askReplica, LocalCalls } from './local-calls.ts'
 import { warn } from './logger.ts'
 import { assertGuarded, type ReplicaOptions, type ResolvedOptions, resolveOptions } from './options.ts'
 import { Reasons } from './reasons.ts'
@@ -61,8 +58,23 @@ const SECURITY_MS = 60_000
 /** The warning of a cluster whose last backup was a final one. */
 const READ_ONLY = 'the cluster takes no writes since its final backup: epaxos resume ends that'
 
+/** What a replica is constructed from, once its options are validated and its data directory is open. */
+export interface ReplicaParts {
+  readonly options: ResolvedOptions
+  readonly engine: Engine
+  readonly server: ChosenServer
+  readonly security: Security
+  // The build strips the next three from the declarations, which must compile without the types of Node.
+  /** @internal */
+  readonly self: Self
+  /** @internal */
+  readonly disk: Disk | null
+  /** @internal */
+  readonly epochStart: EpochStart | null
+}
+
 /** One replica of a replicated state machine: it takes commands and returns their results once they have executed. */
-export class Replica<Machine extends StateMachine = StateMachine> extends EmbeddedCalls<Machine> implements Requests {
+export class Replica extends LocalCalls implements Requests {
   readonly #options: ResolvedOptions
   /** Null for durability "memory". */
   readonly #disk: Disk | null
@@ -73,8 +85,6 @@ export class Replica<Machine extends StateMachine = StateMachine> extends Embedd
   readonly #reasons: Reasons
   /** The last one that was seen. */
   #reason: string | null | undefined
-  readonly users: Users | null
-  readonly keys: KeyValueStore | null
   #stopLooking: () => void = () => {}
   #starting: Promise<void> | null = null
   #closing: Promise<void> | null = null
@@ -85,14 +95,22 @@ export class Replica<Machine extends StateMachine = StateMachine> extends Embedd
    * Opens the data directory, replays the journal, listens and connects. Resolves when the replica takes part, ready or
    * not.
    */
-  static async open<Machine extends StateMachine>(options: ReplicaOptions<Machine>): Promise<Replica<Machine>> {
+  static async open(options: ReplicaOptions): Promise<Replica> {
     const replica = await Replica.create(options)
     await replica.start()
     return replica
   }
 
   /** Like {@link open}, but without the start: for servers that want to answer "not ready" in the meantime. */
-  static async create<Machine extends StateMachine>(options: ReplicaOptions<Machine>): Promise<Replica<Machine>> {
+  static create(options: ReplicaOptions): Promise<Replica> {
+    return Replica.assemble(options, (parts) => new Replica(parts))
+  }
+
+  /** Opens what a replica needs and passes it to `construct`. Closes the data directory again if anything throws. */
+  protected static async assemble<Made>(
+    options: ReplicaOptions,
+    construct: (parts: ReplicaParts) => Made,
+  ): Promise<Made> {
     const resolved = resolveOptions(options)
     const { data, logger, secret } = resolved
     const server = await (resolved.tls === null ? chooseServer(resolved.server) : secureServer())
@@ -101,7 +119,8 @@ export class Replica<Machine extends StateMachine = StateMachine> extends Embedd
     const engine = await makeEngine(resolved, asked.members)
     if (data === null) {
       await assertOwnMachine(asked)
-      return new Replica<Machine>(resolved, asked, engine, server, await securityOf(resolved, asked), null, null)
+      const security = await securityOf(resolved, asked)
+      return construct({ options: resolved, self: asked, engine, server, security, disk: null, epochStart: null })
     }
     const disk = await openDisk(await DataDirectory.open(data, ownerOf(resolved, asked), resolved.journal))
     try {
@@ -117,28 +136,19 @@ export class Replica<Machine extends StateMachine = StateMachine> extends Embedd
       if (newest === null) await disk.directory.belongTo(ownerOf(resolved, self), disk.isNew)
       const isSameSize = (self.members?.quorums.replicas ?? 1) === engine.replicas
       const own = isSameSize ? engine : await makeEngine(resolved, self.members)
-      return new Replica<Machine>(resolved, self, own, server, security, disk, newest?.start ?? null)
+      const epochStart = newest?.start ?? null
+      return construct({ options: resolved, self, engine: own, server, security, disk, epochStart })
     } catch (error) {
       await closeDisk(disk)
       throw error
     }
   }
 
-  private constructor(
-    options: ResolvedOptions,
-    self: Self,
-    engine: Engine,
-    server: ChosenServer,
-    security: Security,
-    disk: Disk | null,
-    epochStart: EpochStart | null,
-  ) {
+  protected constructor({ options, self, engine, server, security, disk, epochStart }: ReplicaParts) {
     const { machine, secret, logger, requestTimeoutMs, sessionLifetimeMs, heldLimitBytes, upgradeAfterMs } = options
-    super(machine, requestTimeoutMs)
+    super(requestTimeoutMs)
     this.#options = options
     this.#reasons = new Reasons(logger)
-    this.keys = machine instanceof KeyValueStore ? machine : null
-    this.users = this.keys?.users ?? null
     this.#server = server
     this.security = security
     this.#disk = disk

@@ -1,8 +1,6 @@
 import type { Consistency } from '../codec/client-messages.ts'
 import type { InstanceId } from '../engine/engine.ts'
 import { EpaxosError, type ErrorCode, type Outcome } from '../errors.ts'
-import type { KeyValueStore } from '../machine/key-value.ts'
-import type { Users } from '../machine/users.ts'
 import type { Numbers, StatusNumbers } from '../metrics/numbers.ts'
 import type { Account, InstanceEvent, KeyReach } from '../picture/events.ts'
 import type { Level } from '../protocol/level.ts'
@@ -185,15 +183,6 @@ export interface Requests {
   readonly clientUrls: readonly string[]
   /** Null if the replica takes requests; otherwise why it does not. Only stale and min reads are answered then. */
   readonly notReady: string | null
-
-  /** Who there is, in the state of this replica; null if its state machine knows no users. */
-  readonly users: Users | null
-
-  /** Says whether keys change in the state of this replica; null if its machine is no key-value store. */
-  readonly keys: Pick<
-    KeyValueStore,
-    'has' | 'progressOf' | 'sizeOf' | 'texts' | 'typeOf' | 'undeliveredOf' | 'watch' | 'unwatch'
-  > | null
 
   /**
    * Submits a group of commands (groups.ts); its bytes are copied. `respond` is called exactly once: at once if the

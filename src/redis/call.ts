@@ -1,8 +1,8 @@
+import type { StoreRequests } from '../embedded/requests.ts'
 import { storedKey } from '../machine/databases.ts'
 import { effortOf } from '../machine/glob.ts'
 import type { Accounts, Principal } from '../node/access/accounts.ts'
 import type { Listeners } from '../node/listeners.ts'
-import type { Requests } from '../node/requests.ts'
 import type { Runtime } from '../runtime.ts'
 import type { Channels, Kind } from './channels.ts'
 import { type Args, MAX_NAME_BYTES } from './parser.ts'
@@ -57,7 +57,7 @@ export interface Table {
 
 /** What all connections of a Redis port share. */
 export interface Port {
-  readonly replica: Requests
+  readonly replica: StoreRequests
   readonly runtime: Runtime
   readonly accounts: Accounts
   readonly table: Table

@@ -1,3 +1,4 @@
+import type { StoreRequests } from '../embedded/requests.ts'
 import { latin1 } from '../execution/bytes.ts'
 import { encodeGroup } from '../execution/groups.ts'
 import { ResultReader, Status } from '../execution/results.ts'
@@ -5,7 +6,7 @@ import { type CommandResult, Outcome, readResult, readTransactionResult } from '
 import { Code, MAX_VALUE_BYTES } from '../machine/commands.ts'
 import { MAX_SCRIPT_REPLY_BYTES, roomyScript, wideScript, withText } from '../machine/script-command.ts'
 import type { Principal } from '../node/access/accounts.ts'
-import type { Answer, Requests } from '../node/requests.ts'
+import type { Answer } from '../node/requests.ts'
 import { asOne, type Plan, replyOf } from './plan.ts'
 import type { PutBacks } from './put-backs.ts'
 import { failed, missing, NO_TIME, notDone } from './refusals.ts'
@@ -101,7 +102,7 @@ export class Group {
   }
 
   /** Calls `respond` once, with null if the replica was not asked. */
-  submit(replica: Requests, respond: (answer: Answer | null) => void): void {
+  submit(replica: StoreRequests, respond: (answer: Answer | null) => void): void {
     const wait = this.#plans[0]?.wait
     // Another client may end the wait in the midst of its own replies, and all are written into one buffer.
     if (wait !== undefined) return wait(() => queueMicrotask(() => respond(null)))

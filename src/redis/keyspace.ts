@@ -1,8 +1,8 @@
+import type { StoreRequests } from '../embedded/requests.ts'
 import { type Change, Watch } from '../execution/watch.ts'
 import { databaseOf } from '../machine/databases.ts'
-import { askReplica } from '../node/embedded-calls.ts'
+import { askReplica } from '../node/local-calls.ts'
 import type { Logger } from '../node/logger.ts'
-import type { Requests } from '../node/requests.ts'
 import type { Runtime } from '../runtime.ts'
 import type { Channels } from './channels.ts'
 
@@ -15,7 +15,7 @@ const AGAIN_MS = 1000
  * are those of all replicas. Each is `set`, `del` or `expired`, whatever command made it.
  */
 export class KeyspaceEvents {
-  readonly #replica: Requests
+  readonly #replica: StoreRequests
   readonly #channels: Channels
   readonly #flush: () => void
   readonly #logger: Logger
@@ -24,7 +24,7 @@ export class KeyspaceEvents {
   #isOver = false
 
   /** @param flush sends what was published */
-  constructor(replica: Requests, channels: Channels, flush: () => void, logger: Logger, runtime: Runtime) {
+  constructor(replica: StoreRequests, channels: Channels, flush: () => void, logger: Logger, runtime: Runtime) {
     this.#replica = replica
     this.#channels = channels
     this.#flush = flush

@@ -1,5 +1,6 @@
+import type { StoreRequests } from '../embedded/requests.ts'
 import { formatAddress, isAnyHost, isLoopback } from '../node/identity/addresses.ts'
-import { MAX_NOTICE_BYTES, type Members, type Requests } from '../node/requests.ts'
+import { MAX_NOTICE_BYTES, type Members } from '../node/requests.ts'
 import { type Runtime, systemRuntime, type Timer } from '../runtime.ts'
 import type { Question } from './call.ts'
 import { type Channels, KINDS, type Kind } from './channels.ts'
@@ -48,7 +49,7 @@ export class Notices {
    * stand for every address.
    */
   readonly addresses = new Map<number, string>()
-  readonly #replica: Requests
+  readonly #replica: StoreRequests
   readonly #channels: Channels
   readonly #runtime: Runtime
   readonly #out = new Reply()
@@ -63,7 +64,7 @@ export class Notices {
   #pause = 1
   #end: () => void = () => {}
 
-  constructor(replica: Requests, channels: Channels, runtime: Runtime = systemRuntime) {
+  constructor(replica: StoreRequests, channels: Channels, runtime: Runtime = systemRuntime) {
     this.#replica = replica
     this.#channels = channels
     this.#runtime = runtime

@@ -1,9 +1,10 @@
+import type { StoreRequests } from '../embedded/requests.ts'
 import { latin1 } from '../execution/bytes.ts'
 import { encodeGroup, encodeOpen } from '../execution/groups.ts'
 import { onlyResult, ResultReader, Status } from '../execution/results.ts'
 import { Outcome } from '../machine/command-results.ts'
 import type { Logger } from '../node/logger.ts'
-import type { Answer, Requests } from '../node/requests.ts'
+import type { Answer } from '../node/requests.ts'
 import type { Runtime, Timer } from '../runtime.ts'
 import { inverseOf } from './pops.ts'
 
@@ -29,7 +30,7 @@ interface Batch {
  * The commands go to the replica directly: the user who popped may have lost its roles in the meantime.
  */
 export class PutBacks {
-  readonly #replica: Pick<Requests, 'submit'>
+  readonly #replica: Pick<StoreRequests, 'submit'>
   readonly #runtime: Runtime
   readonly #logger: Logger
   /** The commands that are in no batch yet. The last one is applied first, which restores the order of a list. */
@@ -41,7 +42,7 @@ export class PutBacks {
   #isClosed = false
   #timer: Timer | null = null
 
-  constructor(replica: Pick<Requests, 'submit'>, runtime: Runtime, logger: Logger) {
+  constructor(replica: Pick<StoreRequests, 'submit'>, runtime: Runtime, logger: Logger) {
     this.#replica = replica
     this.#runtime = runtime
     this.#logger = logger

@@ -1,5 +1,6 @@
 import { createServer, type Server, type Socket } from 'node:net'
 import { createServer as createTlsServer } from 'node:tls'
+import { assertServable, type StoreRequests } from '../embedded/requests.ts'
 import { EpaxosError, ErrorCode } from '../errors.ts'
 import type { Principal } from '../node/access/accounts.ts'
 import { Accounts } from '../node/access/accounts.ts'
@@ -7,7 +8,6 @@ import { formatAddress, isLoopback } from '../node/identity/addresses.ts'
 import { Listeners } from '../node/listeners.ts'
 import { type Logger, SILENT } from '../node/logger.ts'
 import { secretBytes } from '../node/options.ts'
-import type { Requests } from '../node/requests.ts'
 import { type Runtime, systemRuntime } from '../runtime.ts'
 import { listen } from '../transport/links.ts'
 import { Strangers, watchHandshakes } from '../transport/strangers.ts'
@@ -74,7 +74,8 @@ export interface RedisServer {
  * refused as `LOADING`. Rejects with an `EpaxosError` with code `configuration`, also for an address beyond loopback
  * without a secret.
  */
-export async function serveRedis(replica: Requests, options: RedisOptions): Promise<RedisServer> {
+export async function serveRedis(replica: StoreRequests, options: RedisOptions): Promise<RedisServer> {
+  assertServable(replica)
   const secret = secretBytes(options.secret)
   if (secret === null && !isLoopback(options.host)) {
     const what = `serving clients of Redis beyond loopback (${options.host}) needs a secret`
@@ -91,7 +92,7 @@ export async function serveRedis(replica: Requests, options: RedisOptions): Prom
  * {@link start} instead, and {@link accept} for each connection.
  */
 export class RedisPort implements Port, RedisServer {
-  readonly replica: Requests
+  readonly replica: StoreRequests
   readonly runtime: Runtime
   readonly accounts: Accounts
   readonly table = TABLE
@@ -128,7 +129,11 @@ export class RedisPort implements Port, RedisServer {
   #warnedAtMs = Number.NEGATIVE_INFINITY
   #endFlush: () => void = () => {}
 
-  constructor(replica: Requests, options: RedisOptions & { readonly secret: Uint8Array | null }, runtime: Runtime) {
+  constructor(
+    replica: StoreRequests,
+    options: RedisOptions & { readonly secret: Uint8Array | null },
+    runtime: Runtime,
+  ) {
     const { host, port, advertise, secret, maxConnections, logger = SILENT } = options
     this.replica = replica
     this.runtime = runtime

@@ -1,8 +1,9 @@
+import type { StoreRequests } from '../embedded/requests.ts'
 import { fromLatin1, latin1 } from '../execution/bytes.ts'
 import { encodeGroup } from '../execution/groups.ts'
 import type { KeyWatch } from '../machine/key-watches.ts'
 import { sizesCommand } from '../machine/queries.ts'
-import type { Answer, Requests } from '../node/requests.ts'
+import type { Answer } from '../node/requests.ts'
 import { type Runtime, systemRuntime } from '../runtime.ts'
 
 /** What a client waits for: elements of a list or of a sorted set, of which each is for one, or entries of a stream. */
@@ -54,7 +55,7 @@ const CONFIRM_MS = 100
  * replicas the log decides who gets it; whoever gets nothing waits on, at its old place.
  */
 export class Waiters {
-  readonly #replica: Requests
+  readonly #replica: StoreRequests
   readonly #runtime: Runtime
   readonly #queues = new Map<string, Queue>()
   readonly #changed = new Set<Queue>()
@@ -63,7 +64,7 @@ export class Waiters {
   #isConfirmDue = false
   #confirmedMs = Number.NEGATIVE_INFINITY
 
-  constructor(replica: Requests, runtime: Runtime = systemRuntime) {
+  constructor(replica: StoreRequests, runtime: Runtime = systemRuntime) {
     this.#runtime = runtime
     this.#replica = replica
   }

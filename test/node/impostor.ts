@@ -1,6 +1,6 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { Replica } from '../../src/node/replica.ts'
+import type { Replica } from '../../src/embedded/replica.ts'
 import type { Claim } from '../../src/transport/transport.ts'
 import { claimOf } from '../transport/observer.ts'
 

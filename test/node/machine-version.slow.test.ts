@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { Replica } from '../../src/node/replica.ts'
+import { Replica } from '../../src/embedded/replica.ts'
 import type { Level } from '../../src/protocol/level.ts'
 import { until } from '../live/cluster.ts'
 import { ListMachine } from '../simulator/list-machine.ts'

@@ -1,9 +1,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import type { StoreRequests } from '../../src/embedded/requests.ts'
 import { credentialsOf } from '../../src/machine/credentials.ts'
 import { Accounts, networkOf } from '../../src/node/access/accounts.ts'
 import { Passwords } from '../../src/node/access/passwords.ts'
-import type { Requests } from '../../src/node/requests.ts'
 import { FakeRequests } from '../support/fake-requests.ts'
 import { rejects } from '../support/throws.ts'
 
@@ -54,7 +54,7 @@ test('whoever has a network of IPv6 counts as one address', () => {
 test('a password is right at once only where it came from before: elsewhere that would tell who guesses', async () => {
   const user = { name: 'ann', credentials: RIGHT }
   const users = { size: 1, find: (name: string) => (name === user.name ? user : undefined) }
-  const requests = Object.assign(new FakeRequests(0), { users }) as unknown as Requests
+  const requests = Object.assign(new FakeRequests(0), { users }) as unknown as StoreRequests
   const accounts = new Accounts(requests, null)
   await accounts.login('ann', 'right', '10.0.0.1')
   assert.ok(accounts.known('ann', 'right', '10.0.0.1'))

@@ -2,7 +2,7 @@ import { connect } from 'node:net'
 import { text } from 'node:stream/consumers'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { Requests } from '../../src/node/requests.ts'
+import type { StoreRequests } from '../../src/embedded/requests.ts'
 import { type RedisServer, serveRedis } from '../../src/redis/index.ts'
 import { Replicas } from '../support/replicas.ts'
 import { until } from '../support/until.ts'
@@ -81,7 +81,7 @@ test('what is too large to be done at one moment has an error, and nobody else n
 
 test('an error that nobody has thought of ends the connection that met it, and no other', async () => {
   const logged: string[] = []
-  const broken = new Proxy(replicas.replica(0) as Requests, {
+  const broken = new Proxy(replicas.replica(0) as StoreRequests, {
     get(replica, name) {
       if (name === 'submit') throw new TypeError('no such thing')
       const found = Reflect.get(replica, name, replica)

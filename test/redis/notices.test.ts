@@ -1,7 +1,8 @@
 import { mock } from 'node:test'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { Requests, Told } from '../../src/node/requests.ts'
+import type { StoreRequests } from '../../src/embedded/requests.ts'
+import type { Told } from '../../src/node/requests.ts'
 import { OWN_LEVEL } from '../../src/protocol/level.ts'
 import { Channels } from '../../src/redis/channels.ts'
 import { Notices } from '../../src/redis/notices.ts'
@@ -12,7 +13,7 @@ const test = suite('What the ports for clients of Redis tell each other')
 function open(up: Set<number>, hosts = '127.0.0.') {
   const told: string[] = []
   let hear: Told = () => {}
-  const replica: Partial<Requests> = {
+  const replica: Partial<StoreRequests> = {
     id: 0,
     members: () => ({
       ...{ epoch: 0, nextId: 3, leaving: false, readOnly: false, level: OWN_LEVEL },
@@ -24,7 +25,7 @@ function open(up: Set<number>, hosts = '127.0.0.') {
       return () => {}
     },
   }
-  const notices = new Notices(replica as Requests, new Channels())
+  const notices = new Notices(replica as StoreRequests, new Channels())
   const say = (from: number, ...words: readonly string[]) => {
     const parts = words.map((word) => `$${word.length}\r\n${word}\r\n`)
     hear(from, Buffer.from(`*${words.length}\r\n${parts.join('')}`, 'latin1'))

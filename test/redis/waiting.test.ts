@@ -1,9 +1,9 @@
 import { setTimeout as pause } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import type { StoreRequests } from '../../src/embedded/requests.ts'
 import { encodeGroup } from '../../src/execution/groups.ts'
 import { sizesCommand } from '../../src/machine/queries.ts'
-import type { Requests } from '../../src/node/requests.ts'
 import { type Waiter, Waiters, type Woken } from '../../src/redis/waiting.ts'
 import { until } from '../support/until.ts'
 
@@ -13,7 +13,7 @@ const test = suite('who waits for elements, and who is next')
  * A replica that lacks an element of `second`, which was answered elsewhere. A read of one key waits only for the
  * writes of that key (docs/protocol.md, §7), and one of everything for all.
  */
-function behind(): Requests {
+function behind(): StoreRequests {
   let isThere = false
   const has = (key: Uint8Array) => isThere && String(Buffer.from(key)) === 'second'
   const everything = encodeGroup([sizesCommand()])
@@ -28,7 +28,7 @@ function behind(): Requests {
       isThere = Buffer.compare(group, everything) === 0
       respond({ outcome: 'done', results: new Uint8Array(0) })
     },
-  } as unknown as Requests
+  } as unknown as StoreRequests
 }
 
 test('nobody gives up while any of its keys has something that was answered elsewhere', async () => {
@@ -53,7 +53,7 @@ function empty() {
       respond({ outcome: 'done', results: new Uint8Array(0) })
     },
   }
-  return { replica, waiters: new Waiters(replica as unknown as Requests) }
+  return { replica, waiters: new Waiters(replica as unknown as StoreRequests) }
 }
 
 function waiting(waiters: Waiters, woken: Waiter['woken'], type: Waiter['type'] = 'list'): Waiter {

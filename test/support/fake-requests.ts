@@ -1,3 +1,4 @@
+import type { StoreRequests } from '../../src/embedded/requests.ts'
 import { readU32 } from '../../src/execution/bytes.ts'
 import { Status as ResultStatus, ResultWriter } from '../../src/execution/results.ts'
 import { Users } from '../../src/machine/users.ts'
@@ -12,7 +13,6 @@ import type {
   Members,
   QuickStatus,
   ReadMode,
-  Requests,
   Respond,
   Status,
 } from '../../src/node/requests.ts'
@@ -29,7 +29,7 @@ export function fakeMember(id: number, client = ''): FakeMember {
 }
 
 /** A replica for front ends that need no cluster behind them: it says what a test sets, and does every command. */
-export class FakeRequests implements Requests {
+export class FakeRequests implements StoreRequests {
   id: number | null
   clusterId: string | null = 'c1'
   clientUrl = ''

@@ -1,7 +1,7 @@
+import type { Replica } from '../../src/embedded/replica.ts'
 import { type Credentials, credentialsOf } from '../../src/machine/credentials.ts'
 import { parseGrant, Roles } from '../../src/machine/roles.ts'
 import { deleteUserCommand, putUserCommand } from '../../src/machine/users.ts'
-import type { Replica } from '../../src/node/replica.ts'
 
 /** Each password is hashed once. */
 const hashed = new Map<string, Promise<Credentials>>()

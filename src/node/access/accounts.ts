@@ -1,4 +1,5 @@
 import { createHash, createHmac, timingSafeEqual } from 'node:crypto'
+import type { StoreRequests } from '../../embedded/requests.ts'
 import { EpaxosError, ErrorCode } from '../../errors.ts'
 import { writeU32 } from '../../execution/bytes.ts'
 import { GROUP_HEADER_BYTES, GroupKind, GroupReader, OPENED_MARK } from '../../execution/groups.ts'
@@ -15,7 +16,7 @@ import { mayDo } from '../../machine/permission.ts'
 import { ALL_ROLES, grantText, NO_ROLES, Role, type Roles } from '../../machine/roles.ts'
 import { DEFAULT_USER, type User } from '../../machine/users.ts'
 import { type Logger, SILENT } from '../logger.ts'
-import { type ReadMode, type Requests, type Respond, refusalBy } from '../requests.ts'
+import { type ReadMode, type Respond, refusalBy } from '../requests.ts'
 import { Attempts, Passwords } from './passwords.ts'
 
 const NOBODY = new Uint8Array(KEY_BYTES)
@@ -30,7 +31,7 @@ export class Accounts {
   readonly anonymous: Principal
   /** Whoever knows the secret. */
   readonly administrator: Principal
-  readonly #replica: Requests
+  readonly #replica: StoreRequests
   readonly #attempts = new Attempts()
   readonly #passwords = new Passwords()
   /**
@@ -46,7 +47,7 @@ export class Accounts {
   #wasReady = false
 
   /** @param logger hears of each change of a user, and of what fails */
-  constructor(replica: Requests, secret: Uint8Array | null, logger: Logger = SILENT) {
+  constructor(replica: StoreRequests, secret: Uint8Array | null, logger: Logger = SILENT) {
     this.#replica = replica
     this.#logger = logger
     this.secret = new Secret(secret)
@@ -245,11 +246,11 @@ const reader = new GroupReader()
 export class Principal {
   /** Null for whoever knows the secret, and for whoever has shown nothing. */
   readonly user: User | null
-  readonly #replica: Requests
+  readonly #replica: StoreRequests
   readonly #isTrusted: () => boolean
 
   /** @param isTrusted whether somebody without a user may do everything */
-  constructor(replica: Requests, user: User | null, isTrusted: () => boolean = () => false) {
+  constructor(replica: StoreRequests, user: User | null, isTrusted: () => boolean = () => false) {
     this.#replica = replica
     this.user = user
     this.#isTrusted = isTrusted

@@ -1,11 +1,11 @@
 import { Duplex } from 'node:stream'
+import type { StoreRequests } from '../../../src/embedded/requests.ts'
 import { ClientLinks } from '../../../src/http/client-links.ts'
 import { KeyValueStore } from '../../../src/machine/key-value.ts'
 import { Users } from '../../../src/machine/users.ts'
 import { Accounts } from '../../../src/node/access/accounts.ts'
 import { ClientUrls } from '../../../src/node/client-urls.ts'
 import { type Logger, SILENT } from '../../../src/node/logger.ts'
-import type { Requests } from '../../../src/node/requests.ts'
 import { Security } from '../../../src/node/security.ts'
 import { LOWEST_LEVEL } from '../../../src/protocol/level.ts'
 import { RedisPort } from '../../../src/redis/server.ts'
@@ -118,11 +118,11 @@ type Unused = 'backup' | 'change' | 'status' | 'quickStatus' | 'instances' | 'nu
  * What `Replica` is for its servers, on the runner of a simulated process. It has no users, whichever the state has:
  * passwords are hashed on other threads, which no seed controls.
  */
-function requestsOf({ runner, process, machine, boot }: Life): Requests {
+function requestsOf({ runner, process, machine, boot }: Life): StoreRequests {
   const keys = machine instanceof KeyValueStore ? machine : null
   const idOf = () => (runner.members === null ? null : runner.id)
   const urls = new ClientUrls(idOf, urlOf(boot.address))
-  const requests: Omit<Requests, Unused> = {
+  const requests: Omit<StoreRequests, Unused> = {
     security: new Security(null, SILENT),
     keys,
     users: keys === null ? null : new Users(),
@@ -162,5 +162,5 @@ function requestsOf({ runner, process, machine, boot }: Life): Requests {
     onTold: (listener) => runner.onTold(listener),
     onTurn: (listener) => runner.onTurn(listener),
   }
-  return requests as Requests
+  return requests as StoreRequests
 }
