@@ -25,7 +25,8 @@ import { rowAt } from './rows'
 // edge or a path to every lower instance of its row that touches k. So for a row and a key only the highest such z is
 // needed, and the instances above it. The same holds for instances that interfere with everything, for all keys at
 // once. The path from z is found by the same rule at z, within z's row and with smaller slots, so this ends.
-// Components, their levels and their blockers are the same as with the full edges (test/engine/differential.test.ts).
+// Components, their levels and their blockers are the same as with the full edges
+// (test/consensus/engine/differential.test.ts).
 
 /** Edges of the instances on the search's path, instance after instance. */
 export const edges = changetype<Stack>(memory.data(12, 4))

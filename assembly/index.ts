@@ -1,5 +1,6 @@
-// The exports of the wasm engine, one for each call of src/engine/engine.ts. Numbers that may exceed 32 bits are f64.
-// The caller writes larger input into areas whose addresses it gets from here. src/engine/wasm.ts checks the ranges.
+// The exports of the wasm engine, one for each call of src/consensus/engine/engine.ts. Numbers that may exceed 32 bits
+// are f64. The caller writes larger input into areas whose addresses it gets from here. src/consensus/engine/wasm.ts
+// checks the ranges.
 
 import { blockerRow, blockerSlot, findBlocker } from './blocker'
 import {

@@ -4,9 +4,9 @@
  * the clock, and without the time for which its thread waited for a core.
  */
 import { existsSync, readFileSync } from 'node:fs'
-import { Replica } from '../src/embedded/replica.ts'
-import { serveClients } from '../src/http/server.ts'
-import { KeyValueStore } from '../src/machine/key-value.ts'
+import { serveClients } from '../src/server/http/server.ts'
+import { KeyValueMachine } from '../src/store/key-value.ts'
+import { Replica } from '../src/store/replica.ts'
 
 const [data, peerPort, clientPort] = process.argv.slice(2)
 
@@ -17,7 +17,7 @@ const replica = await Replica.create({
   id: 0,
   peers: [`127.0.0.1:${peerPort}`],
   data: data as string,
-  machine: new KeyValueStore(),
+  machine: new KeyValueMachine(),
   logger: {
     info: (fields, message) => {
       if (message === 'checkpoint taken') say({ ...fields, at: Date.now(), kind: 'checkpoint' })

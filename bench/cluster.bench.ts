@@ -8,7 +8,7 @@
 import { setTimeout as pause } from 'node:timers/promises'
 import { Latencies } from '../src/cli/bench/load.ts'
 import type { BenchResult } from '../src/cli/bench/run.ts'
-import { DEFAULT_JOURNAL, JOURNAL_KINDS, type JournalKind } from '../src/storage/journal.ts'
+import { DEFAULT_JOURNAL, JOURNAL_KINDS, type JournalKind } from '../src/consensus/storage/journal.ts'
 import { type Run, runPart, type Step, WARM_SECONDS } from './part.ts'
 import { loadOn, startReplicas } from './replicas.ts'
 import { median, type Row, round, type Tables } from './result.ts'

@@ -2,12 +2,12 @@
  * How long it takes to write and to read one message or journal record: `npm run bench -- codec`. Frames and journal
  * values hold many; here 32.
  */
-import { decodeFromClient, decodeFromServer, encodeDone, encodeRequest } from '../src/codec/client.ts'
-import { decodeFrame, decodeRecords, encodeMessage, encodeRecords } from '../src/codec/core.ts'
-import { frame } from '../src/codec/frame.ts'
-import { OWN_LEVEL } from '../src/protocol/level.ts'
-import { type AnyMessage, Command, MessageType } from '../src/protocol/messages.ts'
-import { type JournalRecord, RecordType } from '../src/protocol/records.ts'
+import { decodeFromClient, decodeFromServer, encodeDone, encodeRequest } from '../src/consensus/codec/client.ts'
+import { decodeFrame, decodeRecords, encodeMessage, encodeRecords } from '../src/consensus/codec/core.ts'
+import { frame } from '../src/consensus/codec/frame.ts'
+import { OWN_LEVEL } from '../src/consensus/protocol/level.ts'
+import { type AnyMessage, Command, MessageType } from '../src/consensus/protocol/messages.ts'
+import { type JournalRecord, RecordType } from '../src/consensus/protocol/records.ts'
 import { members } from '../test/support/members.ts'
 import { meanMs } from './mean.ts'
 import { type Run, runPart, type Step } from './part.ts'

@@ -2,7 +2,7 @@
  * How long commands hold a turn on collections of a million small entries, while a checkpoint is being written: `npm
  * run bench -- collections`.
  */
-import { Alone } from '../test/redis/alone.ts'
+import { Alone } from '../test/server/redis/alone.ts'
 import { type Run, runPart, type Step } from './part.ts'
 import { type Row, round, type Tables } from './result.ts'
 

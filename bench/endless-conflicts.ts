@@ -1,6 +1,6 @@
-import { loadEngine } from '../src/engine/load.ts'
-import { Epaxos } from '../src/plan/epaxos.ts'
-import { World } from '../src/plan/world.ts'
+import { loadEngine } from '../src/consensus/engine/load.ts'
+import { Epaxos } from '../src/tools/planner/epaxos.ts'
+import { World } from '../src/tools/planner/world.ts'
 import { median, type Row, round } from './result.ts'
 
 /** Each site gets a write so often, on average, whatever is answered. */

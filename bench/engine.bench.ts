@@ -3,8 +3,8 @@
  * dependencies, how long one edge takes when committed instances are put in order, and how both grow. All engines must
  * give the same answers; otherwise the figures would compare different work.
  */
-import type { Engine } from '../src/engine/engine.ts'
-import { loadEngine, ReferenceEngine } from '../src/engine/index.ts'
+import type { Engine } from '../src/consensus/engine/engine.ts'
+import { loadEngine, ReferenceEngine } from '../src/consensus/engine/index.ts'
 import { Dependencies, type EngineCase, type EngineWork, Order, REPLICAS } from './engine-work.ts'
 import { leastMs } from './mean.ts'
 import { type Run, runPart, type Step } from './part.ts'

@@ -4,14 +4,14 @@
  * processor time: on a busy machine a turn waits for others, too.
  */
 import { readFileSync } from 'node:fs'
-import { Replica } from '../src/embedded/replica.ts'
-import { encodeGroup } from '../src/execution/groups.ts'
-import { ResultBuffer } from '../src/execution/result-buffer.ts'
-import { onlyResult } from '../src/execution/results.ts'
-import { putCommand } from '../src/machine/commands.ts'
-import { KeyValueStore } from '../src/machine/key-value.ts'
-import { MAX_PAGE_KEYS, pageCommand, readPage, readScan, scanCommand } from '../src/machine/queries.ts'
-import type { Consistency } from '../src/node/requests.ts'
+import { encodeGroup } from '../src/consensus/execution/groups.ts'
+import { ResultBuffer } from '../src/consensus/execution/result-buffer.ts'
+import { onlyResult } from '../src/consensus/execution/results.ts'
+import type { Consistency } from '../src/consensus/node/requests.ts'
+import { putCommand } from '../src/store/commands.ts'
+import { KeyValueMachine } from '../src/store/key-value.ts'
+import { MAX_PAGE_KEYS, pageCommand, readPage, readScan, scanCommand } from '../src/store/queries.ts'
+import { Replica } from '../src/store/replica.ts'
 import { freePorts } from '../test/support/ports.ts'
 
 const KEYS = Number(process.env.BENCH_KEYS ?? 1_000_000)
@@ -19,7 +19,7 @@ const PAGE = MAX_PAGE_KEYS
 /** New keys whose time is measured, with and without the order. */
 const MORE = 100_000
 
-const machine = new KeyValueStore()
+const machine = new KeyValueMachine()
 /** Not in the order of the keys, as where names are random. */
 const keyAt = (i: number) => `user:${((i * 2_654_435_761) % 2 ** 32).toString(36)}:${i}`
 const put = (from: number, count: number): number => {

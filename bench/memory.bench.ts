@@ -4,8 +4,8 @@
  */
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
-import { Alone } from '../test/redis/alone.ts'
-import { RealRedis, redisProgram } from '../test/redis/real-redis.ts'
+import { Alone } from '../test/server/redis/alone.ts'
+import { RealRedis, redisProgram } from '../test/server/redis/real-redis.ts'
 import { runPart } from './part.ts'
 import { type Row, round } from './result.ts'
 

@@ -1,9 +1,9 @@
-import { loadEngine } from '../src/engine/load.ts'
-import { Epaxos } from '../src/plan/epaxos.ts'
-import { type Latency, measure } from '../src/plan/load.ts'
-import { mencius, multiPaxos } from '../src/plan/other-protocols.ts'
-import { type Protocol, World } from '../src/plan/world.ts'
-import { DEFAULT_TIMING } from '../src/protocol/timing.ts'
+import { loadEngine } from '../src/consensus/engine/load.ts'
+import { DEFAULT_TIMING } from '../src/consensus/protocol/timing.ts'
+import { Epaxos } from '../src/tools/planner/epaxos.ts'
+import { type Latency, measure } from '../src/tools/planner/load.ts'
+import { mencius, multiPaxos } from '../src/tools/planner/other-protocols.ts'
+import { type Protocol, World } from '../src/tools/planner/world.ts'
 
 /** At each site ten clients wrote, one write at a time each. */
 const CLIENTS = 10

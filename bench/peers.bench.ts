@@ -4,7 +4,7 @@
  * alternate, and the results are medians. All of them are warm: see `WARM_SECONDS` in `part.ts`. What is not installed
  * is named. With `BENCH_PROGRAM` another build of this project takes part.
  */
-import type { Durability } from '../src/node/requests.ts'
+import type { Durability } from '../src/consensus/node/requests.ts'
 import { type Run, runPart, type Step, WARM_SECONDS } from './part.ts'
 import { epaxos } from './peers/epaxos.ts'
 import { etcd } from './peers/etcd.ts'

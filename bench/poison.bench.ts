@@ -5,8 +5,8 @@
 import { setTimeout as pause } from 'node:timers/promises'
 import { ask } from '../src/cli/http.ts'
 import { Connection } from '../src/client/connection.ts'
-import { encodeGroup } from '../src/execution/groups.ts'
-import { getCommand, MAX_VALUE_BYTES, putCommand, transactionCommand } from '../src/machine/commands.ts'
+import { encodeGroup } from '../src/consensus/execution/groups.ts'
+import { getCommand, MAX_VALUE_BYTES, putCommand, transactionCommand } from '../src/store/commands.ts'
 import { startReplicas } from './replicas.ts'
 
 /** Longer than the worst that was ever seen. */

@@ -7,7 +7,7 @@
 import { setTimeout as pause } from 'node:timers/promises'
 import { CommandMaker, Lane, Latencies } from '../src/cli/bench/load.ts'
 import { Connection } from '../src/client/connection.ts'
-import type { Consistency } from '../src/codec/client-messages.ts'
+import type { Consistency } from '../src/consensus/codec/client-messages.ts'
 import { startReplicas } from './replicas.ts'
 
 const RUNS = Number(process.env.BENCH_RUNS ?? 3)

@@ -1,7 +1,7 @@
 /** What a script costs a replica in processor time, besides the log: `npm run bench -- scripts`. */
-import { ResultBuffer } from '../src/execution/result-buffer.ts'
-import { scriptCommand } from '../src/machine/script-command.ts'
-import { RedisStore } from '../src/redis/store.ts'
+import { ResultBuffer } from '../src/consensus/execution/result-buffer.ts'
+import { KeyValueStore } from '../src/server/redis/store.ts'
+import { scriptCommand } from '../src/store/script-command.ts'
 import { meanMs } from './mean.ts'
 import { type Run, runPart, type Step } from './part.ts'
 import { type Row, round, type Tables } from './result.ts'
@@ -26,7 +26,7 @@ await runPart('scripts', measure)
 
 async function measure({ smoke, steps }: Run): Promise<Tables> {
   const rows: Row[] = []
-  const store = new RedisStore()
+  const store = new KeyValueStore()
   const result = new ResultBuffer()
   const planned = Object.entries(SCRIPTS).map(([name, text]): Step => {
     const command = scriptCommand({

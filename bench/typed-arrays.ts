@@ -1,6 +1,6 @@
 import asc from 'assemblyscript/asc'
 import binaryen from 'binaryen'
-import { type EngineExports, engineImports, WasmEngine } from '../src/engine/wasm.ts'
+import { type EngineExports, engineImports, WasmEngine } from '../src/consensus/engine/wasm.ts'
 import { ROOT } from './result.ts'
 
 /** 1 GiB, of which the system gives what is used. It must not grow: `WasmEngine` would not notice. */

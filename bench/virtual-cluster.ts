@@ -1,7 +1,7 @@
-import { KeyValueStore } from '../src/machine/key-value.ts'
-import { EpochRunner } from '../src/node/epochs/epoch-runner.ts'
-import { SILENT } from '../src/node/logger.ts'
-import type { Respond } from '../src/node/requests.ts'
+import { EpochRunner } from '../src/consensus/node/epochs/epoch-runner.ts'
+import { SILENT } from '../src/consensus/node/logger.ts'
+import type { Respond } from '../src/consensus/node/requests.ts'
+import { KeyValueMachine } from '../src/store/key-value.ts'
 import { SimulatedProcess } from '../test/simulator/process.ts'
 import { VirtualTime } from '../test/simulator/time.ts'
 import { wasmEngine } from '../test/support/engine-makers.ts'
@@ -45,7 +45,7 @@ class VirtualReplica {
   readonly disk: MemoryDisk
   readonly checkpoints: MemoryCheckpoints
   member!: EpochRunner
-  machine!: KeyValueStore
+  machine!: KeyValueMachine
   process!: SimulatedProcess
   #transport!: MemoryTransport
   readonly #cluster: VirtualCluster
@@ -69,7 +69,7 @@ class VirtualReplica {
       incarnation: new Uint8Array(16).fill(this.#id + 1),
     }
     this.#transport = new MemoryTransport(network, { identity })
-    this.machine = new KeyValueStore()
+    this.machine = new KeyValueMachine()
     this.member = new EpochRunner({
       ...{ identity, startNonce: new Uint8Array(16).fill(++this.#starts), clock: this.process, logger: SILENT },
       ...{ engine: wasmEngine.make(REPLICAS), machine: this.machine, random: Math.random },

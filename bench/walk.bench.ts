@@ -16,8 +16,8 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 import ts from 'typescript-5.6'
 import { freePortRange } from '../src/cli/ports.ts'
-import { encodeGroup } from '../src/execution/groups.ts'
-import { getCommand, putCommand } from '../src/machine/commands.ts'
+import { encodeGroup } from '../src/consensus/execution/groups.ts'
+import { getCommand, putCommand } from '../src/store/commands.ts'
 import { PROGRAM } from './replicas.ts'
 
 type Library = typeof import('../src/index.ts')

@@ -4,9 +4,9 @@
  * wait for where all of them conflict, without an end.
  */
 import { cloudTable } from '../src/cli/plan.ts'
-import { WINDOW } from '../src/node/member/member-options.ts'
-import { type Answers, planOf, type SitePlan } from '../src/plan/plan.ts'
-import { positionsOf } from '../src/plan/regions.ts'
+import { WINDOW } from '../src/consensus/node/member/member-options.ts'
+import { type Answers, planOf, type SitePlan } from '../src/tools/planner/plan.ts'
+import { positionsOf } from '../src/tools/planner/regions.ts'
 import { endlessConflicts } from './endless-conflicts.ts'
 import { EXPERIMENTS, repeat } from './paper-latencies.ts'
 import { type Run, runPart } from './part.ts'

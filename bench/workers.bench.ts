@@ -7,7 +7,8 @@
  *   is answered where nobody waits.
  * - `jobs`: the CPU time of all three servers for a job of BullMQ and of Sidekiq, here and at Redis with two replicas.
  *
- * `BENCH_TABLES=idle,push` measures only these. It needs `redis-server`, and what `test/redis/applications` needs.
+ * `BENCH_TABLES=idle,push` measures only these. It needs `redis-server`, and what `test/server/redis/applications`
+ * needs.
  */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -18,7 +19,7 @@ import { createInterface } from 'node:readline'
 import { setTimeout as pause } from 'node:timers/promises'
 import { cpuMicros } from '../src/cli/bench/run.ts'
 import { freePortRange } from '../src/cli/ports.ts'
-import { programs } from '../test/redis/applications/programs.ts'
+import { programs } from '../test/server/redis/applications/programs.ts'
 import { runPart, type Step, WARM_SECONDS } from './part.ts'
 import { REDIS_SYSTEMS, RedisClient, type RedisServers } from './peers/redis.ts'
 import { endServers, pidsOf, startServers, withServers } from './peers/server.ts'
@@ -135,7 +136,10 @@ async function jobs(system: string, { ports, pids }: RedisServers): Promise<void
   for (const [queue, file] of Object.entries(QUEUES)) {
     const program = programs[extname(file)]
     if (!program) continue
-    const args = [join(ROOT, 'test/redis/applications/queues', file), ...ports.map((port) => `127.0.0.1:${port}`)]
+    const args = [
+      join(ROOT, 'test/server/redis/applications/queues', file),
+      ...ports.map((port) => `127.0.0.1:${port}`),
+    ]
     const child = spawn(program, args, { stdio: ['ignore', 'pipe', 'inherit'] })
     let done = 0
     let before = { cpu: 0, ms: 0 }

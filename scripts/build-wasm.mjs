@@ -1,7 +1,7 @@
 /**
- * Builds assembly/ into src/engine/generated/engine-wasm.ts, which holds the binary as base64, and the hash of what it
- * was made from: `npm run build` builds it again only when that has changed. With --check it writes nothing, and exits
- * with 1 if the committed file differs from the build.
+ * Builds assembly/ into src/consensus/engine/generated/engine-wasm.ts, which holds the binary as base64, and the hash
+ * of what it was made from: `npm run build` builds it again only when that has changed. With --check it writes nothing,
+ * and exits with 1 if the committed file differs from the build.
  */
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
@@ -9,7 +9,7 @@ import asc from 'assemblyscript/asc'
 import { hashOf } from './hash.mjs'
 
 const root = fileURLToPath(new URL('..', import.meta.url))
-const generated = `${root}src/engine/generated/engine-wasm.ts`
+const generated = `${root}src/consensus/engine/generated/engine-wasm.ts`
 
 const files = new Map()
 const writeFile = (name, contents) => files.set(name, contents)
@@ -26,10 +26,10 @@ export const engineWasm: string =
   '${Buffer.from(files.get('engine.wasm')).toString('base64')}'
 `
 if (!process.argv.includes('--check')) {
-  mkdirSync(`${root}src/engine/generated`, { recursive: true })
+  mkdirSync(`${root}src/consensus/engine/generated`, { recursive: true })
   writeFileSync(generated, source)
 } else if (read(generated) !== source) {
-  console.error('src/engine/generated/engine-wasm.ts is stale: run node scripts/build-wasm.mjs')
+  console.error('src/consensus/engine/generated/engine-wasm.ts is stale: run node scripts/build-wasm.mjs')
   process.exit(1)
 }
 

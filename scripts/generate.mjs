@@ -1,6 +1,6 @@
 /**
- * Compiles schemas/*.fbs into src/codec/generated/. Of the messages between replicas and the records: readers and
- * writers. Of the client protocol: the accessors and builders of flatc. `--check` compares instead of writing, and
+ * Compiles schemas/*.fbs into src/consensus/codec/generated/. Of the messages between replicas and the records: readers
+ * and writers. Of the client protocol: the accessors and builders of flatc. `--check` compares instead of writing, and
  * exits with 1 if something is stale.
  */
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -11,9 +11,9 @@ import { codecModule } from './codecs.mjs'
 import { readSchema } from './schema.mjs'
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..')
-const target = join(root, 'src/codec/generated')
+const target = join(root, 'src/consensus/codec/generated')
 
-/** The schemas whose readers and writers are generated, and where src/protocol has their types. */
+/** The schemas whose readers and writers are generated, and where src/consensus/protocol has their types. */
 const codecs = {
   peer: { file: 'messages.ts', suffix: '', any: 'AnyMessage' },
   journal: { file: 'records.ts', suffix: 'Record', any: 'JournalRecord' },
@@ -22,12 +22,12 @@ const codecs = {
 const fresh = await generate()
 const stale = staleFiles(fresh)
 if (process.argv.includes('--check')) {
-  for (const name of stale) console.error(`stale: src/codec/generated/${name}`)
+  for (const name of stale) console.error(`stale: src/consensus/codec/generated/${name}`)
   if (stale.length > 0) console.error('run `npm run generate`')
   process.exitCode = stale.length > 0 ? 1 : 0
 } else {
   write(fresh)
-  console.log(`src/codec/generated: ${fresh.size} files, ${stale.length} changed`)
+  console.log(`src/consensus/codec/generated: ${fresh.size} files, ${stale.length} changed`)
 }
 
 /** @returns {Promise<Map<string, string>>} path below `generated/` → content */

@@ -5,7 +5,7 @@ import { build } from 'esbuild'
 
 /** @returns {Promise<string>} the page */
 export async function livePage(root) {
-  const folder = join(root, 'src/picture/live')
+  const folder = join(root, 'src/tools/dashboard/live')
   const options = { bundle: true, minify: true, write: false, target: 'es2022', legalComments: 'none' }
   const [script, style, page] = await Promise.all([
     build({ ...options, entryPoints: [join(folder, 'main.ts')], format: 'iife' }),

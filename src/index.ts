@@ -2,11 +2,11 @@
  * `epaxos`: everything in `epaxos/consensus`, plus the key-value store, `jsonMachine` and the servers. Its
  * {@link Replica} extends the library's, and replaces it here. test/exports.test.ts lists the exports.
  */
-export * from './consensus.ts'
-export { Replica } from './embedded/replica.ts'
-export type { StoreRequests } from './embedded/requests.ts'
-export { type ClientServer, type ServeOptions, serveClients } from './http/server.ts'
-export type { OperationResult, PutOptions, TransactionAnswer } from './machine/calls.ts'
+export * from './consensus/index.ts'
+export { type ClientServer, type ServeOptions, serveClients } from './server/http/server.ts'
+export { type RedisOptions, type RedisServer, serveRedis } from './server/redis/server.ts'
+export { KeyValueStore } from './server/redis/store.ts'
+export type { OperationResult, PutOptions, TransactionAnswer } from './store/calls.ts'
 export {
   type CommandResult,
   Outcome as ResultOutcome,
@@ -14,7 +14,7 @@ export {
   readResult,
   readTransactionResult,
   type TransactionResult,
-} from './machine/command-results.ts'
+} from './store/command-results.ts'
 export {
   type Bytes,
   type Condition,
@@ -26,10 +26,10 @@ export {
   putCommand,
   type Transaction,
   transactionCommand,
-} from './machine/commands.ts'
-export { type JsonMachine, jsonMachine } from './machine/json/machine.ts'
-export { agreedTime } from './machine/json/run.ts'
-export type { JsonCommands, JsonRead, JsonUpdate } from './machine/json/types.ts'
-export { type Lifetime, type SetOptions, setCommand } from './machine/string-commands.ts'
-export { type RedisOptions, type RedisServer, serveRedis } from './redis/server.ts'
-export { RedisStore as KeyValueStore } from './redis/store.ts'
+} from './store/commands.ts'
+export { type JsonMachine, jsonMachine } from './store/json/machine.ts'
+export { agreedTime } from './store/json/run.ts'
+export type { JsonCommands, JsonRead, JsonUpdate } from './store/json/types.ts'
+export { Replica } from './store/replica.ts'
+export type { StoreRequests } from './store/requests.ts'
+export { type Lifetime, type SetOptions, setCommand } from './store/string-commands.ts'

@@ -6,11 +6,11 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { playBeats, wordsOf } from '../../src/playground/chapters/chapter.ts'
-import { CHAPTERS } from '../../src/playground/chapters/index.ts'
-import { diagramOf } from '../../src/playground/diagram.ts'
-import { openLab, Run } from '../../src/playground/run.ts'
-import { Core } from '../../src/protocol/core.ts'
+import { Core } from '../../src/consensus/protocol/core.ts'
+import { playBeats, wordsOf } from '../../src/tools/playground/chapters/chapter.ts'
+import { CHAPTERS } from '../../src/tools/playground/chapters/index.ts'
+import { diagramOf } from '../../src/tools/playground/diagram.ts'
+import { openLab, Run } from '../../src/tools/playground/run.ts'
 import { loadOldCore } from './old-rule.mjs'
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '../..')

@@ -7,7 +7,7 @@ import { oldCore } from './old-rule.mjs'
 
 /** @returns {Promise<string>} the page */
 export async function playgroundPage(root) {
-  const folder = join(root, 'src/playground/page')
+  const folder = join(root, 'src/tools/playground/page')
   const options = { bundle: true, minify: true, write: false, target: 'es2022', legalComments: 'none' }
   const [script, style, page] = await Promise.all([
     build({ ...options, entryPoints: [join(folder, 'main.ts')], format: 'iife', plugins: [oldCore(root)] }),

@@ -1,5 +1,5 @@
 import { Option, Command as Parser } from 'commander'
-import { EpaxosError, ErrorCode } from '../errors.ts'
+import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
 import type { Arguments, Given } from './settings.ts'
 import { type Flags, flagName, variableName, wrong } from './settings.ts'
 

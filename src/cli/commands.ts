@@ -1,7 +1,7 @@
-import { MAX_KEY_BYTES, MAX_VALUE_BYTES } from '../machine/commands.ts'
-import { HELD_LIMIT_BYTES, MIN_SESSION_LIFETIME_MS, SESSION_LIFETIME_MS } from '../node/requests.ts'
-import { MAX_REPLICAS } from '../protocol/quorums.ts'
-import { DEFAULT_JOURNAL, JOURNAL_KINDS } from '../storage/journal.ts'
+import { HELD_LIMIT_BYTES, MIN_SESSION_LIFETIME_MS, SESSION_LIFETIME_MS } from '../consensus/node/requests.ts'
+import { MAX_REPLICAS } from '../consensus/protocol/quorums.ts'
+import { DEFAULT_JOURNAL, JOURNAL_KINDS } from '../consensus/storage/journal.ts'
+import { MAX_KEY_BYTES, MAX_VALUE_BYTES } from '../store/commands.ts'
 import { askingFlags } from './http.ts'
 import { choice, decimal, integer, list, secretFlags, text, tlsFlags, toggle } from './settings.ts'
 

@@ -1,5 +1,5 @@
 import { type Client, connect } from '../client/index.ts'
-import { CommandError, EpaxosError, ErrorCode } from '../errors.ts'
+import { CommandError, EpaxosError, ErrorCode } from '../consensus/errors.ts'
 import { type askingFlags, targetOf } from './http.ts'
 import { defined, type Given, readSecret } from './settings.ts'
 

@@ -1,5 +1,5 @@
-import { PHASES } from '../picture/events.ts'
-import { type Life, type Lives, livesIn, reachText } from '../picture/life.ts'
+import { PHASES } from '../consensus/trace/events.ts'
+import { type Life, type Lives, livesIn, reachText } from '../tools/dashboard/life.ts'
 import { askAndPrint, askingFlags } from './http.ts'
 import { aligned, wrapped } from './output.ts'
 import type { Given } from './settings.ts'

@@ -1,6 +1,6 @@
 import { createReadStream } from 'node:fs'
-import { MAX_VALUE_BYTES } from '../machine/commands.ts'
-import { CommandExit } from '../outcomes.ts'
+import { CommandExit } from '../server/outcomes.ts'
+import { MAX_VALUE_BYTES } from '../store/commands.ts'
 import { type Command, command } from './command.ts'
 import { complain } from './complain.ts'
 import { type Answer, ask, askingFlags, jsonOf, refused, reported, type Target, targetOf } from './http.ts'

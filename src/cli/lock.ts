@@ -1,7 +1,7 @@
 import { constants } from 'node:os'
 import { setTimeout as pause } from 'node:timers/promises'
 import type { Client, Lease, LockOptions } from '../client/index.ts'
-import { EpaxosError, ErrorCode } from '../errors.ts'
+import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
 import type { elect, lock } from './client-commands.ts'
 import { complain } from './complain.ts'
 import { clientOf } from './connect.ts'

@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-import { DESCRIPTORS_TO_LOAD, descriptorLimit } from '../system/limits.ts'
+import { DESCRIPTORS_TO_LOAD, descriptorLimit } from '../consensus/system/limits.ts'
 import { complain } from './complain.ts'
 import { catchSignals } from './stop.ts'
 

@@ -1,4 +1,4 @@
-import { MAX_MEMBER_ID, type Members } from '../node/requests.ts'
+import { MAX_MEMBER_ID, type Members } from '../consensus/node/requests.ts'
 import { askAndPrint, askingFlags, whileItLives } from './http.ts'
 import { aligned } from './output.ts'
 import type { Given } from './settings.ts'
@@ -70,7 +70,7 @@ function idOf(text: string | undefined): number {
 async function addressOf(text: string | undefined): Promise<string> {
   if (text === undefined) throw wrong('the address HOST:PORT of a new member is missing')
   // Loaded late: its limits are those of the messages between replicas, which no other command here needs.
-  const { peerAddress } = await import('../node/identity/addresses.ts')
+  const { peerAddress } = await import('../consensus/node/identity/addresses.ts')
   return peerAddress(text)
 }
 

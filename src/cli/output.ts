@@ -1,6 +1,6 @@
-import { CommandError, EpaxosError } from '../errors.ts'
-import { CommandExit, replicaExit } from '../outcomes.ts'
-import type { Progress } from '../storage/backup-file.ts'
+import { CommandError, EpaxosError } from '../consensus/errors.ts'
+import type { Progress } from '../consensus/storage/backup-file.ts'
+import { CommandExit, replicaExit } from '../server/outcomes.ts'
 import { complain } from './complain.ts'
 import { askToStop } from './stop.ts'
 

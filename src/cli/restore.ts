@@ -1,6 +1,6 @@
-import { type RestoreBackupOptions, restoreBackup } from '../node/checkpoints/restore-backup.ts'
-import { backUpSurvivor, type MayBeLost } from '../node/checkpoints/survivor.ts'
-import { RedisStore } from '../redis/store.ts'
+import { type RestoreBackupOptions, restoreBackup } from '../consensus/node/checkpoints/restore-backup.ts'
+import { backUpSurvivor, type MayBeLost } from '../consensus/node/checkpoints/survivor.ts'
+import { KeyValueStore } from '../server/redis/store.ts'
 import type { restore } from './commands.ts'
 import { Exit, listed, progressOf, reportFailure } from './output.ts'
 import type { Given } from './settings.ts'
@@ -31,7 +31,7 @@ export async function runRestore({ settings, positionals }: Given<typeof restore
 
 async function restoreMember(options: Omit<RestoreBackupOptions, 'machine' | 'progress'>): Promise<void> {
   const { file, data, id, replicas, cluster } = options
-  const machine = new RedisStore()
+  const machine = new KeyValueStore()
   const { about, digest } = await restoreBackup({ ...options, machine, progress: progressOf('restore') })
   const rows = [
     ['restored', `${data}: replica ${id} of ${replicas} of cluster ${cluster}`],
@@ -43,7 +43,7 @@ async function restoreMember(options: Omit<RestoreBackupOptions, 'machine' | 'pr
 }
 
 async function backUpDirectory(data: string, file: string): Promise<void> {
-  const { header, mayBeLost } = await backUpSurvivor({ data, file, machine: new RedisStore() })
+  const { header, mayBeLost } = await backUpSurvivor({ data, file, machine: new KeyValueStore() })
   process.stdout.write(listed([['backup', `${file}: the state of ${data}, executed ${header.executed.join(' ')}`]]))
   process.stdout.write(lostText(mayBeLost, header.id))
 }

@@ -1,8 +1,8 @@
 import { isUtf8 } from 'node:buffer'
 import { readFileSync } from 'node:fs'
-import { EpaxosError, ErrorCode } from '../errors.ts'
-import { repeatedName } from '../json.ts'
-import type { TlsFiles } from '../tls/credentials.ts'
+import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
+import type { TlsFiles } from '../consensus/tls/credentials.ts'
+import { repeatedName } from '../server/json.ts'
 
 /**
  * One setting of a command, and how it is read. A flag named `requestTimeoutMs` here is `--request-timeout-ms 500` on

@@ -1,5 +1,5 @@
-import type { Members } from '../node/requests.ts'
-import { levelText } from '../protocol/level.ts'
+import type { Members } from '../consensus/node/requests.ts'
+import { levelText } from '../consensus/protocol/level.ts'
 import { askAndPrint, askingFlags, whileItLives } from './http.ts'
 import { type Given, toggle } from './settings.ts'
 

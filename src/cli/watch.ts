@@ -1,5 +1,5 @@
-import type { Change } from '../execution/watch.ts'
-import { changeJson } from '../http/json.ts'
+import type { Change } from '../consensus/execution/watch.ts'
+import { changeJson } from '../server/http/json.ts'
 import type { watch } from './client-commands.ts'
 import { complain } from './complain.ts'
 import { clientOf } from './connect.ts'

@@ -1,9 +1,9 @@
-import { CommandError, ErrorCode } from '../errors.ts'
-import { assertBytes, assertNames, built } from '../execution/given.ts'
-import type { Watch, WatchOptions } from '../execution/watch.ts'
-import * as calls from '../machine/calls.ts'
-import { done, type PutOptions, type TransactionAnswer, utf8 } from '../machine/calls.ts'
-import { Outcome, readResult, remainingMs } from '../machine/command-results.ts'
+import { CommandError, ErrorCode } from '../consensus/errors.ts'
+import { assertBytes, assertNames, built } from '../consensus/execution/given.ts'
+import type { Watch, WatchOptions } from '../consensus/execution/watch.ts'
+import * as calls from '../store/calls.ts'
+import { done, type PutOptions, type TransactionAnswer, utf8 } from '../store/calls.ts'
+import { Outcome, readResult, remainingMs } from '../store/command-results.ts'
 import {
   type Bytes,
   compareAndSetCommand,
@@ -11,11 +11,11 @@ import {
   lookCommand,
   type Operation,
   type Transaction,
-} from '../machine/commands.ts'
-import { isOfRead, jsonCall } from '../machine/json/call.ts'
-import type { JsonAnswer, JsonArguments, JsonName } from '../machine/json/types.ts'
-import { type Entry, MAX_PAGE_KEYS, pageCommand, readPage } from '../machine/queries.ts'
-import { expireCommand } from '../machine/string-commands.ts'
+} from '../store/commands.ts'
+import { isOfRead, jsonCall } from '../store/json/call.ts'
+import type { JsonAnswer, JsonArguments, JsonName } from '../store/json/types.ts'
+import { type Entry, MAX_PAGE_KEYS, pageCommand, readPage } from '../store/queries.ts'
+import { expireCommand } from '../store/string-commands.ts'
 import { Hash, List, MemberSet, SortedSet, Stream } from './collections.ts'
 import { type How, LOG } from './group.ts'
 import { type ElectOptions, type Leader, type Leadership, type Lease, Leases, type LockOptions } from './leases.ts'

@@ -1,8 +1,8 @@
-import { CommandError, EpaxosError, ErrorCode } from '../errors.ts'
-import { built } from '../execution/given.ts'
-import { done, utf8 } from '../machine/calls.ts'
-import { collectionCommand } from '../machine/collection-command.ts'
-import type { Bytes } from '../machine/commands.ts'
+import { CommandError, EpaxosError, ErrorCode } from '../consensus/errors.ts'
+import { built } from '../consensus/execution/given.ts'
+import { done, utf8 } from '../store/calls.ts'
+import { collectionCommand } from '../store/collection-command.ts'
+import type { Bytes } from '../store/commands.ts'
 
 /** What a collection needs of its client. */
 interface Store {

@@ -7,13 +7,13 @@ import {
   type Response,
   ResponseOutcome,
   type Welcome,
-} from '../codec/client.ts'
-import { frames } from '../codec/frame.ts'
-import { ORDERED_SINCE_VERSION } from '../codec/limits.ts'
-import { EpaxosError, ErrorCode, type Outcome, reasonOf } from '../errors.ts'
-import { assertNames } from '../execution/given.ts'
-import { encodeGroup } from '../execution/groups.ts'
-import type { Runtime, Timer } from '../runtime.ts'
+} from '../consensus/codec/client.ts'
+import { frames } from '../consensus/codec/frame.ts'
+import { ORDERED_SINCE_VERSION } from '../consensus/codec/limits.ts'
+import { EpaxosError, ErrorCode, type Outcome, reasonOf } from '../consensus/errors.ts'
+import { assertNames } from '../consensus/execution/given.ts'
+import { encodeGroup } from '../consensus/execution/groups.ts'
+import type { Runtime, Timer } from '../consensus/runtime.ts'
 import { Greeting } from './greeting.ts'
 import { type Platform, systemPlatform } from './platform.ts'
 import { bytesOf, type ClientTls, type Socket } from './socket.ts'

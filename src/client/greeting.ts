@@ -1,7 +1,7 @@
-import { type Challenge, encodeHello, type Welcome } from '../codec/client.ts'
-import { CLIENT_VERSION, NONCE_BYTES, OLDEST_CLIENT_VERSION } from '../codec/limits.ts'
-import { EpaxosError, ErrorCode } from '../errors.ts'
-import { areEqual, MAX_ITERATIONS, MIN_ITERATIONS, proofOf, proveUser, saltedPassword } from '../machine/credentials.ts'
+import { type Challenge, encodeHello, type Welcome } from '../consensus/codec/client.ts'
+import { CLIENT_VERSION, NONCE_BYTES, OLDEST_CLIENT_VERSION } from '../consensus/codec/limits.ts'
+import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
+import { areEqual, MAX_ITERATIONS, MIN_ITERATIONS, proofOf, proveUser, saltedPassword } from '../store/credentials.ts'
 
 /** What a client shows of itself. */
 export interface Shown {

@@ -1,7 +1,7 @@
-import type { Consistency } from '../codec/client-messages.ts'
-import { type CommandError, EpaxosError, ErrorCode } from '../errors.ts'
-import { encodeGroup, MAX_GROUP_COMMANDS } from '../execution/groups.ts'
-import { errorOf, ResultReader } from '../execution/results.ts'
+import type { Consistency } from '../consensus/codec/client-messages.ts'
+import { type CommandError, EpaxosError, ErrorCode } from '../consensus/errors.ts'
+import { encodeGroup, MAX_GROUP_COMMANDS } from '../consensus/execution/groups.ts'
+import { errorOf, ResultReader } from '../consensus/execution/results.ts'
 import type { Connection } from './connection.ts'
 
 /** How commands are answered, with the token of a `min` read. */

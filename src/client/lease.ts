@@ -1,11 +1,11 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 
-import { EpaxosError, ErrorCode } from '../errors.ts'
-import { built } from '../execution/given.ts'
-import type { Watch } from '../execution/watch.ts'
-import type { TransactionAnswer } from '../machine/calls.ts'
-import type { Transaction } from '../machine/commands.ts'
-import type { Runtime, Timer } from '../runtime.ts'
+import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
+import { built } from '../consensus/execution/given.ts'
+import type { Watch } from '../consensus/execution/watch.ts'
+import type { Runtime, Timer } from '../consensus/runtime.ts'
+import type { TransactionAnswer } from '../store/calls.ts'
+import type { Transaction } from '../store/commands.ts'
 
 /**
  * How much time has passed since it was made; rather too much than too little. The monotonic clock stands still while

@@ -1,7 +1,7 @@
-import { CommandError, ErrorCode } from '../errors.ts'
-import { assertNames, built } from '../execution/given.ts'
-import type { TransactionAnswer } from '../machine/calls.ts'
-import type { Transaction } from '../machine/commands.ts'
+import { CommandError, ErrorCode } from '../consensus/errors.ts'
+import { assertNames, built } from '../consensus/execution/given.ts'
+import type { TransactionAnswer } from '../store/calls.ts'
+import type { Transaction } from '../store/commands.ts'
 import { keyOf } from './lease.ts'
 
 /** So many uses in each window. */

@@ -1,9 +1,9 @@
-import { CONSISTENCIES } from '../codec/client-messages.ts'
-import { EpaxosError, ErrorCode } from '../errors.ts'
-import { isBytes } from '../execution/bytes.ts'
-import { assertNames } from '../execution/given.ts'
-import type { Bytes } from '../machine/commands.ts'
-import { assertPrefix, type Entry, type Range } from '../machine/queries.ts'
+import { CONSISTENCIES } from '../consensus/codec/client-messages.ts'
+import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
+import { isBytes } from '../consensus/execution/bytes.ts'
+import { assertNames } from '../consensus/execution/given.ts'
+import type { Bytes } from '../store/commands.ts'
+import { assertPrefix, type Entry, type Range } from '../store/queries.ts'
 
 // What reads ask for, and what they give.
 

@@ -1,8 +1,8 @@
-import { MAX_FRAME_BYTES } from '../codec/limits.ts'
-import { EpaxosError, ErrorCode } from '../errors.ts'
-import { assertNames } from '../execution/given.ts'
-import { systemSchedule } from '../transport/backoff.ts'
-import { type NetLookup, netLookup, Resolver } from '../transport/resolver.ts'
+import { MAX_FRAME_BYTES } from '../consensus/codec/limits.ts'
+import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
+import { assertNames } from '../consensus/execution/given.ts'
+import { systemSchedule } from '../consensus/transport/backoff.ts'
+import { type NetLookup, netLookup, Resolver } from '../consensus/transport/resolver.ts'
 
 /** The part of a WebSocket that the client uses: a browser's, or that of the package `ws`. */
 export interface Socket {

@@ -1,4 +1,4 @@
-import { union } from '../codec/token.ts'
+import { union } from '../consensus/codec/token.ts'
 
 /** Links whose tokens are kept one by one. */
 const MAX_LINKS = 8

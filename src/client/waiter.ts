@@ -1,8 +1,8 @@
-import { CommandError, ErrorCode } from '../errors.ts'
-import type { Watch } from '../execution/watch.ts'
-import { type OperationResult, utf8 } from '../machine/calls.ts'
-import type { Operation } from '../machine/commands.ts'
-import type { Timer } from '../runtime.ts'
+import { CommandError, ErrorCode } from '../consensus/errors.ts'
+import type { Watch } from '../consensus/execution/watch.ts'
+import type { Timer } from '../consensus/runtime.ts'
+import { type OperationResult, utf8 } from '../store/calls.ts'
+import type { Operation } from '../store/commands.ts'
 import { type Claim, Elapsed, free, type Got } from './lease.ts'
 
 /** The time between two looks at a key whose time is over, at least. */

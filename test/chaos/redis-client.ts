@@ -1,7 +1,7 @@
 import { connect, type Socket } from 'node:net'
-import { CommandError } from '../../src/errors.ts'
-import { Outcome } from '../../src/machine/command-results.ts'
-import { endOf } from '../redis/conversation.ts'
+import { CommandError } from '../../src/consensus/errors.ts'
+import { Outcome } from '../../src/store/command-results.ts'
+import { endOf } from '../server/redis/conversation.ts'
 import type { KeyValueAsk } from '../simulator/workload-key-value.ts'
 
 /** A replica that is stopped answers nothing: whatever it was asked may be done. */

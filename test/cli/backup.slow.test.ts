@@ -4,7 +4,7 @@ import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { serveClients } from '../../src/http/server.ts'
+import { serveClients } from '../../src/server/http/server.ts'
 import { runCli, withFolder } from '../support/cli.ts'
 import { FakeRequests } from '../support/fake-requests.ts'
 

@@ -7,10 +7,10 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { connect } from '../../src/client/index.ts'
-import { type RedisServer, serveRedis } from '../../src/redis/index.ts'
-import { RedisStore } from '../../src/redis/store.ts'
-import { converse } from '../redis/conversation.ts'
-import { RealRedis, redisProgram } from '../redis/real-redis.ts'
+import { type RedisServer, serveRedis } from '../../src/server/redis/index.ts'
+import { KeyValueStore } from '../../src/server/redis/store.ts'
+import { converse } from '../server/redis/conversation.ts'
+import { RealRedis, redisProgram } from '../server/redis/real-redis.ts'
 import { type CliResult, killAllCli, runCli } from '../support/cli.ts'
 import { freePorts } from '../support/ports.ts'
 import { Replicas } from '../support/replicas.ts'
@@ -26,7 +26,7 @@ let servers: [RedisServer, RedisServer]
 const cleanups: (() => void)[] = []
 
 test.before(async () => {
-  replicas = await Replicas.open({ machine: () => new RedisStore() })
+  replicas = await Replicas.open({ machine: () => new KeyValueStore() })
   const serve = (id: number) => serveRedis(replicas.replica(id), { host: '127.0.0.1', port: 0 })
   servers = [await serve(0), await serve(1)]
 })

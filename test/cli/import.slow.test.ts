@@ -2,11 +2,11 @@ import { once } from 'node:events'
 import { type AddressInfo, createServer } from 'node:net'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type RedisServer, serveRedis } from '../../src/redis/index.ts'
-import { RedisStore } from '../../src/redis/store.ts'
-import { converse } from '../redis/conversation.ts'
-import { randomCommand } from '../redis/random-commands.ts'
-import { RealRedis, redisProgram } from '../redis/real-redis.ts'
+import { type RedisServer, serveRedis } from '../../src/server/redis/index.ts'
+import { KeyValueStore } from '../../src/server/redis/store.ts'
+import { converse } from '../server/redis/conversation.ts'
+import { randomCommand } from '../server/redis/random-commands.ts'
+import { RealRedis, redisProgram } from '../server/redis/real-redis.ts'
 import { type CliResult, killAllCli, runCli } from '../support/cli.ts'
 import { Random } from '../support/random.ts'
 import { Replicas } from '../support/replicas.ts'
@@ -32,7 +32,7 @@ else {
 
   test.before(async () => {
     redis = await RealRedis.start(program)
-    replicas = await Replicas.open({ count: 1, machine: () => new RedisStore() })
+    replicas = await Replicas.open({ count: 1, machine: () => new KeyValueStore() })
     server = await serveRedis(replicas.replica(0), { host: '127.0.0.1', port: 0 })
   })
   test.after(async () => {
@@ -125,7 +125,7 @@ test('a key whose lifetime ends while it is read is not copied without one', asy
     })
   }).listen(0, '127.0.0.1')
   await once(source, 'listening')
-  const replicas = await Replicas.open({ count: 1, machine: () => new RedisStore() })
+  const replicas = await Replicas.open({ count: 1, machine: () => new KeyValueStore() })
   const server = await serveRedis(replicas.replica(0), { host: '127.0.0.1', port: 0 })
   try {
     const from = `redis://127.0.0.1:${(source.address() as AddressInfo).port}`

@@ -3,16 +3,16 @@ import { readdirSync, readFileSync, statSync, truncateSync, writeFileSync } from
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { encodeRecords } from '../../src/codec/core.ts'
-import { FORMAT_VERSION } from '../../src/codec/limits.ts'
-import { Replica } from '../../src/embedded/replica.ts'
-import { KeyValueStore } from '../../src/machine/key-value.ts'
-import { readSurvivor } from '../../src/node/checkpoints/survivor.ts'
-import { OWN_LEVEL } from '../../src/protocol/level.ts'
-import { type MemberRecord, RecordType } from '../../src/protocol/records.ts'
-import { DataDirectory, JOINER } from '../../src/storage/directory.ts'
-import { DEFAULT_JOURNAL, JOURNAL_KINDS, type Journal, type JournalKind } from '../../src/storage/journal.ts'
-import { openCheckpoints } from '../../src/storage/lmdb-checkpoints.ts'
+import { encodeRecords } from '../../src/consensus/codec/core.ts'
+import { FORMAT_VERSION } from '../../src/consensus/codec/limits.ts'
+import { readSurvivor } from '../../src/consensus/node/checkpoints/survivor.ts'
+import { OWN_LEVEL } from '../../src/consensus/protocol/level.ts'
+import { type MemberRecord, RecordType } from '../../src/consensus/protocol/records.ts'
+import { DataDirectory, JOINER } from '../../src/consensus/storage/directory.ts'
+import { DEFAULT_JOURNAL, JOURNAL_KINDS, type Journal, type JournalKind } from '../../src/consensus/storage/journal.ts'
+import { openCheckpoints } from '../../src/consensus/storage/lmdb-checkpoints.ts'
+import { KeyValueMachine } from '../../src/store/key-value.ts'
+import { Replica } from '../../src/store/replica.ts'
 import { Cli, killAllCli, PROGRAM, runCli, withFolder } from '../support/cli.ts'
 import { freePorts } from '../support/ports.ts'
 import { IN_PID_NAMESPACE, requiring } from '../support/requirements.ts'
@@ -120,7 +120,7 @@ for (const kind of JOURNAL_KINDS) {
       const [port] = await freePorts(1)
       const path = join(folder, 'data')
       const peers = [`127.0.0.1:${port}`]
-      const replica = await Replica.open({ id: 0, peers, data: path, journal: kind, machine: new KeyValueStore() })
+      const replica = await Replica.open({ id: 0, peers, data: path, journal: kind, machine: new KeyValueMachine() })
       try {
         await until(() => replica.notReady === null, 'the replica is ready')
         const { code, stdout } = await inspect(path)
@@ -203,7 +203,7 @@ test('the directory of a joiner has nothing', () =>
     const empty = await inspect(joiner)
     assert.equal([empty.code, empty.stderr], [0, ''])
     assert.match(empty.stdout, /replica +a joiner of cluster local/)
-    const machine = new KeyValueStore()
+    const machine = new KeyValueMachine()
     const refused = await readSurvivor(joiner, machine, '').catch((error) => error)
     assert.equal([refused.code, /never a member/.test(refused.message)], ['foreign_directory', true])
   }))

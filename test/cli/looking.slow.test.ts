@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { Health } from '../../src/picture/health.ts'
+import type { Health } from '../../src/tools/dashboard/health.ts'
 import { killAllCli, runCli } from '../support/cli.ts'
 import { Replicas } from '../support/replicas.ts'
 

@@ -9,7 +9,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { ask } from '../../src/cli/http.ts'
 import { warmUp } from '../../src/cli/replica/warm-up.ts'
-import { KeyValueStore } from '../../src/machine/key-value.ts'
+import { KeyValueMachine } from '../../src/store/key-value.ts'
 import { Cli, killAllCli, withFolder } from '../support/cli.ts'
 import { freePorts } from '../support/ports.ts'
 import { rejects } from '../support/throws.ts'
@@ -63,7 +63,7 @@ test('where no port may be used, it gives up, and says why', async () => {
     return this
   }
   try {
-    const practice = warmUp({ durability: 'memory', machine: new KeyValueStore() }, 60_000, new AbortController())
+    const practice = warmUp({ durability: 'memory', machine: new KeyValueMachine() }, 60_000, new AbortController())
     await rejects(practice, /no 6 ports are free: listen EPERM/)
   } finally {
     Server.prototype.listen = listen
@@ -77,7 +77,7 @@ test('connections that are reset at its end harm nobody', async () => {
     return destroy.call(this, error)
   }
   try {
-    await warmUp({ durability: 'memory', machine: new KeyValueStore() }, 700, new AbortController())
+    await warmUp({ durability: 'memory', machine: new KeyValueMachine() }, 700, new AbortController())
     // What a socket reports comes later.
     await pause(100)
   } finally {
@@ -90,7 +90,7 @@ test('it ends in time, whatever is collected meanwhile', async () => {
   const collect = runInNewContext('gc') as () => void
   const collecting = setInterval(collect, 50)
   try {
-    await warmUp({ durability: 'memory', machine: new KeyValueStore() }, 500, new AbortController())
+    await warmUp({ durability: 'memory', machine: new KeyValueMachine() }, 500, new AbortController())
   } finally {
     clearInterval(collecting)
   }

@@ -13,10 +13,10 @@ import {
   encodeDone,
   encodeNotDone,
   encodeWelcome,
-} from '../../src/codec/client.ts'
-import { CLIENT_VERSION, NONCE_BYTES } from '../../src/codec/limits.ts'
-import { readU32 } from '../../src/execution/bytes.ts'
-import { ResultWriter, Status } from '../../src/execution/results.ts'
+} from '../../src/consensus/codec/client.ts'
+import { CLIENT_VERSION, NONCE_BYTES } from '../../src/consensus/codec/limits.ts'
+import { readU32 } from '../../src/consensus/execution/bytes.ts'
+import { ResultWriter, Status } from '../../src/consensus/execution/results.ts'
 
 const test = suite('a busy replica')
 

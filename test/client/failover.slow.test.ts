@@ -1,7 +1,7 @@
 import { setTimeout as pause } from 'node:timers/promises'
 import * as assert from 'uvu/assert'
 import { type Client, type CommandError, connect } from '../../src/client/index.ts'
-import { serveClients } from '../../src/http/server.ts'
+import { serveClients } from '../../src/server/http/server.ts'
 import { FakeRequests } from '../support/fake-requests.ts'
 import { Replicas } from '../support/replicas.ts'
 import { serverSuite } from '../support/servers.ts'

@@ -3,9 +3,9 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Elapsed, Lease, type LeaseStore, leaseKeys } from '../../src/client/lease.ts'
 import { Leases } from '../../src/client/leases.ts'
-import type { TransactionAnswer } from '../../src/machine/calls.ts'
-import type { Transaction } from '../../src/machine/commands.ts'
-import { systemRuntime } from '../../src/runtime.ts'
+import { systemRuntime } from '../../src/consensus/runtime.ts'
+import type { TransactionAnswer } from '../../src/store/calls.ts'
+import type { Transaction } from '../../src/store/commands.ts'
 import { until } from '../support/until.ts'
 
 /** One that somebody has just got. */

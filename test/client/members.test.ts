@@ -8,13 +8,13 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { WebSocketServer } from 'ws'
 import { Connection, connect } from '../../src/client/index.ts'
-import { encodeChallenge, encodeWelcome } from '../../src/codec/client.ts'
-import { frame } from '../../src/codec/frame.ts'
-import { CLIENT_VERSION, NONCE_BYTES } from '../../src/codec/limits.ts'
-import { Replica } from '../../src/embedded/replica.ts'
-import type { EpaxosError } from '../../src/errors.ts'
-import { type ClientServer, serveClients } from '../../src/http/server.ts'
-import { KeyValueStore } from '../../src/machine/key-value.ts'
+import { encodeChallenge, encodeWelcome } from '../../src/consensus/codec/client.ts'
+import { frame } from '../../src/consensus/codec/frame.ts'
+import { CLIENT_VERSION, NONCE_BYTES } from '../../src/consensus/codec/limits.ts'
+import type { EpaxosError } from '../../src/consensus/errors.ts'
+import { type ClientServer, serveClients } from '../../src/server/http/server.ts'
+import { KeyValueMachine } from '../../src/store/key-value.ts'
+import { Replica } from '../../src/store/replica.ts'
 import { type FakeMember, FakeRequests, fakeMember } from '../support/fake-requests.ts'
 import { freePorts } from '../support/ports.ts'
 import { Replicas } from '../support/replicas.ts'
@@ -245,7 +245,7 @@ test('of a real replica: the URLs that it tells are always those of the members 
   const folder = mkdtempSync(join(tmpdir(), 'epaxos-urls-'))
   const [first, second] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`) as [string, string]
   const open = (place: object, name: string) =>
-    Replica.open({ ...place, data: join(folder, name), machine: new KeyValueStore(), advertise: `http://${name}` })
+    Replica.open({ ...place, data: join(folder, name), machine: new KeyValueMachine(), advertise: `http://${name}` })
   const replicas = await Promise.all([open({ id: 0, peers: [first] }, 'one'), open({ join: second }, 'two')])
   const seen = new Set<string>()
   let isAdded = false

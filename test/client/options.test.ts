@@ -1,9 +1,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Connection, connect } from '../../src/client/index.ts'
-import { serveClients } from '../../src/http/server.ts'
 import { KeyValueStore, Replica, restoreBackup, setCommand } from '../../src/index.ts'
-import { clearCommand } from '../../src/machine/string-commands.ts'
+import { serveClients } from '../../src/server/http/server.ts'
+import { clearCommand } from '../../src/store/string-commands.ts'
 import { Replicas } from '../support/replicas.ts'
 import { rejects, throws } from '../support/throws.ts'
 

@@ -3,13 +3,13 @@ import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Client, connect, type Lease } from '../../src/client/index.ts'
-import { Replica } from '../../src/embedded/replica.ts'
-import { serveClients } from '../../src/http/server.ts'
-import { clearCommand } from '../../src/machine/string-commands.ts'
-import { restoreBackup } from '../../src/node/checkpoints/restore-backup.ts'
-import { serveRedis } from '../../src/redis/index.ts'
-import { RedisStore } from '../../src/redis/store.ts'
-import { Client as RedisClient } from '../redis/conversation.ts'
+import { restoreBackup } from '../../src/consensus/node/checkpoints/restore-backup.ts'
+import { serveClients } from '../../src/server/http/server.ts'
+import { serveRedis } from '../../src/server/redis/index.ts'
+import { KeyValueStore } from '../../src/server/redis/store.ts'
+import { Replica } from '../../src/store/replica.ts'
+import { clearCommand } from '../../src/store/string-commands.ts'
+import { Client as RedisClient } from '../server/redis/conversation.ts'
 import { runCli, withFolder } from '../support/cli.ts'
 import { freePorts } from '../support/ports.ts'
 import { rejects } from '../support/throws.ts'
@@ -34,9 +34,9 @@ interface Cluster {
 function withCluster(backup: string | null, body: (cluster: Cluster) => Promise<void>): Promise<void> {
   return withFolder(async (folder) => {
     const data = join(folder, 'data')
-    if (backup !== null) await restoreBackup({ file: backup, data, id: 0, replicas: 1, machine: new RedisStore() })
+    if (backup !== null) await restoreBackup({ file: backup, data, id: 0, replicas: 1, machine: new KeyValueStore() })
     const [peerPort, port] = (await freePorts(2)) as [number, number]
-    const replica = await Replica.open({ id: 0, peers: [`127.0.0.1:${peerPort}`], data, machine: new RedisStore() })
+    const replica = await Replica.open({ id: 0, peers: [`127.0.0.1:${peerPort}`], data, machine: new KeyValueStore() })
     await replica.ready()
     const http = await serveClients(replica, { host: '127.0.0.1', port })
     const server = await serveRedis(replica, { host: '127.0.0.1', port: 0 })

@@ -1,8 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Client, connect } from '../../src/client/index.ts'
-import type { ErrorCode } from '../../src/errors.ts'
-import { serveClients } from '../../src/http/server.ts'
+import type { ErrorCode } from '../../src/consensus/errors.ts'
+import { serveClients } from '../../src/server/http/server.ts'
 import { FakeRequests } from '../support/fake-requests.ts'
 import { until } from '../support/until.ts'
 

@@ -1,6 +1,6 @@
 import * as assert from 'uvu/assert'
+import { type Family, parse } from '../consensus/metrics/lint.ts'
 import { allReadyAt } from '../live/cluster.ts'
-import { type Family, parse } from '../metrics/lint.ts'
 import { killAllCli, withFolder } from '../support/cli.ts'
 import { suite } from '../support/suite.ts'
 import { throws } from '../support/throws.ts'

@@ -17,7 +17,7 @@ withGit('it applies to the source, and its test passes', () => {
   inCopy([], (cwd) => {
     const applied = spawnSync('git', ['apply', '-'], { cwd, input: diff.text, encoding: 'utf8' })
     assert.is(applied.status, 0, applied.stderr)
-    const file = 'test/machine/key-value.test.ts'
+    const file = 'test/store/key-value.test.ts'
     const run = spawnSync(process.execPath, [...process.execArgv, file], { cwd, encoding: 'utf8' })
     assert.is(run.status, 0, run.stdout + run.stderr)
   })

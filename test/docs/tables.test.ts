@@ -3,8 +3,8 @@ import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { ConnectOptions } from '../../src/client/index.ts'
-import { RULES, targetOf } from '../../src/http/request.ts'
 import type { ReplicaOptions, ServeOptions, StateMachine } from '../../src/index.ts'
+import { RULES, targetOf } from '../../src/server/http/request.ts'
 
 const test = suite('the tables of the pages')
 

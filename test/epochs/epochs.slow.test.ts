@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { CommandError } from '../../src/errors.ts'
+import { CommandError } from '../../src/consensus/errors.ts'
 import type { Life } from '../simulator/life.ts'
 import type { World } from '../simulator/world.ts'
 import { add, ask, foreigner, founded, idsOf, joiner, load, type Replica, reached, settled } from './steps.ts'

@@ -1,11 +1,11 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { EpaxosError } from '../../src/errors.ts'
-import { EPOCH_SECTION, encodeEpochStart } from '../../src/node/checkpoints/epoch-start.ts'
-import type { NodeView } from '../../src/node/epochs/epoch-links.ts'
-import { follow } from '../../src/node/epochs/following.ts'
-import { foundingMembers, membership } from '../../src/protocol/membership.ts'
-import type { CheckpointReader, CheckpointStore } from '../../src/storage/checkpoints.ts'
+import { EpaxosError } from '../../src/consensus/errors.ts'
+import { EPOCH_SECTION, encodeEpochStart } from '../../src/consensus/node/checkpoints/epoch-start.ts'
+import type { NodeView } from '../../src/consensus/node/epochs/epoch-links.ts'
+import { follow } from '../../src/consensus/node/epochs/following.ts'
+import { foundingMembers, membership } from '../../src/consensus/protocol/membership.ts'
+import type { CheckpointReader, CheckpointStore } from '../../src/consensus/storage/checkpoints.ts'
 
 /** A replica follows its cluster into a later epoch, by the checkpoint of a peer (protocol.md §11). */
 const test = suite('following')

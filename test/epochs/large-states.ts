@@ -1,6 +1,6 @@
 import * as assert from 'uvu/assert'
-import type { MachineImage } from '../../src/execution/machine.ts'
-import { MessageType } from '../../src/protocol/messages.ts'
+import type { MachineImage } from '../../src/consensus/execution/machine.ts'
+import { MessageType } from '../../src/consensus/protocol/messages.ts'
 import type { Life } from '../simulator/life.ts'
 import type { World } from '../simulator/world.ts'
 import { add, ask, founded, holds, type Replica, reached, settled } from './steps.ts'

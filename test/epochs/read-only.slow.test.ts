@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { encodeGroup } from '../../src/execution/groups.ts'
+import { encodeGroup } from '../../src/consensus/execution/groups.ts'
 import type { World } from '../simulator/world.ts'
 import { add, ask, askGroup, founded, LOADED, listsOf, load, type Replica, reached, settled } from './steps.ts'
 

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { EpochRunner } from '../../src/node/epochs/epoch-runner.ts'
+import type { EpochRunner } from '../../src/consensus/node/epochs/epoch-runner.ts'
 import type { World } from '../simulator/world.ts'
 import { rounds } from '../support/volumes.ts'
 import { add, ask, founded, idsOf, joiner, load, type Replica, reached, settled } from './steps.ts'

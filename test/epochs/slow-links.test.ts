@@ -1,8 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { decodeFrame } from '../../src/codec/core.ts'
-import { type Unsealed, unsealed } from '../../src/codec/frame.ts'
-import { foundingMembers } from '../../src/protocol/membership.ts'
+import { decodeFrame } from '../../src/consensus/codec/core.ts'
+import { type Unsealed, unsealed } from '../../src/consensus/codec/frame.ts'
+import { foundingMembers } from '../../src/consensus/protocol/membership.ts'
 import { ask, founded, type Replica } from './steps.ts'
 
 const test = suite('replicas on slow links')

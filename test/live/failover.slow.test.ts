@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { DEFAULT_TIMING } from '../../src/protocol/timing.ts'
+import { DEFAULT_TIMING } from '../../src/consensus/protocol/timing.ts'
 import { freshSeed, Random } from '../support/random.ts'
 import { volume } from '../support/volumes.ts'
 import { LONGEST_CALL_MS } from '../support/waits.ts'

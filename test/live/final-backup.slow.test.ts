@@ -4,7 +4,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { CommandError, connect } from '../../src/client/index.ts'
 import { RedisClient } from '../chaos/redis-client.ts'
-import { Client } from '../redis/conversation.ts'
+import { Client } from '../server/redis/conversation.ts'
 import { runCli, withFolder } from '../support/cli.ts'
 import { LiveCluster, until } from './cluster.ts'
 

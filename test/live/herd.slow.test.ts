@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { RedisClient } from '../../bench/peers/redis.ts'
 import { type Client, connect } from '../../src/client/index.ts'
-import { setCommand } from '../../src/machine/string-commands.ts'
+import { setCommand } from '../../src/store/string-commands.ts'
 import { volume } from '../support/volumes.ts'
 import { LiveCluster } from './cluster.ts'
 
@@ -11,7 +11,7 @@ const test = suite('live cluster, keys that end together')
 
 /**
  * `EPAXOS_HERD=200000` sets so many. It measures times, so nothing else may run on the machine. Without real time,
- * `test/node/expiries.slow.test.ts` does the same.
+ * `test/consensus/node/expiries.slow.test.ts` does the same.
  */
 const KEYS = Number(process.env.EPAXOS_HERD ?? 0)
 if (KEYS === 0) console.log('skipped: EPAXOS_HERD does not say how many keys end together')

@@ -1,7 +1,7 @@
 import { connect } from 'node:net'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { MAX_RECEIVING_BYTES } from '../../src/http/exchange.ts'
+import { MAX_RECEIVING_BYTES } from '../../src/server/http/exchange.ts'
 import { LiveCluster, until } from './cluster.ts'
 
 const test = suite('live cluster, HTTP')

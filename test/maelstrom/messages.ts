@@ -4,15 +4,9 @@ import {
   Outcome,
   readResult,
   readTransactionResult,
-} from '../../src/machine/command-results.ts'
-import {
-  deleteCommand,
-  getCommand,
-  putCommand,
-  sequenceCommand,
-  transactionCommand,
-} from '../../src/machine/commands.ts'
-import { appendCommand } from '../../src/machine/string-commands.ts'
+} from '../../src/store/command-results.ts'
+import { deleteCommand, getCommand, putCommand, sequenceCommand, transactionCommand } from '../../src/store/commands.ts'
+import { appendCommand } from '../../src/store/string-commands.ts'
 
 export type Json = null | boolean | number | string | readonly Json[] | { readonly [name: string]: Json }
 

@@ -2,19 +2,19 @@ import { randomBytes } from 'node:crypto'
 import { createInterface } from 'node:readline'
 import { Exit } from '../../src/cli/output.ts'
 import { Ending } from '../../src/cli/stop.ts'
-import { INCARNATION_BYTES, NONCE_BYTES, START_NONCE_BYTES } from '../../src/codec/limits.ts'
-import { loadEngine, ReferenceEngine } from '../../src/engine/index.ts'
-import { CommandError, EpaxosError, ErrorCode } from '../../src/errors.ts'
-import { encodeGroup } from '../../src/execution/groups.ts'
-import { onlyResult } from '../../src/execution/results.ts'
-import { KeyValueStore } from '../../src/machine/key-value.ts'
-import { realClock } from '../../src/node/clock.ts'
-import { EpochRunner } from '../../src/node/epochs/epoch-runner.ts'
-import { foundingMembers } from '../../src/protocol/membership.ts'
-import { MAX_REPLICAS } from '../../src/protocol/quorums.ts'
-import { helloText, readAnswer, readHello, type Welcome, welcomeText } from '../../src/transport/handshake.ts'
-import { claimOf, refusalOfDialled, refusalOfDialler } from '../../src/transport/handshake-rules.ts'
-import type { Claim, Identity, Transport, TransportHandlers } from '../../src/transport/transport.ts'
+import { INCARNATION_BYTES, NONCE_BYTES, START_NONCE_BYTES } from '../../src/consensus/codec/limits.ts'
+import { loadEngine, ReferenceEngine } from '../../src/consensus/engine/index.ts'
+import { CommandError, EpaxosError, ErrorCode } from '../../src/consensus/errors.ts'
+import { encodeGroup } from '../../src/consensus/execution/groups.ts'
+import { onlyResult } from '../../src/consensus/execution/results.ts'
+import { realClock } from '../../src/consensus/node/clock.ts'
+import { EpochRunner } from '../../src/consensus/node/epochs/epoch-runner.ts'
+import { foundingMembers } from '../../src/consensus/protocol/membership.ts'
+import { MAX_REPLICAS } from '../../src/consensus/protocol/quorums.ts'
+import { helloText, readAnswer, readHello, type Welcome, welcomeText } from '../../src/consensus/transport/handshake.ts'
+import { claimOf, refusalOfDialled, refusalOfDialler } from '../../src/consensus/transport/handshake-rules.ts'
+import type { Claim, Identity, Transport, TransportHandlers } from '../../src/consensus/transport/transport.ts'
+import { KeyValueMachine } from '../../src/store/key-value.ts'
 import {
   type Body,
   MaelstromCode,
@@ -115,7 +115,7 @@ class MaelstromNode {
       ...{ identity, engine, transport, requestTimeoutMs: this.#settings.requestTimeoutMs, failed: this.#failed },
       logger: { info: () => {}, warn: complain, error: complain },
       startNonce: randomBytes(START_NONCE_BYTES),
-      machine: new KeyValueStore(),
+      machine: new KeyValueMachine(),
       journal: null,
       clock: realClock,
       random: Math.random,

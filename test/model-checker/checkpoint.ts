@@ -1,6 +1,6 @@
-import type { Core } from '../../src/protocol/core.ts'
-import { contains, type Executed, executedOf } from '../../src/protocol/executed.ts'
-import type { ImageHead, ImagePart } from '../../src/protocol/image.ts'
+import type { Core } from '../../src/consensus/protocol/core.ts'
+import { contains, type Executed, executedOf } from '../../src/consensus/protocol/executed.ts'
+import type { ImageHead, ImagePart } from '../../src/consensus/protocol/image.ts'
 
 /** A checkpoint of one replica. */
 export interface Checkpoint {

@@ -1,4 +1,4 @@
-import type { Instance } from '../../src/protocol/instance.ts'
+import type { Instance } from '../../src/consensus/protocol/instance.ts'
 import {
   type Change,
   changed,
@@ -7,8 +7,8 @@ import {
   type Membership,
   meetingOf,
   rowOf,
-} from '../../src/protocol/membership.ts'
-import type { Message } from '../../src/protocol/messages.ts'
+} from '../../src/consensus/protocol/membership.ts'
+import type { Message } from '../../src/consensus/protocol/messages.ts'
 import { memberAddress, members } from '../support/members.ts'
 import type { Closed, Input } from './inputs.ts'
 import { type Era, type Output, Replica, type Setup } from './replica.ts'

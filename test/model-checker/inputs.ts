@@ -1,6 +1,6 @@
-import type { Vector } from '../../src/engine/engine.ts'
-import type { Membership } from '../../src/protocol/membership.ts'
-import { type Batch, type Message, MessageType, Mode } from '../../src/protocol/messages.ts'
+import type { Vector } from '../../src/consensus/engine/engine.ts'
+import type { Membership } from '../../src/consensus/protocol/membership.ts'
+import { type Batch, type Message, MessageType, Mode } from '../../src/consensus/protocol/messages.ts'
 import { nameOf } from '../support/batches.ts'
 import { type Checkpoint, checkpointText } from './checkpoint.ts'
 

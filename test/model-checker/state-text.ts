@@ -1,6 +1,6 @@
-import type { Engine } from '../../src/engine/engine.ts'
-import { Instance } from '../../src/protocol/instance.ts'
-import { Command } from '../../src/protocol/messages.ts'
+import type { Engine } from '../../src/consensus/engine/engine.ts'
+import { Instance } from '../../src/consensus/protocol/instance.ts'
+import { Command } from '../../src/consensus/protocol/messages.ts'
 import { nameOf } from '../support/batches.ts'
 
 /**

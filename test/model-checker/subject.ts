@@ -1,4 +1,4 @@
-import type { Instance } from '../../src/protocol/instance.ts'
+import type { Instance } from '../../src/consensus/protocol/instance.ts'
 import { EpochReplica } from './epoch-replica.ts'
 import type { Input, Said } from './inputs.ts'
 import { type Output, Replica, type Setup } from './replica.ts'

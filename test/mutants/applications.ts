@@ -7,54 +7,54 @@ function mutant(name: string, variant: Variant, ...patches: Patch[]): Mutant {
 /** Defects of the Redis port and of the client library. Each check of `../simulator/applications` finds one. */
 export const APPLICATIONS: readonly Mutant[] = [
   mutant('application: a MULTI goes on after a command that lacks the time', 'one wrong clock', {
-    file: 'machine/collections/apply.ts',
+    file: 'store/collections/apply.ts',
     from: '  if (work.lacksTime) return tell(Outcome.noTime, result)\n',
     to: '',
   }),
   mutant('application: EXEC relies on what its own replica has seen of the watched keys', 'transactions', {
-    file: 'redis/commands/transactions.ts',
+    file: 'server/redis/commands/transactions.ts',
     from: '    ...(conditions.length > 0 && { conditions }),\n',
     to: '',
   }),
   mutant('application: a pop that is applied after its UNKNOWN reply is not put back', 'queues', {
-    file: 'redis/connection.ts',
+    file: 'server/redis/connection.ts',
     from: "    if (answer?.outcome === 'unknown' && group.hasPops) {",
     to: "    if (answer?.outcome === 'unknown' && group.isEmpty) {",
   }),
   mutant('application: a pop is put back although its reply is sent', 'queues', {
-    file: 'redis/connection.ts',
+    file: 'server/redis/connection.ts',
     from: "    if (answer?.outcome === 'refused' &&",
     to:
       "    if (answer?.outcome === 'done') group.putBack(answer.results, putBacks)\n" +
       "    if (answer?.outcome === 'refused' &&",
   }),
   mutant('application: the reads of a pipeline take effect in any order', 'reads', {
-    file: 'redis/group.ts',
+    file: 'server/redis/group.ts',
     from: "this.#isSlow ? 'log' : 'ordered'",
     to: "this.#isSlow ? 'log' : 'linearizable'",
   }),
   mutant('application: a Redis connection has several groups in flight', 'writes', {
-    file: 'redis/connection.ts',
+    file: 'server/redis/connection.ts',
     from: 'while (!this.#isInFlight && this.#socket.writable',
     to: 'while (this.#socket.writable',
   }),
   mutant('application: a change of a key wakes no blocked client', 'queues', {
-    file: 'redis/waiting.ts',
+    file: 'server/redis/waiting.ts',
     from: '      this.#changed.add(queue)\n',
     to: '',
   }),
   mutant('application: a published message stays at its replica', 'queues', {
-    file: 'redis/server.ts',
+    file: 'server/redis/server.ts',
     from: '    this.#notices.publish(kind, channel, message)\n',
     to: '',
   }),
   mutant('application: a notice is sent before the bootstrap is complete', 'writes', {
-    file: 'node/member/member.ts',
+    file: 'consensus/node/member/member.ts',
     from: '    if (!this.incarnations.founded) return\n    this.frames.notify',
     to: '    this.frames.notify',
   }),
   mutant('application: a replica accepts a library write behind one that it has refused', 'one wrong clock', {
-    file: 'http/client-links.ts',
+    file: 'server/http/client-links.ts',
     from: '      if (ordered && link.fence !== null) throw link.fence\n',
     to: '',
   }),
@@ -79,7 +79,7 @@ export const APPLICATIONS: readonly Mutant[] = [
     to: '{ increment: keys.token, by: 0 }',
   }),
   mutant('application: a jsonMachine stores only the first change of a call', 'json', {
-    file: 'machine/json/machine.ts',
+    file: 'store/json/machine.ts',
     from: 'of ending?.changes ?? []) {',
     to: 'of ending?.changes.slice(0, 1) ?? []) {',
   }),

@@ -1,9 +1,9 @@
 import type { Mutant } from './mutant.ts'
 
-const PROPOSALS = 'node/clients/proposals.ts'
-const INCARNATIONS = 'node/identity/incarnations.ts'
-const CLOSING = 'node/member/epoch-end.ts'
-const ENTERING = 'node/epochs/entering.ts'
+const PROPOSALS = 'consensus/node/clients/proposals.ts'
+const INCARNATIONS = 'consensus/node/identity/incarnations.ts'
+const CLOSING = 'consensus/node/member/epoch-end.ts'
+const ENTERING = 'consensus/node/epochs/entering.ts'
 
 /** Stories for what the campaign meets seldom. */
 const READ = 'a read that waits for the change sees what was written after it'
@@ -20,14 +20,14 @@ const STATE = 'the journal of an epoch that has ended stays until a checkpoint h
 
 /** Reads end although the epoch is closed, and are answered. */
 const ANSWERED = {
-  file: 'node/member/turns.ts',
+  file: 'consensus/node/member/turns.ts',
   from: '    if (!executor.closed) {\n      for (const read of effects',
   to: '    {\n      for (const read of effects',
 }
 
 /** Reads end although the epoch is closed, and are not run. */
 const FINISHED = {
-  file: 'node/member/turns.ts',
+  file: 'consensus/node/member/turns.ts',
   from: '    if (!executor.closed) {\n      for (const read of effects.reads) (read as OwnedRead).finished()\n',
   to: '    for (const read of effects.reads) (read as OwnedRead).finished()\n    if (!executor.closed) {\n',
 }
@@ -70,7 +70,7 @@ export const CHANGES: readonly Mutant[] = [
     name: 'what clients wait for forgotten by a replica that follows',
     patches: [
       {
-        file: 'node/epochs/epoch-runner.ts',
+        file: 'consensus/node/epochs/epoch-runner.ts',
         from: '    this.#advance(start, this.#now.member?.handOver() ?? NOTHING, null)\n',
         to: '    this.#now.member?.handOver()\n    this.#advance(start, NOTHING, null)\n',
       },
@@ -81,7 +81,7 @@ export const CHANGES: readonly Mutant[] = [
     name: 'the own state kept where the checkpoint of a peer was entered',
     patches: [
       {
-        file: 'node/epochs/epoch-runner.ts',
+        file: 'consensus/node/epochs/epoch-runner.ts',
         from: 'this.#now.member?.handOver() ?? NOTHING, null)',
         to: 'this.#now.member?.handOver() ?? NOTHING, this.#now.member?.sessions ?? null)',
       },
@@ -109,7 +109,7 @@ export const CHANGES: readonly Mutant[] = [
     name: 'a removed replica leaves at once',
     patches: [
       {
-        file: 'node/epochs/leaving.ts',
+        file: 'consensus/node/epochs/leaving.ts',
         from: '    if (this.#left || !epochs.mayLeave) return\n',
         to: '    if (this.#left) return\n',
       },
@@ -153,17 +153,17 @@ export const CHANGES: readonly Mutant[] = [
     name: 'the second change of an epoch counts, too',
     patches: [
       {
-        file: 'protocol/membership.ts',
+        file: 'consensus/protocol/membership.ts',
         from: '    if (this.#next !== null || !mayFollow(this.#members, next)) return false\n',
         to: '    if (!mayFollow(this.#members, next)) return false\n',
       },
       {
-        file: 'execution/executor.ts',
+        file: 'consensus/execution/executor.ts',
         from: '    const counts = !this.closed && this.#options',
         to: '    const counts = this.#options',
       },
     ],
-    hunter: { by: 'test', file: 'protocol/epochs.test.ts' },
+    hunter: { by: 'test', file: 'consensus/protocol/epochs.test.ts' },
   },
   {
     name: 'a read that waited for the change answered in the closed epoch',
@@ -184,7 +184,7 @@ export const CHANGES: readonly Mutant[] = [
     name: 'a member that stays away removed, instead of a renewal',
     patches: [
       {
-        file: 'node/epochs/changes.ts',
+        file: 'consensus/node/epochs/changes.ts',
         from: '  return renewed(members, directoriesOf(members, asked))\n',
         to:
           '  const { id } = members.members.find((member) => !asked.isUp(member.id)) ?? { id: -1 }\n' +
@@ -196,20 +196,26 @@ export const CHANGES: readonly Mutant[] = [
   {
     name: 'an epoch renewed while somebody fetches its state',
     patches: [
-      { file: 'node/epochs/renewal.ts', from: 'if (isWaitedFor || isMovingHere) {', to: 'if (isMovingHere) {' },
+      {
+        file: 'consensus/node/epochs/renewal.ts',
+        from: 'if (isWaitedFor || isMovingHere) {',
+        to: 'if (isMovingHere) {',
+      },
     ],
-    hunter: { by: 'test', file: 'node/renewal.test.ts' },
+    hunter: { by: 'test', file: 'consensus/node/renewal.test.ts' },
   },
   {
     name: 'the checkpoint of a peer takes the place of votes in an epoch that has begun meanwhile',
-    patches: [{ file: 'node/epochs/following.ts', from: 'present.identity !== identity', to: 'options.isClosing()' }],
+    patches: [
+      { file: 'consensus/node/epochs/following.ts', from: 'present.identity !== identity', to: 'options.isClosing()' },
+    ],
     hunter: { by: 'story', story: TWICE },
   },
   {
     name: 'the state before a change forgotten while no checkpoint has it',
     patches: [
       {
-        file: 'node/checkpoints/checkpointer.ts',
+        file: 'consensus/node/checkpoints/checkpointer.ts',
         from: '    if (!withoutState) this.#number = number\n',
         to: '    this.#number = number\n',
       },
@@ -220,7 +226,7 @@ export const CHANGES: readonly Mutant[] = [
     name: 'the epoch before executed again without what came after its last checkpoint',
     patches: [
       {
-        file: 'node/checkpoints/restore.ts',
+        file: 'consensus/node/checkpoints/restore.ts',
         from: '{ ...parts, clock, execute: () => state.execute() }, header.journal)\n  if (!state.executor.closed) {',
         to: '{ ...parts, clock, execute: () => state.execute() }, after)\n  if (clock.now() < 0) {',
       },
@@ -231,7 +237,7 @@ export const CHANGES: readonly Mutant[] = [
     name: 'a joiner begins the next epoch without the batches that it has not applied',
     patches: [
       {
-        file: 'node/epochs/joining-state.ts',
+        file: 'consensus/node/epochs/joining-state.ts',
         from: '    if (message.place > next) {',
         to: '    if (message.place > next && message.type !== MessageType.logEnd) {',
       },
@@ -242,7 +248,7 @@ export const CHANGES: readonly Mutant[] = [
     name: 'a joiner gets what executes in the next epoch, too',
     patches: [
       {
-        file: 'node/epochs/joiner-feed.ts',
+        file: 'consensus/node/epochs/joiner-feed.ts',
         from: 'is of the next epoch.\n    if (this.#stopped || this.hasEnded) return\n',
         to: 'is of the next epoch.\n    if (this.#stopped) return\n',
       },
@@ -253,7 +259,7 @@ export const CHANGES: readonly Mutant[] = [
     name: 'a joiner applies what its checkpoint has once more',
     patches: [
       {
-        file: 'node/epochs/joiner-feed.ts',
+        file: 'consensus/node/epochs/joiner-feed.ts',
         from: '    return first < 0 ? this.#entries.length : first\n',
         to: '    return first < 0 ? 0 : Math.max(0, first - 1)\n',
       },
@@ -290,7 +296,7 @@ export const CHANGES: readonly Mutant[] = [
     name: 'a replica that is behind waits for an epoch in which nobody is any more',
     patches: [
       {
-        file: 'node/epochs/other-epoch-links.ts',
+        file: 'consensus/node/epochs/other-epoch-links.ts',
         from: '    if (nowMs - this.#linkedMs < LOST_MS) return\n',
         to: '    if (nowMs - this.#linkedMs < LOST_MS * 1000) return\n',
       },

@@ -1,7 +1,7 @@
 import type { Mutant } from './mutant.ts'
 
-const INCARNATIONS = 'node/identity/incarnations.ts'
-const CHECKPOINTER = 'node/checkpoints/checkpointer.ts'
+const INCARNATIONS = 'consensus/node/identity/incarnations.ts'
+const CHECKPOINTER = 'consensus/node/checkpoints/checkpointer.ts'
 const bySimulator = { by: 'simulator' } as const
 const byRelay = { by: 'simulator', variant: 'relay' } as const
 
@@ -49,17 +49,17 @@ export const CHECKPOINTS: readonly Mutant[] = [
     name: 'a member gets no batches of a long journal, although no checkpoint helps it',
     patches: [
       {
-        file: 'protocol/commit.ts',
+        file: 'consensus/protocol/commit.ts',
         from: 'instance.batchNumber > context.leftToCheckpoints || context.peers.of(to).unhelped > 1',
         to: 'instance.batchNumber > context.leftToCheckpoints',
       },
     ],
-    hunter: { by: 'test', file: 'protocol/lost-payloads.test.ts' },
+    hunter: { by: 'test', file: 'consensus/protocol/lost-payloads.test.ts' },
   },
   {
     name: 'more executes between the barrier of a backup and its checkpoint',
-    patches: [{ file: 'node/checkpoints/cuts.ts', from: '      executor.atPoint = true\n', to: '' }],
-    hunter: { by: 'test', file: 'node/cuts.test.ts' },
+    patches: [{ file: 'consensus/node/checkpoints/cuts.ts', from: '      executor.atPoint = true\n', to: '' }],
+    hunter: { by: 'test', file: 'consensus/node/cuts.test.ts' },
   },
   {
     name: 'another checkpoint is being written when the barrier of a backup executes',
@@ -70,7 +70,7 @@ export const CHECKPOINTS: readonly Mutant[] = [
     name: 'a damaged checkpoint is believed',
     patches: [
       {
-        file: 'storage/checkpoint-format.ts',
+        file: 'consensus/storage/checkpoint-format.ts',
         from: "  if (crc32(record.subarray(4)) !== readU32(record, 0)) return 'has a wrong checksum'\n",
         to: '',
       },
@@ -79,31 +79,39 @@ export const CHECKPOINTS: readonly Mutant[] = [
   },
   {
     name: 'the replay begins before the checkpoint',
-    patches: [{ file: 'node/checkpoints/restore.ts', from: 'journal.scan(after + 1)', to: 'journal.scan(after)' }],
-    hunter: { by: 'test', file: 'node/replay-order.test.ts' },
+    patches: [
+      { file: 'consensus/node/checkpoints/restore.ts', from: 'journal.scan(after + 1)', to: 'journal.scan(after)' },
+    ],
+    hunter: { by: 'test', file: 'consensus/node/replay-order.test.ts' },
   },
   {
     name: 'the replay leaves out the first value after the checkpoint',
-    patches: [{ file: 'node/checkpoints/restore.ts', from: 'journal.scan(after + 1)', to: 'journal.scan(after + 2)' }],
+    patches: [
+      { file: 'consensus/node/checkpoints/restore.ts', from: 'journal.scan(after + 1)', to: 'journal.scan(after + 2)' },
+    ],
     hunter: bySimulator,
   },
   {
     name: 'a restart without its checkpoint is a new replica',
     patches: [
-      { file: 'node/checkpoints/restore.ts', from: '  if (journal.first > 1 ||', to: '  if (journal.first < 1 ||' },
+      {
+        file: 'consensus/node/checkpoints/restore.ts',
+        from: '  if (journal.first > 1 ||',
+        to: '  if (journal.first < 1 ||',
+      },
     ],
     hunter: bySimulator,
   },
   {
     name: 'sessions are not restored from a checkpoint, the own or that of a peer',
-    patches: [{ file: 'execution/image.ts', from: '      sessions.finish()\n', to: '' }],
+    patches: [{ file: 'consensus/execution/image.ts', from: '      sessions.finish()\n', to: '' }],
     hunter: bySimulator,
   },
   {
     name: 'a checkpoint forgets open instances: votes and promises',
     patches: [
       {
-        file: 'protocol/image.ts',
+        file: 'consensus/protocol/image.ts',
         from: "    for (const record of this.#open) yield { kind: 'open', record }\n",
         to: '',
       },
@@ -114,7 +122,7 @@ export const CHECKPOINTS: readonly Mutant[] = [
     name: 'a checkpoint forgets the index of what has executed',
     patches: [
       {
-        file: 'protocol/image.ts',
+        file: 'consensus/protocol/image.ts',
         from: '  context.engine.enterExecuted(row, slot, footprint)\n',
         to: '  context.engine.enterExecuted(row, slot, isNoop ? footprint : null)\n',
       },

@@ -1,7 +1,7 @@
 import type { Mutant } from './mutant.ts'
 
-const LIKE_REDIS = { by: 'test', file: 'redis/like-redis.test.ts' } as const
-const FIELD_TTL = { by: 'test', file: 'redis/field-ttl.test.ts' } as const
+const LIKE_REDIS = { by: 'test', file: 'server/redis/like-redis.test.ts' } as const
+const FIELD_TTL = { by: 'test', file: 'server/redis/field-ttl.test.ts' } as const
 
 /**
  * Defects by which replicas would keep the same collection in different ways, lose or repeat what it had, or
@@ -12,12 +12,12 @@ export const COLLECTIONS: readonly Mutant[] = [
     name: 'where a collection is divided depends on how many images were written',
     patches: [
       {
-        file: 'machine/table.ts',
+        file: 'store/table.ts',
         from: '    const image = new TableImage(',
         to: '    Object.assign(globalThis, { images: -~globalThis.images })\n    const image = new TableImage(',
       },
       {
-        file: 'machine/collections/tree.ts',
+        file: 'store/collections/tree.ts',
         from: 'const number = Math.ceil((end - start) / MAX_BYTES)',
         to: 'const number = Math.ceil((end - start) / MAX_BYTES) + (globalThis.images & 1)',
       },
@@ -28,7 +28,7 @@ export const COLLECTIONS: readonly Mutant[] = [
     name: 'a page stays when its collection ends',
     patches: [
       {
-        file: 'machine/collections/pages.ts',
+        file: 'store/collections/pages.ts',
         from: '        this.drop(run.name as Uint8Array, number, level - 1)\n',
         to: '        if (number !== 1) this.drop(run.name as Uint8Array, number, level - 1)\n',
       },
@@ -39,7 +39,7 @@ export const COLLECTIONS: readonly Mutant[] = [
     name: 'of many elements that are popped, the last one stays, and is popped again',
     patches: [
       {
-        file: 'machine/collections/list.ts',
+        file: 'store/collections/list.ts',
         from: '  elements.splice(from, from + taken)\n',
         to: '  elements.splice(from, from + taken - (taken > 40 ? 1 : 0))\n',
       },
@@ -48,13 +48,13 @@ export const COLLECTIONS: readonly Mutant[] = [
   },
   {
     name: 'a list that is rotated loses its TTL',
-    patches: [{ file: 'machine/collections/list.ts', from: 'if (!isRotation) list.save()', to: 'list.save()' }],
+    patches: [{ file: 'store/collections/list.ts', from: 'if (!isRotation) list.save()', to: 'list.save()' }],
     hunter: LIKE_REDIS,
   },
   {
     name: 'HINCRBY removes the TTL of its field',
     patches: [
-      { file: 'machine/collections/hash.ts', from: 'fromLatin1(next(text)), true)', to: 'fromLatin1(next(text)))' },
+      { file: 'store/collections/hash.ts', from: 'fromLatin1(next(text)), true)', to: 'fromLatin1(next(text)))' },
     ],
     hunter: FIELD_TTL,
   },
@@ -62,7 +62,7 @@ export const COLLECTIONS: readonly Mutant[] = [
     name: 'reading pending entries again does not reset their idle time',
     patches: [
       {
-        file: 'machine/collections/stream-groups.ts',
+        file: 'store/collections/stream-groups.ts',
         from: 'deliveredMs: work.nowMs, deliveries: deliveries + 1 })',
         to: 'deliveredMs: 1, deliveries: deliveries + 1 })',
       },
@@ -71,14 +71,14 @@ export const COLLECTIONS: readonly Mutant[] = [
   },
   {
     name: 'a change of a consumer group aborts a WATCH',
-    patches: [{ file: 'machine/collections/collection.ts', from: 'true, this.#hasOnlyGroupChanges)', to: 'true)' }],
+    patches: [{ file: 'store/collections/collection.ts', from: 'true, this.#hasOnlyGroupChanges)', to: 'true)' }],
     hunter: LIKE_REDIS,
   },
   {
     name: 'a delayed command counts the TTL of a field from its own time',
     patches: [
       {
-        file: 'machine/collections/field-lifetimes.ts',
+        file: 'store/collections/field-lifetimes.ts',
         from: 'Math.max(work.nowMs, stampOf(hash, key))',
         to: 'work.nowMs',
       },
@@ -89,7 +89,7 @@ export const COLLECTIONS: readonly Mutant[] = [
     name: 'a write keeps the TTL of a field that has expired',
     patches: [
       {
-        file: 'machine/collections/hash.ts',
+        file: 'store/collections/hash.ts',
         from: 'if (isExpired(hash, key)) removeField(hash, key)',
         to: 'if (isExpired(hash, key) && !keepsLifetime) removeField(hash, key)',
       },

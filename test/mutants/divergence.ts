@@ -1,21 +1,31 @@
 import type { Mutant } from './mutant.ts'
 
-const SUMS = 'protocol/change-sums.ts'
-const IMAGE = 'protocol/image.ts'
+const SUMS = 'consensus/protocol/change-sums.ts'
+const IMAGE = 'consensus/protocol/image.ts'
 
 /** Defects in the detection of divergence (protocol.md §9). Those that the simulator finds raise false alarms. */
 export const DIVERGENCE: readonly Mutant[] = [
   {
     name: 'states are compared only while nothing executes',
     patches: [
-      { file: 'protocol/divergence.ts', from: '    if (sum === 0) continue\n', to: '    if (sum >= 0) continue\n' },
+      {
+        file: 'consensus/protocol/divergence.ts',
+        from: '    if (sum === 0) continue\n',
+        to: '    if (sum >= 0) continue\n',
+      },
     ],
     hunter: { by: 'test', file: 'epochs/divergence.slow.test.ts' },
   },
   {
     name: 'a replica that lags keeps only the newest sum of a peer',
-    patches: [{ file: 'protocol/divergence.ts', from: 'else if (!peer.pendingSums.has(row)) peer.', to: 'else peer.' }],
-    hunter: { by: 'test', file: 'protocol/states.test.ts' },
+    patches: [
+      {
+        file: 'consensus/protocol/divergence.ts',
+        from: 'else if (!peer.pendingSums.has(row)) peer.',
+        to: 'else peer.',
+      },
+    ],
+    hunter: { by: 'test', file: 'consensus/protocol/states.test.ts' },
   },
   {
     name: 'the change of a slot behind a gap is lost',
@@ -36,7 +46,7 @@ export const DIVERGENCE: readonly Mutant[] = [
   {
     name: 'a checkpoint forgets the changes behind a gap',
     patches: [{ file: IMAGE, from: '.map((slot) => sums.earlyChange(slot))', to: '.map(() => 0)' }],
-    hunter: { by: 'test', file: 'protocol/states.test.ts' },
+    hunter: { by: 'test', file: 'consensus/protocol/states.test.ts' },
   },
   {
     name: 'an install keeps the own sums of changes',

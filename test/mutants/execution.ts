@@ -1,6 +1,6 @@
 import type { Mutant } from './mutant.ts'
 
-const REFERENCE = 'engine/reference.ts'
+const REFERENCE = 'consensus/engine/reference.ts'
 
 /**
  * Defects of the order of execution, and of exactly once (protocol.md §6 and §8). Those of the order are in the
@@ -60,12 +60,12 @@ export const EXECUTION: readonly Mutant[] = [
     name: 'a second Commit executes again',
     patches: [
       {
-        file: 'protocol/commit.ts',
+        file: 'consensus/protocol/commit.ts',
         from: ' with another outcome`)\n    }\n    return\n',
         to: ' with another outcome`)\n    }\n    return context.execute(instance, false)\n',
       },
       {
-        file: 'execution/executor.ts',
+        file: 'consensus/execution/executor.ts',
         from: '    if (this.executed.has(row, slot)) return\n    this.#options.engine.commit(',
         to: '    this.#options.engine.commit(',
       },
@@ -77,30 +77,30 @@ export const EXECUTION: readonly Mutant[] = [
     name: 'a no-op is executed as its batch',
     patches: [
       {
-        file: 'protocol/core.ts',
+        file: 'consensus/protocol/core.ts',
         from: '    if (instance.command === Command.noop) return null\n',
         to: '    if (instance.batch === null) return null\n',
       },
     ],
-    hunter: { by: 'test', file: 'protocol/recovery.test.ts' },
+    hunter: { by: 'test', file: 'consensus/protocol/recovery.test.ts' },
   },
   {
     name: 'sessions know only the highest request, and their updates do not interfere',
     patches: [
       {
-        file: 'execution/session.ts',
+        file: 'consensus/execution/session.ts',
         from: '    if (number <= this.acknowledged) return Status.expired\n',
         to:
           '    if (number <= Math.max(this.acknowledged, this.highest)) return Status.expired\n' +
           '    this.highest = number\n',
       },
       {
-        file: 'execution/session.ts',
+        file: 'consensus/execution/session.ts',
         from: '  acknowledged = 0\n',
         to: '  acknowledged = 0\n  private highest = 0\n',
       },
       {
-        file: 'execution/groups.ts',
+        file: 'consensus/execution/groups.ts',
         from: '  keys.write(sessionKey, 0,',
         to: '  if (group.length < 0) keys.write(sessionKey, 0,',
       },
@@ -111,18 +111,18 @@ export const EXECUTION: readonly Mutant[] = [
     name: 'updates of one session do not interfere',
     patches: [
       {
-        file: 'execution/groups.ts',
+        file: 'consensus/execution/groups.ts',
         from: '  keys.write(sessionKey, 0,',
         to: '  if (group.length < 0) keys.write(sessionKey, 0,',
       },
     ],
-    hunter: { by: 'test', file: 'execution/groups.test.ts' },
+    hunter: { by: 'test', file: 'consensus/execution/groups.test.ts' },
   },
   {
     name: 'a request of a session that was executed is executed again',
     patches: [
       {
-        file: 'execution/session.ts',
+        file: 'consensus/execution/session.ts',
         from: '    if (found !== undefined) {\n',
         to: '    if (found !== undefined && number < 0) {\n',
       },
@@ -133,7 +133,7 @@ export const EXECUTION: readonly Mutant[] = [
     name: 'a session lets go of results that were not acknowledged',
     patches: [
       {
-        file: 'execution/batch-run.ts',
+        file: 'consensus/execution/batch-run.ts',
         from: '    session.trim(group.acknowledged)\n    session.enter(',
         to: '    session.trim(group.first + group.index - 1)\n    session.enter(',
       },
@@ -144,17 +144,21 @@ export const EXECUTION: readonly Mutant[] = [
     name: 'a session that was expired opens again',
     patches: [
       {
-        file: 'execution/sessions.ts',
+        file: 'consensus/execution/sessions.ts',
         from: '    if (!isOpenedName(id)) this.#bury(id, this.generation)\n',
         to: '',
       },
     ],
-    hunter: { by: 'test', file: 'execution/age.test.ts' },
+    hunter: { by: 'test', file: 'consensus/execution/age.test.ts' },
   },
   {
     name: 'the rest of a batch is forgotten when its slice ends',
     patches: [
-      { file: 'execution/batch-run.ts', from: '    return this.#bytes.length === 0\n', to: '    return true\n' },
+      {
+        file: 'consensus/execution/batch-run.ts',
+        from: '    return this.#bytes.length === 0\n',
+        to: '    return true\n',
+      },
     ],
     hunter: { by: 'simulator' },
   },
@@ -162,18 +166,18 @@ export const EXECUTION: readonly Mutant[] = [
     name: 'the next slice of a batch executes its group from the beginning',
     patches: [
       {
-        file: 'execution/batch-run.ts',
+        file: 'consensus/execution/batch-run.ts',
         from: '    while (this.#bytes.length > 0 && !budget',
         to: '    if (this.done === 2) this.#open(0)\n    while (this.#bytes.length > 0 && !budget',
       },
     ],
-    hunter: { by: 'test', file: 'execution/slices.test.ts' },
+    hunter: { by: 'test', file: 'consensus/execution/slices.test.ts' },
   },
   {
     name: 'a new order is begun before the last one has ended',
     patches: [
       {
-        file: 'execution/executor.ts',
+        file: 'consensus/execution/executor.ts',
         from: '    if (this.#members === 0 && this.#at === this.#words) this.#takeOrder()\n',
         to: '    if (this.betweenComponents && this.#fresh) this.#takeOrder()\n',
       },
@@ -184,7 +188,7 @@ export const EXECUTION: readonly Mutant[] = [
     name: 'what a session keeps is built only where it is answered',
     patches: [
       {
-        file: 'execution/batch-run.ts',
+        file: 'consensus/execution/batch-run.ts',
         from: '    made.begin()\n',
         to: '    made.begin(this.#results === null ? -1 : Number.POSITIVE_INFINITY)\n',
       },
@@ -195,18 +199,18 @@ export const EXECUTION: readonly Mutant[] = [
     name: 'a session that was opened by a command opens again after its end',
     patches: [
       {
-        file: 'execution/sessions.ts',
+        file: 'consensus/execution/sessions.ts',
         from: 'return isOpenedName(id) || this.#tombstones.has(id) ? null',
         to: 'return this.#tombstones.has(id) ? null',
       },
     ],
-    hunter: { by: 'test', file: 'execution/session.test.ts' },
+    hunter: { by: 'test', file: 'consensus/execution/session.test.ts' },
   },
   {
     name: 'the opening of a session does not interfere with its updates',
     patches: [
       {
-        file: 'execution/groups.ts',
+        file: 'consensus/execution/groups.ts',
         from: 'reader.kind !== GroupKind.commands)) writeSessionKey',
         to: 'reader.kind === GroupKind.expire)) writeSessionKey',
       },
@@ -215,14 +219,14 @@ export const EXECUTION: readonly Mutant[] = [
   },
   {
     name: 'a sweep goes by the order in which sessions came to this replica',
-    patches: [{ file: 'execution/sweep.ts', from: '.sort(oldestFirst(weight))', to: '' }],
-    hunter: { by: 'test', file: 'execution/sweep.test.ts' },
+    patches: [{ file: 'consensus/execution/sweep.ts', from: '.sort(oldestFirst(weight))', to: '' }],
+    hunter: { by: 'test', file: 'consensus/execution/sweep.test.ts' },
   },
   {
     name: 'a sweep does not interfere with the updates of sessions',
     patches: [
       {
-        file: 'node/clients/proposals.ts',
+        file: 'consensus/node/clients/proposals.ts',
         from: 'this.#alone(EVERYTHING, commands',
         to: 'this.#alone(0, commands',
       },
@@ -231,18 +235,24 @@ export const EXECUTION: readonly Mutant[] = [
   },
   {
     name: 'one member alone ends a tick of the clock of sessions',
-    patches: [{ file: 'execution/age.ts', from: '(bits(this.#claims) < majority)', to: '(bits(this.#claims) < 1)' }],
+    patches: [
+      { file: 'consensus/execution/age.ts', from: '(bits(this.#claims) < majority)', to: '(bits(this.#claims) < 1)' },
+    ],
     hunter: { by: 'simulator' },
   },
   {
     name: 'the age of a session counts from its opening',
-    patches: [{ file: 'execution/sessions.ts', from: '    session.usedIn = this.generation\n', to: '' }],
-    hunter: { by: 'test', file: 'execution/age.test.ts' },
+    patches: [{ file: 'consensus/execution/sessions.ts', from: '    session.usedIn = this.generation\n', to: '' }],
+    hunter: { by: 'test', file: 'consensus/execution/age.test.ts' },
   },
   {
     name: 'a tick is claimed when half of it is over',
     patches: [
-      { file: 'node/clients/sweeper.ts', from: 'lifetimeMs / LIFETIME_TICKS', to: 'lifetimeMs / LIFETIME_TICKS / 2' },
+      {
+        file: 'consensus/node/clients/sweeper.ts',
+        from: 'lifetimeMs / LIFETIME_TICKS',
+        to: 'lifetimeMs / LIFETIME_TICKS / 2',
+      },
     ],
     hunter: { by: 'simulator' },
   },
@@ -250,7 +260,7 @@ export const EXECUTION: readonly Mutant[] = [
     name: 'sessions are forgotten after one tick',
     patches: [
       {
-        file: 'execution/age.ts',
+        file: 'consensus/execution/age.ts',
         from: 'this.#begins.length > LIFETIME_TICKS ? (this.#begins[0] as number)',
         to: 'this.#begins.length > 2 ? (this.#begins[2] as number)',
       },
@@ -261,18 +271,18 @@ export const EXECUTION: readonly Mutant[] = [
     name: 'a request whose result was swept is applied again',
     patches: [
       {
-        file: 'execution/session.ts',
+        file: 'consensus/execution/session.ts',
         from: '    if (found === GONE) return Status.gone\n',
         to: '    if (found === GONE) return Status.applied\n',
       },
     ],
-    hunter: { by: 'test', file: 'execution/sweep.test.ts' },
+    hunter: { by: 'test', file: 'consensus/execution/sweep.test.ts' },
   },
   {
     name: 'results are kept where they were answered, and nowhere else',
     patches: [
       {
-        file: 'execution/batch-run.ts',
+        file: 'consensus/execution/batch-run.ts',
         from: 'group.index, result)\n',
         to: 'group.index, this.#results === null ? NOTHING : result)\n',
       },
@@ -283,12 +293,12 @@ export const EXECUTION: readonly Mutant[] = [
     name: 'a sweep closes sessions, and what they have executed is forgotten',
     patches: [
       {
-        file: 'execution/sweep.ts',
+        file: 'consensus/execution/sweep.ts',
         from: '      table.expire(id)\n',
         to: '      table.expire(id)\n      table.reopen(id)\n',
       },
       {
-        file: 'execution/sessions.ts',
+        file: 'consensus/execution/sessions.ts',
         from: '  /** From now on no request of the session is applied. */\n',
         to: '  reopen(_id: string): void {\n    this.#tombstones = new Tombstones()\n  }\n\n',
       },
@@ -299,7 +309,7 @@ export const EXECUTION: readonly Mutant[] = [
     name: 'a read does not wait for the writes before it',
     patches: [
       {
-        file: 'engine/footprint.ts',
+        file: 'consensus/engine/footprint.ts',
         from: '  take(): Footprint {\n',
         to: '  take(): Footprint {\n    this.#readWords = 0\n',
       },

@@ -5,14 +5,14 @@ export const FAILURE_FREE: readonly Mutant[] = [
   {
     name: 'a fast quorum one smaller',
     patches: [
-      { file: 'protocol/quorums.ts', from: 'const fast = n - e\n', to: 'const fast = n - e - 1\n' },
+      { file: 'consensus/protocol/quorums.ts', from: 'const fast = n - e\n', to: 'const fast = n - e - 1\n' },
       {
-        file: 'protocol/quorums.ts',
+        file: 'consensus/protocol/quorums.ts',
         from: "  check(fast + slow > n, 'a fast quorum meets every slow quorum')\n",
         to: '',
       },
       {
-        file: 'protocol/quorums.ts',
+        file: 'consensus/protocol/quorums.ts',
         from: "  check(fast >= slow, 'a fast commit is as widely known as a slow one')\n",
         to: '',
       },
@@ -22,10 +22,10 @@ export const FAILURE_FREE: readonly Mutant[] = [
   {
     name: 'a slow quorum one smaller',
     patches: [
-      { file: 'protocol/quorums.ts', from: 'const slow = n - f\n', to: 'const slow = n - f - 1\n' },
-      { file: 'protocol/quorums.ts', from: "  check(2 * slow > n, 'two slow quorums meet')\n", to: '' },
+      { file: 'consensus/protocol/quorums.ts', from: 'const slow = n - f\n', to: 'const slow = n - f - 1\n' },
+      { file: 'consensus/protocol/quorums.ts', from: "  check(2 * slow > n, 'two slow quorums meet')\n", to: '' },
       {
-        file: 'protocol/quorums.ts',
+        file: 'consensus/protocol/quorums.ts',
         from: "  check(fast + slow > n, 'a fast quorum meets every slow quorum')\n",
         to: '',
       },
@@ -35,9 +35,9 @@ export const FAILURE_FREE: readonly Mutant[] = [
   {
     name: 'n = 7 with e = 3, which its sizes do not allow',
     patches: [
-      { file: 'protocol/quorums.ts', from: 'Math.floor((n - f + 1) / 2)', to: 'f' },
+      { file: 'consensus/protocol/quorums.ts', from: 'Math.floor((n - f + 1) / 2)', to: 'f' },
       {
-        file: 'protocol/quorums.ts',
+        file: 'consensus/protocol/quorums.ts',
         from: '  check(n >= Math.max(2 * e + f - 1, 2 * f + 1),',
         to: '  check(n >= 2 * f + 1,',
       },
@@ -48,7 +48,7 @@ export const FAILURE_FREE: readonly Mutant[] = [
     name: 'votes are counted, not kept: an AcceptOk that comes again counts again',
     patches: [
       {
-        file: 'protocol/accept.ts',
+        file: 'consensus/protocol/accept.ts',
         from: '  attempt.votes = addVote(attempt.votes, from)\n',
         to: '  attempt.votes = (attempt.votes << 1) | 1\n',
       },
@@ -59,7 +59,7 @@ export const FAILURE_FREE: readonly Mutant[] = [
     name: 'dissenting replies count for the fast path',
     patches: [
       {
-        file: 'protocol/preaccept.ts',
+        file: 'consensus/protocol/preaccept.ts',
         from: 'equals = countVotes(attempt.equal)',
         to: 'equals = countVotes(attempt.answered)',
       },
@@ -70,18 +70,18 @@ export const FAILURE_FREE: readonly Mutant[] = [
     name: 'a dissenting reply is merged into a fast commit',
     patches: [
       {
-        file: 'protocol/preaccept.ts',
+        file: 'consensus/protocol/preaccept.ts',
         from: 'attempt, instance.initDeps as Vector, isProved)',
         to: 'attempt, attempt.union, isProved)',
       },
     ],
-    hunter: { by: 'test', file: 'protocol/scenarios.test.ts' },
+    hunter: { by: 'test', file: 'consensus/protocol/scenarios.test.ts' },
   },
   {
     name: 'the slow path takes the initial dependencies, not the union',
     patches: [
       {
-        file: 'protocol/preaccept.ts',
+        file: 'consensus/protocol/preaccept.ts',
         from: 'Command.batch, attempt.union, attempt.holders, false)',
         to: 'Command.batch, instance.initDeps as Vector, attempt.holders, false)',
       },
@@ -92,7 +92,7 @@ export const FAILURE_FREE: readonly Mutant[] = [
     name: 'PreAccept is answered with what it asks for, whatever is known here',
     patches: [
       {
-        file: 'protocol/preaccept.ts',
+        file: 'consensus/protocol/preaccept.ts',
         from: 'const deps = union(initDeps, known) as number[]',
         to: 'const deps = [...(known.length > 0 ? initDeps : known)]',
       },
@@ -102,7 +102,11 @@ export const FAILURE_FREE: readonly Mutant[] = [
   {
     name: 'PreAccept is taken whatever ballot was promised',
     patches: [
-      { file: 'protocol/preaccept.ts', from: '  if (instance.ballot > 0) return', to: '  if (slot < 0) return' },
+      {
+        file: 'consensus/protocol/preaccept.ts',
+        from: '  if (instance.ballot > 0) return',
+        to: '  if (slot < 0) return',
+      },
     ],
     hunter: { by: 'model-check', bounds: '--instances 1 --proposers 0 --recoveries 1' },
   },
@@ -110,7 +114,7 @@ export const FAILURE_FREE: readonly Mutant[] = [
     name: 'a PreAccept that comes again is computed again',
     patches: [
       {
-        file: 'protocol/preaccept.ts',
+        file: 'consensus/protocol/preaccept.ts',
         from: '  if (instance.phase === Phase.none) {\n',
         to: '  if (instance.phase === Phase.none || instance.phase === Phase.preAccepted) {\n',
       },
@@ -121,7 +125,7 @@ export const FAILURE_FREE: readonly Mutant[] = [
     name: 'Accept in a ballot below the promise',
     patches: [
       {
-        file: 'protocol/accept.ts',
+        file: 'consensus/protocol/accept.ts',
         from: '  if (ballot < instance.ballot) return',
         to: '  if (ballot < instance.voteBallot) return',
       },
@@ -132,7 +136,7 @@ export const FAILURE_FREE: readonly Mutant[] = [
     name: 'a batch writes only its first key, as others are told',
     patches: [
       {
-        file: 'engine/footprint.ts',
+        file: 'consensus/engine/footprint.ts',
         from: '  take(): Footprint {\n',
         to: '  take(): Footprint {\n    this.#writeWords = Math.min(this.#writeWords, 2)\n',
       },
@@ -143,7 +147,7 @@ export const FAILURE_FREE: readonly Mutant[] = [
     name: 'dependencies lack the newest of the first row',
     patches: [
       {
-        file: 'engine/reference.ts',
+        file: 'consensus/engine/reference.ts',
         from: '    deps[row] = slot - 1\n',
         to: '    if (row !== 0) deps[0] = Math.max(0, (deps[0] as number) - 1)\n    deps[row] = slot - 1\n',
       },
@@ -154,7 +158,7 @@ export const FAILURE_FREE: readonly Mutant[] = [
     name: 'a no-op is sent as a batch',
     patches: [
       {
-        file: 'codec/core.ts',
+        file: 'consensus/codec/core.ts',
         from: '  writeMessage(writer, message)\n',
         to: "  writeMessage(writer, 'command' in message ? { ...message, command: 1 } : message)\n",
       },
@@ -165,7 +169,7 @@ export const FAILURE_FREE: readonly Mutant[] = [
     name: 'the dependencies of a commit arrive in the order of another row',
     patches: [
       {
-        file: 'codec/core.ts',
+        file: 'consensus/codec/core.ts',
         from: '  writeMessage(writer, message)\n',
         to:
           '  const turned = message.type === 5 && message.row === 1\n' +
@@ -178,7 +182,7 @@ export const FAILURE_FREE: readonly Mutant[] = [
     name: 'a repeated PreAccept carries the batch before',
     patches: [
       {
-        file: 'protocol/preaccept.ts',
+        file: 'consensus/protocol/preaccept.ts',
         from: '[instance.initDeps as Vector, instance.batch as Batch]',
         to: '[instance.initDeps as Vector, context.find(row, slot - 1)?.batch ?? (instance.batch as Batch)]',
       },

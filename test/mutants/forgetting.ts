@@ -6,34 +6,34 @@ export const FORGETTING: readonly Mutant[] = [
     name: 'members that lag do not vote',
     patches: [
       {
-        file: 'protocol/ranges.ts',
+        file: 'consensus/protocol/ranges.ts',
         from: 'peers.live > quorums.slow ? Math.min(WITNESSES, alive.length) : 1',
         to: 'peers.live > 0 ? Math.min(WITNESSES, quorums.slow, alive.length) : 1',
       },
     ],
-    hunter: { by: 'test', file: 'protocol/lag.test.ts' },
+    hunter: { by: 'test', file: 'consensus/protocol/lag.test.ts' },
   },
   {
     name: 'a late PreAccept is not raised to what was forgotten since',
     patches: [
       {
-        file: 'protocol/preaccept.ts',
+        file: 'consensus/protocol/preaccept.ts',
         from: 'union(context.engine.dependencies(row, slot, message.batch.footprint), context.dropped)',
         to: 'context.engine.dependencies(row, slot, message.batch.footprint)',
       },
     ],
-    hunter: { by: 'test', file: 'protocol/floor.test.ts' },
+    hunter: { by: 'test', file: 'consensus/protocol/floor.test.ts' },
   },
   {
     name: 'the floor rule left out',
     patches: [
       {
-        file: 'protocol/preaccept.ts',
+        file: 'consensus/protocol/preaccept.ts',
         from: 'union(context.engine.dependencies(row, slot, message.batch.footprint), context.dropped)',
         to: 'context.engine.dependencies(row, slot, message.batch.footprint)',
       },
       {
-        file: 'protocol/preaccept.ts',
+        file: 'consensus/protocol/preaccept.ts',
         from: 'union(context.engine.dependencies(row, slot, footprint), context.floor) as number[]',
         to: '[...context.engine.dependencies(row, slot, footprint)]',
       },
@@ -44,18 +44,18 @@ export const FORGETTING: readonly Mutant[] = [
     name: 'announced as executed before what the execution rested on is durable',
     patches: [
       {
-        file: 'protocol/core.ts',
+        file: 'consensus/protocol/core.ts',
         from: 'Math.max(instance.comNumber, this.lastNumber)',
         to: 'instance.comNumber',
       },
     ],
-    hunter: { by: 'test', file: 'protocol/announced.test.ts' },
+    hunter: { by: 'test', file: 'consensus/protocol/announced.test.ts' },
   },
   {
     name: 'the floor counts only members that are up',
     patches: [
       {
-        file: 'protocol/floor.ts',
+        file: 'consensus/protocol/floor.ts',
         from: '    peers.others.reduce((least,',
         to: '    peers.others.filter(({ alive }) => alive).reduce((least,',
       },
@@ -66,7 +66,7 @@ export const FORGETTING: readonly Mutant[] = [
     name: 'what has executed here is forgotten, whoever else has executed it',
     patches: [
       {
-        file: 'protocol/floor.ts',
+        file: 'consensus/protocol/floor.ts',
         from: '  const own = Math.min(floor[row] as number, durably.set.prefix(row))\n',
         to: '  const own = Math.max(floor[row] as number, durably.set.prefix(row))\n  if (own > 0) return own\n',
       },
@@ -77,7 +77,7 @@ export const FORGETTING: readonly Mutant[] = [
     name: 'the floor is applied to vectors that are accepted',
     patches: [
       {
-        file: 'protocol/accept.ts',
+        file: 'consensus/protocol/accept.ts',
         from: '    vote(context, instance, ballot, command, message.deps)\n',
         to:
           '    const raised = message.deps.map((slot, r) =>\n' +
@@ -91,7 +91,7 @@ export const FORGETTING: readonly Mutant[] = [
     name: 'the floor is applied to vectors that are validated',
     patches: [
       {
-        file: 'protocol/validate.ts',
+        file: 'consensus/protocol/validate.ts',
         from: '  const conflicts = validate(context, instance, message)\n',
         to:
           '  const raised = message.deps.map((last, r) =>\n' +
@@ -99,18 +99,18 @@ export const FORGETTING: readonly Mutant[] = [
           '  const conflicts = validate(context, instance, { ...message, deps: raised, initDeps: raised })\n',
       },
     ],
-    hunter: { by: 'test', file: 'protocol/floor.test.ts' },
+    hunter: { by: 'test', file: 'consensus/protocol/floor.test.ts' },
   },
   {
     name: 'a request about what is forgotten is answered as if nothing had ever been known',
     patches: [
       {
-        file: 'protocol/commit.ts',
+        file: 'consensus/protocol/commit.ts',
         from: '  if (context.isForgotten(row, slot)) {\n',
         to: '  if (context.isForgotten(row, slot) && slot < 0) {\n',
       },
       {
-        file: 'protocol/instance.ts',
+        file: 'consensus/protocol/instance.ts',
         from: '    assert(slot > this.dropped && !this.#instances.has(slot),',
         to: '    assert(slot > 0,',
       },
@@ -121,21 +121,21 @@ export const FORGETTING: readonly Mutant[] = [
     name: 'a Commit of what is forgotten commits it again',
     patches: [
       {
-        file: 'protocol/commit.ts',
+        file: 'consensus/protocol/commit.ts',
         from: '  if (context.isForgotten(message.row, message.slot)) return\n',
         to: '',
       },
       {
-        file: 'protocol/instance.ts',
+        file: 'consensus/protocol/instance.ts',
         from: '    assert(slot > this.dropped && !this.#instances.has(slot),',
         to: '    assert(slot > 0,',
       },
     ],
-    hunter: { by: 'test', file: 'protocol/floor.test.ts' },
+    hunter: { by: 'test', file: 'consensus/protocol/floor.test.ts' },
   },
   {
     name: 'instances are forgotten while an image is read',
-    patches: [{ file: 'protocol/floor.ts', from: '  if (context.images > 0) return\n', to: '' }],
+    patches: [{ file: 'consensus/protocol/floor.ts', from: '  if (context.images > 0) return\n', to: '' }],
     hunter: { by: 'simulator' },
   },
 ]

@@ -1,6 +1,6 @@
 import type { Mutant } from './mutant.ts'
 
-const FETCHER = 'node/checkpoints/checkpoint-fetcher.ts'
+const FETCHER = 'consensus/node/checkpoints/checkpoint-fetcher.ts'
 
 /** Defects that leave a replica without the state that it waits for, although a peer has it (protocol.md §10, §11). */
 export const GIVERS: readonly Mutant[] = [
@@ -8,7 +8,7 @@ export const GIVERS: readonly Mutant[] = [
     name: 'a state that a peer needs is written as slowly as if nobody waited',
     patches: [
       {
-        file: 'node/epochs/other-epoch-links.ts',
+        file: 'consensus/node/epochs/other-epoch-links.ts',
         from: 'wanted: () => options.stateNeeded(),',
         to: 'wanted: () => 0,',
       },
@@ -19,7 +19,7 @@ export const GIVERS: readonly Mutant[] = [
     name: 'a checkpoint that is needed waits for the end of a pause that began before',
     patches: [
       {
-        file: 'node/checkpoints/checkpointer.ts',
+        file: 'consensus/node/checkpoints/checkpointer.ts',
         from: '    if (writing.goOn !== null) this.#goOnInTime(writing)\n',
         to: '',
       },
@@ -28,7 +28,9 @@ export const GIVERS: readonly Mutant[] = [
   },
   {
     name: 'a peer whose link has closed is still asked for the state',
-    patches: [{ file: 'node/epochs/other-epoch-links.ts', from: '    this.#later?.fetcher.down(peer)\n', to: '' }],
+    patches: [
+      { file: 'consensus/node/epochs/other-epoch-links.ts', from: '    this.#later?.fetcher.down(peer)\n', to: '' },
+    ],
     hunter: { by: 'story', story: 'a peer that is killed when it is asked for the state is left at once' },
   },
   {
@@ -39,6 +41,6 @@ export const GIVERS: readonly Mutant[] = [
   {
     name: 'what a peer has given is thrown away when its link closes for a moment',
     patches: [{ file: FETCHER, from: '? RETURN_MS : 0)', to: '? 0 : 0)' }],
-    hunter: { by: 'test', file: 'node/silent-givers.test.ts' },
+    hunter: { by: 'test', file: 'consensus/node/silent-givers.test.ts' },
   },
 ]

@@ -1,8 +1,8 @@
 import type { Mutant } from './mutant.ts'
 
-const INSTALL = 'protocol/image.ts'
+const INSTALL = 'consensus/protocol/image.ts'
 const bySimulator = { by: 'simulator', variant: 'absences' } as const
-const byTest = { by: 'test', file: 'protocol/install.slow.test.ts' } as const
+const byTest = { by: 'test', file: 'consensus/protocol/install.slow.test.ts' } as const
 const byRelay = { by: 'simulator', variant: 'relay' } as const
 
 /** Defects of taking over what has executed at a peer (protocol.md §10, "Install, never merge"). */
@@ -11,12 +11,12 @@ export const INSTALLS: readonly Mutant[] = [
     name: 'an install unites what has executed here with the checkpoint: union instead of replace',
     patches: [
       {
-        file: 'node/checkpoints/checkpoint-giver.ts',
+        file: 'consensus/node/checkpoints/checkpoint-giver.ts',
         from: '    if (isWhole && contains(executedBy(newest.header), needed)) return',
         to: '    if (isWhole) return',
       },
       {
-        file: 'node/checkpoints/catch-up.ts',
+        file: 'consensus/node/checkpoints/catch-up.ts',
         from: '        return lacking.some((instance)',
         to: '        return header.journal >= 0 || lacking.some((instance)',
       },
@@ -42,7 +42,7 @@ export const INSTALLS: readonly Mutant[] = [
     name: 'the journal goes with an install, although it has what others may need',
     patches: [
       {
-        file: 'node/checkpoints/checkpointer.ts',
+        file: 'consensus/node/checkpoints/checkpointer.ts',
         from: '    this.#options.journal.cut(this.#number + 1)\n',
         to: '    this.#trimmedTo = this.#number\n    this.#options.journal.trim(this.#number + 1)\n',
       },
@@ -60,7 +60,7 @@ export const INSTALLS: readonly Mutant[] = [
           '      if (instance.batch !== null) engine.enter(',
       },
     ],
-    hunter: { by: 'test', file: 'protocol/install-stories.test.ts' },
+    hunter: { by: 'test', file: 'consensus/protocol/install-stories.test.ts' },
   },
   {
     name: 'what was installed is announced before it is durable',
@@ -104,7 +104,7 @@ export const INSTALLS: readonly Mutant[] = [
   },
   {
     name: 'an install leaves the state of the machine as it was',
-    patches: [{ file: 'execution/image.ts', from: '      state.finish()\n', to: '' }],
+    patches: [{ file: 'consensus/execution/image.ts', from: '      state.finish()\n', to: '' }],
     hunter: bySimulator,
   },
 ]

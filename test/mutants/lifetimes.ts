@@ -1,11 +1,11 @@
 import type { Mutant } from './mutant.ts'
 
-const EXPIRIES = { by: 'test', file: 'node/expiries.slow.test.ts' } as const
-const LOCKS = { by: 'test', file: 'node/locks.slow.test.ts' } as const
+const EXPIRIES = { by: 'test', file: 'consensus/node/expiries.slow.test.ts' } as const
+const LOCKS = { by: 'test', file: 'consensus/node/locks.slow.test.ts' } as const
 
 /** Who knows the time goes on with its own clock, however long others are away. */
 const BY_ITSELF = {
-  file: 'node/clients/agreed-time.ts',
+  file: 'consensus/node/clients/agreed-time.ts',
   from: '    if (isInexact) return',
   to: '    if (isInexact && nowMs < 0) return',
 }
@@ -16,29 +16,29 @@ export const LIFETIMES: readonly Mutant[] = [
     name: 'an expiry does not compare the deadline',
     patches: [
       {
-        file: 'machine/lifetimes.ts',
+        file: 'store/lifetimes.ts',
         from: '  if (deadlineMs === 0 || deadlineMs !== readU64(bytes, keyEnd)) return tell(Outcome.unmet, result)\n',
         to: '',
       },
     ],
-    hunter: { by: 'test', file: 'machine/strings.test.ts' },
+    hunter: { by: 'test', file: 'store/strings.test.ts' },
   },
   {
     name: 'a late command counts lifetimes from its own time',
     patches: [
       {
-        file: 'machine/lifetimes.ts',
+        file: 'store/lifetimes.ts',
         from: 'isAfter ? Math.max(sentMs, table.records.stamp(entry)) : sentMs',
         to: 'sentMs',
       },
     ],
-    hunter: { by: 'test', file: 'machine/strings.test.ts' },
+    hunter: { by: 'test', file: 'store/strings.test.ts' },
   },
   {
     name: 'a command that meets an overdue key does not wait for its expiry',
     patches: [
       {
-        file: 'node/clients/proposals.ts',
+        file: 'consensus/node/clients/proposals.ts',
         from: '    const first = this.#options.before?.(group) ?? null\n',
         to: '    const first = null as Uint8Array | null\n',
       },
@@ -49,7 +49,7 @@ export const LIFETIMES: readonly Mutant[] = [
     name: 'a read of an overdue key does not wait for its expiry',
     patches: [
       {
-        file: 'node/clients/client-requests.ts',
+        file: 'consensus/node/clients/client-requests.ts',
         from: ' && to.expiries.before(group) === null\n',
         to: '\n',
       },
@@ -60,7 +60,7 @@ export const LIFETIMES: readonly Mutant[] = [
     name: 'each member ends everything that is due',
     patches: [
       {
-        file: 'node/clients/expiries.ts',
+        file: 'consensus/node/clients/expiries.ts',
         from: '      if (Math.min(lateMs, silentMs) < (i + 1) * GRACE_MS) return false\n',
         to: '      if (Math.min(lateMs, silentMs) < 0) return false\n',
       },
@@ -71,7 +71,7 @@ export const LIFETIMES: readonly Mutant[] = [
     name: 'nobody ends the part of a member that is up and ends nothing',
     patches: [
       {
-        file: 'node/clients/expiries.ts',
+        file: 'consensus/node/clients/expiries.ts',
         from: '      if (Math.min(lateMs, silentMs) < (i + 1) * GRACE_MS) return false\n',
         to: '      if (Math.min(lateMs, silentMs) < Number.POSITIVE_INFINITY) return false\n',
       },
@@ -82,7 +82,7 @@ export const LIFETIMES: readonly Mutant[] = [
     name: 'the time is that of the own machine',
     patches: [
       {
-        file: 'node/clients/agreed-time.ts',
+        file: 'consensus/node/clients/agreed-time.ts',
         from: '    return this.#reason === null ? Math.floor(nowMs + (this.#aheadMs as number)) : null\n',
         to: '    return Math.floor(this.#options.clock.wall())\n',
       },
@@ -93,17 +93,17 @@ export const LIFETIMES: readonly Mutant[] = [
     name: 'a replica whose monotonic clock has jumped lets keys expire',
     patches: [
       {
-        file: 'node/clients/agreed-time.ts',
+        file: 'consensus/node/clients/agreed-time.ts',
         from: '    return Math.min(timeMs, this.#confirmedMs + (this.#aheadMs as number) + TOLERANCE_MS)\n',
         to: '    return timeMs\n',
       },
     ],
-    hunter: { by: 'test', file: 'node/agreed-time.test.ts' },
+    hunter: { by: 'test', file: 'consensus/node/agreed-time.test.ts' },
   },
   {
     name: 'the time is known although it may be another one at another member',
     patches: [BY_ITSELF],
-    hunter: { by: 'test', file: 'node/clocks-apart.slow.test.ts' },
+    hunter: { by: 'test', file: 'consensus/node/clocks-apart.slow.test.ts' },
   },
   {
     name: 'locks by clocks that ran apart while a member was away',
@@ -114,7 +114,7 @@ export const LIFETIMES: readonly Mutant[] = [
     name: 'keys that expire half a second early',
     patches: [
       {
-        file: 'node/clients/agreed-time.ts',
+        file: 'consensus/node/clients/agreed-time.ts',
         from: '    return Math.min(timeMs, this.#confirmedMs + (this.#aheadMs as number) + TOLERANCE_MS)\n',
         to: '    return Math.min(timeMs, this.#confirmedMs + (this.#aheadMs as number) + TOLERANCE_MS) + 500\n',
       },

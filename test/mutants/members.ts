@@ -1,7 +1,7 @@
 import type { Mutant } from './mutant.ts'
 
-const INCARNATIONS = 'node/identity/incarnations.ts'
-const NEWCOMER = 'node/identity/newcomer.ts'
+const INCARNATIONS = 'consensus/node/identity/incarnations.ts'
+const NEWCOMER = 'consensus/node/identity/newcomer.ts'
 
 const EMPTIED = { by: 'test', file: 'epochs/emptied.slow.test.ts' } as const
 
@@ -65,7 +65,7 @@ export const MEMBERS: readonly Mutant[] = [
     name: 'START not durable before the first link',
     patches: [
       {
-        file: 'node/member/member.ts',
+        file: 'consensus/node/member/member.ts',
         from: '      await incarnations.start()\n',
         to: '      void incarnations.start()\n',
       },
@@ -132,7 +132,7 @@ export const MEMBERS: readonly Mutant[] = [
     name: 'one refusal ends a member',
     patches: [
       {
-        file: 'node/identity/handshakes.ts',
+        file: 'consensus/node/identity/handshakes.ts',
         from: '    const refusers = founded ? this.#byOwn(clusterId) : this.#bySome()\n',
         to: '    const refusers = founded ? [...this.#latest] : this.#bySome()\n',
       },
@@ -153,12 +153,14 @@ export const MEMBERS: readonly Mutant[] = [
   },
   {
     name: 'a replica that is taken in remembers whom it met in a founding that came to nothing',
-    patches: [{ file: 'node/epochs/joining.ts', from: 'journal: journal?.last ?? 0', to: 'journal: 0' }],
+    patches: [{ file: 'consensus/node/epochs/joining.ts', from: 'journal: journal?.last ?? 0', to: 'journal: 0' }],
     hunter: EMPTIED,
   },
   {
     name: 'a member that dials a lost replica ends the link by which the new one gets the state',
-    patches: [{ file: 'node/epochs/epoch-links.ts', from: '    return as < highest\n', to: '    return as < 0\n' }],
+    patches: [
+      { file: 'consensus/node/epochs/epoch-links.ts', from: '    return as < highest\n', to: '    return as < 0\n' },
+    ],
     hunter: EMPTIED,
   },
 ]

@@ -5,7 +5,7 @@ const FORGOTTEN = '--instances 1 --proposers 0 --recoveries 1 --restarts 1'
 const FORGOTTEN_VOTE = '--opening forgotten-vote --instances 2 --proposers 0,1 --recoveries 1 --restarts 1'
 
 /** Runs of five replicas that no search reaches soon. */
-const STORIES: Hunter = { by: 'test', file: 'protocol/one-sync.test.ts' }
+const STORIES: Hunter = { by: 'test', file: 'consensus/protocol/one-sync.test.ts' }
 
 /** Defects of the rules that let a write wait for the disk once (protocol.md §4 and §9). */
 export const ONE_SYNC: readonly Mutant[] = [
@@ -13,7 +13,7 @@ export const ONE_SYNC: readonly Mutant[] = [
     name: 'a coordinator that may have committed is taken for one that has not',
     patches: [
       {
-        file: 'protocol/recover.ts',
+        file: 'consensus/protocol/recover.ts',
         from: 'if (coordinator !== undefined && !mayHaveCommitted)',
         to: 'if (coordinator !== undefined)',
       },
@@ -22,14 +22,16 @@ export const ONE_SYNC: readonly Mutant[] = [
   },
   {
     name: 'a wide quorum smaller by one',
-    patches: [{ file: 'protocol/quorums.ts', from: 'const wide = n - wideCrashes\n', to: 'const wide = n - 1\n' }],
+    patches: [
+      { file: 'consensus/protocol/quorums.ts', from: 'const wide = n - wideCrashes\n', to: 'const wide = n - 1\n' },
+    ],
     hunter: { by: 'model-check', bounds: FORGOTTEN },
   },
   {
     name: 'the own vote counts before its PRE is durable',
     patches: [
       {
-        file: 'protocol/preaccept.ts',
+        file: 'consensus/protocol/preaccept.ts',
         from: '  context.afterDurable(instance.gate, () => {\n',
         to: '  context.afterDurable(0, () => {\n',
       },
@@ -40,7 +42,7 @@ export const ONE_SYNC: readonly Mutant[] = [
     name: 'a coordinator decides before its PRE is durable, if enough others agree',
     patches: [
       {
-        file: 'protocol/preaccept.ts',
+        file: 'consensus/protocol/preaccept.ts',
         from: '  if (!hasVote(attempt.answered, context.id)) return\n  if (attempt.quorum',
         to: '  if (attempt.quorum',
       },
@@ -54,7 +56,7 @@ export const ONE_SYNC: readonly Mutant[] = [
     name: 'a coordinator that may have committed is not counted in R',
     patches: [
       {
-        file: 'protocol/recover.ts',
+        file: 'consensus/protocol/recover.ts',
         from: 'answers.filter((a) => a.phase === Phase.preAccepted)',
         to: 'answers.filter((a) => a.phase === Phase.preAccepted && !a.maybeCommitted)',
       },
@@ -65,7 +67,7 @@ export const ONE_SYNC: readonly Mutant[] = [
     name: 'a promise proves that nothing was committed before it',
     patches: [
       {
-        file: 'protocol/image.ts',
+        file: 'consensus/protocol/image.ts',
         from: 'instance.mayHaveCommitted = instance.phase',
         to: 'instance.mayHaveCommitted = instance.ballot === 0 && instance.phase',
       },
@@ -79,7 +81,7 @@ export const ONE_SYNC: readonly Mutant[] = [
     name: 'ballot 0 goes on after a restart',
     patches: [
       {
-        file: 'protocol/image.ts',
+        file: 'consensus/protocol/image.ts',
         from: '    instance.mayHaveCommitted = ',
         to:
           '    if (instance.phase === Phase.preAccepted && instance.ballot === 0) {\n' +
@@ -92,7 +94,7 @@ export const ONE_SYNC: readonly Mutant[] = [
           '    instance.mayHaveCommitted = false && ',
       },
       {
-        file: 'protocol/image.ts',
+        file: 'consensus/protocol/image.ts',
         from: "import type { Context } from './context.ts'\n",
         to: "import type { Vector } from '../engine/engine.ts'\nimport type { Context } from './context.ts'\n",
       },
@@ -102,21 +104,27 @@ export const ONE_SYNC: readonly Mutant[] = [
   {
     name: 'Waiting counts the initial coordinator',
     patches: [
-      { file: 'protocol/validate.ts', from: 'return mayHaveCommitted ? count - 1 : count', to: 'return count' },
+      {
+        file: 'consensus/protocol/validate.ts',
+        from: 'return mayHaveCommitted ? count - 1 : count',
+        to: 'return count',
+      },
     ],
     hunter: STORIES,
   },
   {
     name: 'a coordinator that comes late, and may have committed, ends the recovery',
-    patches: [{ file: 'protocol/validate.ts', from: '    if (!answer.maybeCommitted) return', to: '    return' }],
+    patches: [
+      { file: 'consensus/protocol/validate.ts', from: '    if (!answer.maybeCommitted) return', to: '    return' },
+    ],
     hunter: STORIES,
   },
   {
     name: 'no row floor',
     patches: [
-      { file: 'protocol/image.ts', from: '  ownSlots.floor = ownSlots.limit\n', to: '' },
-      { file: 'protocol/image.ts', from: 'slot <= ownSlots.floor', to: 'slot <= ownSlots.limit' },
-      { file: 'protocol/liveness.ts', from: 'slot <= ownSlots.floor', to: 'slot <= ownSlots.limit' },
+      { file: 'consensus/protocol/image.ts', from: '  ownSlots.floor = ownSlots.limit\n', to: '' },
+      { file: 'consensus/protocol/image.ts', from: 'slot <= ownSlots.floor', to: 'slot <= ownSlots.limit' },
+      { file: 'consensus/protocol/liveness.ts', from: 'slot <= ownSlots.floor', to: 'slot <= ownSlots.limit' },
     ],
     hunter: STORIES,
   },
@@ -124,7 +132,7 @@ export const ONE_SYNC: readonly Mutant[] = [
     name: 'the row floor is announced, and not in what the replica computes',
     patches: [
       {
-        file: 'protocol/preaccept.ts',
+        file: 'consensus/protocol/preaccept.ts',
         from: '    deps[context.id] = Math.max(deps[context.id] as number, context.ownSlots.floor)\n',
         to: '',
       },
@@ -135,7 +143,7 @@ export const ONE_SYNC: readonly Mutant[] = [
     name: 'the row floor ends when everything below it is decided',
     patches: [
       {
-        file: 'protocol/preaccept.ts',
+        file: 'consensus/protocol/preaccept.ts',
         from: '    deps[context.id] = Math.max(deps[context.id] as number, context.ownSlots.floor)\n',
         to:
           '    const isDecided = context.row(context.id).committedPrefix >= context.ownSlots.floor\n' +
@@ -148,7 +156,7 @@ export const ONE_SYNC: readonly Mutant[] = [
     name: 'the Accept of a recovery overtakes what it rests on',
     patches: [
       {
-        file: 'protocol/accept.ts',
+        file: 'consensus/protocol/accept.ts',
         from: '    if (ballot === 0) context.sendFreely(id, message)\n    else context.send(id, instance, message)\n',
         to: '    context.sendFreely(id, message)\n',
       },
@@ -159,7 +167,7 @@ export const ONE_SYNC: readonly Mutant[] = [
     name: 'the vote for an Accept in ballot 0 counts before it is durable',
     patches: [
       {
-        file: 'protocol/accept.ts',
+        file: 'consensus/protocol/accept.ts',
         from: '  context.afterDurable(instance.gate, () => {\n',
         to: '  context.afterDurable(0, () => {\n',
       },
@@ -170,7 +178,7 @@ export const ONE_SYNC: readonly Mutant[] = [
     name: 'a PreAccept leaves before its slot is reserved',
     patches: [
       {
-        file: 'protocol/preaccept.ts',
+        file: 'consensus/protocol/preaccept.ts',
         from: 'context.afterDurable(context.ownSlots.reservedBy(slot), () => {',
         to: 'context.afterDurable(0, () => {',
       },
@@ -181,7 +189,7 @@ export const ONE_SYNC: readonly Mutant[] = [
     name: 'a checkpoint holds the highest own slot in use, not the last one that is reserved',
     patches: [
       {
-        file: 'protocol/image.ts',
+        file: 'consensus/protocol/image.ts',
         from: 'slot: Math.max(context.slot, context.ownSlots.limit)',
         to: 'slot: context.slot',
       },
@@ -192,7 +200,7 @@ export const ONE_SYNC: readonly Mutant[] = [
     name: 'a Commit that is being written is told',
     patches: [
       {
-        file: 'protocol/context.ts',
+        file: 'consensus/protocol/context.ts',
         from: '    if (writing === null) this.afterDurable(gate, action)\n    else writing.waiting.push(action)\n',
         to: '    this.afterDurable(writing === null ? gate : 0, action)\n',
       },

@@ -1,6 +1,6 @@
 import type { Mutant } from './mutant.ts'
 
-const READS = 'protocol/reads.ts'
+const READS = 'consensus/protocol/reads.ts'
 
 /** Defects of reads without the log (protocol.md §7). */
 export const READ_MUTANTS: readonly Mutant[] = [
@@ -73,7 +73,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
         to: 'Math.max(waiting.slot, executed + 1, last)',
       },
     ],
-    hunter: { by: 'test', file: 'protocol/reads.test.ts' },
+    hunter: { by: 'test', file: 'consensus/protocol/reads.test.ts' },
   },
   {
     name: 'a read does not wait for the execution of what is committed',
@@ -136,7 +136,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
     name: 'a read that arrives after a probe was sent is served by it',
     patches: [
       {
-        file: 'node/clients/reads.ts',
+        file: 'consensus/node/clients/reads.ts',
         from: 'known !== undefined && known.turn === this.#turn && known.lo',
         to: 'known !== undefined && !known.done && known.lo',
       },
@@ -147,28 +147,32 @@ export const READ_MUTANTS: readonly Mutant[] = [
     name: 'a group of reads is answered with the first of its keys',
     patches: [
       {
-        file: 'node/clients/read-groups.ts',
+        file: 'consensus/node/clients/read-groups.ts',
         from: 'if (--group.left === 0 && group.open)',
         to: 'if (--group.left >= 0 && group.open)',
       },
     ],
-    hunter: { by: 'test', file: 'node/reads.test.ts' },
+    hunter: { by: 'test', file: 'consensus/node/reads.test.ts' },
   },
   {
     name: 'several keys are read without the log',
     patches: [
       {
-        file: 'engine/footprint.ts',
+        file: 'consensus/engine/footprint.ts',
         from: '    if (this.#readWords !== 2 || this.#writeWords > 0',
         to: '    if (this.#readWords < 2 || this.#writeWords > 0',
       },
     ],
-    hunter: { by: 'test', file: 'node/quorum-reads.test.ts' },
+    hunter: { by: 'test', file: 'consensus/node/quorum-reads.test.ts' },
   },
   {
     name: 'a min read is answered from the state as it is',
     patches: [
-      { file: 'protocol/core.ts', from: 'settle(this, read, upTo)', to: 'if (upTo.length > 0) this.answer(read)' },
+      {
+        file: 'consensus/protocol/core.ts',
+        from: 'settle(this, read, upTo)',
+        to: 'if (upTo.length > 0) this.answer(read)',
+      },
     ],
     hunter: { by: 'simulator' },
   },
@@ -176,23 +180,25 @@ export const READ_MUTANTS: readonly Mutant[] = [
     name: 'a token leaves out what has executed after a gap',
     patches: [
       {
-        file: 'protocol/executed.ts',
+        file: 'consensus/protocol/executed.ts',
         from: 'if (slot > highest) highest = slot\n',
         to: 'if (slot < 0) highest = slot\n',
       },
     ],
-    hunter: { by: 'test', file: 'protocol/executed.test.ts' },
+    hunter: { by: 'test', file: 'consensus/protocol/executed.test.ts' },
   },
   {
     name: 'the token of an answer leaves out the one that came with the request',
-    patches: [{ file: 'codec/token.ts', from: 'Math.max(Number(slot), others[row] ?? 0)', to: 'Number(slot)' }],
-    hunter: { by: 'test', file: 'codec/token.test.ts' },
+    patches: [
+      { file: 'consensus/codec/token.ts', from: 'Math.max(Number(slot), others[row] ?? 0)', to: 'Number(slot)' },
+    ],
+    hunter: { by: 'test', file: 'consensus/codec/token.test.ts' },
   },
   {
     name: 'the age of a stale read counts from the last check, finished or not',
     patches: [
       {
-        file: 'node/clients/readiness.ts',
+        file: 'consensus/node/clients/readiness.ts',
         from: 'nowMs - this.#freshMs\n',
         to: 'nowMs - this.#begunMs\n',
       },

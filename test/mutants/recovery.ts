@@ -1,7 +1,7 @@
 import type { Hunter, Mutant } from './mutant.ts'
 
 /** Runs of five replicas that no search reaches soon. */
-const STORIES: Hunter = { by: 'test', file: 'protocol/recovery.test.ts' }
+const STORIES: Hunter = { by: 'test', file: 'consensus/protocol/recovery.test.ts' }
 
 /** Defects of recovery (protocol.md §4 and §14). */
 export const RECOVERY: readonly Mutant[] = [
@@ -9,7 +9,7 @@ export const RECOVERY: readonly Mutant[] = [
     name: 'one ballot field: a promise carries the vote along',
     patches: [
       {
-        file: 'protocol/instance.ts',
+        file: 'consensus/protocol/instance.ts',
         from: '      instance.ballot = record.ballot\n      return\n',
         to:
           '      instance.ballot = record.ballot\n' +
@@ -21,7 +21,11 @@ export const RECOVERY: readonly Mutant[] = [
   {
     name: 'case b takes any accepted value, not that of the highest vote ballot',
     patches: [
-      { file: 'protocol/recover.ts', from: 'a.voteBallot === highest && a.phase', to: 'highest >= 0 && a.phase' },
+      {
+        file: 'consensus/protocol/recover.ts',
+        from: 'a.voteBallot === highest && a.phase',
+        to: 'highest >= 0 && a.phase',
+      },
     ],
     hunter: { by: 'model-check', bounds: '--instances 1 --proposers 0 --recoveries 3' },
   },
@@ -29,7 +33,7 @@ export const RECOVERY: readonly Mutant[] = [
     name: 'case c left out: the initial coordinator in Q means nothing',
     patches: [
       {
-        file: 'protocol/recover.ts',
+        file: 'consensus/protocol/recover.ts',
         from: '  if (coordinator !== undefined && !mayHaveCommitted) return acceptNoop(context, instance)\n',
         to: '',
       },
@@ -43,7 +47,7 @@ export const RECOVERY: readonly Mutant[] = [
     name: 'case d asks for one more than a fast commit leaves',
     patches: [
       {
-        file: 'protocol/recover.ts',
+        file: 'consensus/protocol/recover.ts',
         from: 'agreeing.length < size - mayLack',
         to: 'agreeing.length <= size - mayLack',
       },
@@ -54,7 +58,7 @@ export const RECOVERY: readonly Mutant[] = [
     name: 'R takes also those whose dependencies are not the initial ones',
     patches: [
       {
-        file: 'protocol/recover.ts',
+        file: 'consensus/protocol/recover.ts',
         from: 'equal(a.deps as Vector, a.initDeps as Vector)))',
         to: 'a.ok))',
       },
@@ -65,7 +69,7 @@ export const RECOVERY: readonly Mutant[] = [
     name: 'a recoverer leaves out what it knows itself',
     patches: [
       {
-        file: 'protocol/recover.ts',
+        file: 'consensus/protocol/recover.ts',
         from: 'attempt, context.id, answer(context, instance))',
         to: 'attempt, context.id, { ...answer(context, instance), phase: Phase.none })',
       },
@@ -75,9 +79,9 @@ export const RECOVERY: readonly Mutant[] = [
   {
     name: 'Validate without its phase guard',
     patches: [
-      { file: 'protocol/validate.ts', from: ' || instance.phase === Phase.accepted) return', to: ') return' },
+      { file: 'consensus/protocol/validate.ts', from: ' || instance.phase === Phase.accepted) return', to: ') return' },
       {
-        file: 'protocol/validate.ts',
+        file: 'consensus/protocol/validate.ts',
         from: 'instance.phase === Phase.none || instance.phase === Phase.preAccepted,',
         to: 'instance.phase !== Phase.committed,',
       },
@@ -88,14 +92,14 @@ export const RECOVERY: readonly Mutant[] = [
     name: 'Validate left out',
     patches: [
       {
-        file: 'protocol/recover.ts',
+        file: 'consensus/protocol/recover.ts',
         from: "import { assert } from './assert.ts'\n",
         to:
           "import { startAccept } from './accept.ts'\nimport { assert } from './assert.ts'\n" +
           "import { learnBatch } from './commit.ts'\nimport { Command } from './messages.ts'\n",
       },
       {
-        file: 'protocol/recover.ts',
+        file: 'consensus/protocol/recover.ts',
         from: '  startValidate(context, instance, attempt, { count, mayHaveCommitted, mode, batch, deps, initDeps })\n',
         to:
           '  learnBatch(context, instance, first.batch as Batch)\n' +
@@ -108,14 +112,14 @@ export const RECOVERY: readonly Mutant[] = [
   {
     name: 'Validate stores neither the batch nor the initial dependencies',
     patches: [
-      { file: 'protocol/validate.ts', from: '  learnBatch(context, instance, batch)\n', to: '' },
+      { file: 'consensus/protocol/validate.ts', from: '  learnBatch(context, instance, batch)\n', to: '' },
       {
-        file: 'protocol/instance.ts',
+        file: 'consensus/protocol/instance.ts',
         from: 'val:\n      instance.command = Command.batch\n      instance.initDeps = record.initDeps\n',
         to: 'val:\n',
       },
       {
-        file: 'protocol/validate.ts',
+        file: 'consensus/protocol/validate.ts',
         from: 'const carried = context.batchToRecord(instance)',
         to: 'const carried = batch',
       },
@@ -126,7 +130,7 @@ export const RECOVERY: readonly Mutant[] = [
     name: 'I is taken from the highest of each row',
     patches: [
       {
-        file: 'protocol/validate.ts',
+        file: 'consensus/protocol/validate.ts',
         from:
           '  const open: Conflict[] = []\n' +
           '  for (const id of context.engine.conflicts(row, slot, batch.footprint, deps)) {\n',
@@ -143,7 +147,11 @@ export const RECOVERY: readonly Mutant[] = [
   {
     name: 'a recoverer takes a ballot that belongs to another replica',
     patches: [
-      { file: 'protocol/quorums.ts', from: 'return next + ((replica - (', to: 'return next + ((replica + 1 - (' },
+      {
+        file: 'consensus/protocol/quorums.ts',
+        from: 'return next + ((replica - (',
+        to: 'return next + ((replica + 1 - (',
+      },
     ],
     hunter: { by: 'simulator', replicas: 3 },
   },
@@ -151,7 +159,7 @@ export const RECOVERY: readonly Mutant[] = [
     name: 'I is computed with the dependencies instead of the initial ones',
     patches: [
       {
-        file: 'protocol/validate.ts',
+        file: 'consensus/protocol/validate.ts',
         from: '!includes(other.initDeps, row, slot)',
         to: '!includes(other.deps ?? other.initDeps, row, slot)',
       },
@@ -165,7 +173,7 @@ export const RECOVERY: readonly Mutant[] = [
     name: 'a no-op counts as committed against a recovered instance',
     patches: [
       {
-        file: 'protocol/validate.ts',
+        file: 'consensus/protocol/validate.ts',
         from: 'return committed.command !== Command.noop && !includes(',
         to: 'return !includes(',
       },
@@ -177,19 +185,23 @@ export const RECOVERY: readonly Mutant[] = [
   },
   {
     name: 'one of I outside Q ends a recovery, however many agree',
-    patches: [{ file: 'protocol/validate.ts', from: '(least && !hasVote', to: '(least !== null && !hasVote' }],
+    patches: [
+      { file: 'consensus/protocol/validate.ts', from: '(least && !hasVote', to: '(least !== null && !hasVote' },
+    ],
     hunter: STORIES,
   },
   {
     name: 'one of I outside Q never ends a recovery',
-    patches: [{ file: 'protocol/validate.ts', from: ' || (least && !hasVote(attempt.quorum, x.row))', to: '' }],
+    patches: [
+      { file: 'consensus/protocol/validate.ts', from: ' || (least && !hasVote(attempt.quorum, x.row))', to: '' },
+    ],
     hunter: STORIES,
   },
   {
     name: 'no wait: what is open makes a no-op',
     patches: [
       {
-        file: 'protocol/validate.ts',
+        file: 'consensus/protocol/validate.ts',
         from: 'if (impossible) return',
         to: 'if (impossible || conflicts.length > 0) return',
       },
@@ -200,7 +212,7 @@ export const RECOVERY: readonly Mutant[] = [
     name: 'no wait: what is open makes the batch',
     patches: [
       {
-        file: 'protocol/validate.ts',
+        file: 'consensus/protocol/validate.ts',
         from: '  startWait(context, instance, attempt, conflicts)\n',
         to: '  startAccept(context, instance, attempt.ballot, Command.batch, attempt.deps, attempt.holders, true)\n',
       },
@@ -209,7 +221,7 @@ export const RECOVERY: readonly Mutant[] = [
   },
   {
     name: 'a Waiting ends another wait, however few agree',
-    patches: [{ file: 'protocol/validate.ts', from: ' : waiting + 1', to: ' : 0 * waiting + 1' }],
+    patches: [{ file: 'consensus/protocol/validate.ts', from: ' : waiting + 1', to: ' : 0 * waiting + 1' }],
     hunter: {
       by: 'model-check',
       bounds: '--replicas 5 --opening waits-for-one --instances 2 --proposers 0,3 --recoveries 2',
@@ -219,12 +231,12 @@ export const RECOVERY: readonly Mutant[] = [
     name: 'a lower ballot is promised after a higher one',
     patches: [
       {
-        file: 'protocol/recover.ts',
+        file: 'consensus/protocol/recover.ts',
         from: '  if (ballot < instance.ballot) return',
         to: '  if (ballot < 0) return',
       },
       {
-        file: 'protocol/recover.ts',
+        file: 'consensus/protocol/recover.ts',
         from: '  if (ballot > instance.ballot) {\n',
         to: '  if (ballot !== instance.ballot) {\n',
       },
@@ -235,23 +247,25 @@ export const RECOVERY: readonly Mutant[] = [
     name: 'no recovery is answered while the link is full',
     patches: [
       {
-        file: 'protocol/recover.ts',
+        file: 'consensus/protocol/recover.ts',
         from: 'bytes > SHORT_BYTES && !mayRepeat(context, from)',
         to: 'bytes > 0 && (context.peers.behind & (1 << from)) !== 0',
       },
     ],
-    hunter: { by: 'test', file: 'protocol/outages.test.ts' },
+    hunter: { by: 'test', file: 'consensus/protocol/outages.test.ts' },
   },
   {
     name: 'who asks for commits waits while the link is full',
-    patches: [{ file: 'protocol/allowance.ts', from: ' && nowMs < peer.repeatedMs + peer.roundTripMs', to: '' }],
-    hunter: { by: 'test', file: 'protocol/outages.test.ts' },
+    patches: [
+      { file: 'consensus/protocol/allowance.ts', from: ' && nowMs < peer.repeatedMs + peer.roundTripMs', to: '' },
+    ],
+    hunter: { by: 'test', file: 'consensus/protocol/outages.test.ts' },
   },
   {
     name: 'an instance that is accepted as a no-op leaves the conflict index',
     patches: [
       {
-        file: 'engine/reference.ts',
+        file: 'consensus/engine/reference.ts',
         from: '    instance.outcome = deps === null ? null : [...deps]\n',
         to:
           '    instance.outcome = deps === null ? null : [...deps]\n' +
@@ -259,11 +273,11 @@ export const RECOVERY: readonly Mutant[] = [
           '    this.#reindex()\n',
       },
       {
-        file: 'engine/reference.ts',
+        file: 'consensus/engine/reference.ts',
         from: '    this.#keys.clear()\n    for (const { instances }',
         to: '    this.#reindex()\n  }\n\n  #reindex(): void {\n    this.#keys.clear()\n    for (const { instances }',
       },
     ],
-    hunter: { by: 'test', file: 'protocol/install-stories.test.ts' },
+    hunter: { by: 'test', file: 'consensus/protocol/install-stories.test.ts' },
   },
 ]

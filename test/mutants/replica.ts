@@ -6,7 +6,7 @@ export const REPLICA: readonly Mutant[] = [
     name: 'what became a no-op is not proposed again',
     patches: [
       {
-        file: 'node/clients/proposals.ts',
+        file: 'consensus/node/clients/proposals.ts',
         from: '    this.#queue.splice(younger < 0 ? this.#queue.length : younger, 0, gathered)\n',
         to: '    if (younger < -1) this.#queue.unshift(gathered)\n',
       },
@@ -17,7 +17,7 @@ export const REPLICA: readonly Mutant[] = [
     name: 'what became a no-op is refused, although others may have it done',
     patches: [
       {
-        file: 'node/clients/proposals.ts',
+        file: 'consensus/node/clients/proposals.ts',
         from: '    const younger = this.#queue.findIndex(({ order }) => order > gathered.order)\n',
         to:
           "    const refused = { outcome: 'refused', code: ErrorCode.busy, message: '' } as const\n" +
@@ -25,13 +25,13 @@ export const REPLICA: readonly Mutant[] = [
           '    const younger = this.#queue.findIndex(({ order }) => order > gathered.order)\n',
       },
     ],
-    hunter: { by: 'test', file: 'node/proposals.test.ts' },
+    hunter: { by: 'test', file: 'consensus/node/proposals.test.ts' },
   },
   {
     name: 'what was not answered in time is refused, although it may be done',
     patches: [
       {
-        file: 'node/clients/proposals.ts',
+        file: 'consensus/node/clients/proposals.ts',
         from: "this.#answer(entry, { outcome: 'unknown', code, message, onLateResults })",
         to: "this.#answer(entry, { outcome: 'refused', code, message, onLateResults })",
       },
@@ -42,7 +42,7 @@ export const REPLICA: readonly Mutant[] = [
     name: 'what has waited for long is refused although it was proposed',
     patches: [
       {
-        file: 'node/clients/proposals.ts',
+        file: 'consensus/node/clients/proposals.ts',
         from: '  poll(nowMs: number): void {\n    this.#shed(nowMs)\n',
         to:
           '  poll(nowMs: number): void {\n' +
@@ -54,13 +54,13 @@ export const REPLICA: readonly Mutant[] = [
           '    }\n',
       },
     ],
-    hunter: { by: 'test', file: 'node/proposals.test.ts' },
+    hunter: { by: 'test', file: 'consensus/node/proposals.test.ts' },
   },
   {
     name: 'a batch that is refused for its age is proposed all the same',
     patches: [
       {
-        file: 'node/clients/proposals.ts',
+        file: 'consensus/node/clients/proposals.ts',
         from: '      else this.#refuse(this.#unqueue(at))\n',
         to:
           '      else {\n' +
@@ -69,13 +69,13 @@ export const REPLICA: readonly Mutant[] = [
           '      }\n',
       },
     ],
-    hunter: { by: 'test', file: 'node/proposals.test.ts' },
+    hunter: { by: 'test', file: 'consensus/node/proposals.test.ts' },
   },
   {
     name: 'an answer is that of the next group of its batch',
     patches: [
       {
-        file: 'node/clients/proposals.ts',
+        file: 'consensus/node/clients/proposals.ts',
         from: '      const end = at < results.length ? groupEnd(results, at) : at\n',
         to:
           '      const end = at < results.length ? groupEnd(results, at) : at\n' +
@@ -88,41 +88,45 @@ export const REPLICA: readonly Mutant[] = [
     name: 'everything that has executed is answered in one turn',
     patches: [
       {
-        file: 'node/clients/proposals.ts',
+        file: 'consensus/node/clients/proposals.ts',
         from: '    while (this.#next < this.#executed.length && !budget.spent) {\n',
         to: '    while (this.#next < this.#executed.length) {\n',
       },
     ],
-    hunter: { by: 'test', file: 'node/slices.test.ts' },
+    hunter: { by: 'test', file: 'consensus/node/slices.test.ts' },
   },
   {
     name: 'what had executed before the process was stopped is answered after it',
     patches: [
-      { file: 'node/clients/proposals.ts', from: 'yield (this.#executed[at] as Executed).entry', to: 'yield* []' },
+      {
+        file: 'consensus/node/clients/proposals.ts',
+        from: 'yield (this.#executed[at] as Executed).entry',
+        to: 'yield* []',
+      },
     ],
-    hunter: { by: 'test', file: 'node/proposals.test.ts' },
+    hunter: { by: 'test', file: 'consensus/node/proposals.test.ts' },
   },
   {
     name: 'a replica takes part although its disk is full',
-    patches: [{ file: 'node/member/composition.ts', from: '              this.suspended = full\n', to: '' }],
+    patches: [{ file: 'consensus/node/member/composition.ts', from: '              this.suspended = full\n', to: '' }],
     hunter: { by: 'simulator' },
   },
   {
     name: 'updates are refused for ever once the disk was nearly full',
     patches: [
       {
-        file: 'node/member/composition.ts',
+        file: 'consensus/node/member/composition.ts',
         from: '              this.limits.onlyReads = nearlyFull\n',
         to: '              this.limits.onlyReads ||= nearlyFull\n',
       },
     ],
-    hunter: { by: 'test', file: 'node/checkpoints.test.ts' },
+    hunter: { by: 'test', file: 'consensus/node/checkpoints.test.ts' },
   },
   {
     name: 'a change of users is done also if others have changed them meanwhile',
     patches: [
       {
-        file: 'machine/users.ts',
+        file: 'store/users.ts',
         from: 'isChecked(bytes, keyEnd) && !isCheckedFor(this.hash, bytes, keyEnd)',
         to: 'false',
       },

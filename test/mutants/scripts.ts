@@ -6,64 +6,64 @@ export const SCRIPTS: readonly Mutant[] = [
     name: 'a script finds the memory that the one before it left',
     patches: [
       {
-        file: 'lua/interpreter.ts',
+        file: 'store/lua/interpreter.ts',
         from: '    this.#memory.restore(compiled.image)\n',
         to: '    if (this.#compiled.size === 1) this.#memory.restore(compiled.image)\n',
       },
     ],
-    hunter: { by: 'test', file: 'lua/bound.test.ts' },
+    hunter: { by: 'test', file: 'store/lua/bound.test.ts' },
   },
   {
     name: 'a script is compiled in the memory that the one before it left',
-    patches: [{ file: 'lua/interpreter.ts', from: '    memory.restore(this.#ready)\n', to: '' }],
-    hunter: { by: 'test', file: 'lua/bound.test.ts' },
+    patches: [{ file: 'store/lua/interpreter.ts', from: '    memory.restore(this.#ready)\n', to: '' }],
+    hunter: { by: 'test', file: 'store/lua/bound.test.ts' },
   },
   {
     name: 'a script may touch any key if it touches one of its own',
     patches: [
       {
-        file: 'machine/script.ts',
+        file: 'store/script.ts',
         from: 'hashesIn(footprint).every(',
         to: 'hashesIn(footprint).some(',
       },
     ],
-    hunter: { by: 'test', file: 'redis/script-runner.slow.test.ts' },
+    hunter: { by: 'test', file: 'server/redis/script-runner.slow.test.ts' },
   },
   {
     name: 'a script that is cut off keeps what it did',
-    patches: [{ file: 'machine/script.ts', from: 'return !ending.isCutOff && ', to: 'return ' }],
-    hunter: { by: 'test', file: 'machine/script.test.ts' },
+    patches: [{ file: 'store/script.ts', from: 'return !ending.isCutOff && ', to: 'return ' }],
+    hunter: { by: 'test', file: 'store/script.test.ts' },
   },
   {
     name: 'a script whose reply had no room has done its work already',
-    patches: [{ file: 'machine/script.ts', from: ' && ending.reply.length <= script.room', to: '' }],
-    hunter: { by: 'test', file: 'redis/scripts.test.ts' },
+    patches: [{ file: 'store/script.ts', from: ' && ending.reply.length <= script.room', to: '' }],
+    hunter: { by: 'test', file: 'server/redis/scripts.test.ts' },
   },
   {
     name: 'what stands behind a script that must run again overtakes it',
     patches: [
       {
-        file: 'execution/batch-run.ts',
+        file: 'consensus/execution/batch-run.ts',
         from: '    this.#isHalted = true\n',
         to: '',
       },
     ],
-    hunter: { by: 'test', file: 'machine/script.test.ts' },
+    hunter: { by: 'test', file: 'store/script.test.ts' },
   },
   {
     name: 'a script without keys runs at one replica only',
     patches: [
       {
-        file: 'machine/operations.ts',
+        file: 'store/operations.ts',
         from: '  else if (script.keys.length === 0) keys.write(Buffer.from(String(script.seed)))\n',
         to: '',
       },
     ],
-    hunter: { by: 'test', file: 'machine/script.test.ts' },
+    hunter: { by: 'test', file: 'store/script.test.ts' },
   },
   {
     name: 'a lifetime in a script is checked by the clock of the replica',
-    patches: [{ file: 'redis/commands/lifetimes.ts', from: 'BigInt(call.nowMs)', to: 'BigInt(Date.now())' }],
-    hunter: { by: 'test', file: 'redis/script-runner.slow.test.ts' },
+    patches: [{ file: 'server/redis/commands/lifetimes.ts', from: 'BigInt(call.nowMs)', to: 'BigInt(Date.now())' }],
+    hunter: { by: 'test', file: 'server/redis/script-runner.slow.test.ts' },
   },
 ]

@@ -9,7 +9,7 @@ export const THRIFTY: readonly Mutant[] = [
     name: 'a thrifty instance is committed before its record is durable',
     patches: [
       {
-        file: 'protocol/preaccept.ts',
+        file: 'consensus/protocol/preaccept.ts',
         from: 'attempt.agreed as Vector, !context.isJournaled)',
         to: 'attempt.agreed as Vector, true)',
       },
@@ -18,39 +18,47 @@ export const THRIFTY: readonly Mutant[] = [
   },
   {
     name: 'R takes members that did not say ok',
-    patches: [{ file: 'protocol/recover.ts', from: '(isThrifty ? a.ok : ', to: '(isThrifty ? true : ' }],
+    patches: [{ file: 'consensus/protocol/recover.ts', from: '(isThrifty ? a.ok : ', to: '(isThrifty ? true : ' }],
     hunter: { by: 'model-check', bounds: OUTSIDER },
   },
   {
     name: 'whoever was not chosen counts for the fast path',
-    patches: [{ file: 'protocol/preaccept.ts', from: '(message.mode === Mode.thrifty && knowsAll', to: '(knowsAll' }],
+    patches: [
+      { file: 'consensus/protocol/preaccept.ts', from: '(message.mode === Mode.thrifty && knowsAll', to: '(knowsAll' },
+    ],
     hunter: { by: 'model-check', bounds: OUTSIDER },
   },
   {
     name: 'members of a thrifty quorum need not agree',
-    patches: [{ file: 'protocol/preaccept.ts', from: '  return equal(deps, attempt.agreed)\n', to: '  return true\n' }],
+    patches: [
+      {
+        file: 'consensus/protocol/preaccept.ts',
+        from: '  return equal(deps, attempt.agreed)\n',
+        to: '  return true\n',
+      },
+    ],
     hunter: { by: 'model-check', bounds: FIVE },
   },
   {
     name: 'a Waiting ends the wait for an instance that it names',
     patches: [
       {
-        file: 'protocol/validate.ts',
+        file: 'consensus/protocol/validate.ts',
         from: 'count >= proving && !includes(deps, instance.row, instance.slot)',
         to: 'count >= proving && deps.length > 0',
       },
     ],
-    hunter: { by: 'test', file: 'protocol/thrifty.test.ts' },
+    hunter: { by: 'test', file: 'consensus/protocol/thrifty.test.ts' },
   },
   {
     name: 'a late answer that is not ok ends the recovery of a thrifty instance',
     patches: [
       {
-        file: 'protocol/validate.ts',
+        file: 'consensus/protocol/validate.ts',
         from: 'phase === Phase.preAccepted && ok && ',
         to: 'phase === Phase.preAccepted && (ok || !ok) && ',
       },
     ],
-    hunter: { by: 'test', file: 'protocol/thrifty.test.ts' },
+    hunter: { by: 'test', file: 'consensus/protocol/thrifty.test.ts' },
   },
 ]

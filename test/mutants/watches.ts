@@ -1,7 +1,7 @@
 import type { Mutant } from './mutant.ts'
 
-const WATCHES = 'node/clients/watches.ts'
-const hunter = { by: 'test', file: 'node/watches.slow.test.ts' } as const
+const WATCHES = 'consensus/node/clients/watches.ts'
+const hunter = { by: 'test', file: 'consensus/node/watches.slow.test.ts' } as const
 
 /** Defects after which a client that watches keys misses a change, or sees a key go back (protocol.md §7). */
 export const WATCHING: readonly Mutant[] = [
@@ -44,12 +44,12 @@ export const WATCHING: readonly Mutant[] = [
   },
   {
     name: 'changes that have left the log are not missed',
-    patches: [{ file: 'node/clients/change-log.ts', from: '      this.gone.add(row, slot)\n', to: '' }],
+    patches: [{ file: 'consensus/node/clients/change-log.ts', from: '      this.gone.add(row, slot)\n', to: '' }],
     hunter,
   },
   {
     name: 'a replica that starts keeps changes only when somebody watches',
-    patches: [{ file: 'node/member/member.ts', from: '    watches.starts()\n', to: '' }],
+    patches: [{ file: 'consensus/node/member/member.ts', from: '    watches.starts()\n', to: '' }],
     hunter: { by: 'test', file: 'client/watch.test.ts' },
   },
   {

@@ -1,4 +1,4 @@
-import type { ChangeRequest } from '../../src/node/requests.ts'
+import type { ChangeRequest } from '../../src/consensus/node/requests.ts'
 import type { SimulatedClient } from './client.ts'
 import { stream } from './options.ts'
 import type { SimulatedReplica } from './simulated-replica.ts'

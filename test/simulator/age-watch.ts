@@ -1,5 +1,5 @@
-import { LIFETIME_TICKS } from '../../src/execution/age.ts'
-import type { Aged } from '../../src/execution/sessions.ts'
+import { LIFETIME_TICKS } from '../../src/consensus/execution/age.ts'
+import type { Aged } from '../../src/consensus/execution/sessions.ts'
 import type { Counters } from './counters.ts'
 import type { Options } from './options.ts'
 import type { VirtualTime } from './time.ts'

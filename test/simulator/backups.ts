@@ -1,5 +1,5 @@
-import type { EpaxosError } from '../../src/errors.ts'
-import type { CheckpointHeader } from '../../src/storage/checkpoints.ts'
+import type { EpaxosError } from '../../src/consensus/errors.ts'
+import type { CheckpointHeader } from '../../src/consensus/storage/checkpoints.ts'
 import { readBackup } from '../support/backup-bytes.ts'
 import type { Random } from '../support/random.ts'
 import { SimulatedClient } from './client.ts'

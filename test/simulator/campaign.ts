@@ -1,5 +1,5 @@
-import { MessageType } from '../../src/protocol/messages.ts'
-import { ENDS } from '../protocol/steps.ts'
+import { MessageType } from '../../src/consensus/protocol/messages.ts'
+import { ENDS } from '../consensus/protocol/steps.ts'
 import type { EngineMaker } from '../support/engine-makers.ts'
 import { Counters } from './counters.ts'
 import { RISEN } from './epochs.ts'

@@ -1,4 +1,4 @@
-import type { ChangeRequest } from '../../src/node/requests.ts'
+import type { ChangeRequest } from '../../src/consensus/node/requests.ts'
 import type { Fault } from './fault-plan.ts'
 import type { SimulatedReplica } from './simulated-replica.ts'
 import type { World } from './world.ts'

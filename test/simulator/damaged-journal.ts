@@ -1,4 +1,4 @@
-import type { Journal } from '../../src/storage/journal.ts'
+import type { Journal } from '../../src/consensus/storage/journal.ts'
 
 export interface Damage {
   /** True: the last value is cut off. False: one bit of some value is flipped. */

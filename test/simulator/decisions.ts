@@ -1,7 +1,7 @@
-import type { Vector } from '../../src/engine/engine.ts'
-import { EVERYTHING, type Footprint } from '../../src/engine/footprint.ts'
-import { equal, includes } from '../../src/protocol/executed.ts'
-import type { ImageHead } from '../../src/protocol/image.ts'
+import type { Vector } from '../../src/consensus/engine/engine.ts'
+import { EVERYTHING, type Footprint } from '../../src/consensus/engine/footprint.ts'
+import { equal, includes } from '../../src/consensus/protocol/executed.ts'
+import type { ImageHead } from '../../src/consensus/protocol/image.ts'
 import { Violation } from './violation.ts'
 
 /** What has executed, as checkpoints say it. */

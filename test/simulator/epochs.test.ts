@@ -1,8 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { foundingMembers, type Membership, membership } from '../../src/protocol/membership.ts'
-import { type AnyMessage, MessageType } from '../../src/protocol/messages.ts'
-import type { Claim } from '../../src/transport/transport.ts'
+import { foundingMembers, type Membership, membership } from '../../src/consensus/protocol/membership.ts'
+import { type AnyMessage, MessageType } from '../../src/consensus/protocol/messages.ts'
+import type { Claim } from '../../src/consensus/transport/transport.ts'
 import { type DirectoryEpochs, Epochs } from './epochs.ts'
 
 /** 16 bytes that name something. */

@@ -1,4 +1,4 @@
-import type { ErrorCode } from '../../src/errors.ts'
+import type { ErrorCode } from '../../src/consensus/errors.ts'
 
 /** With what a replica may stop by itself now. Two faults may excuse the same, and end one after the other. */
 export class Excuses {

@@ -1,5 +1,5 @@
-import { ErrorCode } from '../../src/errors.ts'
-import { STALL_MS } from '../../src/node/member/turns.ts'
+import { ErrorCode } from '../../src/consensus/errors.ts'
+import { STALL_MS } from '../../src/consensus/node/member/turns.ts'
 import { memberAddress } from '../support/members.ts'
 import type { Changes } from './changes.ts'
 import type { SimulatedClient } from './client.ts'

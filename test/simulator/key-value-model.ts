@@ -1,5 +1,5 @@
-import { Outcome } from '../../src/machine/command-results.ts'
-import type { Condition, Operation, Transaction } from '../../src/machine/commands.ts'
+import { Outcome } from '../../src/store/command-results.ts'
+import type { Condition, Operation, Transaction } from '../../src/store/commands.ts'
 import type { Model } from '../linearizability/history.ts'
 import type { KeyValueAsk, KeyValueInput } from './workload-key-value.ts'
 

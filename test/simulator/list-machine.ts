@@ -1,9 +1,9 @@
-import type { FootprintBuilder } from '../../src/engine/footprint.ts'
-import { EpaxosError } from '../../src/errors.ts'
-import { ChunkReader, ChunkWriter, lanesOf } from '../../src/execution/chunks.ts'
-import type { StateMachine } from '../../src/execution/machine.ts'
-import type { ResultBuffer } from '../../src/execution/result-buffer.ts'
-import type { Level } from '../../src/protocol/level.ts'
+import type { FootprintBuilder } from '../../src/consensus/engine/footprint.ts'
+import { EpaxosError } from '../../src/consensus/errors.ts'
+import { ChunkReader, ChunkWriter, lanesOf } from '../../src/consensus/execution/chunks.ts'
+import type { StateMachine } from '../../src/consensus/execution/machine.ts'
+import type { ResultBuffer } from '../../src/consensus/execution/result-buffer.ts'
+import type { Level } from '../../src/consensus/protocol/level.ts'
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()

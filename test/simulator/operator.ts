@@ -1,5 +1,5 @@
-import { memberWith } from '../../src/node/checkpoints/epoch-start.ts'
-import type { Membership } from '../../src/protocol/membership.ts'
+import { memberWith } from '../../src/consensus/node/checkpoints/epoch-start.ts'
+import type { Membership } from '../../src/consensus/protocol/membership.ts'
 import { type Directory, isSame } from './directory.ts'
 import type { SimulatedReplica } from './simulated-replica.ts'
 import { Violation } from './violation.ts'

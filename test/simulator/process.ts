@@ -1,4 +1,4 @@
-import type { Clock } from '../../src/node/clock.ts'
+import type { Clock } from '../../src/consensus/node/clock.ts'
 import { Slew } from './slew.ts'
 import type { VirtualTime } from './time.ts'
 

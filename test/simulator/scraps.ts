@@ -1,6 +1,6 @@
-import { collectionCommand } from '../../src/machine/collection-command.ts'
-import { readLook, readTransactionResult } from '../../src/machine/command-results.ts'
-import { incrementCommand, lookCommand, putCommand, sequenceCommand } from '../../src/machine/commands.ts'
+import { collectionCommand } from '../../src/store/collection-command.ts'
+import { readLook, readTransactionResult } from '../../src/store/command-results.ts'
+import { incrementCommand, lookCommand, putCommand, sequenceCommand } from '../../src/store/commands.ts'
 import {
   appendCommand,
   clearCommand,
@@ -13,7 +13,7 @@ import {
   setBitCommand,
   setCommand,
   setRangeCommand,
-} from '../../src/machine/string-commands.ts'
+} from '../../src/store/string-commands.ts'
 import type { Random } from '../support/random.ts'
 import { drawLifetime } from './locks.ts'
 import type { Play, Step } from './string-clients.ts'

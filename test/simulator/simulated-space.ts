@@ -1,4 +1,4 @@
-import type { Space } from '../../src/node/member/space.ts'
+import type { Space } from '../../src/consensus/node/member/space.ts'
 
 /** How much space there is to start with, and what is kept free. */
 export interface SpaceLimits {

@@ -1,5 +1,5 @@
-import { KeyValueStore } from '../../src/machine/key-value.ts'
-import { SESSION_LIFETIME_MS } from '../../src/node/requests.ts'
+import { SESSION_LIFETIME_MS } from '../../src/consensus/node/requests.ts'
+import { KeyValueMachine } from '../../src/store/key-value.ts'
 import type { EngineMaker } from '../support/engine-makers.ts'
 import { strayPages } from '../support/stray-pages.ts'
 import { Aftermath } from './aftermath.ts'
@@ -209,7 +209,7 @@ export class Simulation {
     }
     for (const replica of replicas) replica.life?.lookAtAll()
     const [machine] = members.map(({ life }) => life?.machine)
-    const strays = machine instanceof KeyValueStore ? strayPages(machine) : 0
+    const strays = machine instanceof KeyValueMachine ? strayPages(machine) : 0
     if (strays > 0) throw new Violation('State', `${strays} pages belong to no key`)
   }
 

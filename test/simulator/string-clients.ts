@@ -1,9 +1,9 @@
-import { latin1 } from '../../src/execution/bytes.ts'
-import { encodeGroup } from '../../src/execution/groups.ts'
-import { ResultReader, Status } from '../../src/execution/results.ts'
-import { getCommand } from '../../src/machine/commands.ts'
-import { KeyValueStore } from '../../src/machine/key-value.ts'
-import type { Answer } from '../../src/node/requests.ts'
+import { latin1 } from '../../src/consensus/execution/bytes.ts'
+import { encodeGroup } from '../../src/consensus/execution/groups.ts'
+import { ResultReader, Status } from '../../src/consensus/execution/results.ts'
+import type { Answer } from '../../src/consensus/node/requests.ts'
+import { getCommand } from '../../src/store/commands.ts'
+import { KeyValueMachine } from '../../src/store/key-value.ts'
 import type { Random } from '../support/random.ts'
 import { Accounts } from './accounts.ts'
 import { Administrators } from './administrators.ts'
@@ -54,7 +54,7 @@ const REFUSALS: ReadonlySet<string> = new Set(['not_ready', 'busy', 'disk_full',
 export function allPlays(world: World): readonly Play[] {
   const usersOf = (random: Random) => {
     const machine = random.pick(world.replicas).life?.machine
-    return machine instanceof KeyValueStore ? machine.users.hash : null
+    return machine instanceof KeyValueMachine ? machine.users.hash : null
   }
   return [new Locks(world), new Accounts(world), new Scraps(), new Jobs(), new Administrators(world, usersOf)]
 }

@@ -1,4 +1,4 @@
-import { Agenda } from '../../src/plan/world.ts'
+import { Agenda } from '../../src/tools/planner/world.ts'
 
 interface Planned {
   readonly action: () => void

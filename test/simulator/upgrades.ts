@@ -1,5 +1,5 @@
-import { knows, type Level, OWN_LEVEL } from '../../src/protocol/level.ts'
-import type { Membership } from '../../src/protocol/membership.ts'
+import { knows, type Level, OWN_LEVEL } from '../../src/consensus/protocol/level.ts'
+import type { Membership } from '../../src/consensus/protocol/membership.ts'
 import { stream } from './options.ts'
 import type { SimulatedReplica } from './simulated-replica.ts'
 import { Violation } from './violation.ts'

@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../../src/errors.ts'
+import { EpaxosError, ErrorCode } from '../../src/consensus/errors.ts'
 import type {
   CheckpointHeader,
   CheckpointOrigin,
@@ -6,7 +6,7 @@ import type {
   CheckpointReceiver,
   CheckpointStore,
   CheckpointWriter,
-} from '../../src/storage/checkpoints.ts'
+} from '../../src/consensus/storage/checkpoints.ts'
 
 /** Told of what one life does with its checkpoints. */
 export interface CheckpointWatch {

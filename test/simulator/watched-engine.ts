@@ -1,5 +1,5 @@
-import type { Engine, InstanceId, Vector } from '../../src/engine/engine.ts'
-import type { Footprint } from '../../src/engine/footprint.ts'
+import type { Engine, InstanceId, Vector } from '../../src/consensus/engine/engine.ts'
+import type { Footprint } from '../../src/consensus/engine/footprint.ts'
 
 /** Learns what goes into an engine and comes out of it. */
 export interface EngineWatch {

@@ -1,7 +1,7 @@
-import { decodeFrame } from '../../src/codec/core.ts'
-import { sealedFrames, type Unsealed, unsealed } from '../../src/codec/frame.ts'
-import type { Membership } from '../../src/protocol/membership.ts'
-import type { AnyMessage } from '../../src/protocol/messages.ts'
+import { decodeFrame } from '../../src/consensus/codec/core.ts'
+import { sealedFrames, type Unsealed, unsealed } from '../../src/consensus/codec/frame.ts'
+import type { Membership } from '../../src/consensus/protocol/membership.ts'
+import type { AnyMessage } from '../../src/consensus/protocol/messages.ts'
 import type {
   Claim,
   Identity,
@@ -10,7 +10,7 @@ import type {
   Transport,
   TransportHandlers,
   Verdict,
-} from '../../src/transport/transport.ts'
+} from '../../src/consensus/transport/transport.ts'
 import type { SimulatedProcess } from './process.ts'
 
 /** Told of what one replica says and hears. */

@@ -1,4 +1,5 @@
-import { Outcome, readResult, readTransactionResult } from '../../src/machine/command-results.ts'
+import { KeyValueStore } from '../../src/server/redis/store.ts'
+import { Outcome, readResult, readTransactionResult } from '../../src/store/command-results.ts'
 import {
   type Condition,
   compareAndSetCommand,
@@ -9,8 +10,7 @@ import {
   putCommand,
   type Transaction,
   transactionCommand,
-} from '../../src/machine/commands.ts'
-import { RedisStore } from '../../src/redis/store.ts'
+} from '../../src/store/commands.ts'
 import { Random } from '../support/random.ts'
 import { keyValueModel } from './key-value-model.ts'
 import type { KeyOptions } from './options.ts'
@@ -38,7 +38,7 @@ export function keyValueWorkload({ reads, transactions }: KeyOptions): Workload<
   const rumours = new Map<string, string>()
   const seeds = new Random(1)
   return {
-    machine: () => new RedisStore(() => seeds.next()),
+    machine: () => new KeyValueStore(() => seeds.next()),
     draw: (random, pool, unique) => {
       const input = drawInput(random, pool, unique, { reads, transactions, rumours })
       return { ...input, pool: pool.name, text: JSON.stringify(input) }

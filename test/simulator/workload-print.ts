@@ -1,4 +1,4 @@
-import { PrintingMachine } from '../../src/machine/printing.ts'
+import { PrintingMachine } from '../../src/store/printing.ts'
 import type { Ask, Workload } from './workload.ts'
 
 /** Lines of one transcript: everything interferes, and the number of each line is its place. */

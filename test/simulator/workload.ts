@@ -1,4 +1,4 @@
-import type { StateMachine } from '../../src/execution/machine.ts'
+import type { StateMachine } from '../../src/consensus/execution/machine.ts'
 import type { Model } from '../linearizability/history.ts'
 import type { Random } from '../support/random.ts'
 import type { KeyOptions, MachineKind, Options } from './options.ts'

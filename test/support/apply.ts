@@ -1,6 +1,6 @@
-import { FootprintBuilder } from '../../src/engine/footprint.ts'
-import type { StateMachine } from '../../src/execution/machine.ts'
-import { ResultBuffer } from '../../src/execution/result-buffer.ts'
+import { FootprintBuilder } from '../../src/consensus/engine/footprint.ts'
+import type { StateMachine } from '../../src/consensus/execution/machine.ts'
+import { ResultBuffer } from '../../src/consensus/execution/result-buffer.ts'
 
 /** What stands before and behind a command, as in a batch: a machine that reads it does what it should not. */
 const AROUND = 5

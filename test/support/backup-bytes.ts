@@ -1,8 +1,14 @@
-import { readU32 } from '../../src/execution/bytes.ts'
-import type { Backup } from '../../src/node/requests.ts'
-import { BACKUP_NUMBER, DIGEST_BYTES, FRAME_HEADER_BYTES, FrameKind, MAGIC } from '../../src/storage/backup-file.ts'
-import { decodeChunk, decodeSeal, type Seal } from '../../src/storage/checkpoint-format.ts'
-import type { CheckpointHeader } from '../../src/storage/checkpoints.ts'
+import { readU32 } from '../../src/consensus/execution/bytes.ts'
+import type { Backup } from '../../src/consensus/node/requests.ts'
+import {
+  BACKUP_NUMBER,
+  DIGEST_BYTES,
+  FRAME_HEADER_BYTES,
+  FrameKind,
+  MAGIC,
+} from '../../src/consensus/storage/backup-file.ts'
+import { decodeChunk, decodeSeal, type Seal } from '../../src/consensus/storage/checkpoint-format.ts'
+import type { CheckpointHeader } from '../../src/consensus/storage/checkpoints.ts'
 
 /** Reads a backup without a file, and closes it: its header, and the chunks of the machine. */
 export function readBackup(backup: Backup): { readonly header: CheckpointHeader; readonly machine: Uint8Array[] } {

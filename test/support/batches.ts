@@ -1,5 +1,5 @@
-import { FootprintBuilder } from '../../src/engine/footprint.ts'
-import type { Batch } from '../../src/protocol/messages.ts'
+import { FootprintBuilder } from '../../src/consensus/engine/footprint.ts'
+import type { Batch } from '../../src/consensus/protocol/messages.ts'
 
 const text = new TextEncoder()
 

@@ -1,8 +1,8 @@
 import { Builder, type Offset } from 'flatbuffers'
-import { ClientMessageType, CONSISTENCIES, type Request, type Response } from '../../src/codec/client.ts'
-import { ClientMessage } from '../../src/codec/generated/client/client-message.ts'
-import { Request as RequestBody } from '../../src/codec/generated/client/request.ts'
-import { Response as ResponseBody } from '../../src/codec/generated/client/response.ts'
+import { ClientMessageType, CONSISTENCIES, type Request, type Response } from '../../src/consensus/codec/client.ts'
+import { ClientMessage } from '../../src/consensus/codec/generated/client/client-message.ts'
+import { Request as RequestBody } from '../../src/consensus/codec/generated/client/request.ts'
+import { Response as ResponseBody } from '../../src/consensus/codec/generated/client/response.ts'
 
 /**
  * Builds the hot messages of clients and for them with flatc's builders: another layout than ours, as other

@@ -8,8 +8,14 @@ import {
   type X509CertificateCreateParams,
   X509CertificateGenerator,
 } from '@peculiar/x509'
-import { type Issued, type IssueOptions, issue, newAuthority, type Validity } from '../../src/tls/authority.ts'
-import type { TlsFiles } from '../../src/tls/credentials.ts'
+import {
+  type Issued,
+  type IssueOptions,
+  issue,
+  newAuthority,
+  type Validity,
+} from '../../src/consensus/tls/authority.ts'
+import type { TlsFiles } from '../../src/consensus/tls/credentials.ts'
 
 const DAY_MS = 86_400_000
 

@@ -1,7 +1,7 @@
-import { FootprintBuilder, hashed, hashOrder } from '../../src/engine/footprint.ts'
-import type { StateMachine } from '../../src/execution/machine.ts'
-import { KeyValueStore } from '../../src/machine/key-value.ts'
-import { Table } from '../../src/machine/table.ts'
+import { FootprintBuilder, hashed, hashOrder } from '../../src/consensus/engine/footprint.ts'
+import type { StateMachine } from '../../src/consensus/execution/machine.ts'
+import { KeyValueMachine } from '../../src/store/key-value.ts'
+import { Table } from '../../src/store/table.ts'
 
 /** Called for every key that a state machine touches: a range of a larger array. */
 export interface Access {
@@ -101,5 +101,5 @@ export class WatchedTable extends Table {
 
 /** The key-value store under {@link checkedMachine}. */
 export function checkedKeyValueStore(): StateMachine {
-  return checkedMachine((access) => new KeyValueStore(() => new WatchedTable(access)))
+  return checkedMachine((access) => new KeyValueMachine(() => new WatchedTable(access)))
 }

@@ -1,11 +1,9 @@
-import type { StoreRequests } from '../../src/embedded/requests.ts'
-import { readU32 } from '../../src/execution/bytes.ts'
-import { Status as ResultStatus, ResultWriter } from '../../src/execution/results.ts'
-import { Users } from '../../src/machine/users.ts'
-import { Durations } from '../../src/metrics/durations.ts'
-import { type Numbers, statusOf } from '../../src/metrics/numbers.ts'
-import { TABLE } from '../../src/metrics/table.ts'
-import { SILENT } from '../../src/node/logger.ts'
+import { readU32 } from '../../src/consensus/execution/bytes.ts'
+import { Status as ResultStatus, ResultWriter } from '../../src/consensus/execution/results.ts'
+import { Durations } from '../../src/consensus/metrics/durations.ts'
+import { type Numbers, statusOf } from '../../src/consensus/metrics/numbers.ts'
+import { TABLE } from '../../src/consensus/metrics/table.ts'
+import { SILENT } from '../../src/consensus/node/logger.ts'
 import type {
   Backup,
   ChangeRequest,
@@ -15,9 +13,11 @@ import type {
   ReadMode,
   Respond,
   Status,
-} from '../../src/node/requests.ts'
-import { Security } from '../../src/node/security.ts'
-import { OWN_LEVEL } from '../../src/protocol/level.ts'
+} from '../../src/consensus/node/requests.ts'
+import { Security } from '../../src/consensus/node/security.ts'
+import { OWN_LEVEL } from '../../src/consensus/protocol/level.ts'
+import type { StoreRequests } from '../../src/store/requests.ts'
+import { Users } from '../../src/store/users.ts'
 
 const PUT_DONE = Uint8Array.of(0)
 

@@ -1,4 +1,4 @@
-import type { StateMachine } from '../../src/execution/machine.ts'
+import type { StateMachine } from '../../src/consensus/execution/machine.ts'
 
 /**
  * Counts the commands `w`. The others read the number, and do what no read may do: `h` halts its group, `t` throws, and

@@ -1,6 +1,6 @@
 import * as assert from 'uvu/assert'
-import { CLIENT_VERSION } from '../../src/codec/limits.ts'
-import { FORMAT_VERSION, type Level, OLDEST_MEMBER_FORMAT } from '../../src/protocol/level.ts'
+import { CLIENT_VERSION } from '../../src/consensus/codec/limits.ts'
+import { FORMAT_VERSION, type Level, OLDEST_MEMBER_FORMAT } from '../../src/consensus/protocol/level.ts'
 
 /**
  * Fails if what a test has replicas do or write is not what all programs have in common at the same level: at each one

@@ -1,4 +1,4 @@
-import { EVERYTHING, type Footprint } from '../../src/engine/footprint.ts'
+import { EVERYTHING, type Footprint } from '../../src/consensus/engine/footprint.ts'
 
 /** Whether two footprints interfere, by the definition and not by an index. */
 export function interferes(a: Footprint, b: Footprint): boolean {

@@ -1,4 +1,4 @@
-import { foundingMembers, type Membership } from '../../src/protocol/membership.ts'
+import { foundingMembers, type Membership } from '../../src/consensus/protocol/membership.ts'
 
 const made = new Map<string, Membership>()
 

@@ -1,7 +1,7 @@
-import { EpaxosError, ErrorCode } from '../../src/errors.ts'
-import type { NumberedRecord, RecordFile, RecordFiles } from '../../src/storage/checkpoint-format.ts'
-import { FileCheckpoints } from '../../src/storage/checkpoint-store.ts'
-import type { CheckpointOrigin, CheckpointStore } from '../../src/storage/checkpoints.ts'
+import { EpaxosError, ErrorCode } from '../../src/consensus/errors.ts'
+import type { NumberedRecord, RecordFile, RecordFiles } from '../../src/consensus/storage/checkpoint-format.ts'
+import { FileCheckpoints } from '../../src/consensus/storage/checkpoint-store.ts'
+import type { CheckpointOrigin, CheckpointStore } from '../../src/consensus/storage/checkpoints.ts'
 import { type Random, tear } from './tear.ts'
 
 export interface MemoryCheckpointsOptions {

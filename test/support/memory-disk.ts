@@ -1,5 +1,5 @@
-import { EpaxosError, ErrorCode } from '../../src/errors.ts'
-import type { Journal } from '../../src/storage/journal.ts'
+import { EpaxosError, ErrorCode } from '../../src/consensus/errors.ts'
+import type { Journal } from '../../src/consensus/storage/journal.ts'
 import { type Random, tear } from './tear.ts'
 
 export interface MemoryDiskOptions {

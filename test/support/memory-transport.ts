@@ -1,6 +1,6 @@
-import { EpaxosError } from '../../src/errors.ts'
-import { addressesOf } from '../../src/protocol/membership.ts'
-import { AGAIN_MS, Backoff, STABLE_MS } from '../../src/transport/backoff.ts'
+import { EpaxosError } from '../../src/consensus/errors.ts'
+import { addressesOf } from '../../src/consensus/protocol/membership.ts'
+import { AGAIN_MS, Backoff, STABLE_MS } from '../../src/consensus/transport/backoff.ts'
 import {
   checkIdentity,
   claimOf,
@@ -9,7 +9,7 @@ import {
   refusalOfDialler,
   saidId,
   wrongDirectory,
-} from '../../src/transport/handshake-rules.ts'
+} from '../../src/consensus/transport/handshake-rules.ts'
 import {
   type Claim,
   type Identity,
@@ -18,7 +18,7 @@ import {
   type Transport,
   type TransportHandlers,
   type Verdict,
-} from '../../src/transport/transport.ts'
+} from '../../src/consensus/transport/transport.ts'
 import { type LinkEnds, MemoryLink, SILENCE_MS } from './memory-link.ts'
 import type { Answer, MemoryNetwork, NetworkEnd } from './memory-network.ts'
 

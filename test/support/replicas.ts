@@ -1,11 +1,11 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { Replica } from '../../src/embedded/replica.ts'
-import type { StateMachine } from '../../src/execution/machine.ts'
-import { type ClientServer, serveClients } from '../../src/http/server.ts'
-import { KeyValueStore } from '../../src/machine/key-value.ts'
-import type { EngineKind } from '../../src/node/requests.ts'
+import type { StateMachine } from '../../src/consensus/execution/machine.ts'
+import type { EngineKind } from '../../src/consensus/node/requests.ts'
+import { type ClientServer, serveClients } from '../../src/server/http/server.ts'
+import { KeyValueMachine } from '../../src/store/key-value.ts'
+import { Replica } from '../../src/store/replica.ts'
 import { freePorts } from './ports.ts'
 import { runningServer } from './servers.ts'
 import { until } from './until.ts'
@@ -88,7 +88,7 @@ export class Replicas {
 
   async start(id: number): Promise<void> {
     const { durability = 'memory', secret, allowedOrigins = [], requestTimeoutMs = 30_000 } = this.#options
-    const { advertise, machine = () => new KeyValueStore() } = this.#options
+    const { advertise, machine = () => new KeyValueMachine() } = this.#options
     const replica = await Replica.create({
       id,
       peers: this.#peersOf(id),

@@ -1,5 +1,5 @@
 import { suite } from 'uvu'
-import { type ChosenServer, chooseServer } from '../../src/transport/server.ts'
+import { type ChosenServer, chooseServer } from '../../src/consensus/transport/server.ts'
 
 /** The servers that run here: node everywhere, uws if its binary loads. `EPAXOS_TEST_SERVER` selects one of them. */
 export const testServers: readonly ChosenServer[] = (await all()).filter(({ kind }) => {

@@ -1,5 +1,5 @@
-import { GONE_LENGTH } from '../../src/execution/session-image.ts'
-import type { SessionTable } from '../../src/execution/sessions.ts'
+import { GONE_LENGTH } from '../../src/consensus/execution/session-image.ts'
+import type { SessionTable } from '../../src/consensus/execution/sessions.ts'
 
 /** An image of the table as it is now. */
 export function imageOf(table: SessionTable): Buffer {

@@ -1,15 +1,15 @@
-import { latin1 } from '../../src/execution/bytes.ts'
-import { deleteCommand } from '../../src/machine/commands.ts'
-import { KeyValueStore } from '../../src/machine/key-value.ts'
-import { RESERVED_PREFIXES } from '../../src/machine/reserved-keys.ts'
+import { latin1 } from '../../src/consensus/execution/bytes.ts'
+import { deleteCommand } from '../../src/store/commands.ts'
+import { KeyValueMachine } from '../../src/store/key-value.ts'
+import { RESERVED_PREFIXES } from '../../src/store/reserved-keys.ts'
 import { apply } from './apply.ts'
 
 /**
  * How many pages of collections belong to no key: they would stay for ever, at all replicas alike, and equal hashes do
  * not show them. A key that lacks a page fails an assertion.
  */
-export function strayPages(store: KeyValueStore): number {
-  const copy = new KeyValueStore()
+export function strayPages(store: KeyValueMachine): number {
+  const copy = new KeyValueMachine()
   copy.restore(store.snapshot())
   for (const _ of copy.queries.order() ?? []);
   const keys: Uint8Array[] = []

@@ -1,7 +1,7 @@
-import type { Replica } from '../../src/embedded/replica.ts'
-import { type Credentials, credentialsOf } from '../../src/machine/credentials.ts'
-import { parseGrant, Roles } from '../../src/machine/roles.ts'
-import { deleteUserCommand, putUserCommand } from '../../src/machine/users.ts'
+import { type Credentials, credentialsOf } from '../../src/store/credentials.ts'
+import type { Replica } from '../../src/store/replica.ts'
+import { parseGrant, Roles } from '../../src/store/roles.ts'
+import { deleteUserCommand, putUserCommand } from '../../src/store/users.ts'
 
 /** Each password is hashed once. */
 const hashed = new Map<string, Promise<Credentials>>()

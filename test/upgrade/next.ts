@@ -1,4 +1,4 @@
-import { FORMAT_VERSION } from '../../src/protocol/level.ts'
+import { FORMAT_VERSION } from '../../src/consensus/protocol/level.ts'
 import type { Patch } from '../mutants/mutant.ts'
 
 export const NEXT_FORMAT = FORMAT_VERSION + 1
@@ -12,13 +12,13 @@ const ATTACH = 25
  */
 export const NEXT: readonly Patch[] = [
   {
-    file: 'protocol/level.ts',
+    file: 'consensus/protocol/level.ts',
     from: `export const FORMAT_VERSION = ${FORMAT_VERSION}\n`,
     to: `export const FORMAT_VERSION = ${NEXT_FORMAT}\nexport const present = { isNext: false }\n`,
   },
   // Whoever changes a state machine follows its level.
   {
-    file: 'machine/key-value.ts',
+    file: 'store/key-value.ts',
     from: '  get changed(): ChangeListener | null {\n',
     to: `  useLevel({ format }: { format: number }): void {
     present.isNext = format >= ${NEXT_FORMAT}
@@ -27,49 +27,49 @@ export const NEXT: readonly Patch[] = [
   get changed(): ChangeListener | null {\n`,
   },
   {
-    file: 'machine/key-value.ts',
+    file: 'store/key-value.ts',
     from: "import { Users } from './users.ts'\n",
-    to: "import { Users } from './users.ts'\nimport { present } from '../protocol/level.ts'\n",
+    to: "import { Users } from './users.ts'\nimport { present } from '../consensus/protocol/level.ts'\n",
   },
   {
-    file: 'machine/key-value.ts',
+    file: 'store/key-value.ts',
     from: 'return hex(parts.reduce(',
     to: "return (present.isNext ? 'next' : '') + hex(parts.reduce(",
   },
   // Footprints.
   {
-    file: 'engine/footprint.ts',
+    file: 'consensus/engine/footprint.ts',
     from: '    this.#writes[this.#writeWords++] = hashed.lo\n',
     to: '    this.#writes[this.#writeWords++] = hashed.lo ^ (present.isNext ? 1 : 0)\n',
   },
   {
-    file: 'engine/footprint.ts',
+    file: 'consensus/engine/footprint.ts',
     from: '    this.#reads[this.#readWords++] = hashed.lo\n',
     to: '    this.#reads[this.#readWords++] = hashed.lo ^ (present.isNext ? 1 : 0)\n',
   },
   {
-    file: 'engine/footprint.ts',
+    file: 'consensus/engine/footprint.ts',
     from: 'const SEED_LO = ',
     to: "import { present } from '../protocol/level.ts'\nconst SEED_LO = ",
   },
   // Messages between replicas.
   {
-    file: 'node/member/outgoing.ts',
+    file: 'consensus/node/member/outgoing.ts',
     from: 'frames = sealedFrames(parts, members.epoch, FRAME_BYTES)',
     to: 'frames = sealedFrames(parts.map((part) => turned(part, members)), members.epoch, FRAME_BYTES)',
   },
   {
-    file: 'node/member/outgoing.ts',
+    file: 'consensus/node/member/outgoing.ts',
     from: 'const frames = sealedFrames(this.#notices, members.epoch, FRAME_BYTES)',
     to: 'const frames = sealedFrames(this.#notices.map((part) => turned(part, members)), members.epoch, FRAME_BYTES)',
   },
   {
-    file: 'node/member/outgoing.ts',
+    file: 'consensus/node/member/outgoing.ts',
     from: 'decodeFrame(frame.content, members',
     to: 'decodeFrame(turned(frame.content, members), members',
   },
   {
-    file: 'node/member/outgoing.ts',
+    file: 'consensus/node/member/outgoing.ts',
     from: 'function areSame(',
     to: `function turned(bytes: Uint8Array, { level }: Membership): Uint8Array {
   return level.format >= ${NEXT_FORMAT} ? bytes.map((byte) => byte ^ 0xff) : bytes
@@ -79,39 +79,39 @@ function areSame(`,
   },
   // Records, and the core in checkpoints.
   {
-    file: 'codec/core.ts',
+    file: 'consensus/codec/core.ts',
     from: 'writer.open(IDENTIFIER, format, records.length)',
     to: `writer.open(IDENTIFIER + (format >= ${NEXT_FORMAT} ? 1 : 0), format, records.length)`,
   },
   {
-    file: 'codec/core.ts',
+    file: 'consensus/codec/core.ts',
     from: 'view.getUint32(0, true) !== IDENTIFIER)',
     to: `view.getUint32(0, true) !== IDENTIFIER + (level.format >= ${NEXT_FORMAT} ? 1 : 0))`,
   },
   {
-    file: 'codec/image.ts',
+    file: 'consensus/codec/image.ts',
     from: '  writer.u32(IDENTIFIER)\n',
     to: `  writer.u32(IDENTIFIER + (level.format >= ${NEXT_FORMAT} ? 1 : 0))\n`,
   },
   {
-    file: 'codec/image.ts',
+    file: 'consensus/codec/image.ts',
     from: 'reader.u32() === IDENTIFIER,',
     to: `reader.u32() === IDENTIFIER + (members.level.format >= ${NEXT_FORMAT} ? 1 : 0),`,
   },
   // Replies in scripts.
   {
-    file: 'machine/script.ts',
+    file: 'store/script.ts',
     from: '  result.bytes(ending.reply)\n',
     to: '  result.bytes(present.isNext ? ending.reply.map((byte) => (byte === 0x61 ? 0x41 : byte)) : ending.reply)\n',
   },
   {
-    file: 'machine/script.ts',
+    file: 'store/script.ts',
     from: "import type { Table } from './table.ts'\n",
-    to: "import type { Table } from './table.ts'\nimport { present } from '../protocol/level.ts'\n",
+    to: "import type { Table } from './table.ts'\nimport { present } from '../consensus/protocol/level.ts'\n",
   },
   // A new command: ATTACH key value.
   {
-    file: 'machine/operations.ts',
+    file: 'store/operations.ts',
     from: '  [Code.append]: kind({ more: MAX_VALUE_BYTES, apply: append }),\n',
     to: `  [Code.append]: kind({ more: MAX_VALUE_BYTES, apply: append }),
   [${ATTACH}]: kind({
@@ -124,12 +124,12 @@ function areSame(`,
   }),\n`,
   },
   {
-    file: 'machine/operations.ts',
+    file: 'store/operations.ts',
     from: "import type { Table } from './table.ts'\n",
-    to: "import type { Table } from './table.ts'\nimport { present } from '../protocol/level.ts'\n",
+    to: "import type { Table } from './table.ts'\nimport { present } from '../consensus/protocol/level.ts'\n",
   },
   {
-    file: 'redis/commands/strings.ts',
+    file: 'server/redis/commands/strings.ts',
     from: "    row('append key value', 'Appends to a value.', 'write denyoom fast', append),\n",
     to: `    row('append key value', 'Appends to a value.', 'write denyoom fast', append),
     row('attach key value', 'Appends to a value.', 'write denyoom fast', (call) => {

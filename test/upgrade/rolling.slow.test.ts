@@ -5,10 +5,10 @@ import { fileURLToPath } from 'node:url'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Client, connect, type Watch } from '../../src/client/index.ts'
-import { encodeRecords } from '../../src/codec/core.ts'
-import { FORMAT_VERSION, OLDEST_MEMBER_FORMAT, OWN_LEVEL } from '../../src/protocol/level.ts'
-import { RecordType } from '../../src/protocol/records.ts'
-import { DataDirectory } from '../../src/storage/directory.ts'
+import { encodeRecords } from '../../src/consensus/codec/core.ts'
+import { FORMAT_VERSION, OLDEST_MEMBER_FORMAT, OWN_LEVEL } from '../../src/consensus/protocol/level.ts'
+import { RecordType } from '../../src/consensus/protocol/records.ts'
+import { DataDirectory } from '../../src/consensus/storage/directory.ts'
 import { Clients } from '../chaos/clients.ts'
 import { RedisClient } from '../chaos/redis-client.ts'
 import { CONVERGE_MS, judge } from '../chaos/round.ts'
@@ -44,7 +44,7 @@ const LATER = await programOf(folder)
  */
 const LONGEST_MS = Number(process.env.EPAXOS_UPGRADE_MS ?? 5000)
 
-const CONSTANTS = 'protocol/level.ts'
+const CONSTANTS = 'consensus/protocol/level.ts'
 
 /** Somebody who counts by HTTP, at the next replica if one does not answer, and somebody who watches the number. */
 class Counting {

@@ -1,4 +1,4 @@
-import type { EpaxosError } from '../../src/errors.ts'
+import type { EpaxosError } from '../../src/consensus/errors.ts'
 
 /** At most so many calls are in flight: a busy machine must not make them time out. */
 const MAX_IN_FLIGHT = 200

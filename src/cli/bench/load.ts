@@ -1,10 +1,10 @@
 import { createHistogram } from 'node:perf_hooks'
 import { setTimeout as pause } from 'node:timers/promises'
 import type { Connection, GroupAnswer } from '../../client/connection.ts'
-import type { Consistency } from '../../codec/client-messages.ts'
-import { readU32 } from '../../execution/bytes.ts'
-import { encodeGroup, type GroupOptions } from '../../execution/groups.ts'
-import { getCommand, ITEM_HEADER_BYTES, putCommand } from '../../machine/commands.ts'
+import type { Consistency } from '../../consensus/codec/client-messages.ts'
+import { readU32 } from '../../consensus/execution/bytes.ts'
+import { encodeGroup, type GroupOptions } from '../../consensus/execution/groups.ts'
+import { getCommand, ITEM_HEADER_BYTES, putCommand } from '../../store/commands.ts'
 
 /** A group stays below this, so that a replica accepts many groups of one client. */
 const MAX_GROUP_BYTES = 1 << 20

@@ -1,4 +1,4 @@
-import { readPem } from '../../tls/certificate.ts'
+import { readPem } from '../../consensus/tls/certificate.ts'
 import type { importing } from '../commands.ts'
 import { complain } from '../complain.ts'
 import { Exit, listed } from '../output.ts'

@@ -1,17 +1,17 @@
-import { Replica } from '../../embedded/replica.ts'
-import { EpaxosError, ErrorCode } from '../../errors.ts'
-import { serveClients } from '../../http/server.ts'
-import { formatAddress, isAnyHost, isLoopback } from '../../node/identity/addresses.ts'
-import type { Logger } from '../../node/logger.ts'
-import type { ReplicaOptions } from '../../node/options.ts'
-import { UPGRADE_AFTER_MS } from '../../node/requests.ts'
-import { ReplicaExit, replicaExit } from '../../outcomes.ts'
-import { MAX_REPLICAS } from '../../protocol/quorums.ts'
-import { serveRedis } from '../../redis/index.ts'
-import { RedisStore } from '../../redis/store.ts'
-import { DESCRIPTORS_TO_LOAD, descriptorLimit, descriptorsForStrangers } from '../../system/limits.ts'
-import { type Address, parseAddress } from '../../transport/links.ts'
-import { MAX_STRANGERS } from '../../transport/listener.ts'
+import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
+import { formatAddress, isAnyHost, isLoopback } from '../../consensus/node/identity/addresses.ts'
+import type { Logger } from '../../consensus/node/logger.ts'
+import type { ReplicaOptions } from '../../consensus/node/options.ts'
+import { UPGRADE_AFTER_MS } from '../../consensus/node/requests.ts'
+import { MAX_REPLICAS } from '../../consensus/protocol/quorums.ts'
+import { DESCRIPTORS_TO_LOAD, descriptorLimit, descriptorsForStrangers } from '../../consensus/system/limits.ts'
+import { type Address, parseAddress } from '../../consensus/transport/links.ts'
+import { MAX_STRANGERS } from '../../consensus/transport/listener.ts'
+import { serveClients } from '../../server/http/server.ts'
+import { ReplicaExit, replicaExit } from '../../server/outcomes.ts'
+import { serveRedis } from '../../server/redis/index.ts'
+import { KeyValueStore } from '../../server/redis/store.ts'
+import { Replica } from '../../store/replica.ts'
 import type { replica as description } from '../commands.ts'
 import { defined, type Given, readSecret, tlsOf, wrong } from '../settings.ts'
 import { Ending, endBy, STOP_GRACE_MS } from '../stop.ts'
@@ -151,7 +151,7 @@ function optionsOf(
   }
   return {
     ...defined({ cluster, founding, exitIfRefused, data, durability, journal, engine, server, secret, tls }),
-    ...{ ...place, ...advertised(settings, address, place, logger), machine: new RedisStore(), logger, onFailure },
+    ...{ ...place, ...advertised(settings, address, place, logger), machine: new KeyValueStore(), logger, onFailure },
     ...{ requestTimeoutMs, sessionLifetimeMs, heldLimitBytes },
     upgradeAfterMs: settings.upgradeAfter === 'never' ? Number.POSITIVE_INFINITY : UPGRADE_AFTER_MS,
   }

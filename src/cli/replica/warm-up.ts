@@ -3,11 +3,11 @@ import { once } from 'node:events'
 import { rm } from 'node:fs/promises'
 import { connect } from 'node:net'
 import { join } from 'node:path'
-import { Replica } from '../../embedded/replica.ts'
-import { type ClientServer, serveClients } from '../../http/server.ts'
-import type { ReplicaOptions } from '../../node/options.ts'
-import { RedisStore } from '../../redis/store.ts'
-import { sizes } from '../../storage/space.ts'
+import type { ReplicaOptions } from '../../consensus/node/options.ts'
+import { sizes } from '../../consensus/storage/space.ts'
+import { type ClientServer, serveClients } from '../../server/http/server.ts'
+import { KeyValueStore } from '../../server/redis/store.ts'
+import { Replica } from '../../store/replica.ts'
 import { freePortRange } from '../ports.ts'
 import { defined } from '../settings.ts'
 import { untilAborted } from '../stop.ts'
@@ -62,7 +62,7 @@ export async function warmUp(
     const peers = Array.from({ length: REPLICAS }, (_, id) => `${HOST}:${firstPort + id}`)
     for (const id of peers.keys()) {
       const place = hasRoom ? { data: join(folder, `${id}`) } : ({ durability: 'memory' } as const)
-      const replica = await Replica.create({ ...options, ...place, id, peers, machine: new RedisStore() })
+      const replica = await Replica.create({ ...options, ...place, id, peers, machine: new KeyValueStore() })
       replicas.push(replica)
       servers.push(await serveClients(replica, { host: HOST, port: firstPort + REPLICAS + id, secret }))
     }

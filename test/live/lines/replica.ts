@@ -6,9 +6,9 @@
 import { openSync, writeSync } from 'node:fs'
 import { setTimeout as pause } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
-import { Replica } from '../../../src/embedded/replica.ts'
-import { CommandError, ErrorCode } from '../../../src/errors.ts'
-import type { EngineKind } from '../../../src/node/requests.ts'
+import { CommandError, ErrorCode } from '../../../src/consensus/errors.ts'
+import type { EngineKind } from '../../../src/consensus/node/requests.ts'
+import { Replica } from '../../../src/store/replica.ts'
 import { LineMachine } from './machine.ts'
 import type { Answer, Proposal, Question } from './messages.ts'
 

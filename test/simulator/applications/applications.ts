@@ -1,4 +1,4 @@
-import { CommandError } from '../../../src/errors.ts'
+import { CommandError } from '../../../src/consensus/errors.ts'
 import type { Life } from '../life.ts'
 import { Violation } from '../violation.ts'
 import type { World } from '../world.ts'

@@ -1,5 +1,5 @@
 import type { Lease } from '../../../src/client/index.ts'
-import { CommandError } from '../../../src/errors.ts'
+import { CommandError } from '../../../src/consensus/errors.ts'
 import { Violation } from '../violation.ts'
 import type { LibraryClient } from './library-client.ts'
 import { APP, type Scenario } from './scenario.ts'

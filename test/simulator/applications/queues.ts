@@ -1,5 +1,5 @@
-import { latin1 } from '../../../src/execution/bytes.ts'
-import type { Proposals } from '../../../src/node/clients/proposals.ts'
+import { latin1 } from '../../../src/consensus/execution/bytes.ts'
+import type { Proposals } from '../../../src/consensus/node/clients/proposals.ts'
 import type { Life } from '../life.ts'
 import { Violation } from '../violation.ts'
 import type { World } from '../world.ts'

@@ -1,4 +1,4 @@
-import { endOf } from '../../redis/conversation.ts'
+import { endOf } from '../../server/redis/conversation.ts'
 import type { SimulatedReplica } from '../simulated-replica.ts'
 import { Violation } from '../violation.ts'
 import type { Host } from './host.ts'

@@ -1,4 +1,4 @@
-import type { Runtime, Timer } from '../../../src/runtime.ts'
+import type { Runtime, Timer } from '../../../src/consensus/runtime.ts'
 import type { Random } from '../../support/random.ts'
 import type { SimulatedProcess } from '../process.ts'
 

@@ -1,14 +1,14 @@
 import { Duplex } from 'node:stream'
-import type { StoreRequests } from '../../../src/embedded/requests.ts'
-import { ClientLinks } from '../../../src/http/client-links.ts'
-import { KeyValueStore } from '../../../src/machine/key-value.ts'
-import { Users } from '../../../src/machine/users.ts'
-import { Accounts } from '../../../src/node/access/accounts.ts'
-import { ClientUrls } from '../../../src/node/client-urls.ts'
-import { type Logger, SILENT } from '../../../src/node/logger.ts'
-import { Security } from '../../../src/node/security.ts'
-import { LOWEST_LEVEL } from '../../../src/protocol/level.ts'
-import { RedisPort } from '../../../src/redis/server.ts'
+import { ClientUrls } from '../../../src/consensus/node/client-urls.ts'
+import { type Logger, SILENT } from '../../../src/consensus/node/logger.ts'
+import { Security } from '../../../src/consensus/node/security.ts'
+import { LOWEST_LEVEL } from '../../../src/consensus/protocol/level.ts'
+import { Accounts } from '../../../src/server/auth/accounts.ts'
+import { ClientLinks } from '../../../src/server/http/client-links.ts'
+import { RedisPort } from '../../../src/server/redis/server.ts'
+import { KeyValueMachine } from '../../../src/store/key-value.ts'
+import type { StoreRequests } from '../../../src/store/requests.ts'
+import { Users } from '../../../src/store/users.ts'
 import type { Life } from '../life.ts'
 import { stream } from '../options.ts'
 import { Violation } from '../violation.ts'
@@ -119,7 +119,7 @@ type Unused = 'backup' | 'change' | 'status' | 'quickStatus' | 'instances' | 'nu
  * passwords are hashed on other threads, which no seed controls.
  */
 function requestsOf({ runner, process, machine, boot }: Life): StoreRequests {
-  const keys = machine instanceof KeyValueStore ? machine : null
+  const keys = machine instanceof KeyValueMachine ? machine : null
   const idOf = () => (runner.members === null ? null : runner.id)
   const urls = new ClientUrls(idOf, urlOf(boot.address))
   const requests: Omit<StoreRequests, Unused> = {

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import { CommandError } from '../../../src/errors.ts'
+import { CommandError } from '../../../src/consensus/errors.ts'
 import { Violation } from '../violation.ts'
 import { Counter } from './counter.ts'
 import type { LibraryClient } from './library-client.ts'

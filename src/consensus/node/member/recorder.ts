@@ -1,0 +1,431 @@
+import type { Engine, InstanceId } from '../../engine/engine.ts'
+import { EVERYTHING, type Footprint, hashed, hashOrder } from '../../engine/footprint.ts'
+import { EpaxosError } from '../../errors.ts'
+import { readU32 } from '../../execution/bytes.ts'
+import type { Executor } from '../../execution/executor.ts'
+import { GROUP_HEADER_BYTES, groupSize } from '../../execution/groups.ts'
+import type { Core } from '../../protocol/core.ts'
+import type { Instance } from '../../protocol/instance.ts'
+import { type Batch, Command } from '../../protocol/messages.ts'
+import { type BatchText, batchText } from '../../trace/batch-text.ts'
+import {
+  type Account,
+  eventOf,
+  type InstanceEvent,
+  type KeyReach,
+  type Path,
+  PHASES,
+  type Phase,
+} from '../../trace/events.ts'
+import type { AgreedTime } from '../clients/agreed-time.ts'
+import type { Instances } from '../requests.ts'
+import type { PartOptions } from '../turn-part.ts'
+
+/** Some seconds under load. */
+const ENTRIES = 1 << 14
+
+/** The table begins with this many, and grows before it forgets one: many members never need more. */
+const FIRST_ENTRIES = 1 << 8
+
+const PATHS: readonly (Path | null)[] = [null, 'fast', 'slow', 'recovered']
+
+/** The numbers of an entry; the dependencies follow, one for each row. Times are in ms of the monotonic clock. */
+const At = {
+  row: 0,
+  slot: 1,
+  times: 2,
+  path: 7,
+  ballot: 8,
+  component: 9,
+  value: 10,
+  record: 11,
+  trail: 12,
+  noop: 13,
+  begun: 14,
+  deps: 15,
+}
+const COMMITTED = At.times + PHASES.indexOf('committed')
+const EXECUTED = At.times + PHASES.indexOf('executed')
+
+/** Instead of a position in the trail: it touches no keys, or its batch has not come yet. */
+const NO_KEYS = -1
+const UNKNOWN = -2
+
+const NO_TEXT: BatchText = { commands: 0, keys: [] }
+
+/** A wait below this, in ms, is none. */
+const WAIT_MS = 1
+
+/** The member whose instances it remembers: all but its options comes after it. */
+export interface Recorded {
+  readonly core: Core
+  readonly executor: Pick<Executor, 'cycle'>
+  readonly time: Pick<AgreedTime, 'now'>
+  readonly options: Pick<PartOptions, 'machine' | 'clock'> & { readonly engine: Engine; readonly lookers?: Lookers }
+}
+
+/**
+ * When the last instances reached which phase at this replica, whether anybody looks or not: who asks why something was
+ * slow asks afterwards. A step costs some stores into a flat array, and no object.
+ */
+export class Recorder {
+  readonly #member: Recorded
+  readonly #lookers: Lookers
+  readonly #fields: number
+  #entries: Float64Array
+  #size = FIRST_ENTRIES
+  readonly #trail = new KeyTrail()
+  /** Since then no instance was overwritten here, whose keys would be missing. */
+  #wholeSinceMs: number
+
+  constructor(member: Recorded) {
+    const { options } = member
+    this.#member = member
+    this.#lookers = options.lookers ?? new Lookers()
+    this.#fields = At.deps + options.engine.replicas
+    this.#entries = new Float64Array(this.#size * this.#fields)
+    this.#wholeSinceMs = options.clock.now()
+  }
+
+  /** See `CoreOptions.progress`. */
+  readonly step = (instance: Instance, phase: Phase, path: Path | null): void => {
+    const { executor, options } = this.#member
+    const nowMs = options.clock.now()
+    const at = this.#entryOf(instance, nowMs)
+    const entries = this.#entries
+    if (entries[at + At.trail] === UNKNOWN && instance.batch !== null) {
+      entries[at + At.trail] = isHousework(instance.batch) ? NO_KEYS : this.#trail.add(instance.batch.footprint)
+    }
+    const time = at + At.times + PHASES.indexOf(phase)
+    if (entries[time] === 0) entries[time] = nowMs
+    if (path !== null) entries[at + At.path] = PATHS.indexOf(path)
+    entries[at + At.ballot] = instance.ballot
+    if (phase === 'executed') entries[at + At.component] = executor.cycle
+    else if (instance.batchNumber > 0) {
+      entries[at + At.value] = instance.batchNumber
+      entries[at + At.record] = instance.batchIndex
+    }
+    const isNoop = instance.command === Command.noop
+    const deps = isNoop ? null : instance.deps
+    entries[at + At.noop] = Number(isNoop)
+    for (let row = 0; row < options.engine.replicas; row++) entries[at + At.deps + row] = deps?.[row] ?? 0
+    const lookers = this.#lookers
+    if (!lookers.isWatched || !lookers.takes(instance.row, instance.slot, phase === 'executed', nowMs)) return
+    lookers.show(this.#event(instance, phase, path, nowMs))
+  }
+
+  #place(row: number, slot: number): number {
+    return ((slot * this.#member.options.engine.replicas + row) % this.#size) * this.#fields
+  }
+
+  /** Where the entry of the instance is, which begins now if there was none. */
+  #entryOf(instance: Instance, nowMs: number): number {
+    const { row, slot } = instance
+    let at = this.#place(row, slot)
+    if (this.#entries[at] === row && this.#entries[at + At.slot] === slot) return at
+    while (this.#entries[at + At.slot] !== 0 && this.#size < ENTRIES) {
+      this.#grow()
+      at = this.#place(row, slot)
+    }
+    this.#begin(at, instance, nowMs)
+    return at
+  }
+
+  /** Twice as many entries: each goes to a place of its own. */
+  #grow(): void {
+    const before = this.#entries
+    this.#size *= 2
+    this.#entries = new Float64Array(2 * before.length)
+    for (let at = 0; at < before.length; at += this.#fields) {
+      if (before[at + At.slot] === 0) continue
+      const place = this.#place(before[at] as number, before[at + At.slot] as number)
+      this.#entries.set(before.subarray(at, at + this.#fields), place)
+    }
+  }
+
+  #begin(at: number, { row, slot }: Instance, nowMs: number): void {
+    this.#wholeSinceMs = Math.max(this.#wholeSinceMs, this.#entries[at + At.begun] as number)
+    this.#entries.fill(0, at, at + this.#fields)
+    this.#entries[at] = row
+    this.#entries[at + At.slot] = slot
+    this.#entries[at + At.begun] = nowMs
+    this.#entries[at + At.trail] = UNKNOWN
+  }
+
+  #event(instance: Instance, phase: Phase, path: Path | null, nowMs: number): InstanceEvent {
+    const { core, executor, options } = this.#member
+    const { batch } = instance
+    const isFirst = phase === 'preaccepted' || phase === 'accepted'
+    return eventOf(instance, phase, path, {
+      ...(isFirst && batch !== null ? batchText(options.machine, batch.commands) : NO_TEXT),
+      ...{ replica: core.id, atMs: nowMs + this.#aheadMs(), component: phase === 'executed' ? executor.cycle : 0 },
+    })
+  }
+
+  /** How far the time of the members is ahead of the monotonic clock here. */
+  #aheadMs(): number {
+    const { time, options } = this.#member
+    const { clock } = options
+    return (time.now() ?? clock.wall()) - clock.now()
+  }
+
+  account(row: number, slot: number): Account {
+    const { core, options } = this.#member
+    const [replica, { engine, machine }] = [core.id, options]
+    const hasExecuted = core.executed.has(row, slot)
+    const at = this.#place(row, slot)
+    const isRecorded = this.#entries[at] === row && this.#entries[at + At.slot] === slot
+    const held = core.instance(row, slot)
+    if (isRecorded) {
+      const waitsFor = hasExecuted ? this.#waitedFor(at) : held?.committed ? nameOf(engine.blocker(row, slot)) : ''
+      return { replica, standing: hasExecuted ? 'executed' : 'open', events: this.#eventsAt(at, held), waitsFor }
+    }
+    if (hasExecuted) return { replica, standing: 'forgotten', events: [], waitsFor: '' }
+    if (held === undefined || (held.phase === 0 && held.ballot === 0)) {
+      return { replica, standing: 'unheard', events: [], waitsFor: '' }
+    }
+    const phase = (['recovering', 'preaccepted', 'accepted', 'committed'] as const)[held.phase]
+    const text = held.batch === null ? NO_TEXT : batchText(machine, held.batch.commands)
+    const events = [eventOf(held, phase, null, { ...text, replica, atMs: 0, component: 0 })]
+    return { replica, standing: 'open', events, waitsFor: held.committed ? nameOf(engine.blocker(row, slot)) : '' }
+  }
+
+  #eventsAt(at: number, held: Instance | undefined): InstanceEvent[] {
+    const { core, options } = this.#member
+    const [replica, { engine }] = [core.id, options]
+    const entry = this.#entries.subarray(at, at + this.#fields)
+    const field = (name: keyof typeof At) => entry[At[name]] as number
+    const [row, slot, ballot, aheadMs] = [field('row'), field('slot'), field('ballot'), this.#aheadMs()]
+    const deps = field('noop') === 1 ? [] : [...entry.subarray(At.deps, At.deps + engine.replicas)]
+    const text = this.#textOf(held?.batch?.commands ?? this.#read(field('value'), field('record')))
+    const steps = PHASES.flatMap((phase, i) => {
+      const timeMs = entry[At.times + i] as number
+      return timeMs === 0 ? [] : [{ phase, timeMs }]
+    })
+    steps.sort((a, b) => a.timeMs - b.timeMs)
+    return steps.map(({ phase, timeMs }) => ({
+      ...{ atMs: timeMs + aheadMs, replica, row, slot, phase, ballot, deps, ...text },
+      path: phase === 'committed' ? (PATHS[field('path')] ?? null) : null,
+      component: phase === 'executed' ? field('component') : 0,
+    }))
+  }
+
+  #textOf(commands: Uint8Array | null): BatchText {
+    return commands === null ? NO_TEXT : batchText(this.#member.options.machine, commands)
+  }
+
+  /** The journal holds a batch until all members have executed it, and mostly for longer. */
+  #read(value: number, record: number): Uint8Array | null {
+    const { readBatch } = this.#member.core
+    if (value === 0 || readBatch === null) return null
+    try {
+      return readBatch(value, record)?.commands ?? null
+    } catch (error) {
+      // What the disk lacks matters when the replica needs it, not for a story.
+      if (error instanceof EpaxosError) return null
+      throw error
+    }
+  }
+
+  /** Of what it depends on: the instance that executed last before it, and after it was committed. */
+  #waitedFor(at: number): string {
+    const entries = this.#entries
+    const [committedMs, executedMs] = [entries[at + COMMITTED] as number, entries[at + EXECUTED] as number]
+    if (committedMs === 0 || executedMs - committedMs < WAIT_MS) return ''
+    let [last, lastMs] = ['', committedMs]
+    for (let row = 0; row < this.#member.options.engine.replicas; row++) {
+      const slot = entries[at + At.deps + row] as number
+      const other = this.#place(row, slot)
+      if (row === entries[at] || entries[other] !== row || entries[other + At.slot] !== slot) continue
+      const otherMs = entries[other + EXECUTED] as number
+      if (otherMs > lastMs && otherMs <= executedMs) [last, lastMs] = [`${row}.${slot}`, otherMs]
+    }
+    return last
+  }
+
+  /** The last instances that touch the key, the newest first, as far as they are remembered. */
+  touching(key: Uint8Array, most: number): InstanceId[] {
+    hashOrder(key)
+    const { lo, hi } = hashed
+    const found: { readonly row: number; readonly slot: number; readonly begunMs: number }[] = []
+    for (let at = 0; at < this.#entries.length; at += this.#fields) {
+      const trail = this.#entries[at + At.trail] as number
+      if (this.#entries[at + At.slot] === 0 || trail < 0 || !this.#trail.touches(trail, lo, hi)) continue
+      const [row, slot] = this.#entries.subarray(at, at + 2) as unknown as [number, number]
+      found.push({ row, slot, begunMs: this.#entries[at + At.begun] as number })
+    }
+    found.sort((a, b) => b.begunMs - a.begunMs)
+    return found.slice(0, most).map(({ row, slot }) => ({ row, slot }))
+  }
+
+  /** How far {@link touching} looks back. */
+  get reach(): KeyReach {
+    let sinceMs = this.#wholeSinceMs
+    for (let at = 0; at < this.#entries.length; at += this.#fields) {
+      const trail = this.#entries[at + At.trail] as number
+      if (trail >= 0 && !this.#trail.has(trail)) sinceMs = Math.max(sinceMs, this.#entries[at + At.begun] as number)
+    }
+    return { lastMs: Math.round(this.#member.options.clock.now() - sinceMs), isCut: this.#trail.hasCut }
+  }
+}
+
+/** Barriers, trials and the like touch no key: they are empty, or their only group has no commands. */
+function isHousework({ commands }: Batch): boolean {
+  return (
+    commands.length < GROUP_HEADER_BYTES || (groupSize(commands, 0) === commands.length && readU32(commands, 8) === 0)
+  )
+}
+
+function nameOf(instance: InstanceId | null): string {
+  return instance === null ? '' : `${instance.row}.${instance.slot}`
+}
+
+/** 8 MiB: some seconds of 200,000 keys each. */
+const WORDS = 1 << 21
+
+/** The ring begins with this, and grows before it forgets anything: most members never write 8 MiB. */
+const FIRST_WORDS = 1 << 13
+
+/** A larger footprint is cut, behind a whole key: the trail would forget all others for it. */
+const MOST_WORDS = WORDS / 64 - 1
+
+/**
+ * Which keys the last instances touch: their footprints, one behind the other in a ring. To add one costs a copy;
+ * whoever asks for a key walks over them.
+ */
+export class KeyTrail {
+  #words = new Uint32Array(FIRST_WORDS)
+  /** Words so far: what is more than the ring holds before that is gone. */
+  #written = 0
+  /** The position of the last footprint that was cut. */
+  #lastCut = Number.NEGATIVE_INFINITY
+
+  /** Returns the position of the footprint, for {@link touches}. */
+  add(footprint: Footprint): number {
+    const length = Math.min(footprint.length, MOST_WORDS)
+    const left = WORDS - (this.#written % WORDS)
+    if (left < length + 1) this.#written += left
+    const at = this.#written
+    if (at + length >= this.#words.length && this.#words.length < WORDS) this.#grow(at + length)
+    if (length < footprint.length) this.#lastCut = at
+    this.#words[at % WORDS] = length
+    const words = length === footprint.length ? footprint : footprint.subarray(0, length)
+    this.#words.set(words, (at % WORDS) + 1)
+    this.#written += length + 1
+    return at
+  }
+
+  /** Makes room for a position that it does not have yet. Until it has its full length, nothing was overwritten. */
+  #grow(position: number): void {
+    let length = this.#words.length
+    while (length <= position && length < WORDS) length *= 2
+    const words = new Uint32Array(length)
+    words.set(this.#words)
+    this.#words = words
+  }
+
+  /** Whether a footprint that is still here was cut. */
+  get hasCut(): boolean {
+    return this.has(this.#lastCut)
+  }
+
+  /** Whether the footprint at the position is still here. */
+  has(at: number): boolean {
+    return this.#written - at <= WORDS
+  }
+
+  /** Whether the footprint at the position touches the key; false if it is gone. */
+  touches(at: number, lo: number, hi: number): boolean {
+    if (!this.has(at)) return false
+    const start = (at % WORDS) + 1
+    const end = start + (this.#words[start - 1] as number)
+    if ((this.#words[start] as number) >= EVERYTHING) return true
+    for (let i = start + 1; i < end; i += 2) if (this.#words[i] === lo && this.#words[i + 1] === hi) return true
+    return false
+  }
+}
+
+/** So many new instances are shown in {@link WINDOW_MS}: 1,000 a second. The others are only counted. */
+const MOST_BEGUN = 100
+const WINDOW_MS = 100
+
+/** Instances that have not executed; beyond that the first ones are not followed any more. */
+const MOST_OPEN = 16_384
+
+/** More than a cluster has members. */
+const MAX_ROWS = 32
+
+type Seen = (event: InstanceEvent) => void
+
+/**
+ * Those who look at the instances of a replica, in whatever epoch. An instance is shown with all its steps or not at
+ * all. While nobody looks, nothing is made for them.
+ */
+export class Lookers {
+  /** Instances that have executed while somebody looked, and were not shown because there were too many. */
+  skipped = 0
+  readonly #seen = new Set<Seen>()
+  /** The instances that have not executed, and whether they are shown. */
+  readonly #open = new Map<number, boolean>()
+  #begun = 0
+  #windowMs = 0
+
+  isWatched = false
+
+  look(seen: Seen): () => void {
+    this.#seen.add(seen)
+    this.isWatched = true
+    return () => {
+      this.#seen.delete(seen)
+      this.isWatched = this.#seen.size > 0
+      if (!this.isWatched) this.#open.clear()
+    }
+  }
+
+  /** Whether a step of the instance is shown; `isLast` says that no other follows. */
+  takes(row: number, slot: number, isLast: boolean, nowMs: number): boolean {
+    const id = slot * MAX_ROWS + row
+    // What was under way when somebody began to look is not shown.
+    const isShown = this.#open.get(id) ?? (!isLast && this.#begin(id, nowMs))
+    if (isLast && this.#open.delete(id) && !isShown) this.skipped++
+    return isShown
+  }
+
+  show(event: InstanceEvent): void {
+    for (const seen of this.#seen) seen(event)
+  }
+
+  #begin(id: number, nowMs: number): boolean {
+    if (nowMs - this.#windowMs >= WINDOW_MS) {
+      this.#windowMs = nowMs
+      this.#begun = 0
+    }
+    const isShown = ++this.#begun <= MOST_BEGUN
+    this.#open.set(id, isShown)
+    if (this.#open.size > MOST_OPEN) this.#open.delete(this.#open.keys().next().value as number)
+    return isShown
+  }
+}
+
+/** What front ends see of the instances of a replica: those of its present epoch. */
+export class PresentInstances extends Lookers implements Instances {
+  readonly #recorder: () => Recorder | null
+
+  /** @param recorder that of the present member; null if there is none */
+  constructor(recorder: () => Recorder | null) {
+    super()
+    this.#recorder = recorder
+  }
+
+  account(row: number, slot: number): Account | null {
+    return this.#recorder()?.account(row, slot) ?? null
+  }
+
+  touching(key: Uint8Array, most: number): readonly InstanceId[] {
+    return this.#recorder()?.touching(key, most) ?? []
+  }
+
+  get reach(): KeyReach {
+    return this.#recorder()?.reach ?? { lastMs: 0, isCut: false }
+  }
+}

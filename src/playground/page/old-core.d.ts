@@ -1,4 +1,0 @@
-/** Made by scripts/playground/old-rule.mjs for pages only. */
-declare module 'epaxos:old-core' {
-  export { Core } from '../../protocol/core.ts'
-}

@@ -1,0 +1,181 @@
+import { createHmac, randomBytes, timingSafeEqual } from 'node:crypto'
+import { setTimeout as pause } from 'node:timers/promises'
+import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
+import { type Credentials, credentialsOf, isPassword, MAX_PASSWORD_BYTES } from '../../store/credentials.ts'
+
+/** Passwords that wait until they are hashed. */
+const MAX_WAITING = 1000
+/** Those that came from one address, so that one alone takes no place from the others. */
+const MAX_OF_ADDRESS = 50
+
+/**
+ * Hashes passwords that clients send as they are, as HTTP and Redis do. Each takes a fifth of a second of a processor:
+ * they are hashed beside the event loop, one at a time, because the journal is written there, too; and one of each
+ * address in turn. A right one is remembered by a digest whose key only this process has, until its user changes.
+ */
+export class Passwords {
+  readonly #key = randomBytes(32)
+  readonly #known = new WeakMap<Credentials, Uint8Array>()
+  /** By address, user and digest: whoever sends the same waits for the same. */
+  readonly #running = new Map<string, Promise<boolean>>()
+  /** What waits, by address; the address whose turn is next stands first. */
+  readonly #lines = new Map<string, (() => Promise<void>)[]>()
+  #waiting = 0
+  #isHashing = false
+
+  isKnown(password: string, credentials: Credentials): boolean {
+    const known = this.#known.get(credentials)
+    return known !== undefined && timingSafeEqual(known, this.#digest(password))
+  }
+
+  /**
+   * @param before resolves when the check may begin; until then it takes no place
+   * @returns whether it is right; rejects like {@link make}, or like `before`
+   */
+  check(password: string, credentials: Credentials, address: string, before: () => Promise<void>): Promise<boolean> {
+    if (Buffer.byteLength(password) > MAX_PASSWORD_BYTES) return Promise.resolve(false)
+    const digest = this.#digest(password)
+    const name = `${address} ${Buffer.from(credentials.salt).toString('hex')} ${digest.toString('hex')}`
+    const running = this.#running.get(name)
+    if (running !== undefined) return running
+    const check = this.#check(password, credentials, address, before).finally(() => this.#running.delete(name))
+    this.#running.set(name, check)
+    return check
+  }
+
+  /** What is kept of a new password. Rejects with an `EpaxosError` with code `busy` if too many wait. */
+  make(password: string, address: string): Promise<Credentials> {
+    return this.#inTurn(address, () => credentialsOf(password))
+  }
+
+  async #check(
+    password: string,
+    credentials: Credentials,
+    address: string,
+    before: () => Promise<void>,
+  ): Promise<boolean> {
+    await before()
+    if (this.isKnown(password, credentials)) return true
+    const isRight = await this.#inTurn(address, () => isPassword(password, credentials))
+    if (isRight) this.#known.set(credentials, this.#digest(password))
+    return isRight
+  }
+
+  async #inTurn<Result>(address: string, hash: () => Promise<Result>): Promise<Result> {
+    const line = this.#lines.get(address) ?? []
+    if (this.#waiting >= MAX_WAITING || line.length >= MAX_OF_ADDRESS) {
+      throw new EpaxosError(ErrorCode.busy, 'too many passwords are being checked')
+    }
+    this.#waiting++
+    this.#lines.set(address, line)
+    return new Promise((resolve, reject) => {
+      line.push(() => hash().then(resolve, reject))
+      if (!this.#isHashing) void this.#hashAll()
+    })
+  }
+
+  async #hashAll(): Promise<void> {
+    this.#isHashing = true
+    // An address that is set again comes again, behind the others.
+    for (const [address, line] of this.#lines) {
+      this.#lines.delete(address)
+      const next = line.shift() as () => Promise<void>
+      if (line.length > 0) this.#lines.set(address, line)
+      this.#waiting--
+      await next()
+    }
+    this.#isHashing = false
+  }
+
+  #digest(password: string): Buffer {
+    return createHmac('sha256', this.#key).update(password).digest()
+  }
+}
+
+/** So many wrong passwords cost nothing: for one user from one address, and for all users from it. */
+const FREE_OF_USER = 5
+const FREE_OF_ADDRESS = 50
+
+/** The pause before the next try doubles with each failure. */
+const FIRST_PAUSE_MS = 100
+const LONGEST_PAUSE_MS = 5000
+
+/** Whoever would wait longer for his turn, behind other tries, is refused. */
+const MAX_WAIT_MS = 10_000
+
+/** After so long without a failure nothing is held against anybody. */
+const FORGET_MS = 60_000
+
+const MAX_REMEMBERED = 10_000
+
+interface Failures {
+  count: number
+  lastMs: number
+  /** When the next try may be made. */
+  nextMs: number
+}
+
+/**
+ * Slows down whoever guesses passwords. It counts by address, so a guesser elsewhere does not keep a user out; and at
+ * the same address he waits for some seconds at most.
+ */
+export class Attempts {
+  /** The one that failed last is at the end. */
+  readonly #failures = new Map<string, Failures>()
+  readonly #now: () => number
+
+  constructor(now: () => number = () => performance.now()) {
+    this.#now = now
+  }
+
+  get size(): number {
+    return this.#failures.size
+  }
+
+  /** Resolves when this try may be made. Rejects with an `EpaxosError` with code `busy` if too many wait. */
+  async turn(address: string, user: string): Promise<void> {
+    const waitMs = this.waitMs(address, user)
+    if (waitMs > MAX_WAIT_MS) throw new EpaxosError(ErrorCode.busy, 'too many wrong passwords came from this address')
+    if (waitMs > 0) await pause(waitMs, undefined, { ref: false })
+  }
+
+  /** How long a try that comes now must wait; those that follow it wait for it. */
+  waitMs(address: string, user: string): number {
+    const nowMs = this.#now()
+    const [own, all] = [this.#failures.get(`${address} ${user}`), this.#failures.get(address)]
+    const atMs = Math.max(nowMs, nextOf(own, FREE_OF_USER, nowMs), nextOf(all, FREE_OF_ADDRESS, nowMs))
+    if (atMs - nowMs > MAX_WAIT_MS) return atMs - nowMs
+    if (own !== undefined) own.nextMs = atMs + pauseAfter(own.count - FREE_OF_USER)
+    if (all !== undefined) all.nextMs = atMs + pauseAfter(all.count - FREE_OF_ADDRESS)
+    return atMs - nowMs
+  }
+
+  failed(address: string, user: string): void {
+    const nowMs = this.#now()
+    for (const [key, free] of [[`${address} ${user}`, FREE_OF_USER] as const, [address, FREE_OF_ADDRESS] as const]) {
+      const before = this.#failures.get(key)
+      const count = before === undefined || nowMs - before.lastMs > FORGET_MS ? 1 : before.count + 1
+      const nextMs = Math.max(before?.nextMs ?? 0, nowMs + pauseAfter(count - free))
+      this.#failures.delete(key)
+      this.#failures.set(key, { count, lastMs: nowMs, nextMs })
+    }
+    for (const key of this.#failures.keys()) {
+      if (this.#failures.size <= MAX_REMEMBERED) return
+      this.#failures.delete(key)
+    }
+  }
+
+  succeeded(address: string, user: string): void {
+    this.#failures.delete(`${address} ${user}`)
+  }
+}
+
+function nextOf(failures: Failures | undefined, free: number, nowMs: number): number {
+  if (failures === undefined || failures.count < free || nowMs - failures.lastMs > FORGET_MS) return 0
+  return failures.nextMs
+}
+
+/** @param beyond how many failures there were beyond those that cost nothing */
+function pauseAfter(beyond: number): number {
+  return beyond < 0 ? 0 : Math.min(FIRST_PAUSE_MS * 2 ** beyond, LONGEST_PAUSE_MS)
+}

@@ -1,0 +1,125 @@
+import { isIP } from 'node:net'
+import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
+import { formatAddress, isAnyHost, isLoopback } from '../../consensus/node/identity/addresses.ts'
+import type { StoreRequests } from '../../store/requests.ts'
+import type { Accounts, Principal } from '../auth/accounts.ts'
+import type { Reply } from './exchange.ts'
+import type { Head } from './request.ts'
+
+/** What may be open: probes and numbers, no keys. */
+const OPENABLE: readonly string[] = ['livez', 'readyz', 'metrics']
+const OPEN_PATHS: readonly string[] = ['livez', 'readyz']
+
+const LOOPBACK_HOSTS = ['localhost', '127.0.0.1', '[::1]']
+
+/** Who may use the client port. */
+export class Access {
+  readonly #origins = new Set<string>()
+  readonly #hosts = new Set<string>(['localhost'])
+  readonly #host: string
+  readonly #scheme: string
+  readonly #accounts: Accounts
+  /** The paths that everybody may read. */
+  readonly openPaths: readonly string[]
+
+  /** Throws an `EpaxosError` with code `configuration` for a text that is no origin, or a path that stays shut. */
+  constructor(
+    replica: StoreRequests,
+    accounts: Accounts,
+    host: string,
+    origins: readonly string[],
+    openPaths = OPEN_PATHS,
+  ) {
+    const wrong = openPaths.find((path) => !OPENABLE.includes(path))
+    if (wrong !== undefined) throw new EpaxosError('configuration', `${wrong} cannot be open: ${OPENABLE.join(', ')}`)
+    this.openPaths = openPaths
+    this.#host = host
+    this.#scheme = replica.security.tls === null ? 'http' : 'https'
+    this.#accounts = accounts
+    if (replica.clientUrl !== '') this.#allow(replica.clientUrl.replace(/^ws/, 'http'))
+    for (const origin of origins) this.#allow(origin)
+  }
+
+  /** The port is known: pages that come from it are the replica's own. */
+  listening(port: number): void {
+    const host = this.#host
+    this.#allow(`${this.#scheme}://${formatAddress({ host, port })}`)
+    if (!isLoopback(host) && !isAnyHost(host)) return
+    for (const name of LOOPBACK_HOSTS) this.#allow(`${this.#scheme}://${name}:${port}`)
+  }
+
+  /**
+   * Throws `forbidden` for a page of another origin. The configured addresses decide that, never the Host header: a
+   * page whose name was rebound to this address sends its own name in both. Such a page sends no Origin at all when it
+   * only reads, so the Host must also be one of ours or an address, unless a secret keeps the page out.
+   */
+  checkOrigin(origin: string, host: string): void {
+    if (origin !== '' && !this.#origins.has(origin.toLowerCase())) {
+      throw new EpaxosError(ErrorCode.forbidden, 'this origin is not allowed: it must be in --allowed-origins')
+    }
+    if (origin !== '' || this.#accounts.secret.isNeeded || host === '') return
+    const name = host.toLowerCase().replace(/:\d*$/, '')
+    if (isIP(name.replace(/^\[|\]$/g, '')) === 0 && !this.#hosts.has(name)) {
+      throw new EpaxosError(ErrorCode.forbidden, `without a secret the host name ${name} must be in --allowed-origins`)
+    }
+  }
+
+  /**
+   * Who asks, by the Authorization header: `Bearer SECRET`, `Bearer USER:PASSWORD`, or `Basic` with the same in base64.
+   * Later, if a password must be hashed for that. Throws or rejects with an `EpaxosError`, mostly `unauthorized`. The
+   * answer never asks for `Basic`: a browser would keep the password, and send it with the requests of any page.
+   */
+  principalOf(authorization: string, address: string): Principal | Promise<Principal> {
+    const accounts = this.#accounts
+    if (accounts.isOpen) return accounts.anonymous
+    const [, scheme = '', given = ''] = /^(Bearer|Basic) +(.+)$/i.exec(authorization) ?? []
+    const isBasic = scheme.toLowerCase() === 'basic'
+    // Node's parser returns each byte of a line as one character.
+    const bytes = Buffer.from(given, isBasic ? 'base64' : 'latin1')
+    if (!isBasic && accounts.secret.isNeeded && accounts.secret.is(bytes)) return accounts.administrator
+    const [, name, password] = /^([^:]+):(.*)$/s.exec(bytes.toString()) ?? []
+    if (name !== undefined && password !== undefined) {
+      return accounts.known(name, password, address) ?? accounts.login(name, password, address)
+    }
+    const why = 'the secret is missing or wrong, or a user with his password: Authorization: Bearer SECRET'
+    throw new EpaxosError(ErrorCode.unauthorized, why)
+  }
+
+  #allow(text: string): void {
+    const url = URL.canParse(text) ? new URL(text) : null
+    if (url === null || url.origin === 'null') throw new EpaxosError('configuration', `not an origin: ${text}`)
+    this.#origins.add(url.origin)
+    this.#hosts.add(url.hostname)
+  }
+}
+
+/** What a page may send besides what it always may. */
+const SENT = [
+  ...['Authorization', 'Content-Type', 'If-Match', 'If-None-Match', 'Last-Event-ID'],
+  ...['Epaxos-Session', 'Epaxos-Request', 'Epaxos-Acknowledged', 'Epaxos-Token'],
+].join(', ')
+
+const READ = 'ETag, Epaxos-Token, Epaxos-Age-Ms, Epaxos-Ttl'
+
+/** Longer than browsers remember it. */
+const REMEMBERED_S = 86_400
+
+/**
+ * Lets the page that sent the request, whose origin was checked, read the answer: without these headers a browser keeps
+ * it from a page of another origin. Before many requests the browser asks whether the page may send them. That question
+ * is answered here, and true is returned: it has no secret, and is about no key.
+ */
+export function answerPage({ method, origin, header }: Head, reply: Reply): boolean {
+  if (origin === '') return false
+  reply.mark('Access-Control-Allow-Origin', origin)
+  reply.mark('Vary', 'Origin')
+  if (method !== 'options' || header('access-control-request-method') === '') {
+    reply.mark('Access-Control-Expose-Headers', READ)
+    return false
+  }
+  reply.mark('Access-Control-Allow-Methods', 'GET, HEAD, PUT, POST, DELETE')
+  reply.mark('Access-Control-Allow-Headers', SENT)
+  reply.mark('Access-Control-Max-Age', String(REMEMBERED_S))
+  reply.noContent()
+  return true
+}

@@ -1,0 +1,363 @@
+import { randomBytes, timingSafeEqual } from 'node:crypto'
+import {
+  ClientMessageType,
+  decodeFromClient,
+  encodeChallenge,
+  encodeDone,
+  encodeNotDone,
+  encodeWelcome,
+  type FromClient,
+  type Hello,
+  type Request,
+} from '../../consensus/codec/client.ts'
+import { RETRY_ELSEWHERE } from '../../consensus/codec/client-messages.ts'
+import { frames } from '../../consensus/codec/frame.ts'
+import { CLIENT_VERSION, MAX_FRAME_BYTES, NONCE_BYTES, OLDEST_CLIENT_VERSION } from '../../consensus/codec/limits.ts'
+import { readToken, union } from '../../consensus/codec/token.ts'
+import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
+import type { Logger } from '../../consensus/node/logger.ts'
+import type { Answer } from '../../consensus/node/requests.ts'
+import { type Runtime, systemRuntime, type Timer } from '../../consensus/runtime.ts'
+import type { LinkEvents, LinkOptions, LinkSocket } from '../../consensus/transport/link-server.ts'
+import type { Exchange } from '../../store/credentials.ts'
+import { proofOf } from '../../store/credentials.ts'
+import type { StoreRequests } from '../../store/requests.ts'
+import type { Accounts, Principal } from '../auth/accounts.ts'
+
+/** A link is closed if its client does not send its part of the handshake in this time. */
+const HANDSHAKE_TIMEOUT_MS = 3000
+
+/** The client hashes its password meanwhile, on a slow machine perhaps. */
+const HASHING_TIMEOUT_MS = 20_000
+
+/** The unanswered bytes that one client may have; beyond it, its requests are refused. */
+export const MAX_IN_FLIGHT_BYTES = 16 << 20
+
+/** The cost of a request beside its bytes. */
+const REQUEST_OVERHEAD_BYTES = 256
+
+/** Longer frames are split: each that arrives is a sign of life, on however slow a link. */
+const FRAME_BYTES = 256 << 10
+
+/** Answers wait here while the system has not accepted this many bytes of the link. */
+const SEND_BELOW_BYTES = 1 << 20
+
+/** Answers that a client does not read: beyond this its link is closed. */
+export const MAX_UNSENT_BYTES = 64 << 20
+
+/** A silent client is pinged first; its link is closed if nothing comes. */
+const SILENT_CLIENT_MS = 32_000
+
+const TOO_MUCH = new EpaxosError(ErrorCode.busy, 'too much of this client is unanswered')
+
+export const CLIENT_LINKS: LinkOptions = {
+  maxMessageBytes: MAX_FRAME_BYTES,
+  maxUnsentBytes: SEND_BELOW_BYTES + 2 * MAX_FRAME_BYTES,
+  silentMs: SILENT_CLIENT_MS,
+  pings: true,
+}
+
+/** A link knows its socket only while that is open: touching a closed socket throws. */
+class ClientLink {
+  readonly nonce = randomBytes(NONCE_BYTES)
+  socket: LinkSocket | null
+  stage: 'challenged' | 'proving' | 'admitted' = 'challenged'
+  /** Who uses it, once it is admitted. */
+  principal: Principal
+  /** What was said with a client that has named its user, until it proves that. */
+  exchange: Exchange | null = null
+  handshakeTimer: Timer | null = null
+  /** Nobody needs to say any more that its user has changed. */
+  endListening = () => {}
+  inFlightBytes = 0
+  /** The refusal of an ordered request, which all later ordered requests get, too: see `Request.ordered`. */
+  fence: EpaxosError | null = null
+  /** Encoded answers of this turn. */
+  parts: Uint8Array[] = []
+  /** Frames that were not handed to the system. */
+  unsent: Uint8Array[] = []
+  unsentBytes = 0
+
+  constructor(socket: LinkSocket, principal: Principal) {
+    this.socket = socket
+    this.principal = principal
+  }
+}
+
+/**
+ * The WebSockets of the client library: each request is one group of commands, and all answers of a turn are sent as
+ * one frame.
+ */
+export class ClientLinks {
+  readonly #replica: StoreRequests
+  readonly #accounts: Accounts
+  readonly #secret: Uint8Array | null
+  readonly #logger: Logger
+  readonly #runtime: Runtime
+  readonly #links = new Set<ClientLink>()
+  #answered: ClientLink[] = []
+  /** The URLs that all admitted clients know. */
+  #told: readonly string[]
+  /** How many were closed because the client broke the rules, or did not take its answers. */
+  dropped = 0
+
+  constructor(
+    replica: StoreRequests,
+    accounts: Accounts,
+    secret: Uint8Array | null,
+    logger: Logger,
+    runtime: Runtime = systemRuntime,
+  ) {
+    this.#replica = replica
+    this.#accounts = accounts
+    this.#secret = secret
+    this.#logger = logger
+    this.#runtime = runtime
+    this.#told = replica.clientUrls
+  }
+
+  get links(): number {
+    return this.#links.size
+  }
+
+  /** The turn is over: sends its answers, and where the members are if that has changed. */
+  flush(): void {
+    if (this.#told !== this.#replica.clientUrls) this.#tell()
+    const answered = this.#answered
+    this.#answered = []
+    for (const link of answered) this.#send(link)
+  }
+
+  /** Clients follow the members without a new link. If the replica was removed, they leave it. */
+  #tell(): void {
+    this.#told = this.#replica.clientUrls
+    for (const link of this.#links) if (link.stage === 'admitted') this.#answer(link, this.#welcome())
+  }
+
+  /** For clients that are admitted: the replica has an id, and its cluster has one. */
+  #welcome(proof: Uint8Array = new Uint8Array(0)): Uint8Array {
+    const { id, clientUrls, clusterId } = this.#replica as StoreRequests & { id: number; clusterId: string }
+    const { epoch, leaving } = this.#replica.members()
+    const otherMachine = this.#replica.users === null
+    return encodeWelcome({ version: CLIENT_VERSION, id, clientUrls, clusterId, epoch, leaving, proof, otherMachine })
+  }
+
+  close(): void {
+    for (const link of [...this.#links]) this.#hangUp(link, 1001)
+  }
+
+  opened(socket: LinkSocket): LinkEvents {
+    const link = new ClientLink(socket, this.#accounts.anonymous)
+    this.#links.add(link)
+    this.#waitFor(link, 'no hello', HANDSHAKE_TIMEOUT_MS)
+    socket.send(encodeChallenge({ nonce: link.nonce, needsSecret: !this.#accounts.isOpen }))
+    return {
+      message: (bytes, binary) => this.#onMessage(link, bytes, binary),
+      drained: () => this.#sendOn(link),
+      closed: () => this.#forget(link),
+    }
+  }
+
+  #onMessage(link: ClientLink, bytes: Uint8Array, binary: boolean): void {
+    try {
+      if (!binary) throw new EpaxosError(ErrorCode.malformed, 'text instead of a frame')
+      decodeFromClient(bytes, (message) => this.#onClientMessage(link, message))
+    } catch (error) {
+      if (!(error instanceof EpaxosError)) throw error
+      this.#drop(link, error.message)
+    }
+    // Sends what was answered at once: refusals and most stale reads. Everything else is sent when its turn ends.
+    this.flush()
+  }
+
+  #onClientMessage(link: ClientLink, message: FromClient): void {
+    if (link.socket === null) return
+    const { stage } = link
+    if (message.type === ClientMessageType.request && stage === 'admitted') this.#onRequest(link, message)
+    else if (message.type === ClientMessageType.hello && stage === 'challenged') {
+      this.#greet(link, message).catch((error) => {
+        if (!(error instanceof EpaxosError)) throw error
+        this.#refuse(link, error.code, error.message)
+      })
+    } else throw new EpaxosError(ErrorCode.malformed, 'handshake out of turn')
+  }
+
+  async #greet(link: ClientLink, hello: Hello): Promise<void> {
+    const { version, proof, clusterId, user } = hello
+    if (version < OLDEST_CLIENT_VERSION) {
+      return this.#refuse(link, ErrorCode.malformed, `version ${OLDEST_CLIENT_VERSION} is needed here, not ${version}`)
+    }
+    if (user !== '') return this.#onUser(link, hello)
+    if (this.#accounts.isOpen) return this.#admit(link, clusterId, this.#accounts.anonymous)
+    link.stage = 'proving'
+    const proving = this.#secret === null ? null : proofOf(this.#secret, link.nonce)
+    const expected = proving === null ? new Uint8Array(0) : await this.#accounts.computed(proving)
+    const isRight = expected.length > 0 && proof.length === expected.length && timingSafeEqual(proof, expected)
+    if (isRight) this.#admit(link, clusterId, this.#accounts.administrator)
+    else this.#refuse(link, ErrorCode.unauthorized, 'the secret is missing or wrong, or a user with his password')
+  }
+
+  /** The first hello of a user has a nonce; the second one, after another challenge, the proof. */
+  async #onUser(link: ClientLink, { user, proof, clusterId }: Hello): Promise<void> {
+    if (link.exchange === null) {
+      if (proof.length !== NONCE_BYTES) throw new EpaxosError(ErrorCode.malformed, 'not the nonce of a user')
+      const { salt, iterations } = this.#accounts.challenge(user)
+      link.exchange = { user, clientNonce: proof, serverNonce: link.nonce, salt, iterations }
+      this.#waitFor(link, 'no proof', HASHING_TIMEOUT_MS)
+      link.socket?.send(encodeChallenge({ nonce: link.nonce, needsSecret: true, salt, iterations }))
+      return
+    }
+    link.stage = 'proving'
+    if (user !== link.exchange.user) throw new EpaxosError(ErrorCode.malformed, 'the proof of another user')
+    const address = link.socket?.remoteAddress ?? ''
+    const { principal, answer } = await this.#accounts.prove(link.exchange, proof, address)
+    this.#admit(link, clusterId, principal, answer)
+  }
+
+  /**
+   * @param expected the cluster that the client belongs to; empty if it belongs to none yet
+   * @param proof that this replica knows the user
+   */
+  #admit(link: ClientLink, expected: string, principal: Principal, proof?: Uint8Array): void {
+    if (link.socket === null) return
+    const { id, clusterId, notReady } = this.#replica
+    if (id === null) return this.#refuse(link, ErrorCode.notReady, 'the replica belongs to no cluster yet')
+    if (clusterId === null) return this.#refuse(link, ErrorCode.notReady, 'the cluster is not founded yet')
+    if (expected !== '' && expected !== clusterId) {
+      return this.#refuse(link, ErrorCode.foreignCluster, `this is a replica of another cluster: ${clusterId}`)
+    }
+    if (this.#replica.members().leaving) {
+      return this.#refuse(link, ErrorCode.notReady, notReady ?? 'this replica was removed from the cluster')
+    }
+    this.#endHandshake(link)
+    link.stage = 'admitted'
+    link.principal = principal
+    link.endListening = this.#accounts.onEnd(principal, () => this.#drop(link, 'its user has changed'))
+    link.socket.settle()
+    link.socket.send(this.#welcome(proof))
+  }
+
+  /** A response before the welcome says why there is no welcome. */
+  #refuse(link: ClientLink, code: ErrorCode, message: string): void {
+    link.socket?.send(encodeNotDone(0, 'refused', code, message))
+    this.note(message)
+    this.#hangUp(link, 1008)
+  }
+
+  #onRequest(link: ClientLink, request: Request): void {
+    const { id, group, consistency, min, ordered } = request
+    const cost = group.length + REQUEST_OVERHEAD_BYTES
+    try {
+      if (ordered && link.fence !== null) throw link.fence
+      // Before anything is done: the answer puts the token together with its own.
+      if (min !== '') readToken(min, this.#replica.clusterId ?? '')
+      const unread = consistency === 'log' ? 0 : link.unsentBytes
+      if (link.inFlightBytes + cost > MAX_IN_FLIGHT_BYTES || unread > MAX_IN_FLIGHT_BYTES) throw TOO_MUCH
+    } catch (error) {
+      const { code, message } = error as EpaxosError
+      return this.#answer(link, encodeNotDone(id, 'refused', code, message))
+    }
+    link.inFlightBytes += cost
+    const respond = (answer: Answer): void => {
+      link.inFlightBytes -= cost
+      if (ordered && answer.outcome === 'refused' && RETRY_ELSEWHERE.includes(answer.code)) {
+        link.fence ??= new EpaxosError(answer.code, answer.message)
+      }
+      this.#respond(link, request, answer)
+    }
+    if (consistency === 'log') link.principal.submit(group, respond)
+    else link.principal.read(group, consistency, respond, min)
+  }
+
+  #respond(link: ClientLink, { id, consistency, min, tokens }: Request, answer: Answer): void {
+    // Answers for a client that is gone are not even encoded.
+    if (link.socket === null) return
+    if (answer.outcome !== 'done') {
+      return this.#answer(link, encodeNotDone(id, answer.outcome, answer.code, answer.message))
+    }
+    // One that waited for its turn, behind others with large results.
+    if (consistency === 'stale' && link.unsentBytes > MAX_IN_FLIGHT_BYTES) {
+      return this.#answer(link, encodeNotDone(id, 'refused', TOO_MUCH.code, TOO_MUCH.message))
+    }
+    const token = tokens ? union(this.#replica.token, min) : ''
+    const ageMs = consistency === 'stale' ? this.#replica.ageMs : null
+    this.#answer(link, encodeDone(id, answer.results, token, ageMs))
+  }
+
+  #answer(link: ClientLink, message: Uint8Array): void {
+    if (link.parts.length === 0) this.#answered.push(link)
+    link.parts.push(message)
+    link.unsentBytes += message.length
+  }
+
+  #send(link: ClientLink): void {
+    const { parts } = link
+    link.parts = []
+    if (link.socket === null) return
+    for (const frame of frames(parts, FRAME_BYTES)) link.unsent.push(frame)
+    this.#sendOn(link)
+    if (link.unsentBytes > MAX_UNSENT_BYTES) this.#cutOff(link, 'the client does not take its answers')
+  }
+
+  /**
+   * Gives the system what it accepts. The rest stays here, where it is counted, and is sent when the link has drained.
+   */
+  #sendOn(link: ClientLink): void {
+    const { socket, unsent } = link
+    while (socket !== null && link.socket === socket && unsent.length > 0) {
+      if (socket.bufferedBytes > SEND_BELOW_BYTES) return
+      const frame = unsent.shift() as Uint8Array
+      link.unsentBytes -= frame.length
+      socket.send(frame)
+    }
+  }
+
+  #drop(link: ClientLink, why: string): void {
+    if (link.socket === null) return
+    this.note(why)
+    this.#hangUp(link, 1008)
+  }
+
+  /** A good-bye would only wait behind the unread answers. */
+  #cutOff(link: ClientLink, why: string): void {
+    const { socket } = link
+    this.note(why)
+    this.#forget(link)
+    socket?.close()
+  }
+
+  /** A flood of garbage must not become a flood of log lines. */
+  note(why: string): void {
+    this.dropped++
+    if (this.dropped > 100 && this.dropped % 1000 !== 0) return
+    this.#logger.warn({ why, dropped: this.dropped }, 'client disconnected')
+  }
+
+  #hangUp(link: ClientLink, code: number): void {
+    const { socket } = link
+    this.#forget(link)
+    socket?.end(code)
+  }
+
+  /** From here on the link does not touch its socket. */
+  #forget(link: ClientLink): void {
+    if (link.socket === null) return
+    link.socket = null
+    link.endListening()
+    this.#links.delete(link)
+    if (link.stage !== 'admitted') this.#endHandshake(link)
+    link.parts = []
+    link.unsent = []
+  }
+
+  /** Drops the link unless its handshake goes on in this time. */
+  #waitFor(link: ClientLink, why: string, timeMs: number): void {
+    this.#endHandshake(link)
+    link.handshakeTimer = this.#runtime.after(timeMs, () => this.#drop(link, why))
+  }
+
+  #endHandshake(link: ClientLink): void {
+    link.handshakeTimer?.cancel()
+    link.handshakeTimer = null
+  }
+}

@@ -1,0 +1,224 @@
+import { EpaxosError } from '../../consensus/errors.ts'
+import type { Change } from '../../consensus/execution/watch.ts'
+import { peerAddress } from '../../consensus/node/identity/addresses.ts'
+import { type ChangeRequest, MAX_MEMBER_ID } from '../../consensus/node/requests.ts'
+import { type CommandResult, Outcome, remainingMs, type TransactionResult } from '../../store/command-results.ts'
+import type { Condition, Operation, Transaction } from '../../store/commands.ts'
+import { repeatedName } from '../json.ts'
+import { checkedKey, malformed } from './request.ts'
+
+/**
+ * Bodies in JSON, read strictly: a misspelt field is refused, not ignored. What reads them throws an `EpaxosError` with
+ * code `malformed`, or `too_large` for a key.
+ */
+
+export type Fields = Readonly<Record<string, unknown>>
+
+const strictDecoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
+
+/** The fields of an object that has no others than these. */
+export function record(given: unknown, what: string, names: readonly string[]): Fields {
+  if (typeof given !== 'object' || given === null || Array.isArray(given)) throw malformed(`${what} is an object`)
+  for (const name of Object.keys(given))
+    if (!names.includes(name)) throw malformed(`${what} has no ${JSON.stringify(name).slice(0, 80)}`)
+  return given as Fields
+}
+
+/** The value of a body in UTF-8. No name occurs twice in one object. */
+export function parseJson(body: Uint8Array, problem = 'the body is not JSON in UTF-8'): unknown {
+  const [value, text] = decoded(body, problem)
+  const repeated = repeatedName(text)
+  if (repeated !== null) throw malformed(`${JSON.stringify(repeated).slice(0, 80)} occurs twice in one object`)
+  return value
+}
+
+function decoded(body: Uint8Array, problem: string): [value: unknown, text: string] {
+  try {
+    const text = strictDecoder.decode(body)
+    return [JSON.parse(text), text]
+  } catch {
+    throw malformed(problem)
+  }
+}
+
+/** A change of the members, and whether it is to be done even if no quorum of the new members is up. */
+export interface AskedChange {
+  readonly change: ChangeRequest
+  readonly force: boolean
+}
+
+const NAMES = ['add', 'remove', 'replace', 'by', 'readOnly', 'upgrade', 'force']
+
+/**
+ * `{"add": "HOST:PORT"}`, `{"remove": ID}`, `{"replace": ID, "by": "HOST:PORT"}`, `{"readOnly": true}` or
+ * `{"upgrade": true}`, each with an optional `"force": true`; `"by"` may be absent.
+ */
+export function parseChange(body: Uint8Array): AskedChange {
+  const { force = false, ...fields } = record(parseJson(body), 'the change', NAMES)
+  return { change: changeOf(fields), force: flagOf({ force }, 'force') }
+}
+
+function flagOf(fields: Fields, name: string): boolean {
+  const flag = fields[name]
+  if (typeof flag !== 'boolean') throw malformed(`"${name}" is true or false`)
+  return flag
+}
+
+function changeOf(fields: Fields): ChangeRequest {
+  const names = Object.keys(fields).sort().join()
+  if (names === 'add') return { kind: 'add', address: addressOf(fields, 'add') }
+  if (names === 'remove') return { kind: 'remove', id: idOf(fields, 'remove') }
+  if (names === 'replace') return { kind: 'replace', id: idOf(fields, 'replace') }
+  if (names === 'by,replace') return { kind: 'replace', id: idOf(fields, 'replace'), address: addressOf(fields, 'by') }
+  if (names === 'readOnly') return { kind: 'writes', isReadOnly: flagOf(fields, 'readOnly') }
+  if (names === 'upgrade' && fields.upgrade === true) return { kind: 'level' }
+  const all = '{"add"}, {"remove"}, {"replace", "by"}, {"readOnly"} or {"upgrade": true}'
+  throw malformed(`a change is ${all}, each with an optional "force"`)
+}
+
+function addressOf(fields: Fields, name: string): string {
+  const text = fields[name]
+  if (typeof text !== 'string') throw malformed(`"${name}" is a string, HOST:PORT`)
+  try {
+    return peerAddress(text)
+  } catch (error) {
+    throw malformed(`"${name}": ${(error as Error).message}`)
+  }
+}
+
+function idOf(fields: Fields, name: string): number {
+  const id = fields[name]
+  if (Number.isInteger(id) && (id as number) >= 0 && (id as number) <= MAX_MEMBER_ID) return id as number
+  throw malformed(`"${name}" is the id of a member, a whole number from 0 to ${MAX_MEMBER_ID}`)
+}
+
+const encoder = new TextEncoder()
+
+export function parseTransaction(body: Uint8Array): Transaction {
+  const fields = record(parseJson(body), 'the transaction', ['if', 'then', 'else'])
+  return {
+    if: each(fields, 'if', condition),
+    then: each(fields, 'then', operation),
+    else: each(fields, 'else', operation),
+  }
+}
+
+/**
+ * The answer to a transaction that was done. Per operation: `{"ok": true}` for put, `{"deleted": bool}`, `{"number":
+ * N}` for increment; for get `{"value": V}`, or `{"value64": V}` if the bytes are not UTF-8; for ttl `{"ttlMs": N}`,
+ * null if the key does not expire. For both `{"absent": true}` if there is no such key.
+ */
+export function transactionJson(transaction: Transaction, { succeeded, results }: TransactionResult): Fields {
+  const operations = (succeeded ? transaction.then : transaction.else) ?? []
+  return { succeeded, results: operations.map((operation, i) => resultJson(operation, results[i] as CommandResult)) }
+}
+
+function resultJson(operation: Operation, { outcome, value }: CommandResult): Fields {
+  if ('put' in operation) return { ok: true }
+  if ('delete' in operation) return { deleted: outcome === Outcome.done }
+  if ('increment' in operation) return { number: Number(text(value)) }
+  if (outcome === Outcome.absent) return { absent: true }
+  // In JSON, infinity is null.
+  if ('ttl' in operation) return { ttlMs: remainingMs({ outcome, value }) }
+  return jsonBytes('value', value)
+}
+
+/** `{[name]: V}`, or `{[name]64: V}` in base64 if the bytes are not UTF-8. */
+export function jsonBytes(name: string, bytes: Uint8Array): Fields {
+  const readable = text(bytes)
+  return readable === null ? { [`${name}64`]: Buffer.from(bytes).toString('base64') } : { [name]: readable }
+}
+
+/** What `GET /watch` tells of a change. */
+export function changeJson({ type, expired, keyBytes, valueBytes }: Change): Fields {
+  if (type === 'put') return { ...jsonBytes('put', keyBytes), ...jsonBytes('value', valueBytes) }
+  return type === 'delete' ? { ...jsonBytes('delete', keyBytes), ...(expired && { expired }) } : { [type]: true }
+}
+
+function condition(given: unknown): Condition {
+  const fields = record(given, 'a condition', ['key', 'equals', 'equals64', 'absent', 'present'])
+  const key = keyOf(fields, 'key')
+  if (Object.keys(fields).length === 2) {
+    if (fields.absent === true) return { key, absent: true }
+    if (fields.present === true) return { key, present: true }
+    if ('equals' in fields || 'equals64' in fields) return { key, equals: bytesOf(fields, 'equals') }
+  }
+  throw malformed(
+    'a condition is {"key", "equals"}, {"key", "equals64"}, {"key", "absent": true} or {"key", "present": true}',
+  )
+}
+
+function operation(given: unknown): Operation {
+  const fields = record(given, 'an operation', [
+    ...['put', 'value', 'value64', 'ttlMs', 'delete', 'get', 'ttl', 'increment', 'by'],
+  ])
+  const count = Object.keys(fields).length
+  if ('put' in fields && count === ('ttlMs' in fields ? 3 : 2)) {
+    return { put: keyOf(fields, 'put'), value: bytesOf(fields, 'value'), ttlMs: lifetime(fields.ttlMs) }
+  }
+  if ('delete' in fields && count === 1) return { delete: keyOf(fields, 'delete') }
+  if ('get' in fields && count === 1) return { get: keyOf(fields, 'get') }
+  if ('ttl' in fields && count === 1) return { ttl: keyOf(fields, 'ttl') }
+  if ('increment' in fields && (count === 1 || (count === 2 && 'by' in fields))) {
+    return { increment: keyOf(fields, 'increment'), by: 'by' in fields ? step(fields.by) : 1 }
+  }
+  throw malformed(
+    'an operation is {"put", "value"}, {"put", "value64"}, {"delete"}, {"get"}, {"ttl"} or {"increment", "by"}',
+  )
+}
+
+function lifetime(given: unknown): number | undefined {
+  if (given === undefined || (Number.isSafeInteger(given) && (given as number) >= 1)) return given as number | undefined
+  throw malformed('"ttlMs" is a whole number from 1')
+}
+
+function step(given: unknown): number {
+  if (Number.isSafeInteger(given)) return given as number
+  throw malformed('"by" is a whole number within ±(2^53-1)')
+}
+
+function keyOf(fields: Fields, name: string): Uint8Array {
+  return checkedKey(utf8(fields[name], `"${name}"`))
+}
+
+/** The bytes of the field in UTF-8, or of its base64 variant. */
+function bytesOf(fields: Fields, name: 'value' | 'equals'): Uint8Array {
+  if (name in fields) return utf8(fields[name], `"${name}"`)
+  const encoded = fields[`${name}64`]
+  const bytes = typeof encoded === 'string' ? Buffer.from(encoded, 'base64') : null
+  if (bytes === null || bytes.toString('base64') !== encoded) throw malformed(`"${name}64" is base64, with its padding`)
+  return bytes
+}
+
+function utf8(given: unknown, name: string): Uint8Array {
+  if (typeof given !== 'string') throw malformed(`${name} is a string`)
+  if (/\p{Surrogate}/u.test(given)) throw malformed(`${name} holds half a character`)
+  return encoder.encode(given)
+}
+
+/** Reads a list; an error names the position in it. */
+function each<T>(fields: Fields, name: string, read: (given: unknown) => T): T[] {
+  return list(fields, name).map((given, i) => {
+    try {
+      return read(given)
+    } catch (error) {
+      const { code, message } = error as EpaxosError
+      throw new EpaxosError(code, `"${name}"[${i}]: ${message}`)
+    }
+  })
+}
+
+function list(fields: Fields, name: string): unknown[] {
+  const value = name in fields ? fields[name] : []
+  if (Array.isArray(value)) return value
+  throw malformed(`"${name}" is a list`)
+}
+
+/** The bytes as text; null if they are not UTF-8. */
+function text(bytes: Uint8Array): string | null {
+  try {
+    return strictDecoder.decode(bytes)
+  } catch {
+    return null
+  }
+}

@@ -1,0 +1,329 @@
+import { union } from '../../consensus/codec/token.ts'
+import { CommandError, EpaxosError, ErrorCode } from '../../consensus/errors.ts'
+import { encodeGroup, type GroupOptions } from '../../consensus/execution/groups.ts'
+import { onlyResult } from '../../consensus/execution/results.ts'
+import { type Batch, Watch } from '../../consensus/execution/watch.ts'
+import { type Listeners, someMs } from '../../consensus/node/listeners.ts'
+import { askReplica } from '../../consensus/node/local-calls.ts'
+import type { Answer, Consistency, Respond } from '../../consensus/node/requests.ts'
+import { TYPES } from '../../store/collections/collection.ts'
+import {
+  type CommandResult,
+  failureOf,
+  type Look,
+  Outcome,
+  readLook,
+  readResult,
+  readTransactionResult,
+} from '../../store/command-results.ts'
+import {
+  type Condition,
+  deleteCommand,
+  incrementCommand,
+  lookCommand,
+  MAX_VALUE_BYTES,
+  type Operation,
+  putCommand,
+  transactionCommand,
+} from '../../store/commands.ts'
+import { jsonCall } from '../../store/json/call.ts'
+import { type Entry, MAX_PAGE_KEYS, pageCommand, type Range, readPage, ScanType } from '../../store/queries.ts'
+import type { StoreRequests } from '../../store/requests.ts'
+import type { Principal } from '../auth/accounts.ts'
+import { ContentType, type Reply } from './exchange.ts'
+import { changeJson, jsonBytes, parseJson, parseTransaction, transactionJson } from './json.ts'
+import {
+  checkNoRead,
+  conditionOf,
+  consistencyOf,
+  fieldsOf,
+  type Head,
+  headersOf,
+  isKnown,
+  keyPart,
+  malformed,
+  ttlOf,
+} from './request.ts'
+
+/** One request, with everything that outlives the call that brought it. */
+export interface Call {
+  readonly replica: StoreRequests
+  readonly principal: Principal
+  readonly reply: Reply
+  readonly head: Head
+  readonly session: GroupOptions | undefined
+  /** It names what a `min` read must see, and what the token of the answer includes; empty for none. */
+  readonly token: string
+}
+
+/** Submits one command that may write. */
+export function submit(command: Uint8Array, call: Call, answer: (result: Uint8Array) => void): void {
+  call.principal.submit(encodeGroup([command], call.session), responding(call, false, answer))
+}
+
+/**
+ * Answers the reply when the replica has answered its only command. Calls `answer` with the result if it was done;
+ * `answer` must answer the reply. A command that only reads, and whose result had no room, is refused: it can be sent
+ * again.
+ */
+export function responding(
+  { replica, reply, token }: Call,
+  onlyReads: boolean,
+  answer: (result: Uint8Array) => void,
+): Respond {
+  return (given: Answer) => {
+    if (!reply.open) return
+    try {
+      if (given.outcome === 'done') {
+        reply.mark('Epaxos-Token', union(replica.token, token))
+        answer(onlyResult(given.results, onlyReads))
+      } else if (given.outcome === 'refused') reply.refuse(given.code, given.message)
+      else reply.unknown(given.code, given.message)
+    } catch (error) {
+      const isUnknown = error instanceof CommandError && error.outcome === 'unknown'
+      if (isUnknown) return reply.unknown(error.code, error.message)
+      // Nothing may throw within the replica's turn. What cannot be read came from another state machine.
+      reply.refuse(error instanceof EpaxosError ? error.code : ErrorCode.malformed, (error as Error).message)
+    }
+  }
+}
+
+const NO_KEY = new EpaxosError(ErrorCode.notFound, 'there is no such key')
+
+function refuseOutcome(reply: Reply, outcome: Outcome, where = ''): void {
+  const { code, message } = failureOf(outcome, where) ?? NO_KEY
+  reply.refuse(code, message)
+}
+
+/** A transaction or arguments in JSON: as long as the command that they may become. */
+const MAX_JSON_BYTES = 4 << 20
+
+/** The digits of a step, and white space around them. */
+const MAX_STEP_BYTES = 64
+
+export function getValue(key: Uint8Array, call: Call): void {
+  const { reply, head } = call
+  read(lookCommand(key, { value: true }), consistencyOf(head.query), call, (result) => {
+    const answer = readResult(result)
+    if (answer.outcome !== Outcome.done) return refuseOutcome(reply, answer.outcome)
+    const look = readLook(answer) as Look
+    const headers = headersOf(look)
+    for (const [name, value] of Object.entries(headers)) reply.mark(name, value)
+    if (isKnown(head.header('if-none-match'), headers.ETag)) reply.noContent(304)
+    else reply.send(ContentType.bytes, look.value)
+  })
+}
+
+export function listKeys(call: Call): void {
+  const range = rangeOf(call.head.query)
+  const answer = (result: Uint8Array) => call.reply.json(pageJson(range, readPage(result)))
+  read(pageCommand(range, range.values, true), range.consistency, call, answer)
+}
+
+export function read(
+  command: Uint8Array,
+  consistency: Consistency,
+  call: Call,
+  answer: (result: Uint8Array) => void,
+): void {
+  const { replica, reply, principal, token } = call
+  if (token === '' && consistency === 'min') throw malformed('consistency=min needs Epaxos-Token')
+  const respond = responding(call, true, (result) => {
+    const { ageMs } = replica
+    if (consistency === 'stale') reply.mark('Epaxos-Age-Ms', ageMs === null ? 'unknown' : String(Math.ceil(ageMs)))
+    answer(result)
+  })
+  principal.read(encodeGroup([command]), consistency, respond, token)
+}
+
+export function putValue(key: Uint8Array, call: Call): void {
+  const { reply, head } = call
+  const ttlMs = ttlOf(head.query)
+  const condition = head.hasOptions ? conditionOf(head.header, key) : null
+  reply.read(MAX_VALUE_BYTES, (value) => {
+    if (condition !== null) submitIf(condition, { put: key, value, ttlMs }, call)
+    else submit(putCommand(key, value, ttlMs), call, (result) => answerBare(reply, readResult(result)))
+  })
+}
+
+export function deleteValue(key: Uint8Array, call: Call): void {
+  const { reply, head } = call
+  checkNoRead(head.query)
+  const condition = conditionOf(head.header, key)
+  if (condition !== null) submitIf(condition, { delete: key }, call)
+  else submit(deleteCommand(key), call, (result) => answerBare(reply, readResult(result)))
+}
+
+function submitIf(condition: Condition, operation: Operation, call: Call): void {
+  submit(transactionCommand({ if: [condition], then: [operation] }), call, (bytes) => {
+    const { succeeded, results } = readTransactionResult(bytes)
+    if (succeeded) answerBare(call.reply, results[0] as CommandResult)
+    else call.reply.refuse(ErrorCode.changed, 'the key is not as the headers demand')
+  })
+}
+
+function answerBare(reply: Reply, { outcome }: CommandResult): void {
+  if (outcome === Outcome.done) reply.noContent()
+  else refuseOutcome(reply, outcome)
+}
+
+export function increment(key: Uint8Array, call: Call): void {
+  const { reply } = call
+  reply.read(MAX_STEP_BYTES, (body) => {
+    const text = Buffer.from(body).toString('latin1').trim()
+    const step = text === '' ? 1 : /^-?\d+$/.test(text) ? Number(text) : Number.NaN
+    if (!Number.isSafeInteger(step)) throw malformed('a step is a whole number within ±(2^53-1)')
+    submit(incrementCommand(key, step), call, (result) => {
+      const { outcome, value } = readResult(result)
+      if (outcome === Outcome.done) reply.send(ContentType.text, value)
+      else refuseOutcome(reply, outcome)
+    })
+  })
+}
+
+export function transact(call: Call): void {
+  const { reply } = call
+  reply.read(MAX_JSON_BYTES, (body) => {
+    const transaction = parseTransaction(body)
+    submit(transactionCommand(transaction), call, (result) => {
+      const read = readTransactionResult(result)
+      const { outcome, failedAt } = read
+      if (outcome === Outcome.done) reply.json(transactionJson(transaction, read))
+      else
+        refuseOutcome(reply, outcome, failedAt < 0 ? '' : `: operation ${failedAt} of the branch; nothing was changed`)
+    })
+  })
+}
+
+/** Calls a command of a `jsonMachine`; the body has its arguments. A command without an answer has null. */
+export function callFunction(name: string, call: Call): void {
+  readArguments(call, (args) => {
+    const { command, parse } = jsonCall<unknown>(name, args)
+    submit(command, call, (result) => call.reply.json(parse(result) ?? null))
+  })
+}
+
+const NO_LIST = 'the arguments are a list in JSON, such as ["12A", "Ada"]'
+
+/** The body is a list in JSON, or empty for none. */
+export function readArguments({ reply }: Call, use: (args: unknown[]) => void): void {
+  reply.read(MAX_JSON_BYTES, (body) => {
+    const args = body.length === 0 ? [] : parseJson(body, NO_LIST)
+    if (!Array.isArray(args)) throw malformed(NO_LIST)
+    use(args)
+  })
+}
+
+/** What `GET /keys?…` asks for. */
+interface AskedRange extends Range {
+  readonly values: boolean
+  readonly consistency: Consistency
+}
+
+/** Throws an `EpaxosError` with code `malformed` or `too_large` for a query with anything else, or anything twice. */
+function rangeOf(query: string): AskedRange {
+  const fields = fieldsOf(query, ['prefix', 'after', 'limit', 'values', 'consistency'])
+  const { prefix, after, limit = String(MAX_PAGE_KEYS), values = 'false', consistency } = fields
+  if (!/^[1-9]\d{0,3}$/.test(limit) || Number(limit) > MAX_PAGE_KEYS) {
+    throw malformed(`limit is a whole number from 1 to ${MAX_PAGE_KEYS}`)
+  }
+  if (values !== 'true' && values !== 'false') throw malformed('values is true or false')
+  if (consistency === 'log') throw malformed('keys are not read through the log')
+  return {
+    ...(prefix !== undefined && { prefix: keyPart('prefix', prefix) }),
+    ...(after !== undefined && { after: keyPart('after', after) }),
+    limit: Number(limit),
+    values: values === 'true',
+    consistency: consistencyOf(consistency === undefined ? '' : `consistency=${consistency}`),
+  }
+}
+
+/** The answer: the keys, and the query of the next page, or null. */
+function pageJson(range: AskedRange, { entries, more }: { entries: readonly Entry[]; more: boolean }): object {
+  const keys = entries.map(({ key, value, type }) => ({
+    ...jsonBytes('key', key),
+    ...(type !== undefined && { type: TYPES[type - ScanType.collection] }),
+    ...(range.values && jsonBytes('value', value)),
+  }))
+  return { keys, next: more ? nextQuery(range, (entries.at(-1) as Entry).key) : null }
+}
+
+function nextQuery({ prefix, limit, values, consistency }: AskedRange, after: Uint8Array): string {
+  const fields = [`after=${encodeBytes(after)}`, `limit=${limit}`]
+  if (prefix !== undefined) fields.unshift(`prefix=${encodeBytes(prefix as Uint8Array)}`)
+  if (values) fields.push('values=true')
+  if (consistency !== 'linearizable') fields.push(`consistency=${consistency}`)
+  return `?${fields.join('&')}`
+}
+
+/** Percent-encoded, except for what is safe in every part of a URL. */
+function encodeBytes(bytes: Uint8Array): string {
+  const codes = Array.from(bytes, (byte) => {
+    const character = String.fromCharCode(byte)
+    return /[\w./:~-]/.test(character) ? character : `%${byte.toString(16).toUpperCase().padStart(2, '0')}`
+  })
+  return codes.join('')
+}
+
+/** What `GET /watch?…` asks for. */
+export interface AskedWatch {
+  readonly prefix: Uint8Array
+  readonly present: boolean
+  /** Empty for none. */
+  readonly token: string
+}
+
+/**
+ * @param last the id of the last event that the client got, which browsers send when they come again
+ * @throws EpaxosError with code `malformed` or `too_large`
+ */
+export function watchOf(query: string, last: string): AskedWatch {
+  const { prefix = '', present = 'false', token = '' } = fieldsOf(query, ['prefix', 'present', 'token'])
+  if (present !== 'true' && present !== 'false') throw malformed('present is true or false')
+  return { prefix: keyPart('prefix', prefix), present: present === 'true', token: last || token }
+}
+
+/**
+ * Sends changes as server-sent events, until the client goes, or the replica has not been ready for a while. Browsers
+ * give up after any other status than 200: so one that cannot watch now is told when to come again. Never rejects.
+ */
+export async function sendChanges(
+  reply: Reply,
+  replica: Pick<StoreRequests, 'read'>,
+  asked: AskedWatch,
+  listeners: Listeners,
+): Promise<void> {
+  const { prefix, present, token } = asked
+  const watch = new Watch(prefix, { present, ...(token !== '' && { token }) }, askReplica(replica))
+  const batches = watch.batches()
+  reply.onEnd(() => watch.close())
+  listeners.add(watch, () => watch.close())
+  if (!listeners.canHear) watch.close()
+  try {
+    // What is wrong with the question is an error, and no event.
+    const first = await batches.next().catch(notBusy)
+    reply.onEnd(() => {})
+    const text = first.done ? `retry: ${someMs()}\n\n` : eventsOf(first.value)
+    await reply.pieces(ContentType.events, text, texts(batches), () => watch.close())
+  } catch (error) {
+    reply.fail(error)
+  } finally {
+    watch.close()
+    listeners.delete(watch)
+  }
+}
+
+function notBusy(error: EpaxosError): IteratorReturnResult<void> {
+  if (error.code !== ErrorCode.busy) throw error
+  return { done: true, value: undefined }
+}
+
+async function* texts(batches: AsyncIterable<Batch>): AsyncIterable<string> {
+  for await (const batch of batches) yield eventsOf(batch)
+}
+
+/** The id belongs to the last event: whoever has that one has them all. */
+function eventsOf({ changes, token }: Batch): string {
+  const events = changes.map((change) => `data: ${JSON.stringify(changeJson(change))}\n`)
+  return `${events.join('\n')}id: ${token}\n\n`
+}

@@ -1,0 +1,256 @@
+import { createHash } from 'node:crypto'
+import { readFileSync } from 'node:fs'
+import { get as getPlain, type IncomingMessage } from 'node:http'
+import { get as getSecure } from 'node:https'
+import { json } from 'node:stream/consumers'
+import { ErrorCode } from '../../consensus/errors.ts'
+import type { InstanceEvent } from '../../consensus/trace/events.ts'
+import type { StoreRequests } from '../../store/requests.ts'
+import { notLinkedTo } from '../../tools/dashboard/verdict.ts'
+import { type Packed, pack, type ReplicaStatus, type Told } from '../../tools/dashboard/wire.ts'
+import { builtPages } from './built-pages.ts'
+import { ContentType, type Reply } from './exchange.ts'
+import { type AskedInstances, accountFor, livesOf, PeerQuestions } from './peer-questions.ts'
+
+const MOST_VIEWERS = 16
+
+/** What has happened is sent so often, and the state of the cluster so often. */
+const FLUSH_MS = 100
+const VITALS_MS = 1000
+
+/** Steps of instances in one event: more than the sampling lets through, unless something is wrong. */
+const MOST_STEPS = 2000
+
+/** A viewer that is behind by so many events skips them. */
+const MOST_WAITING = 20
+
+const STATUS = 'status'
+
+const PAGE = builtPages('live')
+
+interface Page {
+  readonly html: string
+  readonly policy: string
+}
+
+/**
+ * For people who look at the cluster: the page, the lives of instances, and what happens, as server-sent events. All
+ * viewers get the same text, so it is made once; while nobody looks, nothing is made, and nobody is asked.
+ */
+export class Looking {
+  readonly #replica: StoreRequests
+  readonly #peers: PeerQuestions
+  readonly #viewers = new Set<Viewer>()
+  #steps: Packed[] = []
+  #skipped = 0
+  #stop: () => void = () => {}
+  #page: Page | null = null
+
+  constructor(replica: StoreRequests) {
+    this.#replica = replica
+    this.#peers = new PeerQuestions(replica, (question) =>
+      (question as { what?: unknown } | null)?.what === STATUS ? shownStatus(replica) : accountFor(replica, question),
+    )
+  }
+
+  start(): void {
+    this.#peers.start()
+  }
+
+  close(): void {
+    for (const viewer of this.#viewers) viewer.close()
+    this.#peers.close()
+  }
+
+  /** Everybody may have it: it holds nothing of the cluster. */
+  page(reply: Reply): void {
+    this.#page ??= readPage()
+    if (this.#page === null)
+      return reply.refuse(ErrorCode.resources, 'the page cannot be read; in a source tree, run `npm run build`')
+    const { html, policy } = this.#page
+    reply.send(ContentType.page, html, { 'Content-Security-Policy': policy, 'Referrer-Policy': 'no-referrer' })
+  }
+
+  /** Never rejects. */
+  async lives(reply: Reply, asked: AskedInstances): Promise<void> {
+    const rows = this.#replica.members().members.length
+    if ('row' in asked && asked.row >= rows)
+      return reply.refuse(ErrorCode.malformed, `there are ${rows} rows, from 0 on`)
+    if (!this.#peers.mayAsk) return reply.refuse(ErrorCode.busy, 'too many others are asking')
+    try {
+      reply.json(await livesOf(this.#replica, this.#peers, asked))
+    } catch (error) {
+      reply.refuse(ErrorCode.resources, `what is known of it cannot be told: ${(error as Error).message}`)
+    }
+  }
+
+  get isFull(): boolean {
+    return this.#viewers.size === MOST_VIEWERS
+  }
+
+  /** Sends events until the client goes, or the port is closed. Never rejects. */
+  async events(reply: Reply): Promise<void> {
+    if (this.isFull) return reply.refuse(ErrorCode.busy, 'too many others are looking')
+    const viewer = new Viewer()
+    if (this.#viewers.size === 0) this.#begin()
+    this.#viewers.add(viewer)
+    try {
+      await reply.pieces(ContentType.events, '\n', viewer, () => viewer.close())
+    } finally {
+      this.#viewers.delete(viewer)
+      if (this.#viewers.size === 0) this.#stop()
+    }
+  }
+
+  #begin(): void {
+    const { instances } = this.#replica
+    this.#steps = []
+    this.#skipped = instances.skipped
+    const endLooking = instances.look((event: InstanceEvent) => {
+      if (this.#steps.length < MOST_STEPS) this.#steps.push(pack(event))
+    })
+    const flush = setInterval(() => this.#flush(), FLUSH_MS)
+    const vitals = setInterval(() => void this.#tellVitals(), VITALS_MS)
+    setImmediate(() => void this.#tellVitals())
+    this.#stop = () => {
+      endLooking()
+      clearInterval(flush)
+      clearInterval(vitals)
+    }
+  }
+
+  #flush(): void {
+    const { skipped } = this.#replica.instances
+    if (this.#steps.length === 0 && skipped === this.#skipped) return
+    this.#tell({ instances: this.#steps, skipped: skipped - this.#skipped })
+    this.#steps = []
+    this.#skipped = skipped
+  }
+
+  /** Never rejects. */
+  async #tellVitals(): Promise<void> {
+    try {
+      const [{ answers }, silent] = await Promise.all([
+        this.#peers.ask({ what: STATUS }),
+        statesOfSilent(this.#replica),
+      ])
+      const own = shownStatus(this.#replica)
+      const others = [...answers.values()].filter((answer) => answer !== null) as ReplicaStatus[]
+      this.#tell({ vitals: { atMs: Date.now(), by: own.id, replicas: [own, ...others], silent } })
+    } catch {
+      // A picture is not worth a replica; the next one follows in a second.
+    }
+  }
+
+  #tell(told: Told): void {
+    const text = `data: ${JSON.stringify(told)}\n\n`
+    for (const viewer of this.#viewers) viewer.take(text)
+  }
+}
+
+/** What viewers see of a replica. All members are asked for it once a second: it must cost little. */
+export function shownStatus(replica: StoreRequests): ReplicaStatus {
+  const { id, ready, reason, epoch, replicas, roundTripMs, counts, ...others } = replica.quickStatus()
+  const { fast, slow, recovered, commands } = counts
+  const { journalWriteMs, oldestUncommittedMs, executed, warnings } = others
+  return {
+    ...{ id, ready, reason, epoch, replicas, roundTripMs, counts: { fast, slow, recovered, commands } },
+    ...{ journalWriteMs, oldestUncommittedMs, executed, warnings, readOnly: replica.members().readOnly },
+  }
+}
+
+/** One who looks, and reads as fast as it can. */
+class Viewer implements AsyncIterable<string> {
+  #waiting: string[] = []
+  #isOpen = true
+  #wake: () => void = () => {}
+
+  take(text: string): void {
+    if (this.#waiting.length === MOST_WAITING) this.#waiting = []
+    this.#waiting.push(text)
+    this.#wake()
+  }
+
+  close(): void {
+    this.#isOpen = false
+    this.#wake()
+  }
+
+  async *[Symbol.asyncIterator](): AsyncIterator<string> {
+    while (this.#isOpen) {
+      if (this.#waiting.length === 0) {
+        await new Promise<void>((resolve) => {
+          this.#wake = resolve
+        })
+      }
+      const text = this.#waiting.join('')
+      this.#waiting = []
+      if (text !== '') yield text
+    }
+  }
+}
+
+/** A member that does not answer in this time says nothing. */
+const ANSWER_MS = 500
+
+/**
+ * What members that take no part say of themselves, by id: one whose disk is full is silent to the others, and answers
+ * its clients. They get no secret. Never rejects.
+ */
+export async function statesOfSilent(replica: StoreRequests): Promise<Record<string, string>> {
+  const states: Record<string, string> = {}
+  const ask = async (id: number, client: string) => {
+    try {
+      const { ready, error } = await readinessAt(client.replace(/^ws/, 'http'), replica.security.tls?.options)
+      if (ready) states[id] = notLinkedTo(replica.id)
+      else if (error.code === ErrorCode.notReady) states[id] = `not ready: ${error.message}`
+    } catch {
+      // It is down, or something else is there.
+    }
+  }
+  const silent = replica.members().members.filter(({ up, client }) => !up && client !== '')
+  await Promise.all(silent.map(({ id, client }) => ask(id, client)))
+  return states
+}
+
+interface Readiness {
+  readonly ready?: boolean
+  readonly error: { readonly code: string; readonly message: string }
+}
+
+async function readinessAt(url: string, tls: object = {}): Promise<Readiness> {
+  const get = url.startsWith('https:') ? getSecure : getPlain
+  const options = { ...tls, agent: false, signal: AbortSignal.timeout(ANSWER_MS) }
+  const response = await new Promise<IncomingMessage>((resolve, reject) => {
+    get(new URL('/readyz', url), options, resolve).once('error', reject)
+  })
+  return (await json(response)) as Readiness
+}
+
+/** Null if it was not built, or cannot be read now: everybody may ask for it, so that must not end the replica. */
+export function readPage(files: readonly URL[] = PAGE): Page | null {
+  for (const file of files) {
+    try {
+      const html = readFileSync(file, 'utf8')
+      return { html, policy: policyOf(html) }
+    } catch {}
+  }
+  return null
+}
+
+/** Only the script and the style of the page count, and it talks only to its replica. */
+function policyOf(html: string): string {
+  const hashOf = (name: string) => {
+    const [, text = ''] = new RegExp(`<${name}>(.*?)</${name}>`, 's').exec(html) ?? []
+    return `'sha256-${createHash('sha256').update(text).digest('base64')}'`
+  }
+  const allowed = [
+    `script-src ${hashOf('script')}`,
+    `style-src ${hashOf('style')}`,
+    "connect-src 'self'",
+    'img-src data:',
+  ]
+  return ["default-src 'none'", ...allowed, "base-uri 'none'", "form-action 'none'", "frame-ancestors 'none'"].join(
+    '; ',
+  )
+}

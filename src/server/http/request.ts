@@ -1,0 +1,408 @@
+import type { IncomingMessage } from 'node:http'
+import { CONSISTENCIES, type Consistency } from '../../consensus/codec/client-messages.ts'
+import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
+import type { GroupOptions } from '../../consensus/execution/groups.ts'
+import type { Look } from '../../store/command-results.ts'
+import { type Condition, TAG_BYTES } from '../../store/commands.ts'
+import { Role } from '../../store/roles.ts'
+
+/** More header lines than any client sends; the parser limits their total size. */
+const MAX_HEADER_LINES = 100
+
+/** Headers that say more of a command than its method and its path do. They must not come twice, either. */
+const OPTIONS: ReadonlySet<string> = new Set([
+  'epaxos-acknowledged',
+  'epaxos-request',
+  'epaxos-session',
+  'epaxos-token',
+  'if-match',
+  'if-none-match',
+  'last-event-id',
+])
+
+/** Headers that must not come twice: nobody could say which value counts. */
+const ONCE: ReadonlySet<string> = new Set([
+  'authorization',
+  'content-length',
+  'content-type',
+  'expect',
+  'host',
+  'origin',
+  'sec-websocket-key',
+  'sec-websocket-version',
+  'transfer-encoding',
+  'upgrade',
+])
+
+const HOST = /^(?:\[[0-9a-fA-F:.]+\]|[\w.~!$&'()*+,;=%-]*)(?::\d*)?$/
+const ABSOLUTE = /^https?:\/\/([^/?#]*)(.*)$/i
+
+/** The head of a request, after everything ambiguous was refused. */
+export interface Head {
+  /** In lower case. */
+  readonly method: string
+  /** As it was sent: not decoded, dots not resolved. */
+  readonly path: string
+  /** Without its question mark. */
+  readonly query: string
+  readonly host: string
+  readonly origin: string
+  readonly hasBody: boolean
+  /** Whether a header says more of a command than its method and its path do. */
+  readonly hasOptions: boolean
+  /** Empty if there is none. */
+  header(name: string): string
+}
+
+/** A request that is not served and whose connection is closed afterwards, because nobody knows what its bytes mean. */
+export class BadRequest extends EpaxosError {
+  readonly status: number
+
+  constructor(status: number, code: ErrorCode, message: string) {
+    super(code, message)
+    this.status = status
+  }
+}
+
+/** Only the path of clients opens WebSockets; what follows such a request on another path is never run. */
+export const NO_WEBSOCKET = bad('there is no WebSocket on this path')
+
+export const CLIENT_PATH = '/client'
+
+export const WEBSOCKET_ONLY = new BadRequest(
+  426,
+  ErrorCode.malformed,
+  'this path takes a WebSocket: a proxy in between must pass on the headers Upgrade and Connection',
+)
+
+/** Throws a {@link BadRequest}. */
+export function readHead(request: IncomingMessage): Head {
+  const { rawHeaders, headers, httpVersion } = request
+  if (rawHeaders.length > 2 * MAX_HEADER_LINES) {
+    throw new BadRequest(431, ErrorCode.tooLarge, `a request has at most ${MAX_HEADER_LINES} header lines`)
+  }
+  if (httpVersion !== '1.1' && httpVersion !== '1.0') {
+    throw new BadRequest(505, ErrorCode.malformed, 'HTTP/1.1 and HTTP/1.0 are spoken here')
+  }
+  const hasOptions = checkNames(rawHeaders)
+  const header = (name: string) => {
+    const value = headers[name]
+    return typeof value === 'string' ? value : ''
+  }
+  const hasBody = checkFraming(request)
+  const { authority, target } = partsOf(request.url ?? '')
+  if (headers.host === undefined && httpVersion === '1.1') throw bad('the Host line is missing')
+  const host = authority ?? headers.host ?? ''
+  if (!HOST.test(host)) throw bad('not a host')
+  const mark = target.indexOf('?')
+  return {
+    method: request.method?.toLowerCase() ?? '',
+    path: mark < 0 ? target : target.slice(0, mark),
+    query: mark < 0 ? '' : target.slice(mark + 1),
+    host,
+    origin: headers.origin ?? '',
+    hasBody,
+    hasOptions,
+    header,
+  }
+}
+
+/** Returns {@link Head.hasOptions}. */
+function checkNames(rawHeaders: readonly string[]): boolean {
+  const seen = new Set<string>()
+  let hasOptions = false
+  for (let i = 0; i < rawHeaders.length; i += 2) {
+    const name = (rawHeaders[i] as string).toLowerCase()
+    const isOption = OPTIONS.has(name)
+    if (!isOption && !ONCE.has(name)) continue
+    if (seen.has(name)) throw bad(`the line ${name} comes twice`)
+    seen.add(name)
+    hasOptions ||= isOption
+  }
+  return hasOptions
+}
+
+/** The end of a request must be beyond doubt. Returns whether it has a body. */
+function checkFraming({ headers, httpVersion }: IncomingMessage): boolean {
+  const length = headers['content-length']
+  const coding = headers['transfer-encoding']
+  if (length !== undefined && !/^\d{1,15}$/.test(length)) throw bad('Content-Length is a number')
+  if (coding === undefined) return Number(length ?? 0) > 0
+  if (length !== undefined) throw bad('Transfer-Encoding and Content-Length exclude each other')
+  if (coding.toLowerCase() !== 'chunked') throw bad('the only Transfer-Encoding is chunked')
+  if (httpVersion !== '1.1') throw bad('Transfer-Encoding needs HTTP/1.1')
+  return true
+}
+
+/** In the absolute form, which proxies use, the authority counts and not the Host line. */
+function partsOf(url: string): { authority: string | null; target: string } {
+  if (url.startsWith('/') || url === '*') return { authority: null, target: url }
+  const [, authority, rest] = ABSOLUTE.exec(url) ?? []
+  if (authority === undefined || rest === undefined) throw bad('not a path')
+  return { authority, target: rest.startsWith('/') ? rest : `/${rest}` }
+}
+
+export function bad(message: string): BadRequest {
+  return new BadRequest(400, ErrorCode.malformed, message)
+}
+
+/** Keys over HTTP; over WebSocket they may be longer. */
+export const MAX_HTTP_KEY_BYTES = 512
+
+/** The paths that are only a name, as `/status`. */
+const NAMES = [
+  ...(['events', 'keys', 'watch', 'transaction', 'members', 'users'] as const),
+  ...(['status', 'metrics', 'backup', 'livez', 'readyz'] as const),
+]
+
+const COLLECTION = /^\/(list|hash|set|sorted-set|stream)\/(.*)$/
+
+/** `GET /list/KEY`, or `POST /list/KEY/METHOD`. */
+export interface CollectionTarget {
+  readonly name: 'collection'
+  readonly type: 'list' | 'hash' | 'set' | 'sorted-set' | 'stream'
+  readonly key: Uint8Array
+  /** Null for a request that reads the contents. */
+  readonly method: string | null
+}
+
+/** What a path names; `key` holds all bytes that follow `/kv/`, percent-decoded. */
+export type Target =
+  | { readonly name: 'value' | 'increment'; readonly key: Uint8Array }
+  | CollectionTarget
+  | { readonly name: 'user'; readonly user: string }
+  /** `command` is the name of a command of a `jsonMachine`. */
+  | { readonly name: 'call'; readonly command: string }
+  /** `instance` is what follows `/instances/`; empty for a question about a key. */
+  | { readonly name: 'instances'; readonly instance: string }
+  | { readonly name: 'page' | (typeof NAMES)[number] }
+
+interface Rules {
+  /** In lower case; HEAD is answered like GET, without the body. */
+  readonly methods: readonly string[]
+  /**
+   * The role for everything that it needs; `POST /members` needs an administrator. Null for those whose commands are
+   * checked by their keys, and those that tell nothing.
+   */
+  readonly role: Role | null
+  /**
+   * True: its commands are those of the key-value store, and another state machine would take them for its own. False:
+   * the other way round.
+   */
+  readonly isOfStore?: boolean
+}
+
+const READ = ['get', 'head']
+
+/** What holds for each target. */
+export const RULES: Readonly<Record<Target['name'], Rules>> = {
+  value: { methods: [...READ, 'put', 'delete'], role: null, isOfStore: true },
+  increment: { methods: ['post'], role: null, isOfStore: true },
+  collection: { methods: [...READ, 'post'], role: null, isOfStore: true },
+  keys: { methods: READ, role: null, isOfStore: true },
+  watch: { methods: ['get'], role: null },
+  transaction: { methods: ['post'], role: null, isOfStore: true },
+  call: { methods: ['post'], role: null, isOfStore: false },
+  members: { methods: [...READ, 'post'], role: Role.read },
+  page: { methods: READ, role: null },
+  events: { methods: ['get'], role: Role.read },
+  instances: { methods: READ, role: Role.read },
+  users: { methods: READ, role: null, isOfStore: true },
+  user: { methods: ['put', 'delete'], role: null, isOfStore: true },
+  status: { methods: READ, role: Role.read },
+  metrics: { methods: READ, role: Role.read },
+  backup: { methods: ['get'], role: Role.admin },
+  livez: { methods: READ, role: null },
+  readyz: { methods: READ, role: null },
+}
+
+const KV = '/kv/'
+const INCREMENT = '/increment'
+const CALL = '/call/'
+const USERS = '/users/'
+const INSTANCES = '/instances/'
+
+/**
+ * What a request is for. Slashes belong to the key, and so do `.` and `..`. A POST increments the key before its last
+ * `/increment`; any other method uses everything as the key. Throws an `EpaxosError` with code `not_found`, `malformed`
+ * or `too_large`.
+ *
+ * @param method in lower case
+ */
+export function targetOf(method: string, path: string): Target {
+  if (path.startsWith(KV)) return keyTarget(method, path.slice(KV.length))
+  if (path === '/') return { name: 'page' }
+  if (path === '/instances') return { name: 'instances', instance: '' }
+  if (path.startsWith(INSTANCES)) return { name: 'instances', instance: path.slice(INSTANCES.length) }
+  if (path.startsWith(USERS)) {
+    return { name: 'user', user: String.fromCharCode(...decodeKey(path.slice(USERS.length))) }
+  }
+  if (path.startsWith(CALL)) {
+    return { name: 'call', command: Buffer.from(decodeKey(path.slice(CALL.length))).toString() }
+  }
+  const [, type, rest] = COLLECTION.exec(path) ?? []
+  if (rest !== undefined) return collectionTarget(method, type as CollectionTarget['type'], rest)
+  const name = NAMES.find((known) => path === `/${known}`)
+  if (name !== undefined) return { name }
+  throw new EpaxosError(ErrorCode.notFound, 'no such path')
+}
+
+function keyTarget(method: string, rest: string): Target {
+  const increments = method === 'post' && rest.endsWith(INCREMENT)
+  return increments
+    ? { name: 'increment', key: decodeKey(rest.slice(0, -INCREMENT.length)) }
+    : { name: 'value', key: decodeKey(rest) }
+}
+
+/** What follows the last slash of a POST is a method of the collection. */
+function collectionTarget(method: string, type: CollectionTarget['type'], rest: string): CollectionTarget {
+  if (method !== 'post') return { name: 'collection', type, key: decodeKey(rest), method: null }
+  const slash = rest.includes('/') ? rest.lastIndexOf('/') : rest.length
+  return { name: 'collection', type, key: decodeKey(rest.slice(0, slash)), method: rest.slice(slash + 1) }
+}
+
+function decodeKey(segment: string): Uint8Array {
+  return checkedKey(decodeBytes(segment))
+}
+
+export function checkedKey(key: Uint8Array): Uint8Array {
+  if (key.length === 0) throw malformed('a key has at least 1 byte')
+  if (key.length <= MAX_HTTP_KEY_BYTES) return key
+  throw new EpaxosError(ErrorCode.tooLarge, `a key has at most ${MAX_HTTP_KEY_BYTES} bytes over HTTP`)
+}
+
+/** Bytes from their percent codes. Throws an `EpaxosError` with code `malformed`. */
+function decodeBytes(text: string): Uint8Array {
+  const bytes = new Uint8Array(text.length)
+  let length = 0
+  for (let i = 0; i < text.length; i++) {
+    const character = text.charCodeAt(i)
+    if (character <= 0x20 || character >= 0x7f) throw malformed('a key is percent-encoded')
+    if (character !== 0x25) {
+      bytes[length++] = character
+      continue
+    }
+    const code = text.slice(i + 1, i + 3)
+    if (!/^[0-9a-fA-F]{2}$/.test(code)) throw malformed('a percent code has two hexadecimal digits')
+    bytes[length++] = Number.parseInt(code, 16)
+    i += 2
+  }
+  return bytes.subarray(0, length)
+}
+
+/** The consistency that a query requests. Throws `malformed` for any query that requests something else. */
+export function consistencyOf(query: string): Consistency {
+  if (query === '') return 'linearizable'
+  const consistency = CONSISTENCIES.find((name) => query === `consistency=${name}`)
+  if (consistency !== undefined) return consistency
+  throw malformed(`the query can only be consistency=${CONSISTENCIES.join(' or consistency=')}`)
+}
+
+/** Seconds with up to three digits behind the point. */
+const SECONDS = /^\d{1,12}(\.\d{1,3})?$/
+
+/** A proxy that compresses answers marks their tags as weak, by `W/`: they name the same values. */
+const WEAK = /^W\//
+
+const TAG = new RegExp(`^"([0-9a-f]{${2 * TAG_BYTES}})"$`)
+
+/** Throws `malformed` for what a request that is no read cannot ask for. */
+export function checkNoRead(query: string): void {
+  const consistency = consistencyOf(query)
+  if (consistency !== 'linearizable') throw malformed(`consistency=${consistency} is for reads`)
+}
+
+/** The lifetime that `PUT /kv/KEY?ttl=SECONDS` gives, in ms; undefined without one. Throws `malformed`. */
+export function ttlOf(query: string): number | undefined {
+  if (query === '') return undefined
+  if (query.startsWith('consistency=')) return void checkNoRead(query)
+  if (!query.startsWith('ttl=')) throw malformed('the query of a PUT can only be ttl=SECONDS')
+  const seconds = query.slice('ttl='.length)
+  const ms = SECONDS.test(seconds) ? Math.round(Number(seconds) * 1000) : 0
+  if (ms >= 1) return ms
+  throw malformed('ttl is a number of seconds, at least 0.001')
+}
+
+/** Says what a key is, in headers: its tag, and how many seconds are left of its lifetime. */
+export function headersOf({ tag, remainingMs }: Look): Record<string, string> {
+  const ttl = remainingMs === null ? {} : { 'Epaxos-Ttl': (remainingMs / 1000).toFixed(3) }
+  return { ETag: etagOf(tag), ...ttl }
+}
+
+/** Whether the `If-None-Match` of a GET names this ETag. */
+export function isKnown(given: string, etag: string | undefined): boolean {
+  return given.replace(WEAK, '') === etag
+}
+
+function etagOf(tag: Uint8Array): string {
+  return `"${Buffer.from(tag).toString('hex')}"`
+}
+
+/**
+ * What the headers of a write demand of its key: `If-Match` the tag of a GET, or `*` for any value; `If-None-Match: *`
+ * that there is no such key. Null for nothing. Throws `malformed` for anything else.
+ */
+export function conditionOf(header: (name: string) => string, key: Uint8Array): Condition | null {
+  const [match, noneMatch] = [header('if-match'), header('if-none-match')]
+  if (match === '' && noneMatch === '') return null
+  if (match === '' && noneMatch === '*') return { key, absent: true }
+  if (match === '*' && noneMatch === '') return { key, present: true }
+  const tag = TAG.exec(match.replace(WEAK, ''))?.[1]
+  if (tag !== undefined && noneMatch === '') return { key, unchanged: Buffer.from(tag, 'hex') }
+  throw malformed('a write has one condition: If-Match with the ETag of a GET, If-Match: *, or If-None-Match: *')
+}
+
+/**
+ * The fields of a query, as they were sent. Throws `malformed` for one with another name, and for one that comes twice.
+ */
+export function fieldsOf<Name extends string>(query: string, names: readonly Name[]): { [name in Name]?: string } {
+  const fields: { [name in Name]?: string } = {}
+  for (const part of query === '' ? [] : query.split('&')) {
+    const at = part.indexOf('=')
+    const name = names.find((known) => known === part.slice(0, at))
+    if (name === undefined) throw malformed(`a query has fields NAME=VALUE, here ${names.join(', ')}`)
+    if (fields[name] !== undefined) throw malformed(`${name} comes twice`)
+    fields[name] = part.slice(at + 1)
+  }
+  return fields
+}
+
+/** Bytes in a query. Browsers write a blank as `+`, and a plus as its code. */
+export function keyPart(name: string, text: string): Uint8Array {
+  const bytes = decodeBytes(text.replaceAll('+', '%20'))
+  if (bytes.length <= MAX_HTTP_KEY_BYTES) return bytes
+  throw new EpaxosError(ErrorCode.tooLarge, `${name} has at most ${MAX_HTTP_KEY_BYTES} bytes over HTTP`)
+}
+
+const SESSION = /^[\x21-\x7e]{1,64}$/
+const NUMBER = /^(0|[1-9]\d{0,15})$/
+
+/**
+ * The session and request number of a write; undefined if it has none. Throws an `EpaxosError` with code `malformed`
+ * for headers that do not belong together.
+ */
+export function sessionOf(header: (name: string) => string): GroupOptions | undefined {
+  const session = header('epaxos-session')
+  const request = header('epaxos-request')
+  const acknowledgement = header('epaxos-acknowledged')
+  if (session === '') {
+    if (request === '' && acknowledgement === '') return undefined
+    throw malformed('Epaxos-Request and Epaxos-Acknowledged need Epaxos-Session')
+  }
+  if (!SESSION.test(session)) throw malformed('Epaxos-Session has 1 to 64 visible ASCII characters')
+  const first = wholeNumber('Epaxos-Request', request)
+  const acknowledged = acknowledgement === '' ? 0 : wholeNumber('Epaxos-Acknowledged', acknowledgement)
+  if (first < 1) throw malformed('Epaxos-Request counts from 1')
+  if (acknowledged >= first) throw malformed('Epaxos-Acknowledged is below Epaxos-Request')
+  return { session, first, acknowledged }
+}
+
+function wholeNumber(name: string, text: string): number {
+  const number = NUMBER.test(text) ? Number(text) : Number.NaN
+  if (!(number < Number.MAX_SAFE_INTEGER)) throw malformed(`${name} is a whole number below 2^53`)
+  return number
+}
+
+export function malformed(message: string): EpaxosError {
+  return new EpaxosError(ErrorCode.malformed, message)
+}

@@ -1,0 +1,245 @@
+import { readToken } from '../../consensus/codec/token.ts'
+import { CommandError, EpaxosError, ErrorCode } from '../../consensus/errors.ts'
+import type { PortNumbers } from '../../consensus/metrics/numbers.ts'
+import { Listeners } from '../../consensus/node/listeners.ts'
+import type { Logger } from '../../consensus/node/logger.ts'
+import type { StoreRequests } from '../../store/requests.ts'
+import { Role } from '../../store/roles.ts'
+import { type Accounts, Principal } from '../auth/accounts.ts'
+import { type Access, answerPage } from './access.ts'
+import { callCollection } from './collection-routes.ts'
+import { ContentType, type Reply } from './exchange.ts'
+import { type AskedChange, parseChange } from './json.ts'
+import {
+  type Call,
+  callFunction,
+  deleteValue,
+  getValue,
+  increment,
+  listKeys,
+  putValue,
+  sendChanges,
+  transact,
+  watchOf,
+} from './key-routes.ts'
+import type { Looking } from './looking.ts'
+import { instancesOf } from './peer-questions.ts'
+import {
+  CLIENT_PATH,
+  checkNoRead,
+  consistencyOf,
+  type Head,
+  malformed,
+  NO_WEBSOCKET,
+  RULES,
+  readHead,
+  sessionOf,
+  type Target,
+  targetOf,
+  WEBSOCKET_ONLY,
+} from './request.ts'
+import { changeUser, listUsers } from './user-routes.ts'
+
+const MAX_CHANGE_BYTES = 4096
+
+/** Bodies without meaning (of a GET, for instance) are read and discarded. */
+const MAX_IGNORED_BODY_BYTES = 64 << 10
+
+/** Each keeps a checkpoint on the disk until it is read. */
+const MAX_BACKUPS = 2
+
+/** What answers requests, and what the port says of itself. */
+interface ClientPort {
+  readonly replica: StoreRequests
+  readonly accounts: Accounts
+  readonly access: Access
+  readonly looking: Looking
+  readonly logger: Logger
+  numbers(): PortNumbers
+  /** See `ServeOptions.isPrepared`. */
+  isPrepared(): boolean
+  /** The client has shown that it may use the port. */
+  admitted(reply: Reply): void
+}
+
+/** The HTTP of the client port: plain requests for the key-value store, and those of operators. */
+export class Routes {
+  readonly #port: ClientPort
+  readonly #replica: StoreRequests
+  readonly #listeners: Listeners
+  /** That are being taken or read. */
+  #backups = 0
+
+  constructor(port: ClientPort) {
+    this.#port = port
+    this.#replica = port.replica
+    this.#listeners = new Listeners(port.replica)
+  }
+
+  /** Handles any request; whatever it contains, it is answered. */
+  handle(reply: Reply): void {
+    const { request } = reply
+    const { access, accounts } = this.#port
+    try {
+      const head = readHead(request)
+      reply.hasBody = head.hasBody
+      if (request.headers.upgrade?.toLowerCase() === 'websocket') throw NO_WEBSOCKET
+      access.checkOrigin(head.origin, head.host)
+      if (answerPage(head, reply)) return
+      if (head.path === CLIENT_PATH) {
+        reply.mark('Upgrade', 'websocket')
+        throw WEBSOCKET_ONLY
+      }
+      const target = targetOf(head.method, head.path)
+      const isOpen = target.name === 'page' || access.openPaths.includes(target.name)
+      const principal = isOpen
+        ? accounts.anonymous
+        : access.principalOf(request.headers.authorization ?? '', request.socket.remoteAddress ?? '')
+      if (principal instanceof Principal) this.#enter(target, reply, head, principal, isOpen)
+      else {
+        const enter = (principal: Principal) => this.#enter(target, reply, head, principal, isOpen)
+        principal.then(enter).catch((error) => reply.fail(error))
+      }
+    } catch (error) {
+      reply.fail(error)
+    }
+  }
+
+  /** It is known who sends the request. Throws what is wrong with it. */
+  #enter(target: Target, reply: Reply, head: Head, principal: Principal, isOpen: boolean): void {
+    const replica = this.#replica
+    const { method, header, hasOptions } = head
+    if (reply.connection.isStranger && (!isOpen || this.#port.accounts.isOpen)) this.#port.admitted(reply)
+    const { methods, role, isOfStore } = RULES[target.name]
+    const needed = target.name === 'members' && method === 'post' ? Role.admin : role
+    if (needed !== null && !isOpen) principal.demand(needed)
+    if (!methods.includes(method)) {
+      const allowed = methods.map((method) => method.toUpperCase()).join(', ')
+      return reply.refuse(ErrorCode.methodNotAllowed, `this path takes ${allowed}`, { Allow: allowed })
+    }
+    if (isOfStore !== undefined && isOfStore !== (replica.users !== null)) {
+      const why = `the state machine of this cluster is ${isOfStore ? 'no' : 'a'} key-value store`
+      throw new EpaxosError(
+        ErrorCode.notFound,
+        `no such path: ${why}${isOfStore ? '; POST /call/NAME calls a function' : ''}`,
+      )
+    }
+    const session = hasOptions ? sessionOf(header) : undefined
+    const token = hasOptions ? header('epaxos-token') : ''
+    // Before anything is done: the answer puts the token together with its own.
+    if (token !== '' && replica.clusterId !== null) readToken(token, replica.clusterId)
+    const call = { replica, principal, reply, head, session, token }
+    // Nothing is run before its request is whole: a bad body must not contradict the answer.
+    if (method === 'put' || method === 'post') this.#route(target, call)
+    else reply.read(MAX_IGNORED_BODY_BYTES, () => this.#route(target, call))
+  }
+
+  #route(target: Target, call: Call): void {
+    const { reply, head } = call
+    const { method, query } = head
+    // The replica itself refuses these while it is not ready: it answers reads that need no quorum.
+    if (target.name === 'value') {
+      if (method === 'put') return putValue(target.key, call)
+      return method === 'delete' ? deleteValue(target.key, call) : getValue(target.key, call)
+    }
+    const hasCondition = method === 'post' && (head.header('if-match') !== '' || head.header('if-none-match') !== '')
+    if (hasCondition) throw malformed('If-Match and If-None-Match are for PUT and DELETE of /kv/KEY')
+    if (target.name === 'collection') return callCollection(target, call)
+    if (target.name === 'keys') return listKeys(call)
+    if (target.name === 'watch') return this.#watch(call)
+    if (target.name === 'instances') return void this.#port.looking.lives(reply, instancesOf(target.instance, query))
+    const isForWrites = target.name === 'readyz' && query === 'for=writes'
+    if (!isForWrites) consistencyOf(query)
+    if (target.name === 'livez') return reply.json({ live: true })
+    if (target.name === 'page') return this.#port.looking.page(reply)
+    if (target.name === 'events') return this.#events(call)
+    if (target.name === 'status') return reply.json(this.#replica.status())
+    if (target.name === 'metrics') return void this.#metrics(reply)
+    if (target.name === 'members' && method !== 'post') return reply.json(this.#replica.members())
+    const { notReady } = this.#replica
+    if (notReady !== null) return reply.refuse(ErrorCode.notReady, notReady)
+    if (target.name === 'readyz') return this.#ready(reply, isForWrites)
+    if (target.name === 'backup') return void this.#backup(call)
+    if (target.name === 'users') return listUsers(call)
+    if (target.name === 'user') return changeUser(target.user, call, this.#port.accounts, this.#port.logger)
+    checkNoRead(query)
+    if (target.name === 'increment') increment(target.key, call)
+    else if (target.name === 'transaction') transact(call)
+    else if (target.name === 'call') callFunction(target.command, call)
+    else reply.read(MAX_CHANGE_BYTES, (body) => void this.#change(parseChange(body), reply))
+  }
+
+  /** For proxies that cannot see what is a write: with `for=writes`, only replicas that take writes are ready. */
+  #ready(reply: Reply, isForWrites: boolean): void {
+    if (!this.#port.isPrepared()) return reply.refuse(ErrorCode.notReady, 'it practises; clients are served meanwhile')
+    const { id, forWrites } = this.#replica
+    if (!isForWrites || (id !== null && forWrites.includes(id))) return reply.json({ ready: true })
+    reply.refuse(ErrorCode.diskFull, 'this replica takes no writes at present, and others do')
+  }
+
+  /** Never rejects. The library for it is loaded when it is first needed: a start would take a tenth more CPU time. */
+  async #metrics(reply: Reply): Promise<void> {
+    try {
+      const { prometheusText } = await import('../../consensus/metrics/prometheus.ts')
+      const { id, cluster, version, format, durability, engine, server } = this.#replica.quickStatus()
+      const info = { id: String(id ?? ''), cluster, version, format: String(format), durability, engine, server }
+      const numbers = { ...this.#replica.numbers(), ...this.#port.numbers() }
+      reply.send(ContentType.metrics, await prometheusText(info, numbers))
+    } catch (error) {
+      reply.refuse(ErrorCode.resources, `the metrics cannot be made: ${(error as Error).message}`)
+    }
+  }
+
+  /** Never rejects. */
+  async #backup(call: Call): Promise<void> {
+    const { reply } = call
+    if (this.#backups === MAX_BACKUPS) return reply.refuse(ErrorCode.busy, 'other backups are being read')
+    this.#backups++
+    try {
+      const backup = await this.#replica.backup()
+      this.#endWith(call)
+      const cut = await reply.stream(ContentType.bytes, backup.bytes, backup.pieces)
+      backup.close()
+      if (cut !== undefined)
+        this.#port.logger.error({ error: cut.message }, 'a backup could not be read, and was cut off')
+    } catch (error) {
+      if (error instanceof EpaxosError) reply.fail(error)
+      else reply.refuse(ErrorCode.resources, `the backup cannot be made: ${(error as Error).message}`)
+    } finally {
+      this.#backups--
+    }
+  }
+
+  #events(call: Call): void {
+    if (!this.#port.looking.isFull) this.#endWith(call)
+    void this.#port.looking.events(call.reply)
+  }
+
+  #watch(call: Call): void {
+    const { reply, head, principal } = call
+    const asked = watchOf(head.query, head.header('last-event-id'))
+    this.#endWith(call)
+    void sendChanges(reply, principal, asked, this.#listeners)
+  }
+
+  /** A long answer ends when its user is changed or removed. */
+  #endWith({ principal, reply }: Call): void {
+    if (!reply.open) return
+    reply.response.once(
+      'close',
+      this.#port.accounts.onEnd(principal, () => reply.request.socket.destroy()),
+    )
+  }
+
+  /** Never rejects. The change goes on if its client is gone. */
+  async #change({ change, force }: AskedChange, reply: Reply): Promise<void> {
+    try {
+      reply.json(await this.#replica.change(change, force))
+    } catch (error) {
+      const isUnknown = error instanceof CommandError && error.outcome === 'unknown'
+      if (isUnknown) reply.unknown(error.code, error.message)
+      else if (error instanceof EpaxosError) reply.fail(error)
+      else reply.unknown(ErrorCode.resources, (error as Error).message)
+    }
+  }
+}

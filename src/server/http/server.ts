@@ -1,0 +1,352 @@
+import { createServer, type IncomingMessage, type Server, type ServerOptions, type ServerResponse } from 'node:http'
+import { createServer as createTlsServer, type Server as TlsServer } from 'node:https'
+import type { Socket } from 'node:net'
+import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
+import { assertNames } from '../../consensus/execution/given.ts'
+import type { PortNumbers } from '../../consensus/metrics/numbers.ts'
+import { isLoopback } from '../../consensus/node/identity/addresses.ts'
+import type { Logger } from '../../consensus/node/logger.ts'
+import { SILENT } from '../../consensus/node/logger.ts'
+import { secretBytes } from '../../consensus/node/options.ts'
+import { listen } from '../../consensus/transport/links.ts'
+import { Strangers, watchHandshakes } from '../../consensus/transport/strangers.ts'
+import { WsLinks } from '../../consensus/transport/ws-links.ts'
+import { assertServable, type StoreRequests } from '../../store/requests.ts'
+import { Accounts } from '../auth/accounts.ts'
+import { MEANINGS } from '../outcomes.ts'
+import { Access } from './access.ts'
+import { CLIENT_LINKS, ClientLinks } from './client-links.ts'
+import { HttpConnection, Reply } from './exchange.ts'
+import { Looking } from './looking.ts'
+import { BadRequest, bad, CLIENT_PATH, NO_WEBSOCKET, readHead } from './request.ts'
+import { Routes } from './routes.ts'
+
+/** All header lines of a request together; beyond this: 431. */
+export const MAX_HEADER_BYTES = 16 << 10
+
+/** The time limit for the header lines of a request, and for the whole request with its body. */
+export const HEADERS_TIMEOUT_MS = 10_000
+const REQUEST_TIMEOUT_MS = 60_000
+
+/**
+ * An idle connection is kept longer than the 60 s of common proxies: the side that closes first must not be the one
+ * that gets the request.
+ */
+const KEEP_ALIVE_MS = 75_000
+
+/** Refused connections whose answer is not read yet, besides the open connections. */
+const MAX_REFUSED = 8
+
+/** The interval between log lines about a lack of connections. */
+const WARNING_INTERVAL_MS = 10_000
+
+const CHECK_MS = 1000
+
+/**
+ * Connections that have neither requested anything that they may, nor proved themselves over the WebSocket. Beyond this
+ * number the oldest is closed.
+ */
+export const MAX_STRANGERS = 256
+
+/** A connection in a crowd has this much time for its request. */
+const STRANGER_GRACE_MS = 250
+
+export interface ServeOptions {
+  /** Where to listen; port 0 lets the system choose. */
+  readonly host: string
+  readonly port: number
+  /** The secret that clients must know: at least 8 bytes, or a string in UTF-8. Absent or null for none. */
+  readonly secret?: Uint8Array | string | null
+  /** Origins of pages that may use the port besides its own, e.g. `https://example.org`. */
+  readonly allowedOrigins?: readonly string[]
+  /** Paths that need no password: `livez` and `readyz` by default, `metrics` if you like. */
+  readonly openPaths?: readonly string[]
+  /**
+   * The maximum number of open connections. Beyond it, strangers and then idle connections make room, or the new one is
+   * refused. No limit if absent.
+   */
+  readonly maxConnections?: number
+  readonly logger?: Logger
+  /** While it returns false, `/readyz` answers 503, and clients are served all the same. */
+  readonly isPrepared?: () => boolean
+}
+
+const OPTIONS: readonly string[] = [
+  ...['host', 'port', 'secret', 'allowedOrigins', 'openPaths', 'maxConnections', 'logger', 'isPrepared'],
+]
+
+export interface ClientServer {
+  readonly port: number
+  /** Closes the port and every connection. Close the replica first, so that what is in flight is answered. */
+  close(): Promise<void>
+  /** For `await using`. */
+  [Symbol.asyncDispose](): Promise<void>
+}
+
+/**
+ * Serves a replica to clients: HTTP and the WebSocket of the client library on one port. The replica may still be
+ * replaying its journal: until it is ready all client work is refused. Rejects with an `EpaxosError` with code
+ * `configuration`, also for an address beyond loopback without a secret.
+ */
+export async function serveClients(replica: StoreRequests, options: ServeOptions): Promise<ClientServer> {
+  assertServable(replica)
+  assertNames('a server', options, OPTIONS, ErrorCode.configuration)
+  const { host, port: wanted } = options
+  if (typeof host !== 'string' || !(wanted >= 0 && wanted <= 65_535)) {
+    throw new EpaxosError(ErrorCode.configuration, `a server has a host, and a port up to 65535: ${host}, ${wanted}`)
+  }
+  const secret = secretBytes(options.secret)
+  if (secret === null && !isLoopback(options.host)) {
+    throw new EpaxosError(ErrorCode.configuration, `serving clients beyond loopback (${options.host}) needs a secret`)
+  }
+  const server = new ClientPort(replica, { ...options, secret })
+  const port = await server.listen()
+  const close = () => server.close()
+  return { port, close, [Symbol.asyncDispose]: close }
+}
+
+/** When the port closes, what was sent and is in flight gets this much time. */
+const CLOSE_MS = 200
+
+/** Node's own parser reads plain HTTP; `ws` takes over the requests for the clients' WebSocket. */
+class ClientPort {
+  readonly replica: StoreRequests
+  readonly accounts: Accounts
+  readonly access: Access
+  readonly looking: Looking
+  readonly logger: Logger
+  readonly isPrepared: () => boolean
+  readonly #options: ServeOptions
+  readonly #links: ClientLinks
+  readonly #wsLinks = new WsLinks(CLIENT_LINKS, (connection) => this.#strangers.delete(connection))
+  readonly #routes: Routes
+  readonly #server: Server | TlsServer
+  #endHandshakes = () => {}
+  readonly #connections = new Map<Socket, HttpConnection>()
+  readonly #strangers = new Strangers<Socket>({
+    limit: MAX_STRANGERS,
+    graceMs: STRANGER_GRACE_MS,
+    evict: (connection) => connection.destroy(),
+  })
+  #endFlush: () => void = () => {}
+  /** Connections beyond the limit that no log line has reported yet, and the time of the last log line. */
+  #beyondLimit = 0
+  #warnedAtMs = Number.NEGATIVE_INFINITY
+
+  constructor(replica: StoreRequests, options: ServeOptions & { readonly secret: Uint8Array | null }) {
+    const { host, allowedOrigins = [], openPaths, logger = SILENT, secret, isPrepared = () => true } = options
+    this.#options = options
+    this.replica = replica
+    this.logger = logger
+    this.isPrepared = isPrepared
+    this.accounts = new Accounts(replica, secret, logger)
+    this.access = new Access(replica, this.accounts, host, allowedOrigins, openPaths)
+    this.looking = new Looking(replica)
+    this.#links = new ClientLinks(replica, this.accounts, secret, logger)
+    this.#routes = new Routes(this)
+    this.#server = this.#createServer()
+  }
+
+  async listen(): Promise<number> {
+    const { host, port: wanted } = this.#options
+    const port = await listen(this.#server, { host, port: wanted })
+    this.#server.on('error', (error) => this.logger.warn({ error: error.message }, 'a connection was not taken'))
+    this.access.listening(port)
+    this.replica.security.listens(host, 'clients')
+    this.looking.start()
+    this.#endFlush = this.replica.onTurn(() => {
+      this.accounts.look()
+      this.#links.flush()
+    })
+    return port
+  }
+
+  async close(): Promise<void> {
+    this.#endFlush()
+    this.#links.close()
+    this.looking.close()
+    const closed = new Promise<void>((resolve) => this.#server.close(() => resolve()))
+    this.#server.closeIdleConnections()
+    this.#endHandshakes()
+    const timer = setTimeout(() => this.#closeAll(), CLOSE_MS)
+    await closed
+    clearTimeout(timer)
+    this.#strangers.close()
+  }
+
+  numbers(): PortNumbers {
+    const { links: clientLinks, dropped: clientsDropped } = this.#links
+    return { connections: this.#connections.size, clientLinks, clientsDropped }
+  }
+
+  admitted({ connection, request }: Reply): void {
+    connection.isStranger = false
+    this.#strangers.delete(request.socket)
+  }
+
+  #closeAll(): void {
+    this.#wsLinks.close()
+    for (const connection of [...this.#connections.keys()]) connection.destroy()
+  }
+
+  #createServer(): Server | TlsServer {
+    const server = this.#newServer({
+      ...UPGRADES,
+      insecureHTTPParser: false,
+      maxHeaderSize: MAX_HEADER_BYTES,
+      headersTimeout: HEADERS_TIMEOUT_MS,
+      requestTimeout: REQUEST_TIMEOUT_MS,
+      keepAliveTimeout: KEEP_ALIVE_MS,
+      connectionsCheckingInterval: CHECK_MS,
+      // We answer this ourselves, with a reason.
+      requireHostHeader: false,
+      noDelay: true,
+    })
+    // The parser would silently drop lines beyond its limit; request.ts counts them.
+    server.maxHeadersCount = 0
+    const { maxConnections } = this.#options
+    if (maxConnections !== undefined) server.maxConnections = maxConnections + MAX_REFUSED
+    server.on('drop', () => this.#warnOfLimit())
+    // A client that has announced the end of its data still waits for the answer.
+    Object.assign(server, { httpAllowHalfOpen: true })
+    server.on('request', (request, response) => this.#onRequest(request, response, false))
+    server.on('checkContinue', (request, response) => this.#onRequest(request, response, true))
+    server.on('checkExpectation', (request, response) => this.#onRequest(request, response, false))
+    server.on('upgrade', (request, socket, head) => this.#onUpgrade(request, socket as Socket, head))
+    server.on('connect', (_, socket) => this.#connectionOf(socket as Socket).fail(NO_TUNNEL))
+    server.on('clientError', (error, socket) => this.#onClientError(error, socket as Socket))
+    return server
+  }
+
+  /** A server that calls {@link #onConnection} with each connection, with TLS after its handshake. */
+  #newServer(options: ServerOptions): Server | TlsServer {
+    const { tls } = this.replica.security
+    if (tls === null) return createServer(options).on('connection', (socket) => this.#onConnection(socket))
+    const handshakes = { handshakeTimeout: HEADERS_TIMEOUT_MS, allowHalfOpen: true }
+    const server = createTlsServer({ ...options, ...handshakes, ...tls.options })
+    tls.serve(server)
+    this.#endHandshakes = watchHandshakes(server, {
+      strangers: this.#strangers,
+      hasRoom: (shaking) => !this.#isFull(shaking + 1) || this.#makeRoom(),
+      opened: (socket) => this.#onConnection(socket),
+      failed: (why, isGone) => isGone || this.#links.note(why),
+    })
+    return server
+  }
+
+  #isFull(more: number): boolean {
+    const isFull = this.#connections.size + more > (this.#options.maxConnections ?? Number.POSITIVE_INFINITY)
+    if (isFull) this.#warnOfLimit()
+    return isFull
+  }
+
+  #onConnection(socket: Socket): void {
+    if (this.#connections.has(socket)) return
+    const connection = new HttpConnection(socket, (reply) => this.#routes.handle(reply))
+    this.#connections.set(socket, connection)
+    socket.on('error', () => {})
+    socket.once('close', () => {
+      this.#connections.delete(socket)
+      this.#strangers.delete(socket)
+    })
+    if (this.#isFull(0) && !this.#makeRoom()) connection.fail(NO_ROOM)
+    else this.#strangers.add(socket, socket.remoteAddress ?? '')
+  }
+
+  #warnOfLimit(): void {
+    this.#beyondLimit++
+    if (performance.now() - this.#warnedAtMs < WARNING_INTERVAL_MS) return
+    const { maxConnections } = this.#options
+    const fields = { maxConnections, beyond: this.#beyondLimit }
+    this.logger.warn(fields, 'clients open more connections than fit: idle ones are closed, new ones refused')
+    this.#warnedAtMs = performance.now()
+    this.#beyondLimit = 0
+  }
+
+  /** Closes a connection that has not requested anything, or else one without a request at present. */
+  #makeRoom(): boolean {
+    if (this.#strangers.evictOne()) return true
+    const before = this.#connections.size
+    this.#server.closeIdleConnections()
+    return this.#connections.size < before
+  }
+
+  #connectionOf(socket: Socket): HttpConnection {
+    return this.#connections.get(socket) as HttpConnection
+  }
+
+  #onRequest(request: IncomingMessage, response: ServerResponse, expected: boolean): void {
+    const connection = this.#connectionOf(request.socket)
+    if (isOfferWithBody(request)) response.shouldKeepAlive = false
+    connection.take(new Reply(request, response, connection, expected))
+  }
+
+  #onUpgrade(request: IncomingMessage, socket: Socket, head: Buffer): void {
+    const connection = this.#connectionOf(request.socket)
+    try {
+      if (connection.ended) return
+      if (connection.busy) throw bad('an upgrade waits for the answers before it')
+      if (!offersWebSocket(request)) return this.#decline(request, socket, head)
+      const { path, host, origin, hasBody } = readHead(request)
+      if (path !== CLIENT_PATH || hasBody) throw NO_WEBSOCKET
+      this.access.checkOrigin(origin, host)
+      const problem = this.#wsLinks.accept(request, socket, head, (link) => this.#links.opened(link))
+      if (problem !== null) throw bad(problem)
+    } catch (error) {
+      if (!(error instanceof EpaxosError)) throw error
+      const { code, message } = error
+      connection.fail(error instanceof BadRequest ? error : new BadRequest(MEANINGS[code].status, code, message))
+    }
+  }
+
+  /**
+   * The client offers another protocol (many clients offer HTTP/2). Answering the request as it is declines the offer.
+   * Node's server has already given the connection up, so it gets it again, with the request but without the offer.
+   */
+  #decline(request: IncomingMessage, socket: Socket, head: Buffer): void {
+    const { method, url, httpVersion, rawHeaders } = request
+    const lines = [`${method} ${url} HTTP/${httpVersion}`]
+    for (let i = 0; i < rawHeaders.length; i += 2) {
+      const name = rawHeaders[i] as string
+      if (!/^(?:upgrade|connection|http2-settings)$/i.test(name)) lines.push(`${name}: ${rawHeaders[i + 1]}`)
+    }
+    socket.unshift(Buffer.concat([Buffer.from(`${lines.join('\r\n')}\r\n\r\n`, 'latin1'), head]))
+    this.#server.emit(this.replica.security.tls === null ? 'connection' : 'secureConnection', socket)
+  }
+
+  /** For what the parser cannot read, and what does not arrive in time. */
+  #onClientError(error: NodeJS.ErrnoException, socket: Socket): void {
+    const connection = this.#connections.get(socket)
+    if (connection === undefined || error.code === 'ECONNRESET' || !socket.writable) socket.destroy()
+    else connection.fail(FAILURES[error.code ?? ''] ?? NO_HTTP)
+  }
+}
+
+function offersWebSocket({ headers }: IncomingMessage): boolean {
+  return headers.upgrade?.toLowerCase() === 'websocket'
+}
+
+/**
+ * Since Node 26 the body of an offer no longer comes with the connection, so #decline cannot give it back. Node
+ * declines such an offer itself. It may then drop what follows the body: the answer closes the connection, so nobody
+ * takes a later answer for that of a dropped request.
+ */
+const KEEPS_BODIES = Number(process.versions.node.split('.')[0]) >= 26
+const UPGRADES = KEEPS_BODIES ? { shouldUpgradeCallback: (request: IncomingMessage) => !isOfferWithBody(request) } : {}
+
+function isOfferWithBody(request: IncomingMessage): boolean {
+  const { upgrade, 'content-length': length, 'transfer-encoding': coding } = request.headers
+  if (!KEEPS_BODIES || upgrade === undefined || offersWebSocket(request)) return false
+  return coding !== undefined || Number(length ?? 0) > 0
+}
+
+const NO_HTTP = bad('this is no HTTP request')
+const NO_TUNNEL = new BadRequest(405, ErrorCode.methodNotAllowed, 'there are no tunnels here')
+const NO_ROOM = new BadRequest(503, ErrorCode.busy, 'too many connections are open')
+
+const LONG_HEAD = `the lines of a request have at most ${MAX_HEADER_BYTES} bytes`
+const FAILURES: Readonly<Record<string, BadRequest>> = {
+  HPE_HEADER_OVERFLOW: new BadRequest(431, ErrorCode.tooLarge, LONG_HEAD),
+  HPE_CHUNK_EXTENSIONS_OVERFLOW: new BadRequest(413, ErrorCode.tooLarge, 'too many chunk extensions'),
+  ERR_HTTP_REQUEST_TIMEOUT: new BadRequest(408, ErrorCode.malformed, 'the request did not arrive in time'),
+}

@@ -1,0 +1,47 @@
+import { Role } from '../../../store/roles.ts'
+import { DEFAULT_USER, type User } from '../../../store/users.ts'
+import type { Call, CommandGroup, Port } from '../call.ts'
+import { answer, type Plan } from '../plan.ts'
+import { container, row } from '../table.ts'
+
+/** Users are changed by `epaxos users`, not here. */
+export const ACL: CommandGroup = {
+  name: 'server',
+  commands: [
+    container('acl', 'Tells about users.', [
+      row('whoami', 'The user of this connection.', '', whoAmI),
+      row('users', 'The names of all users.', '', ({ port }) =>
+        answer((out) => out.texts([DEFAULT_USER, ...names(port)])),
+      ),
+      row('list', 'All users, with what they may do.', '', list),
+    ]),
+  ],
+}
+
+function names({ replica }: Port): string[] {
+  return [...(replica.users?.all.keys() ?? [])].sort()
+}
+
+function whoAmI({ session }: Call): Plan {
+  return answer((out) => out.text(session.principal.name))
+}
+
+/** In the words of Redis, as far as it has them. */
+function list({ port }: Call): Plan {
+  return answer((out) => {
+    const { accounts, replica } = port
+    const state = accounts.isOpen ? 'on nopass' : accounts.secret.isNeeded ? 'on' : 'off'
+    const users = names(port).map((name) => lineOf(replica.users?.find(name) as User))
+    out.texts([`user ${DEFAULT_USER} ${state} ~* &* +@all`, ...users])
+  })
+}
+
+function lineOf({ name, roles }: User): string {
+  const patterns = roles.grants.flatMap(({ role, prefix }) => {
+    const pattern = `${Buffer.from(prefix)
+      .toString()
+      .replace(/[*?[\]\\]/g, '\\$&')}*`
+    return role === Role.read ? [`%R~${pattern}`, `&${pattern}`] : [`~${pattern}`, `&${pattern}`]
+  })
+  return ['user', name, 'on', ...patterns, roles.has(Role.admin) ? '+@all' : '+@all -@admin'].join(' ')
+}

@@ -1,0 +1,96 @@
+import { Outcome } from '../../../store/command-results.ts'
+import { getCommand, MAX_VALUE_BYTES } from '../../../store/commands.ts'
+import { setBitCommand } from '../../../store/string-commands.ts'
+import type { Call, CommandGroup } from '../call.ts'
+import { type Plan, Refusal, reading, SYNTAX, writing } from '../plan.ts'
+import { row } from '../table.ts'
+import { writeNumber } from './numbers.ts'
+
+export const BITS: CommandGroup = {
+  name: 'bitmap',
+  commands: [
+    row('setbit key offset value', 'Sets a bit of a value, and returns the old one.', 'write denyoom', setBit),
+    row('getbit key offset', 'A bit of a value.', 'readonly fast', getBit),
+    row('bitcount key [start end [BYTE | BIT]]', 'How many bits are 1.', 'readonly', bitCount),
+    row('bitpos key bit [start [end [BYTE | BIT]]]', 'The first bit that is 0 or 1.', 'readonly', bitPos),
+  ],
+}
+
+const NO_OFFSET = 'ERR bit offset is not an integer or out of range'
+
+/** Redis has 512 MiB. */
+const MAX_OFFSET = 2 ** 32 - 1
+
+function setBit(call: Call): Plan {
+  const offset = call.number(2, 0, MAX_OFFSET, NO_OFFSET)
+  const bit = call.number(3, 0, 1, 'ERR bit is not an integer or out of range') as 0 | 1
+  if (offset >= 8 * MAX_VALUE_BYTES) {
+    throw new Refusal(`ERR string exceeds maximum allowed size (${MAX_VALUE_BYTES} bytes)`)
+  }
+  return writing([setBitCommand(call.key(1), offset, bit)], writeNumber)
+}
+
+function bitAt(value: Uint8Array, at: number): number {
+  return ((value[at >>> 3] ?? 0) >>> (7 - (at & 7))) & 1
+}
+
+function getBit(call: Call): Plan {
+  const offset = call.number(2, 0, MAX_OFFSET, NO_OFFSET)
+  return reading([getCommand(call.key(1))], MAX_VALUE_BYTES, (out, [result]) => {
+    out.integer(result?.outcome === Outcome.done && offset < 8 * result.value.length ? bitAt(result.value, offset) : 0)
+  })
+}
+
+/** The bits that `start end [BYTE | BIT]` names, from the argument `at` on, of a value with so many bytes. */
+function rangeOf(call: Call, at: number): (bytes: number) => readonly [first: number, last: number] {
+  const start = call.count > at ? Number(call.integer(at)) : 0
+  const end = call.count > at + 1 ? Number(call.integer(at + 1)) : -1
+  const unit = call.count > at + 2 ? call.word(at + 2) : 'BYTE'
+  if (call.count > at + 3 || (unit !== 'BYTE' && unit !== 'BIT')) throw new Refusal(SYNTAX)
+  return (bytes) => {
+    const length = unit === 'BIT' ? 8 * bytes : bytes
+    if (start < 0 && end < 0 && start > end) return [0, -1]
+    const first = Math.max(0, start < 0 ? length + start : start)
+    const last = Math.min(length - 1, Math.max(0, end < 0 ? length + end : end))
+    return unit === 'BIT' ? [first, last] : [8 * first, 8 * last + 7]
+  }
+}
+
+/** How many bits of a byte are 1. */
+const ONES = Uint8Array.from({ length: 256 }, (_, byte) => byte.toString(2).replaceAll('0', '').length)
+
+function bitCount(call: Call): Plan {
+  if (call.count === 3) throw new Refusal(SYNTAX)
+  const range = rangeOf(call, 2)
+  return reading([getCommand(call.key(1))], MAX_VALUE_BYTES, (out, [result]) => {
+    const value = result?.outcome === Outcome.done ? result.value : new Uint8Array(0)
+    const [first, last] = range(value.length)
+    let count = 0
+    for (let at = first; at <= last; ) {
+      if ((at & 7) === 0 && at + 7 <= last) {
+        count += ONES[value[at >>> 3] as number] as number
+        at += 8
+      } else count += bitAt(value, at++)
+    }
+    out.integer(count)
+  })
+}
+
+function bitPos(call: Call): Plan {
+  const bit = call.number(2, 0, 1, 'ERR The bit argument must be 1 or 0.')
+  const range = rangeOf(call, 3)
+  const hasEnd = call.count > 4
+  return reading([getCommand(call.key(1))], MAX_VALUE_BYTES, (out, [result]) => {
+    if (result?.outcome !== Outcome.done) return out.integer(bit === 1 ? -1 : 0)
+    const { value } = result
+    const [first, last] = range(value.length)
+    const skipped = bit === 1 ? 0 : 0xff
+    let at = first
+    while (at <= last && bitAt(value, at) !== bit) {
+      at += (at & 7) === 0 && value[at >>> 3] === skipped && at + 7 <= last ? 8 : 1
+    }
+    if (at <= last) out.integer(at)
+    // A value without an end in sight goes on with zeros.
+    else out.integer(bit === 0 && !hasEnd && first <= last ? 8 * value.length : -1)
+  })
+}

@@ -1,0 +1,282 @@
+import { latin1 } from '../../../consensus/execution/bytes.ts'
+import type { Timer } from '../../../consensus/runtime.ts'
+import { collectionCommand } from '../../../store/collection-command.ts'
+import { type CommandResult, Outcome } from '../../../store/command-results.ts'
+import type { Call, Command, CommandGroup } from '../call.ts'
+import { checkKeys } from '../permission.ts'
+import { answer, type Plan, Refusal, refused, SYNTAX } from '../plan.ts'
+import { notDone } from '../refusals.ts'
+import { type Reply, textsOf } from '../reply.ts'
+import { row } from '../table.ts'
+import type { Awaited, Waiter, Woken } from '../waiting.ts'
+import { ELEMENT_ROOM, keysAt, optionAt, planOf } from './collections.ts'
+
+/** The longest timer. */
+const MOST_MS = 2 ** 31 - 1
+
+/** The row of a command that waits. */
+function waiting(line: string, summary: string, rules: Waiting): Command {
+  const command = row(line, summary, 'write', (call) => blocking(command, call, rules))
+  return { ...command, keysAt: (call) => keysAt(command, call) }
+}
+
+function readingOn(line: string, summary: string, flags: string): Command {
+  const command = row(line, summary, flags, (call) => blockingRead(command, call))
+  return { ...command, keysAt: (call) => keysAt(command, call) }
+}
+
+/** Commands on collections that wait until there is something. */
+export const BLOCKING: readonly CommandGroup[] = [
+  {
+    name: 'list',
+    commands: [
+      waiting('blpop key [key …] timeout', 'LPOP that waits.', { type: 'list', timeoutAt: -1 }),
+      waiting('brpop key [key …] timeout', 'RPOP that waits.', { type: 'list', timeoutAt: -1 }),
+      waiting('blmove key new-key LEFT|RIGHT LEFT|RIGHT timeout', 'LMOVE that waits.', {
+        type: 'list',
+        timeoutAt: -1,
+        isOfFirst: true,
+      }),
+      waiting('brpoplpush key new-key timeout', 'An old form of BLMOVE.', {
+        type: 'list',
+        timeoutAt: -1,
+        isOfFirst: true,
+      }),
+      waiting('blmpop timeout numkeys key [key …] LEFT|RIGHT [COUNT count]', 'LMPOP that waits.', {
+        type: 'list',
+        timeoutAt: 1,
+      }),
+    ],
+  },
+  {
+    name: 'sorted-set',
+    commands: [
+      waiting('bzpopmin key [key …] timeout', 'ZPOPMIN that waits.', { type: 'zset', timeoutAt: -1 }),
+      waiting('bzpopmax key [key …] timeout', 'ZPOPMAX that waits.', { type: 'zset', timeoutAt: -1 }),
+      waiting('bzmpop timeout numkeys key [key …] MIN|MAX [COUNT count]', 'ZMPOP that waits.', {
+        type: 'zset',
+        timeoutAt: 1,
+      }),
+    ],
+  },
+  {
+    name: 'stream',
+    commands: [
+      readingOn(
+        'xread [COUNT count] [BLOCK milliseconds] STREAMS key [key …] id [id …]',
+        'The next entries.',
+        'readonly',
+      ),
+      readingOn(
+        'xreadgroup GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key …] id [id …]',
+        'The next entries, for a consumer of a group.',
+        'write',
+      ),
+    ],
+  },
+]
+
+/** How a command waits. */
+interface Waiting {
+  readonly type: Awaited
+  /** Which argument says how long, in s; from the end if it is negative. */
+  readonly timeoutAt: number
+  /** It waits only for its first key. */
+  readonly isOfFirst?: boolean
+}
+
+/** A command that waits until there is something for it. In transactions and scripts it takes what is there. */
+function blocking(command: Command, call: Call, { type, timeoutAt, isOfFirst = false }: Waiting): Plan | null {
+  const { operations, reads, room, reply, isPop = false } = planOf(command, call, { room: ELEMENT_ROOM })
+  const timeoutMs = timeoutOf(call, timeoutAt < 0 ? call.count + timeoutAt : timeoutAt)
+  if (call.isQueued) return { operations, reads, room, reply }
+  // It takes its place among those who wait when its turn has come, and the keys are as those before have left them.
+  if (!call.isFirst) return null
+  const places = keysAt(command, call)
+  const last = places.at(-1) as number
+  // What is wrong behind the keys is said at once.
+  const isSide = (at: number) => (type === 'list' ? /^(LEFT|RIGHT)$/ : /^(MIN|MAX)$/).test(call.word(at))
+  if (command.name === 'blmove' && !(isSide(last + 1) && isSide(last + 2))) throw new Refusal(SYNTAX)
+  if (timeoutAt === 1) {
+    const hasCount = call.count === last + 4 && call.word(last + 2) === 'COUNT'
+    if (!isSide(last + 1) || !(hasCount || call.count === last + 2)) throw new Refusal(SYNTAX)
+    if (hasCount) call.number(last + 3, 1, Infinity, 'ERR count should be greater than 0')
+  }
+  const keys = places.map((at) => call.key(at))
+  // Idle workers come here thousands of times a second: spreading an object would take a tenth of their time.
+  const attempt = { operations, reads, room, reply, isPop }
+  return new Wait(call, attempt, isOfFirst ? keys.slice(0, 1) : keys, type, timeoutMs).plan
+}
+
+/** `XREAD` and `XREADGROUP`, which wait with the option `BLOCK`. */
+function blockingRead(command: Command, call: Call): Plan | null {
+  const places = keysAt(command, call)
+  const at = optionAt(call, 'BLOCK')
+  const attempt = planOf(command, call)
+  if (at < 0 || call.isQueued) return attempt
+  const timeoutMs = call.number(at + 1, -Infinity, Infinity, 'ERR timeout is not an integer or out of range')
+  if (timeoutMs < 0) throw new Refusal('ERR timeout is negative')
+  // A client must not hold a place in a line before its command can be sent.
+  if (!call.isFirst) return null
+  const keys = places.map((place) => call.key(place))
+  if (command.name === 'xreadgroup') {
+    const group = call.args[optionAt(call, 'GROUP') + 1] as Buffer
+    return new Wait(call, attempt, keys, 'stream', timeoutMs, latin1(group)).plan
+  }
+  const wait = (plan: Plan) => new Wait(call, plan, keys, 'stream', timeoutMs).plan
+  const isOpen = (place: number) => call.word(place + places.length) === '$'
+  if (!places.some(isOpen)) return wait(attempt)
+  // From what is the last entry now.
+  const last = collectionCommand('xlast', keys, [], 2)
+  const more = (_: Uint8Array, [result]: readonly CommandResult[]) => {
+    const ids = result?.outcome === Outcome.done ? textsOf(result.value) : []
+    if (ids.length < places.length) return null
+    const args = [...call.args]
+    for (const [i, place] of places.entries()) if (isOpen(place)) args[place + places.length] = ids[i] as Buffer
+    return wait(planOf(command, call, { given: args }))
+  }
+  return { ...attempt, operations: [last], isAlone: true, more }
+}
+
+function timeoutOf(call: Call, at: number): number {
+  const seconds = /^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i.test(call.text(at)) ? Number(call.text(at)) : Number.NaN
+  if (!(Math.abs(seconds) < 2 ** 53 / 1000)) throw new Refusal('ERR timeout is not a float or out of range')
+  if (seconds < 0) throw new Refusal('ERR timeout is negative')
+  return Math.ceil(1000 * seconds)
+}
+
+/** A client that waits: plans follow each other until there is a reply. */
+class Wait implements Waiter {
+  readonly keys: readonly Uint8Array[]
+  readonly type: Awaited
+  readonly group: string | undefined
+  isAsking = false
+  seen = ''
+  readonly #call: Call
+  readonly #attempt: Plan
+  #timer: Timer | undefined
+  #isOver = false
+  #hasWaited = false
+  #why: Woken = 'ask'
+  #done: (() => void) | null = null
+
+  constructor(
+    call: Call,
+    attempt: Plan,
+    keys: readonly Uint8Array[],
+    type: Awaited,
+    timeoutMs: number,
+    group?: string,
+  ) {
+    checkKeys(attempt, call.session)
+    this.#call = call
+    this.#attempt = attempt
+    this.keys = keys.length === 1 ? keys : [...new Map(keys.map((key) => [latin1(key), key])).values()]
+    this.type = type
+    this.group = group
+    if (timeoutMs > 0) this.#timer = call.port.runtime.after(Math.min(timeoutMs, MOST_MS), () => this.#end())
+  }
+
+  /** Where all keys are absent there is nothing to ask for: most who wait never write to the log. */
+  get plan(): Plan {
+    const { port, session } = this.#call
+    port.waiters.enter(this)
+    session.endWait = (why) => this.woken(why)
+    if (session.hasEnded) this.woken('gone')
+    const isThere = this.type === 'stream' || this.keys.some((key) => port.replica.keys?.has(key) !== false)
+    return isThere ? this.#asking : this.#waiting
+  }
+
+  woken(why: Woken): void {
+    const done = this.#done
+    this.#done = null
+    this.#why = why
+    // Its command is on its way: it does not wait again.
+    if (done === null) this.#isOver = true
+    if (why !== 'ask' || done === null) this.#leave()
+    done?.()
+  }
+
+  get #asking(): Plan {
+    return {
+      ...this.#attempt,
+      isAlone: true,
+      failed: () => this.#leave(),
+      more: (bytes, [result]) => {
+        // A blocked client that has ended its side gets no reply, as in Redis: it has most likely closed the socket.
+        if (this.#hasWaited && this.#why === 'gone' && this.#attempt.isPop) {
+          this.#call.port.putBacks.add(this.#attempt.operations[0] as Uint8Array, bytes)
+          return this.#ending
+        }
+        const head = result?.outcome === Outcome.done ? headOf(result.value) : ''
+        const isRefused = this.#hasWaited && this.type === 'stream' && head.startsWith('-')
+        // `XREAD` goes on waiting for a stream, whatever the key has meanwhile.
+        const isEmpty = /^(\*-1|\$-1|_)/.test(head) || (isRefused && this.#attempt.reads)
+        if (isEmpty && !this.#isOver) return this.#waiting
+        this.#leave()
+        if (isEmpty && this.#why !== 'ask') return this.#ending
+        return isRefused && !this.#isStream ? refused('UNBLOCKED the stream key no longer exists') : null
+      },
+    }
+  }
+
+  get #ending(): Plan {
+    return { ...answer((out) => this.#reply(out)), isAlone: true }
+  }
+
+  get #waiting(): Plan {
+    const { port, session } = this.#call
+    return {
+      operations: [],
+      reads: true,
+      room: 0,
+      reply: (out) => this.#reply(out),
+      isAlone: true,
+      wait: (done) => {
+        // It ended while others were before it.
+        if (this.#isOver) return port.runtime.soon(done)
+        this.#done = done
+        this.#hasWaited = true
+        // Without a quorum nothing comes: others have more.
+        port.listeners.add(this, () => session.wire.leave())
+        port.waiters.wait(this)
+      },
+      next: () => {
+        port.listeners.delete(this)
+        return this.#why === 'ask' ? this.#asking : null
+      },
+    }
+  }
+
+  get #isStream(): boolean {
+    const { replica } = this.#call.port
+    return this.keys.every((key) => replica.keys?.typeOf(key) === 'stream')
+  }
+
+  #reply(out: Reply): void {
+    const why = this.#why
+    if (typeof why === 'object') out.error(notDone(why))
+    // Redis answers nothing more either.
+    else if (why === 'gone') this.#call.session.isOver = true
+    else if (why === 'unblocked') out.error('UNBLOCKED client unblocked via CLIENT UNBLOCK')
+    else if (this.type === 'list' && /^b(lmove|rpoplpush)$/.test(this.#call.word(0).toLowerCase())) out.nothing()
+    else out.noArray()
+  }
+
+  #end(): void {
+    this.#isOver = true
+    if (!this.isAsking) this.#call.port.waiters.end(this)
+  }
+
+  #leave(): void {
+    const { port, session } = this.#call
+    this.#timer?.cancel()
+    session.endWait = null
+    port.listeners.delete(this)
+    port.waiters.leave(this)
+  }
+}
+
+function headOf(value: Uint8Array): string {
+  return Buffer.from(value.subarray(0, 3)).toString('latin1')
+}

@@ -1,0 +1,282 @@
+import { EpaxosError, ErrorCode } from '../../../consensus/errors.ts'
+import { DATABASES } from '../../../store/databases.ts'
+import { DEFAULT_USER } from '../../../store/users.ts'
+import type { Call, CommandGroup } from '../call.ts'
+import { alone, answer, OK, type Plan, Refusal, refused, SYNTAX } from '../plan.ts'
+import type { Version } from '../reply.ts'
+import type { Session } from '../session.ts'
+import { container, row } from '../table.ts'
+import { REDIS_VERSION } from '../version.ts'
+import { partsOf } from './sentinel.ts'
+import { endWatch } from './transactions.ts'
+
+export const CONNECTION: CommandGroup = {
+  name: 'connection',
+  commands: [
+    row('ping [message]', 'Answers PONG, or the message.', 'fast', ping),
+    row('echo message', 'Answers the message.', 'fast', (call) => answer((out) => out.bytes(call.bytes(1)))),
+    row('hello [2 | 3] [AUTH username password] [SETNAME name]', 'Chooses the protocol.', 'fast no_auth', hello),
+    row('auth [username] password', 'Proves that the client knows the secret.', 'fast no_auth', auth),
+    row('select index', 'Chooses one of 16 databases.', 'fast', select),
+    row('reset', 'Makes the connection as it was at the beginning.', 'fast no_auth', reset),
+    row('quit', 'Closes the connection.', 'fast no_auth', quit),
+    container('client', 'Tells about the connections of this replica.', [
+      row('id', 'The number of this connection.', '', ({ session }) => answer((out) => out.integer(session.id))),
+      row('getname', 'The name of this connection.', '', ({ session }) => textOrNothing(session.name)),
+      row('setname name', 'Names this connection.', '', setName),
+      row('setinfo LIB-NAME|LIB-VER value', 'Says which library the client uses.', '', setInfo),
+      row('info', 'This connection, in one line.', '', ({ session, port }) =>
+        answer((out) => out.verbatim(line(session, port.runtime.now()))),
+      ),
+      row('list [TYPE type | ID id …]', 'The connections of this replica, one in each line.', '', list),
+      row('kill [address] [ID id] [ADDR address] [TYPE type] [SKIPME yes|no]', 'Closes connections here.', '', kill),
+      row('unblock client-id [TIMEOUT | ERROR]', 'Ends the waiting of a client.', '', unblock),
+      row('no-evict ON|OFF', 'Does nothing: no client is closed to save memory.', '', () => OK),
+    ]),
+  ],
+}
+
+function ping(call: Call): Plan {
+  if (call.count > 2) throw new Refusal("ERR wrong number of arguments for 'ping' command")
+  const { session, port, isQueued } = call
+  // Health checks ask this. In a script all replicas must answer alike.
+  const notReady = isQueued ? null : port.replica.notReady
+  if (notReady !== null) throw new Refusal(`LOADING ${notReady}`)
+  return answer((out) => {
+    if (call.count === 1 && !session.onlyListens) return out.status('PONG')
+    if (session.onlyListens) {
+      out.array(2)
+      out.text('pong')
+    }
+    out.bytes(call.args[1] ?? Buffer.alloc(0))
+  })
+}
+
+function hello(call: Call): Plan {
+  const { session } = call
+  let { version } = session
+  if (call.count > 1) {
+    const wanted = call.number(1, -Infinity, Infinity, 'ERR Protocol version is not an integer or out of range')
+    if (wanted !== 2 && wanted !== 3) throw new Refusal('NOPROTO unsupported protocol version')
+    // The store writes all answers of a transaction before this one is given.
+    if (call.isQueued && wanted !== version) throw new Refusal('ERR the protocol cannot change inside a transaction')
+    version = wanted as Version
+  }
+  let [authAt, name] = [0, session.name]
+  for (let at = 2; at < call.count; ) {
+    const option = call.word(at)
+    if (option === 'AUTH' && at + 2 < call.count) {
+      authAt = at
+      at += 3
+    } else if (option === 'SETNAME' && at + 1 < call.count) {
+      name = nameOf(call, at + 1)
+      at += 2
+    } else throw new Refusal(`ERR Syntax error in HELLO option '${call.text(at)}'`)
+  }
+  if (authAt === 0 && !session.isAdmitted) {
+    const how = 'HELLO <proto> AUTH <user> <pass>'
+    throw new Refusal(
+      `NOAUTH HELLO must be called with the client already authenticated, otherwise the ${how} option can be used to ` +
+        'authenticate the client and select the RESP protocol version at the same time',
+    )
+  }
+  const greeting = alone((out) => {
+    session.name = name
+    session.version = out.version = version
+    out.map(7)
+    for (const text of ['server', 'redis', 'version', REDIS_VERSION]) out.text(text)
+    out.text('proto')
+    out.integer(version)
+    out.text('id')
+    out.integer(session.id)
+    for (const text of ['mode', 'standalone', 'role', 'master']) out.text(text)
+    out.text('modules')
+    out.array(0)
+  })
+  return authAt === 0 ? greeting : proving(call, call.text(authAt + 1), call.bytes(authAt + 2), greeting)
+}
+
+function auth(call: Call): Plan {
+  if (call.count > 3) throw new Refusal(SYNTAX)
+  if (call.count === 2 && !call.port.accounts.secret.isNeeded) {
+    throw new Refusal(
+      'ERR AUTH <password> called without any password configured for the default user. Are you sure your ' +
+        'configuration is correct?',
+    )
+  }
+  return proving(call, call.count === 3 ? call.text(1) : DEFAULT_USER, call.bytes(call.count - 1), OK)
+}
+
+const WRONG = 'WRONGPASS invalid username-password pair or user is disabled.'
+
+/** The same plan for whoever has this password. That of the user `default` is the secret. */
+function proving(call: Call, user: string, password: Buffer, plan: Plan): Plan {
+  const { session, port, isQueued } = call
+  const { accounts } = port
+  if (user === DEFAULT_USER) {
+    if (!accounts.isOpen && !(accounts.secret.isNeeded && accounts.secret.is(password))) throw new Refusal(WRONG)
+    port.admitted(session, accounts.isOpen ? accounts.anonymous : accounts.administrator)
+    return plan
+  }
+  const text = password.toString()
+  const [address] = partsOf(session.address)
+  const known = accounts.known(user, text, address)
+  if (known !== null) {
+    port.admitted(session, known)
+    return plan
+  }
+  if (isQueued) throw new Refusal('ERR AUTH with a user takes time, and is not possible inside a transaction')
+  let problem: EpaxosError | null = null
+  return {
+    ...plan,
+    isAlone: true,
+    wait(done) {
+      accounts
+        .login(user, text, address)
+        .then((principal) => {
+          // The user may have been changed while the password was checked.
+          if (principal.isValid) port.admitted(session, principal)
+          else problem = new EpaxosError(ErrorCode.unauthorized, 'the user was changed')
+        })
+        .catch((error) => {
+          problem = error
+        })
+        .finally(done)
+    },
+    reply(out, ...results) {
+      if (problem === null) plan.reply(out, ...results)
+      else if (problem.code === ErrorCode.unauthorized) out.error(WRONG)
+      else out.error(`${problem.code === ErrorCode.notReady ? 'LOADING' : 'TRYAGAIN'} ${problem.message}`)
+    },
+  }
+}
+
+function select(call: Call): Plan {
+  const index = call.integer(1)
+  if (index < 0n || index >= DATABASES) throw new Refusal('ERR DB index is out of range')
+  call.session.database = Number(index)
+  return OK
+}
+
+function reset({ session, port }: Call): Plan {
+  session.queue = null
+  endWatch(session, port)
+  session.database = 0
+  session.name = ''
+  port.admitted(session, port.accounts.anonymous)
+  return alone((out) => {
+    port.channels.leave(session)
+    session.version = out.version = 2
+    out.status('RESET')
+  })
+}
+
+function quit({ session }: Call): Plan {
+  session.isOver = true
+  return OK
+}
+
+function textOrNothing(text: string): Plan {
+  return answer((out) => (text === '' ? out.nothing() : out.text(text)))
+}
+
+function setName(call: Call): Plan {
+  call.session.name = nameOf(call, 1)
+  return OK
+}
+
+/** Names stand in the lines of `CLIENT LIST`. */
+function nameOf(call: Call, at: number): string {
+  const name = call.name(at).toString()
+  if (/^[!-~]*$/.test(name)) return name
+  throw new Refusal('ERR Client names cannot contain spaces, newlines or special characters.')
+}
+
+function setInfo(call: Call): Plan {
+  const { session } = call
+  const what = call.word(1)
+  if (what === 'LIB-NAME') session.library = nameOf(call, 2)
+  else if (what === 'LIB-VER') session.libraryVersion = nameOf(call, 2)
+  else return refused(`ERR Unrecognized option '${call.text(1)}'`)
+  return OK
+}
+
+function list(call: Call): Plan {
+  let chosen = [...call.port.sessions]
+  if (call.word(1) === 'ID') {
+    const ids = new Set(
+      call.args.slice(2).map((_, at) => call.number(at + 2, 1, Number.MAX_SAFE_INTEGER, 'ERR Invalid client ID')),
+    )
+    chosen = chosen.filter(({ id }) => ids.has(id))
+  } else if (call.count === 3 && call.word(1) === 'TYPE') chosen = chosen.filter(ofType(call, 2))
+  else if (call.count > 1) throw new Refusal(SYNTAX)
+  return answer((out) => out.verbatim(chosen.map((session) => line(session, call.port.runtime.now())).join('')))
+}
+
+const TYPES: readonly string[] = ['normal', 'pubsub', 'master', 'replica', 'slave']
+
+/** Whether a client is of the type that an argument names. Replicas do not connect here. */
+function ofType(call: Call, at: number): (session: Session) => boolean {
+  const type = call.text(at).toLowerCase()
+  if (!TYPES.includes(type)) throw new Refusal(`ERR Unknown client type '${call.text(at)}'`)
+  return ({ subscriptions, shardChannels }) => type === (subscriptions + shardChannels.size > 0 ? 'pubsub' : 'normal')
+}
+
+function line(session: Session, nowMs: number): string {
+  const { id, address, name, sinceMs, lastMs, database, queue, version, lastCommand } = session
+  const seconds = (ms: number) => Math.floor((nowMs - ms) / 1000)
+  const { channels, patterns, shardChannels } = session
+  const fields = {
+    ...{ id, addr: address, name, age: seconds(sinceMs), idle: seconds(lastMs) },
+    ...{ flags: channels.size + patterns.size > 0 ? 'P' : queue === null ? 'N' : 'x', db: database },
+    ...{ sub: channels.size, psub: patterns.size, ssub: shardChannels.size, multi: queue?.commands.length ?? -1 },
+    ...{ cmd: lastCommand, user: session.principal.name, resp: version },
+    ...{ 'lib-name': session.library, 'lib-ver': session.libraryVersion },
+  }
+  const texts = Object.entries(fields).map(([field, value]) => `${field}=${value}`)
+  return `${texts.join(' ')}\n`
+}
+
+function kill(call: Call): Plan {
+  const isOld = call.count === 2
+  let [id, address, skipsMe] = [0, isOld ? call.text(1) : '', !isOld]
+  let isOfType = (_: Session) => true
+  for (let at = 1; at < call.count && !isOld; at += 2) {
+    const option = call.word(at)
+    if (at + 1 === call.count) throw new Refusal(SYNTAX)
+    if (option === 'ID') id = call.number(at + 1, 1, Number.MAX_SAFE_INTEGER, 'ERR client-id should be greater than 0')
+    else if (option === 'ADDR') address = call.text(at + 1)
+    else if (option === 'TYPE') isOfType = ofType(call, at + 1)
+    else if (option === 'SKIPME') skipsMe = call.word(at + 1) !== 'NO'
+    else throw new Refusal(SYNTAX)
+  }
+  const meant = [...call.port.sessions].filter(
+    (session) =>
+      (id === 0 || session.id === id) &&
+      (address === '' || session.address === address) &&
+      isOfType(session) &&
+      !(skipsMe && session === call.session),
+  )
+  return answer((out) => {
+    for (const session of meant) {
+      // It gets its replies first.
+      if (session === call.session) session.isOver = true
+      else session.wire.close()
+    }
+    if (!isOld) out.integer(meant.length)
+    else if (meant.length > 0) out.ok()
+    else out.error('ERR No such client')
+  })
+}
+
+function unblock(call: Call): Plan {
+  const id = call.number(1, -Infinity, Infinity)
+  const how = call.count > 2 ? call.word(2) : 'TIMEOUT'
+  if (call.count > 3 || (how !== 'TIMEOUT' && how !== 'ERROR'))
+    throw new Refusal('ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR')
+  const waiting = [...call.port.sessions].find((session) => session.id === id && session.endWait !== null)
+  return answer((out) => {
+    waiting?.endWait?.(how === 'ERROR' ? 'unblocked' : 'timeout')
+    out.integer(waiting === undefined ? 0 : 1)
+  })
+}

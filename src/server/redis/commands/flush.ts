@@ -1,0 +1,50 @@
+import { type CommandResult, Outcome } from '../../../store/command-results.ts'
+import { deleteCommand } from '../../../store/commands.ts'
+import { databasePrefix, shownKey } from '../../../store/databases.ts'
+import { readScan } from '../../../store/queries.ts'
+import { clearCommand } from '../../../store/string-commands.ts'
+import type { Call } from '../call.ts'
+import { type Plan, Refusal, SYNTAX, writing } from '../plan.ts'
+import type { Reply } from '../reply.ts'
+import { MAX_KEYS, query, step } from './walks.ts'
+
+const TOO_MANY = 'ERR there are too many keys to delete some of them at one moment: use FLUSHDB without MULTI'
+
+const isDone = ({ outcome }: CommandResult) => outcome === Outcome.done
+const ok = (out: Reply) => out.ok()
+
+export function flushAll(call: Call): Plan {
+  checkFlush(call)
+  return writing([clearCommand()], ok)
+}
+
+/** At one moment, if no other database has keys, or there are few keys in all; otherwise step by step. */
+export function flushDb(call: Call): Plan {
+  const { database } = call.session
+  checkFlush(call)
+  const range = database === 0 ? { except: databasePrefix(null) } : { prefix: databasePrefix(database) }
+  const operations = [clearCommand(range)]
+  if (call.isQueued) {
+    return writing(operations, (out, results) => (results.every(isDone) ? out.ok() : out.error(TOO_MANY)))
+  }
+  const more: Plan['more'] = (_, results) => (results.every(isDone) ? null : deletion(database, 0))
+  return { ...writing(operations, ok), isAlone: true, more }
+}
+
+/** Deletes the keys of a database that a walk meets from the cursor on. */
+function deletion(database: number, cursor: number): Plan {
+  const rest = (next: number) => (next === 0 ? null : deletion(database, next))
+  const more: Plan['more'] = (result) => {
+    const { cursor: next, keys } = readScan(result)
+    const own = keys.filter((key) => shownKey(database, key) !== null)
+    if (own.length === 0) return rest(next)
+    const operations = own.map((key) => deleteCommand(key))
+    return { ...writing(operations, ok), isAlone: true, isBegun: true, more: () => rest(next) }
+  }
+  // Nobody reads what this finds, and the keys are deleted as the user.
+  return { ...query(step(database, cursor, MAX_KEYS), { isFiltered: true, more, reply: ok }), isBegun: true }
+}
+
+function checkFlush(call: Call): void {
+  if (call.count > 2 || (call.count === 2 && !/^A?SYNC$/.test(call.word(1)))) throw new Refusal(SYNTAX)
+}

@@ -1,0 +1,194 @@
+import { collectionCommand } from '../../../store/collection-command.ts'
+import { type CommandResult, Outcome, readLook } from '../../../store/command-results.ts'
+import { deleteCommand, lookCommand } from '../../../store/commands.ts'
+import { DATABASES, storedKey } from '../../../store/databases.ts'
+import { copyCommand, existsCommand, expireCommand, renameCommand } from '../../../store/string-commands.ts'
+import type { Call, CommandGroup } from '../call.ts'
+import { type Plan, Refusal, reading, SYNTAX, writing } from '../plan.ts'
+import { NO_TIME } from '../refusals.ts'
+import { container, row } from '../table.ts'
+import { writeAnswer } from './collections.ts'
+import { flushAll, flushDb } from './flush.ts'
+import { lifetime } from './lifetimes.ts'
+
+const ONLY_IF = '[NX | XX | GT | LT]'
+
+export const KEYS: CommandGroup = {
+  name: 'generic',
+  commands: [
+    row('del key [key …]', 'Deletes keys.', 'write', del),
+    row('unlink key [key …]', 'Deletes keys.', 'write fast', del),
+    row('exists key [key …]', 'How many of the keys exist.', 'readonly fast', exists),
+    row('touch key [key …]', 'How many of the keys exist.', 'readonly fast', exists),
+    row('type key', 'The type of a value, or none.', 'readonly fast', (call) => told(call, 'type')),
+    row(`expire key seconds ${ONLY_IF}`, 'Deletes a key in some seconds.', 'write fast', (call) => expire(call, 1000n)),
+    row(`pexpire key milliseconds ${ONLY_IF}`, 'Deletes a key in some ms.', 'write fast', (call) => expire(call, 1n)),
+    row(`expireat key seconds ${ONLY_IF}`, 'Deletes a key at a time.', 'write fast', (call) =>
+      expire(call, 1000n, true),
+    ),
+    row(`pexpireat key milliseconds ${ONLY_IF}`, 'The same in ms.', 'write fast', (call) => expire(call, 1n, true)),
+    row('ttl key', 'The seconds until a key is deleted.', 'readonly fast', (call) => remaining(call, 1000)),
+    row('pttl key', 'The ms until a key is deleted.', 'readonly fast', (call) => remaining(call, 1)),
+    row('expiretime key', 'The time at which a key is deleted.', 'readonly fast', (call) => deadline(call, 1000)),
+    row('pexpiretime key', 'The same in ms.', 'readonly fast', (call) => deadline(call, 1)),
+    row('persist key', 'A key is not deleted by itself any more.', 'write fast', persist),
+    row('rename key new-key', 'Gives a value another key.', 'write', rename),
+    row('renamenx key new-key', 'The same, if the other key does not exist.', 'write fast', renameNx),
+    row('copy key new-key [DB index] [REPLACE]', 'Copies a value.', 'write denyoom', copy),
+    row('move key index', 'Moves a key to another database.', 'write fast', move),
+    row('flushdb [ASYNC | SYNC]', 'Deletes all keys of the database.', 'write', flushDb),
+    row('flushall [ASYNC | SYNC]', 'Deletes all keys of all databases.', 'write', flushAll),
+    container('object', 'Tells about the value of a key.', [
+      row('encoding key', 'How Redis would keep the value.', 'readonly', (call) => told(call, 'encoding')),
+      row('refcount key', 'Always 1.', 'readonly', (call) => ofExisting(call, 1)),
+      row('idletime key', 'Always 0: reads are not remembered.', 'readonly', (call) => ofExisting(call, 0)),
+      row('freq key', 'Refused: reads are not counted.', 'readonly', noFrequency),
+    ]),
+  ],
+}
+
+const isDone = (result: CommandResult | undefined) => result?.outcome === Outcome.done
+
+/** Replies how many of the operations were done. */
+const doneCount: Plan['reply'] = (out, results) => out.integer(results.filter(isDone).length)
+
+function keysOf(call: Call): Uint8Array[] {
+  return call.args.slice(1).map((_, at) => call.key(at + 1))
+}
+
+/** More keys than these are taken in several steps, except in a transaction. */
+const STEP_KEYS = 2048
+
+/** Does the same with each key, and replies with how many it was done. */
+function countEach(call: Call, operation: (key: Uint8Array) => Uint8Array, reads: boolean): Plan {
+  const operations = keysOf(call).map((key) => operation(key))
+  const all: Plan = { operations, reads, room: 0, reply: doneCount }
+  if (call.isQueued || operations.length <= STEP_KEYS) return all
+  let count = 0
+  const step = (from: number): Plan => ({
+    ...all,
+    operations: operations.slice(from, from + STEP_KEYS),
+    isAlone: true,
+    isBegun: !reads && from > 0,
+    more(_, results) {
+      count += results.filter(isDone).length
+      return from + STEP_KEYS < operations.length ? step(from + STEP_KEYS) : null
+    },
+    reply: (out) => out.integer(count),
+  })
+  return step(0)
+}
+
+function del(call: Call): Plan {
+  return countEach(call, deleteCommand, false)
+}
+
+function exists(call: Call): Plan {
+  return countEach(call, existsCommand, true)
+}
+
+/** What the store says of a key with anything. */
+function told(call: Call, name: 'type' | 'encoding'): Plan {
+  return reading([collectionCommand(name, [call.key(1)], [], call.session.version)], 0, writeAnswer)
+}
+
+const CONFLICTS = [
+  [/NX.*(XX|GT|LT)|(XX|GT|LT).*NX/, 'ERR NX and XX, GT or LT options at the same time are not compatible'],
+  [/GT.*LT|LT.*GT/, 'ERR GT and LT options at the same time are not compatible'],
+] as const
+
+/** @param isTime ms since 1970, not from now on */
+function expire(call: Call, unit: bigint, isTime = false): Plan {
+  const options = new Set(call.args.slice(3).map((_, at) => call.word(at + 3)))
+  for (const [at, option] of [...options].entries()) {
+    if (!['NX', 'XX', 'GT', 'LT'].includes(option)) throw new Refusal(`ERR Unsupported option ${call.text(at + 3)}`)
+  }
+  for (const [conflict, message] of CONFLICTS) if (conflict.test([...options].join())) throw new Refusal(message)
+  const ttl = lifetime(call, call.integer(2) * unit, isTime)
+  return writing([expireCommand(call.key(1), ttl, conditionOf(options))], doneCount)
+}
+
+function conditionOf(options: ReadonlySet<string>): Parameters<typeof expireCommand>[2] {
+  if (options.has('NX')) return 'none'
+  if (options.has('GT')) return 'later'
+  if (options.has('LT')) return options.has('XX') ? 'someEarlier' : 'earlier'
+  return options.has('XX') ? 'some' : 'always'
+}
+
+const NO_KEY = -2
+const NO_DEADLINE = -1
+
+function remaining(call: Call, unit: number): Plan {
+  return reading([lookCommand(call.key(1))], 0, (out, [result]) => {
+    const look = result && readLook(result)
+    if (!look) out.integer(NO_KEY)
+    else if (look.deadlineMs === null) out.integer(NO_DEADLINE)
+    else if (look.remainingMs === null) out.error(NO_TIME)
+    else out.integer(Math.floor((look.remainingMs + unit / 2) / unit))
+  })
+}
+
+function deadline(call: Call, unit: number): Plan {
+  return reading([lookCommand(call.key(1), { time: false })], 0, (out, [result]) => {
+    const look = result && readLook(result)
+    if (!look) out.integer(NO_KEY)
+    else if (look.deadlineMs === null) out.integer(NO_DEADLINE)
+    else out.integer(Math.floor((look.deadlineMs + unit / 2) / unit))
+  })
+}
+
+function persist(call: Call): Plan {
+  return writing([expireCommand(call.key(1), 'persist')], doneCount)
+}
+
+function rename(call: Call): Plan {
+  return writing([renameCommand(call.key(1), call.key(2))], (out, [result]) => {
+    if (isDone(result)) out.ok()
+    else out.error('ERR no such key')
+  })
+}
+
+function renameNx(call: Call): Plan {
+  return writing([renameCommand(call.key(1), call.key(2), true)], (out, [result]) => {
+    if (result?.outcome === Outcome.absent) out.error('ERR no such key')
+    else out.integer(isDone(result) ? 1 : 0)
+  })
+}
+
+const SAME = 'ERR source and destination objects are the same'
+
+function databaseOf(call: Call, at: number): number {
+  return call.number(at, 0, DATABASES - 1, /^-?\d+$/.test(call.text(at)) ? 'ERR DB index is out of range' : undefined)
+}
+
+function copy(call: Call): Plan {
+  let [database, replaces] = [call.session.database, false]
+  for (let at = 3; at < call.count; at++) {
+    const option = call.word(at)
+    if (option === 'REPLACE') replaces = true
+    else if (option === 'DB' && at + 1 < call.count) database = databaseOf(call, ++at)
+    else throw new Refusal(SYNTAX)
+  }
+  if (database === call.session.database && call.bytes(1).equals(call.bytes(2))) throw new Refusal(SAME)
+  return writing([copyCommand(call.key(1), storedKey(database, call.bytes(2)), replaces)], doneCount)
+}
+
+function move(call: Call): Plan {
+  const database = databaseOf(call, 2)
+  if (database === call.session.database) throw new Refusal(SAME)
+  return writing([renameCommand(call.key(1), storedKey(database, call.bytes(1)), true)], doneCount)
+}
+
+function ofExisting(call: Call, number: number): Plan {
+  return reading([existsCommand(call.key(1))], 0, (out, [result]) => {
+    if (isDone(result)) out.integer(number)
+    else out.nothing()
+  })
+}
+
+function noFrequency(): Plan {
+  throw new Refusal(
+    'ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching ' +
+      'between policies at runtime LRU and LFU data will take some time to adjust.',
+  )
+}

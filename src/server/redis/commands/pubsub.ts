@@ -1,0 +1,134 @@
+import { effortOf, matches } from '../../../store/glob.ts'
+import { Role } from '../../../store/roles.ts'
+import type { Call, CommandGroup } from '../call.ts'
+import { costOf, type Kind } from '../channels.ts'
+import { MAX_TOLD_BYTES } from '../notices.ts'
+import { checkChannel } from '../permission.ts'
+import { alone, answer, type Plan, Refusal } from '../plan.ts'
+import type { Reply } from '../reply.ts'
+import type { Session } from '../session.ts'
+import { container, row } from '../table.ts'
+
+/** In a transaction, messages would come between its replies. */
+const LISTENS = 'pubsub no_multi'
+
+export const PUBSUB: CommandGroup = {
+  name: 'pubsub',
+  commands: [
+    row('subscribe channel [channel …]', 'Listens to channels.', LISTENS, (call) => listen(call, 'channels')),
+    row('psubscribe pattern [pattern …]', 'Listens to patterns.', LISTENS, (call) => listen(call, 'patterns')),
+    row('ssubscribe channel [channel …]', 'Listens to channels.', LISTENS, (call) => listen(call, 'shardChannels')),
+    row('unsubscribe [channel …]', 'Ends SUBSCRIBE.', LISTENS, (call) => unlisten(call, 'channels')),
+    row('punsubscribe [pattern …]', 'Ends PSUBSCRIBE.', LISTENS, (call) => unlisten(call, 'patterns')),
+    row('sunsubscribe [channel …]', 'Ends SSUBSCRIBE.', LISTENS, (call) => unlisten(call, 'shardChannels')),
+    row('publish channel message', 'Sends a message to all who listen.', 'fast', (call) => publish(call, 'channels')),
+    row('spublish channel message', 'The same for SSUBSCRIBE.', 'fast', (call) => publish(call, 'shardChannels')),
+    container('pubsub', 'Tells who listens, at all replicas.', [
+      row('channels [pattern]', 'The channels that somebody listens to.', 'no_multi', (call) =>
+        names(call, 'channels'),
+      ),
+      row('shardchannels [pattern]', 'The same of SSUBSCRIBE.', 'no_multi', (call) => names(call, 'shardChannels')),
+      row('numsub [channel …]', 'How many listen to each channel.', 'no_multi', (call) => counts(call, 'channels')),
+      row('shardnumsub [channel …]', 'The same of SSUBSCRIBE.', 'no_multi', (call) => counts(call, 'shardChannels')),
+      row('numpat', 'How many patterns somebody listens to.', 'no_multi', numPat),
+    ]),
+  ],
+}
+
+/** What the subscriptions of a client may cost: so comparing a channel with them takes less than 100 ms. */
+const MAX_LISTENED_COST = 16 << 20
+const TOO_MANY = 'ERR the subscriptions of a client take too much memory, or its patterns too much time'
+
+const WORDS = { channels: 'subscribe', patterns: 'psubscribe', shardChannels: 'ssubscribe' } as const
+
+/** As in Redis, the count of the sharded ones is their own. */
+function countOf(session: Session, kind: Kind): number {
+  return kind === 'shardChannels' ? session.shardChannels.size : session.subscriptions
+}
+
+function nameOf(call: Call, at: number): string {
+  return call.name(at).toString('latin1')
+}
+
+function listen(call: Call, kind: Kind): Plan {
+  const names = call.args
+    .slice(1)
+    .map((_, at) => (kind === 'patterns' ? call.pattern(at + 1) : call.name(at + 1)).toString('latin1'))
+  const { session, port } = call
+  if (kind !== 'patterns') for (const name of call.args.slice(1)) checkChannel(Role.read, name, session)
+  const cost = names.reduce((sum, name) => sum + costOf(kind, name), session.listenedCost)
+  if (cost > MAX_LISTENED_COST) throw new Refusal(TOO_MANY)
+  return alone((out) => {
+    port.listeners.add(session, () => session.wire.leave())
+    for (const name of names) {
+      port.channels.add(kind, name, session)
+      confirm(out, WORDS[kind], name, countOf(session, kind))
+    }
+  })
+}
+
+function unlisten(call: Call, kind: Kind): Plan {
+  const given = call.args.slice(1).map((_, at) => nameOf(call, at + 1))
+  const { session, port } = call
+  return alone((out) => {
+    const names = given.length === 0 ? [...session[kind]] : given
+    for (const name of names) {
+      port.channels.delete(kind, name, session)
+      confirm(out, `${WORDS[kind].replace('sub', 'unsub')}`, name, countOf(session, kind))
+    }
+    if (names.length === 0) confirm(out, `${WORDS[kind].replace('sub', 'unsub')}`, null, countOf(session, kind))
+  })
+}
+
+/** Every name has an answer of its own. */
+function confirm(out: Reply, word: string, name: string | null, count: number): void {
+  out.push(3)
+  out.text(word)
+  if (name === null) out.nothing()
+  else out.bytes(Buffer.from(name, 'latin1'))
+  out.integer(count)
+}
+
+/** It is sent when everything before it has been answered: who hears of a write can read it. */
+function publish(call: Call, kind: 'channels' | 'shardChannels'): Plan {
+  const [channel, message] = [call.name(1), call.bytes(2)]
+  checkChannel(Role.write, channel, call.session)
+  if (channel.length + message.length > MAX_TOLD_BYTES) {
+    throw new Refusal(`ERR a message has at most ${MAX_TOLD_BYTES} bytes, with its channel`)
+  }
+  return { ...answer((out) => out.integer(call.port.publish(kind, channel, message))), isLong: true }
+}
+
+/** Of comparing all channels with a pattern. */
+const MAX_STEPS = 1 << 24
+
+function names(call: Call, kind: Kind): Plan {
+  const pattern = call.count > 1 ? call.pattern(1) : Buffer.from('*')
+  return call.port.ask({ kind, names: null }, (counted, out) => {
+    const bytes = [...counted.keys()].reduce((sum, { length }) => sum + length, 0)
+    if (bytes * effortOf(pattern) > MAX_STEPS) throw new Refusal('ERR there are too many channels for such a pattern')
+    const found = [...counted.keys()].filter((name) => matches(pattern, Buffer.from(name, 'latin1')))
+    out.array(found.length)
+    for (const name of found) out.bytes(Buffer.from(name, 'latin1'))
+  })
+}
+
+/** Around each name in a notice. */
+const LENGTH_BYTES = 16
+
+function counts(call: Call, kind: Kind): Plan {
+  const names = call.args.slice(1).map((_, at) => nameOf(call, at + 1))
+  const bytes = names.reduce((sum, { length }) => sum + length + LENGTH_BYTES, 0)
+  if (bytes > MAX_TOLD_BYTES) throw new Refusal('ERR there are too many channels in one command')
+  return call.port.ask({ kind, names }, (counted, out) => {
+    out.array(2 * names.length)
+    for (const name of names) {
+      out.bytes(Buffer.from(name, 'latin1'))
+      out.integer(counted.get(name) ?? 0)
+    }
+  })
+}
+
+function numPat(call: Call): Plan {
+  return call.port.ask({ kind: 'patterns', names: null }, (counted, out) => out.integer(counted.size))
+}

@@ -1,0 +1,121 @@
+import { Outcome } from '../../../store/command-results.ts'
+import { Role } from '../../../store/roles.ts'
+import { scriptCommand, TextForm, wideScript } from '../../../store/script-command.ts'
+import type { Call, CommandGroup } from '../call.ts'
+import { lacksMemory, NO_MEMORY } from '../execute.ts'
+import { lua } from '../lua.ts'
+import { answer, OK, type Plan, Refusal } from '../plan.ts'
+import { failed } from '../refusals.ts'
+import { type Message, takeMessages } from '../script-messages.ts'
+import type { KnownScript } from '../scripts.ts'
+import { container, row } from '../table.ts'
+
+const INPUT = 'numkeys [key …] [arg …]'
+
+export const SCRIPTS: CommandGroup = {
+  name: 'scripting',
+  commands: [
+    row(`eval script ${INPUT}`, 'Runs a script in Lua.', '', (call) => evaluate(call, textOf)),
+    row(`eval_ro script ${INPUT}`, 'Runs a script that only reads.', 'readonly', (call) =>
+      evaluate(call, textOf, true),
+    ),
+    row(`evalsha sha1 ${INPUT}`, 'Runs a script that was sent before.', '', (call) => evaluate(call, shaOf)),
+    row(`evalsha_ro sha1 ${INPUT}`, 'The same for one that only reads.', 'readonly', (call) =>
+      evaluate(call, shaOf, true),
+    ),
+    container('script', 'Keeps scripts at this replica.', [
+      row('load script', 'Keeps a script; returns its SHA-1.', '', load),
+      row('exists sha1 [sha1 …]', 'Which scripts are kept.', '', exists),
+      row('flush [ASYNC | SYNC]', 'Forgets all scripts.', '', flush),
+      row('kill', 'Refused: a script is never long under way.', '', kill),
+    ]),
+  ],
+}
+
+const textOf = (call: Call) => call.port.scripts.add(call.bytes(1))
+
+/** One that was sent to any replica, and has run. */
+function shaOf(call: Call): KnownScript {
+  const { scripts, replica } = call.port
+  const sha = call.text(1)
+  const known = scripts.find(sha)
+  if (known !== undefined) return known
+  const text = sha.length === 40 ? replica.keys?.texts.find(Buffer.from(sha, 'hex')) : undefined
+  if (text === undefined) throw new Refusal('NOSCRIPT No matching script. Please use EVAL.')
+  return scripts.add(text)
+}
+
+function evaluate(call: Call, find: (call: Call) => KnownScript, isReadOnly = false): Plan {
+  const count = call.number(2, Number.NEGATIVE_INFINITY, Number.POSITIVE_INFINITY)
+  if (count < 0) throw new Refusal("ERR Number of keys can't be negative")
+  if (count > call.count - 3) throw new Refusal("ERR Number of keys can't be greater than number of args")
+  const { session } = call
+  const { roles } = session.principal
+  const script = find(call)
+  const { room } = script
+  const { isWide } = script
+  const isShort = !script.mayGrow && lacksMemory(call.port)
+  if (isShort && script.hasFlags) throw new Refusal(NO_MEMORY)
+  const { isKept } = script
+  // What comes behind this one finds the text.
+  script.isKept = true
+  const name = Buffer.from(script.sha, 'hex')
+  const operation = scriptCommand({
+    text: isKept ? name : script.text,
+    form: isKept ? TextForm.name : TextForm.kept,
+    keys: Array.from({ length: count }, (_, at) => call.key(at + 3)),
+    args: call.args.slice(3 + count),
+    database: session.database,
+    seed: Math.floor(call.port.runtime.random() * 2 ** 32),
+    version: session.version,
+    isReadOnly: isReadOnly || script.isReadOnly,
+    lacksMemory: isShort,
+    roles: roles.has(Role.write) ? null : roles,
+    room,
+  })
+  return {
+    operations: [isWide ? wideScript(operation) : operation],
+    isWide: () => script.isWide !== isWide,
+    reads: false,
+    room,
+    isLong: script.mayPublish,
+    // The port may forget it meanwhile.
+    textOf: (other) => (name.equals(other) ? script.text : undefined),
+    repeated() {
+      script.isWide = true
+    },
+    reply(out, [result]) {
+      if (result?.outcome !== Outcome.done) return out.error(failed(result?.outcome ?? Outcome.invalid))
+      script.learn(result.value.length)
+      const send = ({ kind, channel, message }: Message) => void call.port.publish(kind, channel, message)
+      out.written(takeMessages(result.value, send))
+    },
+  }
+}
+
+function load(call: Call): Plan {
+  const { sha, text } = call.port.scripts.add(call.bytes(1))
+  const problem = lua().check(text, Buffer.from(sha, 'hex'))
+  if (problem !== null) return answer((out) => out.written(problem))
+  return answer((out) => out.text(sha))
+}
+
+function exists(call: Call): Plan {
+  const found = call.args.slice(1).map((sha) => call.port.scripts.find(sha.toString('latin1')) !== undefined)
+  return answer((out) => {
+    out.array(found.length)
+    for (const isThere of found) out.integer(isThere ? 1 : 0)
+  })
+}
+
+function flush(call: Call): Plan {
+  if (call.count > 2 || (call.count === 2 && !/^A?SYNC$/.test(call.word(1)))) {
+    throw new Refusal('ERR SCRIPT FLUSH only support SYNC|ASYNC option')
+  }
+  call.port.scripts.flush()
+  return OK
+}
+
+function kill(): Plan {
+  throw new Refusal('NOTBUSY No scripts in execution right now.')
+}

@@ -1,0 +1,229 @@
+import { encodeGroup } from '../../../consensus/execution/groups.ts'
+import { onlyResult } from '../../../consensus/execution/results.ts'
+import { collectionCommand } from '../../../store/collection-command.ts'
+import { timeOfLook } from '../../../store/command-results.ts'
+import { lookCommand } from '../../../store/commands.ts'
+import { matches } from '../../../store/glob.ts'
+import { sizesCommand } from '../../../store/queries.ts'
+import { EVERYTHING, Role } from '../../../store/roles.ts'
+import { Call, type Command, type CommandGroup } from '../call.ts'
+import { infoOf } from '../info.ts'
+import type { Args } from '../parser.ts'
+import { answer, OK, type Plan, Refusal, reading, refused } from '../plan.ts'
+import { NO_TIME } from '../refusals.ts'
+import type { Reply } from '../reply.ts'
+import { container, row, takes } from '../table.ts'
+import { writeAnswer } from './collections.ts'
+import { changeSetting, settingsOf } from './settings.ts'
+import { sizesOf } from './walks.ts'
+
+/** What the port does not do, and why. */
+const NO_MONITOR = 'ERR MONITOR is not possible: other replicas take commands, too. See INFO and GET /metrics'
+const NO_SHUTDOWN = 'ERR SHUTDOWN is not possible here: end the process of the replica (SIGTERM)'
+
+export const SERVER: CommandGroup = {
+  name: 'server',
+  commands: [
+    row('info [section …]', 'Tells about this replica.', '', info),
+    row('time', 'The time.', 'fast', time),
+    row('role', 'Every replica is a master.', 'fast', role),
+    row('wait numreplicas timeout', 'Others that have what was answered.', '', wait),
+    row('save', 'Does nothing: what was answered is on the disks of a majority.', 'no_multi', () => OK),
+    row('bgsave [SCHEDULE]', 'The same.', '', () => answer((out) => out.status('Background saving started'))),
+    row('lastsave', 'The time of the last save: now.', 'fast', lastSave),
+    row('monitor', 'Refused, with a reason.', '', () => refused(NO_MONITOR)),
+    row('shutdown [NOSAVE | SAVE]', 'Refused, with a reason.', 'no_multi', () => refused(NO_SHUTDOWN)),
+    container('config', 'Tells the settings that clients ask for.', [
+      row('get pattern [pattern …]', 'Settings, by their names.', '', configGet),
+      row('set name value [name value …]', 'Changes what has no effect here.', '', configSet),
+      row('resetstat', 'Does nothing.', '', () => OK),
+      row('rewrite', 'Does nothing: there is no such file.', '', () => OK),
+    ]),
+    container(
+      'command',
+      'Tells about commands.',
+      [
+        row('count', 'How many there are.', '', (call) =>
+          answer((out) => out.integer(call.port.table.commands.length)),
+        ),
+        row('list', 'Their names.', '', (call) => answer((out) => out.texts(call.port.table.commands.map(nameOf)))),
+        row('info [command …]', 'What they take.', '', (call) => details(call, 1)),
+        row('docs [command …]', 'What they do.', '', docs),
+        row('getkeys command argument [argument …]', 'The keys in a command.', '', getKeys),
+      ],
+      (call) => details(call, 1),
+    ),
+    container('memory', 'Tells about memory.', [
+      row('usage key [SAMPLES count]', 'About how many bytes a key takes.', 'readonly', memoryUsage),
+    ]),
+    container('function', 'There are no functions.', [
+      row('flush [ASYNC | SYNC]', 'Nothing to do.', '', () => OK),
+      row('list', 'None.', '', () => answer((out) => out.array(0))),
+    ]),
+    container('slowlog', 'There is no list of slow commands.', [
+      row('get [count]', 'None.', '', () => answer((out) => out.array(0))),
+      row('len', 'None.', '', () => answer((out) => out.integer(0))),
+      row('reset', 'Nothing to do.', '', () => OK),
+    ]),
+  ],
+}
+
+function memoryUsage(call: Call): Plan {
+  return reading([collectionCommand('memory', [call.key(1)], [], call.session.version)], 0, writeAnswer)
+}
+
+function lastSave({ port }: Call): Plan {
+  return answer((out) => out.integer(Math.floor(port.runtime.wall() / 1000)))
+}
+
+function info(call: Call): Plan {
+  const { port } = call
+  const sections = call.args.slice(1).map((_, at) => call.text(at + 1).toLowerCase())
+  const isLimited = !call.session.principal.roles.has(Role.read)
+  let sizes: readonly number[] = []
+  return {
+    ...answer((out) => out.verbatim(infoOf(port, sections, sizes, isLimited))),
+    isAlone: true,
+    // Also a replica that is not ready answers, because clients ask for that.
+    wait(done) {
+      port.replica.read(encodeGroup([sizesCommand()]), 'stale', (answer) => {
+        if (answer.outcome === 'done') sizes = sizesOf(onlyResult(answer.results))
+        done()
+      })
+    },
+  }
+}
+
+/** That on which the replicas have agreed: every look at a key has it. */
+function time({ session }: Call): Plan {
+  // One that the client may read; it need not exist.
+  const key = session.principal.roles.grants[0]?.prefix ?? EVERYTHING
+  return reading([lookCommand(key.length === 0 ? 'time' : key)], 0, (out, [result]) => {
+    const ms = result === undefined ? null : timeOfLook(result)
+    if (ms === null) return out.error(NO_TIME)
+    out.texts([String(Math.floor(ms / 1000)), String((ms % 1000) * 1000)])
+  })
+}
+
+function role(): Plan {
+  return answer((out) => {
+    out.array(3)
+    out.text('master')
+    out.integer(0)
+    out.array(0)
+  })
+}
+
+/** What was answered is at a majority: that is this replica, and so many others. */
+function wait(call: Call): Plan {
+  call.integer(1)
+  if (call.integer(2, 'ERR timeout is not an integer or out of range') < 0n)
+    throw new Refusal('ERR timeout is negative')
+  return answer((out) => out.integer(Math.floor(call.port.replica.members().members.length / 2)))
+}
+
+function configGet(call: Call): Plan {
+  const patterns = call.args.slice(1).map((_, at) => Buffer.from(call.pattern(at + 1)))
+  return answer((out) => {
+    const found = [...settingsOf(call.port)].filter(([name]) =>
+      patterns.some((pattern) => matches(pattern, Buffer.from(name), true)),
+    )
+    out.map(found.length)
+    for (const [name, value] of found) {
+      out.text(name)
+      out.text(value)
+    }
+  })
+}
+
+function configSet(call: Call): Plan {
+  if (call.count % 2 === 0) throw new Refusal("ERR wrong number of arguments for 'config|set' command")
+  const changes = call.args.slice(1).map((_, at) => call.text(at + 1))
+  return answer((out) => {
+    for (let at = 0; at < changes.length; at += 2) {
+      changeSetting(call.port, changes[at] as string, changes[at + 1] as string)
+    }
+    out.ok()
+  })
+}
+
+const nameOf = ({ name }: Command) => name
+
+/** The commands that the arguments from `first` on name; null for unknown ones; all without arguments. */
+function chosen(call: Call, first: number): readonly (Command | null)[] {
+  const { table } = call.port
+  if (call.count <= first) return table.commands
+  return call.args.slice(first).map((_, at) => table.named(call.text(at + first)) ?? null)
+}
+
+function details(call: Call, first: number): Plan {
+  const commands = chosen(call, first)
+  return answer((out) => {
+    out.array(commands.length)
+    for (const command of commands) writeDetails(command, out)
+  })
+}
+
+function writeDetails(command: Command | null, out: Reply): void {
+  if (command === null) return out.nothing()
+  const { name, arity, flags, keys, subcommands } = command
+  out.array(10)
+  out.text(name)
+  out.integer(arity)
+  out.set(flags.length)
+  for (const flag of flags) out.status(flag)
+  for (const key of keys) out.integer(key)
+  // Categories, tips and specifications of keys.
+  for (let i = 0; i < 3; i++) out.set(0)
+  out.array(subcommands.size)
+  for (const subcommand of subcommands.values()) writeDetails(subcommand, out)
+}
+
+function docs(call: Call): Plan {
+  const commands = chosen(call, 1).filter((command) => command !== null)
+  return answer((out) => {
+    out.map(commands.length)
+    for (const command of commands) writeDocs(command, call.port.table.groupOf(command), out)
+  })
+}
+
+/** redis-cli shows this as its help. The arguments are one text, because nothing else needs them in parts. */
+function writeDocs({ name, summary, syntax, subcommands }: Command, group: string, out: Reply): void {
+  out.text(name)
+  const isContainer = subcommands.size > 0
+  const hasArguments = syntax !== '' && !isContainer
+  out.map(3 + (hasArguments ? 1 : 0) + (isContainer ? 1 : 0))
+  for (const text of ['summary', summary, 'since', '1.0.0', 'group', group]) out.text(text)
+  if (hasArguments) {
+    out.text('arguments')
+    out.array(1)
+    out.map(2)
+    for (const text of ['name', syntax, 'type', 'string']) out.text(text)
+  }
+  if (!isContainer) return
+  out.text('subcommands')
+  out.map(subcommands.size)
+  for (const subcommand of subcommands.values()) writeDocs(subcommand, group, out)
+}
+
+/** Of a script, as many arguments as it says. */
+function keysIn({ syntax, keys: [first, end, step] }: Command, args: Args): Args {
+  const countAt = syntax.split(' ').indexOf('numkeys') + 1
+  const count = Number(args[countAt])
+  if (countAt > 0) return count < args.length - countAt ? args.slice(countAt + 1, countAt + 1 + Math.max(count, 0)) : []
+  if (first === 0) throw new Refusal('ERR The command has no key arguments')
+  const last = end < 0 ? args.length + end : end
+  return args.filter((_, at) => at >= first && at <= last && (at - first) % step === 0)
+}
+
+function getKeys(call: Call): Plan {
+  const args = call.args.slice(1)
+  const command = call.port.table.find(args)
+  if (!takes(command, args.length)) throw new Refusal('ERR Invalid number of arguments specified for command')
+  const own = new Call(command.name.includes('|') ? args.slice(1) : args, { ...call, isFirst: true, isQueued: true })
+  const found = command.keysAt?.(own).map((at) => own.bytes(at)) ?? keysIn(command, args)
+  return answer((out) => {
+    out.array(found.length)
+    for (const key of found) out.bytes(key)
+  })
+}

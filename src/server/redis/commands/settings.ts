@@ -1,0 +1,74 @@
+import { DATABASES } from '../../../store/databases.ts'
+import type { Port } from '../call.ts'
+import { MAX_COMMAND_BYTES } from '../parser.ts'
+import { Refusal } from '../plan.ts'
+
+/** What holds for every replica. It can be set to what it is, and to nothing else. */
+const FIXED: Readonly<Record<string, string>> = {
+  appendfsync: 'always',
+  appendonly: 'yes',
+  databases: String(DATABASES),
+  'maxmemory-policy': 'noeviction',
+  'proto-max-bulk-len': String(MAX_COMMAND_BYTES),
+  save: '',
+  timeout: '0',
+}
+
+/** What this server has no use for: clients may set it, and read it again. */
+const WITHOUT_EFFECT: Readonly<Record<string, string>> = {
+  'busy-reply-threshold': '5000',
+  'client-query-buffer-limit': '1073741824',
+  'hash-max-listpack-entries': '512',
+  'hash-max-listpack-value': '64',
+  'hash-max-ziplist-entries': '512',
+  'hash-max-ziplist-value': '64',
+  hz: '10',
+  'latency-monitor-threshold': '0',
+  'list-compress-depth': '0',
+  'list-max-listpack-size': '-2',
+  'list-max-ziplist-size': '-2',
+  'lua-time-limit': '5000',
+  'maxmemory-samples': '5',
+  'min-replicas-to-write': '0',
+  'notify-keyspace-events': '',
+  'rdb-key-save-delay': '0',
+  'set-max-intset-entries': '512',
+  'slowlog-log-slower-than': '10000',
+  'slowlog-max-len': '128',
+  'stream-node-max-bytes': '4096',
+  'stream-node-max-entries': '100',
+  'tcp-keepalive': '300',
+  'zset-max-listpack-entries': '128',
+  'zset-max-listpack-value': '64',
+  'zset-max-ziplist-entries': '128',
+  'zset-max-ziplist-value': '64',
+}
+
+/** Of memory: `k` is a thousand bytes, `kb` 1024. */
+const UNITS: Readonly<Record<string, number>> = { k: 1e3, kb: 1024, m: 1e6, mb: 1 << 20, g: 1e9, gb: 1 << 30 }
+
+/** The settings of `CONFIG GET`, by name. */
+export function settingsOf({ host, port, settings, memoryLimit }: Port): Map<string, string> {
+  const own = { bind: host, port: String(port), maxmemory: String(memoryLimit) }
+  return new Map([...Object.entries({ ...FIXED, ...WITHOUT_EFFECT, ...own }), ...settings])
+}
+
+/** Throws a refusal unless the change is harmless. */
+export function changeSetting(port: Port, name: string, value: string): void {
+  const known = name.toLowerCase()
+  if (known in WITHOUT_EFFECT) {
+    port.settings.set(known, value)
+    return
+  }
+  const failure = `ERR CONFIG SET failed (possibly related to argument '${name}') -`
+  if (known === 'maxmemory') {
+    const [, digits, unit = ''] = /^(\d+)(b|kb?|mb?|gb?)?$/i.exec(value) ?? []
+    if (digits === undefined) throw new Refusal(`${failure} argument must be a memory value`)
+    port.memoryLimit = Number(digits) * (UNITS[unit.toLowerCase()] ?? 1)
+    return
+  }
+  const fixed = settingsOf(port).get(known)
+  if (fixed === undefined) throw new Refusal(`ERR Unknown option or number of arguments for CONFIG SET - '${name}'`)
+  if (fixed === value.toLowerCase()) return
+  throw new Refusal(`${failure} it is always '${fixed}' here`)
+}

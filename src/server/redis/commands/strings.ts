@@ -1,0 +1,214 @@
+import { type CommandResult, Outcome, oldValue, readLook } from '../../../store/command-results.ts'
+import { getCommand, incrementCommand, lookCommand, MAX_VALUE_BYTES, putCommand } from '../../../store/commands.ts'
+import {
+  appendCommand,
+  getAndDeleteCommand,
+  getAndExpireCommand,
+  incrementFloatCommand,
+  type Lifetime,
+  type SetOptions,
+  setCommand,
+  setRangeCommand,
+} from '../../../store/string-commands.ts'
+import type { Call, CommandGroup } from '../call.ts'
+import { type Plan, Refusal, reading, SYNTAX, writing } from '../plan.ts'
+import { failed } from '../refusals.ts'
+import type { Reply } from '../reply.ts'
+import { row } from '../table.ts'
+import { lcs } from './lcs.ts'
+import { isLifetime, lifetimeOf } from './lifetimes.ts'
+import { writeNumber } from './numbers.ts'
+
+const SET_OPTIONS = '[NX | XX] [GET] [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds | KEEPTTL]'
+const GETEX_OPTIONS = '[EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds | PERSIST]'
+
+export const STRINGS: CommandGroup = {
+  name: 'string',
+  commands: [
+    row('get key', 'The value of a key.', 'readonly fast', get),
+    row(`set key value ${SET_OPTIONS}`, 'Sets a value.', 'write denyoom', set),
+    row('setnx key value', 'Sets a value if there is no such key.', 'write denyoom fast', setNx),
+    row('setex key seconds value', 'Sets a value that expires.', 'write denyoom', (call) => setEx(call, 1000n)),
+    row('psetex key milliseconds value', 'Sets a value that expires.', 'write denyoom', (call) => setEx(call, 1n)),
+    row('getset key value', 'Sets a value, and returns the old one.', 'write denyoom fast', getSet),
+    row('getdel key', 'Deletes a key, and returns its value.', 'write fast', getDel),
+    row(`getex key ${GETEX_OPTIONS}`, 'The value of a key, which then expires or not.', 'write fast', getEx),
+    row('mget key [key …]', 'The values of several keys, as of one moment.', 'readonly fast', mGet),
+    row('mset key value [key value …]', 'Sets several values at one moment.', 'write denyoom', mSet),
+    row(
+      'msetnx key value [key value …]',
+      'Sets several values if none of the keys exists.',
+      'write denyoom no_multi',
+      mSetNx,
+    ),
+    row('append key value', 'Appends to a value.', 'write denyoom fast', append),
+    row('strlen key', 'The length of a value.', 'readonly fast', strLen),
+    row('getrange key start end', 'A part of a value.', 'readonly', getRange),
+    row('substr key start end', 'An old name of GETRANGE.', 'readonly', getRange),
+    row('setrange key offset value', 'Overwrites a part of a value.', 'write denyoom', setRange),
+    row('incr key', 'Adds 1 to a number.', 'write denyoom fast', (call) => add(call, 1n)),
+    row('decr key', 'Takes 1 from a number.', 'write denyoom fast', (call) => add(call, -1n)),
+    row('incrby key increment', 'Adds to a number.', 'write denyoom fast', (call) => add(call, call.integer(2))),
+    row('decrby key decrement', 'Takes from a number.', 'write denyoom fast', decrBy),
+    row('incrbyfloat key increment', 'Adds to a decimal number.', 'write denyoom fast', incrByFloat),
+    row(
+      'lcs key key [LEN] [IDX] [MINMATCHLEN length] [WITHMATCHLEN]',
+      'What two values have in common.',
+      'readonly',
+      lcs,
+    ),
+  ],
+}
+
+function get(call: Call): Plan {
+  return reading([getCommand(call.key(1))], MAX_VALUE_BYTES, valueOrNothing)
+}
+
+const valueOrNothing: Plan['reply'] = (out, [result]) => writeValue(out, result)
+
+function writeValue(out: Reply, result: CommandResult | undefined): void {
+  if (result?.outcome === Outcome.done) out.bytes(result.value)
+  else out.nothing()
+}
+
+function set(call: Call): Plan {
+  if (call.count === 3) return writing([putCommand(call.key(1), call.bytes(2))], okOrNothing)
+  let [onlyIf, ttl, returnOld]: [SetOptions['onlyIf'], SetOptions['ttl'], boolean] = [undefined, undefined, false]
+  for (let at = 3; at < call.count; at++) {
+    const option = call.word(at)
+    if ((option === 'NX' || option === 'XX') && onlyIf === undefined) onlyIf = option === 'NX' ? 'absent' : 'present'
+    else if (option === 'GET') returnOld = true
+    else if (option === 'KEEPTTL' && ttl === undefined) ttl = 'keep'
+    else if (isLifetime(option) && ttl === undefined && at + 1 < call.count) ttl = lifetimeOf(call, option, ++at)
+    else throw new Refusal(SYNTAX)
+  }
+  const options = { ...(onlyIf && { onlyIf }), ...(ttl && { ttl }), returnOld }
+  const operations = [setCommand(call.key(1), call.bytes(2), options)]
+  return returnOld ? writing(operations, old, MAX_VALUE_BYTES) : writing(operations, okOrNothing)
+}
+
+const okOrNothing: Plan['reply'] = (out, [result]) => {
+  if (result?.outcome === Outcome.done) out.ok()
+  else out.nothing()
+}
+
+const old: Plan['reply'] = (out, [result]) => {
+  const value = result === undefined ? null : oldValue(result)
+  if (value === null) out.nothing()
+  else out.bytes(value)
+}
+
+function setNx(call: Call): Plan {
+  const operations = [setCommand(call.key(1), call.bytes(2), { onlyIf: 'absent' })]
+  return writing(operations, (out, [result]) => out.integer(result?.outcome === Outcome.done ? 1 : 0))
+}
+
+function setEx(call: Call, unit: bigint): Plan {
+  const ttl = lifetimeOf(call, unit === 1n ? 'PX' : 'EX', 2)
+  return writing([setCommand(call.key(1), call.bytes(3), { ttl })], okOrNothing)
+}
+
+function getSet(call: Call): Plan {
+  return writing([setCommand(call.key(1), call.bytes(2), { returnOld: true })], old, MAX_VALUE_BYTES)
+}
+
+function getDel(call: Call): Plan {
+  return writing([getAndDeleteCommand(call.key(1))], valueOrNothing, MAX_VALUE_BYTES)
+}
+
+function getEx(call: Call): Plan {
+  if (call.count === 2) return get(call)
+  const option = call.word(2)
+  let ttl: Lifetime | 'persist' = 'persist'
+  if (isLifetime(option) && call.count === 4) ttl = lifetimeOf(call, option, 3)
+  else if (option !== 'PERSIST' || call.count !== 3) throw new Refusal(SYNTAX)
+  return writing([getAndExpireCommand(call.key(1), ttl)], valueOrNothing, MAX_VALUE_BYTES)
+}
+
+function mGet(call: Call): Plan {
+  const keys = call.args.slice(1).map((_, at) => getCommand(call.key(at + 1)))
+  const reply: Plan['reply'] = (out, results) => {
+    out.array(keys.length)
+    for (const result of results) writeValue(out, result)
+  }
+  return { ...reading(keys, keys.length * MAX_VALUE_BYTES, reply), ofAnyType: true }
+}
+
+function mSet(call: Call): Plan {
+  return writing(putsOf(call), (out) => out.ok())
+}
+
+function mSetNx(call: Call): Plan {
+  const operations = putsOf(call)
+  return {
+    ...writing(operations, (out) => out.integer(1)),
+    conditions: operations.map((_, at) => ({ key: call.key(2 * at + 1), absent: true })),
+    unmet: (out) => out.integer(0),
+  }
+}
+
+function putsOf(call: Call): Uint8Array[] {
+  const name = call.word(0).toLowerCase()
+  if (call.count % 2 === 0) throw new Refusal(`ERR wrong number of arguments for '${name}' command`)
+  const puts: Uint8Array[] = []
+  for (let at = 1; at < call.count; at += 2) puts.push(setCommand(call.key(at), call.bytes(at + 1)))
+  return puts
+}
+
+function append(call: Call): Plan {
+  return writing([appendCommand(call.key(1), call.bytes(2))], writeNumber)
+}
+
+function strLen(call: Call): Plan {
+  return reading([lookCommand(call.key(1), { time: false })], 0, (out, [result]) => {
+    const look = result && readLook(result)
+    if (look?.isCollection) out.error(failed(Outcome.wrongType))
+    else out.integer(look?.length ?? 0)
+  })
+}
+
+function getRange(call: Call): Plan {
+  const [start, end] = [Number(call.integer(2)), Number(call.integer(3))]
+  return reading([getCommand(call.key(1))], MAX_VALUE_BYTES, (out: Reply, [result]) => {
+    const { value, outcome } = result ?? { value: new Uint8Array(0), outcome: Outcome.absent }
+    const { length } = value
+    const first = start < 0 ? Math.max(0, length + start) : start
+    const last = Math.min(end < 0 ? Math.max(0, length + end) : end, length - 1)
+    const isEmpty = outcome !== Outcome.done || first > last || (start < 0 && end < 0 && start > end)
+    out.bytes(isEmpty ? value.subarray(0, 0) : value.subarray(first, last + 1))
+  })
+}
+
+function setRange(call: Call): Plan {
+  const offset = call.number(2, -Infinity, Infinity)
+  if (offset < 0) throw new Refusal('ERR offset is out of range')
+  const part = call.bytes(3)
+  if (part.length > 0 && offset + part.length > MAX_VALUE_BYTES) {
+    throw new Refusal(`ERR string exceeds maximum allowed size (${MAX_VALUE_BYTES} bytes)`)
+  }
+  return writing([setRangeCommand(call.key(1), part.length === 0 ? 0 : offset, part)], writeNumber)
+}
+
+function add(call: Call, step: bigint): Plan {
+  return writing([incrementCommand(call.key(1), step)], writeNumber)
+}
+
+function decrBy(call: Call): Plan {
+  const step = call.integer(2)
+  if (step === -(2n ** 63n)) throw new Refusal('ERR decrement would overflow')
+  return add(call, -step)
+}
+
+function incrByFloat(call: Call): Plan {
+  const step = call.text(2)
+  if (/^[+-]?inf(inity)?$/i.test(step)) throw new Refusal(NO_FINITE)
+  if (!/^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i.test(step)) throw new Refusal(NO_FLOAT)
+  return writing([incrementFloatCommand(call.key(1), step)], (out, [result]) => {
+    if (result?.outcome === Outcome.done) out.bytes(result.value)
+    else if (result?.outcome === Outcome.notCounter) out.error(NO_FLOAT)
+    else out.error(NO_FINITE)
+  })
+}
+
+const NO_FLOAT = 'ERR value is not a valid float'
+const NO_FINITE = 'ERR increment would produce NaN or Infinity'

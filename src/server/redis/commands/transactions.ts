@@ -1,0 +1,152 @@
+import { type CommandResult, NO_TAG, readLook } from '../../../store/command-results.ts'
+import { lookCommand } from '../../../store/commands.ts'
+
+import type { Call, CommandGroup, Port } from '../call.ts'
+import { checkMemory, refusalOf, run } from '../execute.ts'
+import type { Args } from '../parser.ts'
+import { checkKeys, Forbidden } from '../permission.ts'
+import { answer, OK, type Plan, Refusal, reading, refused, replyOf } from '../plan.ts'
+import type { Session } from '../session.ts'
+import { row } from '../table.ts'
+
+export const TRANSACTIONS: CommandGroup = {
+  name: 'transactions',
+  commands: [
+    row('multi', 'The next commands wait for EXEC.', 'fast', multi),
+    row('exec', 'Does the waiting commands at one moment.', '', exec),
+    row('discard', 'Forgets the waiting commands.', 'fast', discard),
+    row('watch key [key …]', 'EXEC does nothing if one of the keys has changed.', 'fast', watch),
+    row('unwatch', 'Forgets the watched keys.', 'fast', unwatch),
+  ],
+}
+
+/** They go with the commands of a transaction, which has 16,384 of both. */
+const MAX_WATCHED = 8192
+
+function multi({ session }: Call): Plan {
+  if (session.queue !== null) return refused('ERR MULTI calls can not be nested')
+  session.queue = { commands: [], bytes: 0, isBroken: false }
+  return OK
+}
+
+function discard({ session, port }: Call): Plan {
+  if (session.queue === null) throw new Refusal('ERR DISCARD without MULTI')
+  session.queue = null
+  endWatch(session, port)
+  return OK
+}
+
+function unwatch({ session, port }: Call): Plan {
+  endWatch(session, port)
+  return OK
+}
+
+/** Forgets the watched keys. */
+export function endWatch(session: Session, { replica }: Port): void {
+  for (const watch of session.watched?.watches ?? []) replica.keys?.unwatch(watch)
+  session.watched = null
+}
+
+function watch(call: Call): Plan {
+  const { session } = call
+  if (session.queue !== null) return refused('ERR WATCH inside MULTI is not allowed')
+  const watched = session.watched ?? { conditions: [], watches: [], pending: 0 }
+  const keys = call.args.slice(1).map((_, at) => Uint8Array.from(call.key(at + 1)))
+  if (watched.conditions.length + keys.length > MAX_WATCHED)
+    throw new Refusal(`ERR at most ${MAX_WATCHED} keys are watched`)
+  const looks = keys.map((key) => lookCommand(key, { time: false }))
+  const plan = reading(looks, 0, (out, results) => {
+    const conditions = keys.map((key, at) => {
+      const look = readLook(results[at] as CommandResult)
+      return { key, unchanged: look?.tag ?? NO_TAG }
+    })
+    watched.pending--
+    out.ok()
+    // They may have been forgotten meanwhile.
+    if (session.watched !== watched) return
+    watched.conditions.push(...conditions)
+    const watch = call.port.replica.keys?.watch(conditions)
+    if (watch !== undefined) watched.watches.push(watch)
+  })
+  checkKeys(plan, session)
+  session.watched = watched
+  watched.pending++
+  // The watch begins with the reply: no later command may be done before.
+  return { ...plan, isAlone: true }
+}
+
+function exec(call: Call): Plan | null {
+  const { session, port } = call
+  const { queue, watched, database } = session
+  if (queue === null) throw new Refusal('ERR EXEC without MULTI')
+  // The commands before it may yet change the keys.
+  if (watched !== null && !call.isFirst) return null
+  session.queue = null
+  endWatch(session, port)
+  if (queue.isBroken) return refused('EXECABORT Transaction discarded because of previous errors.')
+  if (watched !== null && watched.pending > 0) return refused('EXECABORT the keys could not be watched')
+  if (watched?.watches.some(({ hasChanged }) => hasChanged)) return answer((out) => out.noArray())
+  const adds = queue.commands.some((args) => port.table.find(args).flags.includes('denyoom'))
+  try {
+    if (adds) checkMemory(port)
+  } catch (error) {
+    return refused(`EXECABORT Transaction discarded because of: ${(error as Refusal).message}`)
+  }
+  let plans: readonly Plan[]
+  try {
+    plans = queue.commands.map((args) => planQueued(args, call))
+  } catch (error) {
+    if (!(error instanceof Forbidden)) throw error
+    session.database = database
+    return refused(`EXECABORT Transaction discarded because of: ${error.message}`)
+  }
+  const selected = session.database
+  session.database = database
+  const conditions = watched?.conditions ?? []
+  let given: readonly CommandResult[] | null = null
+  return {
+    operations: plans.flatMap((plan) => plan.operations),
+    reads: plans.every(({ reads }) => reads),
+    room: plans.reduce((sum, { room }) => sum + room, 0),
+    isUnbounded: plans.some(({ isUnbounded }) => isUnbounded),
+    textOf: (name) => plans.find((plan) => plan.textOf?.(name))?.textOf?.(name),
+    // What a SELECT chooses holds for the next commands, if it is done.
+    isAlone: selected !== database || plans.some(({ isAlone }) => isAlone),
+    isLong: plans.some(({ isLong }) => isLong),
+    ...(conditions.length > 0 && { conditions }),
+    unmet: (out) => out.noArray(),
+    repeated(at) {
+      let left = at
+      const plan = plans.find(({ operations }) => {
+        left -= operations.length
+        return left < 0
+      })
+      plan?.repeated?.(0)
+    },
+    reply(out, results) {
+      // Otherwise it is not alone, and a SELECT behind it may have chosen already.
+      if (selected !== database) session.database = selected
+      out.array(plans.length)
+      given = results
+    },
+    *rest(out) {
+      if (given === null) return
+      let at = 0
+      for (const plan of plans) {
+        replyOf(plan, given.slice(at, at + plan.operations.length), out)
+        at += plan.operations.length
+        if (plan.isLong) yield
+      }
+    },
+  }
+}
+
+/** A command with wrong arguments has its error in its place; the others are done. Throws a {@link Forbidden}. */
+function planQueued(args: Args, { session, port }: Call): Plan {
+  try {
+    return run(port.table.find(args), args, { session, port, isFirst: false, isQueued: true }) as Plan
+  } catch (error) {
+    if (error instanceof Forbidden) throw error
+    return refusalOf(error)
+  }
+}

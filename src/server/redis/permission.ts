@@ -1,0 +1,54 @@
+import { ALL_ROLES, Role } from '../../store/roles.ts'
+import type { Command } from './call.ts'
+import { OF_KEYS, SWITCHED } from './channels.ts'
+import { commandOf } from './group.ts'
+import { type Plan, Refusal } from './plan.ts'
+import type { Session } from './session.ts'
+
+const REFUSED = 'NOPERM this user has no permissions to'
+
+/** A client may not do this. Between `MULTI` and `EXEC` nothing is done then. */
+export class Forbidden extends Refusal {}
+
+/** These tell a client about itself, or what is no secret, or change nothing but its own connection. */
+const FREE: ReadonlySet<string> = new Set([
+  ...['ping', 'echo', 'hello', 'auth', 'select', 'reset', 'quit', 'acl|whoami'],
+  ...['client|id', 'client|getname', 'client|setname', 'client|setinfo', 'client|info', 'client|no-evict'],
+  'client|unblock',
+  ...['multi', 'exec', 'discard', 'watch', 'unwatch', 'script|load', 'script|exists'],
+  ...['info', 'time', 'role', 'wait', 'save', 'bgsave', 'lastsave', 'config|get'],
+  ...['command', 'command|count', 'command|list', 'command|info', 'command|docs', 'command|getkeys'],
+  ...['function|list', 'slowlog|get', 'slowlog|len', 'eval', 'evalsha'],
+  ...['sentinel|get-master-addr-by-name', 'sentinel|master', 'sentinel|masters', 'sentinel|sentinels'],
+  ...['sentinel|replicas', 'sentinel|slaves', 'sentinel|myid', 'sentinel|ckquorum'],
+  // Their channels are checked.
+  ...['subscribe', 'psubscribe', 'ssubscribe', 'unsubscribe', 'punsubscribe', 'sunsubscribe', 'publish', 'spublish'],
+])
+
+/**
+ * Throws a {@link Forbidden} for a command that this client may not run at all. Those that read or write go through the
+ * store, where their keys are checked; any other one that is not listed here is for administrators.
+ */
+export function checkRun({ name, flags }: Command, { principal }: Session): void {
+  const { roles } = principal
+  if (roles === ALL_ROLES || FREE.has(name) || name.endsWith('|help') || flags.includes('no_auth')) return
+  if (flags.includes('readonly') || flags.includes('write') || flags.includes('denyoom')) return
+  if (!roles.has(Role.admin)) throw new Forbidden(`${REFUSED} run the '${name}' command`)
+}
+
+/** Throws a {@link Forbidden} if the client may not use the keys of a plan. */
+export function checkKeys(plan: Plan, { principal }: Session): void {
+  if (principal.roles === ALL_ROLES || plan.isFiltered === true) return
+  const asked = plan.command === undefined ? plan.operations : [commandOf(plan) as Uint8Array]
+  for (const command of asked) {
+    if (!principal.may(command)) throw new Forbidden(`${REFUSED} access one of the keys used as arguments`)
+  }
+}
+
+/** Throws a {@link Forbidden} if the client may not listen to a channel, or send there: channels count as keys. */
+export function checkChannel(role: Role, channel: Uint8Array, { principal }: Session): void {
+  if (principal.roles.has(role, channel)) return
+  const name = Buffer.from(channel).toString('latin1')
+  if (role === Role.read && (name.startsWith(OF_KEYS) || name === SWITCHED)) return
+  throw new Forbidden(`${REFUSED} access one of the channels used as arguments`)
+}

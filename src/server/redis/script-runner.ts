@@ -1,0 +1,226 @@
+import { createHash } from 'node:crypto'
+import { EpaxosError, isLackOfMemory } from '../../consensus/errors.ts'
+import { MAX_VALUE_BYTES } from '../../store/commands.ts'
+import { shownKey } from '../../store/databases.ts'
+import type { Called } from '../../store/lua/host.ts'
+import { MAX_VALUES_BYTES } from '../../store/lua/interpreter.ts'
+import { CutOff } from '../../store/lua/memory.ts'
+import { MAY_RUN } from '../../store/lua/prelude.ts'
+import { mayDo } from '../../store/permission.ts'
+import { ALL_ROLES } from '../../store/roles.ts'
+import type { Applied, FoundScript, ScriptEnding, ScriptRunner } from '../../store/script.ts'
+import { type SentScript, TextForm } from '../../store/script-command.ts'
+import type { Principal } from '../auth/accounts.ts'
+import { Call, type Command, type Port } from './call.ts'
+import { BITS } from './commands/bits.ts'
+import { BLOCKING } from './commands/blocking.ts'
+import { HASHES, LISTS, OTHERS, SETS, SORTED_SETS, STREAMS } from './commands/collections.ts'
+import { TABLE } from './commands/index.ts'
+import { KEYS } from './commands/keys.ts'
+import { STRINGS } from './commands/strings.ts'
+import { NO_MEMORY, refusalOf } from './execute.ts'
+import { commandOf, write } from './group.ts'
+import { lua } from './lua.ts'
+import { checkRun, Forbidden } from './permission.ts'
+import { answer, asOne, type Plan, Refusal, replyOf } from './plan.ts'
+import { NO_TIME } from './refusals.ts'
+import { Reply, type Version } from './reply.ts'
+import { type Message, withMessages } from './script-messages.ts'
+import { Session } from './session.ts'
+import { takes } from './table.ts'
+
+/** Of a step of Lua, in ns. */
+const STEP_WORK = 4
+/** What a command of a script takes beyond its steps, in ns. */
+const CALL_WORK = 8000
+
+/** These take much longer than their bytes suggest: they look at every key, or compare each byte with each. */
+const LONG: ReadonlySet<string> = new Set(['flushall', 'flushdb', 'lcs'])
+const PUBLISHING: readonly string[] = ['publish', 'spublish']
+
+/** What scripts may call: these commands look at nothing that only one replica has. */
+const ALLOWED: ReadonlySet<Command> = new Set([
+  ...[STRINGS, BITS, KEYS, HASHES, LISTS, SETS, SORTED_SETS, STREAMS, ...BLOCKING, ...OTHERS]
+    .flatMap(({ commands }) => commands)
+    .filter(({ name }) => !LONG.has(name))
+    .flatMap((command) => [command, ...command.subcommands.values()]),
+  ...['ping', 'echo', 'select', 'time', 'scan', 'keys', 'dbsize', ...PUBLISHING].map(
+    (name) => TABLE.named(name) as Command,
+  ),
+])
+const TRY_AGAIN = '-TRYAGAIN '
+const NO_WIRE = { push() {}, close() {}, leave() {} }
+
+const NO_ACCESS =
+  "ERR The user executing the script can't access at least one of the keys mentioned in the command arguments"
+
+/**
+ * Runs scripts for the key-value store. Their commands are those of the port, so all replicas must have the same
+ * version of these.
+ */
+export class RedisScripts implements ScriptRunner {
+  readonly #out = new Reply({ isReplicated: true })
+
+  nameOf(text: Uint8Array): Uint8Array {
+    return createHash('sha1').update(text).digest()
+  }
+
+  run(script: FoundScript, apply: (command: Uint8Array) => Applied): ScriptEnding {
+    const commands = new ScriptCommands(script, apply, this.#out)
+    const { reply, isCutOff, steps } = lua().run({
+      ...script,
+      isPaid: script.form === TextForm.name,
+      keys: script.keys.map((key) => shownKey(script.database, key) ?? key),
+      call: (args, version) => commands.call(args, version as Version),
+    })
+    const work = STEP_WORK * steps + CALL_WORK * commands.count
+    const { messages, lacksTime } = commands
+    return { reply: isCutOff ? reply : withMessages(messages, reply), isCutOff, lacksTime, work }
+  }
+}
+
+/** The commands of one script. */
+class ScriptCommands {
+  /** What it has published: every replica runs it, and the one that answers its client sends them. */
+  readonly messages: Message[] = []
+  /** How many it has called. */
+  count = 0
+  /** See {@link ScriptEnding.lacksTime}. */
+  lacksTime = false
+  readonly #script: SentScript
+  readonly #apply: (command: Uint8Array) => Applied
+  readonly #out: Reply
+  readonly #session: Session
+  #hasWritten = false
+  readonly #port = {
+    publish: (kind: Message['kind'], channel: Buffer, message: Buffer) => {
+      this.messages.push({ kind, channel: Buffer.from(channel), message: Buffer.from(message) })
+      return 0
+    },
+  } as unknown as Port
+
+  constructor(script: SentScript, apply: (command: Uint8Array) => Applied, out: Reply) {
+    this.#script = script
+    this.#apply = apply
+    this.#out = out
+    this.#session = new Session(0, '', NO_WIRE, { roles: script.roles ?? ALL_ROLES } as Principal)
+    this.#session.database = script.database
+  }
+
+  /** @param args valid during the call */
+  call(args: Buffer[], version: Version): Called {
+    this.count++
+    const out = this.#out
+    out.version = this.#session.version = version
+    let bytes = 0
+    try {
+      if (args[0]?.length === MAY_RUN.length && args[0].toString() === MAY_RUN)
+        out.integer(this.#mayRun(args.slice(1)) ? 1 : 0)
+      else bytes = this.#do(asOne(this.#planOf(args)))
+    } catch (error) {
+      if (error instanceof Failure) throw error.cause
+      // As an error of the script, it would give the replicas different replies.
+      if (isLackOfMemory(error)) throw error
+      replyOf(refusalOf(error), [], out)
+    }
+    const reply = out.take()
+    // No script expects that the time is unknown. Its client tries again, so nothing of this try may stay.
+    if (this.#script.nowMs === null && reply.toString('latin1', 0, TRY_AGAIN.length) === TRY_AGAIN) {
+      this.lacksTime = true
+      throw new CutOff(reply)
+    }
+    return { reply, bytes }
+  }
+
+  /** Writes the reply; returns how many bytes the store has read and written. */
+  #do(first: Plan): number {
+    let bytes = 0
+    // Whoever looks at more has no steps left.
+    for (let plan: Plan | null = first; plan !== null && bytes < MAX_VALUES_BYTES; ) {
+      const command = commandOf(plan)
+      if (command === undefined) {
+        replyOf(plan, [], this.#out)
+        break
+      }
+      if (!this.#mayDo(plan, command)) throw new Refusal(NO_ACCESS)
+      const applied = this.#applied(command)
+      bytes += applied.bytes * (plan.effort ?? 1)
+      plan = write(plan, applied.result, this.#out)
+    }
+    return bytes
+  }
+
+  /**
+   * What fails in the store depends on this machine, such as a lack of memory. If it became an error of the script,
+   * other replicas would go on with another state.
+   */
+  #applied(command: Uint8Array): Applied {
+    try {
+      return this.#apply(command)
+    } catch (error) {
+      throw error instanceof EpaxosError ? error : new Failure('', { cause: error })
+    }
+  }
+
+  /** Also of keys that the script does not declare. */
+  #mayDo(plan: Plan, command: Uint8Array): boolean {
+    const { roles } = this.#script
+    return roles === null || plan.isFiltered === true || mayDo(roles, command, 0, command.length, null)
+  }
+
+  /** Whether the user of the script may run a command: `redis.acl_check_cmd`. */
+  #mayRun(args: Buffer[]): boolean {
+    const session = this.#session
+    const { database } = session
+    try {
+      checkRun(find(args, 'ERR Invalid command passed to redis.acl_check_cmd()'), session)
+      const plan = asOne(this.#planOf(args))
+      const command = commandOf(plan)
+      return command === undefined || this.#mayDo(plan, command)
+    } catch (error) {
+      if (!(error instanceof Refusal) || error.message.startsWith('ERR Invalid command')) throw error
+      return !(error instanceof Forbidden)
+    } finally {
+      session.database = database
+    }
+  }
+
+  #planOf(args: Buffer[]): Plan {
+    const command = find(args, 'ERR Unknown Redis command called from script')
+    const { name, flags } = command
+    const { isReadOnly, lacksMemory, nowMs } = this.#script
+    if (!ALLOWED.has(command)) throw new Refusal('ERR This Redis command is not allowed from script')
+    if (!takes(command, args.length)) throw new Refusal('ERR Wrong number of args calling Redis command from script')
+    if (args.some(({ length }) => length > MAX_VALUE_BYTES)) {
+      throw new Refusal(`ERR an argument has at most ${MAX_VALUE_BYTES} bytes`)
+    }
+    if (isReadOnly && (flags.includes('write') || PUBLISHING.includes(name))) {
+      throw new Refusal('ERR Write commands are not allowed from read-only scripts.')
+    }
+    if (lacksMemory && !this.#hasWritten && flags.includes('denyoom')) throw new Refusal(NO_MEMORY)
+    this.#hasWritten ||= flags.includes('write')
+    if (name === 'time') return timePlan(nowMs)
+    const own = name.includes('|') ? args.slice(1) : args
+    const context = { session: this.#session, port: this.#port, isFirst: true, isQueued: true, nowMs: nowMs ?? 0 }
+    const plan = command.run(new Call(own, context))
+    if (plan === null) throw new Refusal('ERR This Redis command is not allowed from script')
+    return plan
+  }
+}
+
+/** The store has failed, and not the command. */
+class Failure extends Error {}
+
+function find(args: Buffer[], problem: string): Command {
+  try {
+    return TABLE.find(args)
+  } catch (error) {
+    throw error instanceof Refusal ? new Refusal(problem) : error
+  }
+}
+
+/** The time of the script, and not that of a replica. */
+function timePlan(nowMs: number | null): Plan {
+  if (nowMs === null) throw new Refusal(NO_TIME)
+  return answer((out) => out.texts([`${Math.floor(nowMs / 1000)}`, `${(nowMs % 1000) * 1000}`]))
+}

@@ -1,0 +1,338 @@
+import { createServer, type Server, type Socket } from 'node:net'
+import { createServer as createTlsServer } from 'node:tls'
+import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
+import { formatAddress, isLoopback } from '../../consensus/node/identity/addresses.ts'
+import { Listeners } from '../../consensus/node/listeners.ts'
+import { type Logger, SILENT } from '../../consensus/node/logger.ts'
+import { secretBytes } from '../../consensus/node/options.ts'
+import { type Runtime, systemRuntime } from '../../consensus/runtime.ts'
+import { listen } from '../../consensus/transport/links.ts'
+import { Strangers, watchHandshakes } from '../../consensus/transport/strangers.ts'
+import { assertServable, type StoreRequests } from '../../store/requests.ts'
+import type { Principal } from '../auth/accounts.ts'
+import { Accounts } from '../auth/accounts.ts'
+import type { Counts, Port, Question } from './call.ts'
+import { Channels } from './channels.ts'
+import { TABLE } from './commands/index.ts'
+import { partsOf } from './commands/sentinel.ts'
+import { endWatch } from './commands/transactions.ts'
+import { CLOSE_MS, type ClientSocket, Connection, part } from './connection.ts'
+import { KeyspaceEvents } from './keyspace.ts'
+import { prepareLua } from './lua.ts'
+import { atHost, atHostOf, Notices } from './notices.ts'
+import { answer, type Plan } from './plan.ts'
+import { PutBacks } from './put-backs.ts'
+import { Reply } from './reply.ts'
+import { KnownScripts } from './scripts.ts'
+import type { Session } from './session.ts'
+import { Switches } from './switches.ts'
+import { Waiters } from './waiting.ts'
+
+/** Connections that have not sent the secret, if there is one. Beyond this number the oldest is closed. */
+const MAX_STRANGERS = 256
+const STRANGER_GRACE_MS = 250
+
+/** What may wait for all clients that do not read. */
+const MAX_KEPT_BYTES = 256 << 20
+
+/** Refused connections that have not read that, besides the open ones. */
+const MAX_REFUSED = 8
+
+/** The time limit for the handshake of TLS. */
+const HANDSHAKE_TIMEOUT_MS = 10_000
+
+/** A client that is gone without a word is found by this. */
+const KEEP_ALIVE_MS = 60_000
+
+/** The interval between log lines about connections. */
+const WARNING_INTERVAL_MS = 10_000
+
+export interface RedisOptions {
+  /** Where to listen; port 0 lets the system choose. */
+  readonly host: string
+  readonly port: number
+  /**
+   * `HOST:PORT` at which clients reach it; by default where it listens. If that is every address of the machine,
+   * clients learn the one at which they have come in, and from other replicas the host at which these reach this one.
+   */
+  readonly advertise?: string
+  /** The password of the clients; absent or null for none. */
+  readonly secret?: Uint8Array | string | null
+  /** No limit if absent. */
+  readonly maxConnections?: number
+  readonly logger?: Logger
+}
+
+export interface RedisServer {
+  readonly port: number
+  /** Closes the port and every connection. Close the replica first, so that what is in flight is answered. */
+  close(): Promise<void>
+}
+
+/**
+ * Serves a replica to clients of Redis. The replica may still be replaying its journal: until it is ready, commands are
+ * refused as `LOADING`. Rejects with an `EpaxosError` with code `configuration`, also for an address beyond loopback
+ * without a secret.
+ */
+export async function serveRedis(replica: StoreRequests, options: RedisOptions): Promise<RedisServer> {
+  assertServable(replica)
+  const secret = secretBytes(options.secret)
+  if (secret === null && !isLoopback(options.host)) {
+    const what = `serving clients of Redis beyond loopback (${options.host}) needs a secret`
+    throw new EpaxosError(ErrorCode.configuration, what)
+  }
+  await prepareLua()
+  const server = new RedisPort(replica, { ...options, secret }, systemRuntime)
+  await server.listen()
+  return server
+}
+
+/**
+ * What the clients of one replica share. It serves TCP or TLS after {@link listen}. With another transport, call
+ * {@link start} instead, and {@link accept} for each connection.
+ */
+export class RedisPort implements Port, RedisServer {
+  readonly replica: StoreRequests
+  readonly runtime: Runtime
+  readonly accounts: Accounts
+  readonly table = TABLE
+  readonly channels = new Channels()
+  readonly scripts = new KnownScripts()
+  readonly waiters: Waiters
+  readonly putBacks: PutBacks
+  readonly host: string
+  readonly counts: Counts
+  readonly settings = new Map<string, string>()
+  memoryLimit = 0
+  readonly masterNames = new Set(['mymaster'])
+  readonly listeners: Listeners
+  port: number
+  readonly #advertise: string | undefined
+  readonly #notices: Notices
+  readonly #keyspace: KeyspaceEvents
+  readonly #switches = new Switches(this)
+  readonly #connections = new Map<Session, Connection>()
+  readonly #maxConnections: number
+  readonly #logger: Logger
+  readonly #out = new Reply()
+  readonly #server: Server
+  #endHandshakes = () => {}
+  readonly #strangers: Strangers<Session>
+  /** Connections whose handshake of TLS has not ended. */
+  readonly #shaking = new Strangers<Socket>({
+    limit: MAX_STRANGERS,
+    graceMs: STRANGER_GRACE_MS,
+    evict: (socket) => socket.destroy(),
+  })
+  /** Connections that have something to send. */
+  #written: Connection[] = []
+  #warnedAtMs = Number.NEGATIVE_INFINITY
+  #endFlush: () => void = () => {}
+
+  constructor(
+    replica: StoreRequests,
+    options: RedisOptions & { readonly secret: Uint8Array | null },
+    runtime: Runtime,
+  ) {
+    const { host, port, advertise, secret, maxConnections, logger = SILENT } = options
+    this.replica = replica
+    this.runtime = runtime
+    this.counts = { connections: 0, refused: 0, commands: 0, sinceMs: runtime.now() }
+    this.listeners = new Listeners(replica, runtime)
+    this.waiters = new Waiters(replica, runtime)
+    this.putBacks = new PutBacks(replica, runtime, logger)
+    this.#advertise = advertise
+    this.#notices = new Notices(replica, this.channels, runtime)
+    this.host = host
+    this.port = port
+    // The port of HTTP logs the changes of users.
+    this.accounts = new Accounts(replica, secret, { ...SILENT, error: (...line) => logger.error(...line) })
+    this.#maxConnections = maxConnections ?? Number.POSITIVE_INFINITY
+    this.#logger = logger
+    this.#keyspace = new KeyspaceEvents(replica, this.channels, () => this.#flush(), logger, runtime)
+    this.#strangers = new Strangers({
+      limit: MAX_STRANGERS,
+      graceMs: STRANGER_GRACE_MS,
+      evict: ({ wire }) => wire.close(),
+    })
+    this.#server = this.#createServer()
+    if (maxConnections !== undefined) this.#server.maxConnections = maxConnections + MAX_REFUSED
+    this.#server.on('drop', () => this.#refused())
+  }
+
+  #createServer(): Server {
+    const sockets = { allowHalfOpen: true, noDelay: true, keepAlive: true, keepAliveInitialDelay: KEEP_ALIVE_MS }
+    const { tls } = this.replica.security
+    if (tls === null) return createServer(sockets, (socket) => this.accept(socket))
+    const server = createTlsServer({ ...sockets, handshakeTimeout: HANDSHAKE_TIMEOUT_MS, ...tls.options })
+    tls.serve(server)
+    this.#endHandshakes = watchHandshakes(server, {
+      strangers: this.#shaking,
+      hasRoom: (shaking) => !this.#isFull(shaking) || this.#shaking.evictOne() || this.#strangers.evictOne(),
+      opened: (socket) => this.accept(socket),
+      failed: (why, isGone) => isGone || this.#warn({ why }, 'clients of Redis are cut off'),
+    })
+    return server
+  }
+
+  #isFull(more: number): boolean {
+    return this.#connections.size + more >= this.#maxConnections
+  }
+
+  get sessions(): ReadonlySet<Session> {
+    return new Set(this.#connections.keys())
+  }
+
+  get others(): readonly number[] {
+    const { addresses } = this.#notices
+    return this.replica.members().members.flatMap(({ id }) => (addresses.has(id) ? [id] : []))
+  }
+
+  get master(): number | null {
+    const { id: own, forWrites, notReady } = this.replica
+    const { others } = this
+    if (own !== null && forWrites.includes(own)) return own
+    return forWrites.find((id) => others.includes(id)) ?? (notReady === null ? own : null)
+  }
+
+  addressOf(id: number, { host }: Session): string {
+    const address = this.#notices.addresses.get(id) ?? this.#address
+    return atHost(address, host)
+  }
+
+  get #address(): string {
+    if (this.#advertise !== undefined) return this.#advertise
+    const own = this.replica.members().members.find(({ id }) => id === this.replica.id)
+    // A certificate has the host at which members reach this one, and seldom the one at which a client has come in.
+    const isNamed = this.replica.security.tls !== null && own !== undefined
+    return isNamed ? atHostOf(formatAddress(this), own) : formatAddress(this)
+  }
+
+  async listen(): Promise<void> {
+    this.port = await listen(this.#server, { host: this.host, port: this.port })
+    this.#server.on('error', (error) => this.#logger.warn({ error: error.message }, 'a connection was not taken'))
+    this.start()
+    this.replica.security.listens(this.host, 'clients of Redis')
+  }
+
+  /** Subscribes to the turns of the replica, and announces this port to the other members. */
+  start(): void {
+    this.#endFlush = this.replica.onTurn(() => this.#flush())
+    this.#notices.start(this.#address)
+  }
+
+  async close(): Promise<void> {
+    this.#notices.close()
+    this.#keyspace.close()
+    this.putBacks.close()
+    this.#endFlush()
+    this.#flush()
+    const closed = new Promise<void>((resolve) => this.#server.close(() => resolve()))
+    for (const connection of this.#connections.values()) connection.leave(CLOSE_MS)
+    this.#endHandshakes()
+    await closed
+    this.#strangers.close()
+    this.#shaking.close()
+  }
+
+  admitted(session: Session, principal: Principal): void {
+    // It may have left while its password was checked.
+    if (!this.#connections.has(session)) return
+    session.principal = principal
+    session.endListening()
+    if (principal.isValid) {
+      session.endListening = this.accounts.onEnd(principal, () => session.wire.close())
+      this.#strangers.delete(session)
+    } else if (!this.#strangers.has(session)) this.#strangers.add(session, partsOf(session.address)[0])
+  }
+
+  publish(kind: 'channels' | 'shardChannels', channel: Buffer, message: Buffer): number {
+    this.#notices.publish(kind, channel, message)
+    return this.channels.publish(kind, channel, message)
+  }
+
+  ask(question: Question, reply: (counted: ReadonlyMap<string, number>, out: Reply) => void): Plan {
+    const { kind, names } = question
+    const counted = new Map<string, number>()
+    return {
+      ...answer((out) => reply(counted, out)),
+      isAlone: true,
+      wait: (done) => {
+        for (const name of names ?? this.channels.names(kind)) counted.set(name, this.channels.count(kind, name))
+        this.#notices.count(question, counted, done)
+      },
+    }
+  }
+
+  /** Serves a new connection, or refuses it if there are too many. */
+  accept(socket: ClientSocket): void {
+    this.counts.connections++
+    socket.on('error', () => {})
+    if (this.#isFull(0) && !this.#strangers.evictOne()) return this.#refuse(socket)
+    const { remoteAddress: host = '', remotePort: port = 0 } = socket
+    const connection = new Connection(socket, {
+      port: this,
+      out: this.#out,
+      id: this.counts.connections,
+      address: formatAddress({ host, port }),
+      wrote: () => this.#written.push(connection),
+      flush: () => this.#flush(),
+      grown: () => this.#bound(),
+      unread: () => {
+        const fields = { address: connection.session.address, bytes: connection.keptBytes }
+        this.#warn(fields, 'a client of Redis is cut off: it does not read its replies')
+      },
+      failed: ({ message, stack }) => {
+        this.#logger.error({ error: message, stack }, 'a client of Redis is cut off: its command failed in the port')
+      },
+    })
+    const { session } = connection
+    this.#connections.set(session, connection)
+    this.admitted(session, this.accounts.anonymous)
+    socket.once('close', () => {
+      session.endListening()
+      endWatch(session, this)
+      this.#connections.delete(session)
+      this.#strangers.delete(session)
+      this.channels.leave(session)
+      this.listeners.delete(session)
+    })
+  }
+
+  /** If too much waits for all clients together, the one that leaves the most unread has to go. */
+  #bound(): void {
+    const connections = [...this.#connections.values()]
+    if (connections.reduce((sum, { keptBytes }) => sum + keptBytes, 0) <= MAX_KEPT_BYTES) return
+    connections.reduce((most, next) => (next.keptBytes > most.keptBytes ? next : most)).cutOff()
+  }
+
+  #refuse(socket: ClientSocket): void {
+    this.#refused()
+    socket.write('-ERR max number of clients reached\r\n')
+    part(socket, CLOSE_MS, this.runtime)
+    socket.resume()
+  }
+
+  #refused(): void {
+    this.counts.refused++
+    const fields = { maxConnections: this.#maxConnections, refused: this.counts.refused }
+    this.#warn(fields, 'clients of Redis open more connections than fit: new ones are refused')
+  }
+
+  /** A flood of connections must not become a flood of log lines. */
+  #warn(fields: object, message: string): void {
+    if (this.runtime.now() - this.#warnedAtMs < WARNING_INTERVAL_MS) return
+    this.#warnedAtMs = this.runtime.now()
+    this.#logger.warn(fields, message)
+  }
+
+  /** Sends the replies of this turn, in one piece for each connection. */
+  #flush(): void {
+    this.accounts.look()
+    this.#switches.look()
+    this.#keyspace.look()
+    const written = this.#written
+    this.#written = []
+    for (const connection of written) connection.flush()
+  }
+}

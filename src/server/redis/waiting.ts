@@ -1,0 +1,197 @@
+import { fromLatin1, latin1 } from '../../consensus/execution/bytes.ts'
+import { encodeGroup } from '../../consensus/execution/groups.ts'
+import type { Answer } from '../../consensus/node/requests.ts'
+import { type Runtime, systemRuntime } from '../../consensus/runtime.ts'
+import type { KeyWatch } from '../../store/key-watches.ts'
+import { sizesCommand } from '../../store/queries.ts'
+import type { StoreRequests } from '../../store/requests.ts'
+
+/** What a client waits for: elements of a list or of a sorted set, of which each is for one, or entries of a stream. */
+export type Awaited = 'list' | 'zset' | 'stream'
+
+/** Why a wait pauses, or ends. `ask`: there may be something now. `gone`: the client has left. */
+export type Woken = 'ask' | 'timeout' | 'unblocked' | 'gone' | Exclude<Answer, { outcome: 'done' }>
+
+/** One client that waits until one of its keys has something. */
+export interface Waiter {
+  /** Each once. */
+  readonly keys: readonly Uint8Array[]
+  readonly type: Awaited
+  /** The consumer group of an `XREADGROUP`, with one character per byte. */
+  readonly group?: string | undefined
+  /** Its command is on its way. */
+  isAsking: boolean
+  /** How far the streams of an `XREAD` were when it asked last. */
+  seen: string
+  /** Called once after each {@link Waiters.wait}. */
+  woken: (why: Woken) => void
+}
+
+/** Those who wait for a key, in the order in which they came. */
+interface Queue {
+  readonly key: Uint8Array
+  readonly watch: KeyWatch
+  /** The waiters by {@link lineOf}. No line is empty. */
+  readonly lines: Map<string, Set<Waiter>>
+}
+
+/** The line of `XREAD` clients: each of them gets every entry. */
+const READERS = 'stream'
+
+/** Names the line of a waiter. Except among {@link READERS}, each element or entry goes to one waiter of a line. */
+function lineOf({ type, group }: Waiter): string {
+  return group === undefined ? type : `group ${group}`
+}
+
+/**
+ * Between two reads that confirm timeouts, at least: thousands of idle workers would otherwise cause one each ms. Redis
+ * looks for timeouts as often.
+ */
+const CONFIRM_MS = 100
+
+/**
+ * Clients that wait for elements. Each waits at its replica, which hears of all changes: when there is something, as
+ * many ask for it as there are elements (or undelivered entries, for a consumer group), the first one first. Between
+ * replicas the log decides who gets it; whoever gets nothing waits on, at its old place.
+ */
+export class Waiters {
+  readonly #replica: StoreRequests
+  readonly #runtime: Runtime
+  readonly #queues = new Map<string, Queue>()
+  readonly #changed = new Set<Queue>()
+  /** Their time is over, if there is nothing for them. */
+  readonly #ending = new Set<Waiter>()
+  #isConfirmDue = false
+  #confirmedMs = Number.NEGATIVE_INFINITY
+
+  constructor(replica: StoreRequests, runtime: Runtime = systemRuntime) {
+    this.#runtime = runtime
+    this.#replica = replica
+  }
+
+  /** How many wait now. */
+  get count(): number {
+    const lines = [...this.#queues.values()].flatMap((queue) => [...queue.lines.values()])
+    const all = new Set(lines.flatMap((line) => [...line]))
+    return [...all].filter(({ isAsking }) => !isAsking).length
+  }
+
+  /** From now on it has its place. It may ask, or {@link wait}. */
+  enter(waiter: Waiter): void {
+    const name = lineOf(waiter)
+    for (const key of waiter.keys) {
+      const { lines } = this.#queues.get(latin1(key)) ?? this.#open(key)
+      lines.set(name, (lines.get(name) ?? new Set<Waiter>()).add(waiter))
+    }
+    waiter.seen = this.#progressOf(waiter)
+    waiter.isAsking = true
+  }
+
+  /** There is nothing for it: calls `woken` when that has changed, or when it is {@link end}ed. */
+  wait(waiter: Waiter): void {
+    waiter.isAsking = false
+    // Something may have come since it has asked.
+    const name = lineOf(waiter)
+    if (name !== READERS) for (const queue of this.#queuesOf(waiter)) this.#serve(queue, name)
+    else if (this.#hasSomething(waiter)) this.#ask(waiter)
+  }
+
+  /** It has what it wanted, or goes. */
+  leave(waiter: Waiter): void {
+    this.#ending.delete(waiter)
+    const queues = this.#queuesOf(waiter)
+    const name = lineOf(waiter)
+    for (const { key, watch, lines } of queues) {
+      const line = lines.get(name)
+      if (line?.delete(waiter) && line.size === 0) lines.delete(name)
+      if (lines.size > 0) continue
+      this.#replica.keys?.unwatch(watch)
+      this.#queues.delete(latin1(key))
+    }
+    // What it did not take is for the next one.
+    if (name !== READERS) for (const queue of queues) this.#serve(queue, name)
+  }
+
+  /** Its time is over: it hears `timeout` if there is certainly nothing. All that end together ask once. */
+  end(waiter: Waiter): void {
+    this.#ending.add(waiter)
+    if (this.#isConfirmDue) return
+    this.#isConfirmDue = true
+    this.#runtime.after(Math.max(0, this.#confirmedMs + CONFIRM_MS - this.#runtime.now()), () => this.#confirm())
+  }
+
+  /** A read of everything: after it the replica has whatever was answered anywhere. One of a key has only that key. */
+  #confirm(): void {
+    this.#isConfirmDue = false
+    const ending = [...this.#ending]
+    if (ending.length === 0) return
+    this.#confirmedMs = this.#runtime.now()
+    this.#replica.read(encodeGroup([sizesCommand()]), 'linearizable', (answer) => {
+      for (const waiter of ending) {
+        if (!this.#ending.delete(waiter) || waiter.isAsking) continue
+        if (answer.outcome !== 'done') waiter.woken(answer)
+        else if (this.#hasSomething(waiter)) this.#ask(waiter)
+        else waiter.woken('timeout')
+      }
+    })
+  }
+
+  #queuesOf({ keys }: Waiter): Queue[] {
+    return keys.map((key) => this.#queues.get(latin1(key))).filter((queue) => queue !== undefined)
+  }
+
+  #open(key: Uint8Array): Queue {
+    const told = () => {
+      if (this.#changed.size === 0) queueMicrotask(() => this.#serveChanged())
+      this.#changed.add(queue)
+    }
+    const watch = this.#replica.keys?.watch([{ key, unchanged: new Uint8Array(0) }], told) as KeyWatch
+    const queue: Queue = { key, watch, lines: new Map() }
+    this.#queues.set(latin1(key), queue)
+    return queue
+  }
+
+  #serveChanged(): void {
+    const queues = [...this.#changed]
+    this.#changed.clear()
+    for (const queue of queues) {
+      for (const [name, line] of queue.lines) {
+        if (name !== READERS) this.#serve(queue, name)
+        else for (const reader of line) if (!reader.isAsking && this.#hasSomething(reader)) this.#ask(reader)
+      }
+    }
+  }
+
+  /** Wakes as many of a line as there are elements; whoever is on its way counts. The others are not looked at. */
+  #serve({ key, lines }: Queue, name: string): void {
+    let left: number | undefined
+    for (const waiter of lines.get(name) ?? []) {
+      left ??= this.#available(key, waiter)
+      if (left-- === 0) break
+      if (!waiter.isAsking) this.#ask(waiter)
+    }
+  }
+
+  /** How many waiters of this one's line would get a reply from the key. Without their group, all get an error. */
+  #available(key: Uint8Array, { type, group }: Waiter): number {
+    const { keys } = this.#replica
+    if (keys === null) return 0
+    if (group === undefined) return keys.sizeOf(key, type)
+    return keys.undeliveredOf(key, fromLatin1(group)) ?? Number.POSITIVE_INFINITY
+  }
+
+  #ask(waiter: Waiter): void {
+    waiter.isAsking = true
+    waiter.seen = this.#progressOf(waiter)
+    waiter.woken('ask')
+  }
+
+  #hasSomething(waiter: Waiter): boolean {
+    if (lineOf(waiter) === READERS) return this.#progressOf(waiter) !== waiter.seen
+    return waiter.keys.some((key) => this.#available(key, waiter) > 0)
+  }
+
+  #progressOf(waiter: Waiter): string {
+    return lineOf(waiter) === READERS ? waiter.keys.map((key) => this.#replica.keys?.progressOf(key)).join() : ''
+  }
+}

@@ -1,0 +1,123 @@
+import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
+import { assertNames } from '../consensus/execution/given.ts'
+import {
+  type CommandResult,
+  failureOf,
+  Outcome,
+  readResult,
+  readTransactionResult,
+  remainingMs,
+} from './command-results.ts'
+import {
+  type Bytes,
+  deleteCommand,
+  getCommand,
+  incrementCommand,
+  type Operation,
+  putCommand,
+  type Transaction,
+  transactionCommand,
+} from './commands.ts'
+
+/**
+ * A command of the key-value store, and what its result means. `parse` gets a view, and throws a `CommandError` for a
+ * command that could not be done.
+ */
+export interface Call<Result> {
+  readonly command: Uint8Array
+  parse(result: Uint8Array): Result
+}
+
+export interface PutOptions {
+  /** After so many ms the key is deleted, unless it is put again. It may live a little longer, never much shorter. */
+  readonly ttlMs?: number | undefined
+}
+
+/** The result of an operation of a transaction: of put, delete, increment, get and ttl. */
+export type OperationResult =
+  | { readonly ok: true }
+  | { readonly deleted: boolean }
+  | { readonly number: number }
+  | { readonly value: Uint8Array | null }
+  /** Infinity if the key does not expire, null if there is none. */
+  | { readonly ttlMs: number | null }
+
+export interface TransactionAnswer {
+  /** True: all conditions held, and `then` was done. False: `else` was done. */
+  readonly succeeded: boolean
+  /** One for each operation of that branch. */
+  readonly results: readonly OperationResult[]
+}
+
+// What these calls do, and how they fail, is said at the methods of `Client`, which have the same names.
+
+export function put(key: Bytes, value: Bytes, options: PutOptions = {}): Call<void> {
+  assertNames('a put', options, ['ttlMs'])
+  return { command: putCommand(key, value, options.ttlMs), parse: (result) => void done(result) }
+}
+
+export function getBytes(key: Bytes): Call<Uint8Array | null> {
+  return { command: getCommand(key), parse: (result) => found(done(result)) }
+}
+
+export function get(key: Bytes): Call<string | null> {
+  return {
+    command: getCommand(key),
+    parse: (result) => {
+      const { outcome, value } = done(result)
+      return outcome === Outcome.absent ? null : utf8(value)
+    },
+  }
+}
+
+export function remove(key: Bytes): Call<boolean> {
+  return { command: deleteCommand(key), parse: (result) => done(result).outcome === Outcome.done }
+}
+
+export function increment(key: Bytes, by?: number): Call<number> {
+  return { command: incrementCommand(key, by), parse: (result) => Number(utf8(done(result).value)) }
+}
+
+export function transaction(asked: Transaction): Call<TransactionAnswer> {
+  return {
+    command: transactionCommand(asked),
+    parse: (bytes) => {
+      const { outcome, succeeded, results, failedAt } = readTransactionResult(bytes)
+      const failure = failureOf(outcome, failedAt < 0 ? '' : `: operation ${failedAt}, nothing was changed`)
+      if (failure !== null) throw failure
+      const operations = (succeeded ? asked.then : asked.else) ?? []
+      return { succeeded, results: results.map((result, i) => operationResult(operations[i] as Operation, result)) }
+    },
+  }
+}
+
+function operationResult(operation: Operation, result: CommandResult): OperationResult {
+  if ('put' in operation) return { ok: true }
+  if ('delete' in operation) return { deleted: result.outcome === Outcome.done }
+  if ('increment' in operation) return { number: Number(utf8(result.value)) }
+  if ('ttl' in operation) return { ttlMs: remainingMs(result) }
+  return { value: found(result) }
+}
+
+function found({ outcome, value }: CommandResult): Uint8Array | null {
+  return outcome === Outcome.absent ? null : value.slice()
+}
+
+/** The result of a command that was applied: done, absent or unmet. */
+export function done(bytes: Uint8Array): CommandResult {
+  const result = readResult(bytes)
+  const failure = failureOf(result.outcome)
+  if (failure !== null) throw failure
+  return result
+}
+
+const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
+
+/** The bytes as text. Throws an `EpaxosError` with code `malformed` if they are not UTF-8. */
+export function utf8(bytes: Uint8Array, what = 'value'): string {
+  try {
+    return decoder.decode(bytes)
+  } catch {
+    throw new EpaxosError(ErrorCode.malformed, `the ${what} is not UTF-8`)
+  }
+}

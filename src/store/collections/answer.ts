@@ -1,0 +1,131 @@
+import { copyBytes } from '../../consensus/execution/bytes.ts'
+
+const FIRST_BYTES = 1024
+/** A larger buffer is not kept. */
+const KEPT_BYTES = 64 << 10
+
+/** A command has come to a limit, wherever it was: what it has changed must be taken back. */
+export class TooMuch extends Error {}
+
+/** Writes what a command answers, in the protocol of Redis: in the version in which its client, or script, reads it. */
+export class Answer {
+  version: 2 | 3 = 2
+  #bytes = new Uint8Array(FIRST_BYTES)
+  #end = 0
+  #mostBytes = 0
+
+  /** @param mostBytes beyond these it throws {@link TooMuch} */
+  begin(version: 2 | 3, mostBytes = Number.POSITIVE_INFINITY): void {
+    this.version = version
+    this.#mostBytes = mostBytes
+    this.#end = 0
+    if (this.#bytes.length > KEPT_BYTES) this.#bytes = new Uint8Array(FIRST_BYTES)
+  }
+
+  /** A view, valid until the next answer. */
+  get written(): Uint8Array {
+    return this.#bytes.subarray(0, this.#end)
+  }
+
+  integer(number: number | bigint): void {
+    this.#line(`:${number}`)
+  }
+
+  ok(): void {
+    this.#line('+OK')
+  }
+
+  status(text: string): void {
+    this.#line(`+${text}`)
+  }
+
+  /** @param message begins with a word in capitals, which programs read */
+  error(message: string): void {
+    // It may name an argument.
+    this.#line(`-${message.replace(/[\r\n]/g, ' ')}`)
+  }
+
+  bytes(bytes: Uint8Array, start = 0, end = bytes.length): void {
+    this.#line(`$${end - start}`)
+    this.#reserve(end - start + 2)
+    copyBytes(bytes, start, end, this.#bytes, this.#end)
+    this.#end += end - start
+    this.#line('')
+  }
+
+  /** @param text in ASCII */
+  text(text: string): void {
+    this.#line(`$${text.length}`)
+    this.#line(text)
+  }
+
+  /** A number that need not be whole. */
+  double(text: string): void {
+    if (this.version === 2) this.text(text)
+    else this.#line(`,${text}`)
+  }
+
+  /** No value. */
+  nothing(): void {
+    this.#line(this.version === 2 ? '$-1' : '_')
+  }
+
+  /** No list. */
+  noArray(): void {
+    this.#line(this.version === 2 ? '*-1' : '_')
+  }
+
+  /** So many answers follow. */
+  array(count: number): void {
+    this.#line(`*${count}`)
+  }
+
+  /** So many pairs follow. */
+  map(count: number): void {
+    this.#line(this.version === 2 ? `*${2 * count}` : `%${count}`)
+  }
+
+  set(count: number): void {
+    this.#line(this.version === 2 ? `*${count}` : `~${count}`)
+  }
+
+  /** The same where only `write` finds out how many they are, and returns that. */
+  setOf(write: () => number): void {
+    const start = this.#end
+    const count = write()
+    const middle = this.#end
+    this.set(count)
+    const line = this.#bytes.slice(middle, this.#end)
+    this.#bytes.copyWithin(start + line.length, start, middle)
+    this.#bytes.set(line, start)
+  }
+
+  /** So many pairs follow, each behind {@link pair}. In version 2 they are one list. */
+  pairs(count: number): void {
+    this.array(this.version === 2 ? 2 * count : count)
+  }
+
+  pair(): void {
+    if (this.version === 3) this.array(2)
+  }
+
+  /** @param text in ASCII */
+  #line(text: string): void {
+    const { length } = text
+    this.#reserve(length + 2)
+    const bytes = this.#bytes
+    let end = this.#end
+    for (let i = 0; i < length; i++) bytes[end++] = text.charCodeAt(i)
+    bytes[end] = 0x0d
+    bytes[end + 1] = 0x0a
+    this.#end = end + 2
+  }
+
+  #reserve(size: number): void {
+    if (this.#end + size > this.#mostBytes) throw new TooMuch('the answer is too large')
+    if (this.#end + size <= this.#bytes.length) return
+    const larger = new Uint8Array(Math.max(2 * this.#bytes.length, this.#end + size))
+    larger.set(this.#bytes.subarray(0, this.#end))
+    this.#bytes = larger
+  }
+}

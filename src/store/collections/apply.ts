@@ -1,0 +1,152 @@
+import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
+import { type CollectionCommand, readCollectionCommand } from '../collection-command.ts'
+import { type Item, MAX_TRANSACTION_RESULT_BYTES, Outcome, tell } from '../command-results.ts'
+import type { Table } from '../table.ts'
+import { Answer, TooMuch } from './answer.ts'
+import { FIELD_LIFETIMES } from './field-lifetimes.ts'
+import { HASHES } from './hash.ts'
+import { KEYS } from './keys.ts'
+import { LISTS } from './list.ts'
+import type { Pages } from './pages.ts'
+import { asksGroups, REMOVED_ENTRIES } from './removed-entries.ts'
+import { SETS } from './set.ts'
+import { SORTING } from './sort.ts'
+import { SORTED_SETS } from './sorted-set.ts'
+import { scratch } from './spans.ts'
+import { STREAMS } from './stream-entries.ts'
+import { STREAM_GROUPS } from './stream-groups.ts'
+import { STREAM_INFO } from './stream-info.ts'
+import { STRINGS } from './strings.ts'
+import { type Operation, Refused, Work } from './work.ts'
+
+/** All commands on collections, by name. */
+const OPERATIONS: ReadonlyMap<string, Operation> = new Map(
+  Object.entries({
+    ...KEYS,
+    ...STRINGS,
+    ...SORTING,
+    ...HASHES,
+    ...FIELD_LIFETIMES,
+    ...LISTS,
+    ...SETS,
+    ...SORTED_SETS,
+    ...STREAMS,
+    ...REMOVED_ENTRIES,
+    ...STREAM_GROUPS,
+    ...STREAM_INFO,
+  }),
+)
+
+const answer = new Answer()
+
+/**
+ * Each argument of a command may make it walk over a whole collection, or answer a long value: all replicas would work
+ * for hours, or run out of memory, and again after a restart. So one with more arguments than these has limits, and is
+ * taken back if it comes to one; so has one that stores what it makes of other keys. The others take a small multiple
+ * of what is there, and are faster without that.
+ */
+const FEW_ARGUMENTS = 16
+
+/** Of such a command, and of all that only read: some seconds. */
+const MAX_WALKED_BYTES = 256 << 20
+/** Of a read: twice what a client is given. */
+const MAX_ANSWER_BYTES = 16 << 20
+
+/** These take or claim as many elements as their arguments ask for. */
+const TAKERS: ReadonlySet<string> = new Set([
+  ...['lpop', 'rpop', 'lmpop', 'blmpop', 'spop', 'zpopmin', 'zpopmax', 'zmpop', 'bzmpop'],
+  ...['hgetdel', 'hgetex', 'xreadgroup', 'xclaim', 'xautoclaim'],
+])
+
+/** Nobody can ask for such an answer again: with one that a client may not get, nothing is taken. */
+export const MAX_TAKEN_BYTES: number = MAX_TRANSACTION_RESULT_BYTES
+
+/** Whether a command with so many arguments, besides its keys, may answer with several elements that it takes. */
+export function takesSeveral(name: string, args: number): boolean {
+  return args > 0 && TAKERS.has(name)
+}
+
+/** The keys and the other arguments without which a command would throw, at every replica. Others need one key. */
+const LEAST: ReadonlyMap<string, readonly [keys: number, args: number]> = new Map(
+  [
+    [1, 1, 'hexists hget hstrlen lpos sismember xack xackdel xgroup|destroy xinfo|consumers xpending'],
+    [1, 1, 'zrank zrevrank zscore'],
+    [1, 2, 'hsetnx lrem lset xgroup|create xgroup|createconsumer xgroup|delconsumer xgroup|setid'],
+    [1, 2, 'zincrby zlexcount zrangebylex zremrangebylex zrevrangebylex'],
+    [1, 3, 'linsert'],
+    [1, 4, 'xautoclaim xclaim'],
+    [2, 0, 'brpoplpush rpoplpush sortstore'],
+    [2, 1, 'bitop smove'],
+    [2, 2, 'blmove lmove zrangestore'],
+  ].flatMap(([keys, args, names]) =>
+    String(names)
+      .split(' ')
+      .map((name) => [name, [Number(keys), Number(args)]] as const),
+  ),
+)
+
+/** How a command is done; undefined if it cannot be. */
+function operationOf(command: CollectionCommand | null): Operation | undefined {
+  if (command === null) return undefined
+  const [keys, args] = LEAST.get(command.name) ?? [1, 0]
+  const isWhole = 1 + command.others.length >= keys && command.args.length >= args
+  return isWhole ? OPERATIONS.get(command.name) : undefined
+}
+
+/** Whether the payload of a command, `bytes[start, end)`, can be applied. */
+export function isCollectionCommand(bytes: Uint8Array, start: number, end: number): boolean {
+  return operationOf(readCollectionCommand(bytes, start, end)) !== undefined
+}
+
+/** How many of its first keys the command may change. */
+export function writtenKeys({ name }: CollectionCommand): number {
+  return (OPERATIONS.get(name) as Operation).writes
+}
+
+/** Does a command, and writes what Redis would answer. */
+export function applyCollection(table: Table, item: Item, result: ResultBuffer): Outcome {
+  const { bytes, keyStart, keyEnd, end } = item
+  const command = readCollectionCommand(bytes, keyEnd, end)
+  const operation = operationOf(command)
+  if (command === null || operation === undefined) return tell(Outcome.invalid, result)
+  scratch.clear()
+  const keys = [bytes.subarray(keyStart, keyEnd), ...command.others]
+  const pages = table.annex as Pages
+  const work = new Work(table, pages, command, keys, answer)
+  const mayMultiply = keys.length + command.args.length > FEW_ARGUMENTS || command.name.endsWith('store')
+  if (operation.writes === 0) runLimited(operation, work, command.version, pages, MAX_ANSWER_BYTES)
+  else if (mayMultiply || asksGroups(work) || takesSeveral(command.name, command.args.length)) {
+    table.attempt(() => runLimited(operation, work, command.version, pages, MAX_TAKEN_BYTES))
+  } else if (command.nowMs === 0) {
+    // The command may read the time after its first change.
+    table.attempt(() => run(operation, work, command.version))
+  } else run(operation, work, command.version)
+  if (work.lacksTime) return tell(Outcome.noTime, result)
+  result.u8(Outcome.done)
+  result.bytes(answer.written)
+  return Outcome.done
+}
+
+/** Returns whether it was done; otherwise the answer says why not. */
+function run(operation: Operation, work: Work, version: 2 | 3, mostAnswerBytes?: number): boolean {
+  answer.begin(version, mostAnswerBytes)
+  try {
+    operation.run(work)
+    return true
+  } catch (error) {
+    if (!(error instanceof Refused || error instanceof TooMuch)) throw error
+    work.wasted(answer.written.length)
+    answer.begin(version)
+    answer.error(error instanceof TooMuch ? `ERR ${error.message}: nothing was changed` : error.message)
+    return false
+  }
+}
+
+function runLimited(operation: Operation, work: Work, version: 2 | 3, pages: Pages, mostAnswerBytes: number): boolean {
+  pages.mostWalkedBytes = pages.walkedBytes + MAX_WALKED_BYTES
+  try {
+    return run(operation, work, version, mostAnswerBytes)
+  } finally {
+    pages.mostWalkedBytes = Number.POSITIVE_INFINITY
+  }
+}

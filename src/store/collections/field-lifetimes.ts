@@ -1,0 +1,344 @@
+import { latin1 } from '../../consensus/execution/bytes.ts'
+import type { Collection } from './collection.ts'
+import { type Entry, entryOf } from './entries.ts'
+import { memberKey } from './members.ts'
+import { expiredUntil, TIME_BYTES, timeAt, timeBytes } from './root.ts'
+import { ELEMENT_BYTES, type Operations, Refused, reads, type Work, writes } from './work.ts'
+
+const NOTHING = new Uint8Array(0)
+
+/** What the commands answer for each field. */
+const Code = { noField: -2, noLifetime: -1, unmet: 0, done: 1, deleted: 2 } as const
+
+/** One command removes at most so many expired fields, which takes some tens of ms. */
+export const MAX_REMOVED = 2000
+
+/** Stands for an expiry time that has passed when it is set: the field is deleted at once. */
+export const PASSED = -1
+
+/** The TTL that a command gives to fields. */
+export interface Ttl {
+  /** The time since 1970 if `isTime`, and otherwise a duration. */
+  readonly ms: number
+  readonly isTime: boolean
+}
+
+/** `HEXPIRE` and its family: fields of hashes that end by themselves. */
+export const FIELD_LIFETIMES: Operations = {
+  hexpire: writes((work) => expire(work, 1000, false)),
+  hpexpire: writes((work) => expire(work, 1, false)),
+  hexpireat: writes((work) => expire(work, 1000, true)),
+  hpexpireat: writes((work) => expire(work, 1, true)),
+  httl: reads((work) => tell(work, (deadlineMs, stampMs) => Math.ceil(remainingMs(work, deadlineMs, stampMs) / 1000))),
+  hpttl: reads((work) => tell(work, (deadlineMs, stampMs) => remainingMs(work, deadlineMs, stampMs))),
+  hexpiretime: reads((work) => tell(work, (deadlineMs) => Math.ceil(deadlineMs / 1000))),
+  hpexpiretime: reads((work) => tell(work, (deadlineMs) => deadlineMs)),
+  hpersist: writes((work) => {
+    // A wrong type is said first.
+    work.find(work.keys[0], 'hash')
+    each(work, fieldsOf(work, 0), (hash, key) => {
+      if (lifetimeOf(hash, key) === 0) return Code.noLifetime
+      setLifetime(hash, key, 0)
+      return Code.done
+    })
+  }),
+  hlapse: writes(lapse),
+}
+
+/**
+ * `hlapse key time [PURGE]` expires all fields that are due at a time. If they are too many to remove at once, it only
+ * records that they have expired, which hides them from all commands. With `PURGE` it also removes some of them.
+ */
+function lapse(work: Work): void {
+  const hash = work.find(work.keys[0], 'hash')
+  const atMs = Math.min(Math.max(0, work.number(0)), Number.MAX_SAFE_INTEGER - 1)
+  const due = hash?.fieldsDueAt(atMs) ?? 0
+  work.out.integer(due)
+  if (hash === null || due === 0) return
+  const inOrder = hash.tree(2)
+  const [beforeMs, untilMs] = [expiredUntil(hash), timeAt(inOrder.at(due - 1).key)]
+  setTimes(hash, Math.max(beforeMs, untilMs))
+  // A hash without live fields is removed as a whole when it is saved.
+  const removes = hash.count > 0 && (due <= MAX_REMOVED || work.word(1) === 'PURGE')
+  for (let left = removes ? Math.min(due, MAX_REMOVED) : 0; left > 0; left--) {
+    removeField(hash, inOrder.at(0).key.slice(TIME_BYTES))
+  }
+  if (removes || untilMs > beforeMs) hash.save()
+}
+
+/** When a field expires, by its key in the first tree; 0 for never. */
+export function lifetimeOf(hash: Collection, key: Uint8Array): number {
+  const value = hash.tree(1).get(key)
+  return value === null ? 0 : timeAt(value)
+}
+
+/** The latest time of the commands that gave a field its TTL; 0 if it has none. */
+function stampOf(hash: Collection, key: Uint8Array): number {
+  const value = hash.tree(1).get(key)
+  return value === null ? 0 : timeAt(value, TIME_BYTES)
+}
+
+/** Whether a field has expired, but is still stored. */
+export function isExpired(hash: Collection, key: Uint8Array): boolean {
+  const untilMs = expiredUntil(hash)
+  if (untilMs === 0) return false
+  const deadlineMs = lifetimeOf(hash, key)
+  return deadlineMs > 0 && deadlineMs <= untilMs
+}
+
+/** The value of a field, by its key in the first tree: a view, until the hash changes. Null if absent or expired. */
+export function liveValue(hash: Collection | null, key: Uint8Array): Uint8Array | null {
+  return hash === null || isExpired(hash, key) ? null : hash.elements.get(key)
+}
+
+/** Whether the field of an entry of the first tree has not expired. */
+export function isLive(work: Work, hash: Collection, entry: Entry): boolean {
+  if (expiredUntil(hash) === 0) return true
+  work.spend(ELEMENT_BYTES)
+  return !isExpired(hash, entry.key)
+}
+
+/** A search for one live field takes about as long as checking so many fields in a walk. */
+const SEARCH_COST = 32
+
+/**
+ * Maps numbers below `hash.count` to the places of fields in the first tree that have not expired. Different numbers
+ * get different places, in no particular order. The work is small for few numbers, however many fields have expired.
+ */
+export function livePlaces(work: Work, hash: Collection, numbers: number[]): number[] {
+  if (expiredUntil(hash) === 0) return numbers
+  if (numbers.length * SEARCH_COST < hash.elements.count) return numbers.map((n) => searchLive(work, hash, n))
+  const places: number[] = []
+  let place = 0
+  for (const entry of hash.elements.entries()) {
+    if (isLive(work, hash, entry)) places.push(place)
+    place++
+  }
+  return numbers.map((n) => places[n] as number)
+}
+
+/** The place of the nth live field. Those without a TTL count first, then the others from the latest expiry down. */
+function searchLive(work: Work, hash: Collection, n: number): number {
+  const [ofFields, inOrder] = [hash.tree(1), hash.tree(2)]
+  const placeOf = (key: Uint8Array) => {
+    work.spend(2 * ELEMENT_BYTES + key.length)
+    return hash.elements.find(key)
+  }
+  const withoutTtl = hash.elements.count - ofFields.count
+  if (n >= withoutTtl) return placeOf(inOrder.at(inOrder.count - 1 - (n - withoutTtl)).key.subarray(TIME_BYTES))
+  // The first two trees have the same order, so a binary search finds how many fields with a TTL precede this one.
+  let [low, high] = [0, ofFields.count]
+  while (low < high) {
+    const middle = (low + high) >>> 1
+    if (placeOf(ofFields.at(middle).key) - middle > n) high = middle
+    else low = middle + 1
+  }
+  return n + low
+}
+
+/** Removes a field with its TTL; returns whether it was stored. */
+export function removeField(hash: Collection, key: Uint8Array): boolean {
+  if (hash.extra.length > 0) setLifetime(hash, key, 0)
+  return hash.elements.delete(key)
+}
+
+/**
+ * The expiry time that a TTL gives to a field, or {@link PASSED}. As for keys (../lifetimes.ts), a duration counts from
+ * the latest command that gave the field a TTL, so a delayed command does not undo a later renewal.
+ */
+export function deadlineOf(work: Work, hash: Collection, key: Uint8Array, { ms, isTime }: Ttl): number {
+  const nowMs = isTime ? work.nowMs : Math.max(work.nowMs, stampOf(hash, key))
+  const deadlineMs = isTime ? ms : nowMs + ms
+  // The field must not count as one of those that have expired already.
+  return deadlineMs > nowMs ? Math.max(deadlineMs, expiredUntil(hash) + 1) : PASSED
+}
+
+function remainingMs(work: Work, deadlineMs: number, stampMs: number): number {
+  return Math.max(0, deadlineMs - Math.max(work.nowMs, stampMs))
+}
+
+/**
+ * @param deadlineMs 0 for none
+ * @param sentMs the time of the command, if it sets a TTL
+ */
+export function setLifetime(hash: Collection, key: Uint8Array, deadlineMs: number, sentMs = 0): void {
+  const [ofFields, inOrder] = [hash.tree(1), hash.tree(2)]
+  const presentMs = lifetimeOf(hash, key)
+  if (presentMs > 0) inOrder.delete(behindTime(presentMs, key))
+  else if (deadlineMs === 0) return
+  if (deadlineMs === 0) ofFields.delete(key)
+  else {
+    ofFields.put(key, entryOf(key, behindTime(deadlineMs, timeBytes(Math.max(sentMs, stampOf(hash, key))))))
+    const placed = behindTime(deadlineMs, key)
+    inOrder.put(placed, entryOf(placed, NOTHING))
+  }
+  setTimes(hash, expiredUntil(hash))
+}
+
+/** Updates the earliest expiry time of a hash, and sets {@link expiredUntil} if a stored field expires by `untilMs`. */
+function setTimes(hash: Collection, untilMs: number): void {
+  const inOrder = hash.tree(2)
+  const nextMs = inOrder.count === 0 ? 0 : timeAt(inOrder.at(0).key)
+  hash.extra = nextMs === 0 ? NOTHING : behindTime(nextMs, nextMs <= untilMs ? timeBytes(untilMs) : NOTHING)
+}
+
+function behindTime(timeMs: number, rest: Uint8Array): Uint8Array {
+  const bytes = new Uint8Array(TIME_BYTES + rest.length)
+  bytes.set(timeBytes(timeMs))
+  bytes.set(rest, TIME_BYTES)
+  return bytes
+}
+
+/** The fields behind `FIELDS numfields`, which stand at an argument. */
+export function fieldsOf(work: Work, at: number): readonly Uint8Array[] {
+  const { args } = work
+  if (work.word(at) !== 'FIELDS') {
+    throw new Refused('ERR Mandatory argument FIELDS is missing or not at the right position')
+  }
+  const count = work.count(at + 1, 1, 'ERR Parameter `numFields` should be greater than 0')
+  if (count !== args.length - at - 2) {
+    throw new Refused('ERR The `numfields` parameter must match the number of arguments')
+  }
+  return args.slice(at + 2)
+}
+
+interface FieldOptions {
+  /** Each with its value, if the command sets them. */
+  readonly fields: readonly Uint8Array[]
+  /** Empty if there is none. */
+  readonly condition: string
+  /** Null if the command sets none. */
+  readonly ttl: Ttl | null
+  /** The command has `PERSIST` or `KEEPTTL`. */
+  readonly stays: boolean
+}
+
+/** The options of `HGETEX` and `HSETEX`, in any order, with `FIELDS` among them. */
+export function fieldOptions(work: Work, conditions: readonly string[], stay: 'PERSIST' | 'KEEPTTL'): FieldOptions {
+  let ttl: Ttl | null = null
+  let stays = false
+  const lifetime = (word: string, at: number): number => {
+    if (word !== stay && !/^(EX|PX)(AT)?$/.test(word)) return 0
+    if (ttl !== null || stays) {
+      throw new Refused(`ERR Only one of EX, PX, EXAT, PXAT or ${stay} arguments can be specified`)
+    }
+    if (word === stay) {
+      stays = true
+      return 1
+    }
+    if (at + 1 >= work.args.length) throw new Refused('ERR missing expire time')
+    ttl = ttlAt(work, at + 1, word.startsWith('EX') ? 1000 : 1, word.endsWith('AT'))
+    return 2
+  }
+  const found = optionsOf(work, 0, {
+    parts: stay === 'KEEPTTL' ? 2 : 1,
+    conditions,
+    several: () => 'ERR Only one of FXX or FNX arguments can be specified',
+    noFields: 'ERR wrong number of arguments',
+    badCount: 'ERR invalid number of fields',
+    other: lifetime,
+  })
+  return { ...found, ttl, stays }
+}
+
+interface Grammar {
+  /** Arguments for each field. */
+  readonly parts: number
+  readonly conditions: readonly string[]
+  /** What is wrong with a second condition, if anything is. */
+  several(first: string, second: string): string | null
+  readonly noFields: string
+  readonly badCount: string
+  /** Reads another option; returns how many arguments it has, or 0 if it is none. */
+  other(word: string, at: number): number
+}
+
+function optionsOf(work: Work, from: number, grammar: Grammar): Pick<FieldOptions, 'fields' | 'condition'> {
+  const { args } = work
+  let fields: readonly Uint8Array[] | null = null
+  let condition = ''
+  for (let at = from; at < args.length; ) {
+    const word = work.word(at)
+    if (word === 'FIELDS') {
+      if (fields !== null) throw new Refused('ERR FIELDS keyword specified multiple times')
+      if (at + 2 >= args.length) throw new Refused(grammar.noFields)
+      const end = at + 2 + grammar.parts * work.count(at + 1, 1, grammar.badCount)
+      if (end > args.length) throw new Refused('ERR wrong number of arguments')
+      fields = args.slice(at + 2, end)
+      at = end
+    } else if (grammar.conditions.includes(word)) {
+      const problem = condition === '' ? null : grammar.several(condition, word)
+      if (problem !== null) throw new Refused(problem)
+      condition = word
+      at++
+    } else {
+      const count = grammar.other(word, at)
+      if (count === 0) throw new Refused(`ERR unknown argument: ${latin1(args[at] as Uint8Array)}`)
+      at += count
+    }
+  }
+  if (fields === null) throw new Refused('ERR missing FIELDS argument')
+  return { fields, condition }
+}
+
+/** Answers a code for each field; the hash is saved if one of them may have changed it. */
+function each(work: Work, fields: readonly Uint8Array[], act: (hash: Collection, key: Uint8Array) => number): void {
+  const hash = work.find(work.keys[0], 'hash')
+  work.out.array(fields.length)
+  let hasChanged = false
+  for (const field of fields) {
+    const key = memberKey(field)
+    const code = hash === null || liveValue(hash, key) === null ? Code.noField : act(hash, key)
+    hasChanged ||= code > 0
+    work.out.integer(code)
+  }
+  if (hasChanged) hash?.save()
+}
+
+function tell(work: Work, shown: (deadlineMs: number, stampMs: number) => number): void {
+  const hash = work.find(work.keys[0], 'hash')
+  const fields = fieldsOf(work, 0)
+  work.out.array(fields.length)
+  for (const field of fields) {
+    const key = memberKey(field)
+    const deadlineMs = hash === null ? 0 : lifetimeOf(hash, key)
+    if (hash === null || liveValue(hash, key) === null) work.out.integer(Code.noField)
+    else work.out.integer(deadlineMs === 0 ? Code.noLifetime : shown(deadlineMs, stampOf(hash, key)))
+  }
+}
+
+/** Reads the TTL in an argument. */
+function ttlAt(work: Work, at: number, unitMs: number, isTime: boolean): Ttl {
+  const given = work.number(at)
+  if (given < 0) throw new Refused('ERR invalid expire time, must be >= 0')
+  if (given * unitMs > 2 ** 46) throw new Refused(`ERR invalid expire time in '${work.name}' command`)
+  return { ms: given * unitMs, isTime }
+}
+
+function expire(work: Work, unitMs: number, isTime: boolean): void {
+  // A wrong type is said first.
+  work.find(work.keys[0], 'hash')
+  const ttl = ttlAt(work, 0, unitMs, isTime)
+  const { fields, condition } = optionsOf(work, 1, {
+    parts: 1,
+    conditions: ['NX', 'XX', 'GT', 'LT'],
+    several: (first, second) => (first === second ? null : 'ERR Multiple condition flags specified'),
+    noFields: 'ERR FIELDS requires at least numfields and one field argument',
+    badCount: 'ERR Parameter `numFields` should be greater than 0',
+    other: () => 0,
+  })
+  each(work, fields, (hash, key) => {
+    const [presentMs, deadlineMs] = [lifetimeOf(hash, key), deadlineOf(work, hash, key, ttl)]
+    const isMet =
+      condition === '' ||
+      (condition === 'NX' && presentMs === 0) ||
+      (condition === 'XX' && presentMs > 0) ||
+      // None is later than any.
+      (condition === 'GT' && presentMs > 0 && deadlineMs > presentMs) ||
+      (condition === 'LT' && (presentMs === 0 || deadlineMs < presentMs))
+    if (!isMet) return Code.unmet
+    if (deadlineMs === PASSED) removeField(hash, key)
+    else setLifetime(hash, key, deadlineMs, work.nowMs)
+    return deadlineMs === PASSED ? Code.deleted : Code.done
+  })
+}

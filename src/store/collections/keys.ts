@@ -1,0 +1,65 @@
+import { latin1 } from '../../consensus/execution/bytes.ts'
+import type { Collection } from './collection.ts'
+import { type Operations, reads } from './work.ts'
+
+/** The longest text that Redis keeps within its object. */
+const EMBEDDED_BYTES = 44
+/** Redis keeps a collection with more entries, or with a longer one, in another way. */
+const FEW = { hash: 512, set: 512, zset: 128 } as const
+const SHORT_BYTES = 64
+/** Of a record, beside its key and value. */
+const RECORD_BYTES = 24
+const MEASURED = 100
+
+const INTEGER = /^(0|-?[1-9]\d{0,18})$/
+const isInteger = (text: string) => INTEGER.test(text) && BigInt(text) === BigInt.asIntN(64, BigInt(text))
+
+/** What can be asked of a key with anything. */
+export const KEYS: Operations = {
+  type: reads((work) => {
+    const found = work.look(work.keys[0] as Uint8Array)
+    work.out.status(found === null ? 'none' : found instanceof Uint8Array ? 'string' : found.type)
+  }),
+  /** About how many bytes it takes: of a large collection some entries are measured. */
+  memory: reads((work) => {
+    const found = work.look(work.keys[0] as Uint8Array)
+    const key = (work.keys[0] as Uint8Array).length + RECORD_BYTES
+    if (found === null) work.out.nothing()
+    else if (found instanceof Uint8Array) work.out.integer(key + found.length)
+    else {
+      let [bytes, seen] = [0, 0]
+      for (const { keyStart, end } of found.elements.entries(0, Math.min(found.count, MEASURED))) {
+        bytes += end - keyStart
+        seen++
+      }
+      const trees = found.type === 'zset' ? 2 : 1
+      work.out.integer(key + Math.ceil((trees * bytes * found.count) / Math.max(1, seen)))
+    }
+  }),
+  /** The name of the form in which Redis would keep what the key has. */
+  encoding: reads((work) => {
+    const found = work.look(work.keys[0] as Uint8Array)
+    if (found === null) work.out.nothing()
+    else work.out.text(found instanceof Uint8Array ? formOfString(found) : formOf(found))
+  }),
+}
+
+function formOfString(value: Uint8Array): string {
+  if (value.length <= 20 && isInteger(latin1(value))) return 'int'
+  return value.length <= EMBEDDED_BYTES ? 'embstr' : 'raw'
+}
+
+/** As Redis 7.0 names them. */
+function formOf({ type, elements }: Collection): string {
+  if (type === 'stream') return 'stream'
+  if (type === 'list') return 'quicklist'
+  const isSmall =
+    elements.count <= FEW[type] &&
+    Array.from(elements.entries(), ({ bytes, keyStart, keyEnd, valueStart, end }) => {
+      if (type === 'set') return isInteger(latin1(bytes, keyStart + 4, keyEnd))
+      return keyEnd - keyStart - 4 <= SHORT_BYTES && end - valueStart <= SHORT_BYTES
+    }).every((one) => one)
+  if (type === 'set') return isSmall ? 'intset' : 'hashtable'
+  if (isSmall) return 'listpack'
+  return type === 'zset' ? 'skiplist' : 'hashtable'
+}

@@ -1,0 +1,130 @@
+import { compareBytes, fromLatin1, latin1 } from '../../consensus/execution/bytes.ts'
+import { databaseOf, storedKey } from '../databases.ts'
+import { entryOf } from './entries.ts'
+import { liveValue } from './field-lifetimes.ts'
+import { memberKey, memberOf } from './members.ts'
+import { readScore, SCORE_BYTES } from './scores.ts'
+import { ELEMENT_BYTES, type Operations, Refused, reads, SYNTAX, type Work, WRONG_TYPE, writes } from './work.ts'
+
+/** `SORT`, which looks up other keys, too, if its patterns have a star. */
+export const SORTING: Operations = {
+  sort: reads((work) => sort(work, false)),
+  /** The first key gets the result. */
+  sortstore: writes((work) => sort(work, true)),
+}
+
+interface Options {
+  readonly by: string | null
+  readonly gets: readonly string[]
+  readonly isDescending: boolean
+  readonly isAlphabetic: boolean
+  readonly offset: number
+  readonly count: number
+}
+
+function optionsOf(work: Work): Options {
+  let [by, isDescending, isAlphabetic] = [null as string | null, false, false]
+  let [offset, count] = [0, Number.POSITIVE_INFINITY]
+  const gets: string[] = []
+  for (let at = 0; at < work.args.length; at++) {
+    const option = work.word(at)
+    if (option === 'ASC' || option === 'DESC') isDescending = option === 'DESC'
+    else if (option === 'ALPHA') isAlphabetic = true
+    else if (option === 'LIMIT' && at + 2 < work.args.length) {
+      offset = Math.max(0, work.number(++at))
+      const given = work.number(++at)
+      count = given < 0 ? count : given
+    } else if (option === 'BY' && at + 1 < work.args.length) by = work.text(++at)
+    else if (option === 'GET' && at + 1 < work.args.length) gets.push(work.text(++at))
+    else throw new Refused(SYNTAX)
+  }
+  return { by, gets, isDescending, isAlphabetic, offset, count }
+}
+
+function elementsOf(work: Work, key: Uint8Array): { readonly elements: Uint8Array[]; readonly type: string } {
+  const found = work.look(key)
+  if (found === null) return { elements: [], type: 'none' }
+  if (found instanceof Uint8Array || found.type === 'hash' || found.type === 'stream') throw new Refused(WRONG_TYPE)
+  const { type, elements } = found
+  if (type === 'list') return { type, elements: Array.from(elements.entries(), ({ value }) => value.slice()) }
+  if (type === 'set') return { type, elements: Array.from(elements.entries(), (entry) => memberOf(entry).slice()) }
+  const members = Array.from(found.tree(1).entries(), ({ key: rank }) => rank.slice(SCORE_BYTES))
+  return { type, elements: members }
+}
+
+function sort(work: Work, isStored: boolean): void {
+  const options = optionsOf(work)
+  const { by, gets, isDescending, offset, count } = options
+  const source = work.keys[isStored ? 1 : 0] as Uint8Array
+  const { elements, type } = elementsOf(work, source)
+  const isUnsorted = by !== null && !by.includes('*')
+  // The order of a set is that of hashes: a script, or whoever keeps the result, gets one that means something.
+  const isForced = isUnsorted && type === 'set'
+  let sorted = elements
+  if (!isUnsorted || isForced) {
+    sorted = inOrder(work, source, elements, isForced ? { ...options, by: null, isAlphabetic: true } : options)
+  } else if (isDescending) sorted.reverse()
+  const shown = sorted.slice(offset, offset + count)
+  const found = shown.flatMap((element) =>
+    gets.length === 0 ? [element] : gets.map((pattern) => valueFor(work, source, pattern, element)),
+  )
+  if (!isStored) {
+    work.out.array(found.length)
+    for (const one of found) {
+      if (one === null) work.out.nothing()
+      else work.out.bytes(one)
+    }
+    return
+  }
+  const list = work.make(work.keys[0] as Uint8Array, 'list')
+  const entries = found.map((one) => entryOf(null, one ?? new Uint8Array(0)))
+  list.elements.splice(0, 0, entries)
+  work.store(list)
+}
+
+function inOrder(work: Work, source: Uint8Array, elements: readonly Uint8Array[], options: Options): Uint8Array[] {
+  const { by, isAlphabetic, isDescending } = options
+  const weighted = elements.map((element) => {
+    const weight = by === null ? element : valueFor(work, source, by, element)
+    if (isAlphabetic) return { element, weight, score: 0 }
+    const score = weight === null ? 0 : readScore(latin1(weight))
+    if (score === null) throw new Refused("ERR One or more scores can't be converted into double")
+    return { element, weight, score }
+  })
+  const compare = (a: Uint8Array, b: Uint8Array) => compareBytes(a, 0, a.length, b, 0, b.length)
+  weighted.sort((a, b) => {
+    let order = a.score < b.score ? -1 : a.score > b.score ? 1 : 0
+    if (isAlphabetic) {
+      order =
+        a.weight === null || b.weight === null
+          ? Number(a.weight !== null) - Number(b.weight !== null)
+          : compare(a.weight, b.weight)
+    }
+    order ||= by === null && isAlphabetic ? 0 : compare(a.element, b.element)
+    return isDescending ? -order : order
+  })
+  return weighted.map(({ element }) => element)
+}
+
+/** What a pattern stands for: the value of the key, or of a field, in which the element is in the place of the star. */
+function valueFor(work: Work, source: Uint8Array, pattern: string, element: Uint8Array): Uint8Array | null {
+  work.spend(ELEMENT_BYTES + pattern.length + element.length)
+  if (pattern === '#') return element
+  const star = pattern.indexOf('*')
+  if (star < 0) return null
+  const arrow = pattern.indexOf('->', star + 1)
+  const hasField = arrow >= 0 && arrow + 2 < pattern.length
+  const end = hasField ? arrow : pattern.length
+  const name = fromLatin1(pattern.slice(0, star) + latin1(element) + pattern.slice(star + 1, end))
+  const [database] = databaseOf(source)
+  const found = work.other(storedKey(database, name))
+  if (!hasField) return found instanceof Uint8Array ? copied(work, found) : null
+  if (found === null || found instanceof Uint8Array || found.type !== 'hash') return null
+  const value = liveValue(found, memberKey(fromLatin1(pattern.slice(arrow + 2))))
+  return value === null ? null : copied(work, value)
+}
+
+function copied(work: Work, value: Uint8Array): Uint8Array {
+  work.spend(value.length)
+  return value.slice()
+}

@@ -1,0 +1,486 @@
+import { compareBytes } from '../../consensus/execution/bytes.ts'
+import type { Collection } from './collection.ts'
+import { combined, hasScores, type Scored } from './combined-sets.ts'
+import { type Entry, entryOf } from './entries.ts'
+import { countOf } from './list.ts'
+import { chosen } from './member-walks.ts'
+import { HASH_BYTES, memberKey, randomPlaces, scan, writeMember } from './members.ts'
+import { readScore, SCORE_BYTES, scoreAt, scoreText, writeScore } from './scores.ts'
+import { limitOf } from './set.ts'
+import type { Tree } from './tree.ts'
+import { ELEMENT_BYTES, type Operations, Refused, rangeOf, reads, SYNTAX, shown, type Work, writes } from './work.ts'
+
+const NOTHING = new Uint8Array(0)
+const ALL = Number.POSITIVE_INFINITY
+const NO_NUMBER = 'ERR resulting score is not a number (NaN)'
+
+/**
+ * Sorted sets. The first tree leads from a member to its score; in the second one the score stands in front of the
+ * member, so its places are the ranks.
+ */
+export const SORTED_SETS: Operations = {
+  zadd: writes(add),
+  zincrby: writes((work) => {
+    const step = work.score(0)
+    const set = work.open(work.keys[0], 'zset')
+    const member = work.args[1] as Uint8Array
+    const present = scoreOf(set, member)
+    const score = (present ?? 0) + step
+    if (Number.isNaN(score)) throw new Refused(NO_NUMBER)
+    put(set, member, score, present)
+    if (score !== present) set.save()
+    work.out.double(scoreText(score))
+  }),
+  zrem: writes((work) => {
+    const set = work.find(work.keys[0], 'zset')
+    let count = 0
+    for (const member of work.args) if (set !== null && remove(set, member)) count++
+    if (count > 0) set?.save()
+    work.out.integer(count)
+  }),
+  zcard: reads((work) => work.out.integer(work.find(work.keys[0], 'zset')?.count ?? 0)),
+  zscore: reads((work) => writeScoreOf(work, work.find(work.keys[0], 'zset'), work.args[0])),
+  zmscore: reads((work) => {
+    const set = work.find(work.keys[0], 'zset')
+    work.out.array(work.args.length)
+    for (const member of work.args) writeScoreOf(work, set, member)
+  }),
+  zrank: reads((work) => rank(work, false)),
+  zrevrank: reads((work) => rank(work, true)),
+  zcount: reads((work) => {
+    const bounds = scoresFrom(work, 0, 1)
+    const set = work.find(work.keys[0], 'zset')
+    const [from, to] = set === null ? [0, 0] : bounds(set)
+    work.out.integer(to - from)
+  }),
+  zlexcount: reads((work) => {
+    const bounds = membersFrom(work, 0, 1)
+    const set = work.find(work.keys[0], 'zset')
+    const [from, to] = set === null ? [0, 0] : bounds(set)
+    work.out.integer(to - from)
+  }),
+  zrange: reads((work) => range(work, work.keys[0], optionsOf(work, 2), answer)),
+  zrangestore: writes((work) => range(work, work.keys[1], optionsOf(work, 2, true), store)),
+  zrevrange: reads((work) => range(work, work.keys[0], withScores(work, 'index', true), answer)),
+  zrangebyscore: reads((work) => range(work, work.keys[0], withScores(work, 'score', false), answer)),
+  zrevrangebyscore: reads((work) => range(work, work.keys[0], withScores(work, 'score', true), answer)),
+  zrangebylex: reads((work) => range(work, work.keys[0], withScores(work, 'member', false), answer)),
+  zrevrangebylex: reads((work) => range(work, work.keys[0], withScores(work, 'member', true), answer)),
+  zremrangebyrank: writes((work) => {
+    const [start, end] = [work.number(0), work.number(1)]
+    removeRange(work, ({ count }) => rangeOf(start, end, count))
+  }),
+  zremrangebyscore: writes((work) => removeRange(work, scoresFrom(work, 0, 1))),
+  zremrangebylex: writes((work) => removeRange(work, membersFrom(work, 0, 1))),
+  zpopmin: writes((work) => pop(work, 'MIN')),
+  zpopmax: writes((work) => pop(work, 'MAX')),
+  zmpop: writes((work) => popSome(work, endOf(work, 1), countOf(work, 2)), ALL),
+  // These wait at their port. Here they take what is there.
+  bzpopmin: writes((work) => popOne(work, 'MIN'), ALL),
+  bzpopmax: writes((work) => popOne(work, 'MAX'), ALL),
+  bzmpop: writes((work) => popSome(work, endOf(work, 2), countOf(work, 3)), ALL),
+  zrandmember: reads(random),
+  zscan: reads((work) => {
+    const set = work.find(work.keys[0], 'zset')
+    scan(work, set?.elements, 2, ({ bytes, valueStart }) => work.out.text(scoreText(scoreAt(bytes, valueStart))))
+  }),
+  zunion: reads((work) => answer(work, combined(work, work.keys, 1, 'union'), hasScores(work))),
+  zinter: reads((work) => answer(work, combined(work, work.keys, 1, 'intersection'), hasScores(work))),
+  zdiff: reads((work) => answer(work, combined(work, work.keys, 1, 'difference'), hasScores(work))),
+  zunionstore: writes((work) => store(work, combined(work, work.keys.slice(1), 1, 'union'))),
+  zinterstore: writes((work) => store(work, combined(work, work.keys.slice(1), 1, 'intersection'))),
+  zdiffstore: writes((work) => store(work, combined(work, work.keys.slice(1), 1, 'difference'))),
+  zintercard: reads((work) => {
+    const sets = work.keys.map((key) => work.findSet(key))
+    const most = limitOf(work, 1)
+    const [least, ...others] = sets.some((set) => set === null) ? [] : (sets as Collection[]).sort(byCount)
+    let count = 0
+    for (const { key } of least?.elements.entries() ?? []) {
+      work.spend((ELEMENT_BYTES + key.length) * others.length)
+      if (others.every(({ elements }) => elements.find(key) >= 0) && ++count >= most) break
+    }
+    work.out.integer(count)
+  }),
+}
+
+const byCount = (a: Collection, b: Collection) => a.count - b.count
+
+function ranks(set: Collection): Tree {
+  return set.tree(1)
+}
+
+/** The key in the tree of the scores. */
+function rankKey(score: number, member: Uint8Array): Uint8Array {
+  const key = new Uint8Array(SCORE_BYTES + member.length)
+  writeScore(score, key, 0)
+  key.set(member, SCORE_BYTES)
+  return key
+}
+
+function scoredOf({ bytes, keyStart, keyEnd }: Entry): Scored {
+  return { member: bytes.slice(keyStart + SCORE_BYTES, keyEnd), score: scoreAt(bytes, keyStart) }
+}
+
+function scoreOf(set: Collection | null, member: Uint8Array): number | null {
+  const value = set?.elements.get(memberKey(member)) ?? null
+  return value === null ? null : scoreAt(value, 0)
+}
+
+function writeScoreOf({ out }: Work, set: Collection | null, member: Uint8Array | undefined): void {
+  const score = scoreOf(set, member as Uint8Array)
+  if (score === null) out.nothing()
+  else out.double(scoreText(score))
+}
+
+function scoreBytes(score: number): Uint8Array {
+  const bytes = new Uint8Array(SCORE_BYTES)
+  writeScore(score, bytes, 0)
+  return bytes
+}
+
+/** @param present the score that the member has; null if it is new */
+function put(set: Collection, member: Uint8Array, score: number, present: number | null): void {
+  if (present === score) return
+  if (present !== null) ranks(set).delete(rankKey(present, member))
+  const [key, rank] = [memberKey(member), rankKey(score, member)]
+  set.elements.put(key, entryOf(key, scoreBytes(score)))
+  ranks(set).put(rank, entryOf(rank, NOTHING))
+}
+
+function remove(set: Collection, member: Uint8Array): boolean {
+  const score = scoreOf(set, member)
+  if (score === null) return false
+  ranks(set).delete(rankKey(score, member))
+  return set.elements.delete(memberKey(member))
+}
+
+function add(work: Work): void {
+  const { args, out } = work
+  const options = new Set<string>()
+  let at = 0
+  for (; /^(NX|XX|GT|LT|CH|INCR)$/.test(work.word(at)); at++) options.add(work.word(at))
+  const has = (name: string) => options.has(name)
+  const count = args.length - at
+  if (count === 0 || count % 2 === 1) throw new Refused(SYNTAX)
+  if (has('NX') && has('XX')) throw new Refused('ERR XX and NX options at the same time are not compatible')
+  if ((has('GT') && has('LT')) || (has('NX') && (has('GT') || has('LT')))) {
+    throw new Refused('ERR GT, LT, and/or NX options at the same time are not compatible')
+  }
+  if (has('INCR') && count > 2) throw new Refused('ERR INCR option supports a single increment-element pair')
+  const scored: Scored[] = []
+  for (; at < args.length; at += 2) scored.push({ score: work.score(at), member: args[at + 1] as Uint8Array })
+  const set = work.open(work.keys[0], 'zset')
+  let [added, changed] = [0, 0]
+  let last: number | null = null
+  for (const { score: given, member } of scored) {
+    const present = scoreOf(set, member)
+    const score = has('INCR') ? (present ?? 0) + given : given
+    last = null
+    if (present === null ? has('XX') : has('NX')) continue
+    if (Number.isNaN(score)) throw new Refused(NO_NUMBER)
+    if (present !== null && ((has('GT') && score <= present) || (has('LT') && score >= present))) continue
+    last = score
+    if (present === score) continue
+    put(set, member, score, present)
+    if (present === null) added++
+    else changed++
+  }
+  if (added + changed > 0) set.save()
+  if (!has('INCR')) out.integer(has('CH') ? added + changed : added)
+  else if (last === null) out.nothing()
+  else out.double(scoreText(last))
+}
+
+function rank(work: Work, isReversed: boolean): void {
+  const { out, args } = work
+  if (args.length > 2 || (args.length === 2 && work.word(1) !== 'WITHSCORE')) throw new Refused(SYNTAX)
+  const set = work.find(work.keys[0], 'zset')
+  const member = args[0] as Uint8Array
+  const score = scoreOf(set, member)
+  if (set === null || score === null) return args.length === 2 ? out.noArray() : out.nothing()
+  const place = ranks(set).find(rankKey(score, member))
+  if (args.length === 2) out.array(2)
+  out.integer(isReversed ? set.count - 1 - place : place)
+  if (args.length === 2) out.double(scoreText(score))
+}
+
+/** The ranks of members, `[from, to)`. */
+type Bounds = (set: Collection) => readonly [from: number, to: number]
+
+/** The first rank of a key, or of what comes behind all that begin with it. */
+function placeOf(tree: Tree, key: Uint8Array): number {
+  const place = tree.find(key)
+  return place < 0 ? ~place : place
+}
+
+function scoresFrom(work: Work, lowAt: number, highAt: number): Bounds {
+  const read = (at: number) => {
+    const text = work.text(at)
+    const isOpen = text.startsWith('(')
+    const score = readScore(isOpen ? text.slice(1) : text)
+    if (score === null) throw new Refused('ERR min or max is not a float')
+    return { score, isOpen }
+  }
+  const [low, high] = [read(lowAt), read(highAt)]
+  /** Before all members with the score, or behind them. */
+  const edge = (tree: Tree, score: number, isBehind: boolean) => {
+    const key = rankKey(score, NOTHING)
+    if (isBehind) for (let at = SCORE_BYTES - 1; at >= 0 && ++(key[at] as number) > 0xff; at--) key[at] = 0
+    return placeOf(tree, key)
+  }
+  return (set) => {
+    const from = edge(ranks(set), low.score, low.isOpen)
+    return [from, Math.max(from, edge(ranks(set), high.score, !high.isOpen))]
+  }
+}
+
+/** For sets whose members all have the same score. */
+function membersFrom(work: Work, lowAt: number, highAt: number): Bounds {
+  const read = (at: number) => {
+    const given = work.args[at] as Uint8Array
+    const kind = String.fromCharCode(given[0] ?? 0)
+    const isEnd = (kind === '-' || kind === '+') && given.length === 1
+    if (!isEnd && kind !== '(' && kind !== '[') throw new Refused('ERR min or max not valid string range item')
+    return { kind, member: given.subarray(1) }
+  }
+  const [low, high] = [read(lowAt), read(highAt)]
+  const edge = (set: Collection, { kind, member }: ReturnType<typeof read>, isBehind: boolean) => {
+    if (kind === '-') return 0
+    if (kind === '+') return set.count
+    let [low, high] = [0, set.count]
+    while (low < high) {
+      const middle = (low + high) >>> 1
+      const { bytes, keyStart, keyEnd } = ranks(set).at(middle)
+      const order = compareBytes(bytes, keyStart + SCORE_BYTES, keyEnd, member, 0, member.length)
+      if (order < 0 || (order === 0 && isBehind)) low = middle + 1
+      else high = middle
+    }
+    return low
+  }
+  return (set) => {
+    const from = edge(set, low, low.kind === '(')
+    return [from, Math.max(from, edge(set, high, high.kind === '['))]
+  }
+}
+
+type By = 'index' | 'score' | 'member'
+
+interface RangeOptions {
+  readonly by: By
+  readonly isReversed: boolean
+  readonly hasScores: boolean
+  readonly offset: number
+  readonly count: number
+}
+
+/** The options behind the two ends, which stand before `at`. */
+function optionsOf(work: Work, first: number, isStored = false): RangeOptions {
+  let [by, isReversed, hasScores, offset, count] = ['index' as By, false, false, 0, ALL]
+  let hasLimit = false
+  for (let at = first; at < work.args.length; at++) {
+    const option = work.word(at)
+    if (option === 'BYSCORE') by = 'score'
+    else if (option === 'BYLEX') by = 'member'
+    else if (option === 'REV') isReversed = true
+    else if (option === 'WITHSCORES' && !isStored) hasScores = true
+    else if (option === 'LIMIT' && at + 2 < work.args.length) {
+      offset = work.number(++at)
+      count = work.number(++at)
+      if (count < 0) count = ALL
+      hasLimit = true
+    } else throw new Refused(SYNTAX)
+  }
+  if (hasLimit && by === 'index') {
+    throw new Refused('ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX')
+  }
+  if (hasScores && by === 'member') {
+    throw new Refused('ERR syntax error, WITHSCORES not supported in combination with BYLEX')
+  }
+  return { by, isReversed, hasScores, offset, count }
+}
+
+/** For the older commands, whose names say what `ZRANGE` has options for. */
+function withScores(work: Work, by: By, isReversed: boolean): RangeOptions {
+  let [hasScores, offset, count] = [false, 0, ALL]
+  for (let at = 2; at < work.args.length; at++) {
+    const option = work.word(at)
+    if (option === 'WITHSCORES' && by !== 'member') hasScores = true
+    else if (option === 'LIMIT' && at + 2 < work.args.length && by !== 'index') {
+      offset = work.number(++at)
+      count = work.number(++at)
+      if (count < 0) count = ALL
+    } else throw new Refused(SYNTAX)
+  }
+  return { by, isReversed, hasScores, offset, count }
+}
+
+function range(
+  work: Work,
+  key: Uint8Array | undefined,
+  { by, isReversed, hasScores, offset, count }: RangeOptions,
+  end: (work: Work, found: readonly Scored[], hasScores: boolean) => void,
+): void {
+  const [low, high] = isReversed && by !== 'index' ? [1, 0] : [0, 1]
+  let bounds: Bounds
+  if (by === 'score') bounds = scoresFrom(work, low, high)
+  else if (by === 'member') bounds = membersFrom(work, low, high)
+  else {
+    const [start, end] = [work.number(0), work.number(1)]
+    bounds = (set) => {
+      const [from, to] = rangeOf(start, end, set.count)
+      return isReversed ? [set.count - to, set.count - from] : [from, to]
+    }
+  }
+  const set = work.find(key, 'zset')
+  if (set === null || offset < 0) return end(work, [], hasScores)
+  const [from, to] = bounds(set)
+  const [first, last] = isReversed
+    ? [Math.max(from, to - offset - count), Math.max(from, to - offset)]
+    : [Math.min(to, from + offset), Math.min(to, from + offset + count)]
+  const entries = isReversed ? ranks(set).reversed(first, last) : ranks(set).entries(first, last)
+  end(work, Array.from(entries, scoredOf), hasScores)
+}
+
+function answer({ out }: Work, found: readonly Scored[], hasScores: boolean): void {
+  if (hasScores) out.pairs(found.length)
+  else out.array(found.length)
+  for (const { member, score } of found) {
+    if (hasScores) out.pair()
+    out.bytes(member)
+    if (hasScores) out.double(scoreText(score))
+  }
+}
+
+/** They become the set of the first key, whatever it had. */
+function store(work: Work, found: readonly Scored[]): void {
+  const set = work.make(work.keys[0] as Uint8Array, 'zset')
+  const ranked = found.map(({ member, score }) => ({ key: rankKey(score, member), value: NOTHING }))
+  const members = found.map(({ member, score }) => ({ key: memberKey(member), value: scoreBytes(score) }))
+  for (const [at, unsorted] of [members, ranked].entries()) {
+    const sorted = unsorted.sort((a, b) => compareBytes(a.key, 0, a.key.length, b.key, 0, b.key.length))
+    const entries = sorted.map(({ key, value }) => entryOf(key, value))
+    set.tree(at).splice(0, 0, entries)
+  }
+  work.store(set)
+}
+
+function removeRange(work: Work, bounds: Bounds): void {
+  const set = work.find(work.keys[0], 'zset')
+  const [from, to] = set === null ? [0, 0] : bounds(set)
+  if (set !== null && from < to) {
+    removePlaces(set, from, to)
+    set.save()
+  }
+  work.out.integer(to - from)
+}
+
+function removePlaces(set: Collection, from: number, to: number): void {
+  if ((to - from) * MANY > set.count) {
+    const others = chosen(set, isOutside(ranks(set), from, to))
+    set.elements.splice(0, set.count)
+    set.elements.fill(others)
+  } else {
+    const members = Array.from(ranks(set).entries(from, to), ({ bytes, keyStart, keyEnd }) =>
+      memberKey(bytes.subarray(keyStart + SCORE_BYTES, keyEnd)),
+    )
+    for (const key of members) set.elements.delete(key)
+  }
+  ranks(set).splice(from, to)
+}
+
+/** If more than one of so many members go, the others are written anew: sooner than to look for each that goes. */
+const MANY = 32
+
+/** Tells whether a member, with its score, has none of these ranks. */
+function isOutside(tree: Tree, from: number, to: number): (entry: Entry) => boolean {
+  const [first, last] = [tree.at(from).key.slice(), tree.at(to - 1).key.slice()]
+  const compare = ({ bytes, keyStart, keyEnd, valueStart }: Entry, rank: Uint8Array) =>
+    compareBytes(bytes, valueStart, valueStart + SCORE_BYTES, rank, 0, SCORE_BYTES) ||
+    compareBytes(bytes, keyStart + HASH_BYTES, keyEnd, rank, SCORE_BYTES, rank.length)
+  return (entry) => compare(entry, first) < 0 || compare(entry, last) > 0
+}
+
+type End = 'MIN' | 'MAX'
+
+function endOf(work: Work, at: number): End {
+  const end = work.word(at)
+  if (end === 'MIN' || end === 'MAX') return end
+  throw new Refused(SYNTAX)
+}
+
+/** Takes up to `count` members from an end. */
+function take(set: Collection, end: End, count: number): Scored[] {
+  const taken = Math.min(count, set.count)
+  const from = end === 'MIN' ? 0 : set.count - taken
+  const entries = end === 'MIN' ? ranks(set).entries(0, taken) : ranks(set).reversed(from)
+  const found = Array.from(entries, scoredOf)
+  if (taken > 0) {
+    removePlaces(set, from, from + taken)
+    set.save()
+  }
+  return found
+}
+
+function pop(work: Work, end: End): void {
+  const { out, args } = work
+  if (args.length > 1) throw new Refused(SYNTAX)
+  const count = args.length === 1 ? work.count(0, 0, 'ERR value is out of range, must be positive') : null
+  const set = work.find(work.keys[0], 'zset')
+  const found = set === null ? [] : take(set, end, count ?? 1)
+  if (count !== null) return answer(work, found, true)
+  // Alone, a member and its score are one list in both versions.
+  out.array(2 * found.length)
+  for (const { member, score } of found) {
+    out.bytes(member)
+    out.double(scoreText(score))
+  }
+}
+
+/** The first of the sets that has something gives members: the answer is its key, and these with their scores. */
+function popSome(work: Work, end: End, count: number): void {
+  const { out } = work
+  for (const key of work.keys) {
+    const set = work.find(key, 'zset')
+    if (set === null) continue
+    const found = take(set, end, count)
+    out.array(2)
+    out.bytes(shown(key))
+    out.array(found.length)
+    for (const { member, score } of found) {
+      out.array(2)
+      out.bytes(member)
+      out.double(scoreText(score))
+    }
+    return
+  }
+  out.noArray()
+}
+
+function popOne(work: Work, end: End): void {
+  const { out } = work
+  for (const key of work.keys) {
+    const set = work.find(key, 'zset')
+    if (set === null) continue
+    const [found] = take(set, end, 1) as [Scored]
+    out.array(3)
+    out.bytes(shown(key))
+    out.bytes(found.member)
+    return out.double(scoreText(found.score))
+  }
+  out.noArray()
+}
+
+function random(work: Work): void {
+  const { out, args } = work
+  const count = args.length > 0 ? work.number(0) : null
+  if (args.length > 2 || (args.length === 2 && work.word(1) !== 'WITHSCORES')) throw new Refused(SYNTAX)
+  const set = work.find(work.keys[0], 'zset')
+  if (set === null) return count === null ? out.nothing() : out.array(0)
+  if (count === null) return writeMember(work, set.elements.at(work.random(set.count)))
+  const found = randomPlaces(work, count, set.count).map((place) => {
+    const one = scoredOf(ranks(set).at(place))
+    work.spend(one.member.length)
+    return one
+  })
+  answer(work, found, args.length === 2)
+}

@@ -1,0 +1,225 @@
+import { latin1 } from '../../consensus/execution/bytes.ts'
+import type { CollectionCommand } from '../collection-command.ts'
+import { databaseOf } from '../databases.ts'
+import type { Table } from '../table.ts'
+import type { Answer } from './answer.ts'
+import { Collection, type TypeName } from './collection.ts'
+import type { Pages } from './pages.ts'
+import { type Moment, nameFor } from './root.ts'
+import { readScore } from './scores.ts'
+
+/** A command cannot be done; nothing was changed. The message begins with a word in capitals, which programs read. */
+export class Refused extends Error {}
+
+export const SYNTAX = 'ERR syntax error'
+export const NO_INTEGER = 'ERR value is not an integer or out of range'
+export const NO_FLOAT = 'ERR value is not a valid float'
+export const WRONG_TYPE = 'WRONGTYPE Operation against a key holding the wrong kind of value'
+
+/** To look an element up, or to keep it for later, takes as long as a walk over so many bytes. */
+export const ELEMENT_BYTES = 100
+
+const INTEGER = /^(0|-?[1-9]\d{0,18})$/
+
+/** One command at work: its keys and its other arguments, in the order in which they were sent. */
+export class Work {
+  readonly name: string
+  readonly keys: readonly Uint8Array[]
+  readonly args: readonly Uint8Array[]
+  readonly out: Answer
+  /** The command has read {@link nowMs}, and was stamped without a time: its outcome is `noTime`. */
+  lacksTime = false
+  readonly #table: Table
+  readonly #pages: Pages
+  readonly #moment: Moment
+  readonly #isWide: boolean
+  #random = 0
+  #names = 0
+
+  constructor(
+    table: Table,
+    pages: Pages,
+    command: Pick<CollectionCommand, 'name' | 'args' | 'nowMs' | 'seed' | 'isWide'>,
+    keys: readonly Uint8Array[],
+    out: Answer,
+  ) {
+    this.#table = table
+    this.#pages = pages
+    this.name = command.name
+    this.args = command.args
+    this.#moment = command
+    this.#isWide = command.isWide
+    this.keys = keys
+    this.out = out
+  }
+
+  /** The agreed time of the command, in ms since 1970. Throws a {@link Refused} if it has none. */
+  get nowMs(): number {
+    const { nowMs } = this.#moment
+    if (nowMs !== 0) return nowMs
+    this.lacksTime = true
+    throw new Refused('TRYAGAIN the time is not known')
+  }
+
+  /** The command is about to do what takes as long as a walk over so many bytes: see `Pages.walk`. */
+  spend(bytes: number): void {
+    this.#pages.walk(bytes)
+  }
+
+  /** So many bytes of an answer were written for nothing: they count for the script, or the transaction, around it. */
+  wasted(bytes: number): void {
+    this.#pages.walkedBytes += bytes
+  }
+
+  /** A whole number from 0 up to `below`, without that; the next one is another. */
+  random(below: number): number {
+    const [lo, hi] = this.#moment.seed
+    let word = (lo + Math.imul(++this.#random, 0x9e3779b1)) ^ hi
+    word = Math.imul(word ^ (word >>> 16), 0x85ebca6b)
+    word = Math.imul(word ^ (word >>> 13), 0xc2b2ae35)
+    return Math.floor((((word ^ (word >>> 16)) >>> 0) / 2 ** 32) * below)
+  }
+
+  /** The collection of a key; null if there is no such key. Throws a {@link Refused} if it has another type. */
+  find(key: Uint8Array | undefined, type: TypeName): Collection | null {
+    const found = this.look(key as Uint8Array)
+    if (found === null) return null
+    if (found instanceof Uint8Array || found.type !== type) throw new Refused(WRONG_TYPE)
+    return found
+  }
+
+  /** The same, or a new one. */
+  open(key: Uint8Array | undefined, type: TypeName): Collection {
+    return this.find(key, type) ?? this.make(key as Uint8Array, type)
+  }
+
+  /** A new collection for a key, which has none until it is saved. */
+  make(key: Uint8Array, type: TypeName): Collection {
+    return Collection.make(this.#table, this.#pages, key, () => nameFor(key, this.#moment, this.#names++), type)
+  }
+
+  /** The first key has this instead of whatever it had, and no lifetime; it ends if this is empty. Answers its size. */
+  store(made: Collection | Uint8Array): void {
+    const key = this.keys[0] as Uint8Array
+    const size = made instanceof Uint8Array ? made.length : made.count
+    this.out.integer(size)
+    if (size === 0) return void this.#table.remove(key, 0, key.length)
+    this.#table.makeWay(key, 0, key.length)
+    if (made instanceof Uint8Array) this.putString(key, made)
+    else made.save()
+  }
+
+  /** A set or a sorted set; null if there is no such key. */
+  findSet(key: Uint8Array): Collection | null {
+    const found = this.look(key)
+    if (found === null) return null
+    if (found instanceof Uint8Array || (found.type !== 'set' && found.type !== 'zset')) throw new Refused(WRONG_TYPE)
+    return found
+  }
+
+  /** The value of a string, a view; null if there is no such key. */
+  string(key: Uint8Array): Uint8Array | null {
+    const found = this.look(key)
+    if (found === null || found instanceof Uint8Array) return found
+    throw new Refused(WRONG_TYPE)
+  }
+
+  /** The key keeps its lifetime, if it is there. */
+  putString(key: Uint8Array, value: Uint8Array): void {
+    const table = this.#table
+    const deadlineMs = table.records.deadline(table.find(key, 0, key.length))
+    table.put(key, 0, key.length, value, 0, value.length, deadlineMs)
+  }
+
+  /** Like {@link look}, for a key that the command does not name: only one that everything waits for may do that. */
+  other(key: Uint8Array): Collection | Uint8Array | null {
+    if (!this.#isWide) throw new Refused('ERR the command reads keys that it does not name')
+    return this.look(key)
+  }
+
+  /** What a key has: a collection, or the value of a string, a view. */
+  look(key: Uint8Array): Collection | Uint8Array | null {
+    const table = this.#table
+    const { records } = table
+    const record = table.find(key, 0, key.length)
+    if (record < 0) return null
+    if (!records.isCollection(record)) {
+      return records.bytes(record).subarray(records.valueStart(record), records.valueEnd(record))
+    }
+    return Collection.of(table, this.#pages, key, () => nameFor(key, this.#moment, this.#names++), record)
+  }
+
+  text(at: number): string {
+    const arg = this.args[at]
+    return arg === undefined ? '' : latin1(arg)
+  }
+
+  /** The argument as the name of an option; empty if there is none. */
+  word(at: number): string {
+    return this.text(at).toUpperCase()
+  }
+
+  /** A whole number of 64 bits, as Redis writes it. */
+  integer(at: number, problem = NO_INTEGER): bigint {
+    const text = this.text(at)
+    const number = INTEGER.test(text) ? BigInt(text) : null
+    if (number === null || number !== BigInt.asIntN(64, number)) throw new Refused(problem)
+    return number
+  }
+
+  /** The same as a number: beyond ±2⁵³ it is the nearest one. */
+  number(at: number, problem = NO_INTEGER): number {
+    return Number(this.integer(at, problem))
+  }
+
+  /** At least `least`, or that is the problem; and at most `most`. */
+  count(at: number, least: number, problem: string, most = Number.POSITIVE_INFINITY): number {
+    const number = this.number(at, problem)
+    if (number < least) throw new Refused(problem)
+    if (number > most) throw new Refused(`ERR value is out of range, must be at most ${most}`)
+    return number
+  }
+
+  score(at: number, problem = NO_FLOAT): number {
+    const score = readScore(this.text(at))
+    if (score === null) throw new Refused(problem)
+    return score
+  }
+}
+
+/** The error for options that a subcommand such as `XINFO STREAM` does not have. */
+export function badOptions({ name }: Work): Refused {
+  const [container = '', subcommand] = name.split('|')
+  return new Refused(
+    `ERR unknown subcommand or wrong number of arguments for '${subcommand}'. Try ${container.toUpperCase()} HELP.`,
+  )
+}
+
+/** A key of the store as its client names it. */
+export function shown(key: Uint8Array): Uint8Array {
+  return databaseOf(key)[1]
+}
+
+/** What a command does with its keys, and how it is done. */
+export interface Operation {
+  /** How many of its first keys it may change. */
+  readonly writes: number
+  readonly run: (work: Work) => void
+}
+
+export type Operations = { readonly [name: string]: Operation }
+
+export function reads(run: Operation['run']): Operation {
+  return { writes: 0, run }
+}
+
+export function writes(run: Operation['run'], keys = 1): Operation {
+  return { writes: keys, run }
+}
+
+/** The places from `start` to `end`, counted from the end if they are negative, of `count`: `[from, to)`. */
+export function rangeOf(start: number, end: number, count: number): readonly [from: number, to: number] {
+  const from = Math.max(0, start < 0 ? count + start : start)
+  const to = Math.min(count, (end < 0 ? count + end : end) + 1)
+  return from < to ? [from, to] : [0, 0]
+}

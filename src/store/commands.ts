@@ -1,0 +1,383 @@
+import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
+import { writeU16, writeU32, writeU64 } from '../consensus/execution/bytes.ts'
+import { assertNames } from '../consensus/execution/given.ts'
+
+/**
+ * The commands of the key-value store in bytes, little-endian. Everything consists of items: `u8 code, u8 0, u16 length
+ * of the key, key, payload (the rest)`.
+ *
+ * | code | payload |
+ * |---|---|
+ * | put | value |
+ * | get, delete, exists, getAndDelete | – |
+ * | increment | float64 step, a safe integer |
+ * | compareAndSet | u32 length of the expected value or {@link ABSENT}, expected value, new value |
+ * | equals (condition) | value |
+ * | absent, present (conditions) | – |
+ * | unchanged (condition) | the tag of the key, empty if it must be absent |
+ * | add | int64 step |
+ * | addFloat | the step as text |
+ * | append | bytes |
+ * | setRange | u32 offset, bytes |
+ * | setBit | u32 offset in bits, u8 bit |
+ * | rename | u8 flag, the other key: see {@link renameCommand} |
+ * | clear (the key is a prefix, and may be empty) | another prefix: those keys stay; empty for none |
+ * | lapse | u64 deadline |
+ * | putUser, deleteUser (the key is the name of the user) | see users.ts |
+ *
+ * The payloads of timed items begin with the time, u64 ms since 1970, which the replica fills in that takes the command
+ * (0 if it knows none). Most go on with a lifetime: `u8 kind, u64 ms` ({@link LifetimeKind}).
+ *
+ * | timed code | payload behind the time |
+ * |---|---|
+ * | set | lifetime, u8 {@link OnlyIf}, u8 whether the old value is returned, value |
+ * | expire | lifetime, u8 {@link OnlyIfDeadline} |
+ * | getAndExpire | lifetime |
+ * | look | u8 {@link LookFlag} |
+ * | script (without a key) | see script-command.ts |
+ * | copy | a seed, u8 flag, the other key: see {@link copyCommand} |
+ * | collection | a seed, and what else is in collection-command.ts |
+ *
+ * A seed is 8 random bytes, which the replica fills in as well.
+ *
+ * A command is one item that is no condition, or a transaction or sequence: `u8 code, u8 0, u16 conditions, u16 then,
+ * u16 else`, and that many items, each with its u32 size in front. Their operations are any items but compareAndSet and
+ * those about users.
+ */
+export const Code = {
+  put: 1,
+  get: 2,
+  delete: 3,
+  increment: 4,
+  compareAndSet: 5,
+  transaction: 6,
+  equals: 7,
+  absent: 8,
+  present: 9,
+  unchanged: 10,
+  sequence: 11,
+  add: 12,
+  addFloat: 13,
+  append: 14,
+  setRange: 15,
+  setBit: 16,
+  getAndDelete: 17,
+  exists: 18,
+  rename: 19,
+  clear: 21,
+  lapse: 22,
+  putUser: 23,
+  deleteUser: 24,
+  // Timed.
+  set: 32,
+  expire: 33,
+  getAndExpire: 34,
+  look: 35,
+  script: 36,
+  copy: 37,
+  collection: 38,
+} as const
+export type Code = (typeof Code)[keyof typeof Code]
+
+/** Conditions stand only in transactions and sequences. */
+export function isCondition(code: number): boolean {
+  return code >= Code.equals && code <= Code.unchanged
+}
+
+/** Whether the payload begins with the time: the codes from 32 to 63. */
+export function isTimed(code: number): boolean {
+  return code >>> 5 === 1
+}
+
+/** Whether an item must have a key: scripts have their own, and clear has a prefix. */
+export function hasKey(code: number): boolean {
+  return code !== Code.clear && code !== Code.script
+}
+
+/** Whether a seed follows the time. */
+export function isSeeded(code: number): boolean {
+  return code === Code.copy || code === Code.collection || code === Code.script
+}
+
+/** Whether it holds other items. */
+export function isList(code: number): boolean {
+  return code === Code.transaction || code === Code.sequence
+}
+
+/** Whether it is about a user, and no key. */
+export function isOfUsers(code: number): boolean {
+  return code === Code.putUser || code === Code.deleteUser
+}
+
+/** What becomes of the deadline of a key. */
+export const LifetimeKind = {
+  /** It has none. */
+  endless: 0,
+  /** It keeps that of the key. */
+  kept: 1,
+  /** It ends so many ms after the time of the command. */
+  after: 2,
+  /** It ends at this time. */
+  at: 3,
+} as const
+export type LifetimeKind = (typeof LifetimeKind)[keyof typeof LifetimeKind]
+
+/** How long a key lives: so many ms from the command on, or until a time in ms since 1970. */
+export type Lifetime = { readonly inMs: number } | { readonly atMs: number }
+
+export const OnlyIf = { always: 0, absent: 1, present: 2 } as const
+/** Of the deadline that the key has. None is later than any. */
+export const OnlyIfDeadline = { always: 0, none: 1, some: 2, later: 3, earlier: 4, someEarlier: 5 } as const
+
+export const TIME_BYTES = 8
+/** Behind the time, where there is one. */
+export const SEED_BYTES = 8
+/** With the time. */
+export const LIFETIME_BYTES = TIME_BYTES + 9
+/** The deadline, the hash of key, value and deadline, and the length of the value. */
+export const TAG_BYTES = 20
+
+export const ITEM_HEADER_BYTES = 4
+export const TRANSACTION_HEADER_BYTES = 8
+export const STEP_BYTES = 8
+/** Stands for the length of the expected value: the key must be absent. */
+export const ABSENT = 0xffff_ffff
+
+/** Of commands about users, in front of their payload: see users.ts. */
+export const EXPECTED_BYTES = 9
+
+export const MAX_KEY_BYTES = 1024
+export const MAX_VALUE_BYTES = 1 << 20
+/** Conditions and operations of both branches together. */
+export const MAX_TRANSACTION_ITEMS = 1024
+/** As many as fit into the numbers of its header. */
+const MAX_SEQUENCE_ITEMS = 0xffff
+
+/** A string is encoded as UTF-8. */
+export type Bytes = string | Uint8Array
+
+export type Condition =
+  | { readonly key: Bytes; readonly equals: Bytes }
+  | { readonly key: Bytes; readonly absent: true }
+  | { readonly key: Bytes; readonly present: true }
+  /** The key is as it was when a look gave this tag (`readLook`), deadline included. */
+  | { readonly key: Bytes; readonly unchanged: Uint8Array }
+
+export type Operation =
+  | { readonly put: Bytes; readonly value: Bytes; readonly ttlMs?: number | undefined }
+  | { readonly get: Bytes }
+  | { readonly delete: Bytes }
+  | { readonly increment: Bytes; readonly by?: number }
+  | { readonly ttl: Bytes }
+
+/** If all conditions hold, `then` is done, otherwise `else`: all operations in order, or none if one of them fails. */
+export interface Transaction {
+  readonly if?: readonly Condition[]
+  readonly then?: readonly Operation[]
+  readonly else?: readonly Operation[]
+}
+
+// All builders throw an EpaxosError with code `bad_command` or `too_large` for what the store would refuse.
+
+/** @param ttlMs after so many ms the key is deleted, unless it is put again */
+export function putCommand(key: Bytes, value: Bytes, ttlMs?: number): Uint8Array {
+  const bytes = valueBytes(value)
+  if (ttlMs === undefined) return item(Code.put, key, bytes)
+  if (!(ttlMs >= 1)) throw new EpaxosError(ErrorCode.badCommand, `a lifetime is at least 1 ms, not ${ttlMs}`)
+  const payload = new Uint8Array(LIFETIME_BYTES + 2 + bytes.length)
+  writeLifetime(payload, { inMs: ttlMs })
+  payload.set(bytes, LIFETIME_BYTES + 2)
+  return item(Code.set, key, payload)
+}
+
+export function getCommand(key: Bytes): Uint8Array {
+  return item(Code.get, key, EMPTY)
+}
+
+export function deleteCommand(key: Bytes): Uint8Array {
+  return item(Code.delete, key, EMPTY)
+}
+
+/** The flags of a look. */
+export const LookFlag = { value: 1, withoutTime: 2 } as const
+
+/**
+ * Reads the deadline of a key, its tag and the length of its value; on demand the value, too. See `readLook`.
+ * @param options `time: false` if the caller uses neither the time nor the remaining TTL: otherwise a transaction with
+ *   this command is refused while the time is not known
+ */
+export function lookCommand(key: Bytes, { value = false, time = true } = {}): Uint8Array {
+  const payload = new Uint8Array(TIME_BYTES + 1)
+  payload[TIME_BYTES] = (value ? LookFlag.value : 0) | (time ? 0 : LookFlag.withoutTime)
+  return item(Code.look, key, payload)
+}
+
+/**
+ * Adds `by` to a counter. A counter is decimal digits in ASCII; an absent key counts as 0. With a number, the step and
+ * the sum stay within ±(2⁵³−1), with a bigint they are 64-bit integers.
+ */
+export function incrementCommand(key: Bytes, by: number | bigint = 1): Uint8Array {
+  if (typeof by === 'bigint') return addItem(key, by)
+  if (!Number.isSafeInteger(by))
+    throw new EpaxosError(ErrorCode.badCommand, `a step is a whole number within ±(2⁵³−1), not ${by}`)
+  const step = new Uint8Array(STEP_BYTES)
+  new DataView(step.buffer).setFloat64(0, by, true)
+  return item(Code.increment, key, step)
+}
+
+function addItem(key: Bytes, by: bigint): Uint8Array {
+  if (by !== BigInt.asIntN(64, by)) throw new EpaxosError(ErrorCode.badCommand, `a step has at most 64 bits, not ${by}`)
+  const step = new Uint8Array(STEP_BYTES)
+  new DataView(step.buffer).setBigInt64(0, by, true)
+  return item(Code.add, key, step)
+}
+
+/** Puts `value` if the key has the value `expected`, or if `expected` is null and the key is absent. */
+export function compareAndSetCommand(key: Bytes, expected: Bytes | null, value: Bytes): Uint8Array {
+  const old = expected === null ? EMPTY : valueBytes(expected)
+  const next = valueBytes(value)
+  const payload = new Uint8Array(4 + old.length + next.length)
+  writeU32(payload, 0, expected === null ? ABSENT : old.length)
+  payload.set(old, 4)
+  payload.set(next, 4 + old.length)
+  return item(Code.compareAndSet, key, payload)
+}
+
+export function transactionCommand(transaction: Transaction): Uint8Array {
+  assertNames('a transaction', transaction, ['if', 'then', 'else'])
+  const { if: conditions = [], then: onTrue = [], else: onFalse = [] } = transaction
+  if (![conditions, onTrue, onFalse].every(Array.isArray)) {
+    throw new EpaxosError(ErrorCode.badCommand, 'if, then and else of a transaction are lists')
+  }
+  return listOf(Code.transaction, conditions, onTrue.map(operationItem), onFalse.map(operationItem))
+}
+
+/**
+ * Commands that are done together if all conditions hold. Unlike in a transaction, one that cannot be done has its own
+ * result, and the others are done all the same. If a condition does not hold, nothing is done: the outcome is `unmet`.
+ * `readTransactionResult` reads the result.
+ *
+ * @param operations commands of one item each, in the bytes of their builders; not {@link compareAndSetCommand}
+ */
+export function sequenceCommand(operations: readonly Uint8Array[], conditions: readonly Condition[] = []): Uint8Array {
+  return listOf(Code.sequence, conditions, operations, [])
+}
+
+function listOf(
+  code: typeof Code.transaction | typeof Code.sequence,
+  given: readonly Condition[],
+  onTrue: readonly Uint8Array[],
+  onFalse: readonly Uint8Array[],
+): Uint8Array {
+  const conditions = given.map(conditionItem)
+  const items = [...conditions, ...onTrue, ...onFalse]
+  const most = maxItems(code)
+  if (items.length > most) {
+    throw new EpaxosError(ErrorCode.tooLarge, `a transaction has at most ${most} conditions and operations`)
+  }
+  const size = items.reduce((sum, { length }) => sum + 4 + length, TRANSACTION_HEADER_BYTES)
+  const command = new Uint8Array(size)
+  command[0] = code
+  writeU16(command, 2, conditions.length)
+  writeU16(command, 4, onTrue.length)
+  writeU16(command, 6, onFalse.length)
+  let at = TRANSACTION_HEADER_BYTES
+  for (const bytes of items) {
+    writeU32(command, at, bytes.length)
+    command.set(bytes, at + 4)
+    at += 4 + bytes.length
+  }
+  return command
+}
+
+/** How many conditions and operations a transaction, or a sequence, may have. */
+export function maxItems(code: number): number {
+  return code === Code.sequence ? MAX_SEQUENCE_ITEMS : MAX_TRANSACTION_ITEMS
+}
+
+/** What each kind of condition and of operation has; the first name says which one it is. */
+const CONDITIONS = ['equals', 'unchanged', 'absent', 'present'].map((kind) => ['a condition', kind, 'key'] as const)
+const OPERATIONS = [
+  ['a put', 'put', 'value', 'ttlMs'],
+  ['a get', 'get'],
+  ['a delete', 'delete'],
+  ['a ttl', 'ttl'],
+  ['an increment', 'increment', 'by'],
+] as const
+
+function assertKind(given: object, kinds: typeof CONDITIONS | typeof OPERATIONS, otherwise: string): void {
+  const isObject = typeof given === 'object' && given !== null
+  const kind = isObject ? kinds.find(([, name]) => name in given) : undefined
+  if (kind === undefined) throw new EpaxosError(ErrorCode.badCommand, otherwise)
+  const [what, ...names] = kind
+  assertNames(what, given, names)
+}
+
+const NO_CONDITION = 'a condition has equals, absent: true, or present: true'
+const NO_OPERATION = 'an operation has put, get, delete, ttl, or increment'
+
+function conditionItem(condition: Condition): Uint8Array {
+  assertKind(condition, CONDITIONS, NO_CONDITION)
+  if ('equals' in condition) return item(Code.equals, condition.key, valueBytes(condition.equals))
+  if ('unchanged' in condition) return item(Code.unchanged, condition.key, condition.unchanged)
+  if ('absent' in condition && condition.absent) return item(Code.absent, condition.key, EMPTY)
+  if ('present' in condition && condition.present) return item(Code.present, condition.key, EMPTY)
+  throw new EpaxosError(ErrorCode.badCommand, NO_CONDITION)
+}
+
+function operationItem(operation: Operation): Uint8Array {
+  assertKind(operation, OPERATIONS, NO_OPERATION)
+  if ('put' in operation) return putCommand(operation.put, operation.value, operation.ttlMs)
+  if ('get' in operation) return getCommand(operation.get)
+  if ('delete' in operation) return deleteCommand(operation.delete)
+  if ('ttl' in operation) return lookCommand(operation.ttl)
+  return incrementCommand(operation.increment, operation.by)
+}
+
+/** @param ttl null for the same deadline as before */
+export function writeLifetime(payload: Uint8Array, ttl: Lifetime | 'persist' | null): void {
+  if (ttl === null) payload[TIME_BYTES] = LifetimeKind.kept
+  else if (ttl !== 'persist') {
+    const ms = 'inMs' in ttl ? ttl.inMs : ttl.atMs
+    if (!Number.isInteger(ms))
+      throw new EpaxosError(ErrorCode.badCommand, `a lifetime is a whole number of ms, not ${ms}`)
+    payload[TIME_BYTES] = 'inMs' in ttl ? LifetimeKind.after : LifetimeKind.at
+    // What would have ended before ends now; after 285,000 years a deadline counts as reached.
+    writeU64(payload, TIME_BYTES + 1, Math.min(Math.max(ms, 0), Number.MAX_SAFE_INTEGER))
+  }
+}
+
+export const EMPTY: Uint8Array = new Uint8Array(0)
+const encoder = new TextEncoder()
+
+export function item(code: Code, key: Bytes, payload: Uint8Array): Uint8Array {
+  const keyBytes = hasKey(code) ? keyBytesOf(key) : bytesOf('prefix', key)
+  const { length } = keyBytes
+  const bytes = new Uint8Array(ITEM_HEADER_BYTES + length + payload.length)
+  bytes[0] = code
+  writeU16(bytes, 2, length)
+  bytes.set(keyBytes, ITEM_HEADER_BYTES)
+  bytes.set(payload, ITEM_HEADER_BYTES + length)
+  return bytes
+}
+
+export function keyBytesOf(key: Bytes): Uint8Array {
+  const bytes = bytesOf('key', key)
+  if (bytes.length === 0) throw new EpaxosError(ErrorCode.badCommand, 'a key has at least 1 byte')
+  if (bytes.length <= MAX_KEY_BYTES) return bytes
+  throw new EpaxosError(ErrorCode.tooLarge, `a key has at most ${MAX_KEY_BYTES} bytes`)
+}
+
+/** Callers in plain JavaScript have no compiler that would tell them. */
+function bytesOf(what: string, given: Bytes): Uint8Array {
+  if (typeof given === 'string') return encoder.encode(given)
+  if (ArrayBuffer.isView(given) && given.BYTES_PER_ELEMENT === 1) return given
+  const type = given === null ? 'null' : typeof given
+  throw new EpaxosError(ErrorCode.badCommand, `a ${what} is a string or a Uint8Array, not ${type}`)
+}
+
+export function valueBytes(value: Bytes): Uint8Array {
+  const bytes = bytesOf('value', value)
+  if (bytes.length <= MAX_VALUE_BYTES) return bytes
+  throw new EpaxosError(ErrorCode.tooLarge, `a value has at most ${MAX_VALUE_BYTES} bytes`)
+}

@@ -1,0 +1,130 @@
+import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
+import { hexOf } from '../consensus/execution/bytes.ts'
+
+/**
+ * Passwords, as SCRAM-SHA-256 (RFC 5802, RFC 7677) uses them: what is kept of one tells neither the password nor how to
+ * prove that one knows it. In Node and in browsers; Node hashes beside the event loop.
+ */
+export interface Credentials {
+  /** Random, {@link SALT_BYTES}. */
+  readonly salt: Uint8Array
+  /** Of PBKDF2: makes each guess expensive. */
+  readonly iterations: number
+  /** The hash of the client's key. */
+  readonly storedKey: Uint8Array
+  /** By which a server shows that it knows the user. */
+  readonly serverKey: Uint8Array
+}
+
+export const SALT_BYTES = 16
+export const KEY_BYTES = 32
+
+/** About a fifth of a second of one processor, as OWASP recommends. */
+export const ITERATIONS = 600_000
+/** Clients prove nothing with fewer: whoever pretends to be a server could guess the password from the proof. */
+export const MIN_ITERATIONS = 100_000
+/** A server must not keep its clients busy for ever. */
+export const MAX_ITERATIONS = 10_000_000
+
+export const MAX_PASSWORD_BYTES = 1024
+
+const encoder = new TextEncoder()
+
+/** The slow part of everything that follows. Rejects with code `configuration` in a page that may not compute it. */
+export async function saltedPassword(password: string, salt: Uint8Array, iterations: number): Promise<Uint8Array> {
+  const bytes = encoder.encode(password.normalize('NFKC'))
+  const key = await subtle().importKey('raw', bytes, 'PBKDF2', false, ['deriveBits'])
+  const algorithm = { name: 'PBKDF2', hash: 'SHA-256', salt: new Uint8Array(salt), iterations }
+  return new Uint8Array(await subtle().deriveBits(algorithm, key, 8 * KEY_BYTES))
+}
+
+export async function credentialsOf(
+  password: string,
+  iterations: number = ITERATIONS,
+  salt: Uint8Array = crypto.getRandomValues(new Uint8Array(SALT_BYTES)),
+): Promise<Credentials> {
+  const salted = await saltedPassword(password, salt, iterations)
+  const storedKey = await sha256(await hmac(salted, CLIENT_KEY))
+  return { salt, iterations, storedKey, serverKey: await hmac(salted, SERVER_KEY) }
+}
+
+export async function isPassword(password: string, { salt, iterations, storedKey }: Credentials): Promise<boolean> {
+  const found = await credentialsOf(password, iterations, salt)
+  return areEqual(found.storedKey, storedKey)
+}
+
+/** Names the kind of proof, so that a proof made for another purpose is not valid here. */
+const OF_SECRET = encoder.encode('epaxos client\0')
+
+/** HMAC-SHA256 of the server's nonce under the secret of the cluster. Rejects like {@link saltedPassword}. */
+export function proofOf(secret: Uint8Array, nonce: Uint8Array): Promise<Uint8Array> {
+  return hmac(secret, Uint8Array.of(...OF_SECRET, ...nonce))
+}
+
+/** What client and server say to each other before a proof. */
+export interface Exchange {
+  readonly user: string
+  readonly clientNonce: Uint8Array
+  readonly serverNonce: Uint8Array
+  readonly salt: Uint8Array
+  readonly iterations: number
+}
+
+/** Shows that the client knows the password, in this exchange only; and what the server must answer. */
+export async function proveUser(
+  salted: Uint8Array,
+  exchange: Exchange,
+): Promise<{ readonly proof: Uint8Array; readonly answer: Uint8Array }> {
+  const clientKey = await hmac(salted, CLIENT_KEY)
+  const message = messageOf(exchange)
+  const proof = xor(clientKey, await hmac(await sha256(clientKey), message))
+  return { proof, answer: await hmac(await hmac(salted, SERVER_KEY), message) }
+}
+
+/** The answer to a proof; null if it is wrong. */
+export async function answerProof(
+  { storedKey, serverKey }: Credentials,
+  exchange: Exchange,
+  proof: Uint8Array,
+): Promise<Uint8Array | null> {
+  const message = messageOf(exchange)
+  const clientKey = xor(await hmac(storedKey, message), proof)
+  const isRight = proof.length === KEY_BYTES && areEqual(await sha256(clientKey), storedKey)
+  return isRight ? hmac(serverKey, message) : null
+}
+
+/** Takes as long for any difference. */
+export function areEqual(a: Uint8Array, b: Uint8Array): boolean {
+  let difference = a.length ^ b.length
+  for (let i = 0; i < a.length; i++) difference |= (a[i] as number) ^ (b[i] as number)
+  return difference === 0
+}
+
+const CLIENT_KEY = encoder.encode('Client Key')
+const SERVER_KEY = encoder.encode('Server Key')
+
+/** Names its purpose, so that no proof stands for another one. All parts but the last one have fixed lengths. */
+function messageOf({ user, clientNonce, serverNonce, salt, iterations }: Exchange): Uint8Array {
+  const nonces = `${hexOf(clientNonce)} ${hexOf(serverNonce)}`
+  return encoder.encode(`epaxos user ${nonces} ${hexOf(salt)} ${iterations} ${user}`)
+}
+
+async function hmac(key: Uint8Array, message: Uint8Array): Promise<Uint8Array> {
+  const algorithm = { name: 'HMAC', hash: 'SHA-256' }
+  const imported = await subtle().importKey('raw', new Uint8Array(key), algorithm, false, ['sign'])
+  return new Uint8Array(await subtle().sign('HMAC', imported, new Uint8Array(message)))
+}
+
+async function sha256(bytes: Uint8Array): Promise<Uint8Array> {
+  return new Uint8Array(await subtle().digest('SHA-256', new Uint8Array(bytes)))
+}
+
+function xor(a: Uint8Array, b: Uint8Array): Uint8Array {
+  return a.map((byte, at) => byte ^ (b[at] ?? 0))
+}
+
+function subtle(): SubtleCrypto {
+  const found = globalThis.crypto?.subtle
+  if (found !== undefined) return found
+  throw new EpaxosError(ErrorCode.configuration, 'a password or a secret needs a secure context: https or localhost')
+}

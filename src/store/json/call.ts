@@ -1,0 +1,103 @@
+import { CommandError, EpaxosError, ErrorCode, isLackOfMemory } from '../../consensus/errors.ts'
+import { readU64, writeU64 } from '../../consensus/execution/bytes.ts'
+import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
+import type { Call } from '../calls.ts'
+import { jsonText } from './text.ts'
+
+// Calls of a machine of functions in bytes, for replicas and clients.
+//
+// A command: u8 0, which begins neither a command of a key-value store nor a query; u64 time in ms since 1970, which
+// the replica fills in (0: it does not know it); and `[name, arguments]` as JSON text.
+//
+// A result: u8 0, or 255 if the command only reads, and the answer as JSON text, nothing for undefined; or the number
+// of a code, and why nothing was done.
+
+const TIME_AT = 1
+const TEXT_AT = 9
+
+const DONE = 0
+const READ = 255
+
+/** Why a function did nothing, by number. Never change one. */
+const CODES = [null, ErrorCode.commandFailed, ErrorCode.tooLarge, ErrorCode.clock] as const
+
+/**
+ * What an error says may differ between versions of Node. Replicas compare the length and the first bytes of results
+ * (`contentOf` in execution/session.ts): so there are always as many bytes, and the text comes behind the others.
+ */
+const REASON_BYTES = 512
+const REASON_AT = 16
+
+const encoder = new TextEncoder()
+const decoder = new TextDecoder()
+const strictDecoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
+
+/** Throws an `EpaxosError` with code `bad_command` for arguments that are no JSON. */
+export function jsonCall<Answer>(name: string, args: readonly unknown[]): Call<Answer> {
+  // Whoever passes on an optional argument means none.
+  const given = args.slice(0, args.findLastIndex((arg) => arg !== undefined) + 1)
+  const text = encoder.encode(`[${JSON.stringify(name)},${jsonText(given, `${name}: arguments`)}]`)
+  const command = new Uint8Array(TEXT_AT + text.length)
+  command.set(text, TEXT_AT)
+  return { command, parse: readAnswer<Answer> }
+}
+
+/** The name and the arguments of a command, as copies. Throws an `EpaxosError` with code `bad_command`. */
+export function readCall(bytes: Uint8Array, start: number, end: number): { name: string; args: unknown[] } {
+  try {
+    const [name, args] = JSON.parse(strictDecoder.decode(bytes.subarray(start + TEXT_AT, end)))
+    if (bytes[start] === 0 && typeof name === 'string' && Array.isArray(args)) return { name, args }
+  } catch (error) {
+    if (isLackOfMemory(error)) throw error
+  }
+  throw new EpaxosError(ErrorCode.badCommand, 'this is no call of a jsonMachine: its clients use call(name, …)')
+}
+
+/** 0 if it is not known. */
+export function timeOf(bytes: Uint8Array, start: number): number {
+  return readU64(bytes, start + TIME_AT)
+}
+
+export function writeTime(bytes: Uint8Array, start: number, timeMs: number): void {
+  writeU64(bytes, start + TIME_AT, timeMs)
+}
+
+/** @param text the answer as JSON; empty for undefined */
+export function writeAnswer(text: Uint8Array, reads: boolean, result: ResultBuffer): void {
+  result.u8(reads ? READ : DONE)
+  result.bytes(text)
+}
+
+/** @param cause what a function has thrown */
+export function writeReason(cause: unknown, result: ResultBuffer): void {
+  const bytes = new Uint8Array(REASON_BYTES)
+  const code = cause instanceof EpaxosError ? CODES.indexOf(cause.code as (typeof CODES)[number]) : 0
+  bytes[0] = Math.max(1, code)
+  encoder.encodeInto(messageOf(cause), bytes.subarray(REASON_AT))
+  result.bytes(bytes)
+}
+
+/** Whoever throws a `TypeError` has mostly made a mistake: its name says so. Errors may come from another realm. */
+function messageOf(cause: unknown): string {
+  try {
+    const { name, message } = cause as Partial<Error>
+    if (typeof message !== 'string') return String(cause)
+    return name === 'Error' || cause instanceof EpaxosError ? message : `${name}: ${message}`
+  } catch {
+    return 'the function threw what is no error'
+  }
+}
+
+/** Whether the result is the answer of a command that only reads: then the next call of it needs no log. */
+export function isOfRead(result: Uint8Array): boolean {
+  return result[0] === READ
+}
+
+/** Throws a `CommandError` if the function did nothing. */
+function readAnswer<Answer>(result: Uint8Array): Answer {
+  const code = CODES[result[0] as number] ?? null
+  if (code === null) return (result.length === 1 ? undefined : JSON.parse(decoder.decode(result.subarray(1)))) as Answer
+  const end = result.indexOf(0, REASON_AT)
+  const why = decoder.decode(result.subarray(REASON_AT, end < 0 ? result.length : end))
+  throw new CommandError(code, 'refused', why)
+}

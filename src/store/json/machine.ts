@@ -1,0 +1,183 @@
+import type { FootprintBuilder } from '../../consensus/engine/footprint.ts'
+import { EpaxosError, ErrorCode, isLackOfMemory } from '../../consensus/errors.ts'
+import { ChunkReader } from '../../consensus/execution/chunks.ts'
+import type { ChangeListener, MachineImage, Restoring, StateMachine } from '../../consensus/execution/machine.ts'
+import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
+import { NEW_INSTANCE } from '../../consensus/execution/traits.ts'
+import type { Level } from '../../consensus/protocol/level.ts'
+import { KeyQueries } from '../key-queries.ts'
+import { Table } from '../table.ts'
+import { readTable, writeTable } from '../table-snapshot.ts'
+import { readCall, timeOf, writeAnswer, writeReason, writeTime } from './call.ts'
+import { checkCommands } from './check.ts'
+import { imitatesLackOfMemory } from './imitation.ts'
+import { type Ending, keysOf, runCommand } from './run.ts'
+import { assertJson } from './text.ts'
+import type { JsonCommands, JsonRead, JsonUpdate } from './types.ts'
+
+/** A function takes about as long as the copy of so many bytes, and JSON so many times as long as a copy. */
+const FUNCTION_WORK = 16 << 10
+const JSON_WORK = 16
+
+/** Each takes a place on the stack, and a lack of stack would end every replica. */
+const MAX_ARGUMENTS = 1024
+
+const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
+
+/**
+ * A state machine of functions over keys with JSON values; `Replica.call` calls them by name. They run at every
+ * replica, so they use nothing but their values and arguments, which are copies, and `agreedTime`: no clock, no
+ * randomness, no file. What a function does never changes, because journals replay old calls: another effect is another
+ * command, and the old one stays. Throws an `EpaxosError` with code `configuration`.
+ */
+export function jsonMachine<Commands extends JsonCommands>(commands: Commands): JsonMachine<Commands> {
+  return new JsonMachine(commands)
+}
+
+/** What {@link jsonMachine} makes. */
+export class JsonMachine<Commands extends JsonCommands = JsonCommands> implements StateMachine {
+  /** The functions as they were given: a test can call them. */
+  readonly commands: Commands
+  readonly version: number
+  readonly names: Readonly<Record<string, number>>
+  readonly #byName: ReadonlyMap<string, JsonUpdate | JsonRead>
+  readonly #table = new Table()
+  readonly queries = new KeyQueries(this.#table)
+  /** Of the cluster. */
+  #version = Number.POSITIVE_INFINITY
+
+  constructor(commands: Commands) {
+    checkCommands(commands)
+    this.commands = commands
+    // An object has names of its own.
+    this.#byName = new Map(Object.entries(commands))
+    this.names = Object.fromEntries(Object.entries(commands).map(([name, { since = 0 }]) => [name, since]))
+    this.version = Math.max(...Object.values(this.names))
+  }
+
+  /** The same functions, without a state: each replica has its own. */
+  fresh(): JsonMachine<Commands> {
+    return new JsonMachine(this.commands)
+  }
+
+  [NEW_INSTANCE](): StateMachine {
+    return this.fresh()
+  }
+
+  /** Whether the command is there, and changes nothing. */
+  reads(name: string): boolean {
+    return 'read' in (this.#byName.get(name) ?? {})
+  }
+
+  get changed(): ChangeListener | null {
+    return this.#table.changed
+  }
+
+  set changed(listener: ChangeListener | null) {
+    this.#table.changed = listener
+  }
+
+  useLevel({ machine }: Level): void {
+    this.#version = machine
+  }
+
+  footprint(bytes: Uint8Array, start: number, end: number, keys: FootprintBuilder): void {
+    const { name, args } = readCall(bytes, start, end)
+    const command = this.#byName.get(name)
+    if (command === undefined)
+      throw bad(`there is no command ${name}: there are ${[...this.#byName.keys()].join(', ')}`)
+    const { since = 0 } = command
+    if (since > this.#version) {
+      throw bad(`${name} needs version ${since} of the state machine, the cluster has ${this.#version}: epaxos upgrade`)
+    }
+    if (args.length > MAX_ARGUMENTS) throw bad(`${name}: a call has at most ${MAX_ARGUMENTS} arguments: use an array`)
+    // A function that walks over what is too deep would end every replica.
+    assertJson(args, `${name}: arguments`)
+    for (const key of keysOf(command, args)) {
+      if ('run' in command) keys.write(key)
+      else keys.read(key)
+    }
+  }
+
+  stamp(bytes: Uint8Array, start: number, _end: number, now: () => number | null): void {
+    writeTime(bytes, start, now() ?? 0)
+  }
+
+  apply(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
+    const table = this.#table
+    const { name, args } = readCall(bytes, start, end)
+    const command = this.#byName.get(name)
+    if (command === undefined) {
+      const why = `the journal has calls of ${name}, which this program lacks: keep it, or begin with empty directories`
+      throw new EpaxosError(ErrorCode.outdated, why)
+    }
+    let work = end - start
+    const run = (given: unknown[]): Ending => {
+      const keys = keysOf(command, given)
+      const values = keys.map((key) => this.#textOf(key))
+      for (const text of values) work += text?.length ?? 0
+      // `keys` may have changed its arguments.
+      const copies = readCall(bytes, start, end).args
+      return runCommand(command, keys, values, copies, timeOf(bytes, start))
+    }
+    let ending: Ending | null = null
+    try {
+      ending = run(args)
+    } catch (error) {
+      // Other replicas may have enough memory, so a real lack of it must not become a result.
+      if (isLackOfMemory(error) && !imitatesLackOfMemory(() => run(readCall(bytes, start, end).args))) throw error
+      writeReason(error, result)
+    }
+    for (const [key, value] of ending?.changes ?? []) {
+      if (value === null) table.remove(key, 0, key.length)
+      else table.put(key, 0, key.length, value, 0, value.length)
+      work += value?.length ?? 0
+    }
+    if (ending !== null) writeAnswer(ending.answer, 'read' in command, result)
+    result.addWork(FUNCTION_WORK + JSON_WORK * work)
+  }
+
+  #textOf(key: Uint8Array): string | undefined {
+    const { records } = this.#table
+    const entry = this.#table.find(key, 0, key.length)
+    if (entry < 0) return undefined
+    return decoder.decode(records.bytes(entry).subarray(records.valueStart(entry), records.valueEnd(entry)))
+  }
+
+  snapshot(): Iterable<Uint8Array> {
+    return writeTable(this.#table)
+  }
+
+  capture(): MachineImage {
+    return this.#table.capture()
+  }
+
+  /** Throws an `EpaxosError` with code `damaged`; nothing changes then. */
+  restore(chunks: Iterable<Uint8Array>): void {
+    const { steps, finish } = this.restoring(chunks)
+    for (const _ of steps);
+    finish()
+  }
+
+  restoring(chunks: Iterable<Uint8Array>): Restoring {
+    const table = new Table()
+    return { steps: read(table, new ChunkReader(chunks)), finish: () => this.#table.become(table) }
+  }
+
+  stateHash(): string {
+    return this.#table.hash
+  }
+
+  stateSum(): number {
+    return this.#table.sumLo
+  }
+}
+
+function* read(table: Table, source: ChunkReader): Iterable<void> {
+  yield* readTable(table, source)
+  source.end()
+}
+
+function bad(what: string): EpaxosError {
+  return new EpaxosError(ErrorCode.badCommand, what)
+}

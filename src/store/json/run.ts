@@ -1,0 +1,116 @@
+import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
+import { assertNames } from '../../consensus/execution/given.ts'
+import { NOTHING } from '../../consensus/execution/result-buffer.ts'
+import { MAX_KEY_BYTES, MAX_VALUE_BYTES } from '../commands.ts'
+import { isPromise, jsonText } from './text.ts'
+import type { JsonRead, JsonUpdate } from './types.ts'
+
+const MAX_KEYS = 1024
+
+const encoder = new TextEncoder()
+
+/** What a function has done to a key: its value as JSON text, or null if it is deleted. */
+export type Change = readonly [key: Uint8Array, value: Uint8Array | null]
+
+export interface Ending {
+  /** As JSON text; empty for undefined. */
+  readonly answer: Uint8Array
+  readonly changes: readonly Change[]
+}
+
+/** The time of the function that runs: 0 if the replica did not know it, null if none runs. */
+let timeMs: number | null = null
+
+/**
+ * The time on which the replicas agree, in ms since 1970, for the functions of a `jsonMachine`: the same at every
+ * replica, where `Date.now()` is not. Of two calls one after the other, the later one may have a time that is some ms
+ * earlier. Throws an `EpaxosError`: `clock` while the replica does not know the time, `configuration` outside of such a
+ * function.
+ */
+export function agreedTime(): number {
+  if (timeMs === null) {
+    throw new EpaxosError(ErrorCode.configuration, 'agreedTime() is for the functions run and read of a jsonMachine')
+  }
+  if (timeMs === 0) throw new EpaxosError(ErrorCode.clock, 'the replica does not know the time')
+  return timeMs
+}
+
+/**
+ * The keys of a call. Throws an `EpaxosError` with code `bad_command` or `too_large` for what are none, and whatever
+ * the function throws.
+ */
+export function keysOf({ keys }: JsonUpdate | JsonRead, args: readonly unknown[]): Uint8Array[] {
+  const named: unknown = keys(...args)
+  if (isPromise(named) || !Array.isArray(named)) throw bad(`keys returns an array of texts, not ${typeof named}`)
+  if (named.length > MAX_KEYS) throw new EpaxosError(ErrorCode.tooLarge, `a call has at most ${MAX_KEYS} keys`)
+  // With two values for one key, one of them would be lost.
+  if (new Set(named).size < named.length) {
+    throw bad(`keys returns ${JSON.stringify(named.find((key, i) => named.indexOf(key) < i))} twice`)
+  }
+  return named.map((key) => {
+    if (typeof key !== 'string') throw bad(`a key is a text, not ${JSON.stringify(key)}: use String(…)`)
+    const bytes = encoder.encode(key)
+    if (key === '' || bytes.length > MAX_KEY_BYTES) throw bad(`a key has 1 to ${MAX_KEY_BYTES} bytes`)
+    // Two different ones would have the same bytes.
+    if (/\p{Surrogate}/u.test(key)) throw bad('a key has half of a character')
+    return bytes
+  })
+}
+
+/**
+ * Runs the function of a command. It changes nothing itself, so it may throw anything.
+ *
+ * @param values of the keys, as JSON text; undefined where there is none
+ * @param args copies, as the function may change them
+ * @param atMs the agreed time, 0 if it is not known
+ */
+export function runCommand(
+  command: JsonUpdate | JsonRead,
+  keys: readonly Uint8Array[],
+  values: readonly (string | undefined)[],
+  args: readonly unknown[],
+  atMs: number,
+): Ending {
+  const copies = values.map((text) => (text === undefined ? undefined : JSON.parse(text)))
+  let returned: unknown
+  timeMs = atMs
+  try {
+    returned = 'run' in command ? command.run(copies, ...args) : command.read(copies, ...args)
+  } finally {
+    timeMs = null
+  }
+  if (isPromise(returned)) throw bad('the function returns a Promise, and nobody waits for it')
+  if (!('run' in command)) return { answer: bytesOf(returned, 'answer'), changes: [] }
+  assertNames('the object that run returns', returned, ['values', 'answer'])
+  const { values: after, answer } = returned as { values?: unknown; answer?: unknown }
+  return { answer: bytesOf(answer, 'answer'), changes: after === undefined ? [] : changesOf(keys, values, after) }
+}
+
+function changesOf(
+  keys: readonly Uint8Array[],
+  before: readonly (string | undefined)[],
+  after: unknown,
+): readonly Change[] {
+  if (!Array.isArray(after) || after.length !== keys.length) {
+    throw bad(`values has one value for each of the ${keys.length} keys, and undefined deletes a key`)
+  }
+  return keys.flatMap((key, i) => {
+    const text = after[i] === undefined ? undefined : jsonText(after[i], `values[${i}]`)
+    if (text === before[i]) return []
+    return [[key, text === undefined ? null : encoded(text, `values[${i}]`)] as const]
+  })
+}
+
+function bytesOf(answer: unknown, what: string): Uint8Array {
+  return answer === undefined ? NOTHING : encoded(jsonText(answer, what), what)
+}
+
+function encoded(text: string, what: string): Uint8Array {
+  const bytes = encoder.encode(text)
+  if (bytes.length <= MAX_VALUE_BYTES) return bytes
+  throw new EpaxosError(ErrorCode.tooLarge, `${what} has ${bytes.length} bytes, the limit is ${MAX_VALUE_BYTES}`)
+}
+
+function bad(what: string): EpaxosError {
+  return new EpaxosError(ErrorCode.badCommand, what)
+}

@@ -1,0 +1,138 @@
+import { assert } from '../consensus/protocol/assert.ts'
+import type { Records } from './records.ts'
+
+const LEAF_RECORDS = 256
+
+/** Records that are entered in one step while the order is built: less than a tenth of a millisecond. */
+const RECORDS_PER_STEP = 32
+
+/**
+ * The records of a table, ascending by the bytes of their keys. A table has it only when somebody asks for keys in
+ * order. Then it is built in small steps, while the table goes on changing, and kept up to date from then on.
+ *
+ * It is a list of leaves, and a leaf is a sorted array of handles: 4.5 to 7 bytes per key. Two levels are enough,
+ * because a leaf is entered into the list once in more than a hundred new keys.
+ */
+export class KeyOrder {
+  readonly #records: Records
+  /** None of them is empty. */
+  readonly #leaves: Int32Array[] = []
+  readonly #counts: number[] = []
+  /** The records that the table had when the building began, as far as they were not looked at yet. */
+  #left: Iterator<number> | null
+
+  constructor(records: Records) {
+    this.#records = records
+    this.#left = records.places()[Symbol.iterator]()
+  }
+
+  get isWhole(): boolean {
+    return this.#left === null
+  }
+
+  /**
+   * Enters what is missing. Whoever stops before the end may go on later, with another call. What the table makes or
+   * frees meanwhile is entered and removed at once, so the walk may meet what is there already.
+   */
+  *build(): Iterable<void> {
+    for (let i = 1; this.#left !== null; i++) {
+      const { done, value: record } = this.#left.next()
+      if (done) this.#left = null
+      else if (record >= 0) this.enter(record)
+      if (i % RECORDS_PER_STEP === 0) yield
+    }
+  }
+
+  /** The record is there, with its key. */
+  enter(record: number): void {
+    const key = this.#records.bytes(record)
+    const start = this.#records.keyStart(record)
+    const end = this.#records.valueStart(record)
+    if (this.#leaves.length === 0) return this.#addLeaf(0, Int32Array.of(record))
+    const at = this.#leafOf(key, start, end)
+    const place = this.#placeIn(at, key, start, end)
+    const leaf = this.#leaves[at] as Int32Array
+    const count = this.#counts[at] as number
+    if (place < count && leaf[place] === record) return assert(!this.isWhole, 'a record is entered once')
+    if (count < LEAF_RECORDS) {
+      leaf.copyWithin(place + 1, place, count)
+      leaf[place] = record
+      this.#counts[at] = count + 1
+      return
+    }
+    // Keys that come in ascending order leave full leaves behind them.
+    const isLast = at === this.#leaves.length - 1 && place === count
+    const half = isLast ? count : count >>> 1
+    this.#addLeaf(at + 1, isLast ? Int32Array.of(record) : leaf.subarray(half, count))
+    if (isLast) return
+    this.#counts[at] = half
+    this.enter(record)
+  }
+
+  /** The record is about to be freed: another one takes its place, with the same key; or none does (-1). */
+  replace(record: number, next: number): void {
+    if (this.#leaves.length === 0) return assert(!this.isWhole, 'a record that is freed was entered')
+    const key = this.#records.bytes(record)
+    const start = this.#records.keyStart(record)
+    const end = this.#records.valueStart(record)
+    const at = this.#leafOf(key, start, end)
+    const place = this.#placeIn(at, key, start, end)
+    const leaf = this.#leaves[at] as Int32Array
+    const count = this.#counts[at] as number
+    if (place === count || leaf[place] !== record) {
+      assert(!this.isWhole, 'a record that is freed was entered')
+      if (next >= 0) this.enter(next)
+    } else if (next >= 0) leaf[place] = next
+    else if (count > 1) {
+      leaf.copyWithin(place, place + 1, count)
+      this.#counts[at] = count - 1
+    } else {
+      this.#leaves.splice(at, 1)
+      this.#counts.splice(at, 1)
+    }
+  }
+
+  /** The records from the first key that is not before `key[start, end)`. Valid until the table changes. */
+  *from(key: Uint8Array, start = 0, end = key.length): Iterable<number> {
+    if (this.#leaves.length === 0) return
+    const first = this.#leafOf(key, start, end)
+    let place = this.#placeIn(first, key, start, end)
+    for (let at = first; at < this.#leaves.length; at++, place = 0) {
+      const leaf = this.#leaves[at] as Int32Array
+      for (const count = this.#counts[at] as number; place < count; place++) yield leaf[place] as number
+    }
+  }
+
+  #addLeaf(at: number, records: Int32Array): void {
+    const leaf = new Int32Array(LEAF_RECORDS)
+    leaf.set(records)
+    this.#leaves.splice(at, 0, leaf)
+    this.#counts.splice(at, 0, records.length)
+  }
+
+  /** The last leaf that does not begin behind the key; the first one if all do. */
+  #leafOf(key: Uint8Array, start: number, end: number): number {
+    let low = 0
+    let high = this.#leaves.length
+    while (high - low > 1) {
+      const middle = (low + high) >>> 1
+      const first = (this.#leaves[middle] as Int32Array)[0] as number
+      if (this.#records.compareKey(first, key, start, end) <= 0) low = middle
+      else high = middle
+    }
+    return low
+  }
+
+  /** The place of the first record in a leaf whose key is not before the given one. */
+  #placeIn(at: number, key: Uint8Array, start: number, end: number): number {
+    const leaf = this.#leaves[at] as Int32Array
+    let low = 0
+    let high = this.#counts[at] as number
+    while (low < high) {
+      const middle = (low + high) >>> 1
+      if (this.#records.compareKey(leaf[middle] as number, key, start, end) < 0) low = middle + 1
+      else high = middle
+    }
+    return low
+  }
+}

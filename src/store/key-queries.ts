@@ -1,0 +1,207 @@
+import { hashed, hashKey } from '../consensus/engine/footprint.ts'
+import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
+import { compareBytes, equalBytes, readU16, readU32 } from '../consensus/execution/bytes.ts'
+import type { EntryListener, Queries } from '../consensus/execution/machine.ts'
+import type { ResultBuffer } from '../consensus/execution/result-buffer.ts'
+import { Outcome } from './command-results.ts'
+import { MAX_KEY_BYTES } from './commands.ts'
+import { KeyOrder } from './key-order.ts'
+import { POSITIONS, reversed } from './places.ts'
+import {
+  MAX_PAGE_KEYS,
+  PAGE_HEADER_BYTES,
+  Query,
+  SCAN_HEADER_BYTES,
+  ScanType,
+  WITH_TYPES,
+  WITH_VALUES,
+} from './queries.ts'
+import type { Table } from './table.ts'
+
+/** A page ends behind the value with which it becomes longer than this. */
+const PAGE_BYTES = 1 << 20
+
+/** Homes that one step of a scan looks at: a millisecond, where hardly any key has the prefix. */
+const HOMES_PER_SCAN = 1 << 13
+
+/** Answers the queries of queries.ts from a table. Only a page with a reserved prefix shows reserved keys. */
+export class KeyQueries implements Queries {
+  readonly #table: Table
+
+  constructor(table: Table) {
+    this.#table = table
+  }
+
+  has(bytes: Uint8Array, start: number): boolean {
+    return (bytes[start] as number) >= Query.page
+  }
+
+  prepare(bytes: Uint8Array, start: number, end: number): Iterable<unknown> | null {
+    check(bytes, start, end)
+    return bytes[start] === Query.page ? this.order() : null
+  }
+
+  answer(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
+    const table = this.#table
+    result.u8(Outcome.done)
+    if (bytes[start] === Query.page) this.#page(bytes, start, end, result)
+    else if (bytes[start] === Query.scan) scan(table, bytes, start, end, result)
+    else writeSizes(table, result)
+  }
+
+  order(): Iterable<unknown> | null {
+    const table = this.#table
+    const orders = [table, table.reserved ?? table].map((one) => (one.order ??= new KeyOrder(one.records)))
+    return orders.every(({ isWhole }) => isWhole) ? null : build(orders)
+  }
+
+  hides(prefix: Uint8Array, bytes: Uint8Array, start: number, end: number): boolean {
+    return this.#table.tableFor(bytes, start, end) !== this.#table.tableFor(prefix)
+  }
+
+  each(
+    prefix: Uint8Array,
+    after: Uint8Array,
+    visit: (...entry: [...Parameters<EntryListener>, type: number]) => boolean,
+  ): boolean {
+    const { records, order } = this.#table.tableFor(prefix)
+    // Whichever is later.
+    const isAfter = compareBytes(after, 0, after.length, prefix, 0, prefix.length) >= 0
+    for (const record of (order as KeyOrder).from(isAfter ? after : prefix)) {
+      const bytes = records.bytes(record)
+      const [keyStart, keyEnd] = [records.keyStart(record), records.valueStart(record)]
+      // A collection is no value.
+      const end = records.isCollection(record) ? keyEnd : records.valueEnd(record)
+      if (isAfter && equalBytes(bytes, keyStart, keyEnd, after, 0, after.length)) continue
+      if (!hasPrefix(bytes, keyStart, keyEnd, prefix)) return true
+      if (!visit(bytes, keyStart, keyEnd, bytes, keyEnd, end, typeOf(records, record))) return false
+    }
+    return true
+  }
+
+  #page(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
+    const flags = bytes[start + 1] as number
+    const [hasValues, hasTypes] = [(flags & WITH_VALUES) !== 0, (flags & WITH_TYPES) !== 0]
+    const prefixStart = start + PAGE_HEADER_BYTES
+    const prefixEnd = prefixStart + readU16(bytes, start + 2)
+    const moreAt = result.length
+    result.u32(0)
+    let left = readU16(bytes, start + 4)
+    const [prefix, after] = [bytes.subarray(prefixStart, prefixEnd), bytes.subarray(prefixEnd, end)]
+    const isWhole = this.each(prefix, after, (entry, keyStart, keyEnd, _, valueStart, valueEnd, type) => {
+      if (left-- === 0 || result.length > PAGE_BYTES) return false
+      result.u32(keyEnd - keyStart)
+      result.u32((hasValues ? valueEnd - valueStart : 0) + (hasTypes ? type << 24 : 0))
+      result.bytes(entry, keyStart, hasValues ? valueEnd : keyEnd)
+      return true
+    })
+    if (!isWhole) result.patchU32(moreAt, 1)
+  }
+}
+
+function* build(orders: readonly KeyOrder[]): Iterable<void> {
+  for (const order of orders) yield* order.build()
+}
+
+function writeSizes(table: Table, result: ResultBuffer): void {
+  result.u32(table.size)
+  for (const count of table.marked) result.u32(count)
+}
+
+/**
+ * Answers a script that asks for the sizes, or for a step of a scan: alike at every replica with the same keys. A step
+ * looks at as many keys as it may give, of all prefixes. Returns how many these were.
+ */
+export function answerScript(table: Table, query: Uint8Array, result: ResultBuffer): number {
+  result.u8(Outcome.done)
+  if (query[0] === Query.sizes) {
+    writeSizes(table, result)
+    return 0
+  }
+  const { records } = table
+  const prefix = query.subarray(SCAN_HEADER_BYTES)
+  const cursorAt = result.length
+  result.u32(0)
+  table.places.shrink()
+  const count = readU16(query, 8)
+  let met = 0
+  for (let from = readU32(query, 4); from < POSITIONS && met < count; ) {
+    const found: number[] = []
+    from = table.places.gather(from, found)
+    // Homes follow each other like the hashes of their keys. How many hashes share one is not the same everywhere.
+    const isLast = met + found.length >= count
+    if (found.length > 1) found.sort((a, b) => positionOf(table, a) - positionOf(table, b) || table.compareKeys(a, b))
+    const last = isLast ? positionOf(table, found[count - met - 1] as number) : POSITIONS
+    if (isLast) result.patchU32(cursorAt, (last + 1) % POSITIONS)
+    for (const record of found) {
+      if (isLast && positionOf(table, record) > last) break
+      met++
+      writeFound(records, record, query[1] as number, prefix, result)
+    }
+  }
+  return met
+}
+
+/** Of an entry, as {@link GrowingPlaces.gather} has it. */
+function positionOf({ records }: Table, entry: number): number {
+  hashKey(records.bytes(entry), records.keyStart(entry), records.valueStart(entry))
+  return reversed(hashed.lo)
+}
+
+function scan(table: Table, bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
+  const { records } = table
+  const prefix = bytes.subarray(start + SCAN_HEADER_BYTES, end)
+  const cursorAt = result.length
+  result.u32(0)
+  const found: number[] = []
+  let position = readU32(bytes, start + 4)
+  let left = readU16(bytes, start + 8)
+  for (let homes = 0; position < POSITIONS && left > 0 && homes < HOMES_PER_SCAN; homes++) {
+    position = table.places.gather(position, found)
+    for (const record of found.splice(0)) {
+      if (writeFound(records, record, bytes[start + 1] as number, prefix, result)) left--
+    }
+  }
+  result.patchU32(cursorAt, position === POSITIONS ? 0 : position)
+}
+
+/** A {@link ScanType}. */
+function typeOf(records: Table['records'], record: number): number {
+  if (!records.isCollection(record)) return ScanType.string
+  return ScanType.collection + (records.bytes(record)[records.valueStart(record)] as number)
+}
+
+/** Writes the key of a record, if it has the type that a scan asks for, and the prefix. */
+function writeFound(
+  records: Table['records'],
+  record: number,
+  type: number,
+  prefix: Uint8Array,
+  result: ResultBuffer,
+): boolean {
+  const bytes = records.bytes(record)
+  const [keyStart, keyEnd] = [records.keyStart(record), records.valueStart(record)]
+  if ((type !== ScanType.any && type !== typeOf(records, record)) || !hasPrefix(bytes, keyStart, keyEnd, prefix))
+    return false
+  result.u32(keyEnd - keyStart)
+  result.bytes(bytes, keyStart, keyEnd)
+  return true
+}
+
+function hasPrefix(bytes: Uint8Array, start: number, end: number, prefix: Uint8Array): boolean {
+  return end - start >= prefix.length && equalBytes(bytes, start, start + prefix.length, prefix, 0, prefix.length)
+}
+
+function check(bytes: Uint8Array, start: number, end: number): void {
+  const [code, flags] = [bytes[start], bytes[start + 1] as number]
+  if (code === Query.sizes && end - start === 1) return
+  const isPage = code === Query.page
+  const header = isPage ? PAGE_HEADER_BYTES : SCAN_HEADER_BYTES
+  const prefix = readU16(bytes, start + 2)
+  const count = readU16(bytes, start + (isPage ? 4 : 8))
+  const after = end - start - header - prefix
+  const isKnown = isPage ? flags <= WITH_VALUES + WITH_TYPES : code === Query.scan
+  const areLengths = prefix <= MAX_KEY_BYTES && after >= 0 && after <= (isPage ? MAX_KEY_BYTES : 0)
+  if (isKnown && areLengths && count >= 1 && count <= MAX_PAGE_KEYS) return
+  throw new EpaxosError(ErrorCode.badCommand, 'not a query of the key-value store')
+}

@@ -1,0 +1,400 @@
+import type { FootprintBuilder } from '../consensus/engine/footprint.ts'
+import { readU16 } from '../consensus/execution/bytes.ts'
+import { ChunkReader, hex } from '../consensus/execution/chunks.ts'
+import type {
+  ChangeListener,
+  MachineDeadlines,
+  MachineImage,
+  Restoring,
+  StateMachine,
+} from '../consensus/execution/machine.ts'
+import type { ResultBuffer } from '../consensus/execution/result-buffer.ts'
+import { IS_KEY_VALUE_STORE } from '../consensus/execution/traits.ts'
+import { ProtocolError } from '../consensus/protocol/assert.ts'
+import { collectionCommand, hasName } from './collection-command.ts'
+import { fieldsDue, progressOf, sizeOf, type TypeName, typeAt } from './collections/collection.ts'
+import { undeliveredOf } from './collections/consumer-group.ts'
+import { MAX_REMOVED } from './collections/field-lifetimes.ts'
+import { Pages, TIMER_BYTES } from './collections/pages.ts'
+import { Code, ITEM_HEADER_BYTES, isList, isOfUsers } from './commands.ts'
+import { KeyQueries } from './key-queries.ts'
+import { KeyWatch, type WatchedKey } from './key-watches.ts'
+import { isUnchanged } from './lifetimes.ts'
+import {
+  applyOperation,
+  type CheckedItem,
+  checkCommand,
+  isCommand,
+  itemsOf,
+  keysOf,
+  Seeds,
+  stampCommand,
+} from './operations.ts'
+import { applyScript, type ScriptRunner } from './script.ts'
+import { readScript } from './script-command.ts'
+import { ScriptTexts } from './script-texts.ts'
+import { lapseCommand } from './string-commands.ts'
+import { Table } from './table.ts'
+import { readTable, writeTable } from './table-snapshot.ts'
+import { type ApplyItem, applyTransaction } from './transaction.ts'
+import { Users } from './users.ts'
+
+/** Of a byte of a collection that a command walks over, in ns. */
+const WALK_WORK = 4
+
+/** A store of keys and values in bytes. commands.ts describes its commands, command-results.ts its results. */
+export class KeyValueMachine implements StateMachine {
+  readonly queries: KeyQueries
+  readonly deadlines: MachineDeadlines
+  readonly users: Users = new Users()
+  readonly texts: ScriptTexts = new ScriptTexts()
+  readonly #scripts: ScriptRunner | null
+  readonly #makeTable: () => Table
+  readonly #table: Table
+  /** The keys of locks and elections: see reserved-keys.ts. */
+  readonly #reserved: Table
+  readonly #pages: Pages
+  readonly #seeds: Seeds
+
+  /**
+   * @param makeTable makes an empty table; a test passes one that watches what is touched
+   * @param scripts runs the scripts of Redis, at every replica or at none: without it they are refused
+   * @param random from 0 to 1; a test passes one that it can repeat
+   */
+  constructor(makeTable: () => Table = () => new Table(), scripts: ScriptRunner | null = null, random = Math.random) {
+    this.#scripts = scripts
+    this.#makeTable = makeTable
+    this.#table = makeTable()
+    this.#reserved = makeTable()
+    this.#table.reserved = this.#reserved
+    this.#pages = new Pages(new Table())
+    this.#table.annex = this.#pages
+    this.#seeds = new Seeds(random() * 2 ** 32, random() * 2 ** 32)
+    this.queries = new KeyQueries(this.#table)
+    this.deadlines = new KeyDeadlines(this.#table, this.#reserved, this.#pages)
+  }
+
+  get [IS_KEY_VALUE_STORE](): boolean {
+    return true
+  }
+
+  /** For what may take much longer than its bytes and its result suggest. */
+  readonly #applyItem: ApplyItem = (table, bytes, start, end, result) => {
+    if (bytes[start] === Code.script)
+      return applyScript(table, this.#scripts, this.texts, { bytes, start, end }, result)
+    const { walkedBytes } = this.#pages
+    const outcome = applyOperation(table, bytes, start, end, result)
+    result.addWork(WALK_WORK * (this.#pages.walkedBytes - walkedBytes))
+    return outcome
+  }
+
+  get size(): number {
+    return this.#table.size + this.#reserved.size
+  }
+
+  /** Of all collections, with those that are not freed yet. */
+  get pages(): number {
+    return this.#pages.size
+  }
+
+  get changed(): ChangeListener | null {
+    return this.#table.changed
+  }
+
+  set changed(listener: ChangeListener | null) {
+    this.#table.changed = listener
+    this.#reserved.changed = listener
+  }
+
+  has(key: Uint8Array): boolean {
+    return this.#table.tableFor(key).find(key, 0, key.length) >= 0
+  }
+
+  /** Of the collection of a key; null if the key has none. */
+  typeOf(key: Uint8Array): TypeName | null {
+    return typeAt(this.#table, key)
+  }
+
+  /** What changes when the stream of a key gets entries, or loses a group; empty if the key has no stream. */
+  progressOf(key: Uint8Array): string {
+    return progressOf(this.#table, key)
+  }
+
+  /** How many entries of a stream are not yet delivered to a consumer group; null if either does not exist. */
+  undeliveredOf(key: Uint8Array, group: Uint8Array): number | null {
+    return undeliveredOf(this.#table, key, group)
+  }
+
+  /** How many elements the collection of a key has; 0 if the key has none of this type. */
+  sizeOf(key: Uint8Array, type: TypeName): number {
+    return sizeOf(this.#table, key, type)
+  }
+
+  /**
+   * Watches keys, until the caller says {@link unwatch}. They have changed already if a tag is not theirs any more.
+   * @param told see {@link KeyWatch.told}
+   */
+  watch(keys: readonly WatchedKey[], told?: () => void): KeyWatch {
+    const table = this.#table
+    const watch = new KeyWatch(
+      keys.map(({ key }) => key),
+      told,
+    )
+    table.watches.begin(watch)
+    watch.hasChanged = keys.some(({ key, unchanged }) => {
+      const bytes = Uint8Array.of(...key, ...unchanged)
+      return !isUnchanged(table, { bytes, keyStart: 0, keyEnd: key.length, end: bytes.length })
+    })
+    return watch
+  }
+
+  unwatch(watch: KeyWatch): void {
+    this.#table.watches.end(watch)
+  }
+
+  footprint(bytes: Uint8Array, start: number, end: number, keys: FootprintBuilder): void {
+    checkCommand(bytes, start, end, keys)
+  }
+
+  stamp(bytes: Uint8Array, start: number, end: number, now: () => number | null): void {
+    stampCommand(bytes, start, end, now, this.#seeds)
+  }
+
+  apply(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
+    const code = bytes[start] as number
+    const table = this.#table
+    const writtenBytes = table.writtenBytes + this.#reserved.writtenBytes
+    if (isList(code)) applyTransaction(table, bytes, start, end, result, this.#applyItem)
+    else if (code === Code.script || code === Code.collection || code === Code.copy) {
+      this.#applyItem(table, bytes, start, end, result)
+    } else if (isOfUsers(code)) this.users.apply(bytes, start, end, result)
+    else applyOperation(table, bytes, start, end, result)
+    // A small command may rewrite large values.
+    const written = table.writtenBytes + this.#reserved.writtenBytes - writtenBytes
+    if (code !== Code.script && written > end - start) result.addWork(written)
+    if (this.#pages.ended.length > 0) this.#freePages()
+  }
+
+  /**
+   * A read that throws normally fails alone. But reads free pages too, and a failure in the middle of that would leak
+   * pages, or corrupt the checkpoint that is being written. So it stops the replica.
+   */
+  #freePages(): void {
+    try {
+      this.#pages.free()
+    } catch (cause) {
+      throw new ProtocolError(`the pages of a deleted collection cannot be freed: ${cause}`, { cause })
+    }
+  }
+
+  loadAhead(bytes: Uint8Array, ranges: Int32Array, count: number): void {
+    const { announced } = this.#table
+    announced.begin(bytes, count)
+    for (let i = 0; i < count; i++) {
+      const start = ranges[2 * i] as number
+      const keyStart = start + ITEM_HEADER_BYTES
+      const keyEnd = keyStart + readU16(bytes, start + 2)
+      if (!isList(bytes[start] as number) && keyEnd <= (ranges[2 * i + 1] as number)) announced.add(keyStart, keyEnd)
+    }
+    this.#table.loadAnnounced()
+  }
+
+  *snapshot(): Iterable<Uint8Array> {
+    yield* writeTable(this.#table)
+    if (this.#reserved.size > 0) yield* joined([RESERVED], writeTable(this.#reserved))
+    yield* this.users.image()
+    yield* this.#parts(this.#pages.snapshot())
+  }
+
+  capture(): MachineImage {
+    const keys = this.#table.capture()
+    const reserved = this.#reserved.size === 0 ? null : this.#reserved.capture()
+    const pages = this.#pages.capture()
+    if (reserved === null && this.users.size === 0 && pages === null && this.texts.size === 0) return keys
+    const reservedChunks = reserved === null ? [] : joined([RESERVED], reserved.chunks)
+    return {
+      chunks: joined(keys.chunks, reservedChunks, this.users.image(), this.#parts(pages?.chunks ?? null)),
+      get waitingBytes() {
+        return keys.waitingBytes + (reserved?.waitingBytes ?? 0) + (pages?.waitingBytes ?? 0)
+      },
+      release: () => {
+        keys.release()
+        reserved?.release()
+        pages?.release()
+      },
+    }
+  }
+
+  /** What follows the users in an image; nothing if there is neither a script nor a page. */
+  #parts(pages: Iterable<Uint8Array> | null): Iterable<Uint8Array> {
+    if (pages === null && this.texts.size === 0) return []
+    return joined([MORE], this.texts.image(), pages ?? [])
+  }
+
+  /** Throws an `EpaxosError` with code `damaged`; nothing changes then. */
+  restore(chunks: Iterable<Uint8Array>): void {
+    const { steps, finish } = this.restoring(chunks)
+    for (const _ of steps);
+    finish()
+  }
+
+  restoring(chunks: Iterable<Uint8Array>): Restoring {
+    const table = this.#makeTable()
+    const reserved = this.#makeTable()
+    table.reserved = reserved
+    const pages = new Pages(new Table())
+    const users = new Users()
+    const texts = new ScriptTexts()
+    return {
+      steps: read({ table, reserved, pages, users, texts }, chunks),
+      finish: () => {
+        this.#table.become(table)
+        this.#reserved.become(reserved)
+        this.#pages.become(pages)
+        this.users.replace(users)
+        this.texts.become(texts)
+      },
+    }
+  }
+
+  stateHash(): string {
+    const parts = [this.#table.totals, this.#reserved.totals, this.users.hash, this.texts.hash]
+    return hex(parts.reduce((total, { hi }) => (total + hi) | 0, 0)) + hex(this.stateSum())
+  }
+
+  /** All changes of users interfere with each other, and so do all changes of script texts: each is like one key. */
+  stateSum(): number {
+    return (this.#table.sumLo + this.#reserved.sumLo + this.users.hash.lo + this.texts.hash.lo) | 0
+  }
+}
+
+function* joined(...parts: readonly Iterable<Uint8Array>[]): Iterable<Uint8Array> {
+  for (const part of parts) yield* part
+}
+
+/** Those of older versions end behind the keys. Without users, and without collections, nothing is said of them. */
+function* read({ table, reserved, pages, users, texts }: Parts, chunks: Iterable<Uint8Array>): Iterable<void> {
+  const source = new ChunkReader(chunks)
+  yield* readTable(table, source)
+  let count = source.hasEnded ? 0 : source.u32()
+  if (count === HAS_RESERVED) {
+    yield* readTable(reserved, source)
+    count = source.hasEnded ? 0 : source.u32()
+  }
+  if (count !== 0 && count !== HAS_MORE) {
+    users.read(source, count)
+    count = source.hasEnded ? 0 : source.u32()
+  }
+  if (count === HAS_MORE) {
+    texts.read(source)
+    if (!source.hasEnded) {
+      yield* readTable(pages.table, source)
+      pages.readEnded(source)
+    }
+  }
+  source.end()
+}
+
+interface Parts {
+  readonly table: Table
+  readonly reserved: Table
+  readonly pages: Pages
+  readonly users: Users
+  readonly texts: ScriptTexts
+}
+
+/** Stands before the scripts and the pages in an image, where the number of the users could be. */
+const HAS_MORE = 0xffff_ffff
+const MORE = new Uint8Array(4).fill(0xff)
+
+/** This marker precedes the reserved keys in a snapshot. That section is optional, and follows the other keys. */
+const HAS_RESERVED = 0xffff_fffe
+const RESERVED = Uint8Array.of(0xfe, 0xff, 0xff, 0xff)
+
+/** The command that ends the fields of a hash whose time is over. */
+const END = 'hlapse'
+
+function endFields(key: Uint8Array, timeMs: number, ...options: readonly string[]): Uint8Array {
+  return collectionCommand(END, [key], [String(Math.floor(timeMs)), ...options])
+}
+
+/** Makes the commands by which keys expire. */
+class KeyDeadlines implements MachineDeadlines {
+  readonly #table: Table
+  readonly #reserved: Table
+  readonly #pages: Pages
+
+  constructor(table: Table, reserved: Table, pages: Pages) {
+    this.#table = table
+    this.#reserved = reserved
+    this.#pages = pages
+  }
+
+  get nextMs(): number {
+    const keysMs = Math.min(this.#table.records.deadlines.nextMs, this.#reserved.records.deadlines.nextMs)
+    return Math.min(keysMs, this.#pages.table.records.deadlines.nextMs)
+  }
+
+  *due(timeMs: number, isWanted: (hash: number, deadlineMs: number) => boolean): Iterable<Uint8Array | null> {
+    const lapse = (key: Uint8Array, deadlineMs: number) => [lapseCommand(key, deadlineMs)]
+    yield* this.#dueIn(this.#reserved, timeMs, isWanted, 0, lapse)
+    yield* this.#dueIn(this.#table, timeMs, isWanted, 0, lapse)
+    yield* this.#dueIn(this.#pages.table, timeMs, isWanted, TIMER_BYTES, (key) => this.#purge(key, timeMs))
+  }
+
+  /** Each field takes a step, as each key does: so a round of expiries stays short, however many fields are due. */
+  *#purge(key: Uint8Array, timeMs: number): Iterable<Uint8Array | null> {
+    const count = Math.min(fieldsDue(this.#table, this.#pages, key, Math.floor(timeMs)), MAX_REMOVED)
+    yield endFields(key, timeMs, 'PURGE')
+    for (let step = 1; step < count; step++) yield null
+  }
+
+  /** @param skipped bytes in front of each key */
+  *#dueIn(
+    table: Table,
+    timeMs: number,
+    isWanted: (hash: number, deadlineMs: number) => boolean,
+    skipped: number,
+    end: (key: Uint8Array, deadlineMs: number) => Iterable<Uint8Array | null>,
+  ): Iterable<Uint8Array | null> {
+    const open = [0]
+    for (;;) {
+      // The table may have others at each step.
+      const { records } = table
+      const position = records.deadlines.next(open, timeMs)
+      if (position < 0) return
+      const [record, deadlineMs] = [records.deadlines.recordAt(position), records.deadlines.at(position)]
+      if (isWanted(records.shareLo(record) >>> 0, deadlineMs)) {
+        const key = records.bytes(record).subarray(records.keyStart(record) + skipped, records.valueStart(record))
+        yield* end(key, deadlineMs)
+      } else yield null
+    }
+  }
+
+  ends(bytes: Uint8Array, start: number): boolean {
+    if (bytes[start] !== Code.collection) return bytes[start] === Code.lapse
+    return hasName(bytes, start + ITEM_HEADER_BYTES + readU16(bytes, start + 2), END)
+  }
+
+  before(bytes: Uint8Array, start: number, end: number, timeMs: number): Uint8Array[] {
+    const commands: Uint8Array[] = []
+    for (const item of isCommand(bytes, start, end) ? itemsOf(bytes, start, end) : []) {
+      for (const key of touchedKeys(item)) {
+        const table = this.#table.tableFor(key)
+        const deadlineMs = table.records.deadline(table.find(key, 0, key.length))
+        if (deadlineMs > 0 && deadlineMs <= timeMs) commands.push(lapseCommand(key, deadlineMs))
+        const fieldsMs = this.#pages.timer(key)
+        if (fieldsMs > 0 && fieldsMs <= timeMs) commands.push(endFields(key, timeMs))
+      }
+    }
+    return commands
+  }
+}
+
+/** The keys of an item, but for one that only deletes them. */
+function touchedKeys(item: CheckedItem): readonly Uint8Array[] {
+  const { code, bytes, keyEnd, end } = item
+  if (code === Code.lapse || code === Code.clear) return []
+  if (code === Code.script) return readScript(bytes, keyEnd, end)?.keys ?? []
+  return keysOf(item).map(({ key }) => key)
+}

@@ -1,0 +1,136 @@
+import { equalBytes, readU64, writeU32, writeU64 } from '../consensus/execution/bytes.ts'
+import type { ResultBuffer } from '../consensus/execution/result-buffer.ts'
+import { contentHash } from './collections/collection.ts'
+import { type Item, NO_STRING, Outcome, type Place, tell, tellValue, writeValue } from './command-results.ts'
+import { LIFETIME_BYTES, LifetimeKind, LookFlag, OnlyIf, OnlyIfDeadline, TAG_BYTES, TIME_BYTES } from './commands.ts'
+import type { Table } from './table.ts'
+
+// Operations that have to do with deadlines.
+
+/** Stands for a deadline that has passed when it is set: the key is deleted at once. */
+const PASSED = -1
+
+/**
+ * The deadline that a lifetime gives to the entry of a key, or to a new one; 0 for none.
+ *
+ * A command may be applied long after its time: its replica was cut off, and later commands came by other replicas. It
+ * must not take back what they gave. So for a key that has a lifetime, time never goes back: a lifetime is counted from
+ * the latest command that gave it one.
+ */
+function deadlineFrom(table: Table, { bytes, keyEnd: at, entry }: Item): number {
+  const kind = bytes[at + TIME_BYTES]
+  if (kind === LifetimeKind.endless) return 0
+  if (kind === LifetimeKind.kept) return table.records.deadline(entry)
+  const sentMs = readU64(bytes, at)
+  const ms = readU64(bytes, at + TIME_BYTES + 1)
+  const isAfter = kind === LifetimeKind.after
+  const nowMs = isAfter ? Math.max(sentMs, table.records.stamp(entry)) : sentMs
+  const deadlineMs = Math.min(isAfter ? nowMs + ms : ms, Number.MAX_SAFE_INTEGER)
+  return deadlineMs > nowMs ? deadlineMs : PASSED
+}
+
+export function set(table: Table, item: Item, result: ResultBuffer): Outcome {
+  const { bytes, keyStart, keyEnd, end, entry } = item
+  const onlyIf = bytes[keyEnd + LIFETIME_BYTES]
+  const isMet = onlyIf === OnlyIf.always || entry < 0 === (onlyIf === OnlyIf.absent)
+  const outcome = isMet ? Outcome.done : Outcome.unmet
+  const returnsOld = entry >= 0 && bytes[keyEnd + LIFETIME_BYTES + 1] === 1
+  if (returnsOld && table.records.isCollection(entry)) return tell(Outcome.wrongType, result)
+  result.u8(outcome)
+  if (returnsOld) {
+    result.u8(1)
+    writeValue(table, entry, result)
+  }
+  if (!isMet) return outcome
+  const deadlineMs = deadlineFrom(table, item)
+  if (deadlineMs === PASSED) table.remove(bytes, keyStart, keyEnd)
+  else {
+    const stampMs = readU64(bytes, keyEnd)
+    table.put(bytes, keyStart, keyEnd, bytes, keyEnd + LIFETIME_BYTES + 2, end, deadlineMs, stampMs)
+  }
+  return outcome
+}
+
+export function expire(table: Table, item: Item, result: ResultBuffer): Outcome {
+  const { bytes, keyEnd, entry } = item
+  if (entry < 0) return tell(Outcome.absent, result)
+  const presentMs = table.records.deadline(entry)
+  const isPersist = bytes[keyEnd + TIME_BYTES] === LifetimeKind.endless
+  const deadlineMs = deadlineFrom(table, item)
+  if ((isPersist && presentMs === 0) || !allows(bytes[keyEnd + LIFETIME_BYTES], presentMs, deadlineMs)) {
+    return tell(Outcome.unmet, result)
+  }
+  changeDeadline(table, item, deadlineMs)
+  return tell(Outcome.done, result)
+}
+
+function allows(onlyIf: number | undefined, presentMs: number, deadlineMs: number): boolean {
+  if (onlyIf === OnlyIfDeadline.none) return presentMs === 0
+  if (onlyIf === OnlyIfDeadline.some) return presentMs !== 0
+  // No deadline is later than any.
+  if (onlyIf === OnlyIfDeadline.someEarlier) return presentMs !== 0 && deadlineMs < presentMs
+  const present = presentMs || Number.POSITIVE_INFINITY
+  if (onlyIf === OnlyIfDeadline.later) return deadlineMs > present
+  return onlyIf !== OnlyIfDeadline.earlier || deadlineMs < present
+}
+
+export function getAndExpire(table: Table, item: Item, result: ResultBuffer): Outcome {
+  const { entry } = item
+  const outcome = tellValue(table, entry, result)
+  if (entry < 0) return outcome
+  changeDeadline(table, item, deadlineFrom(table, item))
+  return outcome
+}
+
+function changeDeadline(table: Table, { bytes, keyStart, keyEnd, entry }: Item, deadlineMs: number): void {
+  if (deadlineMs === PASSED) table.remove(bytes, keyStart, keyEnd)
+  else if (deadlineMs > 0 || table.records.deadline(entry) > 0) {
+    table.expire(bytes, keyStart, keyEnd, deadlineMs, readU64(bytes, keyEnd))
+  }
+}
+
+/** Deletes the key if its deadline is still the one of the command. */
+export function lapse(table: Table, item: Item, result: ResultBuffer): Outcome {
+  const { bytes, keyStart, keyEnd, entry } = item
+  if (entry < 0) return tell(Outcome.absent, result)
+  const deadlineMs = table.records.deadline(entry)
+  if (deadlineMs === 0 || deadlineMs !== readU64(bytes, keyEnd)) return tell(Outcome.unmet, result)
+  table.remove(bytes, keyStart, keyEnd, true)
+  return tell(Outcome.done, result)
+}
+
+const tag = new Uint8Array(TAG_BYTES)
+const time = new Uint8Array(TIME_BYTES)
+
+function tagOf(table: Table, entry: number): Uint8Array {
+  const { records } = table
+  writeU64(tag, 0, records.deadline(entry))
+  const [lo, hi] = contentHash(table, entry)
+  writeU32(tag, 8, lo)
+  writeU32(tag, 12, hi)
+  writeU32(tag, 16, records.isCollection(entry) ? NO_STRING : records.valueEnd(entry) - records.valueStart(entry))
+  return tag
+}
+
+export function look(table: Table, item: Item, result: ResultBuffer): Outcome {
+  const { bytes, keyEnd, entry } = item
+  const outcome = entry < 0 ? Outcome.absent : Outcome.done
+  const isWanted = ((bytes[keyEnd + TIME_BYTES] as number) & LookFlag.value) !== 0
+  if (isWanted && entry >= 0 && table.records.isCollection(entry)) return tell(Outcome.wrongType, result)
+  result.u8(outcome)
+  const sentMs = readU64(bytes, keyEnd)
+  // Without a time nobody learns how long the key will live.
+  writeU64(time, 0, sentMs === 0 ? 0 : Math.max(sentMs, table.records.stamp(entry)))
+  result.bytes(time)
+  if (entry < 0) return outcome
+  result.bytes(tagOf(table, entry))
+  if (isWanted) writeValue(table, entry, result)
+  return outcome
+}
+
+/** Whether the key still has the tag `bytes[keyEnd, end)`. */
+export function isUnchanged(table: Table, { bytes, keyStart, keyEnd, end }: Place): boolean {
+  const entry = table.find(bytes, keyStart, keyEnd)
+  if (entry < 0 || keyEnd === end) return entry < 0 && keyEnd === end
+  return equalBytes(tagOf(table, entry), 0, TAG_BYTES, bytes, keyEnd, end)
+}

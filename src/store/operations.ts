@@ -1,0 +1,424 @@
+import type { FootprintBuilder } from '../consensus/engine/footprint.ts'
+import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
+import { equalBytes, latin1, readU16, readU32, writeU32, writeU64 } from '../consensus/execution/bytes.ts'
+import type { ResultBuffer } from '../consensus/execution/result-buffer.ts'
+import { type CollectionCommand, readCollectionCommand } from './collection-command.ts'
+import { applyCollection, isCollectionCommand, writtenKeys } from './collections/apply.ts'
+import { type Item, Outcome, type Place, tell, tellValue } from './command-results.ts'
+import {
+  ABSENT,
+  Code,
+  EXPECTED_BYTES,
+  hasKey,
+  ITEM_HEADER_BYTES,
+  isCondition,
+  isList,
+  isOfUsers,
+  isSeeded,
+  isTimed,
+  LIFETIME_BYTES,
+  LifetimeKind,
+  LookFlag,
+  MAX_KEY_BYTES,
+  MAX_VALUE_BYTES,
+  maxItems,
+  SEED_BYTES,
+  STEP_BYTES,
+  TAG_BYTES,
+  TIME_BYTES,
+  TRANSACTION_HEADER_BYTES,
+} from './commands.ts'
+import { expire, getAndExpire, lapse, look, set } from './lifetimes.ts'
+import { isReserved, RESERVED_PREFIXES, reservedPrefixOf } from './reserved-keys.ts'
+import { readScript, type SentScript, TextForm } from './script-command.ts'
+import { add, addFloat, append, clear, increment, moveTo, readStep, setBit, setRange } from './strings.ts'
+import type { Table } from './table.ts'
+import { isUserName, readGivenUser } from './users.ts'
+
+/** An operation or a condition: what its payload may be, what it does with its key, and what applies it. */
+interface Kind {
+  /** The least size of the payload, and how many more bytes it may have. */
+  readonly least: number
+  readonly more: number
+  /** Whether it leaves its key as it is. */
+  readonly reads: boolean
+  /** Where another key begins in the payload, which it writes, and which reaches to its end; 0 for none. */
+  readonly otherAt: number
+  /** Whether a payload of this size, `bytes[start, end)`, can be applied; null if every one can. */
+  readonly isRight: ((bytes: Uint8Array, start: number, end: number) => boolean) | null
+  /** Writes the result, and returns the outcome. */
+  readonly apply: (table: Table, item: Item, result: ResultBuffer) => Outcome
+}
+
+const invalid: Kind['apply'] = (_table, _item, result) => tell(Outcome.invalid, result)
+/** Most timed ones begin with a lifetime. */
+const hasLifetime: Kind['isRight'] = (bytes, start) => (bytes[start + TIME_BYTES] as number) <= LifetimeKind.at
+
+function kind({ least = 0, more = 0, reads = false, otherAt = 0, ...rest }: Partial<Kind>): Kind {
+  return { least, more, reads, otherAt, isRight: rest.isRight ?? null, apply: rest.apply ?? invalid }
+}
+
+const ANY = Number.POSITIVE_INFINITY
+const SEEDED_BYTES = TIME_BYTES + SEED_BYTES
+
+/** Those without `apply` are applied elsewhere. */
+const KINDS: { readonly [code: number]: Kind } = {
+  [Code.put]: kind({ more: MAX_VALUE_BYTES }),
+  [Code.get]: kind({ reads: true }),
+  [Code.delete]: kind({}),
+  [Code.increment]: kind({
+    least: STEP_BYTES,
+    isRight: (bytes, start) => Number.isSafeInteger(readStep(bytes, start)),
+    apply: increment,
+  }),
+  [Code.compareAndSet]: kind({ least: 4, more: ANY, isRight: isComparison, apply: compareAndSet }),
+  [Code.equals]: kind({ more: MAX_VALUE_BYTES, reads: true }),
+  [Code.absent]: kind({ reads: true }),
+  [Code.present]: kind({ reads: true }),
+  [Code.unchanged]: kind({
+    more: ANY,
+    reads: true,
+    isRight: (_, start, end) => start === end || end - start === TAG_BYTES,
+  }),
+  [Code.add]: kind({ least: STEP_BYTES, apply: add }),
+  [Code.addFloat]: kind({ more: MAX_VALUE_BYTES, apply: addFloat }),
+  [Code.append]: kind({ more: MAX_VALUE_BYTES, apply: append }),
+  [Code.setRange]: kind({ least: 4, more: MAX_VALUE_BYTES, apply: setRange }),
+  [Code.setBit]: kind({ least: 5, isRight: (bytes, start) => (bytes[start + 4] as number) <= 1, apply: setBit }),
+  [Code.getAndDelete]: kind({
+    apply: (table, { bytes, keyStart, keyEnd, entry }, result) => {
+      const outcome = tellValue(table, entry, result)
+      table.remove(bytes, keyStart, keyEnd)
+      return outcome
+    },
+  }),
+  [Code.exists]: kind({
+    reads: true,
+    apply: (_, { entry }, result) => tell(entry < 0 ? Outcome.absent : Outcome.done, result),
+  }),
+  [Code.rename]: kind({
+    ...{ least: 2, more: MAX_KEY_BYTES - 1, otherAt: 1 },
+    apply: (table, item, result) => moveTo(table, item, item.keyEnd + 1, false, result),
+  }),
+  [Code.copy]: kind({
+    ...{ least: SEEDED_BYTES + 2, more: MAX_KEY_BYTES - 1, reads: true, otherAt: SEEDED_BYTES + 1 },
+    apply: (table, item, result) => moveTo(table, item, item.keyEnd + SEEDED_BYTES + 1, true, result),
+  }),
+  [Code.clear]: kind({ more: MAX_KEY_BYTES, apply: clear }),
+  [Code.lapse]: kind({ least: TIME_BYTES, apply: lapse }),
+  [Code.putUser]: kind({
+    more: ANY,
+    isRight: (bytes, start, end) => readGivenUser(bytes, start + EXPECTED_BYTES, end) !== null,
+  }),
+  [Code.deleteUser]: kind({ least: EXPECTED_BYTES }),
+  [Code.set]: kind({ least: LIFETIME_BYTES + 2, more: MAX_VALUE_BYTES, isRight: hasLifetime, apply: set }),
+  [Code.expire]: kind({ least: LIFETIME_BYTES + 1, isRight: hasLifetime, apply: expire }),
+  [Code.getAndExpire]: kind({ least: LIFETIME_BYTES, isRight: hasLifetime, apply: getAndExpire }),
+  [Code.look]: kind({ least: TIME_BYTES + 1, reads: true, apply: look }),
+  [Code.script]: kind({ more: ANY, isRight: (bytes, start, end) => readScript(bytes, start, end) !== null }),
+  [Code.collection]: kind({
+    ...{ least: SEEDED_BYTES, more: ANY },
+    isRight: isCollectionCommand,
+    apply: applyCollection,
+  }),
+}
+
+function isComparison(bytes: Uint8Array, start: number, end: number): boolean {
+  const length = expectedLength(bytes, start)
+  const rest = end - start - 4 - length
+  if (Math.max(length, rest) > MAX_VALUE_BYTES && rest >= 0) throw tooLarge('one of the two values is too large')
+  return rest >= 0
+}
+
+function expectedLength(bytes: Uint8Array, at: number): number {
+  const length = readU32(bytes, at)
+  return length === ABSENT ? 0 : length
+}
+
+function compareAndSet(table: Table, item: Item, result: ResultBuffer): Outcome {
+  const { bytes, keyStart, keyEnd, end, entry } = item
+  const expectedStart = keyEnd + 4
+  const expectedEnd = expectedStart + expectedLength(bytes, keyEnd)
+  if (expectedEnd > end) return tell(Outcome.invalid, result)
+  const isMet =
+    readU32(bytes, keyEnd) === ABSENT ? entry < 0 : hasValue(table, entry, bytes, expectedStart, expectedEnd)
+  if (!isMet) return tell(Outcome.unmet, result)
+  table.put(bytes, keyStart, keyEnd, bytes, expectedEnd, end)
+  return tell(Outcome.done, result)
+}
+
+/** Whether there is an entry, and its value is `bytes[start, end)`. */
+export function hasValue({ records }: Table, entry: number, bytes: Uint8Array, start: number, end: number): boolean {
+  if (entry < 0 || records.isCollection(entry)) return false
+  return equalBytes(records.bytes(entry), records.valueStart(entry), records.valueEnd(entry), bytes, start, end)
+}
+
+/** An item of a command that was checked, with the key that it has. */
+export interface CheckedItem extends Place {
+  readonly code: Code
+}
+
+/** The command itself, or the conditions and operations of a transaction. */
+export function* itemsOf(bytes: Uint8Array, start: number, end: number): Iterable<CheckedItem> {
+  const isWhole = !isList(bytes[start] as number)
+  for (let at = isWhole ? start : start + TRANSACTION_HEADER_BYTES + 4; at < end; ) {
+    const itemEnd = isWhole ? end : at + readU32(bytes, at - 4)
+    const keyStart = at + ITEM_HEADER_BYTES
+    yield { code: bytes[at] as Code, bytes, keyStart, keyEnd: keyStart + readU16(bytes, at + 2), end: itemEnd }
+    at = itemEnd + 4
+  }
+}
+
+/** A key that an item names, a view. */
+interface NamedKey {
+  readonly key: Uint8Array
+  readonly isWritten: boolean
+}
+
+/** What such an item names: the keys of a script are its own, and that of clear is a prefix. */
+export function keysOf({ code, bytes, keyStart, keyEnd, end }: CheckedItem): readonly NamedKey[] {
+  const key = bytes.subarray(keyStart, keyEnd)
+  if (code === Code.collection) {
+    return keysOfCollection(key, readCollectionCommand(bytes, keyEnd, end) as CollectionCommand)
+  }
+  const { reads, otherAt } = KINDS[code] as Kind
+  const own = { key, isWritten: !reads }
+  return otherAt === 0 ? [own] : [own, { key: bytes.subarray(keyEnd + otherAt, end), isWritten: true }]
+}
+
+function keysOfCollection(key: Uint8Array, command: CollectionCommand): readonly NamedKey[] {
+  const written = writtenKeys(command)
+  return [key, ...command.others].map((one, at) => ({ key: one, isWritten: at < written }))
+}
+
+/**
+ * Applies one operation, `bytes[start, end)`, writes its result, and returns the outcome. The replica that received it
+ * has checked it; what a faulty replica passed on anyway gives `invalid`.
+ */
+export function applyOperation(
+  keys: Table,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  result: ResultBuffer,
+): Outcome {
+  const code = bytes[start] as number
+  const keyStart = start + ITEM_HEADER_BYTES
+  const keyLength = readU16(bytes, start + 2)
+  const keyEnd = keyStart + keyLength
+  const isKey = keyLength > 0 && keyLength <= MAX_KEY_BYTES
+  if (keyEnd > end || (!isKey && code !== Code.clear)) return tell(Outcome.invalid, result)
+  const table = isForOneString(code) ? keys.tableFor(bytes, keyStart, keyEnd) : keys
+  // The most frequent ones, for which the rest would be a detour.
+  if (code === Code.put) {
+    table.put(bytes, keyStart, keyEnd, bytes, keyEnd, end)
+    return tell(Outcome.done, result)
+  }
+  if (code === Code.get) return tellValue(table, table.find(bytes, keyStart, keyEnd), result)
+  if (code === Code.delete) return tell(table.remove(bytes, keyStart, keyEnd) ? Outcome.done : Outcome.absent, result)
+  const known = KINDS[code]
+  if (known === undefined || end - keyEnd < known.least) return tell(Outcome.invalid, result)
+  const entry = table.find(bytes, keyStart, keyEnd)
+  if (entry >= 0 && table.records.isCollection(entry) && !OF_ANY_TYPE.has(code)) return tell(Outcome.wrongType, result)
+  return known.apply(table, { bytes, keyStart, keyEnd, end, entry }, result)
+}
+
+/** Whether an operation works on a single string key. Only those can name a reserved key. */
+function isForOneString(code: number): boolean {
+  return code !== Code.collection && code !== Code.rename && code !== Code.copy && code !== Code.clear
+}
+
+/** These do the same whatever the key has. */
+const OF_ANY_TYPE: ReadonlySet<number> = new Set([
+  ...[Code.exists, Code.rename, Code.copy, Code.clear, Code.lapse, Code.set, Code.expire, Code.look, Code.collection],
+])
+
+/** All changes of users write it, so that they have one order: their number is limited. */
+const USERS_KEY = new TextEncoder().encode('users')
+
+/** Whatever brings the text of a script writes it, and whatever names one reads it. */
+const SCRIPTS_KEY = new TextEncoder().encode('scripts')
+
+/** Each may have to look at every key. */
+const MAX_CLEARS = 4
+
+/**
+ * Checks a whole command of the key-value store, `bytes[start, end)`, so that applying it cannot fail, and adds its
+ * keys to `keys`; without `keys` it only checks. The keys of a transaction are those of both branches.
+ *
+ * @throws EpaxosError with code `bad_command` or `too_large`
+ */
+export function checkCommand(bytes: Uint8Array, start: number, end: number, keys: FootprintBuilder | null): void {
+  if (start === end) throw bad('no bytes')
+  if (isList(bytes[start] as number)) checkTransaction(bytes, start, end, keys)
+  else if (isCondition(bytes[start] as number)) throw bad('a condition outside a transaction')
+  else checkItem(bytes, start, end, keys)
+}
+
+/** Whether {@link checkCommand} takes the command. */
+export function isCommand(bytes: Uint8Array, start: number, end: number): boolean {
+  try {
+    checkCommand(bytes, start, end, null)
+    return true
+  } catch (error) {
+    if (error instanceof EpaxosError) return false
+    throw error
+  }
+}
+
+function checkTransaction(bytes: Uint8Array, start: number, end: number, keys: FootprintBuilder | null): void {
+  if (end - start < TRANSACTION_HEADER_BYTES || bytes[start + 1] !== 0) throw bad('its header')
+  const conditions = readU16(bytes, start + 2)
+  const items = conditions + readU16(bytes, start + 4) + readU16(bytes, start + 6)
+  if (items > maxItems(bytes[start] as number)) {
+    throw tooLarge(`a transaction of ${items} conditions and operations is too large`)
+  }
+  let at = start + TRANSACTION_HEADER_BYTES
+  let clears = 0
+  for (let i = 0; i < items; i++) {
+    const itemStart = at + 4
+    const itemEnd = itemStart <= end ? itemStart + readU32(bytes, at) : ANY
+    if (itemEnd > end) throw bad('the size of an item')
+    const code = bytes[itemStart] as number
+    const isOperation = !isCondition(code) && !isList(code) && code !== Code.compareAndSet && !isOfUsers(code)
+    if (i < conditions ? !isCondition(code) : !isOperation) throw bad('an item in the wrong place')
+    if (code === Code.clear && ++clears > MAX_CLEARS) {
+      throw tooLarge(`a transaction has at most ${MAX_CLEARS} operations that clear`)
+    }
+    checkItem(bytes, itemStart, itemEnd, keys)
+    at = itemEnd
+  }
+  if (at !== end || (bytes[start] === Code.sequence && readU16(bytes, start + 6) > 0)) throw bad('its size')
+}
+
+function checkItem(bytes: Uint8Array, start: number, end: number, keys: FootprintBuilder | null): void {
+  const keyStart = start + ITEM_HEADER_BYTES
+  if (keyStart > end || bytes[start + 1] !== 0) throw bad('the header of an item')
+  const keyLength = readU16(bytes, start + 2)
+  if (keyLength > MAX_KEY_BYTES) throw tooLarge(`a key of ${keyLength} bytes is too large`)
+  const keyEnd = keyStart + keyLength
+  const code = bytes[start] as Code
+  if ((keyLength === 0 && hasKey(code)) || keyEnd > end) throw bad('the length of a key')
+  const known = KINDS[code]
+  if (known === undefined) throw bad('unknown code')
+  const rest = end - keyEnd - known.least
+  if (rest < 0 || (rest > 0 && known.more === 0)) throw bad('its length')
+  if (rest > known.more) throw tooLarge(`a value or another key of ${rest} bytes is too large`)
+  if (known.isRight?.(bytes, keyEnd, end) === false) throw bad('what follows the key')
+  if (known.otherAt > 0 && (isReserved(bytes, keyStart, keyEnd) || isReserved(bytes, keyEnd + known.otherAt, end))) {
+    throw reserved('be renamed or copied')
+  }
+  if (isOfUsers(code)) {
+    if (!isUserName(latin1(bytes, keyStart, keyEnd))) throw bad('the name of a user')
+    keys?.write(USERS_KEY)
+  } else if (code === Code.clear) keys?.everything()
+  else if (code === Code.script) addScriptKeys(bytes, keyEnd, end, keys)
+  else if (code === Code.collection) addCollectionKeys({ code, bytes, keyStart, keyEnd, end }, keys)
+  else if (known.reads) keys?.read(bytes, keyStart, keyEnd)
+  else keys?.write(bytes, keyStart, keyEnd)
+  if (known.otherAt > 0) keys?.write(bytes, keyEnd + known.otherAt, end)
+  const floorKey = code === Code.increment ? reservedPrefixOf(bytes, keyStart, keyEnd) : null
+  if (floorKey !== null) keys?.read(floorKey)
+}
+
+function addCollectionKeys(item: CheckedItem, keys: FootprintBuilder | null): void {
+  if (keys === null) return
+  const { bytes, keyStart, keyEnd, end } = item
+  const command = readCollectionCommand(bytes, keyEnd, end) as CollectionCommand
+  if (command.isWide) {
+    keys.everything()
+    // It only reads the keys that it does not name.
+    keys.unchanging++
+  }
+  for (const { key, isWritten } of keysOfCollection(bytes.subarray(keyStart, keyEnd), command)) {
+    if (isReserved(key)) throw reserved('hold collections')
+    if (isWritten) keys.write(key)
+    else keys.read(key)
+  }
+}
+
+/**
+ * A script counts as a command that writes all its keys; without any it writes what nobody else does. One that only
+ * reads does, too: it may have to run again, and then what was sent behind it must wait.
+ */
+function addScriptKeys(bytes: Uint8Array, start: number, end: number, keys: FootprintBuilder | null): void {
+  if (keys === null) return
+  const script = readScript(bytes, start, end) as SentScript
+  const { writes } = keys
+  if (script.form === TextForm.kept) keys.write(SCRIPTS_KEY)
+  else if (script.form === TextForm.name) keys.read(SCRIPTS_KEY)
+  if (script.isWide) keys.everything()
+  else if (script.keys.length === 0) keys.write(Buffer.from(String(script.seed)))
+  else for (const key of script.keys) keys.write(key)
+  if (script.isReadOnly) keys.unchanging += keys.writes - writes
+}
+
+function bad(what: string): EpaxosError {
+  return new EpaxosError(ErrorCode.badCommand, `not a command of the key-value machine: ${what}`)
+}
+
+function reserved(action: string): EpaxosError {
+  const message = `keys under ${RESERVED_PREFIXES.join(' and ')} are reserved for locks, and cannot ${action}`
+  return new EpaxosError(ErrorCode.badCommand, message)
+}
+
+function tooLarge(what: string): EpaxosError {
+  return new EpaxosError(ErrorCode.tooLarge, what)
+}
+
+/** Random numbers for commands, another one each time. */
+export class Seeds {
+  #lo: number
+  #hi: number
+
+  /** @param lo 32 random bits, as `hi` */
+  constructor(lo: number, hi: number) {
+    this.#lo = lo >>> 0
+    this.#hi = hi >>> 0
+  }
+
+  write(bytes: Uint8Array, at: number): void {
+    this.#lo = (this.#lo + 1) >>> 0
+    if (this.#lo === 0) this.#hi = (this.#hi + 1) >>> 0
+    writeU32(bytes, at, this.#lo)
+    writeU32(bytes, at + 4, this.#hi)
+  }
+}
+
+/**
+ * Writes the time into the timed items of a command, `bytes[start, end)`, and a seed where one is wanted. Throws an
+ * `EpaxosError` with code `clock` if one of them cannot do without the time.
+ */
+export function stampCommand(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  now: () => number | null,
+  seeds: Seeds,
+): void {
+  const whole = bytes[start] as number
+  if (!isTimed(whole) && !isList(whole)) return
+  for (const { code, keyEnd } of itemsOf(bytes, start, end)) {
+    if (!isTimed(code)) continue
+    const nowMs = now()
+    if (isSeeded(code)) seeds.write(bytes, keyEnd + TIME_BYTES)
+    if (nowMs === null && needsTime(code, bytes[keyEnd + TIME_BYTES] as number, isList(whole))) {
+      const why = 'this replica does not know the time: its clock and those of others differ'
+      throw new EpaxosError(ErrorCode.clock, why)
+    }
+    writeU64(bytes, keyEnd, nowMs ?? 0)
+  }
+}
+
+/**
+ * Whether a timed item is known to need the time before it runs. Scripts and collection commands find that out when
+ * they are applied (`Outcome.noTime`).
+ *
+ * @param first the byte of its payload that follows the time
+ */
+function needsTime(code: Code, first: number, isInList: boolean): boolean {
+  if (isSeeded(code)) return false
+  // The reader of a single look reports the missing time. In a transaction, the other operations would be applied.
+  if (code === Code.look) return isInList && (first & LookFlag.withoutTime) === 0
+  return first >= LifetimeKind.after
+}

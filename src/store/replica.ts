@@ -1,0 +1,108 @@
+import { CommandError, ErrorCode } from '../consensus/errors.ts'
+import { built } from '../consensus/execution/given.ts'
+import { encodeGroup } from '../consensus/execution/groups.ts'
+import type { StateMachine } from '../consensus/execution/machine.ts'
+import type { ReplicaOptions } from '../consensus/node/options.ts'
+import { Replica as ConsensusReplica, type ReplicaParts } from '../consensus/node/replica.ts'
+import type { PutOptions, TransactionAnswer } from './calls.ts'
+import * as calls from './calls.ts'
+import type { Bytes, Transaction } from './commands.ts'
+import { jsonCall } from './json/call.ts'
+import { JsonMachine } from './json/machine.ts'
+import type { JsonAnswer, JsonArguments, JsonName } from './json/types.ts'
+import { KeyValueMachine } from './key-value.ts'
+import type { StoreRequests } from './requests.ts'
+import type { Users } from './users.ts'
+
+/**
+ * The replica of `epaxos/consensus`, plus the calls of the key-value store and of a `jsonMachine`. It runs any state
+ * machine, and `serveClients` and `serveRedis` accept it.
+ */
+export class Replica<Machine extends StateMachine = StateMachine> extends ConsensusReplica implements StoreRequests {
+  readonly #machine: StateMachine
+  readonly users: Users | null
+  readonly keys: KeyValueMachine | null
+
+  /**
+   * Opens the data directory, replays the journal, listens and connects. Resolves when the replica takes part, ready or
+   * not.
+   */
+  static override async open<Machine extends StateMachine>(
+    options: ReplicaOptions<Machine>,
+  ): Promise<Replica<Machine>> {
+    const replica = await Replica.create(options)
+    await replica.start()
+    return replica
+  }
+
+  /** Like {@link open}, but without the start: for servers that want to answer "not ready" in the meantime. */
+  static override create<Machine extends StateMachine>(options: ReplicaOptions<Machine>): Promise<Replica<Machine>> {
+    return ConsensusReplica.assemble(options, (parts) => new Replica<Machine>(parts))
+  }
+
+  private constructor(parts: ReplicaParts) {
+    super(parts)
+    const { machine } = parts.options
+    this.#machine = machine
+    this.keys = machine instanceof KeyValueMachine ? machine : null
+    this.users = this.keys?.users ?? null
+  }
+
+  /**
+   * Calls a command of a `jsonMachine`, and resolves with its answer. Rejects with a `CommandError` like {@link
+   * propose}; if the function throws, with code `command_failed` and its message, and nothing has changed.
+   */
+  async call<Name extends JsonName<Machine>>(
+    name: Name,
+    ...args: JsonArguments<Machine, Name>
+  ): Promise<JsonAnswer<Machine, Name>> {
+    const machine = this.#machine
+    if (!(machine instanceof JsonMachine)) {
+      throw new CommandError(ErrorCode.badCommand, 'refused', 'this call is for a jsonMachine')
+    }
+    const { group, parse } = built(() => {
+      const { command, parse } = jsonCall<JsonAnswer<Machine, Name>>(name, args)
+      return { group: encodeGroup([command]), parse }
+    })
+    return parse(await this.request(group, machine.reads(name) ? 'linearizable' : 'log'))
+  }
+
+  // The calls of a key-value store: for a replica whose machine is a `KeyValueStore`. They are those of `Client`.
+
+  async put(key: Bytes, value: Bytes, options: PutOptions = {}): Promise<void> {
+    return this.#call(() => calls.put(key, value, options))
+  }
+
+  /** The value as text; null if there is none. It is read without the log. */
+  async get(key: Bytes): Promise<string | null> {
+    this.#assertKeys()
+    const { command, parse } = built(() => calls.get(key))
+    return parse(await this.request(encodeGroup([command]), 'linearizable'))
+  }
+
+  /** Resolves with whether the key existed. */
+  async delete(key: Bytes): Promise<boolean> {
+    return this.#call(() => calls.remove(key))
+  }
+
+  async increment(key: Bytes, by?: number): Promise<number> {
+    return this.#call(() => calls.increment(key, by))
+  }
+
+  async transaction(transaction: Transaction): Promise<TransactionAnswer> {
+    return this.#call(() => calls.transaction(transaction))
+  }
+
+  async #call<Result>(make: () => calls.Call<Result>): Promise<Result> {
+    this.#assertKeys()
+    const { command, parse } = built(make)
+    return parse(await this.propose(command))
+  }
+
+  /** Another machine would take the bytes for a command of its own. */
+  #assertKeys(): void {
+    if (this.#machine instanceof KeyValueMachine) return
+    const why = 'this call is for a KeyValueStore: for another state machine there is propose()'
+    throw new CommandError(ErrorCode.badCommand, 'refused', why)
+  }
+}

@@ -1,0 +1,24 @@
+import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
+import { LocalCalls } from '../consensus/node/local-calls.ts'
+import type { Requests } from '../consensus/node/requests.ts'
+import type { KeyValueMachine } from './key-value.ts'
+import type { Users } from './users.ts'
+
+/** What the servers need from a replica: its requests, and read access to the local state of the store. */
+export interface StoreRequests extends Requests {
+  /** Who there is, in the state of this replica; null if its state machine knows no users. */
+  readonly users: Users | null
+
+  /** Says whether keys change in the state of this replica; null if its machine is no key-value store. */
+  readonly keys: Pick<
+    KeyValueMachine,
+    'has' | 'progressOf' | 'sizeOf' | 'texts' | 'typeOf' | 'undeliveredOf' | 'watch' | 'unwatch'
+  > | null
+}
+
+/** Throws an `EpaxosError` with code `configuration` for the `Replica` of `epaxos/consensus`. */
+export function assertServable(replica: Requests): void {
+  if (replica instanceof LocalCalls && !('users' in replica)) {
+    throw new EpaxosError(ErrorCode.configuration, "a server needs the Replica of 'epaxos', not of 'epaxos/consensus'")
+  }
+}

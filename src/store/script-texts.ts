@@ -1,0 +1,85 @@
+import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
+import { fromLatin1, latin1 } from '../consensus/execution/bytes.ts'
+import { type ChunkReader, ChunkWriter, type Lanes, lanesOf } from '../consensus/execution/chunks.ts'
+import { MAX_VALUE_BYTES } from './commands.ts'
+
+/** Of all texts; the one that came first goes first. */
+const MAX_BYTES = 16 << 20
+
+/** The length of a name: a SHA-1. */
+export const NAME_BYTES = 20
+
+/**
+ * The texts of scripts, by their SHA-1, in the order in which they came: a script of 40 kB goes through the log once,
+ * and then only its name does. Whatever brings a text waits for all others that bring or name one, so all replicas have
+ * the same.
+ */
+export class ScriptTexts {
+  readonly #texts = new Map<string, Uint8Array>()
+  #bytes = 0
+  /** The sum of the hashes of all names. A name is the SHA-1 of its text, so the sum covers the texts. */
+  hash: Lanes = { lo: 0, hi: 0 }
+
+  get size(): number {
+    return this.#texts.size
+  }
+
+  /** @param name the SHA-1 of the text, as bytes */
+  find(name: Uint8Array): Uint8Array | undefined {
+    return this.#texts.get(latin1(name))
+  }
+
+  keep(name: Uint8Array, text: Uint8Array): void {
+    const key = latin1(name)
+    if (this.#texts.has(key)) return
+    this.#texts.set(key, text.slice())
+    this.#bytes += text.length
+    this.#addHash(name, 1)
+    for (const [oldest, { length }] of this.#texts) {
+      if (this.#bytes <= MAX_BYTES || oldest === key) break
+      this.#texts.delete(oldest)
+      this.#bytes -= length
+      this.#addHash(fromLatin1(oldest), -1)
+    }
+  }
+
+  #addHash(name: Uint8Array, sign: 1 | -1): void {
+    const { lo, hi } = lanesOf([name])
+    this.hash = { lo: (this.hash.lo + sign * lo) | 0, hi: (this.hash.hi + sign * hi) | 0 }
+  }
+
+  /** The part of an image, as they are now: it is read later, while others come. */
+  image(): Iterable<Uint8Array> {
+    return chunksOf([...this.#texts])
+  }
+
+  /** Reads what {@link image} gives. Throws an `EpaxosError` with code `damaged`. */
+  read(source: ChunkReader): void {
+    for (let left = source.u32(); left > 0; left--) {
+      const name = source.bytes(NAME_BYTES)
+      const length = source.u32()
+      if (length > MAX_VALUE_BYTES) throw new EpaxosError(ErrorCode.damaged, 'a snapshot holds an impossible script')
+      this.keep(name, source.view(length))
+    }
+  }
+
+  /** Holds from now on what the others do. */
+  become(others: ScriptTexts): void {
+    this.#texts.clear()
+    for (const [name, text] of others.#texts) this.#texts.set(name, text)
+    this.#bytes = others.#bytes
+    this.hash = others.hash
+  }
+}
+
+function* chunksOf(texts: readonly (readonly [name: string, text: Uint8Array])[]): Iterable<Uint8Array> {
+  const out = new ChunkWriter()
+  out.u32(texts.length)
+  for (const [name, text] of texts) {
+    out.bytes(fromLatin1(name))
+    out.u32(text.length)
+    out.bytes(text)
+    if (out.full) yield out.take()
+  }
+  yield out.take()
+}

@@ -1,0 +1,153 @@
+import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
+import { writeU32, writeU64 } from '../consensus/execution/bytes.ts'
+import { assertNames } from '../consensus/execution/given.ts'
+import {
+  type Bytes,
+  Code,
+  EMPTY,
+  item,
+  keyBytesOf,
+  LIFETIME_BYTES,
+  type Lifetime,
+  OnlyIf,
+  OnlyIfDeadline,
+  putCommand,
+  SEED_BYTES,
+  TIME_BYTES,
+  valueBytes,
+  writeLifetime,
+} from './commands.ts'
+import { assertPrefix } from './queries.ts'
+
+// The commands beyond put, get, delete and increment: all that Redis can do with strings and their deadlines. They
+// throw the errors of the other builders.
+
+export type { Lifetime }
+
+export interface SetOptions {
+  readonly onlyIf?: 'absent' | 'present'
+  /** The key has no deadline if it is left out; `keep`: it has the same as before. */
+  readonly ttl?: Lifetime | 'keep'
+  /** The result has the value that the key had: see `oldValue`. */
+  readonly returnOld?: boolean
+}
+
+/** Puts a value. The outcome is `unmet` if `onlyIf` does not hold: then nothing is changed. */
+export function setCommand(key: Bytes, value: Bytes, options: SetOptions = {}): Uint8Array {
+  assertNames('a set', options, ['onlyIf', 'ttl', 'returnOld'])
+  const { onlyIf, ttl, returnOld = false } = options
+  if (onlyIf === undefined && ttl === undefined && !returnOld) return putCommand(key, value)
+  const bytes = valueBytes(value)
+  const payload = new Uint8Array(LIFETIME_BYTES + 2 + bytes.length)
+  writeLifetime(payload, ttl === 'keep' ? null : (ttl ?? 'persist'))
+  payload[LIFETIME_BYTES] = codeOf(OnlyIf, onlyIf ?? 'always')
+  payload[LIFETIME_BYTES + 1] = returnOld ? 1 : 0
+  payload.set(bytes, LIFETIME_BYTES + 2)
+  return item(Code.set, key, payload)
+}
+
+/**
+ * Changes the deadline of a key; `persist` removes it. A deadline that has passed deletes the key at once. The outcome
+ * is `absent`, or `unmet` if `onlyIf` does not hold, or if there was no deadline to remove.
+ */
+export function expireCommand(
+  key: Bytes,
+  ttl: Lifetime | 'persist',
+  onlyIf: keyof typeof OnlyIfDeadline = 'always',
+): Uint8Array {
+  const payload = new Uint8Array(LIFETIME_BYTES + 1)
+  writeLifetime(payload, ttl)
+  payload[LIFETIME_BYTES] = codeOf(OnlyIfDeadline, onlyIf)
+  return item(Code.expire, key, payload)
+}
+
+export function getAndExpireCommand(key: Bytes, ttl: Lifetime | 'persist'): Uint8Array {
+  const payload = new Uint8Array(LIFETIME_BYTES)
+  writeLifetime(payload, ttl)
+  return item(Code.getAndExpire, key, payload)
+}
+
+export function getAndDeleteCommand(key: Bytes): Uint8Array {
+  return item(Code.getAndDelete, key, EMPTY)
+}
+
+/** Whether there is such a key: `done` or `absent`. */
+export function existsCommand(key: Bytes): Uint8Array {
+  return item(Code.exists, key, EMPTY)
+}
+
+/** Adds the decimal number `by`, for example `-1.5` or `2e3`. The result has up to 17 digits behind the point. */
+export function incrementFloatCommand(key: Bytes, by: string): Uint8Array {
+  return item(Code.addFloat, key, valueBytes(by))
+}
+
+/** The result is the new length in ASCII, also that of {@link setRangeCommand}. */
+export function appendCommand(key: Bytes, bytes: Bytes): Uint8Array {
+  return item(Code.append, key, valueBytes(bytes))
+}
+
+/** Overwrites a part of the value; what is missing before it becomes zeros. No bytes change nothing. */
+export function setRangeCommand(key: Bytes, offset: number, bytes: Bytes): Uint8Array {
+  const part = valueBytes(bytes)
+  const payload = new Uint8Array(4 + part.length)
+  writeU32(payload, 0, offsetOf(offset))
+  payload.set(part, 4)
+  return item(Code.setRange, key, payload)
+}
+
+/** Bit 0 is the highest of the first byte. The result is the old bit in ASCII. */
+export function setBitCommand(key: Bytes, offset: number, bit: 0 | 1): Uint8Array {
+  const payload = new Uint8Array(5)
+  writeU32(payload, 0, offsetOf(offset))
+  payload[4] = bit
+  return item(Code.setBit, key, payload)
+}
+
+/** The value and its deadline get another key. The outcome is `unmet` if `to` must be absent and is not. */
+export function renameCommand(from: Bytes, to: Bytes, onlyIfAbsent = false): Uint8Array {
+  return item(Code.rename, from, flagAndKey(onlyIfAbsent, to))
+}
+
+/** Like {@link renameCommand}, but `from` stays. */
+export function copyCommand(from: Bytes, to: Bytes, replace = false): Uint8Array {
+  return item(Code.copy, from, flagAndKey(!replace, to, TIME_BYTES + SEED_BYTES))
+}
+
+/**
+ * Deletes all keys that begin with `prefix`, except those that begin with `except`. Everything waits for it. The result
+ * is their number in ASCII. The outcome is `tooLarge`, and none is deleted, if some keys stay and there are more than
+ * 20,000 in all. The reserved keys, under `locks/` and `leaders/`, always stay. An `except` of the single byte FF keeps
+ * the Redis databases other than 0, but not the keys that begin with FF 00 (databases.ts).
+ */
+export function clearCommand(range: { readonly prefix?: Bytes; readonly except?: Bytes } = {}): Uint8Array {
+  assertNames('a clearing', range, ['prefix', 'except'])
+  assertPrefix(range)
+  const { prefix = EMPTY, except = EMPTY } = range
+  return item(Code.clear, prefix, except.length === 0 ? EMPTY : keyBytesOf(except))
+}
+
+/** Deletes a key if its deadline is still this one: how keys expire. */
+export function lapseCommand(key: Bytes, deadlineMs: number): Uint8Array {
+  const payload = new Uint8Array(TIME_BYTES)
+  writeU64(payload, 0, deadlineMs)
+  return item(Code.lapse, key, payload)
+}
+
+/** Another word would count as `always`. */
+function codeOf<Name extends string>(codes: { readonly [name in Name]: number }, name: Name): number {
+  if (Object.hasOwn(codes, name)) return codes[name]
+  throw new EpaxosError(ErrorCode.badCommand, `onlyIf is ${Object.keys(codes).join(', ')}, not ${name}`)
+}
+
+function offsetOf(offset: number): number {
+  if (Number.isInteger(offset) && offset >= 0 && offset < 2 ** 32) return offset
+  throw new EpaxosError(ErrorCode.badCommand, `an offset is a whole number below 2³², not ${offset}`)
+}
+
+function flagAndKey(flag: boolean, key: Bytes, at = 0): Uint8Array {
+  const bytes = keyBytesOf(key)
+  const payload = new Uint8Array(at + 1 + bytes.length)
+  payload[at] = flag ? 1 : 0
+  payload.set(bytes, at + 1)
+  return payload
+}

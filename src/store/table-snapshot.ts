@@ -1,0 +1,52 @@
+import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
+import { type ChunkReader, ChunkWriter, inChunks } from '../consensus/execution/chunks.ts'
+import { MAX_KEY_BYTES } from './commands.ts'
+import type { Table } from './table.ts'
+import { HAS_DEADLINE, HAS_STAMP, IS_COLLECTION, writeEntry, writeTotals } from './table-image.ts'
+
+/** Entries that are read in one step: a fraction of a millisecond, unless they are large. */
+const ENTRIES_PER_STEP = 256
+
+/** Those of the pages of collections are a little longer than those of clients. */
+const LONGEST_KEY_BYTES = 2 * MAX_KEY_BYTES
+
+/** All entries in the format of an image (table-image.ts), ascending by key: equal tables give equal bytes. */
+export function writeTable(table: Table): Iterable<Uint8Array> {
+  const start = new ChunkWriter()
+  writeTotals(table.totals, start)
+  return inChunks(table.sorted(), (entry, out) => writeEntry(table.records, entry, out), start)
+}
+
+/**
+ * Reads what {@link writeTable} or an image has written, into an empty table. Each step does a small amount of work.
+ * Throws an `EpaxosError` with code `damaged`.
+ */
+export function* readTable(table: Table, source: ChunkReader): Iterable<void> {
+  const count = source.u32()
+  const lo = source.u32() | 0
+  const hi = source.u32() | 0
+  for (let left = count; left > 0; left--) {
+    const word = source.u32()
+    const hasDeadline = word >= HAS_DEADLINE
+    const hasStamp = hasDeadline && word % HAS_DEADLINE >= HAS_STAMP
+    const isCollection = (word & IS_COLLECTION) !== 0
+    const keyLength = word & (IS_COLLECTION - 1)
+    if (keyLength === 0 || keyLength > LONGEST_KEY_BYTES) throw damaged('holds an impossible key')
+    const valueLength = source.u32()
+    const deadlineMs = hasDeadline ? source.u64() : 0
+    const stampMs = hasStamp ? source.u64() : 0
+    const entry = source.view(keyLength + valueLength)
+    // Snapshots of 0.1.0 have the reserved keys among the others.
+    const owner = table.tableFor(entry, 0, keyLength)
+    owner.put(entry, 0, keyLength, entry, keyLength, entry.length, deadlineMs, stampMs, isCollection)
+    if (left % ENTRIES_PER_STEP === 0) yield
+  }
+  const { totals } = table
+  const reserved = table.reserved?.totals ?? { count: 0, lo: 0, hi: 0 }
+  const hasSameHash = ((totals.lo + reserved.lo) | 0) === lo && ((totals.hi + reserved.hi) | 0) === hi
+  if (totals.count + reserved.count !== count || !hasSameHash) throw damaged('is not what its table was')
+}
+
+function damaged(what: string): EpaxosError {
+  return new EpaxosError(ErrorCode.damaged, `a snapshot of keys and values ${what}`)
+}

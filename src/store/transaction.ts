@@ -1,0 +1,96 @@
+import { readU16, readU32 } from '../consensus/execution/bytes.ts'
+import type { ResultBuffer } from '../consensus/execution/result-buffer.ts'
+import {
+  isFailure,
+  isHalted,
+  MAX_TRANSACTION_RESULT_BYTES,
+  Outcome,
+  TRANSACTION_RESULT_HEADER_BYTES,
+  writeFailedTransaction,
+} from './command-results.ts'
+import { Code, ITEM_HEADER_BYTES, TRANSACTION_HEADER_BYTES } from './commands.ts'
+import { isUnchanged } from './lifetimes.ts'
+import { hasValue, isCommand } from './operations.ts'
+import type { Table } from './table.ts'
+
+/** Small operations can rewrite large values: a transaction writes at most so many bytes. */
+const MAX_TRANSACTION_BYTES = 24 << 20
+
+/**
+ * Scripts and walks over collections take long: together at most about so many ns. That is as long as the longest
+ * script takes, and BullMQ adds a flow of 1,500 jobs in it.
+ */
+const MAX_TRANSACTION_WORK = 256_000_000
+
+/** Applies one item, writes its result, and returns the outcome. */
+export type ApplyItem = (table: Table, bytes: Uint8Array, start: number, end: number, result: ResultBuffer) => Outcome
+
+/**
+ * Applies a transaction or a sequence, `bytes[start, end)`: the conditions choose a branch, and its operations run in
+ * order; each sees the effects of those before it. None is applied if one of a transaction fails, if a script of
+ * either has to be sent again, or if an operation of either lacks the time: clients retry that as a whole.
+ */
+export function applyTransaction(
+  table: Table,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  result: ResultBuffer,
+  apply: ApplyItem,
+): void {
+  // The batch may come from a faulty replica, and the walk over a transaction relies on all its sizes.
+  if (!isCommand(bytes, start, end)) return result.u8(Outcome.invalid)
+  let at = start + TRANSACTION_HEADER_BYTES
+  let succeeded = true
+  for (let left = readU16(bytes, start + 2); left > 0; left--) {
+    const next = itemEnd(bytes, at)
+    succeeded = succeeded && conditionHolds(table, bytes, at + 4, next)
+    at = next
+  }
+  const isSequence = bytes[start] === Code.sequence
+  if (isSequence && !succeeded) return result.u8(Outcome.unmet)
+  let operations = readU16(bytes, start + 4)
+  if (!succeeded) {
+    for (; operations > 0; operations--) at = itemEnd(bytes, at)
+    operations = readU16(bytes, start + 6)
+  }
+  let outcome: Outcome = Outcome.done
+  const { work } = result
+  let failedAt = 0
+  result.restart()
+  result.u8(Outcome.done)
+  result.u8(succeeded ? 1 : 0)
+  const isDone = table.attempt(() => {
+    for (; failedAt < operations; failedAt++, at = itemEnd(bytes, at)) {
+      const size = result.written
+      result.u32(0)
+      outcome = apply(table, bytes, at + 4, itemEnd(bytes, at), result)
+      if (isHalted(outcome) || outcome === Outcome.noTime || (isFailure(outcome) && !isSequence)) return false
+      result.patchU32(size, result.written - size - 4)
+      const isTooMuch = table.attemptBytes > MAX_TRANSACTION_BYTES || result.work - work > MAX_TRANSACTION_WORK
+      if (!isTooMuch && result.written - TRANSACTION_RESULT_HEADER_BYTES <= MAX_TRANSACTION_RESULT_BYTES) continue
+      outcome = Outcome.tooLarge
+      return false
+    }
+    return true
+  })
+  if (isDone) return
+  result.addWork(result.written)
+  result.restart()
+  writeFailedTransaction(outcome, failedAt, result)
+}
+
+/** The end of the item whose size is at `at`. */
+function itemEnd(bytes: Uint8Array, at: number): number {
+  return at + 4 + readU32(bytes, at)
+}
+
+function conditionHolds(keys: Table, bytes: Uint8Array, start: number, end: number): boolean {
+  const keyStart = start + ITEM_HEADER_BYTES
+  const keyEnd = keyStart + readU16(bytes, start + 2)
+  const table = keys.tableFor(bytes, keyStart, keyEnd)
+  if (bytes[start] === Code.unchanged) return isUnchanged(table, { bytes, keyStart, keyEnd, end })
+  const entry = table.find(bytes, keyStart, keyEnd)
+  if (bytes[start] === Code.equals) return hasValue(table, entry, bytes, keyEnd, end)
+  return entry >= 0 === (bytes[start] === Code.present)
+}

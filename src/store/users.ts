@@ -1,0 +1,262 @@
+import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
+import { equalBytes, latin1, readU16, readU32, writeU32 } from '../consensus/execution/bytes.ts'
+import { type ChunkReader, ChunkWriter, inChunks, type Lanes, lanesOf } from '../consensus/execution/chunks.ts'
+import type { ResultBuffer } from '../consensus/execution/result-buffer.ts'
+import { Outcome } from './command-results.ts'
+import { Code, EMPTY, EXPECTED_BYTES, ITEM_HEADER_BYTES, item } from './commands.ts'
+import { type Credentials, ITERATIONS, KEY_BYTES, MAX_ITERATIONS, MIN_ITERATIONS, SALT_BYTES } from './credentials.ts'
+import { type Roles, readRoles } from './roles.ts'
+
+/**
+ * The commands that change users. The name of the user stands where others have a key. The payload begins with `u8
+ * whether, u32, u32`: the hash of the users for whom somebody has checked that the change is allowed. If there are
+ * others when it is executed, nothing is done. That of putUser goes on with `id, salt, u32 iterations, stored key,
+ * server key, roles`; without iterations, a user that exists keeps his password.
+ */
+export const ID_BYTES = 16
+const SALT_AT = ID_BYTES
+const ITERATIONS_AT: number = SALT_AT + SALT_BYTES
+const STORED_AT: number = ITERATIONS_AT + 4
+const SERVER_AT: number = STORED_AT + KEY_BYTES
+const ROLES_AT: number = SERVER_AT + KEY_BYTES
+
+/** Visible ASCII without a colon: names stand before one in `Authorization` lines. */
+const NAME = /^[!-9;-~]{1,64}$/
+/** Clients of Redis call themselves so if they know the secret. */
+export const DEFAULT_USER = 'default'
+
+/** What a putUser says. */
+export interface UserRecord {
+  /** 16 random bytes: another user that gets the name later is somebody else. A user that exists keeps his. */
+  readonly id: Uint8Array
+  /** Null if the password stays as it is. */
+  readonly credentials: Credentials | null
+  readonly roles: Roles
+}
+
+/**
+ * Makes a user, or replaces his password and his roles. The outcome is `absent` if there is no such user whose password
+ * could stay, `tooLarge` if there are too many, and `unmet` if the users have another hash than `expected`. Throws an
+ * `EpaxosError` with code `bad_command` for a bad name.
+ */
+export function putUserCommand(
+  name: string,
+  credentials: Credentials | null,
+  roles: Roles,
+  expected?: Lanes,
+  id: Uint8Array = crypto.getRandomValues(new Uint8Array(ID_BYTES)),
+): Uint8Array {
+  return item(Code.putUser, checkedName(name), expecting(expected, writeUser({ id, credentials, roles })))
+}
+
+/** The outcome is `absent` if there is no such user. Otherwise like {@link putUserCommand}. */
+export function deleteUserCommand(name: string, expected?: Lanes): Uint8Array {
+  return item(Code.deleteUser, checkedName(name), expecting(expected, EMPTY))
+}
+
+function expecting(expected: Lanes | undefined, rest: Uint8Array): Uint8Array {
+  const payload = new Uint8Array(EXPECTED_BYTES + rest.length)
+  payload.set(rest, EXPECTED_BYTES)
+  if (expected === undefined) return payload
+  payload[0] = 1
+  writeU32(payload, 1, expected.lo)
+  writeU32(payload, 5, expected.hi)
+  return payload
+}
+
+/** Whether the payload at `at` says for which users it was checked. */
+export function isChecked(bytes: Uint8Array, at: number): boolean {
+  return bytes[at] !== 0
+}
+
+/** Whether these are the users with this hash. */
+export function isCheckedFor({ lo, hi }: Lanes, bytes: Uint8Array, at: number): boolean {
+  return isChecked(bytes, at) && readU32(bytes, at + 1) === lo >>> 0 && readU32(bytes, at + 5) === hi >>> 0
+}
+
+function checkedName(name: string): string {
+  if (isUserName(name)) return name
+  const why = `the name of a user has 1 to 64 visible ASCII characters, no colon, and is not "${DEFAULT_USER}"`
+  throw new EpaxosError(ErrorCode.badCommand, why)
+}
+
+export function isUserName(name: string): boolean {
+  return NAME.test(name) && name !== DEFAULT_USER
+}
+
+/**
+ * Like {@link readUser}, for commands: null also if a password has other than {@link ITERATIONS}. With more, each login
+ * would keep a replica busy for longer.
+ */
+export function readGivenUser(bytes: Uint8Array, start: number, end: number): UserRecord | null {
+  const user = readUser(bytes, start, end)
+  return (user?.credentials?.iterations ?? ITERATIONS) === ITERATIONS ? user : null
+}
+
+/** What {@link writeUser} has written to `bytes[start, end)`, in bytes of its own; null if it is something else. */
+export function readUser(bytes: Uint8Array, start: number, end: number): UserRecord | null {
+  const roles = end - start > ROLES_AT ? readRoles(bytes, start + ROLES_AT, end) : null
+  if (roles === null) return null
+  const part = (from: number, to: number) => bytes.slice(start + from, start + to)
+  const iterations = readU32(bytes, start + ITERATIONS_AT)
+  const id = part(0, SALT_AT)
+  if (iterations === 0) return { id, credentials: null, roles }
+  if (iterations < MIN_ITERATIONS || iterations > MAX_ITERATIONS) return null
+  const keys = { storedKey: part(STORED_AT, SERVER_AT), serverKey: part(SERVER_AT, ROLES_AT) }
+  return { id, credentials: { salt: part(SALT_AT, ITERATIONS_AT), iterations, ...keys }, roles }
+}
+
+/** The payload of a putUser behind what is expected, and how a user stands in an image. */
+export function writeUser({ id, credentials, roles }: UserRecord): Uint8Array {
+  const payload = new Uint8Array(ROLES_AT + roles.bytes.length)
+  payload.set(id)
+  if (credentials !== null) {
+    payload.set(credentials.salt, SALT_AT)
+    writeU32(payload, ITERATIONS_AT, credentials.iterations)
+    payload.set(credentials.storedKey, STORED_AT)
+    payload.set(credentials.serverKey, SERVER_AT)
+  }
+  payload.set(roles.bytes, ROLES_AT)
+  return payload
+}
+
+export const MAX_USERS = 1000
+
+/** Another object after each change of the user. */
+export interface User extends UserRecord {
+  readonly name: string
+  readonly credentials: Credentials
+  readonly roles: Roles
+  /** {@link UserRecord} in bytes. */
+  readonly record: Uint8Array
+  readonly hash: Lanes
+}
+
+type ByName = ReadonlyMap<string, User>
+
+const MAX_RECORD_BYTES = 1 << 14
+
+/**
+ * The users of a key-value store: a part of its state that no key leads to. In an image they follow the keys, if there
+ * are any: `u32 count, 16 bytes seed`, and per user `u32 length of the name, u32 length of the record, name, record`.
+ * Older versions refuse such an image.
+ */
+export class Users {
+  /** By name. Never changed, but replaced: an image goes on with what it began with. */
+  all: ByName = new Map()
+  size = 0
+  /** The id of the first user: random, and known to all replicas and nobody else. None without users. */
+  seed: Uint8Array = new Uint8Array(0)
+  /** The sum of the hashes of all users. */
+  hash: Lanes = { lo: 0, hi: 0 }
+  /** Another number after each change. */
+  changes = 0
+
+  find(name: string): User | undefined {
+    return this.all.get(name)
+  }
+
+  /** Applies the command `bytes[start, end)`, and writes its result. */
+  apply(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
+    const keyEnd = start + ITEM_HEADER_BYTES + readU16(bytes, start + 2)
+    const name = keyEnd <= end ? latin1(bytes, start + ITEM_HEADER_BYTES, keyEnd) : ''
+    const rest = keyEnd + EXPECTED_BYTES
+    if (!isUserName(name) || rest > end) result.u8(Outcome.invalid)
+    else if (isChecked(bytes, keyEnd) && !isCheckedFor(this.hash, bytes, keyEnd)) result.u8(Outcome.unmet)
+    else if (bytes[start] === Code.deleteUser) result.u8(this.#delete(name))
+    else result.u8(this.#put(name, readGivenUser(bytes, rest, end)))
+  }
+
+  /** The part of an image, of the users as they are now. */
+  image(): Iterable<Uint8Array> {
+    return this.size === 0 ? [] : chunksOf(this.all, this.seed)
+  }
+
+  /** Reads what {@link image} gives, behind its first number. Throws an `EpaxosError` with code `damaged`. */
+  read(source: ChunkReader, count: number): void {
+    const byName = new Map<string, User>()
+    const seed = source.bytes(ID_BYTES)
+    while (byName.size < count) {
+      const [nameLength, length] = [source.u32(), source.u32()]
+      if (nameLength > 64 || length > MAX_RECORD_BYTES) throw damaged()
+      const name = latin1(source.view(nameLength))
+      const record = source.bytes(length)
+      const user = readUser(record, 0, length)
+      if (!isUserName(name) || byName.has(name) || user === null || user.credentials === null) throw damaged()
+      byName.set(name, userOf(name, { ...user, credentials: user.credentials }))
+    }
+    if (count === 0 || count > MAX_USERS) throw damaged()
+    this.#become(byName, seed)
+  }
+
+  /** Becomes equal to the others. Users that are the same stay the same objects. */
+  replace(others: Users): void {
+    const byName = new Map(
+      [...others.all].map(([name, user]) => {
+        const own = this.find(name)
+        const isSame =
+          own !== undefined && equalBytes(own.record, 0, own.record.length, user.record, 0, user.record.length)
+        return [name, isSame ? own : user]
+      }),
+    )
+    this.#become(byName, others.seed)
+  }
+
+  #put(name: string, given: UserRecord | null): Outcome {
+    if (given === null) return Outcome.invalid
+    const present = this.all.get(name)
+    const credentials = given.credentials ?? present?.credentials
+    if (credentials === undefined) return Outcome.absent
+    if (present === undefined && this.size >= MAX_USERS) return Outcome.tooLarge
+    const user = userOf(name, { id: present?.id ?? given.id, credentials, roles: given.roles })
+    const byName = new Map(this.all).set(name, user)
+    this.#become(byName, this.size === 0 ? given.id : this.seed)
+    return Outcome.done
+  }
+
+  #delete(name: string): Outcome {
+    const byName = new Map(this.all)
+    if (!byName.delete(name)) return Outcome.absent
+    this.#become(byName, byName.size === 0 ? new Uint8Array(0) : this.seed)
+    return Outcome.done
+  }
+
+  #become(byName: ByName, seed: Uint8Array): void {
+    this.all = byName
+    this.size = byName.size
+    this.seed = seed
+    this.changes++
+    let { lo, hi } = seed.length === 0 ? { lo: 0, hi: 0 } : lanesOf([seed])
+    for (const { hash } of byName.values()) {
+      lo = (lo + hash.lo) | 0
+      hi = (hi + hash.hi) | 0
+    }
+    this.hash = { lo, hi }
+  }
+}
+
+const encoder = new TextEncoder()
+
+function userOf(name: string, user: Pick<User, 'id' | 'credentials' | 'roles'>): User {
+  const record = writeUser(user)
+  return { ...user, name, record, hash: lanesOf([encoder.encode(name), record]) }
+}
+
+/** Equal users give equal bytes. */
+function chunksOf(byName: ByName, seed: Uint8Array): Iterable<Uint8Array> {
+  const start = new ChunkWriter()
+  start.u32(byName.size)
+  start.bytes(seed)
+  const add = (name: string, out: ChunkWriter) => {
+    const { record } = byName.get(name) as User
+    out.u32(name.length)
+    out.u32(record.length)
+    out.bytes(encoder.encode(name))
+    out.bytes(record)
+  }
+  return inChunks([...byName.keys()].sort(), add, start)
+}
+
+function damaged(): EpaxosError {
+  return new EpaxosError(ErrorCode.damaged, 'a snapshot of the key-value machine holds impossible users')
+}

@@ -1,0 +1,40 @@
+import type { Phase } from '../../../consensus/trace/events.ts'
+
+/** How a phase looks: its outline in a square of 16 units, and whether that is filled. Its colour is `--PHASE`. */
+export interface Mark {
+  readonly phase: Phase
+  readonly says: string
+  readonly outline: string
+  readonly isFilled: boolean
+}
+
+/** Shapes differ as much as colours: nobody has to tell blue from purple. */
+export const MARKS: readonly Mark[] = [
+  {
+    phase: 'preaccepted',
+    says: 'sent to the others',
+    outline: 'M8 2.5A5.5 5.5 0 1 1 8 13.5A5.5 5.5 0 1 1 8 2.5Z',
+    isFilled: false,
+  },
+  { phase: 'accepted', says: 'needs a second round trip', outline: 'M8 1.8L14.6 13.6H1.4Z', isFilled: false },
+  { phase: 'committed', says: 'decided', outline: 'M8 1L15 8L8 15L1 8Z', isFilled: true },
+  { phase: 'executed', says: 'done', outline: 'M8 2A6 6 0 1 1 8 14A6 6 0 1 1 8 2Z', isFilled: true },
+  { phase: 'recovering', says: 'finished by another replica', outline: 'M3 3L13 13M13 3L3 13', isFilled: false },
+]
+
+const SVG = 'http://www.w3.org/2000/svg'
+
+export function showLegend(list: HTMLElement): void {
+  for (const { phase, says, outline, isFilled } of MARKS) {
+    const item = document.createElement('li')
+    const picture = document.createElementNS(SVG, 'svg')
+    picture.setAttribute('viewBox', '0 0 16 16')
+    picture.setAttribute('aria-hidden', 'true')
+    const path = document.createElementNS(SVG, 'path')
+    path.setAttribute('d', outline)
+    path.style.cssText = `fill: ${isFilled ? `var(--${phase})` : 'none'}; stroke: var(--${phase}); stroke-width: 2`
+    picture.append(path)
+    item.append(picture, says)
+    list.append(item)
+  }
+}

@@ -1,0 +1,185 @@
+import { keyText } from '../../../consensus/trace/key-text.ts'
+import { editKey, editNewKey, refreshEditor } from './editor.ts'
+import { element, the } from './elements.ts'
+import { isOld } from './headline.ts'
+import { ask, Refusal } from './stream.ts'
+
+/** Keys that are shown at one time. */
+const SHOWN = 50
+
+/** They are read so often: however much is written, an open page costs the replica no more than this. */
+const READ_MS = 1000
+
+/** An answer with more characters holds large values: from then on only the keys are read. */
+const MOST_CHARACTERS = 100_000
+
+/** What has changed is marked for so long. */
+const MARKED_MS = 5000
+
+const MOST_KEY_CHARACTERS = 512
+const MOST_VALUE_CHARACTERS = 120
+
+/** What `GET /keys` says of a key. What is not UTF-8 is in base64. */
+interface Entry {
+  readonly key?: string
+  readonly key64?: string
+  readonly value?: string
+  readonly value64?: string
+  /** Only of a collection of Redis. */
+  readonly type?: string
+}
+
+const TYPES: Readonly<Record<string, string>> = { zset: 'sorted set' }
+
+interface Row {
+  readonly item: HTMLElement
+  readonly value: HTMLElement
+  seen: string | null
+  changedMs: number
+}
+
+/** The keys of the store: who may read them can search and open them, and sees what changes. */
+
+let rows: ReadonlyMap<string, Row> = new Map()
+/** The part of a query that names the key before the first that is shown; empty for the beginning. */
+let after = ''
+let next = ''
+let withValues = true
+/** Only the last question is answered. */
+let asked = 0
+let timer = 0
+
+export function startKeys(): void {
+  the('search').addEventListener('submit', (event) => event.preventDefault())
+  the('prefix').addEventListener('input', () => turnTo(''))
+  the('first').addEventListener('click', () => turnTo(''))
+  the('more').addEventListener('click', () => turnTo(next))
+  the('new').addEventListener('click', () => editNewKey(prefix()))
+}
+
+/** Shows what is being written anywhere in the store. Whoever chooses one of these keys finds it. */
+export function showWritten(keys: readonly string[]): void {
+  const list = the('written')
+  the('written-box').hidden = keys.length === 0
+  if (keys.join('\n') === [...list.children].map(({ textContent }) => textContent).join('\n')) return
+  const buttons = keys.map((key) => {
+    const button = element('button', key)
+    button.addEventListener('click', () => {
+      the<HTMLInputElement>('prefix').value = key.replace(/…$/, '')
+      turnTo('')
+    })
+    return button
+  })
+  list.replaceChildren(...buttons)
+}
+
+function prefix(): string {
+  return the<HTMLInputElement>('prefix').value
+}
+
+function turnTo(behind: string): void {
+  after = behind
+  withValues = true
+  rows = new Map()
+  void readKeys()
+}
+
+/** Reads them now, and then again and again. A replica that has lost the others answers, too. */
+export async function readKeys(): Promise<void> {
+  clearTimeout(timer)
+  const own = ++asked
+  // Whoever must sign in first would be taken for somebody who guesses.
+  if (document.visibilityState === 'visible' && !the('main').hidden && !isOld()) {
+    try {
+      const answer = await askForKeys()
+      if (own === asked) show(answer.keys, answer.next ?? '')
+      await refreshEditor()
+    } catch (error) {
+      if (own === asked) showProblem(error as Error)
+    }
+  }
+  if (own === asked) timer = window.setTimeout(() => void readKeys(), READ_MS)
+}
+
+async function askForKeys(): Promise<{ readonly keys: readonly Entry[]; readonly next: string | null }> {
+  const parts = [`limit=${SHOWN}`, `values=${withValues}`, 'consistency=stale']
+  if (after !== '') parts.push(after)
+  if (prefix() !== '') parts.push(`prefix=${encodeURIComponent(prefix())}`)
+  const text = await (await ask(`/keys?${parts.join('&')}`)).text()
+  if (!withValues || text.length <= MOST_CHARACTERS) return JSON.parse(text)
+  withValues = false
+  return await askForKeys()
+}
+
+function show(entries: readonly Entry[], nextQuery: string): void {
+  const isFirst = rows.size === 0
+  rows = new Map(entries.map((entry) => [nameOf(entry), rowOf(entry, isFirst)]))
+  const [list, items] = [the('keys'), [...rows.values()].map(({ item }) => item)]
+  if (items.length !== list.children.length || items.some((item, i) => item !== list.children[i])) {
+    const focused = document.activeElement as HTMLElement
+    list.replaceChildren(...items)
+    // What is put in again has lost it.
+    if (list.contains(focused)) focused.focus()
+  }
+  next = /after=[^&]*/.exec(nextQuery)?.[0] ?? ''
+  the('more').hidden = next === ''
+  the('first').hidden = after === ''
+  say(items.length === 0 ? emptyText() : '')
+}
+
+function nameOf({ key, key64 }: Entry): string {
+  return key === undefined ? `64 ${key64}` : `text ${key}`
+}
+
+function emptyText(): string {
+  if (after !== '') return 'There are no more keys.'
+  if (prefix() !== '') return 'No key begins like that. To write one, choose “New key”.'
+  return 'There are no keys yet. To write the first one, choose “New key”, or run: epaxos put greeting hello'
+}
+
+function rowOf(entry: Entry, isFirst: boolean): Row {
+  const row = rows.get(nameOf(entry)) ?? newRow(bytesOf(entry.key, entry.key64), isFirst)
+  const seen = entry.type ?? entry.value ?? entry.value64 ?? row.seen
+  if (row.seen !== seen) {
+    if (row.seen !== null) row.changedMs = performance.now()
+    row.seen = seen
+    row.value.textContent = previewOf(entry)
+  }
+  row.item.classList.toggle('changed', performance.now() - row.changedMs < MARKED_MS)
+  return row
+}
+
+function newRow(key: Uint8Array, isFirst: boolean): Row {
+  const [item, button, value] = [element('li'), element('button'), element('span', '', 'value')]
+  button.append(element('span', keyText(key, MOST_KEY_CHARACTERS), 'name'), value, element('span', 'changed', 'mark'))
+  button.addEventListener('click', () => void editKey(key))
+  item.append(button)
+  return { item, value, seen: null, changedMs: isFirst ? Number.NEGATIVE_INFINITY : performance.now() }
+}
+
+function previewOf({ value, value64, type }: Entry): string {
+  if (type !== undefined) return `(${TYPES[type] ?? type}: read it with redis-cli)`
+  if (value === undefined) return keyText(bytesOf(undefined, value64), MOST_VALUE_CHARACTERS)
+  return value.slice(0, MOST_VALUE_CHARACTERS).replaceAll(/\s+/g, ' ')
+}
+
+function bytesOf(text: string | undefined, base64 = ''): Uint8Array {
+  if (text !== undefined) return new TextEncoder().encode(text)
+  return Uint8Array.from(atob(base64), (character) => character.charCodeAt(0))
+}
+
+/** Without rights, and without a store, people learn what to do. */
+function showProblem(error: Error): void {
+  if (!(error instanceof Refusal)) return
+  the('keys').replaceChildren()
+  rows = new Map()
+  for (const id of ['more', 'first']) the(id).hidden = true
+  if (error.code === 'forbidden') {
+    say('You may not read these keys. Type the beginning of keys that you may read, or sign in as somebody else.')
+  } else if (error.code === 'not_found') say('This cluster has its own state machine, and no keys.')
+  else say(`The keys cannot be read now: ${error.message}.`)
+}
+
+function say(text: string): void {
+  if (the('keys-say').textContent !== text) the('keys-say').textContent = text
+}

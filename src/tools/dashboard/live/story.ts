@@ -1,0 +1,54 @@
+import { PHASES } from '../../../consensus/trace/events.ts'
+import { MARKS } from '../drawing/marks.ts'
+import { type Life, type Lives, livesIn, reachText } from '../life.ts'
+import { element, fillTable, the } from './elements.ts'
+import { ask } from './stream.ts'
+
+/** What became of a write, in words. */
+
+/** Only the last question is answered. */
+let asked = 0
+
+export function clearStory(): void {
+  asked++
+  the('story').replaceChildren()
+}
+
+/**
+ * Tells the lives of instances: of one that was clicked, or of the last ones that touched a key.
+ *
+ * @param path what follows `/instances`
+ */
+export async function tellStory(path: string, wanted: string): Promise<void> {
+  const own = ++asked
+  the('story').replaceChildren(element('h3', wanted), element('p', 'Asking the replicas…', 'soft'))
+  let parts: HTMLElement[]
+  try {
+    const response = await ask(`/instances${path}`)
+    const answer = (await response.json()) as Lives
+    const lives = livesIn(answer)
+    parts = lives.flatMap(partsOf)
+    if (lives.length === 0) parts.push(element('p', `This replica remembers no command for “${wanted}”.`))
+    if (answer.reach !== null) parts.push(element('p', reachText(answer.reach), 'soft'))
+    if (answer.silent.length > 0) parts.push(element('p', `Without an answer: replica ${answer.silent}.`, 'soft'))
+  } catch (error) {
+    parts = [element('p', (error as Error).message, 'bad')]
+  }
+  if (own === asked) the('story').replaceChildren(...parts)
+}
+
+function partsOf({ title, sentences, replicas }: Life): HTMLElement[] {
+  const parts = [element('h3', title), ...sentences.map((sentence) => element('p', sentence))]
+  if (replicas.length === 0) return parts
+  const phases = PHASES.filter((phase) => replicas.some(({ afterMs }) => afterMs[phase] !== undefined))
+  const figure = (ms: number | undefined) => ({ figure: ms === undefined ? '' : ms.toFixed(1) })
+  const table = element('table')
+  const rows = phases.map((phase) => [
+    MARKS.find((mark) => mark.phase === phase)?.says ?? phase,
+    ...replicas.map(({ afterMs }) => figure(afterMs[phase])),
+  ])
+  fillTable(table, ['ms, at replica', ...replicas.map(({ replica }) => ({ figure: String(replica) }))], rows)
+  const box = element('div', '', 'wide')
+  box.append(table)
+  return [...parts, box]
+}

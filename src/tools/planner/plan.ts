@@ -1,0 +1,103 @@
+import { loadEngine } from '../../consensus/engine/load.ts'
+import { quorums } from '../../consensus/protocol/quorums.ts'
+import { Epaxos } from './epaxos.ts'
+import { type Latencies, type Load, measure } from './load.ts'
+import { mencius, multiPaxos } from './other-protocols.ts'
+import type { RegionTable } from './regions.ts'
+import { bestSites, type Criterion, judge, leastMs } from './sites.ts'
+import { type Protocol, World } from './world.ts'
+
+/** Percentages of writes that conflict. */
+export const CONFLICTS = [0, 2, 25, 100] as const
+
+/** Writes in flight, from all clients, while some of them conflict. */
+const IN_FLIGHT = 30
+
+/** Choices that are named besides the best one. */
+const OTHERS = 3
+
+export interface PlanOptions {
+  readonly table: RegionTable
+  /** Where clients are: positions in the table. */
+  readonly clients: readonly number[]
+  readonly by: Criterion
+  readonly flushMs: number
+}
+
+/** All times are in ms, and are those that clients see. Writes are answered after execution. */
+export type SitePlan = Awaited<ReturnType<typeof planOf>>
+export type Answers = ReturnType<typeof answersOf>
+
+/** What clients get, simulated: with replicas at these positions of the table, or with so many at the best ones. */
+export async function planOf(chosen: readonly number[] | number, options: PlanOptions) {
+  const replicas = typeof chosen === 'number' ? chosen : chosen.length
+  const best = bestSites({ ...options, replicas }, 1 + OTHERS)
+  const sites = typeof chosen === 'number' ? (best[0] as number[]) : chosen
+  const others = best.filter((choice) => !choice.every((site) => sites.includes(site))).slice(0, OTHERS)
+  const { table, clients, by } = options
+  const engines = await Promise.all(sites.map(() => loadEngine({ replicas: sites.length })))
+  const epaxos = (world: World) => new Epaxos(world, engines)
+  const nameOf = (position: number) => table.regions[position] as string
+  const here = clusterAt(sites, options)
+  const nearest = here.nearest()
+  const runs = CONFLICTS.map((conflicts) => {
+    const many = Math.max(1, Math.floor(IN_FLIGHT / clients.length))
+    return here.run(epaxos, nearest, { clients: conflicts === 0 ? 1 : many, conflicts })
+  })
+  const leaders = sites.map((site, leader) => {
+    const all = clients.map(() => leader)
+    return { region: nameOf(site), ...here.answers(multiPaxos, all) }
+  })
+  return {
+    sites: sites.map(nameOf),
+    mayFail: quorums(sites.length).crashes,
+    ...answersOf(runs[0] as Latencies[]),
+    /** Each client, with the replica that answers it first, and its writes by {@link CONFLICTS}. */
+    clients: clients.map((client, i) => ({
+      region: nameOf(client),
+      replica: nameOf(sites[nearest[i] as number] as number),
+      writes: CONFLICTS.map((conflicts, k) => ({ conflicts, ...(runs[k]?.[i] as Latencies) })),
+    })),
+    /** While the replica in this region is down. */
+    down: sites.map((site, down) => ({
+      region: nameOf(site),
+      ...here.answers((world) => new Epaxos(world, engines, { down }), here.nearest(down)),
+    })),
+    /** If a leader in this region took all writes (Multi-Paxos); the best one first. */
+    leaders: leaders.sort((a, b) => a[by] - b[by]),
+    /** If the replicas took turns in leading (Mencius). */
+    mencius: here.answers(mencius, nearest),
+    /** With the next best choices of sites. */
+    others: others.map((choice) => {
+      const there = clusterAt(choice, options)
+      return { sites: choice.map(nameOf), ...there.answers(epaxos, there.nearest()) }
+    }),
+  }
+}
+
+/** Replicas at these positions of the table, and the clients. */
+function clusterAt(sites: readonly number[], { table, clients, flushMs }: PlanOptions) {
+  const tripMs = (from: number, to: number) => table.roundTripMs[from]?.[to] as number
+  /** For each client the replica that answers it first. */
+  const nearest = (down: number | null = null) => leastMs(table, sites, clients, down).map(({ site }) => site)
+  /** Each client writes to its one of the replicas. */
+  const run = (make: (world: World) => Protocol, replicas: readonly number[], load: Omit<Load, 'places'>) => {
+    const world = new World({ flushMs, roundTripMs: sites.map((from) => sites.map((to) => tripMs(from, to))) })
+    const awayMs = (site: number, client: number) => tripMs(clients[client] as number, sites[site] as number)
+    return measure(world, make(world), {
+      ...load,
+      places: replicas.map((site, i) => ({ site, awayMs: awayMs(site, i) })),
+    })
+  }
+  /** Without conflicts one client says as much as many. */
+  const answers = (make: (world: World) => Protocol, replicas: readonly number[]) => {
+    return answersOf(run(make, replicas, { clients: 1, conflicts: 0 }))
+  }
+  return { nearest, run, answers }
+}
+
+/** The median time of a write without conflicts: of each client, and over all of them. */
+function answersOf(latencies: readonly Latencies[]) {
+  const answered = latencies.map((one) => one.answered.median)
+  return { answered, mean: Math.round(10 * judge('mean', answered)) / 10, worst: judge('worst', answered) }
+}

@@ -1,0 +1,71 @@
+import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
+
+export interface RegionTable {
+  readonly regions: readonly string[]
+  /** By the position of each region, in ms; the same from both ends. Within a region: between two machines of it. */
+  readonly roundTripMs: readonly (readonly number[])[]
+}
+
+/** The waits of the protocol are made for links on Earth, as the times that are measured here. */
+const LONGEST_MS = 1000
+
+/**
+ * Reads `{"regions": [NAME, …], "roundTripMs": [[MS, …], …]}`; other fields are for people. Throws an `EpaxosError`
+ * with code `configuration` that says what is wrong.
+ */
+export function regionTable(value: object): RegionTable {
+  const { regions, roundTripMs } = value as Record<string, unknown>
+  if (!Array.isArray(regions) || !regions.every((name) => typeof name === 'string' && /^[^,]+$/.test(name))) {
+    throw wrong('"regions" is not an array of names without commas')
+  }
+  const twice = regions.find((name, i) => regions.indexOf(name) !== i)
+  if (twice !== undefined) throw wrong(`region ${twice} occurs twice`)
+  if (!Array.isArray(roundTripMs) || roundTripMs.length !== regions.length) {
+    throw wrong(`"roundTripMs" is not an array of ${regions.length} rows, one for each region`)
+  }
+  for (const [from, row] of roundTripMs.entries()) {
+    if (!Array.isArray(row) || row.length !== regions.length) {
+      throw wrong(`the row of ${regions[from]} in "roundTripMs" is not an array of ${regions.length} numbers`)
+    }
+    const to = row.findIndex((ms) => typeof ms !== 'number' || ms < 0 || ms > LONGEST_MS)
+    if (to >= 0) {
+      const what = `${regions[from]} to ${regions[to]} is ${JSON.stringify(row[to])}`
+      throw wrong(`${what}: a round trip is a number from 0 to ${LONGEST_MS}, in ms`)
+    }
+  }
+  const table = roundTripMs as number[][]
+  const both = (from: number, to: number) => ((table[from]?.[to] as number) + (table[to]?.[from] as number)) / 2
+  return { regions, roundTripMs: table.map((row, from) => row.map((_, to) => both(from, to))) }
+}
+
+/**
+ * The positions of the regions with these names. Throws an `EpaxosError` with code `configuration` if there is no such
+ * region, or if one is named twice.
+ */
+export function positionsOf({ regions }: RegionTable, names: readonly string[]): number[] {
+  return names.map((name, i) => {
+    if (names.indexOf(name) !== i) throw wrong(`region ${name} is named twice`)
+    const position = regions.indexOf(name)
+    if (position >= 0) return position
+    const nearest = [...regions].sort((a, b) => distance(a, name) - distance(b, name)).slice(0, 3)
+    throw wrong(`there is no region ${name}; the nearest names are ${nearest.join(', ')}`)
+  })
+}
+
+/** How many characters to add, remove or replace (Levenshtein). */
+function distance(a: string, b: string): number {
+  let row = Array.from({ length: b.length + 1 }, (_, i) => i)
+  for (const [i, letter] of [...a.toLowerCase()].entries()) {
+    const next = [i + 1]
+    for (const [j, other] of [...b.toLowerCase()].entries()) {
+      const replaced = (row[j] as number) + (letter === other ? 0 : 1)
+      next.push(Math.min(replaced, (row[j + 1] as number) + 1, (next[j] as number) + 1))
+    }
+    row = next
+  }
+  return row.at(-1) as number
+}
+
+function wrong(message: string): EpaxosError {
+  return new EpaxosError(ErrorCode.configuration, message)
+}

@@ -1,0 +1,90 @@
+import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
+import { quorums } from '../../consensus/protocol/quorums.ts'
+import type { RegionTable } from './regions.ts'
+
+/** What the choice of sites is judged by: the mean over the places of clients, or the place that waits longest. */
+export type Criterion = 'mean' | 'worst'
+
+/** Choices that differ by less are equally good: then the one counts that loses least when a replica fails. */
+const EQUAL = 1.01
+
+/**
+ * For each client the least that the table allows: one round trip to a replica, and one from there to the nearest fast
+ * quorum of those that are up (protocol.md §1). Sites and clients are positions in the table; the result names the
+ * replica that answers first by its position among the sites.
+ */
+export function leastMs(
+  { roundTripMs }: RegionTable,
+  sites: readonly number[],
+  clients: readonly number[],
+  down: number | null = null,
+) {
+  const others = quorums(sites.length).fast - 2
+  const quorumMs = sites.map((site, i) => {
+    if (i === down) return Number.POSITIVE_INFINITY
+    const trips = sites.flatMap((to, j) => (j === i || j === down ? [] : [roundTripMs[site]?.[to] as number]))
+    return trips.sort((a, b) => a - b)[others] as number
+  })
+  return clients.map((client) => {
+    const totals = sites.map((site, i) => (roundTripMs[client]?.[site] as number) + (quorumMs[i] as number))
+    const ms = Math.min(...totals)
+    return { site: totals.indexOf(ms), ms }
+  })
+}
+
+export function judge(by: Criterion, latencies: readonly number[]): number {
+  if (by === 'worst') return Math.max(...latencies)
+  return latencies.reduce((sum, ms) => sum + ms, 0) / latencies.length
+}
+
+interface Search {
+  readonly table: RegionTable
+  /** Positions in the table. */
+  readonly clients: readonly number[]
+  readonly replicas: number
+  readonly by: Criterion
+}
+
+/**
+ * The best choices of so many sites for these clients, the best one first. From each region it begins with some choice,
+ * and moves one replica at a time to where that helps most. Throws an `EpaxosError` with code `configuration` if the
+ * table has too few regions.
+ */
+export function bestSites({ table, clients, replicas, by }: Search, count: number): number[][] {
+  const { length } = table.regions
+  if (length < replicas) {
+    const why = `${length} regions are too few for ${replicas} replicas in different ones`
+    throw new EpaxosError(ErrorCode.configuration, why)
+  }
+  const costOf = (sites: readonly number[], down: number | null = null) => {
+    const latencies = leastMs(table, sites, clients, down).map(({ ms }) => ms)
+    // The mean shows the way where the slowest client sees no difference yet.
+    return judge(by, latencies) + judge('mean', latencies) / 1000
+  }
+  const known = new Map<string, { readonly sites: number[]; readonly ms: number }>()
+  const judged = (sites: number[]) => {
+    const key = sites.sort((a, b) => a - b).join()
+    const choice = known.get(key) ?? { sites, ms: costOf(sites) }
+    known.set(key, choice)
+    return choice
+  }
+  for (let first = 0; first < length; first++) {
+    let best = judged(Array.from({ length: replicas }, (_, i) => (first + i) % length))
+    for (let last = null as typeof best | null; last !== best; ) {
+      last = best
+      for (const moved of last.sites) {
+        for (let to = 0; to < length; to++) {
+          if (last.sites.includes(to)) continue
+          const choice = judged([...last.sites.filter((site) => site !== moved), to])
+          if (choice.ms < best.ms) best = choice
+        }
+      }
+    }
+  }
+  const all = [...known.values()].sort((a, b) => a.ms - b.ms)
+  const best = (all[0]?.ms as number) * EQUAL
+  const withOneDown = (sites: readonly number[]) => sites.map((_, down) => costOf(sites, down))
+  const equal = all.filter(({ ms }) => ms <= best).map(({ sites }) => ({ sites, ms: judge(by, withOneDown(sites)) }))
+  equal.sort((a, b) => a.ms - b.ms)
+  return [...equal, ...all.slice(equal.length)].slice(0, count).map(({ sites }) => sites)
+}

@@ -1,0 +1,72 @@
+import { MessageType, Phase } from '../../../consensus/protocol/messages.ts'
+import { type JournalRecord, RecordType } from '../../../consensus/protocol/records.ts'
+import { type Command, valueIn } from '../command.ts'
+import type { Replica } from '../replica.ts'
+import type { World } from '../world.ts'
+
+/** What the sentences of the chapters rest on: questions about a run. */
+
+export const RED: Command = { kind: 'put', key: 'color', value: 'red' }
+export const BLUE: Command = { kind: 'put', key: 'color', value: 'blue' }
+export const LARGE: Command = { kind: 'put', key: 'size', value: 'large' }
+
+export function at({ replicas }: World, id: number): Replica {
+  return replicas[id] as Replica
+}
+
+/** Messages of the type that are on their way, each as `from→to`. */
+export function underWay({ messages }: World, type: keyof typeof MessageType): string {
+  const found = [...messages.values()].filter(({ message }) => message.type === MessageType[type])
+  return found.map(({ from, to }) => `${from}→${to}`).join(' ')
+}
+
+/** How far the instance is at each replica: `none`, `preaccepted`, …; or `unknown`. */
+export function phases({ replicas }: World, name: string): string {
+  return replicas.map(({ known }) => known.get(name)?.phase ?? 'unknown').join(' ')
+}
+
+/** What the instance comes after, as one replica sees it: per row the highest slot. */
+export function after(world: World, id: number, name: string): string {
+  return `${at(world, id).known.get(name)?.deps}`
+}
+
+/** The value of the key at each replica, `-` for none. */
+export function values({ replicas }: World, key: string): string {
+  return replicas.map(({ machine }) => valueIn(machine, key) ?? '-').join(' ')
+}
+
+/** What each client has heard: an answer, `waits`, or `lost`. */
+export function answers({ requests }: World): string {
+  return requests.map(({ answer, lost }) => answer ?? (lost ? 'lost' : 'waits')).join(' ')
+}
+
+/** The commands that each replica has executed, in its order. */
+export function order({ replicas }: World): string {
+  const isCommand = ({ known }: Replica, name: string) => known.get(name)?.isNoop === false
+  return replicas.map((replica) => replica.executed.filter((name) => isCommand(replica, name)).join(',')).join(' ')
+}
+
+/** How many replicas have a record of this type on their disks. */
+export function onDisks({ replicas }: World, type: keyof typeof RecordType, row: number): number {
+  const isIt = (record: JournalRecord) => record.type === RecordType[type] && 'row' in record && record.row === row
+  return replicas.filter(({ journal, durable }) => journal.slice(0, durable).some(({ records }) => records.some(isIt)))
+    .length
+}
+
+/** How many replicas are writing to their disks. */
+export function writing({ replicas }: World): number {
+  return replicas.filter(({ journal, durable }) => journal.length > durable).length
+}
+
+/** What an instance was decided by: `fast`, `slow` or `recovered`; and when, in ms. */
+export function decided({ history }: World, row: number): string {
+  const event = history.events.find((one) => one.row === row && one.path !== null)
+  return event === undefined ? 'open' : `${event.path} ${event.atMs}`
+}
+
+/** The last vote of a replica: its ballot, and whether it is for the command or for nothing. */
+export function vote(world: World, id: number, row: number, slot: number): string {
+  const instance = at(world, id).core.instance(row, slot)
+  if (instance === undefined || instance.phase < Phase.accepted) return 'none'
+  return `${instance.voteBallot} ${at(world, id).known.get(`${row}.${slot}`)?.isNoop ? 'nothing' : 'command'}`
+}

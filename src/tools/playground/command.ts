@@ -1,0 +1,65 @@
+import { FootprintBuilder } from '../../consensus/engine/footprint.ts'
+import { encodeGroup, prepareGroup } from '../../consensus/execution/groups.ts'
+import { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
+import { onlyResult } from '../../consensus/execution/results.ts'
+import type { Batch } from '../../consensus/protocol/messages.ts'
+import { Outcome, readResult } from '../../store/command-results.ts'
+import { getCommand, incrementCommand, putCommand } from '../../store/commands.ts'
+import type { KeyValueMachine } from '../../store/key-value.ts'
+
+/** What a reader can propose. */
+export type Command =
+  | { readonly kind: 'put'; readonly key: string; readonly value: string }
+  | { readonly kind: 'get' | 'increment'; readonly key: string }
+
+/** Characters of a key or a value: they must fit into the picture. */
+export const MAX_TEXT = 12
+
+export function textOf(command: Command): string {
+  return command.kind === 'put' ? `put ${command.key} ${command.value}` : `${command.kind} ${command.key}`
+}
+
+/** Whether the order of the two matters: both are about one key, and one of them changes it. */
+export function conflict(a: Command, b: Command): boolean {
+  return a.key === b.key && (a.kind !== 'get' || b.kind !== 'get')
+}
+
+/** Why nobody can propose it, for people; null if everything is fine. */
+export function whyImpossible(command: Command): string | null {
+  if (command.key === '') return 'A key has at least one character.'
+  const texts = command.kind === 'put' ? [command.key, command.value] : [command.key]
+  if (texts.some((text) => [...text].length > MAX_TEXT)) return `Keys and values have at most ${MAX_TEXT} characters.`
+  return texts.some((text) => /\p{Surrogate}/u.test(text)) ? 'This text is no Unicode.' : null
+}
+
+const keys = new FootprintBuilder()
+
+/** The batch that a replica makes of the command when a client sends it. */
+export function batchOf(command: Command, machine: KeyValueMachine): Batch {
+  const group = encodeGroup([bytesOf(command)])
+  prepareGroup(group, machine, keys)
+  return { footprint: keys.take(), commands: group }
+}
+
+function bytesOf(command: Command): Uint8Array {
+  if (command.kind === 'put') return putCommand(command.key, command.value)
+  return command.kind === 'get' ? getCommand(command.key) : incrementCommand(command.key)
+}
+
+/** What the client reads in the results of its batch. */
+export function answerOf(results: Uint8Array): string {
+  const { outcome, value } = readResult(onlyResult(results))
+  if (outcome === Outcome.absent) return 'no such key'
+  if (outcome === Outcome.notCounter) return 'not a number'
+  return value.length === 0 ? 'done' : new TextDecoder().decode(value)
+}
+
+/** The value of a key in the state of one replica; null if there is none. */
+export function valueIn(machine: KeyValueMachine, key: string): string | null {
+  const command = getCommand(key)
+  const result = new ResultBuffer()
+  result.begin()
+  machine.apply(command, 0, command.length, result)
+  const { outcome, value } = readResult(result.copy())
+  return outcome === Outcome.done ? new TextDecoder().decode(value) : null
+}

@@ -1,0 +1,95 @@
+import type { InstanceMessage } from '../../consensus/protocol/messages.ts'
+import type { InstanceEvent, Phase } from '../../consensus/trace/events.ts'
+
+/** A message that a reader sees. */
+export interface Sent {
+  /** Counts the messages, from 1. */
+  readonly number: number
+  readonly from: number
+  readonly to: number
+  readonly message: InstanceMessage
+  readonly sentMs: number
+  /** The moment in which it was sent, and the one in which it arrived or was lost. */
+  readonly sent: number
+  ended: number | null
+  isLost: boolean
+  /** It stays on its way until the reader delivers it. */
+  held: boolean
+}
+
+/** Something that a reader sees at one replica. */
+export interface Mark {
+  readonly moment: number
+  readonly replica: number
+  readonly what: 'asked' | 'answered' | 'crashed' | 'restarted' | 'stopped' | Phase
+  /** The instance; or what happened to a client or the replica, in words. */
+  readonly text: string
+  /** The instance is to do nothing. */
+  readonly isNoop: boolean
+}
+
+/** A write to a disk that something waits for. */
+export interface Write {
+  readonly replica: number
+  readonly begun: number
+  /** Null while it goes on, and for ever if the replica crashed. */
+  ended: number | null
+}
+
+/** What a reader has seen of a run, moment by moment. */
+export class History {
+  /** The times at which something happened, in ms: each is a moment. What the reader does begins another one. */
+  readonly moments: number[] = []
+  readonly sent: Sent[] = []
+  readonly marks: Mark[] = []
+  readonly writes: Write[] = []
+  /** What the replicas have learned, in order. */
+  readonly events: InstanceEvent[] = []
+  /** Whether anything has happened since this was set back. */
+  hasChanged = false
+  /** The reader does something: what follows is another moment, although no time has passed. */
+  #isNew = true
+  readonly #now: () => number
+
+  /** @param now in ms, since the reader came */
+  constructor(now: () => number) {
+    this.#now = now
+  }
+
+  turn(): void {
+    this.#isNew = true
+  }
+
+  mark(replica: number, what: Mark['what'], text: string, isNoop = false): void {
+    this.marks.push({ moment: this.#moment(), replica, what, text, isNoop })
+  }
+
+  send(about: Pick<Sent, 'from' | 'to' | 'message' | 'held'>): Sent {
+    const [sentMs, number] = [this.#now(), this.sent.length + 1]
+    const sent: Sent = { ...about, number, sentMs, sent: this.#moment(), ended: null, isLost: false }
+    this.sent.push(sent)
+    return sent
+  }
+
+  end(sent: Sent, isLost: boolean): void {
+    sent.ended = this.#moment()
+    sent.isLost = isLost
+  }
+
+  /** A write begins; the result ends it. */
+  write(replica: number): () => void {
+    const write: Write = { replica, begun: this.#moment(), ended: null }
+    this.writes.push(write)
+    return () => {
+      write.ended = this.#moment()
+    }
+  }
+
+  /** The present moment; something happens in it. */
+  #moment(): number {
+    this.hasChanged = true
+    if (this.#isNew || this.moments.at(-1) !== this.#now()) this.moments.push(this.#now())
+    this.#isNew = false
+    return this.moments.length - 1
+  }
+}

@@ -1,0 +1,279 @@
+import type { Engine } from '../../consensus/engine/engine.ts'
+import { Executor } from '../../consensus/execution/executor.ts'
+import type { Core } from '../../consensus/protocol/core.ts'
+import type { Effects } from '../../consensus/protocol/effects.ts'
+import type { Instance } from '../../consensus/protocol/instance.ts'
+import type { Membership } from '../../consensus/protocol/membership.ts'
+import { type Batch, type Message, Command as Outcome } from '../../consensus/protocol/messages.ts'
+import { type InstanceRecord, type JournalRecord, RecordType } from '../../consensus/protocol/records.ts'
+import { DEFAULT_TIMING } from '../../consensus/protocol/timing.ts'
+import { eventOf, type InstanceEvent, type Path, type Phase } from '../../consensus/trace/events.ts'
+import { KeyValueMachine } from '../../store/key-value.ts'
+import type { VirtualTime } from '../planner/world.ts'
+import { answerOf, batchOf, type Command } from './command.ts'
+import type { History } from './history.ts'
+
+/** What a write to the disk takes, in ms. */
+export const DISK_MS = 5
+
+/** Errors of a core, by their names: a copy of the core has classes of its own. */
+const CONTRADICTIONS = ['EpaxosError', 'ProtocolError']
+
+/** What a record says of its instance. */
+const PHASES: Readonly<Partial<Record<RecordType, Phase>>> = {
+  ...{ [RecordType.pre]: 'preaccepted', [RecordType.acc]: 'accepted' },
+  ...{ [RecordType.com]: 'committed', [RecordType.bal]: 'recovering' },
+}
+
+/** What a client has asked one replica for. */
+export interface Request {
+  readonly command: Command
+  readonly replica: number
+  /** The instance that carries it; another one after it became a no-op. */
+  row: number
+  slot: number
+  /** Null while the client waits. */
+  answer: string | null
+  /** The replica crashed before it answered: the client does not know whether it was done. */
+  lost: boolean
+}
+
+/** One write to the disk. */
+type Written = Pick<Effects, 'records' | 'number'>
+
+/** What a replica knows of an instance. */
+export interface Known {
+  readonly row: number
+  readonly slot: number
+  /** `none`: it has only heard of it. */
+  phase: 'none' | 'preaccepted' | 'accepted' | 'committed' | 'executed'
+  /** The highest that it has promised. */
+  ballot: number
+  deps: readonly number[]
+  /** It was decided that nothing happens here, or this replica has voted for that. */
+  isNoop: boolean
+}
+
+export interface ReplicaOptions {
+  readonly id: number
+  readonly members: Membership
+  readonly engine: Engine
+  /** The shipped one; the page has another copy, to show what an old rule did. */
+  readonly CoreOfRule: typeof Core
+  readonly time: VirtualTime
+  readonly history: History
+  readonly send: (to: number, message: Message) => void
+  /** An instance has come further here. The event lacks its time and its keys. */
+  readonly learned: (event: InstanceEvent) => void
+  /** It has found a contradiction, and stops. */
+  readonly stopped: () => void
+}
+
+/** The shipped core, engine, execution and key-value store, with a disk and a clock that are virtual. */
+export class Replica {
+  readonly id: number
+  readonly #options: ReplicaOptions
+  core!: Core
+  machine!: KeyValueMachine
+  #executor!: Executor
+  up = false
+  /** Why it has stopped itself; null if it has not. */
+  failure: string | null = null
+  /** Counts its starts: what the disk and the links owe to an earlier one is void. */
+  life = 0
+  journal: Written[] = []
+  /** The journal is on the disk up to this value. */
+  durable = 0
+  /** What it knows since its start, by the name of the instance: the core itself forgets what all have executed. */
+  readonly known = new Map<string, Known>()
+  /** The names of what has executed since its start, in order, with those that do nothing. */
+  executed: string[] = []
+  readonly #waiting = new Map<number, Request>()
+  /** What the core has said, and nobody was told: a proposal has its name only when the core returns. */
+  readonly #steps: InstanceEvent[] = []
+  #isReplaying = false
+
+  constructor(options: ReplicaOptions) {
+    this.id = options.id
+    this.#options = options
+  }
+
+  /** Starts with what the disk has kept. */
+  start(): void {
+    const { id, members, engine, CoreOfRule, time } = this.#options
+    this.up = true
+    this.#isReplaying = true
+    this.failure = null
+    this.life++
+    this.executed = []
+    this.known.clear()
+    this.machine = new KeyValueMachine()
+    engine.restart(members.members.map(() => 0))
+    this.core = new CoreOfRule({
+      ...{ id, members, engine, timing: DEFAULT_TIMING, random: time.random },
+      start: this.life * members.members.length + id,
+      readBatch: (number, index) => this.#readBatch(number, index),
+      progress: (instance, phase, path) => this.#note(instance, phase, path),
+      // It would ask only some of the others, which is one more thing to explain.
+      isThrifty: () => false,
+      // A restart closes the slots that are reserved.
+      slotsReserved: 1,
+    })
+    this.#executor = new Executor({
+      ...{ engine, executed: this.core.executed, machine: this.machine, ownRow: id },
+      batchOf: (row, slot) => this.core.batchToExecute(row, slot),
+      onExecuted: (row, slot, results) => this.#onExecuted(row, slot, results),
+    })
+    for (const { records, number } of this.journal) {
+      for (const [index, record] of records.entries()) this.core.replay(record as InstanceRecord, number, index)
+      this.#recall(records)
+      this.#execute(this.core.take().commits)
+    }
+    this.#tell()
+    this.#isReplaying = false
+    this.core.found()
+    this.core.start(this.journal.length, time.nowMs)
+    this.#turn()
+  }
+
+  /** What was not on the disk is lost, and so are its clients. */
+  crash(): void {
+    this.up = false
+    this.journal.length = this.durable
+    for (const request of this.#waiting.values()) request.lost = true
+    this.#waiting.clear()
+  }
+
+  propose(request: Request): void {
+    this.#do(() => {
+      const { row, slot } = this.core.propose(batchOf(request.command, this.machine))
+      Object.assign(request, { row, slot })
+      this.#waiting.set(slot, request)
+    })
+  }
+
+  receive(from: number, message: Message): void {
+    this.#do(() => this.core.receive(from, message))
+  }
+
+  link(peer: number, isUp: boolean): void {
+    this.#do(() => (isUp ? this.core.linkUp(peer) : this.core.linkDown(peer)))
+  }
+
+  tick(): void {
+    this.#do(() => {})
+  }
+
+  #do(action: () => void): void {
+    if (!this.up) return
+    try {
+      this.core.advance(this.#options.time.nowMs)
+      action()
+      this.core.tick(this.#options.time.nowMs)
+      this.#turn()
+    } catch (error) {
+      // A replica that finds a contradiction stops: nothing that it says can be trusted any more.
+      const { name, message } = error as Error
+      if (!CONTRADICTIONS.includes(name)) throw error
+      this.crash()
+      this.failure = message
+      this.#options.stopped()
+    }
+  }
+
+  #turn(): void {
+    while (this.#handle());
+    // A fast commit waits briefly, and not until the next of the usual turns.
+    const waitMs = this.core.briefMs - this.#options.time.nowMs
+    const tick = this.#inThisLife(() => this.tick())
+    if (waitMs > 0) this.#options.time.after(waitMs, tick)
+  }
+
+  /** Does what the driver of a core does; returns whether there may be more. */
+  #handle(): boolean {
+    const { records, number, messages, commits, rejected } = this.core.take()
+    if (records.length > 0) this.#write({ records, number })
+    this.#tell()
+    for (const { to, message } of messages) this.#options.send(to, message)
+    for (const { slot } of rejected) this.#proposeAgain(slot)
+    return records.length + commits.length + rejected.length + this.#execute(commits) > 0
+  }
+
+  /** What the journal says about instances. */
+  #recall(records: readonly JournalRecord[]): void {
+    for (const record of records) {
+      const phase = PHASES[record.type]
+      const { row, slot } = record as InstanceRecord
+      const instance = phase && this.core.instance(row, slot)
+      if (phase && instance) this.#note(instance, phase, null)
+    }
+  }
+
+  #note(instance: Instance, phase: Phase, path: Path | null): void {
+    const component = phase === 'executed' ? this.#executor.cycle : 0
+    const commands = instance.command === Outcome.noop ? 0 : 1
+    this.#steps.push(eventOf(instance, phase, path, { atMs: 0, replica: this.id, component, commands, keys: [] }))
+  }
+
+  #tell(): void {
+    for (const event of this.#steps.splice(0)) {
+      const { row, slot, phase, ballot, deps, commands } = event
+      const name = `${row}.${slot}`
+      const before = this.known.get(name)?.phase ?? 'none'
+      const now = phase === 'recovering' ? before : phase
+      this.known.set(name, { row, slot, ballot, deps, isNoop: commands === 0, phase: now })
+      if (!this.#isReplaying) this.#options.learned(event)
+    }
+  }
+
+  #write(value: Written): void {
+    this.journal.push(value)
+    // Nobody waits for a record that says only what others know as well, or which slots come next.
+    const isAwaited = value.records.some(({ type }) => type !== RecordType.com && type !== RecordType.row)
+    const written = isAwaited && !this.#isReplaying ? this.#options.history.write(this.id) : () => {}
+    const done = this.#inThisLife(() => {
+      this.durable = value.number
+      written()
+      this.#do(() => this.core.durable(value.number))
+    })
+    this.#options.time.after(DISK_MS, done)
+  }
+
+  #readBatch(number: number, index: number): Batch | null {
+    const record = this.journal[number - 1]?.records[index]
+    return record !== undefined && 'batch' in record ? record.batch : null
+  }
+
+  #inThisLife(action: () => void): () => void {
+    const { life } = this
+    return () => {
+      if (this.up && this.life === life) action()
+    }
+  }
+
+  #execute(commits: readonly Instance[]): number {
+    for (const { row, slot, command, deps } of commits) {
+      this.#executor.commit(row, slot, command === Outcome.noop ? null : deps)
+    }
+    this.#executor.look()
+    return this.#executor.run()
+  }
+
+  #onExecuted(row: number, slot: number, results: Uint8Array | null): void {
+    this.core.markExecuted(row, slot)
+    this.executed.push(`${row}.${slot}`)
+    this.#tell()
+    const request = row === this.id ? this.#waiting.get(slot) : undefined
+    if (request === undefined || results === null) return
+    this.#waiting.delete(slot)
+    request.answer = answerOf(results)
+    this.#options.history.mark(row, 'answered', `answer: ${request.answer}`)
+  }
+
+  /** Its instance became a no-op. */
+  #proposeAgain(slot: number): void {
+    const request = this.#waiting.get(slot)
+    this.#waiting.delete(slot)
+    if (request !== undefined) this.propose(request)
+  }
+}

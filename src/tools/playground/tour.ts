@@ -1,0 +1,127 @@
+import { EpaxosError } from '../../consensus/errors.ts'
+import type { Core } from '../../consensus/protocol/core.ts'
+import { type Action, linkOf, type Rule, readLink, type Setup } from './actions.ts'
+import { type Acts, type Chapter, playBeats } from './chapters/chapter.ts'
+import { CHAPTERS } from './chapters/index.ts'
+import { openLab, Run } from './run.ts'
+
+/** A reader's way through the chapters and runs. */
+export class Tour {
+  /** Null for a run of the reader's own. */
+  chapter: Chapter | null = null
+  /** The last beat that was told. */
+  beat = 0
+  /** The reader has done something in the run of the chapter. */
+  isTakenOver = false
+  /** What the present beat has still to do: {@link go} does it one by one. */
+  readonly pending: Action[] = []
+  run!: Run
+  readonly #cores: Readonly<Record<Rule, typeof Core>>
+  readonly #runs = new Map<string, Run>()
+  /** Of the beats from `#first` on. */
+  #acts: Acts = []
+  #first = 0
+
+  constructor(cores: Readonly<Record<Rule, typeof Core>>) {
+    this.#cores = cores
+  }
+
+  /** Names what the reader sees, as the fragment of a link. */
+  get link(): string {
+    if (this.chapter === null || this.isTakenOver) return linkOf(this.run.lab.setup, this.run.actions)
+    return this.beat === 0 ? this.chapter.name : `${this.chapter.name}.${this.beat + 1}`
+  }
+
+  /** Resolves with null; or with what is wrong with the link, for people, and then it begins with the first chapter. */
+  async open(link: string): Promise<string | null> {
+    try {
+      const [name, beat = '1'] = link.split('.')
+      const chapter = link === '' ? CHAPTERS[0] : CHAPTERS.find((one) => one.name === name)
+      if (chapter === undefined) await this.begin(readLink(link))
+      else await this.tell(chapter, /^\d{1,2}$/.test(beat) ? Number(beat) - 1 : 0)
+      return null
+    } catch (error) {
+      if (!(error instanceof EpaxosError) || link === '') throw error
+      await this.open('')
+      return error.message
+    }
+  }
+
+  /** A run of the reader's own, after these actions. Rejects with an `EpaxosError` if one of them cannot be done. */
+  async begin({ setup, actions = [] }: { readonly setup: Setup; readonly actions?: readonly Action[] }): Promise<void> {
+    const run = await this.#runOf(setup)
+    run.replace(actions)
+    this.#show(run, null)
+  }
+
+  /** Goes to a beat of the chapter, which has happened then. */
+  async tell(chapter: Chapter, beat: number): Promise<void> {
+    const last = Math.min(Math.max(beat, 0), chapter.beats.length - 1)
+    await this.#prepare(chapter, last)
+    this.run.replace(this.#acts.slice(0, last - this.#first + 1).flat())
+    this.beat = last
+  }
+
+  /** The next beat: what it does is {@link pending}. */
+  async next(): Promise<void> {
+    const { chapter } = this
+    if (chapter === null || this.beat + 1 >= chapter.beats.length) return
+    this.finish()
+    const beat = this.beat + 1
+    if (chapter.beats[beat]?.begins !== undefined) {
+      await this.#prepare(chapter, beat)
+      this.run.replace([])
+    }
+    this.beat = beat
+    this.pending.push(...(this.#acts[beat - this.#first] ?? []))
+  }
+
+  /** Does one thing that is pending; returns whether there was one. */
+  go(): boolean {
+    const action = this.pending.shift()
+    if (action !== undefined) this.run.do(action)
+    return action !== undefined
+  }
+
+  finish(): void {
+    while (this.go());
+  }
+
+  /** The reader does something; returns why it cannot be done, null if it was done. */
+  do(action: Action): string | null {
+    this.finish()
+    const why = this.run.do(action)
+    if (why === null) this.isTakenOver = true
+    return why
+  }
+
+  undo(): void {
+    this.finish()
+    this.run.undo()
+    this.isTakenOver = true
+  }
+
+  async #prepare(chapter: Chapter, beat: number): Promise<void> {
+    const first = chapter.beats.findLastIndex(({ begins }, at) => at <= beat && (at === 0 || begins !== undefined))
+    const run = await this.#runOf({ replicas: 3, rule: chapter.beats[first]?.begins ?? 'present' })
+    this.#acts = playBeats(chapter, first, run)
+    this.#first = first
+    this.#show(run, chapter)
+  }
+
+  #show(run: Run, chapter: Chapter | null): void {
+    this.run = run
+    this.chapter = chapter
+    this.isTakenOver = false
+    this.pending.length = 0
+  }
+
+  async #runOf(setup: Setup): Promise<Run> {
+    const name = `${setup.replicas} ${setup.rule}`
+    const known = this.#runs.get(name)
+    if (known !== undefined) return known
+    const run = new Run(await openLab(setup, this.#cores[setup.rule]))
+    this.#runs.set(name, run)
+    return run
+  }
+}

@@ -1,0 +1,224 @@
+import type { Engine } from '../../consensus/engine/engine.ts'
+import type { Core } from '../../consensus/protocol/core.ts'
+import { foundingMembers } from '../../consensus/protocol/membership.ts'
+import { type Message, MessageType } from '../../consensus/protocol/messages.ts'
+import type { InstanceEvent } from '../../consensus/trace/events.ts'
+import { VirtualTime } from '../planner/world.ts'
+import { type Command, textOf } from './command.ts'
+import { History, type Sent } from './history.ts'
+import { Replica, type Request } from './replica.ts'
+
+/** What a message takes, in ms. */
+export const LINK_MS = 10
+
+/** A replica has a turn at least this often, as in `epaxos replica`. */
+const TURN_MS = 10
+
+/** Before the reader comes: the replicas measure their links. */
+const WARM_UP_MS = 500
+
+/** If nothing is seen to happen for so long, nothing will. */
+const LONGEST_MS = 5000
+
+/** Replicas, links and disks on virtual time: the same calls give the same run. */
+export class World {
+  readonly replicas: readonly Replica[]
+  readonly requests: Request[] = []
+  /** On their way, in the order in which they were sent. */
+  readonly messages = new Map<number, Sent>()
+  readonly history = new History(() => this.nowMs)
+  byHand = false
+  /** The last step found nothing that happens by itself, although not everything is done. */
+  isStuck = false
+  /** What was proposed, by the name of the instance. */
+  readonly #commands = new Map<string, Command>()
+  readonly #time = new VirtualTime()
+
+  /** @param engines one for each replica; they begin anew */
+  constructor({ engines, CoreOfRule }: { engines: readonly Engine[]; CoreOfRule: typeof Core }) {
+    this.#time.nowMs = WARM_UP_MS
+    const members = foundingMembers(engines.map((_, id) => `replica-${id}:7100`))
+    this.replicas = engines.map(
+      (engine, id) =>
+        new Replica({
+          ...{ id, members, engine, CoreOfRule, time: this.#time, history: this.history },
+          send: (to, message) => this.#send(id, to, message),
+          learned: (event) => this.#learned(event),
+          stopped: () => this.#stopped(id),
+        }),
+    )
+    for (const replica of this.replicas) replica.start()
+    for (const { id } of this.replicas) this.#linkAll(id, true)
+    this.#tick()
+    this.#time.run(2 * WARM_UP_MS)
+  }
+
+  /** Since the reader came, in ms. */
+  get nowMs(): number {
+    return this.#time.nowMs - 2 * WARM_UP_MS
+  }
+
+  /** Whether everybody who is up has executed everything, and nothing is on its way. */
+  get isSettled(): boolean {
+    const up = this.replicas.filter((replica) => replica.up)
+    if (this.messages.size > 0 || this.requests.some(({ answer, lost }) => answer === null && !lost)) return false
+    const known = new Set(up.flatMap((replica) => [...replica.known.keys()].filter((name) => this.#commands.has(name))))
+    return up.every((replica) => [...known].every((name) => replica.known.get(name)?.phase === 'executed'))
+  }
+
+  /** What the instance was proposed for; undefined if nobody has used it. */
+  commandOf(name: string): Command | undefined {
+    return this.#commands.get(name)
+  }
+
+  propose(id: number, command: Command): void {
+    this.history.turn()
+    this.history.mark(id, 'asked', textOf(command))
+    const request: Request = { command, replica: id, row: id, slot: 0, answer: null, lost: false }
+    this.requests.push(request)
+    this.#at(id).propose(request)
+  }
+
+  /** Goes on until something happens that a reader sees. */
+  step(): void {
+    const endMs = this.#time.nowMs + LONGEST_MS
+    this.history.hasChanged = false
+    while (!this.history.hasChanged && this.#time.nextMs <= endMs) this.#time.run(this.#time.nextMs)
+    this.isStuck = !this.history.hasChanged
+  }
+
+  deliver(number: number): void {
+    this.history.turn()
+    this.#arrive(number)
+  }
+
+  hold(number: number): void {
+    const sent = this.messages.get(number)
+    if (sent !== undefined) sent.held = true
+  }
+
+  drop(number: number): void {
+    this.history.turn()
+    this.#end(number, true)
+  }
+
+  /** New messages wait for the reader; or all arrive by themselves, also those that have waited. */
+  deliverByHand(byHand: boolean): void {
+    this.byHand = byHand
+    for (const sent of byHand ? [] : this.messages.values()) {
+      sent.held = false
+      this.#travel(sent.number)
+    }
+  }
+
+  crash(id: number): void {
+    this.history.turn()
+    this.history.mark(id, 'crashed', 'crash')
+    this.#at(id).crash()
+    this.#cut(id)
+  }
+
+  /** What was on its way to the replica is lost, and its peers notice that it is gone. */
+  #cut(id: number): void {
+    for (const [number, { to }] of this.messages) if (to === id) this.#end(number, true)
+    this.#linkAll(id, false)
+  }
+
+  restart(id: number): void {
+    this.history.turn()
+    this.history.mark(id, 'restarted', 'restart')
+    this.#at(id).start()
+    this.#linkAll(id, true)
+  }
+
+  /** The replica has waited for the instance in vain for long, and recovers it now. */
+  takeOver(id: number, row: number, slot: number): void {
+    const replica = this.#at(id)
+    const known = replica.core.instance(row, slot)
+    if (known !== undefined) known.dueMs = 0
+    this.history.turn()
+    const peer = (id + 1) % this.replicas.length
+    replica.receive(peer, { type: MessageType.tryRecover, epoch: 0, row, slot })
+  }
+
+  #at(id: number): Replica {
+    return this.replicas[id] as Replica
+  }
+
+  #send(from: number, to: number, message: Message): void {
+    if (!this.#at(to).up) return
+    const { life } = this.#at(to)
+    if (!this.#isShown(message)) {
+      const arrives = () => this.#at(to).life === life && this.#at(to).receive(from, message)
+      this.#time.after(LINK_MS, arrives)
+      return
+    }
+    const sent = this.history.send({ from, to, message, held: this.byHand })
+    this.messages.set(sent.number, sent)
+    this.#travel(sent.number)
+  }
+
+  #travel(number: number): void {
+    this.#time.after(LINK_MS, () => {
+      if (this.messages.get(number)?.held === false) this.#arrive(number)
+    })
+  }
+
+  /**
+   * Heartbeats are left out, and what concerns slots that nobody has used: after a restart a replica has them decided
+   * as no-ops.
+   */
+  #isShown(message: Message): message is Sent['message'] {
+    return 'row' in message && this.#commands.has(`${message.row}.${message.slot}`)
+  }
+
+  #arrive(number: number): void {
+    const sent = this.messages.get(number)
+    if (sent === undefined) return
+    this.#end(number, false)
+    this.#at(sent.to).receive(sent.from, sent.message)
+  }
+
+  #end(number: number, isLost: boolean): void {
+    const sent = this.messages.get(number)
+    if (sent === undefined) return
+    this.messages.delete(number)
+    this.history.end(sent, isLost)
+  }
+
+  /** Both ends of each link learn that it stands, or is gone. */
+  #linkAll(id: number, isUp: boolean): void {
+    const { life } = this.#at(id)
+    for (const other of this.replicas) {
+      if (other.id === id) continue
+      this.#time.after(LINK_MS, () => {
+        if (this.#at(id).life !== life || !other.up) return
+        other.link(id, false)
+        if (!isUp) return
+        other.link(id, true)
+        this.#at(id).link(other.id, true)
+      })
+    }
+  }
+
+  #learned(event: InstanceEvent): void {
+    const { replica, row, slot, phase } = event
+    const name = `${row}.${slot}`
+    const request = this.requests.find((one) => one.row === row && one.slot === slot)
+    if (request !== undefined) this.#commands.set(name, request.command)
+    const command = this.#commands.get(name)
+    if (command === undefined) return
+    this.history.events.push({ ...event, atMs: this.nowMs, keys: [command.key] })
+    this.history.mark(replica, phase, name, event.commands === 0)
+  }
+
+  #stopped(id: number): void {
+    this.history.mark(id, 'stopped', 'stops: contradiction')
+    this.#cut(id)
+  }
+
+  #tick(): void {
+    for (const replica of this.replicas) replica.tick()
+    this.#time.after(TURN_MS, () => this.#tick())
+  }
+}

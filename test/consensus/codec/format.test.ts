@@ -1,0 +1,65 @@
+import { createHash } from 'node:crypto'
+import { suite } from 'uvu'
+import { encodeMessage, encodeRecords } from '../../../src/consensus/codec/core.ts'
+import type { Level } from '../../../src/consensus/protocol/level.ts'
+import { foundingMembers, INCARNATION_BYTES, membership } from '../../../src/consensus/protocol/membership.ts'
+import { encodeMembership } from '../../../src/consensus/protocol/membership-bytes.ts'
+import { assertSameForClients, assertSameInFormat } from '../../support/format-digest.ts'
+import { Random } from '../../support/random.ts'
+import { clientMessage, clientTypes, encodeClient, message, messageTypes, record, recordTypes } from './samples.ts'
+
+const test = suite('bytes')
+
+/**
+ * By the format version, and for clients by the version of their protocol: digests of what samples become. Whoever
+ * changes only `samples.ts` writes the new ones here.
+ */
+const KNOWN_MESSAGES: Readonly<Record<number, string>> = { 11: '88a1a0245cbfe03ebdde730502680351' }
+const KNOWN_RECORDS: Readonly<Record<number, string>> = { 11: '4fed09981b1172ef8754bccc2ed2ee70' }
+const KNOWN_MEMBERSHIPS: Readonly<Record<number, string>> = { 11: '2c67910cf8f7306440bc39be08303535' }
+const KNOWN_CLIENT_MESSAGES: Readonly<Record<number, string>> = { 7: '038ff6651637a9701951a002f75e4a71' }
+
+const ROUNDS = 50
+
+function digestOf<T>(
+  types: readonly (readonly [string, T])[],
+  encode: (random: Random, type: T) => Uint8Array,
+): string {
+  const random = new Random(1)
+  const digest = createHash('sha256')
+  for (const [, type] of types) for (let i = 0; i < ROUNDS; i++) digest.update(encode(random, type))
+  return digest.digest('hex').slice(0, 32)
+}
+
+test('of messages between replicas are the same in all programs with this format version', () => {
+  const found = digestOf(messageTypes, (random, type) => encodeMessage(message(random, type, 3)))
+  assertSameInFormat(() => found, KNOWN_MESSAGES, 'Messages between replicas have other bytes than before')
+})
+
+test('of records in the journal are the same in all programs with this format version', () => {
+  const found = (level: Level) =>
+    digestOf(recordTypes, (random, type) => encodeRecords([record(random, type, 3)], level))
+  assertSameInFormat(found, KNOWN_RECORDS, 'Records have other bytes than before')
+})
+
+test('of a membership are the same in all programs with this format version', () => {
+  const incarnation = new Uint8Array(INCARNATION_BYTES).fill(7)
+  const later = [{ id: 3, address: 'zürich:7100', incarnation }]
+  const found = ({ format }: Level) => {
+    const digest = createHash('sha256')
+    for (const isReadOnly of [false, true]) {
+      const options = { nextId: 9, isReadOnly, level: { format, machine: 5 } }
+      digest.update(encodeMembership(membership(2, later, options)))
+    }
+    digest.update(encodeMembership(foundingMembers(['a:1', 'b:2'], { level: { format, machine: 0 } })))
+    return digest.digest('hex').slice(0, 32)
+  }
+  assertSameInFormat(found, KNOWN_MEMBERSHIPS, 'Memberships have other bytes than before')
+})
+
+test('of messages of clients are the same in all programs with this version of their protocol', () => {
+  const found = digestOf(clientTypes, (random, type) => encodeClient(clientMessage(random, type)))
+  assertSameForClients(found, KNOWN_CLIENT_MESSAGES, 'Messages of clients have other bytes than before')
+})
+
+test.run()

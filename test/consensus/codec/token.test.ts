@@ -1,0 +1,65 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { decodeToken, encodeToken, readToken, union } from '../../../src/consensus/codec/token.ts'
+import { EpaxosError } from '../../../src/consensus/errors.ts'
+
+const test = suite('tokens')
+
+const place = { clusterId: '3f9a1c02aaaaaaaaaaaaaaaaaaaaaaaa', epoch: 2 }
+
+function codeOf(action: () => unknown): string {
+  try {
+    action()
+  } catch (error) {
+    return error instanceof EpaxosError ? error.code : String(error)
+  }
+  return 'none'
+}
+
+test('a token is text, and comes back as it was', () => {
+  const token = encodeToken(place, [12, 0, 2 ** 53 - 1])
+  assert.is(token, '3f9a1c02-2-12.0.9007199254740991')
+  assert.equal(decodeToken(token, place, 3), [12, 0, 2 ** 53 - 1])
+})
+
+test('what is no token of this cluster is refused', () => {
+  const bad = ['', 'x', '3f9a1c02-2-1.2', '3f9a1c02-2-1.2.3.4', '3f9a1c02-2-1.2.', '3f9a1c02-2-1.2.x', '3f9a1c02-2-']
+  bad.push('3f9a1c02-2-01.2.3', '3f9a1c02-2-1.2.9007199254740992', '3f9a1c03-2-1.2.3', '3F9A1C02-2-1.2.3')
+  for (const token of bad)
+    assert.is(
+      codeOf(() => decodeToken(token, place, 3)),
+      'malformed',
+      token,
+    )
+})
+
+test('what had executed in an earlier epoch is in every state; a later epoch is not known here', () => {
+  assert.equal(decodeToken('3f9a1c02-1-5.5.5.5.5', place, 3), [0, 0, 0])
+  assert.is(
+    codeOf(() => decodeToken('3f9a1c02-3-1.2.3', place, 3)),
+    'not_ready',
+  )
+})
+
+test('a token of any epoch may be carried, if it is one of this cluster, and no longer than any', () => {
+  const rows = new Array(16).fill(2 ** 53 - 1).join('.')
+  assert.equal(readToken('3f9a1c02-3-1.2', place.clusterId), { epoch: 3, slots: [1, 2] })
+  assert.is(readToken(`3f9a1c02-9999999999-${rows}`, place.clusterId).slots.length, 16)
+  for (const bad of ['x', '3f9a1c03-2-1.2.3', '3f9a1c02-2-9007199254740992', `3f9a1c02-2-${rows}.1`])
+    assert.is(
+      codeOf(() => readToken(bad, place.clusterId)),
+      'malformed',
+      bad,
+    )
+})
+
+test('tokens are put together: as new as both', () => {
+  assert.is(union('', 'c-0-1.2.3'), 'c-0-1.2.3')
+  assert.is(union('c-0-1.2.3', ''), 'c-0-1.2.3')
+  assert.is(union('c-0-1.5.3', 'c-0-4.2.3'), 'c-0-4.5.3')
+  assert.is(union('c-0-9.9.9', 'c-1-1.1'), 'c-1-1.1')
+  assert.is(union('c-2-1.1', 'c-1-9.9.9'), 'c-2-1.1')
+  assert.is(union('c-0-1.2', 'c-0-3.0.9'), 'c-0-3.2', 'whatever is claimed, it stays a token of the replica')
+})
+
+test.run()

@@ -1,0 +1,72 @@
+import * as assert from 'uvu/assert'
+import { Brake } from '../../../src/consensus/node/clients/update-limits.ts'
+import { suite } from '../../support/suite.ts'
+
+const test = suite('Brake')
+
+const LIMIT = 10_000
+
+/** Writes as much as is accepted, up to 1 byte in each ms; returns what is kept after each second. */
+function kept(limitBytes: number, seconds: number): number[] {
+  let [bytes, most] = [0, Number.POSITIVE_INFINITY]
+  const brake = new Brake({
+    ...{ limitBytes, heldBytes: () => bytes },
+    accept: (mostBytes) => {
+      most = mostBytes
+    },
+  })
+  const after: number[] = []
+  for (let ms = 1; ms <= 1000 * seconds; ms++) {
+    brake.turned(ms)
+    if (1 <= most) bytes++
+    if (ms % 1000 === 0) after.push(bytes)
+  }
+  return after
+}
+
+test('up to twice the limit, and for 5 s more, nothing is slowed; then each further limit takes twice as long', () => {
+  const after = kept(LIMIT, 3600)
+  const secondsUntil = (limits: number) => after.findIndex((bytes) => bytes >= limits * LIMIT)
+  assert.ok(secondsUntil(2.4) < 25)
+  const steps = [3.5, 4.5, 5.5, 6.5].map((limits) => secondsUntil(limits) - secondsUntil(limits - 1))
+  for (const [i, seconds] of steps.entries()) assert.ok(seconds > 25 * 2 ** i && seconds < 100 * 2 ** i, steps.join())
+  assert.ok((after.at(-1) as number) < 9 * LIMIT)
+})
+
+test('small updates pass while large ones wait', () => {
+  const MIB = 2 ** 20
+  let [bytes, most] = [0, Number.POSITIVE_INFINITY]
+  const accept = (mostBytes: number) => {
+    most = mostBytes
+  }
+  const brake = new Brake({ limitBytes: 16 * MIB, heldBytes: () => bytes, accept })
+  const refused = { small: 0, large: 0 }
+  for (let ms = 1; ms <= 300_000; ms++) {
+    brake.turned(ms)
+    const attempt = (kind: 'small' | 'large', size: number) => {
+      if (size <= most) bytes += size
+      else refused[kind]++
+    }
+    attempt('large', 1600)
+    if (ms % 10 === 0) attempt('small', 100)
+  }
+  assert.is(refused.small, 0)
+  assert.ok(refused.large > 200_000, `${refused.large}`)
+  assert.ok(bytes < 96 * MIB, `${bytes}`)
+})
+
+test('after a restart with much that is kept, updates are accepted as before', () => {
+  const most: number[] = []
+  const brake = new Brake({ limitBytes: LIMIT, heldBytes: () => 5 * LIMIT, accept: (bytes) => most.push(bytes) })
+  // The replay has taken a minute.
+  for (let ms = 60_000; ms < 64_000; ms += 100) brake.turned(ms)
+  assert.ok(most.every((bytes) => bytes === Number.POSITIVE_INFINITY))
+  for (let ms = 64_000; ms < 70_000; ms += 100) brake.turned(ms)
+  assert.ok((most.at(-1) as number) > 50)
+})
+
+test('without a limit nothing is slowed', () => {
+  assert.is(kept(0, 60).at(-1), 60_000)
+})
+
+test.run()

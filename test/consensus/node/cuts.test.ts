@@ -1,0 +1,67 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import type { EpaxosError } from '../../../src/consensus/errors.ts'
+import type { Executor } from '../../../src/consensus/execution/executor.ts'
+import { type Barrier, Cuts } from '../../../src/consensus/node/checkpoints/cuts.ts'
+import type { CheckpointReader } from '../../../src/consensus/storage/checkpoints.ts'
+
+const test = suite('checkpoints as of one moment')
+
+/** `barriers`: those that were proposed. `taken`: whether the executor stood still, for each checkpoint. */
+function made() {
+  const executor = { atPoint: false }
+  const barriers: Parameters<Barrier>[0][] = []
+  const taken: boolean[] = []
+  const cuts = new Cuts({
+    executor: executor as Executor,
+    barrier: (ended) => barriers.push(ended),
+    take: async () => {
+      taken.push(executor.atPoint)
+      return {} as CheckpointReader
+    },
+  })
+  return { cuts, executor, barriers, taken }
+}
+
+const codeOf = (promise: Promise<unknown>): Promise<string> =>
+  promise.then(
+    () => 'done',
+    (error: EpaxosError) => error.code,
+  )
+
+test('they begin when their barrier executes, and the executor stands still', async () => {
+  const { cuts, barriers, taken } = made()
+  const asked = [codeOf(cuts.want()), codeOf(cuts.want())]
+  cuts.turn()
+  assert.equal([barriers.length, taken, cuts.onTheWay], [1, [], true])
+  barriers[0]?.(null)
+  assert.equal([taken, cuts.onTheWay], [[true, true], false])
+  assert.equal(await Promise.all(asked), ['done', 'done'])
+})
+
+test('who asks when a barrier is on its way waits for another one, and until the checkpoint has begun', async () => {
+  const { cuts, executor, barriers, taken } = made()
+  const first = codeOf(cuts.want())
+  cuts.turn()
+  const second = codeOf(cuts.want())
+  barriers[0]?.(null)
+  assert.equal([await first, taken.length], ['done', 1])
+  cuts.turn()
+  assert.is(barriers.length, 1)
+  executor.atPoint = false
+  cuts.turn()
+  barriers[1]?.(null)
+  assert.equal([await second, taken.length], ['done', 2])
+})
+
+test('there is none if no quorum confirms the barrier, or if none can be taken', async () => {
+  const { cuts, executor, barriers, taken } = made()
+  const unconfirmed = codeOf(cuts.want())
+  cuts.turn()
+  barriers[0]?.('no quorum')
+  const givenUp = codeOf(cuts.want())
+  cuts.giveUp()
+  assert.equal([await unconfirmed, await givenUp, taken, executor.atPoint], ['not_ready', 'not_ready', [], false])
+})
+
+test.run()

@@ -1,0 +1,47 @@
+import * as assert from 'uvu/assert'
+import { EpochLinks, type EpochLinksOptions } from '../../../src/consensus/node/epochs/epoch-links.ts'
+import { SILENT } from '../../../src/consensus/node/logger.ts'
+import type { Claim } from '../../../src/consensus/transport/transport.ts'
+import { memberAddress, members } from '../../support/members.ts'
+import { suite } from '../../support/suite.ts'
+
+const test = suite('the links of a replica over its epochs')
+
+/** Of replica 1 of epoch 0, which is taking in a joiner as replica 2. */
+function links(): EpochLinks {
+  const present = {
+    identity: { members: members(2), id: 1 },
+    member: { handshakes: { admit: async () => 'yes', standing: { founded: true, clusterId: 'c' } } },
+    leaving: null,
+    reconfiguration: { expects: ({ replicas }: Claim) => replicas === 0 },
+    beginning: Promise.resolve(),
+  }
+  return new EpochLinks({
+    ...{ present, startNonce: new Uint8Array(16), transport: { dial: () => {} }, logger: SILENT },
+    ...{ linked: () => {}, known: () => {} },
+  } as unknown as EpochLinksOptions)
+}
+
+/** Where a replica that calls itself replica 2 is, and which directory it has. */
+const machine = (number: number) => ({ address: memberAddress(number), incarnation: new Uint8Array(16).fill(number) })
+
+const joiner = { id: 2, epoch: 0, replicas: 0, founded: false, clusterId: null, ...machine(4) }
+const member = { id: 2, epoch: 1, replicas: 3, founded: true, clusterId: 'c', ...machine(5) }
+
+test('a joiner whose id another replica has got in a later epoch does not take the links of that one', async () => {
+  const { handlers } = links()
+  const admit = (claim: object, dialled = false) => handlers.admit(2, claim as Claim, dialled, 1)
+  assert.is(await admit(joiner), 'yes', 'it is to become replica 2')
+  assert.is(await admit(member), 'yes', 'this one is')
+  for (const dialled of [true, false]) assert.is(await admit(joiner, dialled), 'row')
+  assert.is(await admit(member), 'yes')
+})
+
+test('in the next epoch each id may be taken anew', async () => {
+  const replica = links()
+  await replica.handlers.admit(2, member as unknown as Claim, false, 1)
+  replica.forget()
+  assert.is(await replica.handlers.admit(2, joiner as unknown as Claim, false, 1), 'yes')
+})
+
+test.run()

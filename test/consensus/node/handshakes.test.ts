@@ -1,0 +1,76 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { realClock } from '../../../src/consensus/node/clock.ts'
+import { EpochRunner } from '../../../src/consensus/node/epochs/epoch-runner.ts'
+import { Handshakes } from '../../../src/consensus/node/identity/handshakes.ts'
+import type { Incarnations } from '../../../src/consensus/node/identity/incarnations.ts'
+import type { Logger } from '../../../src/consensus/node/logger.ts'
+import { membership } from '../../../src/consensus/protocol/membership.ts'
+import type { Transport, TransportHandlers } from '../../../src/consensus/transport/transport.ts'
+import { KeyValueMachine } from '../../../src/store/key-value.ts'
+import { wasmEngine } from '../../support/engine-makers.ts'
+import { claimOf, joinerAt } from '../transport/observer.ts'
+
+const test = suite('handshakes')
+
+const CLUSTER = '0123456789abcdef0123456789abcdef'
+
+/** Of replica 0 in an epoch with these members. */
+function handshakesAmong(ids: readonly number[]): { handshakes: Handshakes; failures: Error[]; log: string[] } {
+  const failures: Error[] = []
+  const log: string[] = []
+  const members = ids.map((id) => ({ id, address: `replica-${id}:1`, incarnation: new Uint8Array(16).fill(id + 1) }))
+  const incarnations = { standing: { clusterId: CLUSTER, founded: true } } as unknown as Incarnations
+  const handshakes = new Handshakes({
+    ...{ members: membership(2, members), incarnations, logger: loggerTo(log), mayWait: false },
+    failed: (error) => failures.push(error),
+  })
+  return { handshakes, failures, log }
+}
+
+function loggerTo(log: string[]): Logger {
+  const add = (_: object, message: string) => void log.push(message)
+  return { info: add, warn: add, error: add }
+}
+
+test('a replica that has left ends nobody by its refusal, alone or with others', () => {
+  for (const ids of [[0], [0, 1], [0, 1, 3]]) {
+    const { handshakes, failures } = handshakesAmong(ids)
+    for (const leaver of [7, 8, 9]) handshakes.refused(leaver, 'copy', CLUSTER)
+    assert.equal(failures, [], `${ids}`)
+    assert.is(handshakes.refusals, '')
+  }
+})
+
+test('more than f members end a replica that they refuse', () => {
+  const { handshakes, failures } = handshakesAmong([0, 1, 3])
+  handshakes.refused(1, 'copy', CLUSTER)
+  assert.equal(failures, [])
+  handshakes.refused(3, 'copy', CLUSTER)
+  assert.is(failures.length, 1)
+})
+
+test('a refusal is logged once, however often the peer is dialled', async () => {
+  const { handshakes, log } = handshakesAmong([0, 1, 3])
+  for (let i = 0; i < 3; i++) for (const peer of [1, 7]) handshakes.refused(peer, 'foreign', CLUSTER)
+  assert.is(log.length, 2)
+
+  const ofJoiner: string[] = []
+  const started: TransportHandlers[] = []
+  const transport = { start: async (given: TransportHandlers) => void started.push(given), close: async () => {} }
+  const joiner = new EpochRunner({
+    ...{ identity: joinerAt('replica-2:1'), startNonce: new Uint8Array(16), transport: transport as Transport },
+    ...{ engine: wasmEngine.make(1), machine: new KeyValueMachine(), journal: null, clock: realClock },
+    ...{ random: Math.random, requestTimeoutMs: 1000, failed: () => {}, logger: loggerTo(ofJoiner) },
+  })
+  await joiner.start()
+  const [{ refused, admit }] = started as [TransportHandlers]
+  for (let i = 0; i < 3; i++) refused(0, 'unknown', CLUSTER)
+  assert.equal(ofJoiner, ['refused by a peer'])
+  await admit(0, claimOf(0, 3, { clusterId: CLUSTER, founded: true }), true, 0)
+  refused(0, 'unknown', CLUSTER)
+  assert.is(ofJoiner.length, 2, 'it was welcomed in between')
+  await joiner.close()
+})
+
+test.run()

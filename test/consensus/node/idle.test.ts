@@ -1,0 +1,79 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { ReferenceEngine } from '../../../src/consensus/engine/index.ts'
+import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
+import { EpochRunner } from '../../../src/consensus/node/epochs/epoch-runner.ts'
+import { SILENT } from '../../../src/consensus/node/logger.ts'
+import { DEFAULT_TIMING } from '../../../src/consensus/protocol/timing.ts'
+import { putCommand } from '../../../src/store/commands.ts'
+import { KeyValueMachine } from '../../../src/store/key-value.ts'
+import { SimulatedProcess } from '../../simulator/process.ts'
+import { VirtualTime } from '../../simulator/time.ts'
+import { MemoryDisk } from '../../support/memory-disk.ts'
+import { MemoryNetwork, MemoryTransport } from '../../support/memory-links.ts'
+import { identityOf } from '../transport/observer.ts'
+
+const test = suite('an idle replica')
+
+const REPLICAS = 3
+const HOP_MS = 5
+
+/** Of each replica: five heartbeats of each, what they cause, and a few checks. */
+const MOST_EVENTS_PER_SECOND = 20
+
+test('rests until something is due, suspects a silent peer as early as a busy one, and answers at once', async () => {
+  const time = new VirtualTime()
+  const network = new MemoryNetwork({ schedule: (ms, action) => time.after(ms + HOP_MS, action) })
+  const processes = Array.from({ length: REPLICAS }, () => new SimulatedProcess(time, { rate: 1, turnMs: 0.1 }))
+  const events = processes.map(() => 0)
+  const members = processes.map((clock, id) => {
+    clock.afterwards = () => {
+      events[id] = (events[id] as number) + 1
+    }
+    const identity = identityOf(id, REPLICAS)
+    const disk = new MemoryDisk({ schedule: (written) => time.after(0.1, () => clock.run(written)) })
+    return new EpochRunner({
+      ...{ identity, startNonce: new Uint8Array(16).fill(id), engine: new ReferenceEngine(REPLICAS) },
+      ...{ machine: new KeyValueMachine(), journal: disk.open(), clock, random: () => 0.5, logger: SILENT },
+      ...{
+        transport: new MemoryTransport(network, { identity }),
+        requestTimeoutMs: 60_000,
+        failed: assert.unreachable,
+      },
+    })
+  })
+  const wait = async (ms: number, done: () => boolean = () => false) => {
+    for (const end = time.now + ms; time.now < end && !done(); ) {
+      await new Promise((resolve) => setImmediate(resolve))
+      await time.run(Math.min(end, time.now + 1))
+    }
+  }
+  const [zero] = members as [EpochRunner]
+  await Promise.all([...members.map((member) => member.start()), wait(5000)])
+  assert.is(zero.notReady, null)
+
+  events.fill(0)
+  await wait(10_000)
+  for (const count of events) assert.ok(count / 10 < MOST_EVENTS_PER_SECOND, `${events} events in 10 s`)
+
+  let outcome = ''
+  const askedMs = time.now
+  zero.requests.submit(encodeGroup([putCommand('k', 'v')]), (answer) => {
+    outcome = answer.outcome
+  })
+  await wait(1000, () => outcome !== '')
+  assert.is(outcome, 'done')
+  assert.ok(time.now - askedMs < 3 * HOP_MS + 5, `answered after ${time.now - askedMs} ms`)
+
+  await wait(2000)
+  for (const process of processes.slice(1)) process.pause()
+  const pausedMs = time.now
+  await wait(2000, () => zero.notReady !== null)
+  const { idleHeartbeatMs, suspectMs } = DEFAULT_TIMING
+  const tookMs = time.now - pausedMs
+  assert.ok(tookMs > suspectMs - idleHeartbeatMs && tookMs <= suspectMs + HOP_MS + 2, `suspected after ${tookMs} ms`)
+  for (const process of processes) process.resume()
+  await Promise.all([...members.map((member) => member.close()), wait(1000)])
+})
+
+test.run()

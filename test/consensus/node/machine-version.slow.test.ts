@@ -1,0 +1,100 @@
+import { join } from 'node:path'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import type { Level } from '../../../src/consensus/protocol/level.ts'
+import { Replica } from '../../../src/store/replica.ts'
+import { until } from '../../live/cluster.ts'
+import { ListMachine } from '../../simulator/list-machine.ts'
+import { withFolder } from '../../support/cli.ts'
+import { freePorts } from '../../support/ports.ts'
+import { Replicas } from '../../support/replicas.ts'
+
+const test = suite('the version of a state machine')
+
+/** Two releases of one program. */
+class Lists extends ListMachine {
+  override readonly version: number
+  /** The versions that it was told of. */
+  readonly told: number[] = []
+
+  constructor(version: number) {
+    super()
+    this.version = version
+  }
+
+  override useLevel(level: Level): void {
+    super.useLevel(level)
+    this.told.push(level.machine)
+  }
+}
+
+test('rises when all replicas have the new release, and says so to the program', async () => {
+  const machines: Lists[] = []
+  let release = 2
+  const machine = () => {
+    const made = new Lists(release)
+    machines.push(made)
+    return made
+  }
+  const replicas = await Replicas.open({ durability: 'fsync', machine })
+  try {
+    for (const { replica } of replicas.served) assert.is(replica.machineVersion, 2, 'they were founded with it')
+    release = 3
+    for (const id of [0, 1, 2]) {
+      await replicas.stop(id)
+      await replicas.start(id)
+      await replicas.ready()
+      assert.is(replicas.replica(id).machineVersion, 2)
+    }
+    const { level } = await replicas.replica(1).change({ kind: 'level' }, false)
+    assert.is(level.machine, 3)
+    await replicas.ready()
+    for (const { replica } of replicas.served) assert.is(replica.machineVersion, 3)
+    for (const { told } of machines.slice(-3)) assert.equal([told[0], told.at(-1)], [2, 3])
+  } finally {
+    await replicas.close()
+  }
+})
+
+test('is that of the release that founds the cluster, whichever made the empty data directory', () =>
+  withFolder(async (data) => {
+    const [port] = await freePorts(1)
+    const options = (release: number) => ({
+      ...{ id: 0, peers: [`127.0.0.1:${port}`], data: join(data, 'replica'), machine: new Lists(release) },
+    })
+    await (await Replica.create(options(2))).close()
+    for (const restart of [false, true]) {
+      const replica = await Replica.open(options(3))
+      try {
+        await replica.ready()
+        assert.is(replica.machineVersion, 3, restart ? 'after a restart' : 'at first')
+      } finally {
+        await replica.close()
+      }
+    }
+  }))
+
+test('differs among founders: they refuse each other, and nobody is told to upgrade a cluster that is none', () =>
+  withFolder(async (data) => {
+    const peers = (await freePorts(2)).map((port) => `127.0.0.1:${port}`)
+    for (const releases of [
+      [2, 3],
+      [3, 3],
+    ]) {
+      const founders = await Promise.all(
+        releases.map((release, id) =>
+          Replica.open({ id, peers, data: join(data, `${id}`), machine: new Lists(release) }),
+        ),
+      )
+      try {
+        for (const founder of founders) {
+          await until('it is refused', async () => /another version/.test(founder.notReady ?? ''))
+          assert.equal(founder.status().warnings, [])
+        }
+      } finally {
+        for (const founder of founders) await founder.close()
+      }
+    }
+  }))
+
+test.run()

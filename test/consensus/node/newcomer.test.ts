@@ -1,0 +1,33 @@
+import * as assert from 'uvu/assert'
+import { LISTEN_MS, Newcomer } from '../../../src/consensus/node/identity/newcomer.ts'
+import { SILENT } from '../../../src/consensus/node/logger.ts'
+import { SimulatedProcess } from '../../simulator/process.ts'
+import { VirtualTime } from '../../simulator/time.ts'
+import { suite } from '../../support/suite.ts'
+import { identityOf } from '../transport/observer.ts'
+
+const test = suite('a replica with a new directory')
+
+test('it founds no cluster while a member gives it the state, nor with that state later', async () => {
+  const time = new VirtualTime()
+  let isLearning = false
+  const foundedMs: number[] = []
+  const newcomer = new Newcomer({
+    ...{ founder: identityOf(0, 1), exits: false, address: '127.0.0.1:7100' },
+    ...{ clock: new SimulatedProcess(time, { rate: 1, turnMs: 0 }), logger: SILENT },
+    ...{ wait: assert.unreachable, failed: assert.unreachable, isLearning: () => isLearning },
+    found: () => foundedMs.push(time.now),
+  })
+  newcomer.begin(true)
+  await time.run(LISTEN_MS / 2)
+  isLearning = true
+  await time.run(10 * LISTEN_MS)
+  assert.equal(foundedMs, [])
+  isLearning = false
+  await time.run(10.9 * LISTEN_MS)
+  assert.equal(foundedMs, [], 'it listens anew')
+  await time.run(20 * LISTEN_MS)
+  assert.is(foundedMs.length, 1)
+})
+
+test.run()

@@ -1,0 +1,88 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
+import { type ReplicaOptions, resolveOptions } from '../../../src/consensus/node/options.ts'
+import { KeyValueMachine } from '../../../src/store/key-value.ts'
+import { PrintingMachine } from '../../../src/store/printing.ts'
+import { throws } from '../../support/throws.ts'
+
+const test = suite("a replica's options")
+
+const good: ReplicaOptions = { id: 0, peers: ['127.0.0.1:7101'], data: 'data', machine: new KeyValueMachine() }
+
+function refused(wrong: Partial<ReplicaOptions>, why: RegExp): void {
+  throws(() => resolveOptions({ ...good, ...wrong }), ['configuration', why])
+}
+
+test('what cannot be is refused, and named', () => {
+  assert.is(resolveOptions(good).requestTimeoutMs, 2000)
+  refused({ id: 1 }, /id 1/)
+  refused({ id: 0.5 }, /id 0\.5/)
+  refused({ peers: [] }, /not 0/)
+  refused({ peers: '127.0.0.1:7101' as unknown as string[] }, /peers are a list of addresses, not 127\.0\.0\.1:7101/)
+  refused({ machine: KeyValueMachine as unknown as KeyValueMachine }, /a state machine, with the method footprint/)
+  refused({ peers: ['127.0.0.1'] }, /not an address HOST:PORT: 127\.0\.0\.1$/)
+  refused({ peers: ['127.0.0.1:65536'] }, /not an address/)
+  refused({ peers: ['[::g]:1'] }, /not an address/)
+  refused({ peers: ['[127.0.0.1]:1'] }, /not an address/)
+  refused({ peers: ['127.0.0.1:1', '127.0.0.1:01'] }, /twice/)
+  refused({ cluster: 'a b' }, /a b/)
+  refused({ secret: 'short' }, /8 bytes/)
+  refused({ id: '0' } as object, /not the string 0: use Number/)
+  refused({ fouding: false } as object, /a replica has .*, not fouding/)
+})
+
+test('a state machine that would lose its state is refused before it has one', () => {
+  const snapshots: [snapshot: () => unknown, given: RegExp][] = [
+    [() => [JSON.stringify({})], /each a Uint8Array, not string/],
+    [() => Buffer.from('{}'), /each a Uint8Array, not number/],
+    [() => {}, /each a Uint8Array, not undefined/],
+    [() => Promise.resolve([]), /each a Uint8Array, not object/],
+  ]
+  for (const [snapshot, given] of snapshots) {
+    refused({ machine: Object.assign(new PrintingMachine(), { snapshot, capture: undefined }) as StateMachine }, given)
+  }
+  const apply = async () => {}
+  refused({ machine: Object.assign(new PrintingMachine(), { apply }) }, /the method apply .* must not be async/)
+})
+
+test('a replica that joins has neither id nor peers, a port, and a disk', () => {
+  const joiner: ReplicaOptions = { join: '[::1]:7105', data: 'data', machine: new KeyValueMachine() }
+  const refusedJoiner = (wrong: Partial<ReplicaOptions>, why: RegExp) =>
+    throws(() => resolveOptions({ ...joiner, ...wrong }), ['configuration', why])
+  const { id, peers, listen, data } = resolveOptions(joiner)
+  assert.equal({ id, peers, listen, data }, { id: null, peers: [], listen: { host: '::1', port: 7105 }, data: 'data' })
+  assert.equal(resolveOptions(good).listen, { host: '127.0.0.1', port: 7101 })
+  refusedJoiner({ id: 0 }, /join is instead of id and peers/)
+  refusedJoiner({ peers: ['127.0.0.1:7101'] }, /join is instead of id and peers/)
+  refusedJoiner({ durability: 'memory' }, /durability memory cannot join/)
+  refusedJoiner({ join: '127.0.0.1' }, /not an address HOST:PORT: 127\.0\.0\.1$/)
+  refusedJoiner({ join: '' }, /not an address/)
+  refusedJoiner({ join: '127.0.0.1:0' }, /needs a port/)
+  for (const host of ['0.0.0.0', '0', '00.0.0.0', '[::]', '[::0]', '[::ffff:0.0.0.0]']) {
+    refusedJoiner({ join: `${host}:7105`, secret: 'of many bytes' }, /every address of the machine/)
+  }
+  refusedJoiner({ join: '10.0.0.1:7105' }, /beyond loopback \(10\.0\.0\.1\) needs a secret/)
+  assert.is(resolveOptions({ ...joiner, join: '10.0.0.1:7105', secret: 'of many bytes' }).listen.port, 7105)
+  const { id: _, peers: __, ...nobody } = good
+  throws(() => resolveOptions(nobody), /an id and peers, or join/)
+  throws(() => resolveOptions({ ...nobody, id: 0 }), /an id and peers, or join/)
+})
+
+test('a timeout is one that a timer can wait for', () => {
+  // A timer with a longer time fires at once.
+  for (const requestTimeoutMs of [0, -1, Number.NaN, Number.POSITIVE_INFINITY, 2 ** 31]) {
+    refused({ requestTimeoutMs }, /timeout/)
+  }
+  assert.is(resolveOptions({ ...good, requestTimeoutMs: 2 ** 31 - 1 }).requestTimeoutMs, 2 ** 31 - 1)
+})
+
+test('a session lives for a day, or as long as said, but for no less than a minute', () => {
+  for (const sessionLifetimeMs of [0, 59_999, 1e5 + 0.5, Number.NaN, Number.POSITIVE_INFINITY]) {
+    refused({ sessionLifetimeMs }, /a session lives/)
+  }
+  assert.is(resolveOptions({ ...good, sessionLifetimeMs: 60_000 }).sessionLifetimeMs, 60_000)
+  assert.is(resolveOptions(good).sessionLifetimeMs, 86_400_000)
+})
+
+test.run()

@@ -1,0 +1,311 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { hashed, hashKey } from '../../../src/consensus/engine/footprint.ts'
+import { Budget, UNLIMITED } from '../../../src/consensus/execution/batch-run.ts'
+import { fromLatin1 } from '../../../src/consensus/execution/bytes.ts'
+import { encodeGroup, encodeOpen, type GroupOptions, GroupReader } from '../../../src/consensus/execution/groups.ts'
+import { ResultWriter, Status } from '../../../src/consensus/execution/results.ts'
+import { Proposals } from '../../../src/consensus/node/clients/proposals.ts'
+import { UpdateLimits } from '../../../src/consensus/node/clients/update-limits.ts'
+import { realClock } from '../../../src/consensus/node/clock.ts'
+import type { Answer } from '../../../src/consensus/node/requests.ts'
+import { Instance } from '../../../src/consensus/protocol/instance.ts'
+import type { Batch } from '../../../src/consensus/protocol/messages.ts'
+import { putCommand } from '../../../src/store/commands.ts'
+import { KeyValueMachine } from '../../../src/store/key-value.ts'
+import { utf8 } from '../../store/support.ts'
+import { throws } from '../../support/throws.ts'
+
+const test = suite('proposals of clients')
+
+const WINDOW = 16
+const TIMEOUT_MS = 1000
+
+class Client {
+  readonly answers: string[] = []
+  slot = 0
+  last: Batch | null = null
+  /** Words of the footprints of what was proposed. */
+  #words: number[] = []
+  readonly limits = new UpdateLimits({ has: () => true, areOver: () => false }, false)
+  readonly proposals = new Proposals({
+    core: {
+      id: 2,
+      founded: true,
+      unexecutedWriters: (keys) => this.#writersOf(keys),
+      propose: (batch: Batch) => {
+        this.#words.push(batch.footprint.length)
+        this.last = batch
+        return new Instance(2, ++this.slot)
+      },
+    },
+    machine: new KeyValueMachine(),
+    ...{ time: () => null, clock: realClock, arm: () => {} },
+    window: WINDOW,
+    requestTimeoutMs: TIMEOUT_MS,
+    limits: this.limits,
+    place: (count) => ({
+      ...{ row: 2, slot: 2 ** 40 + 7, count, epoch: 0 },
+      tail: Buffer.from('a1b2c3d4e5f60718', 'hex'),
+    }),
+  })
+
+  /** Instances that have not executed, `row.slot`, by the key that they write. */
+  readonly unexecuted = new Map<string, readonly [row: number, slot: number]>()
+
+  #writersOf(keys: Uint32Array): Float64Array {
+    const found = [...this.unexecuted].flatMap(([key, instance]) => {
+      hashKey(utf8(key))
+      const at = keys.findIndex((lane, i) => i % 2 === 0 && lane === hashed.lo)
+      return at < 0 ? [] : [at / 2, ...instance]
+    })
+    return Float64Array.from(found)
+  }
+
+  submit(keys: readonly string[], session?: GroupOptions, nowMs = 0): void {
+    const group = encodeGroup(
+      keys.map((key) => putCommand(key, 'v')),
+      session,
+    )
+    this.proposals.submit(group, nowMs, (answer: Answer) => this.answers.push(answer.outcome))
+  }
+
+  /** The instance executes, and its clients are answered. */
+  executed(slot: number, results: Uint8Array, nowMs: number): void {
+    this.proposals.executed(slot, results, nowMs)
+    this.proposals.run(UNLIMITED)
+  }
+
+  /** Words of the footprints of all that can be proposed, which is proposed. */
+  propose(nowMs = 0): number[] {
+    this.#words = []
+    this.proposals.turn(nowMs)
+    return this.#words
+  }
+}
+
+const FIRST: GroupOptions = { session: 's', first: 1, acknowledged: 0 }
+
+function resultsOf(groups: number): Uint8Array {
+  const results = new ResultWriter()
+  for (let group = 0; group < groups; group++) {
+    results.beginGroup()
+    results.add(Status.applied, new Uint8Array(1))
+    results.endGroup()
+  }
+  return results.take()
+}
+
+test('a request that is repeated while it runs joins it, and leaves none of its keys to the next batch', () => {
+  const client = new Client()
+  const keys = Array.from({ length: 1000 }, (_, i) => `k${i}`)
+  client.submit(keys, FIRST)
+  assert.equal(client.propose(), [1 + 2 * 1001])
+  for (let retry = 0; retry < 3; retry++) client.submit(keys, FIRST)
+  client.submit(['a'])
+  assert.equal(client.propose(), [1 + 2 * 1])
+})
+
+test('one that is repeated after it was called unknown joins it as well, and is answered when it has executed', () => {
+  const client = new Client()
+  client.submit(['a'], FIRST)
+  client.propose()
+  client.proposals.poll(1000)
+  assert.equal(client.answers, ['unknown'])
+  client.submit(['a'], FIRST, 2000)
+  assert.equal(client.propose(), [])
+  client.proposals.poll(2999)
+  assert.equal(client.answers, ['unknown'])
+  client.executed(1, resultsOf(1), 0)
+  assert.equal(client.answers, ['unknown', 'done'])
+  client.submit(['a'], FIRST, 2000)
+  assert.is(client.propose(2000).length, 1)
+})
+
+test('what waits is counted, and given up, once', () => {
+  const client = new Client()
+  client.submit(['a'])
+  client.submit(['b'])
+  assert.is(client.proposals.waiting, 2)
+  client.propose()
+  client.proposals.abandon('closed', 'closed')
+  assert.is(client.proposals.waiting, 0)
+  client.executed(1, resultsOf(2), 0)
+  assert.equal(client.answers, ['unknown', 'unknown'])
+})
+
+/** Three groups have executed; the turn had time to answer one. */
+function withUnanswered(): Client {
+  const client = new Client()
+  for (const key of ['a', 'b', 'c']) client.submit([key])
+  client.propose()
+  client.proposals.executed(1, resultsOf(3), 0)
+  client.proposals.run(new Budget({ work: 1, ms: Number.POSITIVE_INFINITY, now: () => 0 }))
+  assert.equal(client.answers, ['done'])
+  assert.is(client.proposals.waiting, 2)
+  return client
+}
+
+test('what has executed and is not answered yet has no deadline, and is answered before the epoch ends', () => {
+  const client = withUnanswered()
+  client.proposals.poll(2 * TIMEOUT_MS)
+  assert.equal(client.answers, ['done'])
+  assert.equal(client.proposals.handOver(true), [])
+  assert.equal(client.answers, ['done', 'done', 'done'])
+  assert.not.ok(client.proposals.pending)
+})
+
+test('what has executed and is not answered yet is unknown after a stop of the process', () => {
+  const client = withUnanswered()
+  client.proposals.abandon('timeout', 'the replica was stopped meanwhile')
+  client.proposals.run(UNLIMITED)
+  assert.equal(client.answers, ['done', 'unknown', 'unknown'])
+})
+
+test('while only reads are taken, an update is refused and leaves nothing behind, unless it runs already', () => {
+  const client = new Client()
+  client.submit(['running'], FIRST)
+  client.propose()
+  client.limits.onlyReads = true
+  throws(() => client.submit(['a']), 'disk_full')
+  client.submit(['running'], FIRST)
+  client.executed(1, resultsOf(1), 0)
+  assert.equal(client.answers, ['done', 'done'])
+  client.limits.onlyReads = false
+  client.submit(['b'])
+  assert.equal(client.propose(), [1 + 2 * 1])
+})
+
+test('each opening of a session gets a name of its own from row, slot, how many there were, and cluster', () => {
+  const client = new Client()
+  const names: string[] = []
+  for (let i = 0; i < 3; i++) client.proposals.submit(encodeOpen(), 0, () => {})
+  client.propose()
+  const { commands } = client.last as Batch
+  const reader = new GroupReader()
+  for (let at = 0; at < commands.length; at = reader.end) {
+    reader.open(commands, at)
+    names.push(Buffer.from(fromLatin1(reader.session())).toString('hex'))
+  }
+  const slot = '000107000000'
+  assert.equal(
+    names,
+    ['00000000', '01000000', '02000000'].map((count) => `0002${slot}${count}00000000a1b2c3d4e5f60718`),
+  )
+})
+
+/** A client whose window is full, so that what it submits waits. */
+function stalled(): Client {
+  const client = new Client()
+  for (let i = 0; i < WINDOW; i++) {
+    client.submit([`first ${i}`])
+    client.propose()
+  }
+  return client
+}
+
+test('while the oldest command has waited for long, new ones are refused, and repetitions join the first', () => {
+  const client = stalled()
+  client.submit(['old'], FIRST, 0)
+  client.propose()
+  client.submit(['young'], undefined, TIMEOUT_MS / 4)
+  throws(() => client.submit(['late'], undefined, TIMEOUT_MS / 4 + 1), 'busy')
+  client.submit(['old'], FIRST, TIMEOUT_MS / 4 + 1)
+  client.executed(1, resultsOf(1), 0)
+  client.executed(2, resultsOf(1), 0)
+  assert.is(client.propose(TIMEOUT_MS / 4 + 1).length, 2)
+  client.submit(['late'], undefined, TIMEOUT_MS / 4 + 1)
+})
+
+test('what arrives in one long turn has not waited', () => {
+  const client = new Client()
+  client.submit(['a'], undefined, 0)
+  client.submit(['b'], undefined, 2 * TIMEOUT_MS)
+  assert.equal(client.propose(4 * TIMEOUT_MS), [1 + 2 * 2])
+  assert.equal(client.answers, [])
+})
+
+test('what became no-ops is proposed again in its order, here or in the next epoch', () => {
+  const client = new Client()
+  const batches = [['k'], ['k', 'a'], ['k', 'a', 'b']]
+  for (const keys of batches) {
+    client.submit(keys)
+    client.propose()
+  }
+  client.submit(['k', 'a', 'b', 'c'])
+  for (const slot of [1, 2]) client.proposals.rejected(slot)
+  const again = client.propose()
+  assert.equal(
+    again,
+    again.toSorted((a, b) => a - b),
+  )
+  assert.is(again.length, 3)
+  client.proposals.rejected(4)
+  const sizes = client.proposals.handOver(true).map(({ group }) => group.length)
+  assert.equal(
+    sizes,
+    sizes.toSorted((a, b) => a - b),
+  )
+  assert.is(sizes.length, 4)
+})
+
+test('what has waited for too long is refused and never proposed; what was proposed before is neither', () => {
+  const client = stalled()
+  client.submit(['a'], FIRST, 0)
+  client.propose()
+  client.submit(['b'], undefined, TIMEOUT_MS / 4)
+  client.propose(TIMEOUT_MS / 4)
+  client.proposals.rejected(1)
+  client.proposals.poll(TIMEOUT_MS / 2 + 1)
+  assert.equal(client.answers, ['refused'])
+  client.proposals.poll(TIMEOUT_MS)
+  assert.equal(client.answers.slice(0, 2), ['refused', 'refused'], 'b waited, too')
+  client.submit(['a'], FIRST, TIMEOUT_MS)
+  assert.equal(new Set(client.answers.slice(2)), new Set(['unknown']), 'the rest was proposed')
+  assert.is(client.answers.length, 2 + WINDOW)
+  for (let slot = 2; slot <= WINDOW; slot++) client.executed(slot, resultsOf(1), TIMEOUT_MS)
+  assert.is(client.propose(TIMEOUT_MS).length, 2, 'what became a no-op, and the repetition of a')
+})
+
+test('what waits for other replicas gets an instance of its own, behind the others, with what comes after it', () => {
+  const client = new Client()
+  client.unexecuted.set('hot', [0, 7])
+  for (const keys of [['a'], ['b', 'hot'], ['c'], ['b'], ['d', 'e']]) client.submit(keys)
+  assert.equal(client.propose(), [1 + 2 * 4, 1 + 2 * 3])
+  client.executed(2, resultsOf(2), 0)
+  assert.equal(client.answers, ['done', 'done'])
+  client.executed(1, resultsOf(3), 0)
+  assert.is(client.answers.length, 5)
+})
+
+test('what waits for an own instance is held up only if that one waits for other replicas', () => {
+  const client = new Client()
+  client.unexecuted.set('hot', [0, 7])
+  client.submit(['a'], { session: 's', first: 1, acknowledged: 0 })
+  client.submit(['hot'], { session: 't', first: 1, acknowledged: 0 })
+  assert.is(client.propose().length, 2)
+  client.unexecuted.clear()
+  client.unexecuted.set('session:s', [2, 1])
+  client.unexecuted.set('session:t', [2, 2])
+  client.submit(['b'], { session: 's', first: 2, acknowledged: 0 })
+  client.submit(['c'], { session: 't', first: 2, acknowledged: 0 })
+  client.submit(['d'])
+  assert.equal(client.propose(), [1 + 2 * 3, 1 + 2 * 2])
+})
+
+test('what is asked because a write was given up is not given up with it', () => {
+  const { proposals } = new Client()
+  const outcomes: string[] = []
+  const write = (key: string) =>
+    proposals.submit(encodeGroup([putCommand(key, 'v')]), 0, ({ outcome }) => {
+      outcomes.push(`${key} ${outcome}`)
+      // As a client of Redis does that has sent many commands: the next ones are asked at once.
+      if (outcomes.length < 5) write(`behind ${key}`)
+    })
+  write('a')
+  proposals.abandon('timeout', 'the replica was stopped meanwhile')
+  assert.equal(outcomes, ['a unknown'])
+  assert.is(proposals.waiting, 1)
+})
+
+test.run()

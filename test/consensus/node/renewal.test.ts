@@ -1,0 +1,189 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { EpaxosError } from '../../../src/consensus/errors.ts'
+import { Renewal } from '../../../src/consensus/node/epochs/renewal.ts'
+import { SILENT } from '../../../src/consensus/node/logger.ts'
+import type { Held } from '../../../src/consensus/node/member/held.ts'
+import { SimulatedProcess } from '../../simulator/process.ts'
+import { VirtualTime } from '../../simulator/time.ts'
+
+const test = suite('Renewal')
+
+const NOTHING: Held = { bytes: 0, lags: [] }
+
+function away(bytes: number): Held {
+  return { bytes, lags: [{ id: 2, isUp: false, instances: 1000 }] }
+}
+
+/** The limit of 1000 bytes at a replica that keeps what `held` says. */
+class Subject {
+  held = NOTHING
+  ready = true
+  moving = false
+  freeBytes = Number.POSITIVE_INFINITY
+  refusal: Error | null = null
+  renewals = 0
+  told = 0
+  readonly time = new VirtualTime()
+  readonly renewal: Renewal
+
+  constructor(limitBytes = 1000) {
+    this.renewal = new Renewal({
+      ...{ limitBytes, clock: new SimulatedProcess(this.time, { rate: 1, turnMs: 0 }), logger: SILENT },
+      held: () => this.held,
+      hasSpace: (bytes) => bytes <= this.freeBytes,
+      isReady: () => this.ready,
+      isMoving: () => this.moving,
+      tell: () => {
+        this.told++
+      },
+      renew: async () => {
+        this.renewals++
+        if (this.refusal !== null) throw this.refusal
+        this.held = NOTHING
+      },
+    })
+    this.time.unsettled = 1
+    this.renewal.start()
+  }
+
+  async run(ms: number): Promise<void> {
+    await this.time.run(this.time.now + ms, () => false)
+  }
+}
+
+test('the epoch is renewed when more than the limit is kept for somebody, each time', async () => {
+  const subject = new Subject()
+  subject.held = away(1000)
+  await subject.run(20_000)
+  assert.is(subject.renewals, 0)
+  subject.held = { bytes: 5000, lags: [] }
+  await subject.run(20_000)
+  assert.is(subject.renewals, 0)
+  for (const renewals of [1, 2, 3]) {
+    subject.held = away(1001)
+    await subject.run(1500)
+    assert.is(subject.renewals, renewals)
+  }
+  assert.is(subject.told, 0)
+})
+
+test('not while this replica is not ready, or a state is on its way here or at another member', async () => {
+  const subject = new Subject()
+  subject.held = away(2000)
+  subject.ready = false
+  await subject.run(5000)
+  assert.not.ok(subject.renewal.isPostponed)
+  subject.ready = true
+  subject.moving = true
+  await subject.run(5000)
+  assert.equal([subject.renewals, subject.told], [0, 5])
+  assert.ok(subject.renewal.isPostponed)
+  subject.moving = false
+  for (let i = 0; i < 10; i++) {
+    subject.renewal.postpone()
+    await subject.run(1000)
+  }
+  assert.is(subject.renewals, 0)
+  await subject.run(4000)
+  assert.is(subject.renewals, 1)
+})
+
+test('not while somebody fetches a checkpoint here and gets further; nor for some time after that', async () => {
+  const subject = new Subject()
+  subject.held = away(2000)
+  for (let chunk = 1; chunk <= 30; chunk++) {
+    subject.renewal.asked(7, { chunk })
+    await subject.run(1000)
+  }
+  // It may install it for as long as it took to fetch it.
+  await subject.run(25_000)
+  assert.is(subject.renewals, 0)
+  for (let i = 0; i < 40; i++) {
+    subject.renewal.asked(7, { chunk: i % 30 })
+    await subject.run(1000)
+  }
+  assert.is(subject.renewals, 1)
+})
+
+test('a fetch that ended long ago says nothing of the next one', async () => {
+  const subject = new Subject()
+  subject.renewal.asked(7, { chunk: 5 })
+  await subject.run(600_000)
+  subject.renewal.asked(7, { chunk: 6 })
+  subject.held = away(2000)
+  await subject.run(12_000)
+  assert.is(subject.renewals, 1)
+})
+
+test('whoever waits until the state is written is waited for after that', async () => {
+  const subject = new Subject()
+  subject.held = away(2000)
+  subject.moving = true
+  for (let i = 0; i < 60; i++) {
+    subject.renewal.asked(7, { chunk: 0 })
+    await subject.run(500)
+  }
+  subject.moving = false
+  await subject.run(5000)
+  assert.is(subject.renewals, 0)
+})
+
+test('not while a member that was away catches up; one that was never away is only slow', async () => {
+  const subject = new Subject()
+  const lacking = (instances: number): Held => ({ bytes: 2000, lags: [{ id: 2, isUp: true, instances }] })
+  subject.held = { ...away(0), bytes: 0 }
+  await subject.run(2000)
+  for (let instances = 60_000; instances > 1000; instances -= 1000) {
+    subject.held = lacking(instances)
+    await subject.run(1000)
+  }
+  assert.is(subject.renewals, 0)
+  subject.held = lacking(100)
+  await subject.run(2000)
+  assert.is(subject.renewals, 0)
+  for (let instances = 60_000; instances > 57_000; instances -= 1000) {
+    subject.held = lacking(instances)
+    await subject.run(1000)
+  }
+  assert.is(subject.renewals, 3)
+})
+
+test('a renewal that is refused is tried again after some seconds', async () => {
+  const subject = new Subject()
+  subject.refusal = new EpaxosError('no_quorum', 'too few are up')
+  subject.held = away(2000)
+  await subject.run(9000)
+  assert.is(subject.renewals, 1)
+  await subject.run(10_000)
+  assert.is(subject.renewals, 2)
+})
+
+test('the epoch is renewed before the limit where the disk has no space for as much again', async () => {
+  const subject = new Subject(1 << 30)
+  subject.freeBytes = 100 << 20
+  subject.held = away(90 << 20)
+  await subject.run(5000)
+  assert.is(subject.renewals, 0)
+  subject.held = away(101 << 20)
+  await subject.run(1500)
+  assert.is(subject.renewals, 1)
+  // What else fills the disk is not mended by that.
+  subject.freeBytes = 0
+  subject.held = away(1 << 20)
+  await subject.run(5000)
+  assert.is(subject.renewals, 1)
+})
+
+test('0 is no limit, and after the end nothing is renewed', async () => {
+  const never = new Subject(0)
+  never.held = away(Number.MAX_SAFE_INTEGER)
+  await never.run(20_000)
+  const ended = new Subject()
+  ended.held = never.held
+  ended.renewal.stop()
+  await ended.run(20_000)
+  assert.equal([never.renewals, ended.renewals], [0, 0])
+})
+
+test.run()

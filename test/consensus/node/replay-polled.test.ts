@@ -1,0 +1,63 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { encodeRecords } from '../../../src/consensus/codec/core.ts'
+import { INCARNATION_BYTES } from '../../../src/consensus/codec/limits.ts'
+import { realClock } from '../../../src/consensus/node/clock.ts'
+import { EpochRunner } from '../../../src/consensus/node/epochs/epoch-runner.ts'
+import { SILENT } from '../../../src/consensus/node/logger.ts'
+import { OWN_LEVEL } from '../../../src/consensus/protocol/level.ts'
+import { Command } from '../../../src/consensus/protocol/messages.ts'
+import { RecordType } from '../../../src/consensus/protocol/records.ts'
+import { KeyValueMachine } from '../../../src/store/key-value.ts'
+import { batch } from '../../support/batches.ts'
+import { wasmEngine } from '../../support/engine-makers.ts'
+import { memberAddress, members } from '../../support/members.ts'
+import { MemoryDisk } from '../../support/memory-disk.ts'
+import { MemoryNetwork, MemoryTransport } from '../../support/memory-links.ts'
+
+const test = suite('a replica that replays a long journal')
+
+const NOOPS = 100_000
+const LOOK_MS = 5
+
+/** 1.1 is open; no-ops of another row follow. */
+function longJournal(disk: MemoryDisk): void {
+  const journal = disk.open()
+  const deps = [0, 0, 0]
+  const pre = { type: RecordType.pre, epoch: 0, row: 1, slot: 1, mode: 0, ok: true, initDeps: deps, deps } as const
+  journal.append(encodeRecords([{ ...pre, batch: batch('open', 'a') }], OWN_LEVEL))
+  const com = { type: RecordType.com, epoch: 0, row: 2, ballot: 3, command: Command.noop, deps, batch: null } as const
+  for (let slot = 1; slot <= NOOPS; slot++) journal.append(encodeRecords([{ ...com, slot }], OWN_LEVEL))
+  disk.sync()
+  disk.crash()
+}
+
+test('begins nothing before it is at its end, however often its disk has space', async () => {
+  const disk = new MemoryDisk({ schedule: (written) => setImmediate(written) })
+  longJournal(disk)
+  const failures: string[] = []
+  const impatient = { ...realClock, every: (_: number, action: () => void) => realClock.every(LOOK_MS, action) }
+  let looks = 0
+  const space = {
+    ...{ nearlyFullBytes: 2, fullBytes: 1 },
+    // Once full, then with space again, and so on.
+    free: async () => 2 * (looks++ % 2),
+  }
+  const identity = {
+    ...{ cluster: 'replay', members: members(3), id: 0, address: memberAddress(0), clientUrl: '' },
+    incarnation: new Uint8Array(INCARNATION_BYTES),
+  }
+  const network = new MemoryNetwork({ schedule: (ms, action) => setTimeout(action, ms).unref() })
+  const member = new EpochRunner({
+    startNonce: new Uint8Array(16),
+    ...{ identity, engine: wasmEngine.make(3), machine: new KeyValueMachine(), journal: disk.open(), space },
+    ...{ transport: new MemoryTransport(network, { identity }), clock: impatient, random: Math.random },
+    ...{ logger: SILENT, requestTimeoutMs: 100, failed: (error) => failures.push(error.message) },
+  })
+  await member.start()
+  assert.is(member.member.core.committed[2], NOOPS)
+  await member.close()
+  assert.equal(failures, [])
+})
+
+test.run()

@@ -1,0 +1,102 @@
+import { generateKeyPairSync, X509Certificate } from 'node:crypto'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { Security } from '../../../src/consensus/node/security.ts'
+import { Credentials } from '../../../src/consensus/tls/credentials.ts'
+import { TestAuthority, validFor } from '../../support/certificates.ts'
+import { rejects } from '../../support/throws.ts'
+import { until } from '../../support/until.ts'
+
+const test = suite('What an operator is warned of')
+
+const DAY_MS = 86_400_000
+
+/** What it logs. */
+function watched(tls: Credentials | null): { security: Security; logged: string[] } {
+  const logged: string[] = []
+  const log = (_: object, message: string) => void logged.push(message)
+  return { security: new Security(tls, { info: log, warn: log, error: log }), logged }
+}
+
+async function expiring(days: number, lifetimeDays: number): Promise<Credentials> {
+  const { notAfter } = validFor(days + 1)
+  const notBefore = new Date(notAfter.getTime() - lifetimeDays * DAY_MS)
+  const authority = await TestAuthority.make()
+  return Credentials.open(await authority.sign(['a'], { notBefore, notAfter }), 'a')
+}
+
+test('ports beyond loopback without TLS are named, once a day in the log', () => {
+  const { security, logged } = watched(null)
+  security.listens('127.0.0.1', 'clients')
+  assert.equal(security.warnings, [])
+  security.listens('10.0.0.1', 'replicas')
+  security.listens('0.0.0.0', 'clients')
+  assert.match(security.warnings.join(), /^no TLS: .* replicas, clients/)
+  for (const hours of [0, 1, 23, 25]) security.look(hours * 3_600_000)
+  assert.is(logged.length, 2)
+})
+
+test('with TLS there is nothing to say until the certificate expires soon, by its own lifetime', async () => {
+  const warns = async (days: number, lifetimeDays: number) => {
+    const { security } = watched(await expiring(days, lifetimeDays))
+    security.listens('10.0.0.1', 'replicas')
+    return security.warnings.join()
+  }
+  assert.is(await warns(40, 800), '')
+  assert.match(await warns(20, 800), /expires at \d{4}-/)
+  assert.is(await warns(20, 90), '', 'who renews after two thirds of 90 days is not warned')
+  assert.match(await warns(10, 90), /expires at/)
+  assert.match(await warns(-0.5, 90), /has expired/)
+})
+
+test('of an authority that was renewed with its key, the copy counts that others go by', async () => {
+  const authority = await TestAuthority.make()
+  const { notAfter, ...from } = validFor(50)
+  const own = await authority.sign(['a'], { ...from, notAfter })
+  const expired = await authority.renewed({ ...from, notAfter: new Date(Date.now() - 1000) })
+  const sooner = await authority.renewed(validFor(20))
+  for (const copies of [
+    [expired, authority.ca],
+    [authority.ca, expired],
+    [sooner, expired, authority.ca],
+  ]) {
+    const { security } = watched(await Credentials.open({ ...own, ca: copies.join('') }, 'a'))
+    assert.is(security.status.certificateUntil, new Date(Math.floor(notAfter.getTime() / 1000) * 1000).toISOString())
+    assert.equal(security.warnings, [])
+    await security.tls?.reload()
+  }
+})
+
+test('new files that do not serve are a warning, until they do', async () => {
+  const authority = await TestAuthority.make()
+  const folder = mkdtempSync(join(tmpdir(), 'epaxos-security-'))
+  const cert = join(folder, 'cert')
+  try {
+    const own = await authority.sign(['a'])
+    writeFileSync(cert, own.cert + own.key)
+    const tls = await Credentials.open({ cert, key: cert, ca: authority.ca }, 'a')
+    const { security } = watched(tls)
+    // As an authority makes them whose clock is ahead of ours.
+    const early = await authority.sign(['a'], { notBefore: new Date(Date.now() + 2000) })
+    writeFileSync(cert, `${early.cert}${early.key} `)
+    await security.refresh()
+    assert.match(security.warnings.join(), /^a new certificate was found, but the old one goes on: .*not valid yet$/)
+    await until(() => Date.now() >= Date.parse(new X509Certificate(early.cert).validFrom), 'its time')
+    await security.refresh()
+    assert.equal(security.warnings, [])
+    const { cert: shown } = tls.options as { cert: string }
+    assert.ok(shown.startsWith(early.cert))
+  } finally {
+    rmSync(folder, { recursive: true })
+  }
+})
+
+test('a certificate whose key is of no use to TLS is refused like others that do not serve', async () => {
+  const files = await (await TestAuthority.make()).signKey('a', generateKeyPairSync('ec', { namedCurve: 'secp256k1' }))
+  await rejects(Credentials.open(files, 'a'), ['configuration', /^TLS refuses the certificate/])
+})
+
+test.run()

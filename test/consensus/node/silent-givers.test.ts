@@ -1,0 +1,150 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { MessageType } from '../../../src/consensus/protocol/messages.ts'
+import { expectInstalled, type Giver, World } from './transfer.ts'
+
+/** Two peers have a checkpoint, and something happens to the first one while it gives. */
+const test = suite('a giver that falls silent')
+
+const SIZE = 4_000_000
+
+async function begun(size = SIZE): Promise<{ world: World; one: Giver; two: Giver }> {
+  const world = new World()
+  const [one, two] = world.givers as [Giver, Giver]
+  for (const giver of world.givers) await giver.take(size)
+  return { world, one, two }
+}
+
+/** Until half of it has come from the first one. */
+async function half(world: World): Promise<void> {
+  world.linkBytes = 200_000
+  await world.until(() => (world.fetcher.progress?.receivedBytes ?? 0) > SIZE / 2)
+}
+
+/** How long it takes until the second one gives, in ms. */
+async function untilNext(world: World, two: Giver): Promise<number> {
+  const sinceMs = world.nowMs
+  await world.until(() => two.giver.givenBytes > 0)
+  return world.nowMs - sinceMs
+}
+
+test('it is left at once if its link closes before it has given anything', async () => {
+  const { world, one, two } = await begun()
+  one.stopped = true
+  for (let step = 0; step < 2; step++) await world.step()
+  assert.match(String(world.fetcher.waitsFor), 'replica 101 is asked')
+  world.close(1)
+  const ms = await untilNext(world, two)
+  assert.ok(ms <= 100, `${ms} ms`)
+  await world.until(() => world.installed !== null)
+  expectInstalled(world, SIZE)
+})
+
+test('it is left after half a second if it does not begin to answer', async () => {
+  const { world, one, two } = await begun()
+  one.stopped = true
+  const ms = await untilNext(world, two)
+  assert.ok(ms >= 500 && ms <= 700, `${ms} ms`)
+})
+
+test('it is left after some seconds if it has begun', async () => {
+  const { world, one, two } = await begun()
+  await half(world)
+  one.stopped = true
+  const ms = await untilNext(world, two)
+  assert.ok(ms >= 1000 && ms <= 4000, `${ms} ms`)
+  await world.until(() => world.installed !== null)
+  expectInstalled(world, SIZE)
+})
+
+test('it goes on where it was if its link is back soon; otherwise the next one gives', async () => {
+  for (const awayMs of [200, 1000]) {
+    const { world, two } = await begun()
+    await half(world)
+    world.close(1)
+    for (const sinceMs = world.nowMs; world.nowMs - sinceMs < awayMs; ) await world.step()
+    world.up = [1, 2]
+    await world.until(() => world.installed !== null)
+    expectInstalled(world, SIZE)
+    assert.is(two.giver.givenBytes > 0, awayMs === 1000)
+    if (awayMs === 200) assert.ok(world.arrivedBytes < 1.3 * SIZE, `${world.arrivedBytes} bytes came`)
+  }
+})
+
+test('it is kept if it is slow and gets further, and is not asked for everything twice', async () => {
+  const { world, two } = await begun(2_000_000)
+  // A chunk takes two seconds.
+  world.linkBytes = 1600
+  await world.until(() => world.installed !== null, 10_000)
+  expectInstalled(world, 2_000_000)
+  assert.is(two.giver.givenBytes, 0)
+  assert.ok(world.arrivedBytes < 1.3 * 2_000_000, `${world.arrivedBytes} bytes came`)
+})
+
+test('where every link is so slow that both seem silent, one of them gives all the same', async () => {
+  const { world } = await begun(600_000)
+  // A chunk takes eight seconds.
+  world.linkBytes = 400
+  await world.until(() => world.installed !== null, 20_000)
+  expectInstalled(world, 600_000)
+})
+
+test('peers that take longer than half a second to answer are asked in turn, and whoever answers gives', async () => {
+  const { world } = await begun(600_000)
+  world.delayMs = 700
+  await world.until(() => world.installed !== null, 2000)
+  expectInstalled(world, 600_000)
+})
+
+test('chunks that overtake each other are kept, and none is requested twice', async () => {
+  const { world } = await begun()
+  world.jitterMs = 200
+  await world.until(() => world.installed !== null)
+  expectInstalled(world, SIZE)
+  assert.ok(world.arrivedBytes < 1.01 * SIZE, `${world.arrivedBytes} bytes arrived`)
+})
+
+test('each lost chunk costs one silence, and does not raise the timeout', async () => {
+  const size = 4 * SIZE
+  const { world } = await begun(size)
+  const toLose = new Set([2, 22, 42, 62, 82, 102])
+  world.drops = (message) => message.type === MessageType.checkpointChunk && toLose.delete(message.chunk)
+  await world.until(() => world.installed !== null)
+  expectInstalled(world, size)
+  assert.is(toLose.size, 0)
+  assert.ok(world.nowMs < 12_000, `${world.nowMs} ms`)
+})
+
+test('one silence doubles the timeout once, however many chunks arrive twice after it', async () => {
+  const { world, one, two } = await begun()
+  await world.until(() => (world.fetcher.progress?.receivedBytes ?? 0) > 0)
+  // Requests and chunks are late for a while, so a whole window is requested and sent twice.
+  world.delayMs = 1500
+  for (const sinceMs = world.nowMs; world.nowMs - sinceMs < 500; ) await world.step()
+  world.delayMs = 0
+  world.linkBytes = 40_000
+  await world.until(() => (world.fetcher.progress?.receivedBytes ?? 0) > 0.8 * SIZE)
+  assert.ok(world.arrivedBytes > 0.85 * SIZE, 'chunks arrived twice')
+  one.stopped = true
+  const ms = await untilNext(world, two)
+  assert.ok(ms <= 7000, `the next sender was asked after ${ms} ms`)
+})
+
+test('it says who writes the checkpoint that it waits for, and how far that is', async () => {
+  const world = new World()
+  const [one, two] = world.givers as [Giver, Giver]
+  world.up = [2]
+  two.percent = 37
+  for (let step = 0; step < 10; step++) await world.step()
+  assert.is(world.fetcher.waitsFor, 'it waits until replica 102 has written a checkpoint (37 %)')
+  world.close(2)
+  await one.take()
+  world.up = [1]
+  world.linkBytes = 20_000
+  await world.until(() => (world.fetcher.progress?.receivedBytes ?? 0) > 0)
+  assert.match(String(world.fetcher.waitsFor), /^a checkpoint is fetched from replica 101 \(\d+ % of 0.9 MB/)
+  await world.until(() => !world.fetcher.active)
+  assert.is(world.fetcher.waitsFor, null)
+})
+
+test.run()

@@ -1,0 +1,38 @@
+import * as assert from 'uvu/assert'
+import type { SessionTable } from '../../../src/consensus/execution/sessions.ts'
+import { SESSION_LIMITS, type SessionKind } from '../../../src/consensus/execution/sweep.ts'
+import { Sweeper } from '../../../src/consensus/node/clients/sweeper.ts'
+import { UpdateLimits } from '../../../src/consensus/node/clients/update-limits.ts'
+import { suite } from '../../support/suite.ts'
+
+const test = suite('sweeps of the sessions')
+
+test('a table that is full right after a sweep is swept again at once, and then after a pause', () => {
+  const answers: (() => void)[] = []
+  const empty = { bytes: 0, numbers: 0, sessions: 0, tombstones: 0 }
+  let kept = empty
+  const keptBy = (kind: SessionKind) => (kind === 'chosen' ? kept : empty)
+  const sessions = { generation: 0, ticks: 0, size: 0, limits: SESSION_LIMITS, keptBy }
+  const sweeper = new Sweeper({
+    ...{ sessions: sessions as unknown as SessionTable, lifetimeMs: 1e9, notReady: () => null },
+    ...{ core: { id: 0 }, identity: { members: { epoch: 0, isReadOnly: false } } },
+    limits: new UpdateLimits(sessions as unknown as SessionTable, false),
+    proposals: { submitAlone: (_, respond) => void answers.push(respond as () => void) },
+  })
+  const swept = (bytes: number, nowMs: number): number => {
+    for (const answer of answers.splice(0)) answer()
+    sessions.generation++
+    kept = { ...empty, bytes }
+    sweeper.poll(nowMs)
+    return answers.length
+  }
+  sweeper.poll(1)
+  assert.is(swept(0, 10), 0)
+  const full = 0.8 * SESSION_LIMITS.bytes
+  assert.is(swept(full, 20), 1, 'what executed in the same turn has filled it')
+  assert.is(swept(full, 30), 0, 'sweeps make no room')
+  sweeper.poll(6000)
+  assert.is(answers.length, 1)
+})
+
+test.run()

@@ -1,0 +1,64 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { engineMakers } from '../../support/engine-makers.ts'
+import { Story } from './story.ts'
+
+/** What the core tells those who watch it (`CoreOptions.progress`). */
+const test = suite('progress')
+
+/** Three replicas, and what each has told of 0.1: `step`, and how it was decided. */
+function watched(): { readonly story: Story; readonly told: string[][] } {
+  const told: string[][] = [[], [], []]
+  const story = new Story(3, engineMakers[0]!, {
+    progress: (replica) => (instance, step, path) => {
+      if (`${instance}` === '0.1') told[replica]!.push(path === null ? step : `${step} ${path}`)
+    },
+  })
+  return { story, told }
+}
+
+test('each replica tells each step, and only who decides says how', () => {
+  const { story, told } = watched()
+  story.propose(0, 'a')
+  assert.equal(told, [['preaccepted'], [], []])
+  story.settle()
+  const other = ['preaccepted', 'committed', 'executed']
+  assert.equal(told, [['preaccepted', 'committed fast', 'executed'], other, other])
+})
+
+test('the slow path goes over accepted', () => {
+  const { story, told } = watched()
+  story.propose(1, 'a')
+  story.propose(2, 'a')
+  story.preAccept(1, [2])
+  story.preAccept(2, [1])
+  story.lose()
+  story.propose(0, 'a')
+  story.settle()
+  assert.equal(told[0], ['preaccepted', 'accepted', 'committed slow', 'executed'])
+  assert.equal(told[1], ['preaccepted', 'accepted', 'committed', 'executed'])
+})
+
+test('a recovery shows where it is promised, and in the path', () => {
+  const { story, told } = watched()
+  story.propose(0, 'a')
+  story.preAccept(0, [1])
+  story.lose()
+  story.cluster.crash(0)
+  story.recover(0, 2, [1])
+  story.settle()
+  assert.equal(told[1]!.slice(0, 2), ['preaccepted', 'recovering'])
+  assert.equal(told[2]!.slice(0, 1), ['recovering'])
+  assert.is(told.flat().filter((one) => one === 'committed recovered').length, 1)
+})
+
+test('after a restart, what the journal holds says only that it executes again', () => {
+  const { story, told } = watched()
+  story.propose(0, 'a')
+  story.settle()
+  told[0]!.length = 0
+  story.restart(0)
+  assert.equal(told[0], ['executed'])
+})
+
+test.run()

@@ -1,0 +1,192 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { decodeImage, encodeImage } from '../../../src/consensus/codec/image.ts'
+import type { EpaxosError } from '../../../src/consensus/errors.ts'
+import { ChangeSums } from '../../../src/consensus/protocol/change-sums.ts'
+import { Core } from '../../../src/consensus/protocol/core.ts'
+import { OWN_LEVEL } from '../../../src/consensus/protocol/level.ts'
+import { Command, MessageType } from '../../../src/consensus/protocol/messages.ts'
+import { DEFAULT_TIMING } from '../../../src/consensus/protocol/timing.ts'
+import { batch } from '../../support/batches.ts'
+import { referenceEngine } from '../../support/engine-makers.ts'
+import { members } from '../../support/members.ts'
+
+const test = suite('states that differ')
+
+/** Replica 0, which has executed nothing, and says state 7 of that. */
+function coreOf(
+  replicas: number,
+  differs?: (why: string) => void,
+): { core: Core; hear: (from: number, state: number, afterMs: number) => void } {
+  const core = new Core({
+    ...{ id: 0, members: members(replicas), engine: referenceEngine.make(replicas), timing: DEFAULT_TIMING },
+    ...{ random: () => 0.5, start: 1, readBatch: null, stateHash: () => 7, differs },
+  })
+  core.found()
+  core.start(0, 1000)
+  let nowMs = 1000
+  const executed = new Array(replicas).fill(0)
+  const said = { committed: executed, executed, floor: executed, journal: 1, rowFloor: 0, wallMs: 0, refuses: 0 }
+  return {
+    core,
+    hear: (from, state, afterMs) => {
+      nowMs += afterMs
+      core.tick(nowMs)
+      core.receive(from, {
+        type: MessageType.heartbeat,
+        epoch: 0,
+        sentMs: 1,
+        echoMs: 0,
+        ...said,
+        state,
+        sums: executed,
+      })
+    },
+  }
+}
+
+function codeOf(action: () => void): string {
+  try {
+    action()
+  } catch (error) {
+    return (error as EpaxosError).code
+  }
+  return 'none'
+}
+
+test('the one that differs from the others stops, after a second', () => {
+  const { hear } = coreOf(3)
+  hear(1, 8, 0)
+  hear(2, 8, 10)
+  hear(1, 8, 900)
+  assert.is(
+    codeOf(() => hear(2, 8, 200)),
+    'contradiction',
+  )
+})
+
+test('one broken member does not stop the others', () => {
+  const { hear } = coreOf(3)
+  for (let i = 0; i < 50; i++) {
+    hear(1, 8, 100)
+    hear(2, 7, 0)
+  }
+})
+
+test('of two that differ both stop', () => {
+  const { hear } = coreOf(2)
+  hear(1, 8, 0)
+  assert.is(
+    codeOf(() => hear(1, 8, 1100)),
+    'contradiction',
+  )
+})
+
+test('whoever wants to hear that the states differ hears it, and the replica goes on', () => {
+  const heard: string[] = []
+  const { hear } = coreOf(2, (why) => heard.push(why))
+  for (const afterMs of [0, 900, 200]) hear(1, 8, afterMs)
+  assert.equal(heard, ['1 of the others have another state after the same instances, [0,0]'])
+})
+
+test('a state that is not said, or that agrees again, stops nobody', () => {
+  const { hear } = coreOf(2)
+  hear(1, 8, 0)
+  hear(1, 7, 600)
+  hear(1, 8, 600)
+  hear(1, 0, 600)
+  hear(1, 7, 600)
+})
+
+test('a peer that has been down since before a difference counts for neither side', () => {
+  const { core, hear } = coreOf(3)
+  hear(2, 7, 0)
+  core.linkDown(2)
+  hear(1, 8, 100)
+  assert.is(
+    codeOf(() => hear(1, 8, 1100)),
+    'contradiction',
+  )
+})
+
+test('a peer that is up, and could not be compared yet, keeps this replica running', () => {
+  const { core, hear } = coreOf(3)
+  core.linkUp(2)
+  for (let i = 0; i < 50; i++) {
+    hear(1, 8, 100)
+    hear(2, 0, 0)
+  }
+})
+
+/** Replica 0 of two, which executes the row of its peer three heartbeats late. Each slot changes its state by 1. */
+function lagBehind(changeAtPeer: number): void {
+  const { core } = coreOf(2)
+  const peerSums = new ChangeSums()
+  for (let slot = 1; slot <= 30; slot++) {
+    core.tick(1000 + 100 * slot)
+    peerSums.add(slot, changeAtPeer, slot)
+    core.receive(1, {
+      type: MessageType.heartbeat,
+      epoch: 0,
+      sentMs: 1,
+      echoMs: 0,
+      committed: [0, slot],
+      executed: [0, slot],
+      floor: [0, 0],
+      journal: 1,
+      state: 0,
+      sums: [0, ((peerSums.upTo(slot) as number) >>> 0) + 1],
+      rowFloor: 0,
+      wallMs: 0,
+      refuses: 0,
+    })
+    if (slot <= 3) continue
+    const about = { epoch: 0, row: 1, slot: slot - 3, ballot: 0, command: Command.batch }
+    core.receive(1, { type: MessageType.commit, ...about, deps: [0, slot - 4], batch: batch('one', 'a') })
+    core.markExecuted(1, slot - 3, 1)
+  }
+}
+
+test('a replica that always lags compares the sums when it gets there', () => {
+  lagBehind(1)
+  assert.is(
+    codeOf(() => lagBehind(2)),
+    'contradiction',
+  )
+})
+
+test('a checkpoint holds the sums, and the changes of slots behind a gap', () => {
+  const execute = (core: Core, slot: number) => {
+    const about = { epoch: 0, row: 1, slot, ballot: 0, command: Command.batch }
+    core.receive(1, { type: MessageType.commit, ...about, deps: [0, slot - 1], batch: batch('one', `key ${slot}`) })
+    core.markExecuted(1, slot, -slot)
+  }
+  const { core } = coreOf(2)
+  for (const slot of [1, 3]) execute(core, slot)
+  const installing = coreOf(2).core
+  installing.install(decodeImage(encodeImage(core.image(), OWN_LEVEL), members(2)))
+  for (const one of [core, installing]) execute(one, 2)
+  assert.is(installing.row(1).sums.upTo(3), core.row(1).sums.upTo(3) ?? 'no sum')
+})
+
+test('a Commit with another outcome, or another payload, than what is committed stops the replica', () => {
+  const about = { epoch: 0, row: 1, slot: 1, ballot: 0 }
+  const commit = { type: MessageType.commit, ...about, command: Command.batch, deps: [0, 0, 0] } as const
+  for (const other of [
+    { ...commit, batch: batch('other', 'a') },
+    { ...commit, deps: [1, 0, 0], batch: batch('one', 'a') },
+    { type: MessageType.commit, ...about, ballot: 2, command: Command.noop, deps: [0, 0, 0], batch: null } as const,
+  ]) {
+    const { core, hear } = coreOf(3)
+    hear(1, 0, 0)
+    core.receive(1, { ...commit, batch: batch('one', 'a') })
+    core.receive(2, { ...commit, batch: batch('one', 'a') })
+    core.receive(2, { ...commit, batch: null })
+    assert.is(
+      codeOf(() => core.receive(2, other)),
+      'contradiction',
+    )
+  }
+})
+
+test.run()

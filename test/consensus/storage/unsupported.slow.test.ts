@@ -1,0 +1,51 @@
+import { join } from 'node:path'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { JOURNAL_KINDS } from '../../../src/consensus/storage/journal.ts'
+import { requiring } from '../../support/requirements.ts'
+import { withDirectory } from './processes.ts'
+
+/** File systems on a network, and those of programs, do not know every call, or answer it with nonsense. */
+const test = suite('what a file system does not know')
+
+/** All fields of the answer are zero but the type. */
+const ZEROS = `poke_exit=@arg2=00000000${'00'.repeat(108)}`
+
+const ANSWERS: readonly [what: string, call: string, answer: string][] = [
+  ['no directory can be synced', 'fsync', 'error=EINVAL'],
+  ['nothing is known of its space', 'statfs', 'error=ENOSYS'],
+  ['it has no space by its own account', 'statfs', ZEROS],
+]
+
+/** For two checkpoints. */
+const LONGEST_MS = 60_000
+
+const withStrace = requiring(test, 'strace')
+
+for (const [what, call, answer] of ANSWERS) {
+  for (const kind of JOURNAL_KINDS) {
+    withStrace(`a replica starts, writes and takes checkpoints though ${what}: ${kind}`, () =>
+      withDirectory(async (directory, start) => {
+        // With -D the process that is started, and killed at the end, is the replica.
+        const strace = [
+          'strace',
+          '-D',
+          '-f',
+          '-o',
+          '/dev/null',
+          '-e',
+          `trace=${call}`,
+          '-e',
+          `inject=${call}:${answer}`,
+        ]
+        const replica = start(['replica', join(directory, 'data'), kind], strace)
+        const end = setTimeout(() => replica.process.kill('SIGKILL'), LONGEST_MS)
+        while (Number(replica.lines.at(-1) ?? 0) < 2) await replica.said(replica.lines.length + 1)
+        clearTimeout(end)
+        assert.equal(replica.errors, [])
+      }),
+    )
+  }
+}
+
+test.run()

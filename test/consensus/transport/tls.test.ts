@@ -1,0 +1,189 @@
+import { once } from 'node:events'
+import { connect, type Socket } from 'node:net'
+import { type ConnectionOptions, connect as connectTls, type TLSSocket } from 'node:tls'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { descriptorsForStrangers } from '../../../src/consensus/system/limits.ts'
+import { Credentials, type TlsFiles } from '../../../src/consensus/tls/credentials.ts'
+import { MAX_STRANGERS } from '../../../src/consensus/transport/listener.ts'
+import { WebSocketTransport } from '../../../src/consensus/transport/websocket.ts'
+import { TestAuthority, validFor } from '../../support/certificates.ts'
+import { freePorts, peersAt } from '../../support/ports.ts'
+import { until } from '../../support/until.ts'
+import { claimOf, identityOf, Observer } from './observer.ts'
+import { Stranger } from './stranger.ts'
+
+const test = suite('The port of the other replicas, with TLS')
+
+const secret = new TextEncoder().encode('known to replicas, and to clients')
+const authority = await TestAuthority.make()
+const other = await TestAuthority.make()
+
+/** Of replica 0; and of replica 2, at the host by which the members know it. */
+const own = await authority.sign(['127.0.0.1', 'replica-0'])
+const friendly = await authority.sign(['replica-2'])
+
+interface Victim {
+  readonly port: number
+  readonly seen: Observer
+}
+
+function greet(port: number, files: Partial<TlsFiles>, id = 2): Promise<Stranger> {
+  return new Stranger(port, { ...files, ca: authority.ca }).greet(claimOf(id, 3), 0, secret)
+}
+
+/** Replica 0 of 3, alone; at the end it must still welcome another replica. */
+async function withVictim(story: (victim: Victim) => Promise<void>): Promise<void> {
+  const ports = await freePorts(3)
+  const port = ports[0] as number
+  const tls = await Credentials.open(own, '127.0.0.1')
+  const listen = { host: '127.0.0.1', port }
+  const parts = { identity: identityOf(0, 3), listen, peers: peersAt(ports), namedHosts: ['replica-new'] }
+  const transport = new WebSocketTransport({ ...parts, secret, tls })
+  const seen = new Observer()
+  await transport.start(seen)
+  try {
+    await story({ port, seen })
+    const friend = await greet(port, friendly)
+    friend.socket.terminate()
+  } finally {
+    await transport.close()
+  }
+}
+
+const expired = { notBefore: validFor(1).notBefore, notAfter: new Date(Date.now() - 1000) }
+
+const strangers: readonly (readonly [string, Partial<TlsFiles>, RegExp])[] = [
+  ['no certificate', {}, /there is none/],
+  ['a certificate of another authority', await other.sign(['replica-2']), /UNABLE_TO_|SELF_SIGNED/],
+  ['an expired certificate', await authority.sign(['replica-2'], expired), /CERT_HAS_EXPIRED/],
+  ['the certificate of a client', await authority.sign(['replica-2'], { usages: ['client'] }), /not for servers/],
+  ['the certificate of a mere server', await authority.sign(['replica-2'], { usages: ['server'] }), /PURPOSE/],
+]
+
+for (const [title, files, expected] of strangers) {
+  test(`whoever shows ${title} is cut off before it can say anything`, () =>
+    withVictim(async ({ port, seen }) => {
+      const stranger = new Stranger(port, { ...files, ca: authority.ca })
+      await stranger.hungUp()
+      await until(() => seen.drops.length > 0, 'the drop')
+      assert.equal(stranger.heard, [])
+      assert.match(seen.drops.join(), expected)
+    }))
+}
+
+test('a certificate that names another host serves for no replica, although its owner knows the secret', () =>
+  withVictim(async ({ port }) => {
+    const ofClient = await authority.sign(['app.example.org'], { usages: null })
+    for (const files of [ofClient, await authority.sign(['replica-1'])]) {
+      const stranger = new Stranger(port, { ...files, ca: authority.ca })
+      await stranger.hello(claimOf(2, 3, { address: 'app.example.org:7100' }), 0, secret)
+      await until(() => stranger.heard.length > 1, 'an answer')
+      assert.equal([stranger.heard[1]?.type, stranger.heard[1]?.reason], ['refusal', 'certificate'])
+      await stranger.hungUp()
+    }
+  }))
+
+test('only the host of a member, or one that the operator has named, may tell of a later epoch', () =>
+  withVictim(async ({ port, seen }) => {
+    const later = { epoch: 5, clusterId: '0'.repeat(32), founded: true }
+    const ask = async (host: string) => {
+      const files = await authority.sign([host], { usages: null })
+      const stranger = new Stranger(port, { ...files, ca: authority.ca })
+      await stranger.hello(claimOf(0, 3, { ...later, id: 7, address: `${host}:7100` }), 0, secret)
+      await until(() => stranger.heard.length > 1 || stranger.closed, 'an answer')
+      stranger.socket.terminate()
+      return stranger.heard[1]?.type
+    }
+    assert.is(await ask('app.example.org'), undefined)
+    assert.match(seen.drops.join(), /from a host that no member has: app.*--peers/)
+    assert.is(await ask('replica-new'), 'welcome', 'it is named in --peers')
+    assert.is(await ask('replica-1'), 'welcome', 'it has taken the place of replica 1')
+  }))
+
+test('a certificate without usages, as cert-manager makes them, serves for the replica that it names', () =>
+  withVictim(async ({ port }) => {
+    const stranger = await greet(port, await authority.sign(['replica-1'], { usages: null }), 1)
+    stranger.socket.terminate()
+  }))
+
+/** Resolves with the code of the error when the connection has ended; '' if there was none. */
+function endOf(socket: Socket): Promise<string> {
+  let code = ''
+  socket.on('error', (error: NodeJS.ErrnoException) => {
+    code = error.code ?? ''
+  })
+  return new Promise((resolve) => socket.once('close', () => resolve(code)))
+}
+
+test('TLS 1.0 and 1.1 are refused, and so is a link without TLS', () =>
+  withVictim(async ({ port, seen }) => {
+    for (const version of ['TLSv1', 'TLSv1.1'] as const) {
+      const old = { minVersion: version, maxVersion: version, ciphers: 'ALL:@SECLEVEL=0' }
+      const code = await endOf(connectTls({ ...friendly, ...old, port, host: '127.0.0.1' }))
+      assert.match(code, /PROTOCOL_VERSION|UNSUPPORTED_PROTOCOL/)
+    }
+    const plain = new Stranger(port)
+    await plain.hungUp()
+    assert.equal([plain.heard, plain.status], [[], 0])
+    await until(() => seen.drops.length === 3, 'the drops')
+    assert.match(seen.drops[2] as string, /a connection without TLS/)
+  }))
+
+for (const version of ['TLSv1.2', 'TLSv1.3'] as const) {
+  test(`no session of ${version} is resumed: its certificate would not be checked again`, () =>
+    withVictim(async ({ port }) => {
+      const versions = { minVersion: version, maxVersion: version }
+      const options: ConnectionOptions = { ...friendly, ...versions, port, host: '127.0.0.1' }
+      const first = connectTls(options)
+      const sessions: Buffer[] = []
+      first.on('session', (session) => sessions.push(session))
+      // What the server gives for later connections comes before its first answer.
+      first.write('GET / HTTP/1.1\r\nHost: replica-0\r\n\r\n')
+      await once(first, 'data')
+      sessions.push(first.getSession() as Buffer)
+      first.destroy()
+      for (const session of sessions) {
+        const second: TLSSocket = connectTls({ ...options, session })
+        await once(second, 'secureConnect')
+        assert.equal([second.getProtocol(), second.isSessionReused()], [version, false])
+        second.destroy()
+      }
+    }))
+}
+
+test('handshakes that do not end keep no replica out, and are cut off', () =>
+  withVictim(async ({ port, seen }) => {
+    const limit = descriptorsForStrangers(MAX_STRANGERS)
+    const idle = Array.from({ length: limit + 5 }, () => connect(port, '127.0.0.1'))
+    const ends = idle.map(endOf)
+    await until(() => seen.drops.length >= 5, 'room for others')
+    const friend = await greet(port, friendly)
+    friend.socket.terminate()
+    await Promise.all(ends)
+    await until(() => seen.drops.length >= limit, 'the time limit')
+  }))
+
+test('a replica links to nobody whose certificate does not name the host that it dials, and says so', async () => {
+  const ports = await freePorts(2)
+  const open = async (id: number, files: TlsFiles, host: string) => {
+    const listen = { host: '127.0.0.1', port: ports[id] as number }
+    const tls = await Credentials.open(files, host)
+    const options = { identity: identityOf(id, 2), listen, peers: peersAt(ports), secret: null, tls }
+    const transport = new WebSocketTransport(options)
+    const seen = new Observer()
+    await transport.start(seen)
+    return { transport, seen }
+  }
+  const one = await open(0, own, '127.0.0.1')
+  const impostor = await open(1, await authority.sign(['replica-1']), 'replica-1')
+  try {
+    await until(() => one.seen.drops.length > 0, 'the error')
+    assert.match(one.seen.drops[0] as string, /does not match certificate's altnames/)
+    assert.is(one.seen.linked.size, 0)
+  } finally {
+    await Promise.all([one, impostor].map(({ transport }) => transport.close()))
+  }
+})
+
+test.run()

@@ -1,0 +1,62 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { Attempts } from '../../../src/server/auth/passwords.ts'
+import { rejects } from '../../support/throws.ts'
+
+const test = suite('wrong passwords')
+
+/** Attempts at a time that the test sets. */
+function attemptsAt(): { readonly attempts: Attempts; readonly clock: { nowMs: number } } {
+  const clock = { nowMs: 1000 }
+  return { attempts: new Attempts(() => clock.nowMs), clock }
+}
+
+function fail(attempts: Attempts, times: number, address = 'a', user = 'ann'): void {
+  for (let i = 0; i < times; i++) attempts.failed(address, user)
+}
+
+test('cost nothing at first, then more and more, up to some seconds', async () => {
+  const { attempts, clock } = attemptsAt()
+  fail(attempts, 4)
+  assert.is(attempts.waitMs('a', 'ann'), 0)
+  const pauses: number[] = []
+  for (let i = 0; i < 9; i++) {
+    fail(attempts, 1)
+    pauses.push(attempts.waitMs('a', 'ann'))
+    clock.nowMs += 10_000
+  }
+  assert.equal(pauses, [100, 200, 400, 800, 1600, 3200, 5000, 5000, 5000])
+  attempts.succeeded('a', 'ann')
+  assert.is(attempts.waitMs('a', 'ann'), 0)
+  fail(attempts, 30)
+  clock.nowMs += 61_000
+  assert.is(attempts.waitMs('a', 'ann'), 0, 'nothing is held against anybody for long')
+})
+
+test('slow down neither other addresses nor, at first, other users there', () => {
+  const { attempts } = attemptsAt()
+  fail(attempts, 40)
+  assert.ok(attempts.waitMs('a', 'ann') > 0)
+  assert.is(attempts.waitMs('b', 'ann'), 0)
+  assert.is(attempts.waitMs('a', 'bob'), 0)
+  for (let i = 0; i < 20; i++) fail(attempts, 1, 'a', `user ${i}`)
+  assert.ok(attempts.waitMs('a', 'bob') > 0, 'one password is tried on many users')
+})
+
+test('come one after the other, and whoever would wait for long is refused', async () => {
+  const { attempts } = attemptsAt()
+  fail(attempts, 20)
+  assert.equal(
+    [1, 2, 3].map(() => attempts.waitMs('a', 'ann')),
+    [5000, 10_000, 15_000],
+  )
+  await rejects(attempts.turn('a', 'ann'), 'busy')
+})
+
+test('take little memory, from however many addresses they come', () => {
+  const { attempts } = attemptsAt()
+  for (let i = 0; i < 12_000; i++) fail(attempts, 1, `address ${i}`)
+  assert.is(attempts.size, 10_000)
+})
+
+test.run()

@@ -1,0 +1,79 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { connect } from '../../../src/client/index.ts'
+import { Replicas } from '../../support/replicas.ts'
+import { ask } from './ask.ts'
+
+const test = suite('collections over HTTP')
+let replicas: Replicas
+
+test.before(async () => {
+  replicas = await Replicas.open()
+})
+test.after(() => replicas.close())
+
+/** The answer; of an error its status and its code. */
+async function answerTo(method: string, path: string, body?: string, headers = {}): Promise<unknown> {
+  const { status, text } = await ask(replicas.url(method === 'GET' ? 1 : 0), method, path, body, headers)
+  const answer = JSON.parse(text)
+  return status === 200 ? answer : `${status} ${answer.error.code}`
+}
+
+const get = (path: string) => answerTo('GET', path)
+const post = (path: string, ...args: unknown[]) => answerTo('POST', path, JSON.stringify(args))
+
+test('each type is changed at one replica, and read at another one', async () => {
+  assert.equal([await post('/list/to/do/push', 'a', 'b', 'c'), await post('/list/to/do/shift')], [3, 'a'])
+  assert.equal([await get('/list/to/do'), await post('/list/to/do/range', -1, -1)], [['b', 'c'], ['c']])
+  assert.equal([await post('/hash/h/set', { name: 'Ada' }), await post('/hash/h/increment', 'n', 2)], [null, 2])
+  assert.equal(await get('/hash/h'), { name: 'Ada', n: '2' })
+  assert.equal([await post('/set/s/add', 'x', 'x'), await get('/set/s')], [1, ['x']])
+  await post('/sorted-set/z/set', 'last', 'inf')
+  await post('/sorted-set/z/set', 'first', 1.5)
+  assert.is(JSON.stringify(await get('/sorted-set/z')), '[["first",1.5],["last","inf"]]')
+  const id = await post('/stream/log/add', { what: 'begun' })
+  assert.equal(await get('/stream/log'), [{ id, fields: { what: 'begun' } }])
+  assert.equal([await get('/list/absent'), await post('/list/absent/pop')], [[], null])
+})
+
+test('a pop that is repeated in its session takes one element', async () => {
+  await post('/list/once/push', 'a', 'b')
+  const session = { 'Epaxos-Session': 'pops', 'Epaxos-Request': '1' }
+  for (let i = 0; i < 2; i++) assert.is(await answerTo('POST', '/list/once/shift', '', session), 'a')
+  assert.equal(await get('/list/once'), ['b'])
+})
+
+test('a condition is refused, and not passed over', async () => {
+  for (const path of ['/list/guarded/push', '/kv/guarded/increment']) {
+    assert.is(await answerTo('POST', path, path.endsWith('push') ? '["a"]' : '1', { 'If-Match': '*' }), '400 malformed')
+  }
+  assert.equal(await get('/list/guarded'), [])
+})
+
+test('what is wrong has its code, and changes nothing', async () => {
+  await post('/list/kept/push', 'a')
+  assert.is(await get('/hash/kept'), '409 wrong_type')
+  assert.is(await post('/set/kept/add', 'a'), '409 wrong_type')
+  for (const path of ['', '/constructor', '/change', '/toString']) {
+    assert.is(await post(`/list/kept${path}`), '404 not_found', path)
+  }
+  assert.is(await answerTo('DELETE', '/list/kept'), '405 method_not_allowed')
+  assert.is(await answerTo('POST', '/list/kept/push', '"a"'), '400 malformed')
+  assert.is(await post('/list/kept/push?consistency=stale', 'a'), '400 malformed')
+  assert.is(await post('/list/kept/push', {}), '400 bad_command')
+  const refusal = await fetch(`${replicas.url(0)}/list/kept/push`, { method: 'POST', body: '[{}]' })
+  assert.match(await refusal.text(), 'is a string, not object')
+  assert.is(await post('/hash/other/set', null), '400 malformed')
+  assert.is(await answerTo('POST', '/list/kept/push', JSON.stringify(Array(1_000_000).fill(1))), '400 malformed')
+  assert.equal(await get('/list/kept'), ['a'])
+})
+
+test('a pop of what is no text is not said to be refused', async () => {
+  const client = await connect(replicas.url(0).replace('http', 'ws'))
+  await client.list('bytes').push(Uint8Array.of(0xff))
+  await client.close()
+  assert.is(await get('/list/bytes'), '400 malformed')
+  assert.is(await post('/list/bytes/pop'), '504 malformed')
+})
+
+test.run()

@@ -1,0 +1,136 @@
+import * as assert from 'uvu/assert'
+import { connect } from '../../../src/client/index.ts'
+import { MAX_PAGE_KEYS } from '../../../src/store/queries.ts'
+import { Replicas } from '../../support/replicas.ts'
+import { serverSuite } from '../../support/servers.ts'
+import { rejects } from '../../support/throws.ts'
+import { ask, codeOf } from './ask.ts'
+
+const test = serverSuite('keys in order')
+let replicas: Replicas
+const url = (id = 0) => replicas.url(id)
+
+test.before(async () => {
+  replicas = await Replicas.open()
+})
+test.after(() => replicas.close())
+
+interface Page {
+  readonly keys: readonly Readonly<Record<string, string>>[]
+  readonly next: string | null
+}
+
+async function page(query: string, id = 0): Promise<Page> {
+  const answer = await ask(url(id), 'GET', `/keys${query}`)
+  assert.is(answer.status, 200, answer.text)
+  return JSON.parse(answer.text)
+}
+
+test('each page names the next one, at whichever replica, and all together hold each key once', async () => {
+  const keys = Array.from({ length: 25 }, (_, i) => `page/${String(i).padStart(2, '0')}`)
+  await Promise.all(keys.map((key, i) => ask(url(i % 3), 'PUT', `/kv/${key}`, `of ${key}`)))
+  const found: Page['keys'][number][] = []
+  let query: string | null = '?prefix=page%2F&limit=10&values=true'
+  for (let id = 0; query !== null; id++) {
+    const { keys: some, next }: Page = await page(query, id % 3)
+    found.push(...some)
+    query = next
+  }
+  assert.equal(
+    found,
+    keys.map((key) => ({ key, value: `of ${key}` })),
+  )
+})
+
+test('a page holds what was answered at another replica just before', async () => {
+  for (let i = 0; i < 50; i++) {
+    await ask(url(i % 3), 'PUT', `/kv/fresh/${101 + i}`, 'x')
+    assert.equal((await page(`?after=fresh/${100 + i}&limit=1`, (i + 1) % 3)).keys, [{ key: `fresh/${101 + i}` }])
+  }
+})
+
+test('keys are ordered by their bytes, whatever these are', async () => {
+  const paths = ['%00', 'a', 'a%00', 'a+b', 'a%20b', 'é', '%FF', '%FF%00']
+    .map(encodeURI)
+    .map((p) => p.replace(/%25/g, '%'))
+  for (const path of paths) await ask(url(), 'PUT', `/kv/bytes:${path}`, 'x')
+  const { keys } = await page('?prefix=bytes:')
+  const names = ['\0', 'a', 'a\0', 'a b', 'a+b', 'é'].map((name) => ({ key: `bytes:${name}` }))
+  const binary = [[0xff], [0xff, 0]].map((codes) => ({
+    key64: Buffer.concat([Buffer.from('bytes:'), Buffer.from(codes)]).toString('base64'),
+  }))
+  assert.equal(keys, [...names, ...binary])
+  let walked = 0
+  for (let query: string | null = '?prefix=bytes:&limit=1'; query !== null; walked++) query = (await page(query)).next
+  assert.is(walked, keys.length)
+  assert.equal((await page('?prefix=bytes:a+b')).keys, [{ key: 'bytes:a b' }])
+  assert.equal((await page('?prefix=bytes:a%2Bb')).keys, [{ key: 'bytes:a+b' }])
+})
+
+test('a page with a token sees what the token names, and a stale one says its age', async () => {
+  const put = await ask(url(0), 'PUT', '/kv/token/1', 'x')
+  const token = String(put.headers['epaxos-token'])
+  const min = await ask(url(1), 'GET', '/keys?prefix=token/&consistency=min', undefined, { 'Epaxos-Token': token })
+  assert.equal(JSON.parse(min.text).keys, [{ key: 'token/1' }])
+  const stale = await ask(url(1), 'GET', '/keys?prefix=token/&consistency=stale&limit=1')
+  assert.ok(stale.headers['epaxos-age-ms'] !== undefined)
+})
+
+test('a query that says anything else is refused', async () => {
+  const wrong = [
+    '?',
+    '?limit',
+    '?limit=0',
+    `?limit=${MAX_PAGE_KEYS + 1}`,
+    '?limit=1&limit=2',
+    '?values=yes',
+    '?prefix=%',
+  ]
+  for (const query of [...wrong, '?consistency=log', '?consistency=min', '?x=1']) {
+    const answer = await ask(url(), 'GET', `/keys${query}`)
+    if (query === '?') assert.is(answer.status, 200)
+    else assert.equal([answer.status, codeOf(answer)], [400, 'malformed'], query)
+  }
+  assert.is((await ask(url(), 'GET', `/keys?prefix=${'x'.repeat(513)}`)).status, 413)
+  assert.is((await ask(url(), 'POST', '/keys', 'x')).status, 405)
+})
+
+test('collections of Redis have a type, and an empty value', async () => {
+  const db = await connect(replicas.urls)
+  await Promise.all([
+    db.list('kinds/list').push('a'),
+    db.sortedSet('kinds/scores').set('a', 1),
+    db.put('kinds/text', ''),
+  ])
+  const [list, scores] = [
+    { key: 'kinds/list', type: 'list' },
+    { key: 'kinds/scores', type: 'zset' },
+  ]
+  assert.equal((await page('?prefix=kinds/')).keys, [list, scores, { key: 'kinds/text' }])
+  const withValues = [list, scores, { key: 'kinds/text' }].map((entry) => ({ ...entry, value: '' }))
+  assert.equal((await page('?prefix=kinds/&values=true')).keys, withValues)
+  const entries = (await db.entries('kinds/')).entries.map((entry) => Object.keys(entry))
+  assert.equal(entries, Array(3).fill(['key', 'value']))
+  await db.close()
+})
+
+test('the client gives pages of texts, and of bytes with their values', async () => {
+  const db = await connect(replicas.urls)
+  await Promise.all(['c', 'a', 'b'].map((name) => db.put(`client/${name}`, name)))
+  // In one turn with other reads.
+  const [first, value] = await Promise.all([db.keys({ prefix: 'client/', limit: 2 }), db.get('client/a')])
+  assert.equal([first, value], [{ keys: ['client/a', 'client/b'], next: 'client/b' }, 'a'])
+  const rest = { prefix: 'client/', after: first.next as string }
+  assert.equal(await db.keys(rest), { keys: ['client/c'], next: null })
+  const { entries, next } = await db.entries({ ...rest, consistency: 'min' })
+  assert.equal(
+    [entries.map(({ key, value }) => [String(Buffer.from(key)), value[0]]), next],
+    [[['client/c', 99]], null],
+  )
+  await db.put(Uint8Array.of(0xff), 'x')
+  await rejects(db.keys({ prefix: Uint8Array.of(0xff) }), ['malformed', /key is not UTF-8/])
+  await rejects(db.keys({ limit: 0 }), ['bad_command', /limit/])
+  await db.close()
+})
+
+test.run()

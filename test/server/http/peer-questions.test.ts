@@ -1,0 +1,96 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import type { Instances, Told } from '../../../src/consensus/node/requests.ts'
+import type { Account } from '../../../src/consensus/trace/events.ts'
+import { readPage, shownStatus } from '../../../src/server/http/looking.ts'
+import { livesOf, PeerQuestions } from '../../../src/server/http/peer-questions.ts'
+import { FakeRequests, fakeMember } from '../../support/fake-requests.ts'
+
+const test = suite('what client ports ask each other')
+
+/** Its notices arrive at the others at once. */
+class Linked extends FakeRequests {
+  readonly others: Linked[] = []
+  readonly #listeners = new Set<Told>()
+
+  override tell(notice?: Uint8Array): void {
+    for (const other of this.others)
+      for (const heard of other.#listeners) heard(this.id as number, notice as Uint8Array)
+  }
+
+  override onTold(listener?: Told): () => void {
+    this.#listeners.add(listener as Told)
+    return () => {}
+  }
+}
+
+/** Three members, of which the first asks; the others say what `answer` does. */
+function asking(answer: (id: number) => unknown): { readonly own: Linked; readonly peers: PeerQuestions } {
+  const all = [0, 1, 2].map((id) => new Linked(id))
+  for (const one of all) one.others.push(...all.filter((other) => other !== one))
+  const [peers] = all.map((one) => {
+    const questions = new PeerQuestions(one, () => answer(one.id as number))
+    questions.start()
+    return questions
+  })
+  return { own: all[0] as Linked, peers: peers as PeerQuestions }
+}
+
+test('a member that fails at a question answers null, and goes on', async () => {
+  const { peers } = asking((id) => {
+    if (id === 2) throw new RangeError('no such row')
+    return 'fine'
+  })
+  for (let i = 0; i < 2; i++) {
+    const { answers, silent } = await peers.ask('?')
+    assert.equal(
+      [[...answers], silent],
+      [
+        [
+          [1, 'fine'],
+          [2, null],
+        ],
+        [],
+      ],
+    )
+  }
+})
+
+test('while the members change, what was known before is told, and who went on counts as silent', async () => {
+  const account = (row: number): Account => ({ replica: row, standing: 'unheard', events: [], waitsFor: '' })
+  const { own, peers } = asking((id) => {
+    // One member is left: the row of the question is no more.
+    own.enter(1, [fakeMember(0)])
+    return id === 1 ? account(1) : null
+  })
+  const present: Instances = {
+    ...own.instances,
+    account(row) {
+      if (row >= own.present.length) throw new RangeError(`no row ${row}`)
+      return account(0)
+    },
+  }
+  Object.assign(own, { instances: present })
+  const { epoch, members, instances, silent } = await livesOf(own, peers, { row: 2, slot: 1 })
+  assert.equal([epoch, members, silent], [0, [0, 1, 2], [2]])
+  assert.equal(
+    instances.map(({ accounts }) => accounts.map(({ replica }) => replica)),
+    [[0, 1]],
+  )
+})
+
+test('the state of the cluster is shown without a hash of the state', () => {
+  const replica = new FakeRequests(0)
+  replica.status = () => {
+    throw new Error('this may read the whole state')
+  }
+  assert.is(shownStatus(replica).epoch, 0)
+  assert.not('stateHash' in shownStatus(replica))
+})
+
+test('a page that cannot be read is not there', () => {
+  // A directory: to read it fails, but not with ENOENT.
+  assert.is(readPage([new URL('.', import.meta.url)]), null)
+})
+
+test.run()

@@ -1,0 +1,171 @@
+import { createServer, get, type IncomingMessage } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { setTimeout as pause } from 'node:timers/promises'
+import * as assert from 'uvu/assert'
+import { ContentType, HttpConnection, Reply } from '../../../src/server/http/exchange.ts'
+import { Replicas } from '../../support/replicas.ts'
+import { serverSuite } from '../../support/servers.ts'
+import { until } from '../../support/until.ts'
+import { ask, codeOf } from './ask.ts'
+
+const test = serverSuite('watching over HTTP')
+let replicas: Replicas
+const url = (id = 0) => replicas.url(id)
+
+test.before(async () => {
+  replicas = await Replicas.open()
+})
+test.after(() => replicas.close())
+
+/** What a browser's `EventSource` does with the bytes. */
+class Events {
+  readonly seen: unknown[] = []
+  lastId = ''
+  ended = false
+  #response: IncomingMessage | null = null
+  #text = ''
+
+  static async open(id: number, query: string, lastId = ''): Promise<Events> {
+    const events = new Events()
+    await new Promise<void>((resolve, reject) => {
+      const headers = lastId === '' ? {} : { 'Last-Event-ID': lastId }
+      const request = get(`${url(id)}/watch${query}`, { headers, agent: false }, (response) => {
+        const { 'content-type': type, 'x-accel-buffering': buffering, 'cache-control': caching } = response.headers
+        assert.equal([response.statusCode, type], [200, 'text/event-stream'])
+        assert.is(caching, 'no-store, no-transform', 'a proxy that compresses would keep the events back')
+        assert.is(buffering, 'no', 'nginx would keep the events back')
+        events.#response = response
+        response.on('error', () => {})
+        response.on('close', () => (events.ended = true))
+        response.on('data', (chunk: Buffer) => events.#take(chunk.toString()))
+        resolve()
+      })
+      request.on('error', reject)
+    })
+    await until(() => events.lastId !== '', 'the first id')
+    return events
+  }
+
+  close(): void {
+    this.#response?.destroy()
+  }
+
+  #take(text: string): void {
+    this.#text += text
+    for (let end = this.#text.indexOf('\n\n'); end >= 0; end = this.#text.indexOf('\n\n')) {
+      for (const line of this.#text.slice(0, end).split('\n')) {
+        if (line.startsWith('data: ')) this.seen.push(JSON.parse(line.slice(6)))
+        else if (line.startsWith('id: ')) this.lastId = line.slice(4)
+        else assert.unreachable(line)
+      }
+      this.#text = this.#text.slice(end + 2)
+    }
+  }
+}
+
+test('changes come in their order, and go on at another replica behind the last one', async () => {
+  const events = await Events.open(0, '?prefix=w/')
+  for (const [id, value] of ['1', '2', '3'].entries()) await ask(url(id), 'PUT', '/kv/w/a', value)
+  await ask(url(1), 'PUT', '/kv/other', 'x')
+  await ask(url(1), 'DELETE', '/kv/w/a')
+  await ask(url(2), 'PUT', '/kv/w/%FF', Uint8Array.of(0xfe))
+  await until(() => events.seen.length === 5, 'five changes')
+  assert.equal(events.seen, [
+    ...['1', '2', '3'].map((value) => ({ put: 'w/a', value })),
+    { delete: 'w/a' },
+    { put64: 'dy//', value64: '/g==' },
+  ])
+  events.close()
+  await ask(url(2), 'PUT', '/kv/w/a', '4')
+  const later = await Events.open(0, '?prefix=w/', events.lastId)
+  await until(() => later.seen.length === 1, 'what came in between')
+  assert.equal(later.seen, [{ put: 'w/a', value: '4' }])
+  later.close()
+  // All replicas keep changes since somebody watches.
+  await ask(url(2), 'PUT', '/kv/w/a', '5')
+  const elsewhere = await Events.open(1, `?prefix=w/&token=${later.lastId}`)
+  await until(() => elsewhere.seen.length === 1, 'what came in between')
+  assert.equal(elsewhere.seen, [{ put: 'w/a', value: '5' }])
+  elsewhere.close()
+})
+
+test('all keys that there are come first, if they are asked for', async () => {
+  for (const name of ['b', 'a']) await ask(url(), 'PUT', `/kv/present/${name}`, name)
+  const events = await Events.open(1, '?prefix=present/&present=true')
+  await until(() => events.seen.length >= 3, 'both keys')
+  const keys = ['a', 'b'].map((name) => ({ put: `present/${name}`, value: name }))
+  assert.equal(events.seen.slice(-3), [...keys, { current: true }])
+  events.close()
+})
+
+test('what is wrong with the question is an error', async () => {
+  for (const query of ['?token=x', '?present=yes', '?prefix=a&prefix=b', '?consistency=stale']) {
+    const answer = await ask(url(), 'GET', `/watch${query}`)
+    assert.equal([answer.status, codeOf(answer)], [400, 'malformed'], query)
+  }
+  assert.is((await ask(url(), 'HEAD', '/watch')).status, 405)
+})
+
+test('without a quorum a browser is told when to come again', async () => {
+  const lone = await Replicas.open({ open: [1] })
+  const texts = new Set<string>()
+  for (const query of ['', '?present=true', '?prefix=x']) {
+    const { status, text } = await ask(lone.url(1), 'GET', `/watch${query}`)
+    assert.is(status, 200, 'after any other status browsers never come again')
+    assert.match(text, /^retry: [3-6]\d{3}\n\n$/)
+    texts.add(text)
+  }
+  assert.ok(texts.size > 1, 'not all come at one moment')
+  assert.is((await ask(lone.url(1), 'GET', '/watch?token=x&present=yes')).status, 400)
+  await lone.close()
+})
+
+test('a browser that knows another cluster, of before a restore, gets all keys', async () => {
+  const events = await Events.open(0, '')
+  const restored = await Replicas.open({ count: 1 })
+  await ask(restored.url(0), 'PUT', '/kv/a', '1')
+  const before = replicas
+  replicas = restored
+  const later = await Events.open(0, '', events.lastId)
+  replicas = before
+  assert.equal(later.seen, [{ compacted: true }, { put: 'a', value: '1' }, { current: true }])
+  events.close()
+  later.close()
+  await restored.close()
+})
+
+test('what comes when the client has just gone ends the answer, too', async () => {
+  let ended: Promise<void> | null = null
+  const server = createServer((request, response) => {
+    const reply = new Reply(request, response, new HttpConnection(request.socket, () => {}), false)
+    let goOn = () => {}
+    const gone = new Promise<void>((resolve) => (goOn = resolve))
+    async function* late() {
+      await gone
+      yield 'too late'
+    }
+    ended = reply.pieces(ContentType.events, 'first', late(), goOn)
+  })
+  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
+  const { port } = server.address() as AddressInfo
+  get(`http://127.0.0.1:${port}`, { agent: false }, (response) => response.destroy())
+  await until(() => ended !== null, 'the request')
+  const outcome = await Promise.race([
+    (ended as unknown as Promise<void>).then(() => 'ended'),
+    pause(5000, 'open', { ref: false }),
+  ])
+  assert.is(outcome, 'ended')
+  await new Promise((resolve) => server.close(resolve))
+})
+
+test('a port that closes ends what it sends', async () => {
+  const others = await Replicas.open({ count: 1 })
+  const before = replicas
+  replicas = others
+  const events = await Events.open(0, '')
+  replicas = before
+  await others.close()
+  await until(() => events.ended, 'the end')
+})
+
+test.run()

@@ -1,0 +1,92 @@
+import { ResultBuffer } from '../../../src/consensus/execution/result-buffer.ts'
+import { systemRuntime } from '../../../src/consensus/runtime.ts'
+import type { Principal } from '../../../src/server/auth/accounts.ts'
+import type { Context, Port } from '../../../src/server/redis/call.ts'
+import { TABLE } from '../../../src/server/redis/commands/index.ts'
+import { planOf } from '../../../src/server/redis/execute.ts'
+import { commandOf, write } from '../../../src/server/redis/group.ts'
+import type { Plan } from '../../../src/server/redis/plan.ts'
+import { replyOf } from '../../../src/server/redis/plan.ts'
+import { Reply, type Version } from '../../../src/server/redis/reply.ts'
+import { KnownScripts } from '../../../src/server/redis/scripts.ts'
+import { Session } from '../../../src/server/redis/session.ts'
+import { KeyValueStore } from '../../../src/server/redis/store.ts'
+import type { KeyValueMachine } from '../../../src/store/key-value.ts'
+import { ALL_ROLES } from '../../../src/store/roles.ts'
+
+const NO_WIRE = { push() {}, close() {}, leave() {} }
+
+/** One client of the Redis port on one state machine: without a cluster, a log or a socket. */
+export class Alone {
+  readonly store: KeyValueMachine
+  readonly #session = new Session(1, '', NO_WIRE, {
+    roles: ALL_ROLES,
+    isValid: true,
+    may: () => true,
+  } as never as Principal)
+  readonly #context: Context
+  readonly #out = new Reply()
+  readonly #result = new ResultBuffer()
+  nowMs = 1_700_000_000_000
+  /** If false, commands are stamped as by a replica that does not know the agreed time. */
+  knowsTime = true
+
+  constructor(store: KeyValueMachine = new KeyValueStore()) {
+    this.store = store
+    const port = {
+      table: TABLE,
+      runtime: systemRuntime,
+      counts: { commands: 0 },
+      memoryLimit: 0,
+      replica: { keys: store },
+      scripts: new KnownScripts(),
+    }
+    this.#context = { session: this.#session, port: port as never as Port, isFirst: true, isQueued: false }
+  }
+
+  /** What Redis would answer, as bytes of its protocol. */
+  ask(args: readonly (string | Uint8Array)[], version: Version = 2): Buffer {
+    this.#session.version = this.#out.version = version
+    const given = args.map((arg) => Buffer.from(arg))
+    for (let plan: Plan | null = planOf(given, false, this.#context); plan !== null; ) {
+      const command = commandOf(plan)
+      if (command === undefined) {
+        replyOf(plan, [], this.#out)
+        this.#finish(plan)
+        break
+      }
+      for (const end of this.store.deadlines.before(command, 0, command.length, this.nowMs)) this.#apply(end)
+      const next: Plan | null = write(plan, this.#apply(command), this.#out)
+      if (next === null) this.#finish(plan)
+      plan = next
+    }
+    return this.#out.take()
+  }
+
+  /** Runs commands that are separated by `; `, and returns the last reply on one line. */
+  say(commands: string): string {
+    const replies = commands.split('; ').map((command) => this.ask(command.split(' ')))
+    return String(replies.at(-1)).replaceAll('\r\n', ' ').trimEnd()
+  }
+
+  /** Writes the rest of a reply that a connection would spread over several turns. */
+  #finish(plan: Plan): void {
+    for (const _ of plan.rest?.(this.#out) ?? []);
+  }
+
+  #apply(command: Uint8Array): Uint8Array {
+    const { store } = this
+    const bytes = command.slice()
+    const result = this.#result
+    result.clear()
+    result.begin()
+    if (store.queries.has(bytes, 0)) {
+      for (const _ of store.queries.prepare(bytes, 0, bytes.length) ?? []);
+      store.queries.answer(bytes, 0, bytes.length, result)
+    } else {
+      store.stamp(bytes, 0, bytes.length, () => (this.knowsTime ? this.nowMs : null))
+      store.apply(bytes, 0, bytes.length, result)
+    }
+    return result.copy()
+  }
+}

@@ -1,0 +1,87 @@
+import { readdirSync } from 'node:fs'
+import { extname, join, parse } from 'node:path'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { LiveCluster } from '../../../live/cluster.ts'
+import { Cli } from '../../../support/cli.ts'
+import { until } from '../../../support/until.ts'
+import { some } from '../../../support/volumes.ts'
+import { clientsOf, killTheirs, programs } from './programs.ts'
+
+const test = suite('Applications of Redis, as they are')
+const FOLDER = import.meta.dirname
+
+/** So often each does its usual work before its replica is killed, and after each kill. */
+const TIMES = 5
+
+interface Run {
+  readonly cli: Cli
+  /** Its output before the first kill, between the kills, and after the second one. */
+  readonly said: string[]
+}
+
+const all = readdirSync(FOLDER).filter((file) => extname(file) in programs && !file.startsWith('usual.'))
+const missing = all.filter((file) => programs[extname(file)] === null)
+const present = all.filter((file) => !missing.includes(file))
+const chosen = some('applications of Redis', present, 4)
+const files = [...chosen, ...missing]
+const runs = new Map<string, Run>()
+/** Of each replica: how many clients worked with it before the first one was killed. */
+let atWork: readonly number[]
+
+const timesDone = (said: string) => said.match(/^done/gm)?.length ?? 0
+
+/** Waits until each has done its work so many times more, or has ended. */
+async function goOn(): Promise<void> {
+  const wanted = [...runs.values()].map(({ cli }) => ({ cli, times: timesDone(cli.stdout) + TIMES }))
+  const haveDone = () => wanted.every(({ cli, times }) => cli.ended || timesDone(cli.stdout) >= times)
+  // Those that hang are found by their own tests.
+  await until(haveDone, 'all applications').catch(() => {})
+  for (const { cli, said } of runs.values()) said.push(cli.stdout.slice(said.join('').length))
+}
+
+test.before(() =>
+  LiveCluster.use({}, async (cluster) => {
+    const addresses = cluster.ids.map((id) => `127.0.0.1:${cluster.redisPort(id)}`)
+    for (const file of files) {
+      const program = programs[extname(file)]
+      if (program) runs.set(file, { cli: new Cli([join(FOLDER, file), ...addresses], {}, [program]), said: [] })
+    }
+    await goOn()
+    atWork = await clientsOf(cluster)
+    await cluster.stop(0)
+    await goOn()
+    cluster.start(0)
+    await cluster.allReady()
+    await killTheirs(cluster)
+    await goOn()
+    await Promise.all([...runs.values()].map(({ cli }) => (cli.ended ? null : cli.kill())))
+  }),
+)
+
+// The distribution of a few clients would say little.
+const ofAll = chosen.length === all.length ? test : test.skip
+ofAll('nearly all work with the replica that is killed', () => {
+  const [first = 0, ...others] = atWork
+  assert.ok(first > 2 * others.reduce((sum, count) => sum + count), `${atWork}`)
+})
+
+for (const file of files) {
+  const { name, ext } = parse(file)
+  const title = `${name} goes on at another replica when its own one is killed, and then the next one`
+  if (programs[ext] === null) {
+    test.skip(title)
+    continue
+  }
+  test(title, () => {
+    const { cli, said } = runs.get(file) as Run
+    const after = said.slice(1).join('')
+    const pauses = Array.from(after.matchAll(/^done after (\d+) ms/gm), ([, ms]) => Number(ms))
+    const failures = new Set(after.match(/^failed: .*/gm)?.map((line) => line.slice(0, 200)))
+    console.log([`${name}: at most ${Math.max(...pauses)} ms without an answer`, ...failures].join('\n  '))
+    assert.is(cli.stderr, '')
+    assert.ok(said.length === 3 && said.every((part) => timesDone(part) >= TIMES), cli.stdout.slice(-1000))
+  })
+}
+
+test.run()

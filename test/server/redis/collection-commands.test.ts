@@ -1,0 +1,229 @@
+import { createHash } from 'node:crypto'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { FootprintBuilder } from '../../../src/consensus/engine/footprint.ts'
+import { type EpaxosError, ErrorCode } from '../../../src/consensus/errors.ts'
+import { TABLE } from '../../../src/server/redis/commands/index.ts'
+import { KeyValueStore } from '../../../src/server/redis/store.ts'
+import { collectionCommand } from '../../../src/store/collection-command.ts'
+import { scriptCommand, TextForm } from '../../../src/store/script-command.ts'
+import { apply } from '../../support/apply.ts'
+import { freshSeed, Random } from '../../support/random.ts'
+import { throws } from '../../support/throws.ts'
+import { rounds } from '../../support/volumes.ts'
+import { Alone } from './alone.ts'
+
+const test = suite('commands on collections, at the store')
+
+const NOW = 1_700_000_000_000
+
+/** As a replica does it that takes the command: it is checked, gets the time, and is applied. */
+function send(store: KeyValueStore, command: Uint8Array): string {
+  store.footprint(command, 0, command.length, new FootprintBuilder())
+  store.stamp(command, 0, command.length, () => NOW)
+  return Buffer.from(apply(store, command)).toString('latin1', 1).replaceAll('\r\n', ' ').trim()
+}
+
+const NAMES = TABLE.commands.flatMap(({ name, subcommands }) =>
+  subcommands.size === 0 ? [name] : [...subcommands.values()].map((one) => one.name),
+)
+const WORDS = [
+  ...[
+    '',
+    '0',
+    '1',
+    '-1',
+    '9007199254740993',
+    '1e308',
+    'nan',
+    '-inf',
+    '(1',
+    '[a',
+    '*',
+    '-',
+    '+',
+    '>',
+    '=',
+    '~',
+    'f',
+    'g',
+  ],
+  ...['1-1', '5-*', 'u8', 'i64', '#1', 'GET', 'SET', 'COUNT', 'LIMIT', 'BY', 'AND', 'NOT', 'LEFT', 'BEFORE', 'GROUP'],
+  ...['STREAMS', 'FIELDS', 'IDS', 'MAXLEN', 'MINID', 'WEIGHTS', 'AGGREGATE', 'SUM', 'WITHSCORES', 'MKSTREAM', 'PX'],
+]
+
+test('whatever a client of its own sends is refused, or has a result: nothing is thrown at all replicas', () => {
+  const seed = freshSeed()
+  const random = new Random(seed)
+  let [store, done] = [new KeyValueStore(), 0]
+  const count = rounds(15_000)
+  for (let i = 0; i < count; i++) {
+    if (i % 500 === 0) {
+      store = new KeyValueStore()
+      send(store, collectionCommand('hset', ['h'], ['f', '1', 'g', 'x']))
+      send(store, collectionCommand('rpush', ['l'], ['1', '2', 'f']))
+      send(store, collectionCommand('sadd', ['s'], ['1', '2']))
+      send(store, collectionCommand('zadd', ['z'], ['1', 'f', '2', 'g']))
+      send(store, collectionCommand('xadd', ['x'], ['1-1', 'f', 'g']))
+      send(store, collectionCommand('xgroup|create', ['x'], ['g', '0']))
+    }
+    const some = (most: number, all: readonly string[]) =>
+      Array.from({ length: random.below(most + 1) }, () => random.pick(all))
+    const name = random.pick(NAMES)
+    const keys = [random.pick(['h', 'l', 's', 'z', 'x']), ...some(2, ['h', 'l', 's', 'z', 'x', 'none'])]
+    const args = some(6, WORDS)
+    try {
+      send(store, collectionCommand(name, keys, args))
+      done++
+    } catch (error) {
+      const { code } = error as EpaxosError
+      assert.is(code, ErrorCode.badCommand, `seed ${seed}: ${name} ${keys} ${args}: ${(error as Error).stack}`)
+    }
+  }
+  assert.ok(done > count / 3, `${done} were done`)
+})
+
+test('entries of a stream keep the order of their ids, however many bytes their numbers take', () => {
+  const alone = new Alone()
+  const numbers = [0n, ...[1n, 8n, 16n, 32n, 56n].flatMap((bits) => [2n ** bits - 1n, 2n ** bits]), 2n ** 64n - 1n]
+  const ids = numbers.flatMap((first) => numbers.map((second) => `${first}-${second}`)).slice(1)
+  for (const id of ids) alone.ask(['xadd', 's', id, 'field', 'a value that makes it several pages'])
+  for (const [at, id] of ids.entries()) {
+    assert.equal(String(alone.ask(['xrange', 's', id, '+'])).match(/\d+-\d+/g), ids.slice(at), id)
+  }
+})
+
+test('a group reads a stream that is named twice as one, and each entry once', () => {
+  const alone = new Alone()
+  for (let i = 1; i <= 200; i++) alone.ask(['xadd', 's', `${i}-0`, 'f', 'v'])
+  alone.ask(['xgroup', 'create', 's', 'g', '0'])
+  const read = (...words: string[]) => String(alone.ask(['xreadgroup', 'group', 'g', 'c', ...words])).match(/\d+-0/g)
+  assert.is(new Set(read('count', '50', 'streams', 's', 's', '>', '>')).size, 100)
+  assert.is(read('streams', 's', 's', '0', '>')?.length, 200)
+  assert.is(String(alone.ask(['xack', 's', 'g', ...Array.from({ length: 200 }, (_, i) => `${i + 1}-0`)])), ':200\r\n')
+})
+
+test('a field ends whose deadline is the very first moment', () => {
+  const alone = new Alone()
+  alone.ask(['hset', 'h', 'f', 'v'])
+  alone.ask(['hgetex', 'h', 'pxat', '0', 'fields', '1', 'f'])
+  assert.is(String(alone.ask(['exists', 'h'])), ':0\r\n')
+})
+
+test('a key that is too long is refused wherever it stands', () => {
+  const command = collectionCommand('lmove', ['a', 'b'.repeat(1000)], ['LEFT', 'LEFT'])
+  const at = Buffer.from(command).indexOf('b'.repeat(1000))
+  const longer = Buffer.concat([command.subarray(0, at - 2), Uint8Array.of(3000 & 255, 3000 >> 8)])
+  const whole = Buffer.concat([longer, Buffer.alloc(3000, 'b'), command.subarray(at + 1000)])
+  throws(() => send(new KeyValueStore(), Uint8Array.from(whole)), ErrorCode.badCommand)
+})
+
+test('an image has the scripts of its moment: a replica that begins with it does the same as the others', () => {
+  const text = Buffer.from("return redis.call('rpop', KEYS[1])")
+  const how = { args: [], database: 0, seed: 1, version: 2, isReadOnly: false, keys: [Buffer.from('jobs')] } as const
+  const store = new KeyValueStore()
+  send(store, collectionCommand('lpush', ['jobs'], ['1', '2', '3']))
+  send(store, scriptCommand({ ...how, text: Buffer.from('return 1'), form: TextForm.kept }))
+  const image = store.capture()
+  const later = [
+    scriptCommand({ ...how, text: createHash('sha1').update(text).digest(), form: TextForm.name }),
+    scriptCommand({ ...how, text, form: TextForm.kept }),
+  ]
+  const answers = later.map((command) => send(store, command))
+  const other = new KeyValueStore()
+  other.restore([...image.chunks].map((chunk) => chunk.slice()))
+  image.release()
+  assert.equal(
+    later.map((command) => send(other, command)),
+    answers,
+  )
+  assert.is(other.stateHash(), store.stateHash())
+})
+
+test('pages that nothing leads to are freed as fast as new ones come, also those of scripts', () => {
+  const store = new KeyValueStore()
+  const members = (from: number, count: number) =>
+    Array.from({ length: count }, (_, i) => [`${from + i}`, `m${from + i}`])
+  send(store, collectionCommand('zadd', ['board'], members(0, 20_000).flat()))
+  const { pages } = store
+  for (let round = 0; round < 30; round++) {
+    send(store, collectionCommand('zadd', ['board'], members(20_000 + 1000 * round, 1000).flat()))
+    send(store, collectionCommand('zremrangebyrank', ['board'], ['0', '999']))
+  }
+  assert.ok(store.pages < 3 * pages, `${store.pages} pages, and ${pages} before`)
+  const text = "for i = 1, 300 do redis.call('rpush', KEYS[1], ('x'):rep(100)) end redis.call('del', KEYS[1])"
+  const how = { args: [], database: 0, seed: 1, version: 2, isReadOnly: false, keys: [Buffer.from('list')] } as const
+  for (let i = 0; i < 100; i++) send(store, scriptCommand({ ...how, text: Buffer.from(text) }))
+  assert.ok(store.pages < 3 * pages, `${store.pages} pages after scripts`)
+})
+
+/** Sends a line to a store of its own; the lines of the answer stand behind each other. */
+function client(): (line: string) => string {
+  const alone = new Alone()
+  return (line) => alone.ask(line.split(' ')).toString().replaceAll('\r\n', ' ').trim()
+}
+
+test('a stream is trimmed by no more entries than LIMIT allows', () => {
+  for (const way of ['', ' DELREF']) {
+    const ask = client()
+    for (let id = 1; id <= 20; id++) ask(`xadd s ${id} f v`)
+    assert.is(ask(`xtrim s MAXLEN ~ 5 LIMIT 3${way}`), ':3')
+    assert.is(ask(`xtrim s MINID ~ 15 LIMIT 4${way}`), ':4')
+    ask(`xadd s MAXLEN ~ 0 LIMIT 2${way} 21 f v`)
+    assert.is(ask('xlen s'), ':12')
+    assert.is(ask(`xtrim s MAXLEN ~ 5 LIMIT 0${way}`), ':7', '0 is no limit')
+  }
+})
+
+test('a count that a stream cannot keep is refused, and not cut off', () => {
+  const ask = client()
+  for (const line of ['xadd s 1 f v', 'xgroup create s g 0', 'xreadgroup group g c streams s >']) ask(line)
+  const counts = [
+    ['xclaim s g c 0 1 RETRYCOUNT', 2 ** 32 - 1, 'xpending s g - + 1'],
+    ['xsetid s 1 ENTRIESADDED', 2 ** 52, 'xinfo stream s'],
+  ] as const
+  for (const [line, most, question] of counts) {
+    assert.is(ask(`${line} ${most + 1}`), `-ERR value is out of range, must be at most ${most}`)
+    ask(`${line} ${most}`)
+    assert.match(ask(question), `:${most}`)
+  }
+  // As in Redis, a group has read at most what was added.
+  ask(`xgroup setid s g 1 ENTRIESREAD ${2 ** 53}`)
+  assert.match(ask('xinfo groups s'), `:${2 ** 52}`)
+})
+
+test('a value that reads like an option is none', () => {
+  const ask = client()
+  ask('rpush k 1')
+  assert.is(ask('sort k get store get #'), '*2 $-1 $1 1')
+  ask('xgroup create s block 0 mkstream')
+  assert.is(ask('xreadgroup group block streams streams s >'), '*-1')
+})
+
+test('a whole score is written with all its digits up to 2⁶², as by Redis 8', () => {
+  assert.is(client()(`zincrby z ${2n ** 62n} m`), `$19 ${2n ** 62n}`)
+})
+
+test('nobody hears of the end of a key that gets something else by the same command', () => {
+  const alone = new Alone()
+  const ask = (line: string) => alone.ask(line.split(' '))
+  for (const line of ['sadd s 1', 'set v 1', 'rpush l 1', 'set target 1']) ask(line)
+  const heard: string[] = []
+  alone.store.changed = (bytes, start, end, value) => {
+    if (String(Buffer.from(bytes.subarray(start, end))) === 'target') heard.push(value === null ? 'gone' : 'put')
+  }
+  const lines = ['sunionstore target s', 'zunionstore target 1 s', 'sort l store target', 'bitop not target v']
+  for (const line of [...lines, 'copy s target replace', 'rename l target', 'sunionstore target none']) ask(line)
+  assert.is(heard.join(), 'put,put,put,put,put,put,gone')
+})
+
+test('SORT with patterns changes nothing, unless it stores: it works where nothing may be written', () => {
+  const changes = (name: string, keys: readonly string[]) => {
+    const [command, footprint] = [collectionCommand(name, keys, ['BY', 'w*'], 2, true), new FootprintBuilder()]
+    new KeyValueStore().footprint(command, 0, command.length, footprint)
+    return footprint.writes - footprint.unchanging
+  }
+  assert.equal([changes('sort', ['k']), changes('sortstore', ['target', 'k'])], [0, 1])
+})
+
+test.run()

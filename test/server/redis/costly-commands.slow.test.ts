@@ -1,0 +1,151 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { apply } from '../../support/apply.ts'
+import { strayPages } from '../../support/stray-pages.ts'
+import { Alone } from './alone.ts'
+
+/** Every replica executes a command, and again after a restart: none may take hours, or all memory. */
+const test = suite('commands that would cost too much')
+
+const LONG = 'm'.repeat(1_000_000)
+const WORK = '-ERR the command is too much work: nothing was changed\r\n'
+const ANSWER = '-ERR the answer is too large: nothing was changed\r\n'
+
+function times(count: number, words: (at: number) => readonly string[]): string[] {
+  return Array.from({ length: count }, (_, at) => words(at)).flat()
+}
+
+const numbers = times(3000, (at) => [String(at)])
+
+type Case = readonly [what: string, before: readonly string[][], command: string[], answer: string]
+
+const CASES: readonly Case[] = [
+  [
+    'many small changes beside a long member',
+    [['zadd', 'k', '0', LONG]],
+    ['zadd', 'k', ...times(300, (at) => [`${at}`, 'x'])],
+    WORK,
+  ],
+  ['a long member, drawn again and again', [['sadd', 'k', LONG]], ['srandmember', 'k', '-1000'], ANSWER],
+  ['the same of a sorted set', [['zadd', 'k', '0', LONG]], ['zrandmember', 'k', '-1000'], WORK],
+  [
+    'fields that are taken, with more than an answer holds',
+    times(30, (at) => [String(at)]).map((field) => ['hset', 'k', field, LONG]),
+    ['hgetdel', 'k', 'fields', '30', ...times(30, (at) => [String(at)])],
+    ANSWER,
+  ],
+  ...(
+    [
+      ['rpush k', 'lpop k 5'],
+      ['rpush k', 'lmpop 1 k right count 5'],
+      ['sadd k', 'spop k 5'],
+      ['zadd k 0', 'zpopmin k 5'],
+      ['xadd k * f', 'xreadgroup group g c noack streams k >'],
+    ] as const
+  ).map(([add, take]): Case => {
+    const group = add.startsWith('x') ? [['xgroup', 'create', 'k', 'g', '0']] : []
+    const adds = [1, 2, 3, 4, 5].map((at) => [...add.split(' '), at + LONG])
+    return [`${take}, with more than a client is sure to get`, [...adds, ...group], take.split(' '), ANSWER]
+  }),
+  [
+    'many patterns for each element',
+    [['rpush', 'k', ...numbers]],
+    ['sort', 'k', ...times(1000, () => ['get', '#']), 'store', 'k'],
+    WORK,
+  ],
+  ['many strings, combined bit by bit', [['set', 'k', LONG]], ['bitop', 'or', 'k', ...times(300, () => ['k'])], WORK],
+  [
+    'many sets to look each member up in',
+    [['sadd', 'k', LONG]],
+    ['zdiffstore', 'k', '300', 'k', ...times(299, () => ['none'])],
+    WORK,
+  ],
+  ['the same to count them', [['sadd', 'k', LONG]], ['zintercard', '300', ...times(300, () => ['k'])], WORK],
+  [
+    'a pattern that is tried at each place of long members',
+    [['sadd', 'k', ...times(3, (at) => [at + LONG])]],
+    ['sscan', 'k', '0', 'match', `*${'x'.repeat(125)}*`],
+    WORK,
+  ],
+  [
+    'many groups to ask about each entry',
+    [
+      ...numbers.slice(0, 1000).map((group) => ['xgroup', 'create', 'k', group, '0', 'mkstream']),
+      ...numbers.slice(0, 1000).map(() => ['xadd', 'k', '*', 'f', 'v']),
+    ],
+    ['xtrim', 'k', 'maxlen', '0', 'delref'],
+    WORK,
+  ],
+  [
+    'a long score that is no number',
+    [],
+    ['zadd', 'k', `${'1'.repeat(1_000_000)}x`, 'm'],
+    '-ERR value is not a valid float\r\n',
+  ],
+  [
+    'a long name of a consumer',
+    [['xgroup', 'create', 'k', 'g', '0', 'mkstream']],
+    ['xclaim', 'k', 'g', 'c'.repeat(257), '0', '1-1', 'lastid', '5-5'],
+    '-ERR the name of a group or a consumer has at most 256 bytes\r\n',
+  ],
+]
+
+for (const [what, before, command, answer] of CASES) {
+  test(`are refused, and change nothing: ${what}`, () => {
+    const alone = new Alone()
+    for (const words of before) alone.ask(words)
+    const hash = alone.store.stateHash()
+    assert.is(String(alone.ask(command)).slice(0, 100), answer)
+    assert.is(alone.store.stateHash(), hash)
+    assert.is(strayPages(alone.store), 0)
+  })
+}
+
+test('count in a script also where they are refused', () => {
+  const alone = new Alone()
+  alone.ask(['hset', 'k', 'f', LONG])
+  alone.ask(['sadd', 's', 'm'])
+  for (const command of [`'hmget', 'k'${", 'f'".repeat(17)}`, "'srandmember', 's', -1e6"]) {
+    const reply = alone.ask(['eval', `for i = 1, 3 do redis.pcall(${command}) end`, '2', 'k', 's'])
+    assert.match(String(reply), 'script ended and undone')
+  }
+})
+
+test('are no sums of numbers with far exponents', () => {
+  const alone = new Alone()
+  const sums = ['1', '9e-9999', '0e9999', '-1e9999'].map((step) => String(alone.ask(['incrbyfloat', 'k', step])))
+  assert.equal(sums.slice(0, 3), Array(3).fill('$1\r\n1\r\n'))
+  assert.match(sums[3] as string, 'Infinity')
+})
+
+test('are none that merely bring many elements', () => {
+  const pairs = times(20_000, (at) => [String((at * 7919) % 20_011), `member:${at}`])
+  assert.is(String(new Alone().ask(['zadd', 'k', ...pairs])), ':20000\r\n')
+})
+
+test('are none that name many keys: their time does not grow with the square', () => {
+  const command = ['sunion', ...times(60_000, (at) => [`key${at}`])]
+  const cpuMs = () => {
+    const before = process.cpuUsage()
+    new Alone().ask(command)
+    return process.cpuUsage(before).user / 1000
+  }
+  // Some 100 ms; with the square it was 3,000.
+  assert.ok(Math.min(cpuMs(), cpuMs(), cpuMs()) < 1000)
+})
+
+test('fields that are due together end in several commands', () => {
+  const alone = new Alone()
+  alone.ask(['hsetex', 'k', 'px', '10', 'fields', '3000', ...times(3000, (at) => [String(at), 'v'])])
+  alone.ask(['hset', 'k', 'live', 'v'])
+  alone.nowMs += 10
+  const { store } = alone
+  const areLeft = [1, 2].map(() => {
+    const [expiry] = store.deadlines.due(alone.nowMs, () => true)
+    apply(store, expiry as Uint8Array)
+    return store.deadlines.nextMs <= alone.nowMs
+  })
+  assert.equal(areLeft, [true, false])
+})
+
+test.run()

@@ -1,0 +1,43 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { serveRedis } from '../../../src/server/redis/index.ts'
+import { Replicas } from '../../support/replicas.ts'
+import { until } from '../../support/until.ts'
+import { Client } from './conversation.ts'
+
+const test = suite('events of keys for clients of Redis')
+
+test('who subscribes hears what happens at all replicas, in each database, without a setting', async () => {
+  const replicas = await Replicas.open()
+  const servers = await Promise.all(
+    [0, 1].map((id) => serveRedis(replicas.replica(id), { host: '127.0.0.1', port: 0 })),
+  )
+  const [listener, writer] = servers.map(({ port }) => new Client(port)) as [Client, Client]
+  let heard = ''
+  const hears = async (words: string) => {
+    await until(() => {
+      heard += listener.take()
+      return heard.includes(words)
+    }, words)
+  }
+  await listener.ask('psubscribe __key*__:*')
+  // It begins when somebody listens.
+  while (!heard.includes('__keyspace@0__:first')) {
+    await writer.ask('set first x')
+    heard += listener.take()
+  }
+  await writer.ask('set k v px 100')
+  await hears('__keyspace@0__:k $3 set')
+  await hears('__keyevent@0__:expired $1 k')
+  await writer.ask('select 3')
+  await writer.ask('set other v')
+  await writer.ask('del other')
+  await hears('__keyevent@3__:set $5 other')
+  await hears('__keyspace@3__:other $3 del')
+  assert.not(heard.includes('__keyevent@0__:del'))
+  for (const client of [listener, writer]) client.close()
+  await replicas.close()
+  await Promise.all(servers.map((server) => server.close()))
+})
+
+test.run()

@@ -1,0 +1,198 @@
+import { connect } from 'node:net'
+import { text } from 'node:stream/consumers'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { type RedisServer, serveRedis } from '../../../src/server/redis/index.ts'
+import type { StoreRequests } from '../../../src/store/requests.ts'
+import { Replicas } from '../../support/replicas.ts'
+import { until } from '../../support/until.ts'
+import { Client } from './conversation.ts'
+
+const test = suite('What one client of Redis may ask of a replica')
+
+let replicas: Replicas
+let server: RedisServer
+const clients: Client[] = []
+
+function client(port = server.port): Client {
+  const opened = new Client(port)
+  clients.push(opened)
+  return opened
+}
+
+/** A command in the bytes of the protocol. */
+function command(words: readonly string[]): string {
+  return `*${words.length}\r\n${words.map((word) => `$${word.length}\r\n${word}\r\n`).join('')}`
+}
+
+/** So many different words. */
+function words(count: number, length = 1): string[] {
+  return Array.from({ length: count }, (_, i) => `k${i}`.padEnd(length, '.'))
+}
+
+async function replyTo(one: Client, sent: readonly string[]): Promise<string> {
+  const bytes = command(sent)
+  // On a busy machine, making them may take so long that the replica believes that it was stopped.
+  await replicas.ready()
+  one.write(bytes)
+  return (await one.replies(1))[0] as string
+}
+
+test.before(async () => {
+  replicas = await Replicas.open({ count: 1 })
+  server = await serveRedis(replicas.replica(0), { host: '127.0.0.1', port: 0 })
+})
+test.after.each(() => {
+  for (const opened of clients.splice(0)) opened.close()
+})
+test.after(async () => {
+  await replicas.close()
+  await server.close()
+})
+
+test('DEL, UNLINK, EXISTS and TOUCH take as many keys as Redis does', async () => {
+  const one = client()
+  const keys = words(70_001)
+  const replies: string[] = []
+  // On a busy machine the replica may believe that it was stopped in the middle.
+  while (replies.length === 0 || replies.some((reply) => reply.startsWith('-UNKNOWN'))) {
+    await one.ask('mset k0 a k2047 a k2048 a k65536 a k70000 a')
+    replies.length = 0
+    for (const name of ['exists', 'del', 'touch']) replies.push(await replyTo(one, [name, ...keys]))
+  }
+  assert.equal(replies, [':5', ':5', ':0'])
+})
+
+test('what is too large to be done at one moment has an error, and nobody else notices', async () => {
+  const [one, other] = [client(), client()]
+  const value = 'x'.repeat(1_048_560)
+  assert.match(
+    await replyTo(one, ['mset', 'a', value, 'b', value, 'c', value, 'd', value]),
+    /^-ERR what is done at one/,
+  )
+  assert.match(await replyTo(one, ['mget', ...words(65_536)]), /^-ERR a transaction has at most/)
+  one.write(`multi\r\n${command(['del', ...words(65_536)])}exec\r\n`)
+  assert.match((await one.replies(3))[2] as string, /^-ERR a transaction has at most/)
+  one.write(`multi\r\n${'incr n\r\n'.repeat(65_536)}exec\r\n`)
+  assert.match((await one.replies(65_538))[65_537] as string, /^-EXECABORT/)
+  assert.is(await one.ask('exists a b c d n'), ':0')
+  assert.is(await other.ask('ping'), '+PONG')
+})
+
+test('an error that nobody has thought of ends the connection that met it, and no other', async () => {
+  const logged: string[] = []
+  const broken = new Proxy(replicas.replica(0) as StoreRequests, {
+    get(replica, name) {
+      if (name === 'submit') throw new TypeError('no such thing')
+      const found = Reflect.get(replica, name, replica)
+      return typeof found === 'function' ? found.bind(replica) : found
+    },
+  })
+  const logger = { info: () => {}, warn: () => {}, error: (_: object, message: string) => logged.push(message) }
+  const other = await serveRedis(broken, { host: '127.0.0.1', port: 0, logger })
+  const [one, two] = [client(other.port), client(other.port)]
+  assert.is(await two.ask('ping'), '+PONG')
+  one.write('set a 1\r\nset b 1\r\n')
+  await until(() => one.isClosed, 'the end of the connection')
+  assert.is(one.heard, '-ERR internal: no such thing')
+  assert.is(logged.length, 1)
+  assert.is(await two.ask('get a'), '$-1')
+  await other.close()
+})
+
+test('what is kept for a client has a limit, also if it is many small things', async () => {
+  const one = client()
+  assert.match(await replyTo(one, ['del', ...words(140_000)]), /^-ERR a command has at most .* arguments/)
+  assert.match(await replyTo(one, ['x'.repeat(5 << 20)]), /^-ERR a command has at most .* arguments/)
+  const count = 100_000
+  one.write(`multi\r\n${'ping\r\n'.repeat(count)}exec\r\n`)
+  const replies = await one.replies(count + 2)
+  assert.is(replies[1000], '+QUEUED')
+  assert.match(replies[count] as string, /^-ERR the commands of a transaction take/)
+  assert.match(replies[count + 1] as string, /^-EXECABORT/)
+  await one.ask('hello 3')
+  for (const kind of ['subscribe', 'psubscribe', 'ssubscribe']) {
+    one.write(command([kind, ...words(4000, 1000)]))
+    assert.match((await one.replies(4000))[0] as string, new RegExp(`^>3 \\S+ ${kind}`))
+  }
+  assert.match(await replyTo(one, ['subscribe', ...words(4000, 999)]), /^-ERR the subscriptions of a client take/)
+})
+
+test('a client that has sent everything still gets its answers', async () => {
+  for (const sent of ['ping\r\n', 'set half 1\r\n', 'get half\r\nincr half\r\n']) {
+    const socket = connect(server.port, '127.0.0.1')
+    socket.end(sent)
+    const heard = (await text(socket)).replaceAll('\r\n', ' ')
+    assert.is(heard, { p: '+PONG ', s: '+OK ', g: '$1 1 :2 ' }[sent[0] as string])
+  }
+})
+
+test('replies that take long leave turns to others, also in a transaction', async () => {
+  const [one, other] = [client(), client()]
+  await one.ask(`mset a ${'ab'.repeat(255)} b ${'ba'.repeat(255)}`)
+  for (const [before, behind] of [
+    ['', ''],
+    ['multi\r\n', 'exec\r\n'],
+  ]) {
+    one.write(`${before}${'lcs a b len\r\n'.repeat(200)}${behind}`)
+    let turns = 0
+    for (; !one.heard.endsWith(':509'); turns++) await other.ask('ping')
+    assert.ok(turns > 10, `${turns} turns`)
+    one.take()
+  }
+})
+
+test('a pattern that takes long to compare is refused', async () => {
+  const one = client()
+  const pattern = '*a'.repeat(100)
+  for (const words of [['keys'], ['scan', '0', 'match'], ['psubscribe'], ['pubsub', 'channels'], ['config', 'get']]) {
+    assert.match(await replyTo(one, [...words, pattern]), /^-ERR a pattern has at most/)
+  }
+  const costly = words(1000).map((word) => `${'*a'.repeat(50)}${word}`)
+  assert.match(await replyTo(one, ['psubscribe', ...costly]), /^-ERR the subscriptions of a client take/)
+})
+
+test('a long number that is none is refused at once', async () => {
+  const reply = await replyTo(client(), ['incrbyfloat', 'n', `${'1'.repeat(1_000_000)}x`])
+  assert.is(reply, '-ERR value is not a valid float')
+})
+
+test('a message that the other replicas could not be told is refused', async () => {
+  const reply = await replyTo(client(), ['publish', 'c', 'x'.repeat(2 << 20)])
+  assert.match(reply, /^-ERR a message has at most/)
+})
+
+test('a client that listens, or no longer does, is told before what follows in the same piece', async () => {
+  const one = client()
+  one.write('subscribe c\r\nget no\r\nunsubscribe\r\nget no\r\nhello 3\r\nsubscribe c\r\npublish c x\r\n')
+  const replies = await one.replies(8)
+  assert.equal(replies.slice(0, 1), ['*3 $9 subscribe $1 c :1'])
+  assert.match(replies[1] as string, /^-ERR Can't execute 'get'/)
+  assert.equal(replies.slice(2, 4), ['*3 $11 unsubscribe $1 c :0', '$-1'])
+  assert.equal(replies.slice(5), ['>3 $9 subscribe $1 c :1', '>3 $7 message $1 c $1 x', ':1'])
+})
+
+test('FLUSHDB deletes the keys of one database, however many others have', async () => {
+  const one = client()
+  const fill = async (database: number, count: number) => {
+    await one.ask(`select ${database}`)
+    for (let from = 0; from < count; from += 5000) {
+      const keys = Array.from({ length: 5000 }, (_, i) => `k${from + i}`)
+      await replyTo(one, ['mset', ...keys.flatMap((key) => [key, 'v'])])
+    }
+  }
+  await fill(1, 15_000)
+  await fill(0, 10_000)
+  one.write('multi\r\nflushdb\r\nexec\r\n')
+  assert.match((await one.replies(3)).at(-1), /^\*1 -ERR there are too many keys/)
+  assert.equal([await one.ask('flushdb'), await one.ask('dbsize')], ['+OK', ':0'])
+  await one.ask('select 1')
+  assert.is(await one.ask('dbsize'), ':15000')
+  await fill(0, 10_000)
+  await one.ask('select 1')
+  assert.equal([await one.ask('flushdb'), await one.ask('dbsize')], ['+OK', ':0'])
+  await one.ask('select 0')
+  assert.equal([await one.ask('dbsize'), await one.ask('flushall')], [':10000', '+OK'])
+})
+
+test.run()

@@ -1,0 +1,98 @@
+import { mock } from 'node:test'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import type { Told } from '../../../src/consensus/node/requests.ts'
+import { OWN_LEVEL } from '../../../src/consensus/protocol/level.ts'
+import { Channels } from '../../../src/server/redis/channels.ts'
+import { Notices } from '../../../src/server/redis/notices.ts'
+import type { StoreRequests } from '../../../src/store/requests.ts'
+
+const test = suite('What the ports for clients of Redis tell each other')
+
+/** Member 0 of three, with its port; the others are as the test says. */
+function open(up: Set<number>, hosts = '127.0.0.') {
+  const told: string[] = []
+  let hear: Told = () => {}
+  const replica: Partial<StoreRequests> = {
+    id: 0,
+    members: () => ({
+      ...{ epoch: 0, nextId: 3, leaving: false, readOnly: false, level: OWN_LEVEL },
+      members: [0, 1, 2].map((id) => ({ id, address: `${hosts}${id}:7100`, client: '', up: up.has(id) })),
+    }),
+    tell: (notice) => told.push(Buffer.from(notice).toString('latin1').replaceAll('\r\n', ' ')),
+    onTold(listener) {
+      hear = listener
+      return () => {}
+    },
+  }
+  const notices = new Notices(replica as StoreRequests, new Channels())
+  const say = (from: number, ...words: readonly string[]) => {
+    const parts = words.map((word) => `$${word.length}\r\n${word}\r\n`)
+    hear(from, Buffer.from(`*${words.length}\r\n${parts.join('')}`, 'latin1'))
+  }
+  return { notices, told, say }
+}
+
+test('a port says where it is as soon as a member comes up, however long that took', () => {
+  mock.timers.enable({ apis: ['setTimeout'] })
+  try {
+    const up = new Set([0])
+    const { notices, told, say } = open(up)
+    notices.start('here:1')
+    mock.timers.tick(100_000)
+    for (const id of [1, 2]) {
+      const { length } = told
+      up.add(id)
+      mock.timers.tick(500)
+      assert.is(told.length, length + 1)
+    }
+    const { length } = told
+    mock.timers.tick(100_000)
+    assert.ok(told.length > length && told.length < length + 12, 'rarely if nobody answers')
+    say(1, 'here', 'there:1')
+    say(2, 'here', 'there:2')
+    const last = told.length
+    mock.timers.tick(1_000_000)
+    assert.is(told.length, last)
+    notices.close()
+  } finally {
+    mock.timers.reset()
+  }
+})
+
+test('of a port that listens on every address, others know the host at which they reach its machine', () => {
+  const { notices, say } = open(new Set([0, 1, 2]), '10.0.0.')
+  notices.start('here:1')
+  say(1, 'here', '0.0.0.0:6400')
+  say(2, 'here', '[::]:6400')
+  assert.equal([...notices.addresses.values()], ['10.0.0.1:6400', '10.0.0.2:6400'])
+  say(1, 'here', 'db-1.example:6400')
+  assert.is(notices.addresses.get(1), 'db-1.example:6400')
+  notices.close()
+})
+
+test('a notice of any form harms nobody', () => {
+  const { notices, told, say } = open(new Set([0, 1, 2]))
+  notices.start('here:1')
+  say(1, 'here', 'there:1')
+  const counted = new Map<string, number>()
+  let isDone = false
+  notices.count({ kind: 'channels', names: ['a'] }, counted, () => {
+    isDone = true
+  })
+  const { length } = told
+  say(1, 'count', '1', 'nothing', 'all')
+  say(1, 'count', '1')
+  say(1, 'publish', 'patterns', 'a', 'b')
+  say(1, 'publish', 'a')
+  say(1, 'nothing', 'a')
+  say(1, 'count')
+  assert.is(told.length, length)
+  say(1, 'counted', '1', 'more', 'a', 'many', 'a')
+  say(1, 'counted', '1', 'last', 'a', '2')
+  assert.ok(isDone)
+  assert.equal([...counted], [['a', 2]])
+  notices.close()
+})
+
+test.run()

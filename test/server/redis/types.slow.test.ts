@@ -1,0 +1,93 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import type { Version } from '../../../src/server/redis/reply.ts'
+import { KeyValueStore } from '../../../src/server/redis/store.ts'
+import { Random } from '../../support/random.ts'
+import { rounds, volume } from '../../support/volumes.ts'
+import { Alone } from './alone.ts'
+import { Differential } from './differential.ts'
+import { keysIn, mayRound, randomCommand, randomMix } from './random-commands.ts'
+import { RealRedis, redisProgram } from './real-redis.ts'
+
+/**
+ * Random commands of all types run here and on a real Redis: the replies are the same bytes, the keys are equal
+ * afterwards, and the same commands abort a `WATCH`. Each run draws the same commands, so that it fails only because of
+ * the change under test. `EPAXOS_SEED=N` draws others.
+ */
+const test = suite('all types answer like a Redis beside them')
+
+/** Each round starts without keys, and has its own mix of commands. */
+const ROUNDS = rounds(40)
+const COMMANDS = 200
+
+const program = redisProgram()
+if (program === null) console.log('there is no Redis 8: see .ci/run')
+
+for (const version of [2, 3] as const) {
+  const title = `in version ${version} of the protocol`
+  if (program === null) test.skip(title)
+  else test(title, () => compare(program, version))
+}
+
+async function compare(program: string, version: Version): Promise<void> {
+  const seed = Number(process.env.EPAXOS_SEED ?? 1)
+  const random = new Random(2 * seed + version)
+  const redis = await RealRedis.start(program)
+  try {
+    const store = new KeyValueStore()
+    const both = new Differential(redis, store, version)
+    const reader = new Alone(store)
+    for (let round = 0; round < ROUNDS; round++) {
+      await both.reset()
+      const mix = randomMix(random)
+      const history: string[] = []
+      while (history.length < COMMANDS) {
+        const command = randomCommand(random, mix)
+        if (mayRound(command, (read) => reader.ask(read))) continue
+        history.push(command.join(' '))
+        const keys = keysIn(command)
+        const difference = await both.run(command, keys.length === 0 ? 'a' : random.pick(keys), random.chance(0.3))
+        if (difference === null) continue
+        const { what, ours, theirs } = difference
+        assert.is(ours, theirs, `${what} differs with EPAXOS_SEED=${seed}, after:\n${history.join('\n')}`)
+      }
+    }
+    volume('commands compared with those of a real Redis', ROUNDS * COMMANDS)
+  } finally {
+    redis.stop()
+  }
+}
+
+/** What both sides have, a change of the store alone, and what must differ after `TYPE` of the key. */
+const PLANTED = [
+  ['rpush l a', 'lset l 0 b', /^lrange/],
+  ['sadd s a', 'expireat s 55555555555', /^pexpiretime/],
+  ['hset h a 1', 'hexpireat h 55555555555 FIELDS 1 a', /^hpexpiretime/],
+  ['xgroup create x g 0 MKSTREAM', 'xgroup setid x g 1-0', /^xinfo/],
+  ['zadd z 1 a', 'rename z e; rename e z', /^watch/],
+] as const
+
+const NOTICES = 'the comparison notices a difference that the reply does not show'
+if (program === null) test.skip(NOTICES)
+else {
+  test(NOTICES, async () => {
+    const redis = await RealRedis.start(program)
+    try {
+      const store = new KeyValueStore()
+      const both = new Differential(redis, store, 2)
+      await both.reset()
+      for (const [setup, change, what] of PLANTED) {
+        const [key] = keysIn(setup.split(' ')) as [string]
+        assert.is(await both.run(setup.split(' '), key), null)
+        // The key is watched when `run` returns its promise.
+        const difference = both.run(['type', key], key)
+        new Alone(store).say(change)
+        assert.match((await difference)?.what ?? 'nothing', what)
+      }
+    } finally {
+      redis.stop()
+    }
+  })
+}
+
+test.run()

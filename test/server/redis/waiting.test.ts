@@ -1,0 +1,100 @@
+import { setTimeout as pause } from 'node:timers/promises'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
+import { type Waiter, Waiters, type Woken } from '../../../src/server/redis/waiting.ts'
+import { sizesCommand } from '../../../src/store/queries.ts'
+import type { StoreRequests } from '../../../src/store/requests.ts'
+import { until } from '../../support/until.ts'
+
+const test = suite('who waits for elements, and who is next')
+
+/**
+ * A replica that lacks an element of `second`, which was answered elsewhere. A read of one key waits only for the
+ * writes of that key (docs/protocol.md, §7), and one of everything for all.
+ */
+function behind(): StoreRequests {
+  let isThere = false
+  const has = (key: Uint8Array) => isThere && String(Buffer.from(key)) === 'second'
+  const everything = encodeGroup([sizesCommand()])
+  return {
+    keys: {
+      watch: () => ({}),
+      unwatch: () => {},
+      typeOf: (key: Uint8Array) => (has(key) ? 'list' : null),
+      sizeOf: (key: Uint8Array) => (has(key) ? 1 : 0),
+    },
+    read(group: Uint8Array, _: unknown, respond: (answer: object) => void) {
+      isThere = Buffer.compare(group, everything) === 0
+      respond({ outcome: 'done', results: new Uint8Array(0) })
+    },
+  } as unknown as StoreRequests
+}
+
+test('nobody gives up while any of its keys has something that was answered elsewhere', async () => {
+  const waiters = new Waiters(behind())
+  const why = await new Promise<Woken>((woken) => {
+    const keys = ['first', 'second'].map((key) => Buffer.from(key))
+    const waiter: Waiter = { keys, type: 'list', isAsking: false, seen: '', woken }
+    waiters.enter(waiter)
+    waiters.wait(waiter)
+    waiters.end(waiter)
+  })
+  assert.is(why, 'ask')
+})
+
+/** A replica without any keys, which counts its reads. */
+function empty() {
+  const replica = {
+    reads: 0,
+    keys: { watch: () => ({}), unwatch: () => {}, typeOf: () => null, sizeOf: () => 0, progressOf: () => '' },
+    read(_group: Uint8Array, _: unknown, respond: (answer: object) => void) {
+      replica.reads++
+      respond({ outcome: 'done', results: new Uint8Array(0) })
+    },
+  }
+  return { replica, waiters: new Waiters(replica as unknown as StoreRequests) }
+}
+
+function waiting(waiters: Waiters, woken: Waiter['woken'], type: Waiter['type'] = 'list'): Waiter {
+  const waiter: Waiter = { keys: [Buffer.from('jobs')], type, isAsking: false, seen: '', woken }
+  waiters.enter(waiter)
+  waiters.wait(waiter)
+  return waiter
+}
+
+test('a worker comes and goes without a look at the others that wait for its key', () => {
+  for (const type of ['list', 'stream'] as const) {
+    const { waiters } = empty()
+    let looks = 0
+    const get = () => {
+      looks++
+      return false
+    }
+    Object.defineProperty(
+      waiting(waiters, () => {}, type),
+      'isAsking',
+      { get },
+    )
+    waiters.leave(waiting(waiters, () => {}, type))
+    assert.is(looks, 0, type)
+  }
+})
+
+test('timeouts that follow each other share their reads, and one who has gone hears nothing', async () => {
+  const { replica, waiters } = empty()
+  const heard: Woken[] = []
+  const startedMs = performance.now()
+  for (let i = 0; i < 50; i++) {
+    waiters.end(waiting(waiters, (why) => heard.push(why)))
+    await pause(2)
+  }
+  const gone = waiting(waiters, () => heard.push('unblocked'))
+  waiters.end(gone)
+  waiters.leave(gone)
+  await until(() => heard.length >= 50, 'all timeouts')
+  assert.equal(heard, Array(50).fill('timeout'))
+  assert.ok(replica.reads <= 2 + (performance.now() - startedMs) / 100, `${replica.reads} reads`)
+})
+
+test.run()

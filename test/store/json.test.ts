@@ -1,0 +1,329 @@
+import { runInNewContext } from 'node:vm'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { FootprintBuilder } from '../../src/consensus/engine/footprint.ts'
+import { CommandError } from '../../src/consensus/errors.ts'
+import { ResultBuffer } from '../../src/consensus/execution/result-buffer.ts'
+import { Session, SessionTotals } from '../../src/consensus/execution/session.ts'
+import { LOWEST_LEVEL } from '../../src/consensus/protocol/level.ts'
+import { MAX_VALUE_BYTES } from '../../src/store/commands.ts'
+import { jsonCall } from '../../src/store/json/call.ts'
+import { type JsonMachine, jsonMachine } from '../../src/store/json/machine.ts'
+import { agreedTime } from '../../src/store/json/run.ts'
+import type { JsonCommands } from '../../src/store/json/types.ts'
+import { throws } from '../support/throws.ts'
+
+const test = suite('a state machine of functions')
+
+/** The bytes of the result, as replicas keep them. */
+function apply(machine: JsonMachine, command: Uint8Array, nowMs: number | null = null): Uint8Array {
+  // A command is a part of a larger array.
+  const bytes = Uint8Array.of(1, 2, 3, ...command, 4)
+  const [start, end] = [3, bytes.length - 1]
+  machine.footprint(bytes, start, end, new FootprintBuilder())
+  machine.stamp(bytes, start, end, () => nowMs)
+  const result = new ResultBuffer()
+  result.begin()
+  machine.apply(bytes, start, end, result)
+  return result.copy()
+}
+
+function call(machine: JsonMachine, name: string, ...args: unknown[]): unknown {
+  const { command, parse } = jsonCall(name, args)
+  return parse(apply(machine, command))
+}
+
+/** A machine with one command for one key. */
+function one(run: (value: unknown, ...args: unknown[]) => unknown): JsonMachine {
+  return jsonMachine({
+    run: { keys: () => ['key'], run: ([value]: unknown[], ...args) => run(value, ...args) as object },
+    value: { keys: () => ['key'], read: ([value]) => value },
+  } as JsonCommands)
+}
+
+test('functions read and change values, and undefined deletes one', () => {
+  const machine: JsonMachine = jsonMachine({
+    move: {
+      keys: (from, to) => [from, to],
+      run: ([a, b], _from, _to, n) => ({ values: [a - n || undefined, (b ?? 0) + n] }),
+    },
+    open: { keys: (name) => [name], run: ([n], _name, first) => ({ values: [n ?? first], answer: n === undefined }) },
+    sum: { keys: (...names) => names, read: (values) => values.map((n: unknown) => n ?? null) },
+  })
+  assert.equal([call(machine, 'open', 'a', 5), call(machine, 'open', 'a', 7)], [true, false])
+  assert.is(call(machine, 'move', 'a', 'b', 2), undefined)
+  assert.equal(call(machine, 'sum', 'a', 'b', 'c'), [3, 2, null])
+  call(machine, 'move', 'a', 'b', 3)
+  assert.equal(call(machine, 'sum', 'b', 'a'), [5, null])
+})
+
+test('every kind of JSON comes back as it was, and its names in their order', () => {
+  const machine = one((_, given) => ({ values: [given], answer: given }))
+  const strange = JSON.parse('{"__proto__":{"a":1},"constructor":2,"b":[],"a":{}}')
+  for (const value of [null, 0, -1.5e300, '', 'ü\ud800\n', false, [[]], { z: 1, a: 2 }, strange]) {
+    for (const found of [call(machine, 'run', value), call(machine, 'value')]) {
+      assert.is(JSON.stringify(found), JSON.stringify(value))
+    }
+  }
+  assert.equal(call(machine, 'run', { a: undefined, b: 1 }), { b: 1 }, 'a property may be undefined')
+})
+
+test('a function that throws, or returns what is no JSON, changes nothing', () => {
+  class Seat {}
+  const cyclic: unknown[] = []
+  cyclic.push(cyclic)
+  const failures: (readonly [() => unknown, RegExp])[] = [
+    [
+      () => {
+        throw new Error('sold out')
+      },
+      /^sold out$/,
+    ],
+    [
+      () => {
+        throw new TypeError('no seat')
+      },
+      /^TypeError: no seat$/,
+    ],
+    [
+      () => {
+        throw 'a text'
+      },
+      /^a text$/,
+    ],
+    [
+      () => {
+        throw Object.create(null)
+      },
+      /^the function threw what is no error$/,
+    ],
+    [() => undefined, /^the object that run returns has values, answer, not undefined$/],
+    [() => ({ value: [1] }), /not value$/],
+    [() => ({ values: [] }), /^values has one value for each of the 1 keys/],
+    [() => ({ values: 5 }), /^values has one value/],
+    [async () => ({ values: [1] }), /returns a Promise, and nobody waits for it/],
+    [
+      async () => {
+        throw new Error('later')
+      },
+      /returns a Promise/,
+    ],
+    ...(
+      [
+        [Number.NaN, /^values\[0\] is NaN: JSON cannot keep that$/],
+        [{ a: [1, new Date()] }, /^values\[0\]\.a\[1\] is a Date/],
+        [new Map(), /is a Map/],
+        [new Seat(), /is a Seat/],
+        [1n, /is a bigint/],
+        [() => 1, /is a function/],
+        [[undefined], /\[0\] is undefined/],
+        [/a/.exec('a'), /is an array with names/],
+        [{ a: Promise.resolve() }, /a Promise/],
+        [Symbol('a'), /a symbol/],
+        [Number.POSITIVE_INFINITY, /Infinity/],
+        [cyclic, /contains itself/],
+        [Buffer.from('a'), /is a Buffer/],
+        [Object.assign([1], { 3: 1 }), /undefined/],
+      ] as const
+    ).map(([value, why]) => [() => ({ values: [value], answer: 1 }), why] as const),
+    [() => ({ values: [1], answer: Number.NaN }), /^answer is NaN/],
+  ]
+  for (const [run, why] of failures) {
+    const machine = one((before) => (before === undefined ? { values: ['before'] } : run()))
+    call(machine, 'run')
+    const hash = machine.stateHash()
+    throws(() => call(machine, 'run'), ['command_failed', why])
+    assert.equal([call(machine, 'value'), machine.stateHash()], ['before', hash])
+  }
+})
+
+test('a promise that fails later ends no process', async () => {
+  const later = async () => {
+    throw new Error('later')
+  }
+  for (const run of [later, () => ({ answer: later() }), () => ({ values: [[later()]] })]) {
+    throws(() => call(one(run), 'run'), ['command_failed', /Promise, and nobody waits for it/])
+  }
+  const machine: JsonMachine = jsonMachine({ a: { keys: () => later() as never, run: () => ({}) } })
+  throws(() => call(machine, 'a'), ['bad_command', /keys returns an array/])
+  await new Promise((resolve) => setTimeout(resolve, 5))
+})
+
+test('a value or an answer that is too large is refused, and nothing changes', () => {
+  const long = 'x'.repeat(MAX_VALUE_BYTES)
+  throws(
+    () =>
+      call(
+        one(() => ({ values: [long] })),
+        'run',
+      ),
+    ['too_large', /^values\[0\] has 1048578 bytes/],
+  )
+  throws(
+    () =>
+      call(
+        one(() => ({ answer: long })),
+        'run',
+      ),
+    'too_large',
+  )
+  const machine = one(() => ({ values: [long.slice(2)], answer: long.slice(2) }))
+  assert.is(call(machine, 'run'), long.slice(2))
+})
+
+test('what a function does to its values and arguments stays with it', () => {
+  const machine: JsonMachine = jsonMachine({
+    add: {
+      keys: (names) => [names.sort().pop()],
+      run: ([list = []], names) => ({ values: [[...list, names.push('mine')]], answer: names }),
+    },
+    spoil: { keys: (name) => [name], read: ([list]) => list.splice(0) },
+  })
+  assert.equal(call(machine, 'add', ['b', 'a']), ['b', 'a', 'mine'])
+  assert.equal([call(machine, 'spoil', 'b'), call(machine, 'spoil', 'b')], [[3], [3]])
+})
+
+test('a call that cannot be is refused before anybody runs it', () => {
+  const machine: JsonMachine = jsonMachine({
+    set: { keys: (...keys) => keys, run: (values) => ({ values }) },
+    odd: { keys: () => 'text' as never, run: () => ({}) },
+    many: { keys: (count: number) => Array.from({ length: count }, (_, i) => `${i}`), run: () => ({}) },
+  })
+  const refusals: readonly [readonly [string, ...unknown[]], RegExp][] = [
+    [['get'], /^there is no command get: there are set, odd, many$/],
+    [['toString'], /no command toString/],
+    [['__proto__'], /no command __proto__/],
+    [['set', 5], /^a key is a text, not 5/],
+    [['set', 'a', 'a'], /^keys returns "a" twice$/],
+    [['set', ''], /1 to 1024 bytes/],
+    [['set', 'ü'.repeat(513)], /1 to 1024 bytes/],
+    [['set', '\ud800'], /half of a character/],
+    [['set', ...Array(1025).fill('a')], /^set: a call has at most 1024 arguments/],
+    [['odd'], /^keys returns an array of texts, not string$/],
+    [['set', undefined, 'a'], /^set: arguments\[0\] is undefined/],
+    [['set', new Date()], /^set: arguments\[0\] is a Date/],
+  ]
+  for (const [[name, ...args], why] of refusals) throws(() => call(machine, name, ...args), ['bad_command', why])
+  throws(() => call(machine, 'many', 1025), 'too_large')
+  for (const bytes of [[], [1], Array(9).fill(0), [...Array(9).fill(0), ...Buffer.from('{"a":1}')]]) {
+    throws(() => apply(machine, Uint8Array.from(bytes)), ['bad_command', /no call of a jsonMachine/])
+  }
+  // A client of its own could send this: a function that walks over it would end every replica.
+  const deep = Buffer.from(`\u000012345678["set",[${'['.repeat(5000)}${']'.repeat(5000)}]]`)
+  throws(() => apply(machine, deep), ['bad_command', /more than 1000 levels/])
+  assert.is(call(machine, 'set', 'a', undefined), undefined, 'an argument that is left out')
+})
+
+test('functions have the time that the replicas agree on, and no other one', () => {
+  const machine = one(() => ({ answer: agreedTime() }))
+  const { command, parse } = jsonCall('run', [])
+  assert.is(parse(apply(machine, command, 1_700_000_000_000)), 1_700_000_000_000)
+  throws(() => parse(apply(machine, command, null)), ['clock', /does not know the time/])
+  throws(agreedTime, ['configuration', /for the functions run and read/])
+})
+
+test('lack of memory or stack stops the replica, also deep in a function', () => {
+  const endless = (n: number): number => endless(n + 1) + 1
+  throws(
+    () =>
+      call(
+        one(() => ({ values: [endless(0)] })),
+        'run',
+      ),
+    RangeError,
+  )
+  throws(
+    () =>
+      call(
+        one(() => ({ values: [new ArrayBuffer(2 ** 53 - 1).byteLength] })),
+        'run',
+      ),
+    RangeError,
+  )
+  const machine = one(() => ({ values: [1] }))
+  assert.is(call(machine, 'run'), undefined, 'the next one begins anew')
+})
+
+test('what an error says may differ between versions of Node: replicas compare what does not', () => {
+  const hashes = ['Cannot read x', 'Cannot read properties of undefined, and much more'].map((message) => {
+    const result = apply(
+      one(() => {
+        throw new Error(message)
+      }),
+      jsonCall('run', []).command,
+    )
+    const totals = new SessionTotals()
+    new Session(totals).enter(1, result)
+    throws(() => jsonCall('run', []).parse(result), CommandError)
+    return [totals.lo, totals.hi, totals.bytes]
+  })
+  assert.equal(hashes[0], hashes[1])
+})
+
+test('a call that this program lacks stops the replica: the others know it', () => {
+  const { command } = jsonCall('old', [])
+  const machine = one(() => ({}))
+  const apply = () => machine.apply(command, 0, command.length, new ResultBuffer())
+  throws(apply, ['outdated', /^the journal has calls of old,/])
+})
+
+test('a command of a later version waits until the cluster has that', () => {
+  const machine: JsonMachine = jsonMachine({
+    add: { keys: () => ['n'], run: ([n = 0]) => ({ values: [n + 1], answer: n + 1 }) },
+    addTwo: { since: 3, keys: () => ['n'], run: ([n = 0]) => ({ values: [n + 2], answer: n + 2 }) },
+  })
+  assert.equal([machine.version, machine.names], [3, { add: 0, addTwo: 3 }])
+  machine.useLevel({ ...LOWEST_LEVEL, machine: 2 })
+  assert.is(call(machine, 'add'), 1)
+  throws(() => call(machine, 'addTwo'), ['bad_command', /addTwo needs version 3 .* the cluster has 2: epaxos upgrade/])
+  machine.useLevel({ ...LOWEST_LEVEL, machine: 3 })
+  assert.is(call(machine, 'addTwo'), 3)
+})
+
+test('a snapshot and an image restore the state, and damage is found', () => {
+  const commands: JsonCommands = {
+    set: { keys: (key) => [key], run: (_, _key, value) => ({ values: [value] }) },
+    get: { keys: (key) => [key], read: ([value]) => value },
+  }
+  const machine = jsonMachine(commands)
+  for (let i = 0; i < 1000; i++) call(machine, 'set', `key ${i}`, { i })
+  const image = machine.capture()
+  const chunks = [...image.chunks]
+  image.release()
+  for (const given of [[...machine.snapshot()], chunks]) {
+    const other = machine.fresh()
+    assert.is(call(other, 'get', 'key 7'), undefined)
+    other.restore(given)
+    assert.equal([call(other, 'get', 'key 7'), other.stateHash()], [{ i: 7 }, machine.stateHash()])
+    throws(() => other.restore(given.slice(0, -1)), 'damaged')
+    throws(() => other.restore([...given, Uint8Array.of(1)]), 'damaged')
+  }
+})
+
+test('what are no commands is refused at once', () => {
+  const [keys, run] = [() => [], () => ({})]
+  const wrong: readonly [unknown, RegExp][] = [
+    [undefined, /has commands by name/],
+    [{}, /has commands by name/],
+    [{ a: run }, /the command a has keys, run, read, since, not/],
+    [{ a: { run } }, /^a has keys, and either run or read$/],
+    [{ a: { keys, run, read: run } }, /either run or read/],
+    [{ a: { keys, run, apply: run } }, /not apply/],
+    [{ a: { keys, run: 5 } }, /run of a is a function, not number/],
+    [{ a: { keys, run: async () => ({}) } }, /run of a must not be async/],
+    [{ a: { keys, *read() {} } }, /nor a generator/],
+    [{ a: { keys, run, since: 1.5 } }, /since is a version/],
+  ]
+  for (const [commands, why] of wrong) throws(() => jsonMachine(commands as JsonCommands), ['configuration', why])
+})
+
+test('functions and values may come from another realm, as tests have them', () => {
+  const run = runInNewContext('() => ({ values: [{ a: [1] }], answer: [2] })')
+  const machine = one(run)
+  assert.equal([call(machine, 'run'), call(machine, 'value')], [[2], { a: [1] }])
+  const failing = one(runInNewContext('() => { throw new Error("over there") }'))
+  throws(() => call(failing, 'run'), ['command_failed', /^over there$/])
+  throws(() => call(one(runInNewContext('async () => { throw new Error("later") }')), 'run'), /a Promise/)
+})
+
+test.run()

@@ -1,0 +1,139 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { EVERYTHING, FootprintBuilder, hashed, hashKey } from '../../src/consensus/engine/footprint.ts'
+import { readResult, readTransactionResult } from '../../src/store/command-results.ts'
+import { getCommand, incrementCommand, putCommand, sequenceCommand } from '../../src/store/commands.ts'
+import { KeyValueMachine } from '../../src/store/key-value.ts'
+import type { ScriptRunner } from '../../src/store/script.ts'
+import { readScript, type Script, scriptCommand, wideScript } from '../../src/store/script-command.ts'
+import { lapseCommand, setCommand } from '../../src/store/string-commands.ts'
+import { Replica } from '../consensus/execution/support.ts'
+import { apply, footprint } from '../support/apply.ts'
+import { throws } from '../support/throws.ts'
+import { text, utf8 } from './support.ts'
+
+const test = suite('scripts in the key-value store')
+
+/** Puts its argument into the keys that its text names, and returns what the first one had; `!` cuts it off, and a key
+ * `slow` takes long. */
+const runner: ScriptRunner = {
+  nameOf: (text) => text.slice(0, 20),
+  run(script, apply) {
+    const [args, names] = [script.args[0] as Uint8Array, text(script.text)]
+    const keys = names.replace('!', '').split(' ')
+    const reply = readResult(apply(getCommand(keys[0] as string)).result).value.slice()
+    for (const key of keys) apply(putCommand(key, args))
+    return { reply, isCutOff: names.endsWith('!'), work: names.includes('slow') ? 6e7 : 1000 }
+  },
+}
+
+const NONE: Script = { text: utf8(''), keys: [], args: [], database: 0, seed: 7, version: 2, isReadOnly: false }
+
+const script = (names: string, keys: string, value: string) =>
+  scriptCommand({ ...NONE, text: utf8(names), keys: keys.split(' ').map(utf8), args: [utf8(value)] })
+
+const store = () => new KeyValueMachine(undefined, runner)
+const get = (machine: KeyValueMachine, key: string) => text(readResult(apply(machine, getCommand(key))).value)
+
+test('a script reads and writes the keys that it declares', () => {
+  const machine = store()
+  assert.equal([...apply(machine, script('a b', 'a b', '1'))], [0])
+  assert.equal(text(apply(machine, script('a', 'a b', '2'))), '\0' + '1')
+  assert.equal([get(machine, 'a'), get(machine, 'b')], ['2', '1'])
+})
+
+test('one that touches another key, or is cut off, changes nothing', () => {
+  const machine = store()
+  apply(machine, putCommand('a', '0'))
+  const before = machine.stateHash()
+  assert.equal([...apply(machine, script('a c', 'a', '1'))], [7])
+  assert.equal(text(apply(machine, script('a b!', 'a b', '1'))), '\0' + '0')
+  assert.is(machine.stateHash(), before)
+  assert.equal(text(apply(machine, wideScript(script('a c', 'a', '1')))), '\0' + '0')
+  assert.is(get(machine, 'c'), '1')
+})
+
+test('a sequence with such a script changes nothing either, and names it', () => {
+  const machine = store()
+  const before = machine.stateHash()
+  const operations = [putCommand('x', '1'), script('a c', 'a', '1')]
+  const { outcome, failedAt } = readTransactionResult(apply(machine, sequenceCommand(operations)))
+  assert.equal([outcome, failedAt], [7, 1])
+  assert.is(machine.stateHash(), before)
+  const { results } = readTransactionResult(apply(machine, sequenceCommand(operations.map(wideScript))))
+  assert.is(results.length, 2)
+  assert.is(get(machine, 'x') + get(machine, 'c'), '11')
+})
+
+test('the rest of its group is refused, at every replica', () => {
+  const commands = [putCommand('x', '1'), script('a c', 'a', '1'), incrementCommand('n'), getCommand('n')]
+  const [own, other] = [new Replica(store()), new Replica(store(), 1)]
+  assert.equal(own.run({ commands }, { commands: [incrementCommand('n')] }), [
+    ['applied 0', 'applied 7', 'refused', 'refused'],
+    ['applied 01'],
+  ])
+  assert.is(other.run({ commands }, { commands: [incrementCommand('n')] }), null)
+  assert.is((other.machine as KeyValueMachine).stateHash(), (own.machine as KeyValueMachine).stateHash())
+})
+
+test('in a session, too, and again when the group is repeated', () => {
+  const [session, other] = [new Replica(store()), new Replica(store(), 1)]
+  const group = {
+    commands: [putCommand('x', '1'), script('a c', 'a', '1'), incrementCommand('n')],
+    options: { session: 's', first: 1, acknowledged: 0 },
+  }
+  for (const status of ['applied', 'kept']) {
+    assert.equal(session.run(group), [[`${status} 0`, 'applied 7', 'refused']])
+    other.run(group)
+  }
+  assert.is((other.machine as KeyValueMachine).stateHash(), (session.machine as KeyValueMachine).stateHash())
+})
+
+test('the scripts of a transaction take a limited time together', () => {
+  const machine = store()
+  const before = machine.stateHash()
+  const of = (count: number) => Array.from({ length: count }, () => script('a slow', 'a slow', '1'))
+  const outcome = (count: number) => readTransactionResult(apply(machine, sequenceCommand(of(count)))).outcome
+  assert.is(outcome(5), 4)
+  assert.is(machine.stateHash(), before)
+  assert.is(outcome(4), 0)
+})
+
+test('its keys are what it interferes with: all of them are written', () => {
+  const keys = new FootprintBuilder()
+  footprint(store(), script('a', 'a b', '1'), keys)
+  assert.is(keys.writes, 2)
+  const words = keys.take()
+  hashKey(utf8('a'))
+  assert.equal([...words.subarray(0, 3)], [2, hashed.lo, hashed.hi])
+  footprint(store(), wideScript(script('a', 'a b', '1')), keys)
+  assert.is(keys.take()[0], EVERYTHING)
+  // Without a written key it would run at one replica only.
+  footprint(store(), scriptCommand(NONE), keys)
+  assert.is(keys.take()[0], 1)
+})
+
+test('its keys that are overdue expire before it', () => {
+  const machine = store()
+  const put = setCommand('b', '1', { ttl: { atMs: 2000 } })
+  machine.stamp(put, 0, put.length, () => 1000)
+  apply(machine, put)
+  const command = script('a b', 'a b', '1')
+  assert.equal(machine.deadlines.before(command, 0, command.length, 3000), [lapseCommand('b', 2000)])
+  assert.equal(machine.deadlines.before(command, 0, command.length, 1500), [])
+})
+
+test('what is no script is refused, and changes nothing where a faulty replica let it pass', () => {
+  const whole = script('a b', 'a b', '1')
+  for (let length = 4; length < whole.length; length++) {
+    // Without its argument it is a script, too.
+    if (length === whole.length - 5) continue
+    const part = whole.slice(0, length)
+    assert.is(readScript(part, 4, length), null)
+    throws(() => footprint(store(), part), /not a command|too large/)
+    assert.equal([...apply(store(), part)], [5])
+  }
+  assert.equal([...apply(new KeyValueMachine(), whole)], [5], 'a store without scripts')
+})
+
+test.run()

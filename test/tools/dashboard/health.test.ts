@@ -1,0 +1,64 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { HealthMeter, hotKeysOf } from '../../../src/tools/dashboard/health.ts'
+import { Model } from '../../../src/tools/dashboard/model.ts'
+import { told } from './events.ts'
+import { NONE, status, vitals } from './statuses.ts'
+
+const test = suite('the health of a cluster')
+
+test('rates are those of the last seconds', () => {
+  const meter = new HealthMeter()
+  const all = (fast: number, slow: number, commands: number) =>
+    [0, 1, 2].map((id) => status(id, { counts: { fast, slow, recovered: 0, commands } }))
+  assert.is(meter.take(vitals(1000, all(100, 100, 5000))).commandsPerSecond, 0)
+  const health = meter.take(vitals(3000, all(180, 120, 7000)), ['hot'])
+  assert.is(health.commandsPerSecond, 1000)
+  assert.is(health.fastRatio, 0.8)
+  assert.is(health.slow.length, 1)
+  assert.match(health.slow[0]!, /^20 % of the writes take twice as long.*same keys: hot\.$/)
+})
+
+test('a healthy cluster has nothing that is slow', () => {
+  assert.equal(new HealthMeter().take(vitals(1000, [status(0), status(1), status(2)])).slow, [])
+})
+
+test('what is slow is said in words', () => {
+  const slow = [
+    status(0, { roundTripMs: { 1: 1, 2: 180 }, oldestUncommittedMs: 3000 }),
+    status(1, { journalWriteMs: 40 }),
+  ]
+  assert.equal(new HealthMeter().take(vitals(1000, [...slow, status(2)])).slow, [
+    'Replica 2 answers after 180 ms: it is far away, or has too little CPU.',
+    'The disk of replica 1 takes 40 ms per write: a faster one would help.',
+    'Some commands have been waiting for 3000 ms: too few replicas answer.',
+  ])
+})
+
+test('a replica that is up and says nothing is no alarm, and its numbers are not known', () => {
+  const meter = new HealthMeter()
+  const all = (commands: number) => [0, 1, 2].map((id) => status(id, { counts: { ...NONE, commands } }))
+  meter.take(vitals(1000, all(0).slice(0, 1), [1, 2]))
+  meter.take(vitals(2000, all(1000)))
+  const { slow, replicas, verdict } = meter.take(vitals(3000, all(2000).slice(0, 2), [2]))
+  assert.equal([slow, verdict.tone], [[], 'good'])
+  assert.equal(
+    replicas.map(({ isUp, state, commandsPerSecond }) => [isUp, state, commandsPerSecond]),
+    [
+      [true, 'up', 1000],
+      [true, 'up', 1000],
+      [true, 'says nothing', null],
+    ],
+  )
+})
+
+test('hot keys are those of instances that waited for others', () => {
+  const model = new Model({ rows: 2 })
+  for (let slot = 1; slot < 9; slot++) {
+    model.add(told(`0.${slot}`, { deps: [slot - 1, slot - 1], keys: [slot % 2 === 0 ? 'hot' : `k${slot}`] }))
+    model.add(told(`1.${slot}`, { deps: [0, slot - 1], keys: ['calm'] }))
+  }
+  assert.equal(hotKeysOf(model), ['hot'])
+})
+
+test.run()

@@ -1,0 +1,163 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { chromium, hasChromium } from '../../support/chromium.ts'
+import { Browser } from '../../support/devtools.ts'
+import { faultsOf } from '../../support/page-faults.ts'
+import { Replicas } from '../../support/replicas.ts'
+import { addUser } from '../../support/users.ts'
+
+const test = suite('the keys on the page of a replica')
+
+/** What would do harm if anybody took it for HTML. */
+const HTML = '<img src=x onerror=alert(1)>'
+
+/** Somebody at the page: he sees texts, and uses fields and buttons. */
+class Reader {
+  readonly browser: Browser
+
+  constructor(browser: Browser) {
+    this.browser = browser
+  }
+
+  sees(text: string, where = 'main'): Promise<void> {
+    return this.browser.until(`document.getElementById('${where}').innerText.includes(${JSON.stringify(text)})`)
+  }
+
+  async types(text: string, id: string): Promise<void> {
+    await this.browser.value(`(() => {
+      const field = document.getElementById('${id}')
+      field.value = ${JSON.stringify(text)}
+      field.dispatchEvent(new Event('input', { bubbles: true }))
+    })()`)
+  }
+
+  async clicks(selector: string): Promise<void> {
+    await this.browser.until(`document.querySelector(${JSON.stringify(selector)}) !== null`)
+    await this.browser.value(`document.querySelector(${JSON.stringify(selector)}).click()`)
+  }
+
+  async opens(key: string): Promise<void> {
+    await this.types(key, 'prefix')
+    await this.browser.until(`document.querySelector('#keys .name')?.textContent === ${JSON.stringify(key)}`)
+    await this.clicks('#keys button')
+    await this.browser.until(`document.getElementById('edit-say').textContent !== 'Reading…'`)
+  }
+
+  value(id: string): Promise<unknown> {
+    return this.browser.value(`document.getElementById('${id}').value`)
+  }
+}
+
+async function withReader(replicas: Replicas, use: (reader: Reader) => Promise<void>): Promise<void> {
+  const browser = await Browser.start()
+  try {
+    await browser.go(`${replicas.url(0)}/`)
+    await use(new Reader(browser))
+    assert.equal(await browser.value(`document.querySelectorAll('img').length`), 0)
+    assert.not.match(browser.said.join(), /Content Security Policy|exception/i)
+  } finally {
+    await browser.close()
+    await replicas.close()
+  }
+}
+
+if (!hasChromium) {
+  test.skip(`no Chromium at ${chromium}: set CHROMIUM`, () => {})
+} else {
+  test('whoever comes first writes a key, sees it change, and overwrites nothing that he has not seen', async () => {
+    const replicas = await Replicas.open()
+    const other = replicas.replica(1)
+    await withReader(replicas, async (reader) => {
+      await reader.sees('There are no keys yet.')
+      await reader.clicks('#new')
+      await reader.types(HTML, 'key')
+      await reader.types(`${HTML}\n2`, 'value')
+      await reader.clicks('#save')
+      await reader.sees('Saved.', 'editor')
+      assert.is(await other.get(HTML), `${HTML}\n2`)
+      await other.put(HTML, 'three')
+      await reader.sees('It has just changed.', 'editor')
+      assert.is(await reader.value('value'), 'three')
+      assert.equal(await faultsOf(reader.browser), [])
+      await reader.types('mine', 'value')
+      await other.put(HTML, 'four')
+      await reader.sees('Somebody has changed it meanwhile.', 'editor')
+      await reader.clicks('#save')
+      await reader.sees('Somebody has changed it meanwhile.', 'editor')
+      await reader.clicks('#close')
+      assert.is(await other.get(HTML), 'four')
+      await reader.sees('changed')
+      await reader.opens(HTML)
+      await reader.clicks('#delete')
+      assert.is(await other.get(HTML), 'four')
+      await reader.clicks('#delete')
+      await reader.sees('No key begins like that.')
+      assert.is(await other.get(HTML), null)
+    })
+  })
+
+  test('what is large, or no text, is shown and stays as it is', async () => {
+    const replicas = await Replicas.open()
+    const replica = replicas.replica(2)
+    const values = {
+      binary: Uint8Array.of(0xff, 0, 1),
+      large: 'x'.repeat(1 << 20),
+      lines: 'a\r\nb\r\n',
+      mixed: 'a\r\nb\n',
+      '..': 'folder',
+    }
+    for (const [key, value] of Object.entries(values)) await replica.put(key, value)
+    for (let i = 0; i < 60; i++) await replica.put(`many/${i + 100}`, `${i}`)
+    await withReader(replicas, async (reader) => {
+      await reader.sees('binary')
+      await reader.clicks('#more:not([hidden])')
+      await reader.sees('many/159')
+      await reader.clicks('#first')
+      const says = async (key: string) => {
+        await reader.opens(key)
+        const said = await reader.browser.value(`document.getElementById('edit-say').textContent`)
+        const isFixed = await reader.browser.value(`document.getElementById('save').disabled`)
+        await reader.clicks('#close')
+        return [said, isFixed]
+      }
+      const advice = 'To read and write all of it, use epaxos get and epaxos put.'
+      assert.equal(await says('binary'), [`These are 3 bytes, and no text. ${advice}`, true])
+      assert.equal(await says('large'), [`This is the beginning of 1048576 bytes. ${advice}`, true])
+      assert.equal(await says('mixed'), [`It has characters that a browser would change. ${advice}`, true])
+      assert.match(String(await says('..')), 'use epaxos get')
+      await reader.opens('lines')
+      await reader.types('a\nc\n', 'value')
+      await reader.clicks('#save')
+      await reader.sees('Saved.', 'editor')
+      assert.is(await replica.get('lines'), 'a\r\nc\r\n')
+    })
+  })
+
+  test('a user sees and writes what his roles allow, and learns what to do about the rest', async () => {
+    const replicas = await Replicas.open()
+    await replicas.replica(0).put('shop/cart', '3')
+    await replicas.replica(0).put('prices/tea', '4')
+    await addUser(replicas.replica(0), 'root', 'battery', 'admin')
+    await addUser(replicas.replica(0), 'shop', 'correct horse', 'write:shop/', 'read:prices/')
+    await withReader(replicas, async (reader) => {
+      await reader.browser.until(`!document.getElementById('sign-in').hidden`)
+      await reader.types('shop', 'user')
+      await reader.types('correct horse', 'secret')
+      await reader.clicks('#sign-in [type=submit]')
+      await reader.sees('That needs the role read for all keys.', 'top')
+      await reader.sees('You may not read these keys.')
+      assert.equal(await faultsOf(reader.browser), [])
+      await reader.opens('prices/tea')
+      await reader.types('5', 'value')
+      await reader.clicks('#save')
+      await reader.sees('You may not do that', 'editor')
+      await reader.clicks('#close')
+      await reader.opens('shop/cart')
+      await reader.types('4', 'value')
+      await reader.clicks('#save')
+      await reader.sees('Saved.', 'editor')
+    })
+  })
+}
+
+test.run()

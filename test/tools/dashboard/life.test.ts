@@ -1,0 +1,51 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import type { Account, Phase } from '../../../src/consensus/trace/events.ts'
+import { lifeOf } from '../../../src/tools/dashboard/life.ts'
+import { told } from './events.ts'
+
+const test = suite('the life of an instance')
+
+function account(replica: number, times: Partial<Record<Phase, number>>, more: Partial<Account> = {}): Account {
+  const events = Object.entries(times).map(([phase, atMs]) =>
+    told('1.8', { replica, phase: phase as Phase, atMs, deps: [5, 7, 0], commands: 2, keys: ['x'] }),
+  )
+  return { replica, standing: 'executed', events, waitsFor: '', ...more }
+}
+
+test('it says who proposed it, how it was decided, and who waited how long for what', () => {
+  const decider = account(1, { preaccepted: 1000, committed: 1020, executed: 1020.5 })
+  const events = decider.events.map((event) =>
+    event.phase === 'committed' ? { ...event, path: 'fast' as const } : event,
+  )
+  const other = account(0, { preaccepted: 1010, committed: 1030, executed: 1065 }, { waitsFor: '0.5' })
+  const { sentences, replicas } = lifeOf('1.8', [other, { ...decider, events }])
+  assert.equal(sentences, [
+    'Replica 1 took 2 commands, for x.',
+    'The replicas agreed at once, in one round trip.',
+    'It comes after earlier commands for the same keys, up to 0.5.',
+    'At replica 0 it waited 35 ms for 0.5.',
+  ])
+  assert.equal(replicas[0], { replica: 0, afterMs: { preaccepted: 10, committed: 30, executed: 65 } })
+})
+
+test('one that is open says what it waits for', () => {
+  const open = account(2, { preaccepted: 1000, committed: 1020 }, { standing: 'open', waitsFor: '0.5' })
+  assert.ok(lifeOf('1.8', [open]).sentences.includes('At replica 2 it waits for 0.5.'))
+  const young = account(2, { preaccepted: 1000 }, { standing: 'open' })
+  assert.ok(lifeOf('1.8', [young]).sentences.includes('It is not decided yet.'))
+})
+
+test('one that is forgotten, and one that never was, get a clear answer', () => {
+  const nothing = (standing: Account['standing']) => lifeOf('1.8', [account(0, {}, { standing })]).sentences
+  assert.equal(nothing('forgotten'), ['It has executed everywhere, so long ago that no replica remembers more of it.'])
+  assert.equal(nothing('unheard'), ['No replica has heard of it.'])
+})
+
+test('replicas have their ids, which are not always their rows', () => {
+  const life = lifeOf('1.8', [account(1, { preaccepted: 1000 })], (row) => row + 4)
+  assert.match(life.sentences[0]!, 'Replica 5 took')
+  assert.is(life.replicas[0]!.replica, 5)
+})
+
+test.run()

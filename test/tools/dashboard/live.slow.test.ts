@@ -1,0 +1,57 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { connect } from '../../../src/client/index.ts'
+import { chromium, hasChromium } from '../../support/chromium.ts'
+import { Browser } from '../../support/devtools.ts'
+import { faultsOf } from '../../support/page-faults.ts'
+import { Replicas } from '../../support/replicas.ts'
+
+const test = suite('the live page in a browser')
+const SECRET = 'open sesame, ä'
+
+/** A key that would be a script if anybody took it for HTML. */
+const KEY = '<img src=x onerror=alert(1)>'
+
+if (!hasChromium) {
+  test.skip(`no Chromium at ${chromium}: set CHROMIUM`, () => {})
+} else {
+  test('it asks for the secret, shows the cluster, and tells the story of an instance', async () => {
+    const replicas = await Replicas.open({ secret: SECRET, durability: 'fsync' })
+    const browser = await Browser.start()
+    try {
+      await browser.go(`${replicas.url(0)}/`)
+      await browser.until(`!document.getElementById('sign-in').hidden`)
+      const signIn = (secret: string) =>
+        browser.value(`document.getElementById('secret').value = ${JSON.stringify(secret)}
+          document.getElementById('sign-in').requestSubmit()`)
+      await signIn('wrong')
+      await browser.until(`document.getElementById('wrong').textContent !== ''`)
+      await signIn(SECRET)
+      await browser.until(`document.getElementById('numbers').innerText.includes('commands a second')`)
+      await replicas.replica(1).put(KEY, 'x')
+      // The keyboard chooses what a click would.
+      await browser.until(`(() => {
+        const graph = document.getElementById('graph')
+        const { innerText } = document.getElementById('story')
+        if (innerText === '') graph.dispatchEvent(new KeyboardEvent('keydown', { key: 'ArrowLeft' }))
+        return innerText.includes(' took ')
+      })()`)
+      await browser.value(`document.getElementById('wanted').value = ${JSON.stringify(KEY)}
+        document.getElementById('find').requestSubmit()`)
+      await browser.until(`document.getElementById('story').innerText.includes('Replica 1 took 1 command, for <img')`)
+      const db = await connect(replicas.urls, { secret: SECRET })
+      await db.list('jobs').push('mail')
+      await db.close()
+      await browser.until(`document.getElementById('keys').innerText.includes('(list: read it with redis-cli)')`)
+      assert.is(await browser.value(`document.querySelectorAll('img').length`), 0)
+      assert.is(await browser.value(`document.querySelectorAll('#replicas tbody tr').length`), 3)
+      assert.equal(await faultsOf(browser), [])
+      assert.not.match(browser.said.join(), /Content Security Policy|exception/i)
+    } finally {
+      await browser.close()
+      await replicas.close()
+    }
+  })
+}
+
+test.run()

@@ -1,0 +1,35 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { pack, ToldReader, unpack } from '../../../src/tools/dashboard/wire.ts'
+import { told } from './events.ts'
+
+const test = suite('the stream of events')
+
+const EVENT = told('2.7', {
+  ...{ atMs: 1234.5, phase: 'committed', ballot: 3, deps: [1, 2, 6], path: 'recovered', component: 4 },
+  ...{ commands: 9, keys: ['a\n\ndata: b'] },
+})
+
+test('an event arrives as it was sent, however the stream is cut', () => {
+  const text = `: a comment\n\ndata: ${JSON.stringify({ instances: [pack(EVENT)], skipped: 1 })}\n\n`.repeat(2)
+  for (const size of [1, 7, 1000]) {
+    const reader = new ToldReader()
+    const seen = []
+    for (let at = 0; at < text.length; at += size) seen.push(...reader.read(text.slice(at, at + size)))
+    assert.is(seen.length, 2)
+    for (const one of seen) assert.equal('instances' in one && one.instances.map(unpack), [EVENT])
+  }
+})
+
+test('what 1,000 instances a second need of a turn is a small part of it', () => {
+  const events = Array.from({ length: 500 }, (_, i) => told(`1.${i + 1}`, { ...EVENT, row: 1, slot: i + 1 }))
+  const times = Array.from({ length: 20 }, () => {
+    const beganMs = performance.now()
+    assert.ok(JSON.stringify(events.map(pack)).length < 64_000)
+    return performance.now() - beganMs
+  })
+  // The fastest one: others may use the processor, too.
+  assert.ok(Math.min(...times) < 5, `${Math.min(...times)} ms`)
+})
+
+test.run()

@@ -1,0 +1,106 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { endlessConflicts } from '../../../bench/endless-conflicts.ts'
+import { EXPERIMENTS, repeat } from '../../../bench/paper-latencies.ts'
+import { CLOUDS } from '../../../src/cli/commands.ts'
+import { cloudTable } from '../../../src/cli/plan.ts'
+import { loadEngine } from '../../../src/consensus/engine/load.ts'
+import { WINDOW } from '../../../src/consensus/node/member/member-options.ts'
+import { Epaxos } from '../../../src/tools/planner/epaxos.ts'
+import { measure } from '../../../src/tools/planner/load.ts'
+import { planOf } from '../../../src/tools/planner/plan.ts'
+import type { RegionTable } from '../../../src/tools/planner/regions.ts'
+import { leastMs } from '../../../src/tools/planner/sites.ts'
+import { World } from '../../../src/tools/planner/world.ts'
+import { Random } from '../../support/random.ts'
+
+const test = suite('latencies between regions')
+
+/** Choices of sites that are simulated, of each cloud and number of replicas. */
+const CHOICES = 8
+
+function someSites({ regions }: RegionTable, count: number, random: Random): number[] {
+  const left = [...regions.keys()]
+  return Array.from({ length: count }, () => left.splice(random.below(left.length), 1)[0] as number)
+}
+
+function tripsOf({ roundTripMs }: RegionTable, sites: readonly number[]): number[][] {
+  return sites.map((from) => sites.map((to) => roundTripMs[from]?.[to] as number))
+}
+
+for (const replicas of [3, 5]) {
+  test(`without conflicts, ${replicas} sites are within 5 % of a round trip to the nearest majority`, async () => {
+    const engines = await Promise.all(Array.from({ length: replicas }, () => loadEngine({ replicas })))
+    const random = new Random(replicas)
+    for (const cloud of CLOUDS) {
+      const table = cloudTable(cloud)
+      for (let i = 0; i < CHOICES; i++) {
+        const sites = someSites(table, replicas, random)
+        const roundTripMs = tripsOf(table, sites)
+        const world = new World({ roundTripMs, flushMs: 0 })
+        const places = sites.map((_, site) => ({ site, awayMs: 0 }))
+        const latencies = measure(world, new Epaxos(world, engines), { places, clients: 2, conflicts: 0 })
+        for (const [site, { committed, answered }] of latencies.entries()) {
+          const others = roundTripMs[site]?.filter((_, to) => to !== site).sort((a, b) => a - b) as number[]
+          const leastMs = others[(replicas - 1) / 2 - 1] as number
+          const where = `${cloud} ${sites.map((position) => table.regions[position])}, ${site}: ${leastMs}`
+          for (const { median, p99 } of [committed, answered]) {
+            assert.ok(median >= leastMs - 0.1 && p99 <= 1.05 * leastMs, `${where}, not ${median}, ${p99}`)
+          }
+        }
+      }
+    }
+  })
+}
+
+test('the simulation agrees with the formula of the search, also while a replica is down', async () => {
+  const table = cloudTable('aws')
+  const clients = [...table.regions.keys()]
+  const sites = someSites(table, 5, new Random(1))
+  const plan = await planOf(sites, { table, clients, by: 'mean', flushMs: 0 })
+  const isNear = (answered: readonly number[], down: number | null) => {
+    for (const [i, { ms }] of leastMs(table, sites, clients, down).entries()) {
+      assert.ok(
+        Math.abs((answered[i] as number) - ms) <= 0.1,
+        `${table.regions[i]}, ${down} down: ${answered[i]}, ${ms}`,
+      )
+    }
+  }
+  isNear(plan.answered, null)
+  for (const [down, { answered }] of plan.down.entries()) isNear(answered, down)
+})
+
+test('two runs give the same', async () => {
+  const options = { table: cloudTable('gcp'), clients: [3, 8, 11], by: 'worst', flushMs: 0.5 } as const
+  assert.equal(await planOf([0, 5, 11], options), await planOf([0, 5, 11], options))
+})
+
+/** In the paper two rows differ by so much for the same link: 78 and 85 ms. */
+const DRIFT = 0.12
+
+for (const experiment of EXPERIMENTS) {
+  const { sites, series } = experiment
+  test(`the medians of the paper come out for ${sites.length} sites, except where a rule is another one`, async () => {
+    for (const one of series) {
+      // Of three replicas the paper asks one.
+      if (sites.length === 3 && one.run === 'EPaxos') continue
+      const { here, hasty } = await repeat(experiment, one)
+      for (const [site, { median }] of (hasty ?? here).entries()) {
+        const published = Number.parseInt(one.paper[site] as string, 10)
+        const isNear = Math.abs(median - published) <= DRIFT * published
+        assert.ok(isNear, `${one.what}, ${sites[site]}: ${median}, not ${published}`)
+      }
+    }
+  })
+}
+
+test('conflicts without an end hold up no write for long: p99 is below 5 medians, and does not grow', async () => {
+  for (const { roundTripMs } of EXPERIMENTS) {
+    const rows = await endlessConflicts(roundTripMs, WINDOW, 6)
+    const [first, last] = [rows[0], rows.at(-1)].map((row) => Number(row?.medianMs)) as [number, number]
+    assert.ok(first > 0 && last < 1.5 * first, `${first} ms, then ${last} ms`)
+    for (const { medianMs, p99Ms } of rows) assert.ok(Number(p99Ms) < 5 * Number(medianMs), `${medianMs}, ${p99Ms} ms`)
+  }
+})
+
+test.run()
