@@ -5,78 +5,86 @@
 import { spawnSync } from 'node:child_process'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { dirname, join } from 'node:path'
+import { dirname, join, posix } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
+const within = (folder, ...names) => names.map((name) => `${folder}/${name}`)
+const consensus = (...names) => within('consensus', ...names)
+
 /** Every file may import these. They import nothing. */
-const COMMON = ['errors.ts', 'json.ts', 'runtime.ts', 'version.ts']
+const COMMON = consensus('errors.ts', 'runtime.ts', 'version.ts')
 
 const NODE = ['node:*', 'node:*/**']
 
+const CORE = consensus('engine', 'protocol', 'execution')
+
+/** The parts of `src/store` that need Node. A layer that may import the store must name these to import them. */
+const STORE_ON_NODE = within('store', 'lua', 'replica.ts', 'requests.ts')
+
+const BELOW_NODE = [...CORE, ...consensus('codec', 'system', 'tls', 'transport', 'storage', 'metrics', 'trace')]
+
+/** What every folder of `src/consensus/node` may import from the files beside it. Those import all of the folders. */
+const NODE_SHARED = within('consensus/node', 'clock.ts', 'logger.ts', 'turn-part.ts', 'requests.ts')
+
+const nodePart = (...others) => [[...BELOW_NODE, ...NODE_SHARED, ...within('consensus/node', ...others)], NODE]
+
+const STORE = [...CORE, 'store']
+const DASHBOARD = [...STORE, 'consensus/trace', 'tools/planner', 'tools/dashboard']
+const PLAYGROUND = [...DASHBOARD, 'tools/playground']
+const SERVER = [...consensus('execution', 'transport', 'node'), 'store', 'store/requests.ts', 'server/auth']
+const HTTP = [...SERVER, ...consensus('codec', 'metrics', 'trace'), 'client', 'tools/dashboard']
+
 /**
- * Each layer, from the inside out: what else of `src` it may import, and packages. The layers without packages run in
- * browsers, too. `src/index.ts` and `src/cli` may import everything, and nobody imports them.
+ * Each layer, from the inside out: what else of `src` it may import, and packages. The last entry that contains a file
+ * applies to it. The layers without packages run in browsers, too. `src/index.ts` and `src/cli` may import everything,
+ * and nobody imports them.
  */
 const LAYERS = {
-  engine: [[]],
-  protocol: [['engine']],
-  plan: [['engine', 'protocol']],
-  execution: [['engine', 'protocol']],
-  machine: [['engine', 'protocol', 'execution']],
-  picture: [['engine', 'protocol', 'plan', 'execution', 'machine']],
-  playground: [['engine', 'protocol', 'plan', 'execution', 'machine', 'picture']],
-  codec: [['engine', 'protocol', 'execution'], ['flatbuffers']],
-  system: [[], NODE],
-  tls: [[], [...NODE, '@peculiar/x509', 'reflect-metadata']],
-  transport: [
-    ['protocol', 'codec', 'system', 'tls'],
-    [...NODE, 'ws', 'uWebSockets.js'],
-  ],
-  storage: [
-    ['engine', 'protocol', 'execution', 'codec', 'system'],
+  consensus: [[]],
+  'consensus/engine': [[]],
+  'consensus/protocol': [consensus('engine')],
+  'consensus/execution': [consensus('engine', 'protocol')],
+  'consensus/trace': [CORE],
+  'consensus/codec': [CORE, ['flatbuffers']],
+  'consensus/system': [[], NODE],
+  'consensus/tls': [[], [...NODE, '@peculiar/x509', 'reflect-metadata']],
+  'consensus/transport': [consensus('protocol', 'codec', 'system', 'tls'), [...NODE, 'ws', 'uWebSockets.js']],
+  'consensus/storage': [
+    [...CORE, ...consensus('codec', 'system')],
     [...NODE, 'lmdb'],
   ],
-  metrics: [[], ['prom-client']],
-  lua: [[], NODE],
-  node: [
-    [
-      ...['engine', 'protocol', 'execution', 'machine', 'picture', 'codec', 'system', 'tls', 'transport'],
-      ...['storage', 'metrics'],
-    ],
-    NODE,
-  ],
+  'consensus/metrics': [[], ['prom-client']],
+  'consensus/node': [BELOW_NODE, NODE],
+  'consensus/node/identity': nodePart(),
+  'consensus/node/checkpoints': nodePart('identity'),
+  'consensus/node/clients': nodePart('identity'),
+  'consensus/node/member': nodePart('identity', 'checkpoints', 'clients'),
+  'consensus/node/epochs': nodePart('identity', 'checkpoints', 'clients', 'member'),
+
+  store: [CORE],
+  'store/collections': [STORE],
+  'store/json': [STORE],
+  'store/lua': [[], NODE],
+  'store/requests.ts': [['consensus/node']],
+  'store/replica.ts': [[...consensus('execution', 'node'), 'store/requests.ts']],
+
+  'tools/planner': [consensus('engine', 'protocol')],
+  'tools/dashboard': [DASHBOARD],
+  'tools/dashboard/drawing': [DASHBOARD],
+  'tools/dashboard/live': [[...DASHBOARD, 'tools/dashboard/drawing']],
+  'tools/playground': [DASHBOARD],
+  'tools/playground/chapters': [PLAYGROUND],
+  'tools/playground/page': [[...PLAYGROUND, 'tools/playground/chapters'], ['epaxos:old-core']],
+
   // Bundlers for browsers replace `ws` by nothing.
-  client: [['execution', 'machine', 'codec', 'transport'], ['ws']],
-  redis: [['execution', 'machine', 'transport', 'node', 'embedded', 'lua'], NODE],
-  http: [
-    ['execution', 'machine', 'picture', 'codec', 'transport', 'metrics', 'node', 'embedded', 'client', 'outcomes.ts'],
-    NODE,
-  ],
+  client: [[...consensus('execution', 'codec', 'transport'), 'store'], ['ws']],
+
+  server: [[]],
+  'server/auth': [SERVER, NODE],
+  'server/redis': [[...SERVER, 'store/lua'], NODE],
+  'server/redis/commands': [[...SERVER, 'store/lua', 'server/redis']],
+  'server/http': [[...HTTP, 'server/json.ts', 'server/outcomes.ts'], NODE],
 }
-
-/** What every room of `src/node` may import from beside the rooms. The face of the library imports all of them. */
-const FACE = ['clock.ts', 'logger.ts', 'turn-part.ts', 'requests.ts']
-
-/** The rooms of `src/node`, from the inside out: which others each may import. */
-const ROOMS = {
-  access: [],
-  identity: [],
-  checkpoints: ['identity'],
-  clients: ['identity'],
-  member: ['identity', 'checkpoints', 'clients'],
-  epochs: ['identity', 'checkpoints', 'clients', 'member'],
-}
-
-/** Folders inside other layers, and what they may import besides the files of their layer. */
-const INNER = [
-  ['machine', 'collections'],
-  ['machine', 'json'],
-  ['redis', 'commands'],
-  ['picture', 'drawing'],
-  ['picture', 'live', '../drawing/**'],
-  ['playground', 'chapters'],
-  ['playground', 'page', '../chapters/**', 'epaxos:old-core'],
-]
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..')
 process.exitCode = check(process.argv[2] ?? root)
@@ -95,40 +103,39 @@ function check(folder) {
 }
 
 function configuration() {
-  const overrides = Object.entries(LAYERS).map(([layer, [folders, packages = []]]) => {
-    const allowed = [...COMMON, ...folders].map((name) => (name.endsWith('.ts') ? `../${name}` : `../${name}/**`))
-    const names = [...folders.map((name) => `src/${name}`), ...packages].filter((name) => !name.endsWith('/**'))
-    const message = `src/${layer} imports only from ${names.length === 0 ? 'itself' : names.join(', ')}`
-    return restricted([`**/src/${layer}/**`], ['./**', ...allowed, ...packages], message)
-  })
-  const [layers, packages] = LAYERS.node
-  const outside = [...COMMON, ...layers.map((name) => `${name}/**`)].map((name) => `../../${name}`)
-  const rooms = Object.entries(ROOMS).map(([room, others]) => {
-    const inside = [...FACE, ...others.map((name) => `${name}/**`)].map((name) => `../${name}`)
-    const message = `src/node/${room} imports from src/node only ${[...others, ...FACE].join(', ')}`
-    return restricted([`**/src/node/${room}/**`], ['./**', ...inside, ...outside, ...packages], message)
-  })
-  const inner = INNER.map(([layer, folder, ...others]) => {
-    const below = [...COMMON, ...LAYERS[layer][0].map((name) => `${name}/**`)].map((name) => `../../${name}`)
-    const message = `src/${layer}/${folder} imports only from src/${layer} and what that may import`
-    return restricted([`**/src/${layer}/${folder}/**`], ['./**', '../*.ts', ...others, ...below], message)
-  })
   const common = COMMON.map((name) => `**/src/${name}`)
   return {
     files: { includes: ['**', '!**/generated'] },
     linter: { rules: { preset: 'none' } },
     overrides: [
-      ...overrides,
-      ...rooms,
-      ...inner,
-      restricted(common, [], 'every file imports this one, so it imports none'),
+      ...Object.entries(LAYERS).map(([layer, [paths, packages]]) => overrideOf(layer, paths, packages)),
+      restricted(common, ['**'], 'every file imports this one, so it imports none'),
     ],
   }
 }
 
-/** In Biome's patterns, as in a .gitignore, the last match wins. */
-function restricted(includes, allowed, message) {
-  const group = ['**', ...allowed.map((pattern) => `!${pattern}`)]
+function overrideOf(layer, paths, packages = []) {
+  const folder = layer.endsWith('.ts') ? posix.dirname(layer) : layer
+  const specifier = (path) => {
+    const relative = posix.relative(folder, path) || '.'
+    // A subfolder may import the files of its parent. `../**` would match `../../x`, too.
+    if (relative === '..') return '../*.ts'
+    return globOf(relative.startsWith('.') ? relative : `./${relative}`)
+  }
+  const allowed = ['./**', ...[...COMMON, ...paths].map(specifier), ...packages]
+  const denied = STORE_ON_NODE.filter((path) => path !== layer && !paths.includes(path)).map(specifier)
+  const group = ['**', ...allowed.map((glob) => `!${glob}`), ...denied]
+  const names = [...paths.map((path) => `src/${path}`), ...packages].filter((name) => !name.endsWith('/**'))
+  const message = `src/${layer} imports only from ${names.length === 0 ? 'itself' : names.join(', ')}`
+  return restricted([`**/src/${globOf(layer)}`], group, message)
+}
+
+function globOf(path) {
+  return path.endsWith('.ts') ? path : `${path}/**`
+}
+
+/** `group` lists forbidden imports, and with `!` allowed ones. As in a .gitignore, the last match wins. */
+function restricted(includes, group, message) {
   const noRestrictedImports = { level: 'error', options: { patterns: [{ group, message }] } }
   return { includes, linter: { rules: { style: { noRestrictedImports } } } }
 }

@@ -30,12 +30,12 @@ async function check(
 }
 
 const GOOD = {
-  'errors.ts': 'export const ErrorCode = 1\n',
-  'engine/engine.ts': "import { ErrorCode } from '../errors.ts'\nexport const engine = ErrorCode\n",
-  'protocol/core.ts': "export { engine } from '../engine/engine.ts'\n",
-  'node/status.ts': "import { writeSync } from 'node:fs'\nexport { writeSync }\nexport * from '../protocol/core.ts'\n",
-  'cli/main.ts':
-    "import { engine } from '../protocol/core.ts'\nexport const main = [engine, import('../node/status.ts')]\n",
+  'consensus/errors.ts': 'export const ErrorCode = 1\n',
+  'consensus/engine/engine.ts': "import { ErrorCode } from '../errors.ts'\nexport const engine = ErrorCode\n",
+  'consensus/protocol/core.ts': "export { engine } from '../engine/engine.ts'\n",
+  'consensus/node/status.ts': "export { writeSync } from 'node:fs'\nexport * from '../protocol/core.ts'\n",
+  'store/replica.ts': "export * from '../consensus/node/status.ts'\n",
+  'cli/main.ts': "export const main = [import('../consensus/protocol/core.ts'), import('../store/replica.ts')]\n",
 }
 
 test('what imports inwards passes', async () => {
@@ -45,15 +45,25 @@ test('what imports inwards passes', async () => {
 
 test('an import outwards fails by its place, in whatever form', async () => {
   const cases: [path: string, text: string, why: string][] = [
-    ['engine/bad.ts', "import { core } from '../protocol/core.ts'\nexport const a = core\n", 'only from itself'],
-    ['protocol/bad.ts', "import type { Status } from '../node/status.ts'\nexport type A = Status\n", 'src/engine'],
-    ['protocol/bad.ts', "export * from '../cli/main.ts'\n", 'src/engine'],
-    ['execution/bad.ts', "export const a = import('../node/status.ts')\n", 'src/engine, src/protocol'],
-    ['execution/bad.ts', "import { now } from 'node:perf_hooks'\nexport const a = now\n", 'src/engine, src/protocol'],
-    ['machine/bad.ts', "import 'lmdb'\n", 'src/engine, src/protocol, src/execution'],
-    ['client/deep/bad.ts', "export * from '../../node/status.ts'\n", 'src/execution'],
-    ['storage/bad.ts', "export * from '../transport/links.ts'\n", 'only from src/engine'],
-    ['errors.ts', "export * from './json.ts'\n", 'it imports none'],
+    ['consensus/engine/bad.ts', "import { a } from '../protocol/core.ts'\nexport const b = a\n", 'only from itself'],
+    [
+      'consensus/protocol/bad.ts',
+      "import type { A } from '../node/status.ts'\nexport type B = A\n",
+      'consensus/engine',
+    ],
+    ['consensus/protocol/bad.ts', "export * from '../../cli/main.ts'\n", 'src/consensus/engine'],
+    ['consensus/execution/bad.ts', "export const a = import('../node/status.ts')\n", 'src/consensus/protocol'],
+    ['consensus/execution/bad.ts', "export { now } from 'node:perf_hooks'\n", 'src/consensus/protocol'],
+    ['consensus/storage/bad.ts', "export * from '../transport/links.ts'\n", 'only from src/consensus/engine'],
+    ['consensus/errors.ts', "export * from './version.ts'\n", 'it imports none'],
+    ['consensus/index.ts', "export * from '../store/key-value.ts'\n", 'only from itself'],
+    ['consensus/new/bad.ts', "export * from '../../server/json.ts'\n", 'only from itself'],
+    ['consensus/node/bad.ts', "export * from '../../store/users.ts'\n", 'src/consensus/node imports only'],
+    ['consensus/node/member/bad.ts', "export * from '../../../tools/dashboard/life.ts'\n", 'node/member imports only'],
+    ['store/bad.ts', "import 'lmdb'\n", 'src/consensus/execution'],
+    ['store/json/bad.ts', "export * from '../../server/json.ts'\n", 'src/store/json imports only'],
+    ['client/bad.ts', "export * from '../store/replica.ts'\n", 'src/client imports only'],
+    ['client/deep/bad.ts', "export * from '../../consensus/node/status.ts'\n", 'src/consensus/execution'],
   ]
   for (const [path, text, why] of cases) {
     const { status, said } = await check({ ...GOOD, [path]: text })
