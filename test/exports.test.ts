@@ -1,0 +1,102 @@
+import { fileURLToPath } from 'node:url'
+import { build } from 'esbuild'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import * as client from '../src/client/index.ts'
+import * as engine from '../src/consensus/engine/index.ts'
+import * as consensus from '../src/consensus/index.ts'
+import * as epaxos from '../src/index.ts'
+import { freePorts } from './support/ports.ts'
+import { rejects } from './support/throws.ts'
+
+const test = suite('the exports of the package')
+
+const ROOT = fileURLToPath(new URL('..', import.meta.url))
+
+const ERRORS = ['CommandError', 'EpaxosError', 'ErrorCode']
+const CONSENSUS = [
+  ...ERRORS,
+  'FootprintBuilder',
+  'Replica',
+  'ResultBuffer',
+  'backUpSurvivor',
+  'encodeGroup',
+  'restoreBackup',
+]
+const MACHINES = ['KeyValueStore', 'agreedTime', 'jsonMachine']
+const SERVERS = ['serveClients', 'serveRedis']
+const BUILDERS = [
+  'compareAndSetCommand',
+  'deleteCommand',
+  'getCommand',
+  'incrementCommand',
+  'putCommand',
+  'setCommand',
+  'transactionCommand',
+]
+const READERS = ['ResultOutcome', 'oldValue', 'readResult', 'readTransactionResult']
+
+function assertExports(module: object, names: readonly string[]): void {
+  assert.equal(Object.keys(module).sort(), [...names].sort())
+}
+
+/** Returns the built modules that importing the entry point can load, statically or dynamically. */
+async function modulesOf(entryPoint: string): Promise<string[]> {
+  const { metafile } = await build({
+    entryPoints: [fileURLToPath(new URL(`../dist/${entryPoint}`, import.meta.url))],
+    absWorkingDir: ROOT,
+    bundle: true,
+    packages: 'external',
+    platform: 'node',
+    format: 'esm',
+    write: false,
+    metafile: true,
+  })
+  return Object.keys(metafile.inputs)
+}
+
+test('each entry point exports exactly these values', () => {
+  assertExports(consensus, CONSENSUS)
+  assertExports(epaxos, [...CONSENSUS, ...MACHINES, ...SERVERS, ...BUILDERS, ...READERS])
+  assertExports(client, [...ERRORS, 'Connection', 'ResultReader', 'ResultStatus', 'connect', 'encodeGroup'])
+  assertExports(engine, [
+    'EVERYTHING',
+    'FootprintBuilder',
+    'MAX_FOOTPRINT_KEYS',
+    'MAX_REPLICAS',
+    'ReferenceEngine',
+    'byInstance',
+    'hashKey',
+    'hashed',
+    'isFootprint',
+    'loadEngine',
+  ])
+})
+
+test('epaxos/consensus loads no module of the store, the server or Lua', async () => {
+  const outside = (paths: string[]) => paths.filter((path) => !path.startsWith('dist/consensus/'))
+  const library = await modulesOf('consensus/index.js')
+  assert.ok(library.includes('dist/consensus/node/replica.js'))
+  assert.equal(outside(library), [])
+  // The same check finds all three in the main entry point.
+  const rest = outside(await modulesOf('index.js'))
+  for (const path of ['store/key-value.js', 'server/http/server.js', 'store/lua/interpreter.js']) {
+    assert.ok(rest.includes(`dist/${path}`), path)
+  }
+})
+
+test('the servers refuse the Replica of epaxos/consensus', async () => {
+  const peers = (await freePorts(1)).map((port) => `127.0.0.1:${port}`)
+  const machine = new epaxos.KeyValueStore()
+  const replica = await consensus.Replica.open({ id: 0, peers, durability: 'memory', machine })
+  try {
+    for (const serve of [epaxos.serveClients, epaxos.serveRedis]) {
+      // @ts-expect-error: only JavaScript can make this mistake.
+      await rejects(serve(replica, { host: '127.0.0.1', port: 0 }), epaxos.ErrorCode.configuration)
+    }
+  } finally {
+    await replica.close()
+  }
+})
+
+test.run()
