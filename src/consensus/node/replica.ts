@@ -144,7 +144,8 @@ export class Replica extends LocalCalls implements Requests {
     }
   }
 
-  protected constructor({ options, self, engine, server, security, disk, epochStart }: ReplicaParts) {
+  protected constructor(parts: ReplicaParts) {
+    const { options, self, engine, server, security, disk, epochStart } = parts
     const { machine, secret, logger, requestTimeoutMs, sessionLifetimeMs, heldLimitBytes, upgradeAfterMs } = options
     super(requestTimeoutMs)
     this.#options = options

@@ -90,6 +90,8 @@ export async function serveRedis(replica: StoreRequests, options: RedisOptions):
 /**
  * What the clients of one replica share. It serves TCP or TLS after {@link listen}. With another transport, call
  * {@link start} instead, and {@link accept} for each connection.
+ *
+ * @internal Its declaration needs the types of Node, so the build strips it.
  */
 export class RedisPort implements Port, RedisServer {
   readonly replica: StoreRequests
