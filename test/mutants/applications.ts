@@ -6,7 +6,7 @@ function mutant(name: string, variant: Variant, ...patches: Patch[]): Mutant {
 
 /** Defects of the Redis port and of the client library. Each check of `../simulator/applications` finds one. */
 export const APPLICATIONS: readonly Mutant[] = [
-  mutant('application: a MULTI goes on after a command that lacks the time', 'one wrong clock', {
+  mutant('application: a MULTI goes on after a command that lacks the time', 'no time', {
     file: 'store/collections/apply.ts',
     from: '  if (work.lacksTime) return tell(Outcome.noTime, result)\n',
     to: '',

@@ -7,6 +7,7 @@ import type { ScenarioName } from '../simulator/applications/applications.ts'
  * `changes`: the members change. `two programs`: members run two programs, and the cluster rises.
  * A scenario: applications do only that, on the Redis port and the client library. `json`: they use a `jsonMachine`.
  * `one wrong clock`: they write and use transactions while one of three replicas lacks the time.
+ * `no time`: they use transactions while all replicas lack it for long.
  */
 export type Variant =
   | 'absences'
@@ -20,6 +21,7 @@ export type Variant =
   | ScenarioName
   | 'json'
   | 'one wrong clock'
+  | 'no time'
 
 /**
  * What hunts a mutant: the simulator, over seeds; the model checker, within bounds; a story of changing members; or a

@@ -3,6 +3,7 @@
  * if it found something, with 0 if the time ended first.
  */
 import { parseArgs } from 'node:util'
+import { REFUSAL_MS } from '../../src/consensus/node/clients/time-hold.ts'
 import type { ScenarioName } from '../simulator/applications/applications.ts'
 import { drawOptions, type Options, withRelay } from '../simulator/options.ts'
 import { type Outcome, Simulation } from '../simulator/simulation.ts'
@@ -46,6 +47,7 @@ const VARIANTS: Record<Variant | 'drawn', (options: Options) => Options | null> 
   queues: withScenario('queues'),
   leases: withScenario('leases'),
   'one wrong clock': withOneWrongClock,
+  'no time': withoutTime,
   json: (drawn) => {
     const options = withApplications({ ...drawn, machine: 'list' })
     return options.machine === 'json' ? withChanges(options) : null
@@ -68,6 +70,22 @@ function withOneWrongClock(drawn: Options): Options | null {
     ...options,
     applications: { ...options.applications, library: 5, scenarios: ['writes', 'transactions'] },
     faults: [{ atMs: 1000, kind: 'wrongClock', replica: 0, offMs: 5000, forMs: options.durationMs }],
+  }
+}
+
+/** One member is cut off and the other two clocks differ, for so long that commands run without the agreed time. */
+function withoutTime(drawn: Options): Options | null {
+  const options = withOneWrongClock(drawn)
+  if (options?.applications === undefined) return null
+  const forMs = REFUSAL_MS + DURATION_MS
+  return {
+    ...options,
+    durationMs: 1000 + forMs,
+    applications: { ...options.applications, library: 1, scenarios: ['transactions'] },
+    faults: [
+      { atMs: 1000, kind: 'partition', side: [2], how: 'silent', forMs },
+      { atMs: 1000, kind: 'wrongClock', replica: 0, offMs: 5000, forMs },
+    ],
   }
 }
 
