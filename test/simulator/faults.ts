@@ -254,12 +254,11 @@ export class Faults {
   }
 
   /**
-   * Not all at a time: if all disks are lost it is a new cluster, which knows nothing of the old one. Nor that of a
-   * founder that was alone, which needs nobody to found another cluster (`--no-founding` is for that).
+   * Not all at a time: if all disks are lost it is a new cluster, which knows nothing of the old one. The same holds if
+   * all founders lose theirs: they need no later member to bootstrap another cluster (`--no-founding` prevents that).
    */
   #amnesia(replica: SimulatedReplica, forMs: number): boolean {
-    const wasAlone = this.#world.options.replicas === 1 && replica.id === 0
-    if (replica.away || wasAlone || this.#isLast(replica)) return false
+    if (replica.away || this.#isLastFounder(replica) || this.#isLast(replica)) return false
     const own = replica.directory
     replica.lose()
     const { directory } = replica
@@ -269,6 +268,12 @@ export class Faults {
       replica.use(this.#world.operator.choose(replica))
     })
     return true
+  }
+
+  /** Whether the replica is a founder, and every other founder runs on an empty directory. */
+  #isLastFounder(replica: SimulatedReplica): boolean {
+    const founders = this.#world.replicas.slice(0, this.#world.options.replicas)
+    return founders.includes(replica) && founders.every((other) => other === replica || !this.#hasOwn(other))
   }
 
   /** Whether no other replica has the directory with which it is a member. */
