@@ -64,6 +64,9 @@ const { now } = performance
 let beganMs = 0
 let stoodMs = 0
 performance.now = () => (!stands ? now.call(performance) - stoodMs : beganMs)
+// The wall clock stands still too. Otherwise the replicas see a clock jump, and lose the agreed time.
+const wallOffsetMs = Date.now() - performance.now()
+Date.now = () => Math.floor(wallOffsetMs + performance.now())
 for (const name of ['setTimeout', 'setInterval'] as const) {
   const start = globalThis[name]
   const unlessWalking = (action: () => void) => () => {

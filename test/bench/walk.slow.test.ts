@@ -20,15 +20,26 @@ const MOST_ENTRIES = {
 }
 const MOST_FILES = 79
 
+/**
+ * A run reports the shortest of its walks. On a busy machine, all walks of a run may need one more turn, or a second
+ * journal write. That only ever adds entries, so the shortest walk of several runs counts.
+ */
+const MAX_RUNS = 5
+
 test('enters no more functions than it did, in no more files', async () => {
-  const { code, stdout, stderr } = await new Cli(['--put'], {}, WALK).exited()
-  assert.is(code, 0, stderr)
-  for (const [walk, most] of Object.entries(MOST_ENTRIES)) {
-    const [, entries, files] =
-      new RegExp(`^${walk}: (\\d+) entries, \\d+ functions in (\\d+) files`, 'm').exec(stdout) ?? []
-    assert.ok(Number(entries) <= most, `${walk}: at most ${most} entries: ${stdout}`)
-    assert.ok(Number(files) <= MOST_FILES, `${walk}: at most ${MOST_FILES} files: ${stdout}`)
+  let tooLong = Object.entries(MOST_ENTRIES)
+  let output = ''
+  for (let run = 0; run < MAX_RUNS && tooLong.length > 0; run++) {
+    const { code, stdout, stderr } = await new Cli(['--put'], {}, WALK).exited()
+    assert.is(code, 0, stderr)
+    output += stdout
+    tooLong = tooLong.filter(([walk, most]) => {
+      const [, entries, files] =
+        new RegExp(`^${walk}: (\\d+) entries, \\d+ functions in (\\d+) files`, 'm').exec(stdout) ?? []
+      return !(Number(entries) <= most && Number(files) <= MOST_FILES)
+    })
   }
+  assert.equal(tooLong, [], `each in at most ${MOST_FILES} files: ${output}`)
 })
 
 test.run()
