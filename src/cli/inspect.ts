@@ -26,7 +26,7 @@ export async function runInspect({ settings, positionals }: Given<typeof inspect
   } catch (error) {
     const code = reportFailure(error)
     // Damage of a directory is part of its contents.
-    return isFile && (error as EpaxosError).code === ErrorCode.damaged ? Exit.failed : code
+    return isFile && (error as EpaxosError).code === ErrorCode.corrupt ? Exit.failed : code
   } finally {
     directory?.close()
   }
@@ -84,7 +84,7 @@ function checkpointText({ number, header, sections }: CheckpointContents): strin
   return `${number}: as of value ${header.journal}, executed ${header.executed.join(' ')}; bytes: ${parts}`
 }
 
-const DAMAGES: readonly ErrorCode[] = [ErrorCode.damaged, ErrorCode.malformed, ErrorCode.tooLarge]
+const DAMAGES: readonly ErrorCode[] = [ErrorCode.corrupt, ErrorCode.malformed, ErrorCode.tooLarge]
 
 /** Damages beyond so many are only counted. */
 const MAX_TOLD = 20

@@ -20,8 +20,8 @@ export const ErrorCode = {
   storage: 'storage',
   /** The system gives this process too little memory, addresses or file descriptors (`ulimit`). */
   resources: 'resources',
-  /** The journal, a checkpoint or a backup is damaged. */
-  damaged: 'damaged',
+  /** The journal, a checkpoint or a backup is corrupt. */
+  corrupt: 'corrupt',
   /** Bytes from a socket or a disk are not what they should be. */
   malformed: 'malformed',
   /**

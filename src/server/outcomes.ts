@@ -62,7 +62,7 @@ export const MEANINGS: { readonly [code in ErrorCode]: Meaning } = {
   disk_full: { status: 503, command: refused, replica: storage },
   storage: { status: 500, command: refused, replica: storage },
   resources: { status: 500, command: refused, replica: configuration },
-  damaged: { status: 500, command: refused, replica: storage },
+  corrupt: { status: 500, command: refused, replica: storage },
   malformed: { status: 400, command: usage, replica: internal },
   refused_by_peers: { status: 500, command: refused, replica: refusedByPeers },
   contradiction: { status: 500, command: refused, replica: contradiction },

@@ -231,7 +231,7 @@ export class KeyValueMachine implements StateMachine {
     return joined([MORE], this.texts.image(), pages ?? [])
   }
 
-  /** Throws an `EpaxosError` with code `damaged`; nothing changes then. */
+  /** Throws an `EpaxosError` with code `corrupt`; nothing changes then. */
   restore(chunks: Iterable<Uint8Array>): void {
     const { steps, finish } = this.restoring(chunks)
     for (const _ of steps);

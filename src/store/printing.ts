@@ -55,7 +55,7 @@ export class PrintingMachine implements StateMachine {
     return { chunks: write([...this.#lines]), waitingBytes: 0, release: () => {} }
   }
 
-  /** Throws an `EpaxosError` with code `damaged`; nothing changes then. */
+  /** Throws an `EpaxosError` with code `corrupt`; nothing changes then. */
   restore(chunks: Iterable<Uint8Array>): void {
     const source = new ChunkReader(chunks)
     const lines: string[] = []

@@ -53,12 +53,12 @@ export class ScriptTexts {
     return chunksOf([...this.#texts])
   }
 
-  /** Reads what {@link image} gives. Throws an `EpaxosError` with code `damaged`. */
+  /** Reads what {@link image} gives. Throws an `EpaxosError` with code `corrupt`. */
   read(source: ChunkReader): void {
     for (let left = source.u32(); left > 0; left--) {
       const name = source.bytes(NAME_BYTES)
       const length = source.u32()
-      if (length > MAX_VALUE_BYTES) throw new EpaxosError(ErrorCode.damaged, 'a snapshot holds an impossible script')
+      if (length > MAX_VALUE_BYTES) throw new EpaxosError(ErrorCode.corrupt, 'a snapshot holds an impossible script')
       this.keep(name, source.view(length))
     }
   }

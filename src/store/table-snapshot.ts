@@ -19,7 +19,7 @@ export function writeTable(table: Table): Iterable<Uint8Array> {
 
 /**
  * Reads what {@link writeTable} or an image has written, into an empty table. Each step does a small amount of work.
- * Throws an `EpaxosError` with code `damaged`.
+ * Throws an `EpaxosError` with code `corrupt`.
  */
 export function* readTable(table: Table, source: ChunkReader): Iterable<void> {
   const count = source.u32()
@@ -48,5 +48,5 @@ export function* readTable(table: Table, source: ChunkReader): Iterable<void> {
 }
 
 function damaged(what: string): EpaxosError {
-  return new EpaxosError(ErrorCode.damaged, `a snapshot of keys and values ${what}`)
+  return new EpaxosError(ErrorCode.corrupt, `a snapshot of keys and values ${what}`)
 }

@@ -172,7 +172,7 @@ export class Users {
     return this.size === 0 ? [] : chunksOf(this.all, this.seed)
   }
 
-  /** Reads what {@link image} gives, behind its first number. Throws an `EpaxosError` with code `damaged`. */
+  /** Reads what {@link image} gives, behind its first number. Throws an `EpaxosError` with code `corrupt`. */
   read(source: ChunkReader, count: number): void {
     const byName = new Map<string, User>()
     const seed = source.bytes(ID_BYTES)
@@ -258,5 +258,5 @@ function chunksOf(byName: ByName, seed: Uint8Array): Iterable<Uint8Array> {
 }
 
 function damaged(): EpaxosError {
-  return new EpaxosError(ErrorCode.damaged, 'a snapshot of the key-value machine holds impossible users')
+  return new EpaxosError(ErrorCode.corrupt, 'a snapshot of the key-value machine holds impossible users')
 }

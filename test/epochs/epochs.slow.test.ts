@@ -115,14 +115,14 @@ test('a replica whose newest checkpoint does not tell its epoch never takes part
     if (place === one && stage === 'has closed')
       world.time.after(0, () => {
         one.crash()
-        one.excused.add('damaged')
+        one.excused.add('corrupt')
         one.directory.undo = one.directory.checkpoints.damage(() => 0) as () => void
       })
   }
   assert.is(await settled(world, zero.change({ kind: 'add', address: three.address })), null)
   one.start()
   await world.run(1000)
-  assert.is(one.ended, 'damaged')
+  assert.is(one.ended, 'corrupt')
   one.directory.undo()
   one.start()
   await reached(world, () => one.ready && one.epoch === 1, 'it takes part with an undamaged disk')

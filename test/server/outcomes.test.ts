@@ -30,7 +30,7 @@ test('the reason of a connection that failed at several addresses is that of eac
 })
 
 test('a replica ends with the exit code of its reason; what is no error of ours is a defect', () => {
-  assert.is(replicaExit({ code: ErrorCode.damaged }), ReplicaExit.storage)
+  assert.is(replicaExit({ code: ErrorCode.corrupt }), ReplicaExit.storage)
   assert.is(replicaExit({ code: ErrorCode.refusedByPeers }), 5)
   assert.is(replicaExit({ code: ErrorCode.removed }), 5)
   assert.is(replicaExit({ code: 'EADDRINUSE' }), ReplicaExit.configuration)

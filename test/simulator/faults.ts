@@ -374,11 +374,11 @@ export class Faults {
       replica.start()
       return false
     }
-    replica.excused.add(ErrorCode.damaged)
+    replica.excused.add(ErrorCode.corrupt)
     replica.start({ damage: fault })
     this.#later(fault.forMs, () => {
       replica.crash()
-      replica.excused.delete(ErrorCode.damaged)
+      replica.excused.delete(ErrorCode.corrupt)
       replica.start()
     })
     return true
@@ -389,18 +389,18 @@ export class Faults {
     const { life, directory } = replica
     if (life?.boot.kind !== 'own' || life.boot.damage !== null || replica.away) return false
     // One at a time: only the last damage of a directory is repaired.
-    if (replica.excused.has(ErrorCode.damaged)) return false
+    if (replica.excused.has(ErrorCode.corrupt)) return false
     replica.crash()
     const undo = directory.checkpoints.damage(stream(this.#world.options.seed, `damage ${atMs}`).next)
     if (undo === null) {
       replica.start()
       return false
     }
-    replica.excused.add(ErrorCode.damaged)
+    replica.excused.add(ErrorCode.corrupt)
     directory.undo = () => {
       undo()
       directory.undo = () => {}
-      replica.excused.delete(ErrorCode.damaged)
+      replica.excused.delete(ErrorCode.corrupt)
     }
     replica.start()
     this.#later(forMs, () => {

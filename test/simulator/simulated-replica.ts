@@ -242,7 +242,7 @@ export class SimulatedReplica {
     } catch (error) {
       if (!this.excused.has((error as EpaxosError).code)) throw error
       this.#world.counters.add('checkpoints found damaged')
-      this.ended = ErrorCode.damaged
+      this.ended = ErrorCode.corrupt
       return null
     }
   }

@@ -146,5 +146,5 @@ export class WatchedCheckpoints implements CheckpointStore {
 }
 
 function isDamage(error: unknown): boolean {
-  return error instanceof EpaxosError && error.code === ErrorCode.damaged
+  return error instanceof EpaxosError && error.code === ErrorCode.corrupt
 }

@@ -151,7 +151,7 @@ test('one that lacks an entry, has one twice, or another value is refused', () =
   const changed = Buffer.from(image)
   changed[image.length - 1] = 0
   for (const damaged of [twice, changed, image.subarray(0, 12 + 2 * entry), Buffer.concat([image, image])]) {
-    throws(() => restored([damaged]), 'damaged')
+    throws(() => restored([damaged]), 'corrupt')
   }
   assert.is(restored([image]).size, 3)
 })

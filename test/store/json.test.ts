@@ -295,8 +295,8 @@ test('a snapshot and an image restore the state, and damage is found', () => {
     assert.is(call(other, 'get', 'key 7'), undefined)
     other.restore(given)
     assert.equal([call(other, 'get', 'key 7'), other.stateHash()], [{ i: 7 }, machine.stateHash()])
-    throws(() => other.restore(given.slice(0, -1)), 'damaged')
-    throws(() => other.restore([...given, Uint8Array.of(1)]), 'damaged')
+    throws(() => other.restore(given.slice(0, -1)), 'corrupt')
+    throws(() => other.restore([...given, Uint8Array.of(1)]), 'corrupt')
   }
 })
 

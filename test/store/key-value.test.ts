@@ -294,7 +294,7 @@ test('a snapshot is restored wherever its chunks are cut, and a damaged one chan
   for (const damaged of [whole.subarray(0, whole.length - 1), Buffer.concat([whole, whole]), whole.subarray(2)]) {
     assert.is(
       codeOf(() => copy.restore([damaged])),
-      ErrorCode.damaged,
+      ErrorCode.corrupt,
     )
     assert.is(copy.stateHash(), machine.stateHash())
   }

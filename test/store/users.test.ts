@@ -87,7 +87,7 @@ test('snapshots and images have the users as they were, and those without users 
   assert.is(store.users.find('bob'), bob, 'he stays the same object, so his connections stay')
   const whole = Buffer.concat(snapshot)
   for (const length of [whole.length - 1, before.length + 1]) {
-    throws(() => restored([whole.subarray(0, length)]), 'damaged')
+    throws(() => restored([whole.subarray(0, length)]), 'corrupt')
   }
 })
 

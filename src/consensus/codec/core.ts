@@ -100,7 +100,7 @@ export function encodeRecords(records: readonly JournalRecord[], { format }: Lev
 }
 
 /**
- * Calls `handle` with each record of a value and its index. Verifies checksums and bounds first. Throws `damaged`,
+ * Calls `handle` with each record of a value and its index. Verifies checksums and bounds first. Throws `corrupt`,
  * naming the record, at the first record that is not what was written; the records before it were handled. The records
  * keep no reference to `value`.
  *
@@ -122,7 +122,7 @@ export function decodeRecords(
   if (at !== value.length) throw damaged(count, 'bytes after the last record')
 }
 
-/** One record of a value, by the index that {@link decodeRecords} gave it. Throws `damaged`. */
+/** One record of a value, by the index that {@link decodeRecords} gave it. Throws `corrupt`. */
 export function decodeRecord(value: Uint8Array, index: number, members: Membership): JournalRecord {
   const reader = new Reader(value, members.quorums.replicas)
   if (index >= recordCount(reader, members)) throw damaged(index, 'no such record')
@@ -162,5 +162,5 @@ function decode(reader: Reader, at: number, end: number, index: number): Journal
 }
 
 function damaged(index: number, what: string, cause?: unknown): EpaxosError {
-  return new EpaxosError('damaged', `damaged record ${index} of a journal value: ${what}`, { cause })
+  return new EpaxosError('corrupt', `damaged record ${index} of a journal value: ${what}`, { cause })
 }

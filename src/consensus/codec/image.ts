@@ -103,7 +103,7 @@ function writeVector(writer: ChunkWriter, vector: Vector): void {
   for (const slot of vector) writer.u64(slot)
 }
 
-/** The parts of an image, wherever its chunks were cut. Throws an `EpaxosError` with code `damaged`. */
+/** The parts of an image, wherever its chunks were cut. Throws an `EpaxosError` with code `corrupt`. */
 export function* decodeImage(chunks: Iterable<Uint8Array>, members: Membership): Generator<ImagePart> {
   const { replicas } = members.quorums
   const reader = new ChunkReader(chunks)
@@ -204,5 +204,5 @@ function check(condition: boolean, what: string): asserts condition {
 }
 
 function damaged(what: string): EpaxosError {
-  return new EpaxosError(ErrorCode.damaged, `damaged image of the core: ${what}`)
+  return new EpaxosError(ErrorCode.corrupt, `damaged image of the core: ${what}`)
 }

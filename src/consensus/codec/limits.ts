@@ -10,7 +10,7 @@ export { FORMAT_VERSION, INCARNATION_BYTES, MAX_GROUP_BYTES, MAX_REPLICAS }
 
 /**
  * Every limit of the formats, with its reason. Whatever exceeds a limit is refused by its maker (`too_large`) and by
- * its reader (`malformed`, `damaged`). Sizes are in bytes unless the name says otherwise.
+ * its reader (`malformed`, `corrupt`). Sizes are in bytes unless the name says otherwise.
  */
 
 /** Backups of this version, or of a later one, are read: they hold a state, and nothing to execute. */

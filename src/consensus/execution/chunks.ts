@@ -75,7 +75,7 @@ export function gathered(chunks: Iterable<Uint8Array>): Iterable<Uint8Array> {
 }
 
 /**
- * Reads a snapshot, wherever its chunks were cut. Throws an {@link EpaxosError} with code `damaged` if it ends too
+ * Reads a snapshot, wherever its chunks were cut. Throws an {@link EpaxosError} with code `corrupt` if it ends too
  * early.
  */
 export class ChunkReader {
@@ -125,7 +125,7 @@ export class ChunkReader {
   /** Throws unless everything was read. */
   end(): void {
     if (this.hasEnded) return
-    throw new EpaxosError(ErrorCode.damaged, 'a snapshot is longer than it should be')
+    throw new EpaxosError(ErrorCode.corrupt, 'a snapshot is longer than it should be')
   }
 
   /** Gathers piece by piece, so that a damaged length allocates no more than exists. */
@@ -134,7 +134,7 @@ export class ChunkReader {
     let gathered = 0
     while (gathered < size) {
       if (this.#at === this.#chunk.length && !this.#next()) {
-        throw new EpaxosError(ErrorCode.damaged, 'a snapshot ends too early')
+        throw new EpaxosError(ErrorCode.corrupt, 'a snapshot ends too early')
       }
       const piece = this.#chunk.subarray(this.#at, Math.min(this.#chunk.length, this.#at + size - gathered))
       this.#at += piece.length

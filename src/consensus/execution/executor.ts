@@ -208,7 +208,7 @@ export class Executor {
   }
 
   /**
-   * Replaces the state and the sessions by those of an image. Throws an `EpaxosError` with code `damaged`: then the
+   * Replaces the state and the sessions by those of an image. Throws an `EpaxosError` with code `corrupt`: then the
    * replica must stop.
    */
   restore(chunksOf: (section: ExecutedSection) => Iterable<Uint8Array>): void {

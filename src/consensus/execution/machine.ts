@@ -67,7 +67,7 @@ export interface StateMachine {
    */
   capture?(): MachineImage
   /**
-   * Replaces the state by that of a snapshot or of an image. Throws an `EpaxosError` with code `damaged` for anything
+   * Replaces the state by that of a snapshot or of an image. Throws an `EpaxosError` with code `corrupt` for anything
    * else; nothing changes then.
    */
   restore(chunks: Iterable<Uint8Array>): void
@@ -153,7 +153,7 @@ export interface Queries {
 /** A state that is read from chunks, beside the present one. */
 export interface Restoring {
   /**
-   * Iterated to its end, once; each step does a small amount of work. Throws an `EpaxosError` with code `damaged`. The
+   * Iterated to its end, once; each step does a small amount of work. Throws an `EpaxosError` with code `corrupt`. The
    * present state may be read meanwhile, and does not change.
    */
   readonly steps: Iterable<unknown>

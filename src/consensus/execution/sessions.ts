@@ -185,7 +185,7 @@ export class SessionTable {
     if (this.#image !== null) this.#image.save(id, session)
   }
 
-  /** Replaces the table by that of an image. A step throws an `EpaxosError` with code `damaged`. */
+  /** Replaces the table by that of an image. A step throws an `EpaxosError` with code `corrupt`. */
   restoring(chunks: Iterable<Uint8Array>): Restoring {
     const restored = new SessionTable(this.limits)
     return { steps: restored.#fill(chunks), finish: () => this.#takeOver(restored) }
@@ -201,7 +201,7 @@ export class SessionTable {
     const tombstones: [id: string, generation: number][] = []
     for (let left = size; left > 0; left--) {
       const id = latin1(source.bytes(source.u8()))
-      if (this.#sessions.has(id)) throw new EpaxosError(ErrorCode.damaged, 'a snapshot names a session twice')
+      if (this.#sessions.has(id)) throw new EpaxosError(ErrorCode.corrupt, 'a snapshot names a session twice')
       if (source.u8() === 1) readSession(source, this.openNew(id))
       else tombstones.push([id, source.u64()])
       if (left % SESSIONS_PER_STEP === 0) yield
@@ -210,7 +210,7 @@ export class SessionTable {
     for (const [id, generation] of tombstones.sort(([, a], [, b]) => a - b)) this.#bury(id, generation)
     const hash = this.#totalHash
     if (this.size !== size || hash.lo !== lo || hash.hi !== hi) {
-      throw new EpaxosError(ErrorCode.damaged, 'a snapshot of the sessions is not what the table was')
+      throw new EpaxosError(ErrorCode.corrupt, 'a snapshot of the sessions is not what the table was')
     }
   }
 
@@ -267,12 +267,12 @@ function saltOf(id: string): Lanes {
   return lanesOf([fromLatin1(id)])
 }
 
-/** Throws an `EpaxosError` with code `damaged`. */
+/** Throws an `EpaxosError` with code `corrupt`. */
 function readReading(source: ChunkReader): Reading {
   const [ticks, epoch, claims] = [source.u64(), source.u64(), source.u32()]
   const count = source.u8()
   if (count < 1 || count > LIFETIME_TICKS + 1) {
-    throw new EpaxosError(ErrorCode.damaged, 'a snapshot of the sessions has no such number of ticks')
+    throw new EpaxosError(ErrorCode.corrupt, 'a snapshot of the sessions has no such number of ticks')
   }
   return { ticks, epoch, claims, begins: Array.from({ length: count }, () => source.u64()) }
 }
@@ -284,7 +284,7 @@ function readSession(source: ChunkReader, session: Session): void {
     const number = source.u64()
     const length = source.u32()
     if (!session.restore(number, length === GONE_LENGTH ? GONE : shared(source.bytes(length)))) {
-      throw new EpaxosError(ErrorCode.damaged, 'a snapshot names a request of a session twice, or out of its window')
+      throw new EpaxosError(ErrorCode.corrupt, 'a snapshot names a request of a session twice, or out of its window')
     }
   }
 }

@@ -71,7 +71,7 @@ export interface Backup {
   /** Of the whole file. */
   readonly bytes: number
   /**
-   * The file from its beginning, iterated once; each step reads one chunk. Throws an `EpaxosError` with code `damaged`
+   * The file from its beginning, iterated once; each step reads one chunk. Throws an `EpaxosError` with code `corrupt`
    * or `closed`: then the file is of no use.
    */
   readonly pieces: Iterable<Uint8Array>

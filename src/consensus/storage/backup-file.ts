@@ -132,7 +132,7 @@ export class BackupFile {
   /**
    * Reads the file, and checks every byte of it. Close it.
    *
-   * @throws EpaxosError `not_a_backup`, `wrong_format`, `damaged`, or `storage` if it cannot be read
+   * @throws EpaxosError `not_a_backup`, `wrong_format`, `corrupt`, or `storage` if it cannot be read
    */
   static async open(path: string, progress: Progress = () => {}): Promise<BackupFile> {
     let handle: FileHandle | null = null
@@ -265,7 +265,7 @@ class Scan {
 }
 
 function damaged(path: string, what: string): EpaxosError {
-  return new EpaxosError(ErrorCode.damaged, `The backup ${path} is damaged: ${what}`)
+  return new EpaxosError(ErrorCode.corrupt, `The backup ${path} is damaged: ${what}`)
 }
 
 function notBackup(path: string, what: string): EpaxosError {

@@ -116,7 +116,7 @@ export interface RecordFile {
   /**
    * The caller owns the bytes. Null if there is no such record.
    *
-   * @throws EpaxosError `damaged`, `storage`, or `closed`
+   * @throws EpaxosError `corrupt`, `storage`, or `closed`
    */
   read(key: number): Uint8Array | null
   /** The highest key; -1 if there is no record. */
@@ -146,7 +146,7 @@ export interface RecordFiles {
   /**
    * Opens its file, or creates it.
    *
-   * @throws EpaxosError `damaged`, `storage` or `resources`
+   * @throws EpaxosError `corrupt`, `storage` or `resources`
    */
   openReceived(origin: CheckpointOrigin): RecordFile
   /** Removes its file, which must be closed. Never rejects. */

@@ -95,7 +95,7 @@ export class FileCheckpoints implements CheckpointStore {
       this.#receiver = this.#receiverOf(origin, file)
     } catch (error) {
       // It can be received again.
-      if ((error as EpaxosError).code !== ErrorCode.damaged) throw error
+      if ((error as EpaxosError).code !== ErrorCode.corrupt) throw error
       this.#removeReceived(file)
     }
     return this.#receiver

@@ -34,7 +34,7 @@ export class SealedReader implements CheckpointReader {
   /**
    * @param where the checkpoint, for people
    * @param closed called once
-   * @throws EpaxosError `damaged` if the seal cannot be read
+   * @throws EpaxosError `corrupt` if the seal cannot be read
    */
   constructor(number: number, file: Pick<RecordFile, 'read'>, where: string, closed: () => void) {
     const record = file.read(SEAL_KEY)
@@ -91,7 +91,7 @@ export class SealedReader implements CheckpointReader {
 }
 
 function damaged(where: string, what: string): EpaxosError {
-  return new EpaxosError(ErrorCode.damaged, `The checkpoint ${where} is damaged: ${what}`)
+  return new EpaxosError(ErrorCode.corrupt, `The checkpoint ${where} is damaged: ${what}`)
 }
 
 /**
@@ -256,7 +256,7 @@ export class ChunkReceiver implements CheckpointReceiver {
   /**
    * @param where the checkpoint, for people
    * @param gone it is discarded and its file is closed
-   * @throws EpaxosError `damaged` if its seal cannot be read
+   * @throws EpaxosError `corrupt` if its seal cannot be read
    */
   constructor(origin: CheckpointOrigin, file: RecordFile, where: string, gone: () => Promise<void>) {
     this.origin = origin

@@ -42,7 +42,7 @@ export interface CheckpointStore {
    * The newest whole checkpoint, or null. Close the reader: until then the store keeps this checkpoint, also when there
    * is a newer one.
    *
-   * @throws EpaxosError `damaged` if its seal cannot be read, `storage`, `resources`, or `closed`
+   * @throws EpaxosError `corrupt` if its seal cannot be read, `storage`, `resources`, or `closed`
    */
   latest(): CheckpointReader | null
   /** The numbers of the whole checkpoints, ascending. A crash may have left the one before the newest behind. */
@@ -136,7 +136,7 @@ export interface CheckpointReader {
   /**
    * The chunks of a section, in order; none if there is no such section. The caller owns the bytes.
    *
-   * @throws EpaxosError while iterating: `damaged` at the first chunk that is not what was written
+   * @throws EpaxosError while iterating: `corrupt` at the first chunk that is not what was written
    */
   chunks(section: string): Iterable<Uint8Array>
   /** The seal in bytes, for a peer that receives this checkpoint. */
@@ -146,7 +146,7 @@ export interface CheckpointReader {
   /**
    * Chunk `index`, counted from 0 over all sections.
    *
-   * @throws EpaxosError `damaged`
+   * @throws EpaxosError `corrupt`
    */
   chunk(index: number): Uint8Array
   /** Closing twice is closing. */

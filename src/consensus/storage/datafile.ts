@@ -205,7 +205,7 @@ export interface Meta {
  *
  * @param what the file is part of, for people
  * @param readOnly a file that is too short is not extended: it counts as damaged
- * @throws EpaxosError `damaged`
+ * @throws EpaxosError `corrupt`
  */
 export function checkDataFile(what: string, path: string, readOnly = false): void {
   const where = `The ${what} ${path}`
@@ -280,7 +280,7 @@ function isWhole({ trees, transaction, lastPage }: Meta, readPage: (page: number
   })
 }
 
-/** What the two meta pages say, the newer one first. Throws an `EpaxosError` with code `damaged`. */
+/** What the two meta pages say, the newer one first. Throws an `EpaxosError` with code `corrupt`. */
 export function readMetas(file: number, where: string): readonly [Meta, Meta] {
   const first = readMeta(file, 0, where)
   const second = readMeta(file, first.pageSize, where)
@@ -314,5 +314,5 @@ export function read(file: number, position: number, bytes: number): Buffer {
 }
 
 export function damaged(where: string, what: string): EpaxosError {
-  return new EpaxosError(ErrorCode.damaged, `${where} is damaged: ${what}`)
+  return new EpaxosError(ErrorCode.corrupt, `${where} is damaged: ${what}`)
 }

@@ -95,7 +95,7 @@ export class DataDirectory {
    * @param owner with the highest level that this program knows
    * @param journal of a new directory
    * @throws EpaxosError `locked` while a process uses it; `foreign_directory` where it belongs to another cluster or
-   *   format, or is not ours at all; `damaged` where its journal is gone; `storage` where it cannot be read or written
+   *   format, or is not ours at all; `corrupt` where its journal is gone; `storage` where it cannot be read or written
    */
   static async open(directory: string, owner: Owner, journal = DEFAULT_JOURNAL): Promise<DataDirectory> {
     const path = resolve(directory)
@@ -208,7 +208,7 @@ export class DataDirectory {
     return join(this.path, JOURNAL)
   }
 
-  /** Throws an `EpaxosError`: `damaged`, `storage`, or `resources`. */
+  /** Throws an `EpaxosError`: `corrupt`, `storage`, or `resources`. */
   openJournal(): Promise<DiskJournal> {
     return openJournal(this.journalPath)
   }
@@ -325,7 +325,7 @@ async function finishCreation(path: string): Promise<void> {
   if (journalIn(join(path, JOURNAL)) !== null) return
   if (!(await exists(join(path, NEW_JOURNAL)))) {
     const message = `The journal of ${path} is gone: a replica that lost its votes must not vote again`
-    throw new EpaxosError(ErrorCode.damaged, message)
+    throw new EpaxosError(ErrorCode.corrupt, message)
   }
   await rename(join(path, NEW_JOURNAL), join(path, JOURNAL))
   await syncDirectory(path)
@@ -399,10 +399,10 @@ export async function createJournal(path: string, kind: JournalKind): Promise<vo
 /**
  * Opens the journal in a folder, whichever it is.
  *
- * @throws EpaxosError `damaged`, `storage` if it cannot be read, or `resources` if it cannot be mapped
+ * @throws EpaxosError `corrupt`, `storage` if it cannot be read, or `resources` if it cannot be mapped
  */
 export async function openJournal(path: string): Promise<DiskJournal> {
   const kind = journalIn(path)
-  if (kind === null) throw new EpaxosError(ErrorCode.damaged, `There is no journal in ${path}`)
+  if (kind === null) throw new EpaxosError(ErrorCode.corrupt, `There is no journal in ${path}`)
   return await IMPLEMENTATIONS[kind].open(path)
 }

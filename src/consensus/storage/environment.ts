@@ -117,12 +117,12 @@ export function owned(value: Uint8Array): Uint8Array {
   return new Uint8Array(value.buffer, value.byteOffset, value.length)
 }
 
-/** An error of LMDB or of the file system in our terms: `damaged` or `storage`. */
+/** An error of LMDB or of the file system in our terms: `corrupt` or `storage`. */
 export function storageError(what: string, cause: unknown): EpaxosError {
   if (cause instanceof EpaxosError) return cause
   const { code, message } = cause as { code?: unknown; message?: string }
   const damaged = typeof code === 'number' && DAMAGE_CODES.has(code)
-  return new EpaxosError(damaged ? ErrorCode.damaged : ErrorCode.storage, `${what}: ${message ?? cause}`, { cause })
+  return new EpaxosError(damaged ? ErrorCode.corrupt : ErrorCode.storage, `${what}: ${message ?? cause}`, { cause })
 }
 
 /** The same values of a journal, with the errors of LMDB or of the file system in our terms. */

@@ -124,7 +124,7 @@ export abstract class DiskJournal implements Journal {
   /**
    * See {@link Journal.scan}. Values trimmed before the first one is requested are not found.
    *
-   * @throws EpaxosError while iterating: `damaged` or `storage` if reading fails, `closed` if the journal was closed in
+   * @throws EpaxosError while iterating: `corrupt` or `storage` if reading fails, `closed` if the journal was closed in
    *   the meantime
    */
   scan(from: number): Iterable<Numbered> {
@@ -291,7 +291,7 @@ export class FileJournal extends DiskJournal {
   /**
    * Opens the journal in `directory`. Creates the journal and the directory if they do not exist.
    *
-   * @throws EpaxosError `damaged`, or `storage` if it cannot be read or created
+   * @throws EpaxosError `corrupt`, or `storage` if it cannot be read or created
    */
   static async open(directory: string, options: FileJournalOptions = {}): Promise<FileJournal> {
     const path = resolve(directory)

@@ -61,7 +61,7 @@ export class DataReader {
   /**
    * @param what the file is part of, for people
    * @param database the name of a database in it; null for the one without a name
-   * @throws EpaxosError `damaged`
+   * @throws EpaxosError `corrupt`
    */
   constructor(what: string, path: string, database: string | null) {
     this.#where = `The ${what} ${path}`
@@ -74,13 +74,13 @@ export class DataReader {
     closeSync(this.#file)
   }
 
-  /** The value under a key; null if there is none. Throws an `EpaxosError` with code `damaged`. */
+  /** The value under a key; null if there is none. Throws an `EpaxosError` with code `corrupt`. */
   get(key: number): Uint8Array | null {
     for (const record of this.records(key)) return record.key === key ? record.value : null
     return null
   }
 
-  /** The records from a key on, in order. Throws an `EpaxosError` with code `damaged`. */
+  /** The records from a key on, in order. Throws an `EpaxosError` with code `corrupt`. */
   *records(from: number): Iterable<NumberedValue> {
     let next = from
     for (;;) {
@@ -211,7 +211,7 @@ export class InspectedDirectory {
     return new InspectedDirectory(path, identity, await isLocked(path))
   }
 
-  /** The values of the journal in order, whatever is missing between them. Throws `damaged` or `storage`. */
+  /** The values of the journal in order, whatever is missing between them. Throws `corrupt` or `storage`. */
   *journal(): Iterable<{ readonly number: number; readonly value: Uint8Array }> {
     const path = join(this.path, JOURNAL)
     try {
@@ -236,7 +236,7 @@ export class InspectedDirectory {
       .sort((a, b) => a - b)
   }
 
-  /** Throws `damaged` if its seal cannot be read, or `storage`. */
+  /** Throws `corrupt` if its seal cannot be read, or `storage`. */
   checkpoint(number: number): CheckpointReader {
     const path = join(this.path, CHECKPOINTS, String(number))
     const reader = this.#open('checkpoint', path, null)
@@ -265,5 +265,5 @@ export class InspectedDirectory {
 }
 
 function gone(file: string): EpaxosError {
-  return new EpaxosError(ErrorCode.damaged, `${file} is gone`)
+  return new EpaxosError(ErrorCode.corrupt, `${file} is gone`)
 }

@@ -83,7 +83,7 @@ class Folders implements RecordFiles {
     try {
       if (purpose !== 'opened') makeDirectory(path)
       if (existsSync(dataFile)) checkDataFile('checkpoint', dataFile)
-      else if (purpose === 'opened') throw new EpaxosError(ErrorCode.damaged, `${dataFile} is gone`)
+      else if (purpose === 'opened') throw new EpaxosError(ErrorCode.corrupt, `${dataFile} is gone`)
       return new Environment(path)
     } catch (error) {
       throw storageError(`The checkpoint ${path} cannot be ${purpose}`, error)

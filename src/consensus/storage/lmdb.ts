@@ -67,7 +67,7 @@ export class LmdbJournal extends DiskJournal {
   /**
    * Opens the journal in `directory`. Creates the journal and the directory if they do not exist.
    *
-   * @throws EpaxosError `damaged`, `storage` if it cannot be read or created, or `resources` if it cannot be mapped
+   * @throws EpaxosError `corrupt`, `storage` if it cannot be read or created, or `resources` if it cannot be mapped
    */
   static async open(directory: string): Promise<LmdbJournal> {
     const path = resolve(directory)
@@ -99,7 +99,7 @@ export class LmdbJournal extends DiskJournal {
       const databases = this.#stats.entryCount
       this.#values = this.#environment.openDB<Uint8Array, number>('journal', { encoding: 'binary', useVersions: true })
       if (databases > 0 && this.#stats.entryCount > databases) {
-        throw new EpaxosError(ErrorCode.damaged, 'the name of the journal in its file was overwritten')
+        throw new EpaxosError(ErrorCode.corrupt, 'the name of the journal in its file was overwritten')
       }
       for (const key of this.#values.getKeys({ start: 1, limit: 1 })) this.#first = key
       const [last = 0] = this.#values.getKeys({ reverse: true, limit: 1 })
@@ -142,7 +142,7 @@ export class LmdbJournal extends DiskJournal {
     } finally {
       this.#scans.delete(range)
     }
-    if (next < to) throw new EpaxosError(ErrorCode.damaged, `The journal is damaged: value ${next} is missing`)
+    if (next < to) throw new EpaxosError(ErrorCode.corrupt, `The journal is damaged: value ${next} is missing`)
   }
 
   protected async closeFiles(): Promise<void> {

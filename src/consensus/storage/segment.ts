@@ -102,7 +102,7 @@ export class Segment implements SegmentHeader {
    * Finds the values in a file.
    *
    * @param isInUse a replica writes to it at present, so the last frame may be there in part
-   * @throws EpaxosError `damaged`
+   * @throws EpaxosError `corrupt`
    */
   static read(directory: string, number: number, isInUse: boolean): Segment {
     const path = join(directory, `${number}`)
@@ -336,7 +336,7 @@ function cutShort(written: number, bytes: number): Error {
 }
 
 function damaged(path: string, why: string): EpaxosError {
-  return new EpaxosError(ErrorCode.damaged, `The journal file ${path} is damaged: ${why}`)
+  return new EpaxosError(ErrorCode.corrupt, `The journal file ${path} is damaged: ${why}`)
 }
 
 /** Of the file of a segment. */
@@ -346,7 +346,7 @@ const NAME = /^[1-9]\d*$/
  * The segments of a journal, in order, without those whose values are all trimmed.
  *
  * @param isInUse a replica uses the journal at present: its files come and go while they are read
- * @throws EpaxosError `damaged`
+ * @throws EpaxosError `corrupt`
  */
 export function readSegments(directory: string, isInUse: boolean): Segment[] {
   const segments = numbersIn(directory).flatMap(
@@ -399,7 +399,7 @@ function check(directory: string, segments: readonly Segment[], trim: number): v
   for (const { number, first, next, last } of segments) {
     const missing = number !== file ? `file ${file}` : last !== null && first > value ? `value ${value}` : null
     if (missing !== null) {
-      throw new EpaxosError(ErrorCode.damaged, `The journal ${directory} is damaged: ${missing} is missing`)
+      throw new EpaxosError(ErrorCode.corrupt, `The journal ${directory} is damaged: ${missing} is missing`)
     }
     file++
     if (last !== null) value = next

@@ -152,7 +152,7 @@ export class JsonMachine<Commands extends JsonCommands = JsonCommands> implement
     return this.#table.capture()
   }
 
-  /** Throws an `EpaxosError` with code `damaged`; nothing changes then. */
+  /** Throws an `EpaxosError` with code `corrupt`; nothing changes then. */
   restore(chunks: Iterable<Uint8Array>): void {
     const { steps, finish } = this.restoring(chunks)
     for (const _ of steps);

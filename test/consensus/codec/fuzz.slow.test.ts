@@ -140,7 +140,7 @@ for (const [name, type] of messageTypes) {
 for (const [name, type] of recordTypes) {
   const encode = (sample: JournalRecord) => encodeRecords([sample], OWN_LEVEL).slice(20)
   fuzz<JournalRecord>(`${name} record`, {
-    codes: ['damaged'],
+    codes: ['corrupt'],
     sample: (random) => inEitherLayout(random, journal, encode(record(random, type, REPLICAS))),
     wrap: recordValue,
     decode: (bytes) => gathered((handle) => decodeRecords(bytes, members(REPLICAS), handle)),

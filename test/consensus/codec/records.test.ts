@@ -25,8 +25,8 @@ function decoded(value: Uint8Array, replicas: number): JournalRecord[] {
   return records
 }
 
-/** `damaged`, and the message names the record. */
-const damagedAt = (index: number) => ['damaged', new RegExp(`record ${index} `)] as const
+/** `corrupt`, and the message names the record. */
+const damagedAt = (index: number) => ['corrupt', new RegExp(`record ${index} `)] as const
 
 /** A value that holds one finished flatbuffer. */
 function valueWith(flatbuffer: Uint8Array): Uint8Array {
@@ -86,7 +86,7 @@ test('each changed byte is noticed, and the record named', () => {
   for (let at = 0; at < value.length; at++) {
     const bad = value.slice()
     bad[at] = (bad[at] as number) ^ (1 << random.below(8))
-    throws(() => decoded(bad, 3), 'damaged')
+    throws(() => decoded(bad, 3), 'corrupt')
   }
   const last = value.slice()
   last[last.length - 1] = (last[last.length - 1] as number) ^ 1
@@ -102,7 +102,7 @@ test('a value that was cut anywhere is damaged', () => {
     OWN_LEVEL,
   )
   for (let length = 0; length < value.length; length++) {
-    throws(() => decoded(value.slice(0, length), 3), 'damaged')
+    throws(() => decoded(value.slice(0, length), 3), 'corrupt')
   }
   const longer = new Uint8Array(value.length + 4)
   longer.set(value)

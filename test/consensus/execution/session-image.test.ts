@@ -104,7 +104,7 @@ test('one that lacks a session, or has another result, is refused', () => {
   const changed = Buffer.from(image)
   changed[image.length - 1] = 9
   for (const damaged of [changed, image.subarray(0, -1), Buffer.concat([image, Buffer.from([0])])]) {
-    throws(() => restore(table, [damaged]), 'damaged')
+    throws(() => restore(table, [damaged]), 'corrupt')
   }
   assert.is(table.size, 2)
 })

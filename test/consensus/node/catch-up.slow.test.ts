@@ -138,7 +138,7 @@ test('a member that was away for long takes a checkpoint of a peer, goes on, and
       () => null,
       (reason) => reason,
     )
-    assert.is(error?.code, 'damaged', String(error))
+    assert.is(error?.code, 'corrupt', String(error))
   } finally {
     await trio.close()
   }
@@ -147,14 +147,14 @@ test('a member that was away for long takes a checkpoint of a peer, goes on, and
 test('a machine that does not take over the state ends the replica: the other half is replaced already', async () => {
   const trio = new Trio()
   const restore = () => {
-    throw new EpaxosError('damaged', 'a state that this machine does not know')
+    throw new EpaxosError('corrupt', 'a state that this machine does not know')
   }
   const machine: StateMachine = Object.assign(new KeyValueMachine(), { restoring: undefined, restore })
   try {
     await leaveBehind(trio, LONG)
     await trio.start(LAGGARD, machine)
     await until(() => trio.failures.length > 0, 'the member to end')
-    assert.is((trio.failures[0] as EpaxosError).code, 'damaged')
+    assert.is((trio.failures[0] as EpaxosError).code, 'corrupt')
   } finally {
     await trio.close()
   }

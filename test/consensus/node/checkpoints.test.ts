@@ -119,7 +119,7 @@ test('a restart needs the last checkpoint and the journal behind it; the journal
   await subject.member.close()
 })
 
-test('a damaged checkpoint is not used: the replica stops with code damaged and says what to do', async () => {
+test('a damaged checkpoint is not used: the replica stops with code corrupt and says what to do', async () => {
   for (let round = 0; round < 10; round++) {
     const subject = new Subject()
     await subject.start()
@@ -128,7 +128,7 @@ test('a damaged checkpoint is not used: the replica stops with code damaged and 
     let draws = 0
     subject.checkpoints.damage(() => [round / 10, 0.9, 0.5][draws++ % 3] as number)
     const error = (await subject.restart().catch((error) => error)) as EpaxosError
-    assert.is(error.code, 'damaged')
+    assert.is(error.code, 'corrupt')
     assert.match(error.message, /checkpoint .*damaged.* put back an undamaged disk of this replica/)
   }
 })
@@ -140,7 +140,7 @@ test('a checkpoint that is gone is damage, where the journal was trimmed', async
   await subject.member.close()
   Object.assign(subject, { checkpoints: new MemoryCheckpoints() })
   const error = (await subject.restart().catch((error) => error)) as EpaxosError
-  assert.is(error.code, 'damaged')
+  assert.is(error.code, 'corrupt')
   assert.match(error.message, /the journal begins with value \d+, and there is no checkpoint/)
 })
 
@@ -151,7 +151,7 @@ test('a journal that ends before the checkpoint was taken is damage, an empty on
   await subject.member.close()
   Object.assign(subject, { disk: new MemoryDisk({ schedule: (written) => setImmediate(written) }) })
   const error = (await subject.restart().catch((error) => error)) as EpaxosError
-  assert.is(error.code, 'damaged')
+  assert.is(error.code, 'corrupt')
   assert.match(error.message, /the journal has the values \d+ to 0, not \d+/)
 })
 
@@ -205,7 +205,7 @@ test('a machine that refuses an undamaged checkpoint ends the replica, though th
   Object.assign(subject, { disk: whole })
   function* steps() {
     yield
-    throw new EpaxosError('damaged', 'an image of another version')
+    throw new EpaxosError('corrupt', 'an image of another version')
   }
   const restoring = () => ({ steps: steps(), finish: assert.unreachable })
   subject.makeMachine = () => Object.assign(new KeyValueMachine(), { restoring })

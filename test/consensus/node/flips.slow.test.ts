@@ -20,7 +20,7 @@ const FLIPS = rounds(25)
 const CHILD = await programLine(fileURLToPath(new URL('flip-child.ts', import.meta.url)))
 
 /** What a replica may say about a directory that is not as it was. */
-const FOUND = new Set(['damaged', 'foreign_directory', 'storage'])
+const FOUND = new Set(['corrupt', 'foreign_directory', 'storage'])
 
 /** Starts replicas on directories; is replaced when a damaged file ends it. */
 class Starter {

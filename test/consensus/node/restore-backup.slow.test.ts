@@ -195,8 +195,8 @@ test('a member whose restored checkpoint is damaged or gone does not begin empty
     writeFileSync(path, content)
     for (const remove of [false, true]) {
       if (remove) rmSync(join(data, 'checkpoints', number), { recursive: true })
-      assert.is(await codeOf(withReplica(data, async () => {})), 'damaged')
-      assert.is(await codeOf(readSurvivor(data, new KeyValueMachine(), '')), 'damaged')
+      assert.is(await codeOf(withReplica(data, async () => {})), 'corrupt')
+      assert.is(await codeOf(readSurvivor(data, new KeyValueMachine(), '')), 'corrupt')
       const { code, stdout } = await runCli(['inspect', data])
       assert.equal([code, /damage +none/.test(stdout)], [1, false], stdout)
     }

@@ -215,11 +215,11 @@ test('an image that is cut off, or not of this number of replicas, is damaged', 
   const read = (image: Uint8Array, replicas: number) => () => [...decodeImage([image], members(replicas))]
   const replicas = bytes.readUInt32LE(8)
   read(bytes, replicas)()
-  throws(read(bytes, replicas + 1), 'damaged')
+  throws(read(bytes, replicas + 1), 'corrupt')
   for (let length = 0; length < bytes.length; length += 7) {
-    throws(read(bytes.subarray(0, length), replicas), 'damaged')
+    throws(read(bytes.subarray(0, length), replicas), 'corrupt')
   }
-  throws(read(Buffer.concat([bytes, Buffer.alloc(1)]), replicas), 'damaged')
+  throws(read(Buffer.concat([bytes, Buffer.alloc(1)]), replicas), 'corrupt')
 })
 
 test.run()

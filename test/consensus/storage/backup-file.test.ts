@@ -75,7 +75,7 @@ test('each flipped bit is found', () =>
       codes.set(code, (codes.get(code) ?? 0) + 1)
     }
     // The first seven bytes say that it is a backup, the eighth says of which layout.
-    assert.equal(Object.fromEntries(codes), { not_a_backup: 7, wrong_format: 1, damaged: content.length - 8 })
+    assert.equal(Object.fromEntries(codes), { not_a_backup: 7, wrong_format: 1, corrupt: content.length - 8 })
   }))
 
 test('a file that is cut short at any place, or goes on after its end, is damaged', () =>
@@ -83,10 +83,10 @@ test('a file that is cut short at any place, or goes on after its end, is damage
     const path = join(folder, 'backup')
     const content = encoded()
     for (let length = 1; length < content.length; length++) {
-      assert.is(await verdict(path, content.subarray(0, length)), 'damaged', `${length} bytes`)
+      assert.is(await verdict(path, content.subarray(0, length)), 'corrupt', `${length} bytes`)
     }
-    assert.is(await verdict(path, Buffer.concat([content, Buffer.of(0)])), 'damaged')
-    assert.is(await verdict(path, Buffer.concat([content, content])), 'damaged')
+    assert.is(await verdict(path, Buffer.concat([content, Buffer.of(0)])), 'corrupt')
+    assert.is(await verdict(path, Buffer.concat([content, content])), 'corrupt')
   }))
 
 test('what is no backup, and what another version wrote, is told apart from damage', () =>
@@ -109,7 +109,7 @@ test('chunks are checked again when they are read: the file may change meanwhile
     const changed = encoded()
     changed[changed.indexOf(Buffer.alloc(40, 9)) + 3] = 8
     writeFileSync(path, changed)
-    throws(() => [...backup.reader.chunks('machine')], ['damaged', /chunk 1 \(machine\)/])
+    throws(() => [...backup.reader.chunks('machine')], ['corrupt', /chunk 1 \(machine\)/])
     await backup.close()
   }))
 
@@ -133,8 +133,8 @@ test('a new file has its name when it is finished, never before, and replaces no
     assert.is(await codeOf(NewFile.create(path)), 'exists')
     assert.is(await codeOf(NewFile.create(join(folder, 'no', 'folder'))), 'storage')
     const third = await NewFile.create(join(folder, 'other'))
-    const refused = third.finish(() => Promise.reject(new EpaxosError('damaged', 'the check')))
-    assert.is(await codeOf(refused), 'damaged')
+    const refused = third.finish(() => Promise.reject(new EpaxosError('corrupt', 'the check')))
+    assert.is(await codeOf(refused), 'corrupt')
     await third.abandon()
     assert.equal(readdirSync(folder), ['file'])
     assert.is(readFileSync(path, 'utf8'), 'one and two')

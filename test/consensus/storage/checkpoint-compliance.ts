@@ -87,7 +87,7 @@ export function checkpointCompliance(name: string, create: () => Promise<Subject
     same(imageOf(reader), image, `seed ${seed}`)
     const indexes = Array.from({ length: reader.sections.reduce((sum, { chunks }) => sum + chunks, 0) }, (_, i) => i)
     assert.ok(sameBytes(join(indexes.map((index) => reader.chunk(index))), join(Object.values(image))))
-    throws(() => reader.chunk(indexes.length), 'damaged')
+    throws(() => reader.chunk(indexes.length), 'corrupt')
     reader.close()
     await store.close()
   })
@@ -252,7 +252,7 @@ export function checkpointCompliance(name: string, create: () => Promise<Subject
         outcomes.harmless++
       } catch (error) {
         if (!(error instanceof EpaxosError)) throw error
-        assert.is(error.code, 'damaged', error.message)
+        assert.is(error.code, 'corrupt', error.message)
         assert.match(error.message, /checkpoint .*(chunk \d+ \((machine|core)\)|seal|data\.mdb)/)
         outcomes.found++
       }

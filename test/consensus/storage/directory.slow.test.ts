@@ -172,7 +172,7 @@ directories('a directory that lost its identity, or its journal, is refused: it 
     await rename(join(directory, 'lost'), join(path, 'identity.json'))
     await rm(join(path, 'journal'), { recursive: true })
     const emptied = await refusal(path)
-    assert.is(emptied.code, 'damaged')
+    assert.is(emptied.code, 'corrupt')
     assert.match(emptied.message, 'is gone')
   }),
 )

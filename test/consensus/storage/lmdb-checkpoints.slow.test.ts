@@ -115,7 +115,7 @@ lmdb('a last page beyond everything that LMDB maps is damage, and the file is no
     file.writeBigUInt64LE(file.readBigUInt64LE(144) | (1n << 50n), 144)
     writeFileSync(path, file)
     store = await openCheckpoints(directory)
-    throws(() => store.latest(), 'damaged')
+    throws(() => store.latest(), 'corrupt')
     await store.close()
     assert.is(statSync(path).size, file.length)
   }),
@@ -130,7 +130,7 @@ lmdb('a folder without its data is damage, and other names are left alone', () =
     writeFileSync(join(path, 'notes.txt'), 'mine')
     await rm(join(path, '1', 'data.mdb'))
     store = await openCheckpoints(path)
-    throws(() => store.latest(), 'damaged')
+    throws(() => store.latest(), 'corrupt')
     await take(store, { machine: text('y') }, header(2))
     await store.close()
     assert.equal(readdirSync(path).sort(), ['2', 'notes.txt'])

@@ -40,7 +40,7 @@ lmdb('a journal whose name was overwritten in its file is damaged, not new and e
     await writeFile(file, bytes)
     await LmdbJournal.open(directory).then(
       () => assert.unreachable(),
-      (error) => assert.is(error.code, 'damaged', error.message),
+      (error) => assert.is(error.code, 'corrupt', error.message),
     )
   }),
 )

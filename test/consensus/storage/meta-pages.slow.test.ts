@@ -75,7 +75,7 @@ metaPages('each bit that flips is found, or harmless: no value that was durable 
         counts.harmless++
       } catch (error) {
         if (!(error instanceof EpaxosError)) throw error
-        assert.is(error.code, 'damaged', what)
+        assert.is(error.code, 'corrupt', what)
         counts.found++
       }
       await rm(path, { recursive: true })

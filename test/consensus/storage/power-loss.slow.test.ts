@@ -144,7 +144,7 @@ test('every flipped bit is found, also in the last write; in free space it does 
         const at = bit >>> 3
         file[at] = (file[at] as number) ^ (1 << (bit & 7))
         writeFileSync(path, file)
-        assert.is(outcomeOf(directory), at < usedBytes ? 'damaged' : whole, `bit ${bit} of ${path}`)
+        assert.is(outcomeOf(directory), at < usedBytes ? 'corrupt' : whole, `bit ${bit} of ${path}`)
         file[at] = (file[at] as number) ^ (1 << (bit & 7))
         volume('flipped bits of a journal', 1)
       }
@@ -160,14 +160,14 @@ test('a sector of zeros, a file that is cut off, and one that is missing are dam
       for (let at = 0; at < usedBytes; at += SECTOR) {
         const lost = Buffer.from(file).fill(0, at, at + SECTOR)
         writeFileSync(path, lost)
-        if (!lost.equals(file)) assert.is(outcomeOf(directory), 'damaged', `zeros at ${at} of ${path}`)
+        if (!lost.equals(file)) assert.is(outcomeOf(directory), 'corrupt', `zeros at ${at} of ${path}`)
       }
       for (let length = 0; length < file.length; length += 61) {
         writeFileSync(path, file.subarray(0, length))
-        assert.is(outcomeOf(directory), 'damaged', `${length} bytes of ${path}`)
+        assert.is(outcomeOf(directory), 'corrupt', `${length} bytes of ${path}`)
       }
       rmSync(path)
-      if (i < files.length - 1) assert.is(outcomeOf(directory), 'damaged', `without ${path}`)
+      if (i < files.length - 1) assert.is(outcomeOf(directory), 'corrupt', `without ${path}`)
       writeFileSync(path, file)
     }
   }))

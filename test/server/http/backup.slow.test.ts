@@ -97,7 +97,7 @@ test('a body whose pieces end early is cut, not ended, and the reason is known',
   let reason: Error | undefined
   function* pieces(): Iterable<Uint8Array> {
     yield new Uint8Array(1000)
-    throw new Error('damaged')
+    throw new Error('corrupt')
   }
   const server = createServer((request, response) => {
     const reply = new Reply(request, response, new HttpConnection(request.socket, () => {}), false)
@@ -115,7 +115,7 @@ test('a body whose pieces end early is cut, not ended, and the reason is known',
     ),
     'cut',
   )
-  assert.is(reason?.message, 'damaged')
+  assert.is(reason?.message, 'corrupt')
   server.close()
 })
 
@@ -161,8 +161,8 @@ test('each wrong input of backup, restore and inspect has its code and its exit 
     layout[7] = 0x39
     const member = ['--data', data, '--id', '0', '--replicas', '1']
     const inputs: [path: string, code: string, restores: number, inspects: number][] = [
-      [make('flipped', flipped), 'damaged', 4, 1],
-      [make('short', content.subarray(0, content.length - 1)), 'damaged', 4, 1],
+      [make('flipped', flipped), 'corrupt', 4, 1],
+      [make('short', content.subarray(0, content.length - 1)), 'corrupt', 4, 1],
       [make('layout', layout), 'wrong_format', 3, 3],
       [make('text', Buffer.from('text')), 'not_a_backup', 3, 3],
       [join(folder, 'missing'), 'not_a_backup', 3, 3],

@@ -56,7 +56,7 @@ export interface FetcherOptions {
   readonly idOf: (row: number) => number
   /**
    * Takes over the checkpoint, which is whole and {@link isUseful}, and discards it when it is not needed any more.
-   * Rejects with `damaged` if it is not what the giver has written: nothing has changed then.
+   * Rejects with `corrupt` if it is not what the giver has written: nothing has changed then.
    */
   readonly install: (checkpoint: CheckpointReceiver) => Promise<void>
   readonly failed: (error: Error) => void
@@ -370,7 +370,7 @@ export class CheckpointFetcher {
     const { logger, failed } = this.#options
     const code = error instanceof EpaxosError ? error.code : null
     if (code === ErrorCode.closed) return
-    const isForeign = code === ErrorCode.damaged || code === ErrorCode.malformed
+    const isForeign = code === ErrorCode.corrupt || code === ErrorCode.malformed
     if (!isForeign && code !== ErrorCode.storage) return failed(error)
     logger.error({ error: error.message }, 'a checkpoint of a peer is given up')
     if (this.#receiver !== null) await this.#drop(this.#receiver)

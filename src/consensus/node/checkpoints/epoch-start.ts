@@ -28,7 +28,7 @@ export function encodeEpochStart({ clusterId, members, previous }: EpochStart): 
   return Buffer.concat([Buffer.from(clusterId, 'hex'), ...parts.flatMap((part, i) => [sizes[i] as Uint8Array, part])])
 }
 
-/** Throws an `EpaxosError` with code `damaged`. */
+/** Throws an `EpaxosError` with code `corrupt`. */
 export function decodeEpochStart(bytes: Uint8Array): EpochStart {
   try {
     const clusterId = Buffer.from(bytes.subarray(0, CLUSTER_ID_BYTES)).toString('hex')
@@ -38,7 +38,7 @@ export function decodeEpochStart(bytes: Uint8Array): EpochStart {
     return { clusterId, members, previous }
   } catch (cause) {
     const why = (cause as Error).message
-    throw new EpaxosError(ErrorCode.damaged, `a checkpoint does not say who takes part: ${why}`, { cause })
+    throw new EpaxosError(ErrorCode.corrupt, `a checkpoint does not say who takes part: ${why}`, { cause })
   }
 }
 
@@ -50,13 +50,13 @@ function readMembership(bytes: Uint8Array, at: number): [Membership, number] {
 }
 
 /**
- * Of a checkpoint; null if it is of epoch 0. Throws an `EpaxosError` with code `damaged`.
+ * Of a checkpoint; null if it is of epoch 0. Throws an `EpaxosError` with code `corrupt`.
  */
 export function epochStartOf(reader: CheckpointReader): EpochStart | null {
   if (reader.header.epoch === 0) return null
   const start = decodeEpochStart(Buffer.concat([...reader.chunks(EPOCH_SECTION)]))
   if (start.members.epoch === reader.header.epoch) return start
-  throw new EpaxosError(ErrorCode.damaged, 'a checkpoint says that it is of two epochs')
+  throw new EpaxosError(ErrorCode.corrupt, 'a checkpoint says that it is of two epochs')
 }
 
 /**
@@ -64,7 +64,7 @@ export function epochStartOf(reader: CheckpointReader): EpochStart | null {
  * checkpoint (protocol.md §11). If that is damaged, an earlier one of the same epoch tells the members. Whether the
  * state in them is damaged, and what to do then, shows when it is restored.
  *
- * @throws EpaxosError `damaged` if nothing tells the epoch: the replica must not take part in an earlier one again
+ * @throws EpaxosError `corrupt` if nothing tells the epoch: the replica must not take part in an earlier one again
  */
 export function newestEpochStart(store: CheckpointStore): { readonly start: EpochStart; readonly id: number } | null {
   let newest: number | null = null
@@ -81,7 +81,7 @@ export function newestEpochStart(store: CheckpointStore): { readonly start: Epoc
         reader.close()
       }
     } catch (error) {
-      if (!(error instanceof EpaxosError) || error.code !== ErrorCode.damaged) throw error
+      if (!(error instanceof EpaxosError) || error.code !== ErrorCode.corrupt) throw error
       damages.push(error.message)
       if (newest === null) break
     }
@@ -117,5 +117,5 @@ const WHAT_TO_DO =
 
 /** The data directory has lost something that the replica has promised to others; with all that is wrong in it. */
 export function damagedDirectory(damages: readonly string[]): EpaxosError {
-  return new EpaxosError(ErrorCode.damaged, `${damages.join('; ')}. ${WHAT_TO_DO}`)
+  return new EpaxosError(ErrorCode.corrupt, `${damages.join('; ')}. ${WHAT_TO_DO}`)
 }

@@ -53,7 +53,7 @@ export interface RestoredBackup {
  * epoch 0, its directories have incarnations of their own, and nothing of the old log is in it; the sessions are
  * (docs/backup.md). Then the member is started like any other.
  *
- * @throws EpaxosError `not_a_backup`, `wrong_format`, `damaged`, `exists`, `disk_full`, `storage`, `locked`, or
+ * @throws EpaxosError `not_a_backup`, `wrong_format`, `corrupt`, `exists`, `disk_full`, `storage`, `locked`, or
  *   `configuration`
  */
 export async function restoreBackup(options: RestoreBackupOptions): Promise<RestoredBackup> {

@@ -45,7 +45,7 @@ export interface Restored {
  * before it, or no checkpoint, if the journal still reaches back so far. A directory that was restored from a backup
  * began with a checkpoint: its journal alone is never enough.
  *
- * @throws EpaxosError `damaged` if the journal does not reach back, with a message that says what to do
+ * @throws EpaxosError `corrupt` if the journal does not reach back, with a message that says what to do
  */
 export async function restoreCheckpoint(options: RestoreOptions): Promise<Restored> {
   const { store, journal, logger } = options
@@ -159,7 +159,7 @@ async function readUndamaged(
     // A machine that refuses what is undamaged must not begin without it.
     const isRefused = reader !== null && damage === null
     reader?.close()
-    if (isRefused || !(error instanceof EpaxosError) || error.code !== ErrorCode.damaged) throw error
+    if (isRefused || !(error instanceof EpaxosError) || error.code !== ErrorCode.corrupt) throw error
     onDamage(error.message)
     return null
   }
@@ -200,7 +200,7 @@ const SLICE_MS = 20
 /**
  * Gives the journal after value `after`, up to value `upTo`, back to the core, and executes what each value has
  * committed before it reads the next one. Resolves with the bytes of the values. Throws an `EpaxosError` with code
- * `damaged` at a record that is not what was written.
+ * `corrupt` at a record that is not what was written.
  */
 export async function replayJournal(
   journal: Journal,
@@ -235,7 +235,7 @@ export async function replayJournal(
 /** A checkpoint begins each epoch, and the journal before it goes. */
 function ofEpoch(epoch: number, number: number, members: Membership): EpaxosError {
   const state = `the state before it of epoch ${members.epoch}`
-  return new EpaxosError(ErrorCode.damaged, `value ${number} of the journal is of epoch ${epoch}, and ${state}`)
+  return new EpaxosError(ErrorCode.corrupt, `value ${number} of the journal is of epoch ${epoch}, and ${state}`)
 }
 
 export interface StateOnlyOptions {
@@ -315,7 +315,7 @@ export function batchReader(journal: Journal, members: Membership): (number: num
     if (lastValue === null) return null
     const record = decodeRecord(lastValue, index, members)
     if (!('batch' in record) || record.batch === null) {
-      throw new EpaxosError(ErrorCode.damaged, `record ${index} of journal value ${number} holds no batch`)
+      throw new EpaxosError(ErrorCode.corrupt, `record ${index} of journal value ${number} holds no batch`)
     }
     return record.batch
   }

@@ -52,7 +52,7 @@ export interface BackUpSurvivorOptions {
  * Writes a backup from the data directory of a stopped replica, for a cluster that has lost its majority or whose
  * replicas have diverged (docs/backup.md). The backup lacks the updates that this replica had not executed.
  *
- * @throws EpaxosError `exists`, `foreign_directory`, `locked` while the replica runs, `damaged`, `disk_full`,
+ * @throws EpaxosError `exists`, `foreign_directory`, `locked` while the replica runs, `corrupt`, `disk_full`,
  *   `storage`, or `configuration`
  */
 export async function backUpSurvivor(options: BackUpSurvivorOptions): Promise<Omit<Survivor, 'pieces'>> {
@@ -79,7 +79,7 @@ const MAX_CHUNK_BYTES = 64 << 10
  * know to be committed is not in it. The directory stays as it is, except for its lock.
  *
  * @param machine an empty one of the kind that the cluster has
- * @throws EpaxosError `foreign_directory`, `locked` while the replica runs, `damaged`, or `storage`
+ * @throws EpaxosError `foreign_directory`, `locked` while the replica runs, `corrupt`, or `storage`
  */
 export async function readSurvivor(path: string, machine: StateMachine, takenAt: string): Promise<Survivor> {
   const identity = await readIdentity(path).catch((error) => {

@@ -94,7 +94,7 @@ export interface Seal extends Pick<WriteOptions, 'journal'> {
 
 /**
  * Writes a whole checkpoint, some of it in each turn. It becomes the newest one of the directory in one step, at the
- * end. Rejects with an `EpaxosError`: `storage`, `damaged` if the contents cannot be read, or that of `goesOn`; nothing
+ * end. Rejects with an `EpaxosError`: `storage`, `corrupt` if the contents cannot be read, or that of `goesOn`; nothing
  * has changed then.
  */
 export async function writeCheckpoint(options: WriteOptions): Promise<void> {

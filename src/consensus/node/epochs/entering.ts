@@ -20,7 +20,7 @@ export interface EnteringOptions extends Omit<WriteOptions, 'level' | 'members' 
  * step, this directory is one of the later epoch. The giver's votes, and what it knows of instances that have not
  * executed, are left out: they are not this replica's.
  *
- * Rejects with an `EpaxosError`: `damaged` if the checkpoint is not what its giver has written, or `storage`.
+ * Rejects with an `EpaxosError`: `corrupt` if the checkpoint is not what its giver has written, or `storage`.
  */
 export async function enterEpoch({ reader, records, ...options }: EnteringOptions): Promise<void> {
   const { start, id } = options

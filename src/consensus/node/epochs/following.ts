@@ -23,7 +23,7 @@ export interface FollowingOptions {
  * Follows the cluster into a later epoch (protocol.md §11): the checkpoint with which it begins becomes this replica's
  * own. Resolves with that beginning; with null for a joiner that no change has taken in yet: it only learns the state.
  *
- * Rejects with an `EpaxosError`: `malformed` for a checkpoint that is not for this replica, `damaged`, `storage`, or
+ * Rejects with an `EpaxosError`: `malformed` for a checkpoint that is not for this replica, `corrupt`, `storage`, or
  * `closed` where nothing is to be followed any more.
  */
 export async function follow(options: FollowingOptions): Promise<EpochStart | null> {

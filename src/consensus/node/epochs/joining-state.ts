@@ -68,7 +68,7 @@ export class JoiningState {
     this.#ask()
   }
 
-  /** Loads the checkpoint of a member. Rejects with an `EpaxosError`: `damaged` if it is not what its giver wrote. */
+  /** Loads the checkpoint of a member. Rejects with an `EpaxosError`: `corrupt` if it is not what its giver wrote. */
   static async load(reader: CheckpointReader, options: JoiningStateOptions): Promise<JoiningState> {
     const { machine, sessionLimits, clock, goesOn } = options
     const replicas = reader.header.executed.length

@@ -48,7 +48,7 @@ export interface OtherEpochLinksOptions {
   readonly hasSpace: (bytes: number) => boolean
   /** Whether this replica can get into the later epoch only by a peer's checkpoint, and now. */
   readonly mayEnter: (epoch: number) => boolean
-  /** Enters the epoch of the checkpoint. Rejects with `damaged` or `malformed` if it is of no use. */
+  /** Enters the epoch of the checkpoint. Rejects with `corrupt` or `malformed` if it is of no use. */
   readonly enter: (reader: CheckpointReader, clusterId: string) => Promise<void>
   /** Anything that came between epochs; checkpoints are taken care of. */
   readonly heard: (from: number, message: CheckpointMessage | LogMessage | LevelNeeded) => void
