@@ -97,7 +97,7 @@ async function statusAt(url: string): Promise<Status> {
 }
 
 async function heldAt(url: string): Promise<number> {
-  return Number(/^epaxos_held_bytes (.*)$/m.exec(await (await fetch(`${url}/metrics`)).text())?.[1])
+  return Number(/^epaxos_backlog_bytes (.*)$/m.exec(await (await fetch(`${url}/metrics`)).text())?.[1])
 }
 
 function memoryOf(pid: number): number {

@@ -1,9 +1,9 @@
-# docs/operate.md, "Watch it", says what to do about each.
+# docs/monitoring.md explains how to respond to each alert.
 groups:
   - name: epaxos
     rules:
-      # The other alerts know only what a replica says. The job has its name from prometheus.yaml.
-      - alert: EpaxosSilent
+      # The other alerts depend on the metrics that a replica reports. The job name is set in prometheus.yaml.
+      - alert: EpaxosScrapeFailed
         expr: >-
           up{job="epaxos"} == 0
         for: 2m
@@ -11,7 +11,7 @@ groups:
           severity: critical
         annotations:
           summary: >-
-            Prometheus cannot read /metrics of {{ $labels.instance }}: it is down, cut off, or wants a password
+            Prometheus cannot scrape {{ $labels.instance }}: it is down, unreachable, or requires authentication
       - alert: EpaxosNotReady
         expr: epaxos_ready == 0
         for: 1m
@@ -19,7 +19,7 @@ groups:
           severity: critical
         annotations:
           summary: >-
-            {{ $labels.instance }} answers no client: its /readyz says why
+            {{ $labels.instance }} is not serving clients: see its /readyz for the reason
       - alert: EpaxosMemberDown
         expr: max by (job, peer) (epaxos_peer_up) == 0
         for: 2m
@@ -27,15 +27,15 @@ groups:
           severity: critical
         annotations:
           summary: >-
-            No other member hears replica {{ $labels.peer }}: start it, or replace it
-      - alert: EpaxosMemberCutOff
+            No member can reach replica {{ $labels.peer }}: restart or replace it
+      - alert: EpaxosPeerUnreachable
         expr: epaxos_peer_up == 0
         for: 5m
         labels:
           severity: warning
         annotations:
           summary: >-
-            {{ $labels.instance }} does not hear replica {{ $labels.peer }}
+            {{ $labels.instance }} cannot reach replica {{ $labels.peer }}
       - alert: EpaxosDiskLow
         expr: epaxos_disk_free_bytes < 1e9
         for: 5m
@@ -43,15 +43,15 @@ groups:
           severity: warning
         annotations:
           summary: >-
-            {{ $labels.instance }} has {{ $value | humanize1024 }}B of free disk, and refuses updates below 128 MiB
+            {{ $labels.instance }} has {{ $value | humanize1024 }}B of free disk space; writes are refused below 128 MiB
       - alert: EpaxosDiskFull
         expr: epaxos_disk_nearly_full == 1
         labels:
           severity: critical
         annotations:
           summary: >-
-            {{ $labels.instance }} refuses updates: its disk is nearly full
-      - alert: EpaxosCertificateExpires
+            {{ $labels.instance }} is refusing writes: its disk is nearly full
+      - alert: EpaxosCertificateExpiring
         expr: epaxos_certificate_expiry_timestamp_seconds - time() < 864000
         labels:
           severity: warning
@@ -60,39 +60,40 @@ groups:
             The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}: renew it
       - alert: EpaxosOverloaded
         expr: >-
-          rate(epaxos_answers_total{outcome="refused",code="busy"}[5m]) > 0
+          rate(epaxos_responses_total{outcome="refused",code="busy"}[5m]) > 0
         for: 5m
         labels:
           severity: warning
         annotations:
           summary: >-
-            {{ $labels.instance }} refuses {{ $value | humanize }} requests a second, because it is overloaded
-      - alert: EpaxosAnswersUnknown
+            {{ $labels.instance }} is overloaded and refusing {{ $value | humanize }} requests per second
+      - alert: EpaxosUnknownOutcomes
         expr: >-
-          rate(epaxos_answers_total{outcome="unknown"}[5m]) > 0
+          rate(epaxos_responses_total{outcome="unknown"}[5m]) > 0
         for: 5m
         labels:
           severity: warning
         annotations:
           summary: >-
-            {{ $labels.instance }} answers too late: look for slow disks, links and pauses
-      - alert: EpaxosCheckpointsFail
+            Requests to {{ $labels.instance }} end with an unknown outcome: check for slow disks, slow networks and
+            process pauses
+      - alert: EpaxosCheckpointFailed
         expr: >-
           increase(epaxos_checkpoint_failures_total[1h]) > 0
         labels:
           severity: warning
         annotations:
           summary: >-
-            {{ $labels.instance }} cannot write a checkpoint: look at its disk and its log
-      - alert: EpaxosRenewed
+            {{ $labels.instance }} failed to write a checkpoint: check its disk and its log
+      - alert: EpaxosEpochRollover
         expr: >-
-          increase(epaxos_renewals_total[1h]) > 0
+          increase(epaxos_epoch_rollovers_total[1h]) > 0
         labels:
           severity: warning
         annotations:
           summary: >-
-            A member is away for so long that the others have begun a new epoch: bring it back, or replace it
-      - alert: EpaxosEpochLags
+            A member has been down for so long that the others rolled over to a new epoch: restart or replace it
+      - alert: EpaxosEpochLagging
         expr: >-
           epaxos_epoch < on (job) group_left () max by (job) (epaxos_epoch)
         for: 5m
@@ -100,17 +101,17 @@ groups:
           severity: warning
         annotations:
           summary: >-
-            {{ $labels.instance }} is in an older epoch than the others: read its log
-      - alert: EpaxosTimeUnknown
-        expr: epaxos_time_known == 0 and epaxos_ready == 1
+            {{ $labels.instance }} is in an older epoch than its peers: check its log
+      - alert: EpaxosAgreedTimeUnknown
+        expr: epaxos_agreed_time_known == 0 and epaxos_ready == 1
         for: 5m
         labels:
           severity: warning
         annotations:
           summary: >-
-            {{ $labels.instance }} does not know the time, and refuses lifetimes of keys: look at the clocks
-      # Clocks that differ by more do not agree.
-      - alert: EpaxosClockWrong
+            {{ $labels.instance }} does not know the agreed time and refuses to set TTLs: check clock synchronization
+      # Clocks must be within 0.2 s of each other to agree on the time.
+      - alert: EpaxosClockSkew
         expr: >-
           abs(epaxos_clock_offset_seconds) > 0.2
         for: 5m
@@ -118,5 +119,5 @@ groups:
           severity: warning
         annotations:
           summary: >-
-            The clock of {{ $labels.instance }} is wrong by {{ $value | humanizeDuration }}: run NTP there. One wrong
-            clock harms nothing, a second one may
+            The clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}: run NTP there. One skewed
+            clock is harmless, but a second one may not be

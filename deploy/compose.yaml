@@ -1,12 +1,12 @@
-# Three replicas on one machine, for tests. The names that they tell clients (--advertise) are known only in here. On the
-# host, ask one replica at a time: epaxos status --no-learn --url http://127.0.0.1:7001
+# Three replicas on one machine, for tests. Their advertised names (--advertise) resolve only inside the Compose
+# network. From the host, query one replica at a time: epaxos status --no-learn --url http://127.0.0.1:7001
 name: epaxos
 services:
   a:
     image: epaxos
     command: replica --id 0 --peers a:7100,b:7100,c:7100 --advertise http://a:7000
     environment:
-      - "EPAXOS_SECRET=${EPAXOS_SECRET:?give it a long text that nobody guesses}"
+      - "EPAXOS_SECRET=${EPAXOS_SECRET:?set it to a long random string}"
     ports:
       - "127.0.0.1:7001:7000"
     volumes:
@@ -16,7 +16,7 @@ services:
     image: epaxos
     command: replica --id 1 --peers a:7100,b:7100,c:7100 --advertise http://b:7000
     environment:
-      - "EPAXOS_SECRET=${EPAXOS_SECRET:?give it a long text that nobody guesses}"
+      - "EPAXOS_SECRET=${EPAXOS_SECRET:?set it to a long random string}"
     ports:
       - "127.0.0.1:7002:7000"
     volumes:
@@ -26,7 +26,7 @@ services:
     image: epaxos
     command: replica --id 2 --peers a:7100,b:7100,c:7100 --advertise http://c:7000
     environment:
-      - "EPAXOS_SECRET=${EPAXOS_SECRET:?give it a long text that nobody guesses}"
+      - "EPAXOS_SECRET=${EPAXOS_SECRET:?set it to a long random string}"
     ports:
       - "127.0.0.1:7003:7000"
     volumes:

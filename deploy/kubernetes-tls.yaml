@@ -1,4 +1,4 @@
-# What TLS changes. The secret epaxos-tls has ca.crt, and tls.crt and tls.key for all pods, as cert-manager makes them.
+# Patch that enables TLS. All pods share the secret epaxos-tls: ca.crt, tls.crt and tls.key, as issued by cert-manager.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

@@ -1,4 +1,4 @@
-# The replicas find each other by these names, which hold before they are ready.
+# Headless service for peer discovery. The names resolve before the pods are ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -16,7 +16,7 @@ spec:
     - name: replicas
       port: 7100
 ---
-# Clients that want any replica that is ready.
+# Service for clients: routes to any ready replica.
 apiVersion: v1
 kind: Service
 metadata:
@@ -30,7 +30,7 @@ spec:
     - name: clients
       port: 7000
 ---
-# One at a time may go when nodes are drained.
+# Evict at most one replica at a time when nodes are drained.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -50,7 +50,7 @@ metadata:
 spec:
   serviceName: epaxos
   replicas: 3
-  # An ordered start would wait for ever: a replica is ready when it has met another one.
+  # An ordered start would deadlock: a replica becomes ready only after it has connected to a peer.
   podManagementPolicy: Parallel
   selector:
     matchLabels:
@@ -78,7 +78,7 @@ spec:
       containers:
         - name: replica
           image: registry.example.org/epaxos:0.2.0
-          # The first three found the cluster. Others wait until `epaxos members add` takes them in.
+          # The first three pods bootstrap the cluster. Further pods wait until `epaxos members add` adds them.
           command:
             - sh
             - -c
@@ -95,12 +95,12 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
-            # Set it to false after the first start: members that have all lost their disks then found no new cluster.
+            # Set this to false after the first start, so that losing all disks does not bootstrap an empty cluster.
             - name: EPAXOS_FOUNDING
               value: "true"
             - name: EPAXOS_SECRET_FILE
               value: /secret/secret
-            # Not the volume itself: its root may hold a directory of the file system.
+            # Use a subdirectory: the root of the volume may contain lost+found.
             - name: EPAXOS_DATA
               value: /data/epaxos
           ports:
@@ -120,7 +120,7 @@ spec:
               port: clients
             periodSeconds: 5
             timeoutSeconds: 5
-          # Kubernetes tells the nodes that a pod goes while it stops it: until they know, they send it new clients.
+          # Endpoint removal runs concurrently with pod shutdown, so new clients keep arriving for a moment.
           lifecycle:
             preStop:
               exec:

@@ -1,4 +1,4 @@
-# The same with TLS: kubectl apply --kustomize deploy
+# kubernetes.yaml with TLS: kubectl apply --kustomize deploy
 resources:
   - kubernetes.yaml
 patches:

@@ -1,5 +1,5 @@
-# Prometheus: what it asks, and when it alerts. The replicas let it read /metrics if they have this setting:
-# EPAXOS_OPEN_PATHS=livez,readyz,metrics. It must not have the secret: who has that may do everything.
+# Prometheus scrape targets and alert rules. To allow unauthenticated scrapes, configure the replicas with
+# EPAXOS_OPEN_PATHS=livez,readyz,metrics. Do not give Prometheus the cluster secret: it grants full access.
 rule_files:
   - alerts.yaml
 scrape_configs:

@@ -48,7 +48,7 @@ class Place {
   /** Resolves when a client has a link, or is about to get it. */
   async linked(): Promise<void> {
     const deadline = performance.now() + HANG_MS
-    while (!/^epaxos_client_links 1$/m.test(await (await fetch(`${this.url}/metrics`)).text())) {
+    while (!/^epaxos_client_websockets 1$/m.test(await (await fetch(`${this.url}/metrics`)).text())) {
       if (performance.now() > deadline) throw new Error(`no client comes to ${this.url}`)
       await pause(5)
     }

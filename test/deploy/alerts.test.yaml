@@ -17,7 +17,7 @@ tests:
         values: 0 1x9
       - series: epaxos_epoch{job="e",instance="b"}
         values: 0x10
-      - series: epaxos_answers_total{job="e",instance="b",outcome="refused",code="busy"}
+      - series: epaxos_responses_total{job="e",instance="b",outcome="refused",code="busy"}
         values: 0+60x10
       - series: epaxos_checkpoint_failures_total{job="e",instance="b"}
         values: 0 0 1x8
@@ -36,17 +36,17 @@ tests:
             value: 1
           - labels: '{alertname="EpaxosMemberDown", peer="1"}'
             value: 1
-          - labels: '{alertname="EpaxosMemberCutOff", instance="a", peer="1"}'
+          - labels: '{alertname="EpaxosPeerUnreachable", instance="a", peer="1"}'
             value: 1
-          - labels: '{alertname="EpaxosMemberCutOff", instance="b", peer="1"}'
+          - labels: '{alertname="EpaxosPeerUnreachable", instance="b", peer="1"}'
             value: 1
-          - labels: '{alertname="EpaxosEpochLags", instance="b"}'
+          - labels: '{alertname="EpaxosEpochLagging", instance="b"}'
             value: 1
           - labels: '{alertname="EpaxosOverloaded", instance="b"}'
             value: 1
-          - labels: '{alertname="EpaxosCheckpointsFail", instance="b"}'
+          - labels: '{alertname="EpaxosCheckpointFailed", instance="b"}'
             value: 1
-          - labels: '{alertname="EpaxosClockWrong", instance="b"}'
+          - labels: '{alertname="EpaxosClockSkew", instance="b"}'
             value: 1
   - interval: 1m
     input_series:
@@ -60,5 +60,5 @@ tests:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 9m
         exp_samples:
-          - labels: '{alertname="EpaxosSilent", instance="a"}'
+          - labels: '{alertname="EpaxosScrapeFailed", instance="a"}'
             value: 1

@@ -21,7 +21,7 @@ export async function prometheusText(info: Readonly<Record<string, string>>, num
     const lines = metrics.get(name) ?? [`# HELP ${name} ${help}`, `# TYPE ${name} ${kind}`]
     metrics.set(name, [...lines, ...samplesOf(row, value, scale)])
   }
-  show({ name: 'epaxos_info', kind: 'gauge', help: 'What this replica is.', labels: info }, 1)
+  show({ name: 'epaxos_info', kind: 'gauge', help: 'Identity, version and configuration of this replica.', labels: info }, 1)
   for (const [number, row] of Object.entries(TABLE)) {
     show(row, numbers[number as keyof Shown], number.endsWith('Ms') ? 1e-3 : 1)
   }

@@ -9,104 +9,104 @@ export interface Row {
   readonly by?: string
 }
 
-const COMMITS = 'Instances that this replica committed, by how: in one round trip, in two, or by recovering them.'
+const COMMITS = 'Instances committed by this replica, by path: fast (one round trip), slow (two) or recovered.'
 
-const ANSWERS = 'Answered groups of commands: done, refused (certainly not done) or unknown (may be done), and why.'
+const RESPONSES = 'Responses to command groups, by outcome: done, refused (not applied) or unknown (possibly applied).'
 
-const READ_WAITS = 'Keys read without the log that waited for an execution, or first for an unknown payload.'
+const READ_WAITS = 'Keys of quorum reads that waited for an instance to execute, or first for its payload.'
 
 /**
  * The numbers of a replica, as `GET /metrics` shows them. Those in `Ms` are shown in seconds. The names in it are
  * promises. A new number needs a line here, and its source in `src/consensus/node/member/numbers.ts`.
  */
 export const TABLE = {
-  ready: gauge('epaxos_ready', 'Whether the replica answers clients.'),
-  epoch: gauge('epaxos_epoch', 'The epoch: each change of the members makes the next one.'),
-  format: gauge('epaxos_format', 'The format of the cluster: that of the program may be newer.'),
-  machineVersion: gauge('epaxos_machine_version', 'The version of the state machine to which the cluster has risen.'),
-  renewals: counter('epaxos_renewals_total', 'Epochs with the same members: too much was kept for one that was away.'),
-  up: gauge('epaxos_peer_up', 'Whether the peer is up as far as this replica knows.', { by: 'peer' }),
-  roundTripMs: gauge('epaxos_peer_round_trip_seconds', 'The round trip to the peer; 0: unknown.', { by: 'peer' }),
+  ready: gauge('epaxos_ready', 'Whether the replica is ready to serve clients (1 or 0).'),
+  epoch: gauge('epaxos_epoch', 'Current epoch. Each membership change, cluster upgrade or rollover starts a new one.'),
+  format: gauge('epaxos_cluster_format_version', 'Format version that the cluster uses. The binary may support a newer one.'),
+  machineVersion: gauge('epaxos_cluster_state_machine_version', 'State machine version that the cluster uses.'),
+  renewals: counter('epaxos_epoch_rollovers_total', 'Epoch rollovers: new epochs with the same members, started because the backlog grew too large.'),
+  up: gauge('epaxos_peer_up', 'Whether this replica considers the peer up (1 or 0).', { by: 'peer' }),
+  roundTripMs: gauge('epaxos_peer_round_trip_seconds', 'Round-trip time to the peer; 0 if unknown.', { by: 'peer' }),
 
   fast: counter('epaxos_commits_total', COMMITS, { labels: { path: 'fast' } }),
   slow: counter('epaxos_commits_total', COMMITS, { labels: { path: 'slow' } }),
   recovered: counter('epaxos_commits_total', COMMITS, { labels: { path: 'recovered' } }),
-  noop: counter('epaxos_noops_total', 'Instances committed as no-ops, by whomever.'),
-  recoveries: counter('epaxos_recoveries_total', 'Recoveries begun here.'),
-  falseSuspicions: counter('epaxos_false_suspicions_total', 'Peers that were suspected and then heard again.'),
-  deferred: counter('epaxos_deferred_total', 'Requests of peers beyond their allowance: the peer asks again.'),
-  dropped: counter('epaxos_dropped_total', 'Messages and links that were dropped: unreadable, or not allowed.', {
+  noop: counter('epaxos_noops_total', 'Instances committed as no-ops, by any replica.'),
+  recoveries: counter('epaxos_recoveries_total', 'Instance recoveries started by this replica.'),
+  falseSuspicions: counter('epaxos_false_suspicions_total', 'Times that a peer was suspected to be down but was only slow.'),
+  deferred: counter('epaxos_peer_requests_deferred_total', 'Peer requests ignored because the peer exceeded its rate limit. The peer retries them.'),
+  dropped: counter('epaxos_peer_drops_total', 'Messages and connections dropped on the peer port because they were invalid or not allowed.', {
     by: 'reason',
   }),
-  committed: gauge('epaxos_committed_slot', 'Every slot of the row up to here is committed, or has executed, here.', {
+  committed: gauge('epaxos_committed_slot', 'Highest slot of the row up to which all instances are committed or executed on this replica.', {
     by: 'row',
   }),
-  executed: gauge('epaxos_executed_slot', 'Every slot of the row up to here has executed here.', { by: 'row' }),
-  timeKnown: gauge('epaxos_time_known', 'Whether this replica knows the time on which the members agree.'),
-  timeOffMs: gauge('epaxos_clock_offset_seconds', 'How far the clock of this machine is ahead of that time.'),
-  oldestUncommittedMs: gauge('epaxos_oldest_uncommitted_seconds', 'The age of the oldest uncommitted instance.'),
+  executed: gauge('epaxos_executed_slot', 'Highest slot of the row up to which all instances are executed on this replica.', { by: 'row' }),
+  timeKnown: gauge('epaxos_agreed_time_known', 'Whether this replica knows the agreed time, which TTLs need (1 or 0).'),
+  timeOffMs: gauge('epaxos_clock_offset_seconds', 'How far the local clock is ahead of the agreed time.'),
+  oldestUncommittedMs: gauge('epaxos_oldest_uncommitted_seconds', 'Age of the oldest uncommitted instance.'),
 
   instances: counter('epaxos_executed_instances_total', 'Executed instances.'),
-  instancesHeld: gauge('epaxos_held_instances', 'Instances that some member may not have executed.'),
-  heldBytes: gauge('epaxos_held_bytes', 'About what these instances take, in memory and in the journal.'),
-  instancesForgotten: counter('epaxos_forgotten_instances_total', 'Instances forgotten: all members executed them.'),
+  instancesHeld: gauge('epaxos_backlog_instances', 'Instances retained because a member may not have executed them yet.'),
+  heldBytes: gauge('epaxos_backlog_bytes', 'Approximate size of the backlog, in memory and in the journal.'),
+  instancesForgotten: counter('epaxos_truncated_instances_total', 'Instances truncated after all members executed them.'),
   commands: counter('epaxos_executed_commands_total', 'Executed commands.'),
-  cycles: counter('epaxos_executed_cycles_total', 'Executed components of more than one instance.'),
-  voidBatches: counter('epaxos_void_batches_total', 'Batches that a faulty peer made, skipped by all.'),
+  cycles: counter('epaxos_executed_cycles_total', 'Executed dependency cycles: strongly connected components of more than one instance.'),
+  voidBatches: counter('epaxos_invalid_batches_total', 'Malformed batches from a faulty peer, which every replica skips.'),
   undeclaredScripts: counter(
-    'epaxos_undeclared_scripts_total',
-    'Scripts of clients here that touched undeclared keys: they run again, and everything waits.',
+    'epaxos_undeclared_key_scripts_total',
+    'Scripts from clients of this replica that accessed undeclared keys. They rerun and block all other commands.',
   ),
   sessions: gauge('epaxos_sessions', 'Open sessions.'),
-  sessionNumbers: gauge('epaxos_session_requests', 'Requests that sessions remember.'),
-  sessionBytes: gauge('epaxos_session_result_bytes', 'The cost of the results that sessions keep.'),
-  tombstones: gauge('epaxos_session_tombstones', 'Names of closed sessions that are remembered.'),
-  ticks: counter('epaxos_session_ticks_total', 'Ticks of the clock of the sessions since the cluster was founded.'),
-  sweeps: counter('epaxos_session_sweeps_total', 'Sweeps of the sessions, and ticks, since the cluster was founded.'),
+  sessionNumbers: gauge('epaxos_session_requests', 'Request numbers that sessions retain for deduplication.'),
+  sessionBytes: gauge('epaxos_session_result_bytes', 'Accounted size of the results that sessions retain for retries.'),
+  tombstones: gauge('epaxos_session_tombstones', 'Names of closed sessions that are still retained.'),
+  ticks: counter('epaxos_session_ticks_total', 'Ticks of the session clock since the cluster was bootstrapped.'),
+  sweeps: counter('epaxos_session_sweeps_total', 'Session sweeps and ticks since the cluster was bootstrapped.'),
 
-  done: counter('epaxos_answers_total', ANSWERS, { labels: { outcome: 'done' } }),
-  refused: counter('epaxos_answers_total', ANSWERS, { labels: { outcome: 'refused' }, by: 'code' }),
-  unknown: counter('epaxos_answers_total', ANSWERS, { labels: { outcome: 'unknown' }, by: 'code' }),
+  done: counter('epaxos_responses_total', RESPONSES, { labels: { outcome: 'done' } }),
+  refused: counter('epaxos_responses_total', RESPONSES, { labels: { outcome: 'refused' }, by: 'code' }),
+  unknown: counter('epaxos_responses_total', RESPONSES, { labels: { outcome: 'unknown' }, by: 'code' }),
   answerMs: {
-    ...gauge('epaxos_answer_seconds', 'From the arrival of a group of commands to done.'),
+    ...gauge('epaxos_response_seconds', 'Latency of command groups with outcome done, from arrival to response.'),
     kind: 'histogram',
   },
-  reads: counter('epaxos_quorum_reads_total', 'Groups of reads without the log, by how they ended.', { by: 'outcome' }),
-  readKeys: counter('epaxos_quorum_read_keys_total', 'Keys read without the log.'),
+  reads: counter('epaxos_quorum_reads_total', 'Groups of quorum reads, which bypass the log, by outcome.', { by: 'outcome' }),
+  readKeys: counter('epaxos_quorum_read_keys_total', 'Keys read by quorum reads.'),
   readsWaited: counter('epaxos_quorum_read_waits_total', READ_WAITS, { labels: { for: 'execution' } }),
   readsBlocked: counter('epaxos_quorum_read_waits_total', READ_WAITS, { labels: { for: 'payload' } }),
-  running: gauge('epaxos_running_instances', 'Own instances that were proposed and have not executed.'),
-  runningWork: gauge('epaxos_admission_running_work', 'The cost of the commands in them, in units of work.'),
-  runningLimit: gauge('epaxos_admission_limit_work', 'The limit of that cost; it follows the flight time.'),
-  flightMs: gauge('epaxos_admission_flight_seconds', 'From proposal to execution, on average.'),
-  waiting: gauge('epaxos_waiting_groups', 'Groups of commands that are neither answered nor given up.'),
-  waitingBytes: gauge('epaxos_waiting_bytes', 'Bytes of commands that wait for their proposal.'),
+  running: gauge('epaxos_inflight_instances', 'Instances proposed by this replica and not yet executed.'),
+  runningWork: gauge('epaxos_admission_inflight_cost', 'Estimated cost of the in-flight commands, in work units.'),
+  runningLimit: gauge('epaxos_admission_cost_limit', 'Limit on the in-flight cost, in work units. It adapts to the latency.'),
+  flightMs: gauge('epaxos_admission_latency_seconds', 'Average time from proposal to execution.'),
+  waiting: gauge('epaxos_pending_groups', 'Command groups that await a response.'),
+  waitingBytes: gauge('epaxos_queued_bytes', 'Size of the commands that wait to be proposed.'),
 
-  journalBytes: gauge('epaxos_journal_bytes', 'The size of the journal.'),
-  journalFileBytes: gauge('epaxos_journal_file_bytes', 'The size of its file, with the space that is free in it.'),
-  journalValues: counter('epaxos_journal_values_total', 'Values written to the journal since it was made.'),
-  journalWriteMs: gauge('epaxos_journal_write_seconds', 'Until a value of the journal is durable, on average lately.'),
-  checkpoints: counter('epaxos_checkpoints_total', 'Checkpoints that were taken.'),
-  checkpointFailures: counter('epaxos_checkpoint_failures_total', 'Checkpoints that could not be written.'),
-  checkpointBytes: gauge('epaxos_checkpoint_bytes', 'The size of the last checkpoint.'),
-  checkpointsInstalled: counter('epaxos_checkpoints_installed_total', 'Checkpoints of peers that were installed.'),
-  checkpointGivenBytes: counter('epaxos_checkpoint_given_bytes_total', 'Bytes of checkpoints given to peers.'),
-  checkpointsNotYet: counter('epaxos_checkpoint_not_yet_total', 'Requests that no checkpoint was new enough for.'),
-  fetchedBytes: gauge('epaxos_fetched_bytes', 'What has arrived of the checkpoint that is fetched from a peer.'),
-  fetchBytes: gauge('epaxos_fetch_bytes', 'The size of the checkpoint that is fetched; 0 if none is.'),
-  fetchRemainingMs: gauge('epaxos_fetch_remaining_seconds', 'How long the rest takes at the speed so far; 0: unknown.'),
-  replayMs: gauge('epaxos_replay_seconds', 'The duration of the last replay.'),
-  freeBytes: gauge('epaxos_disk_free_bytes', 'Free space of the disk, at the last look.'),
-  nearlyFull: gauge('epaxos_disk_nearly_full', 'Whether updates are refused because the disk is nearly full.'),
-  full: gauge('epaxos_disk_full', 'Whether the replica takes no part because the disk is full.'),
+  journalBytes: gauge('epaxos_journal_bytes', 'Size of the journal (write-ahead log).'),
+  journalFileBytes: gauge('epaxos_journal_file_bytes', 'Size of the journal on disk, including free space in its files.'),
+  journalValues: counter('epaxos_journal_appends_total', 'Values appended to the journal since it was created.'),
+  journalWriteMs: gauge('epaxos_journal_write_seconds', 'Moving average of the time until a journal append is durable.'),
+  checkpoints: counter('epaxos_checkpoints_total', 'Checkpoints written.'),
+  checkpointFailures: counter('epaxos_checkpoint_failures_total', 'Failed checkpoint writes.'),
+  checkpointBytes: gauge('epaxos_checkpoint_bytes', 'Size of the latest checkpoint.'),
+  checkpointsInstalled: counter('epaxos_checkpoints_installed_total', 'Checkpoints received from peers and installed.'),
+  checkpointGivenBytes: counter('epaxos_checkpoint_sent_bytes_total', 'Checkpoint bytes sent to peers.'),
+  checkpointsNotYet: counter('epaxos_checkpoint_requests_deferred_total', 'Checkpoint requests from peers that were deferred because no checkpoint was recent enough.'),
+  fetchedBytes: gauge('epaxos_checkpoint_fetch_received_bytes', 'Bytes received so far of the checkpoint being fetched from a peer.'),
+  fetchBytes: gauge('epaxos_checkpoint_fetch_size_bytes', 'Size of the checkpoint being fetched; 0 if there is none.'),
+  fetchRemainingMs: gauge('epaxos_checkpoint_fetch_remaining_seconds', 'Estimated time until the checkpoint is fetched; 0 if unknown.'),
+  replayMs: gauge('epaxos_replay_seconds', 'Duration of the latest journal replay.'),
+  freeBytes: gauge('epaxos_disk_free_bytes', 'Free disk space at the latest check.'),
+  nearlyFull: gauge('epaxos_disk_nearly_full', 'Whether writes are refused because the disk is nearly full (1 or 0).'),
+  full: gauge('epaxos_disk_full', 'Whether the replica has stopped participating because the disk is full (1 or 0).'),
   certificateUntilMs: gauge(
     'epaxos_certificate_expiry_timestamp_seconds',
-    'When the certificate or its authority expires, since 1970.',
+    'Unix time at which the TLS certificate or its CA expires.',
   ),
 
   connections: gauge('epaxos_client_connections', 'Open connections to the client port.'),
-  clientLinks: gauge('epaxos_client_links', 'WebSockets of the client library among them.'),
-  clientsDropped: counter('epaxos_clients_dropped_total', 'WebSockets that broke the rules or took no answers.'),
+  clientLinks: gauge('epaxos_client_websockets', 'Open WebSocket connections of the client library; a subset of the client connections.'),
+  clientsDropped: counter('epaxos_client_websockets_dropped_total', 'Client WebSocket connections closed for a protocol violation or for not reading responses.'),
 } satisfies Record<string, Row>
 
 type Details = Omit<Row, 'name' | 'kind' | 'help'>

@@ -20,71 +20,71 @@ test.after(() => replicas.close())
 
 /** The names are a promise: dashboards and alerts use them. */
 const PROMISED = `
-counter epaxos_answers_total code outcome
 counter epaxos_checkpoint_failures_total
-counter epaxos_checkpoint_given_bytes_total
-counter epaxos_checkpoint_not_yet_total
+counter epaxos_checkpoint_requests_deferred_total
+counter epaxos_checkpoint_sent_bytes_total
 counter epaxos_checkpoints_installed_total
 counter epaxos_checkpoints_total
-counter epaxos_clients_dropped_total
+counter epaxos_client_websockets_dropped_total
 counter epaxos_commits_total path
-counter epaxos_deferred_total
-counter epaxos_dropped_total reason
+counter epaxos_epoch_rollovers_total
 counter epaxos_executed_commands_total
 counter epaxos_executed_cycles_total
 counter epaxos_executed_instances_total
 counter epaxos_false_suspicions_total
-counter epaxos_forgotten_instances_total
-counter epaxos_journal_values_total
+counter epaxos_invalid_batches_total
+counter epaxos_journal_appends_total
 counter epaxos_noops_total
+counter epaxos_peer_drops_total reason
+counter epaxos_peer_requests_deferred_total
 counter epaxos_quorum_read_keys_total
 counter epaxos_quorum_read_waits_total for
 counter epaxos_quorum_reads_total outcome
 counter epaxos_recoveries_total
-counter epaxos_renewals_total
+counter epaxos_responses_total code outcome
 counter epaxos_session_sweeps_total
 counter epaxos_session_ticks_total
-counter epaxos_undeclared_scripts_total
-counter epaxos_void_batches_total
-gauge epaxos_admission_flight_seconds
-gauge epaxos_admission_limit_work
-gauge epaxos_admission_running_work
+counter epaxos_truncated_instances_total
+counter epaxos_undeclared_key_scripts_total
+gauge epaxos_admission_cost_limit
+gauge epaxos_admission_inflight_cost
+gauge epaxos_admission_latency_seconds
+gauge epaxos_agreed_time_known
+gauge epaxos_backlog_bytes
+gauge epaxos_backlog_instances
 gauge epaxos_certificate_expiry_timestamp_seconds
 gauge epaxos_checkpoint_bytes
+gauge epaxos_checkpoint_fetch_received_bytes
+gauge epaxos_checkpoint_fetch_remaining_seconds
+gauge epaxos_checkpoint_fetch_size_bytes
 gauge epaxos_client_connections
-gauge epaxos_client_links
+gauge epaxos_client_websockets
 gauge epaxos_clock_offset_seconds
+gauge epaxos_cluster_format_version
+gauge epaxos_cluster_state_machine_version
 gauge epaxos_committed_slot row
 gauge epaxos_disk_free_bytes
 gauge epaxos_disk_full
 gauge epaxos_disk_nearly_full
 gauge epaxos_epoch
 gauge epaxos_executed_slot row
-gauge epaxos_fetch_bytes
-gauge epaxos_fetch_remaining_seconds
-gauge epaxos_fetched_bytes
-gauge epaxos_format
-gauge epaxos_held_bytes
-gauge epaxos_held_instances
+gauge epaxos_inflight_instances
 gauge epaxos_info cluster durability engine format id server version
 gauge epaxos_journal_bytes
 gauge epaxos_journal_file_bytes
 gauge epaxos_journal_write_seconds
-gauge epaxos_machine_version
 gauge epaxos_oldest_uncommitted_seconds
 gauge epaxos_peer_round_trip_seconds peer
 gauge epaxos_peer_up peer
+gauge epaxos_pending_groups
+gauge epaxos_queued_bytes
 gauge epaxos_ready
 gauge epaxos_replay_seconds
-gauge epaxos_running_instances
 gauge epaxos_session_requests
 gauge epaxos_session_result_bytes
 gauge epaxos_session_tombstones
 gauge epaxos_sessions
-gauge epaxos_time_known
-gauge epaxos_waiting_bytes
-gauge epaxos_waiting_groups
-histogram epaxos_answer_seconds le
+histogram epaxos_response_seconds le
 `
 
 /** Of the process, by prom-client. */
@@ -185,10 +185,10 @@ test('answers are counted by their outcome, and those that are done by their dur
   const after = await scrape()
   const grown = (name: string, labels?: Record<string, string>) =>
     (valueIn(after, name, labels) ?? Number.NaN) - (valueIn(before, name, labels) ?? Number.NaN)
-  assert.is(grown('epaxos_answers_total', { outcome: 'done' }), 5)
-  assert.is(grown('epaxos_answer_seconds_count'), 5)
-  assert.ok(grown('epaxos_answer_seconds_sum') > 0)
-  assert.is(valueIn(after, 'epaxos_answers_total', { outcome: 'refused', code: 'busy' }), 0)
+  assert.is(grown('epaxos_responses_total', { outcome: 'done' }), 5)
+  assert.is(grown('epaxos_response_seconds_count'), 5)
+  assert.ok(grown('epaxos_response_seconds_sum') > 0)
+  assert.is(valueIn(after, 'epaxos_responses_total', { outcome: 'refused', code: 'busy' }), 0)
 })
 
 test('the dashboard shows a single pause of the process', async () => {
@@ -207,7 +207,7 @@ test('what is dropped is counted by its reason', async () => {
   const dropped = () => replicas.replica(0).numbers().dropped
   const families = await scrape()
   const reasons = families
-    .find(({ name }) => name === 'epaxos_dropped_total')
+    .find(({ name }) => name === 'epaxos_peer_drops_total')
     ?.samples.map(({ labels }) => labels.reason)
   const all = 'ballot connection damaged epoch field handshake heartbeat link malformed refused slot'
   assert.equal(reasons?.sort(), all.split(' '))

@@ -271,7 +271,7 @@ test('beyond so many bytes under way a client is refused', async () => {
 /** The clients that replica 0 has hung up on. */
 async function dropped(): Promise<number> {
   const { text } = await ask(replicas.url(0), 'GET', '/metrics')
-  return Number(/^epaxos_clients_dropped_total (\d+)$/m.exec(text)?.[1])
+  return Number(/^epaxos_client_websockets_dropped_total (\d+)$/m.exec(text)?.[1])
 }
 
 test('a client that does not take its answers is hung up on, the others go on', async () => {

@@ -17,7 +17,7 @@ export function numbersOf(
   const { identity, engine, journal } = options
   const { fast, slow, recovered, noop, recoveries, falseSuspicions, deferred, drops } = core.counts
   const { reads: readKeys, readsWaited, readsBlocked } = core.counts
-  const { answered, inParts: in_parts, timedOut: timed_out, abandoned, refused } = reads.counts
+  const { answered: complete, inParts: partial, timedOut: timed_out, abandoned, refused } = reads.counts
   const { instances, commands, halted, cycles, voidBatches } = executor.counts
   const { sessions, numbers: sessionNumbers, bytes: sessionBytes, tombstones } = executor.sessions.kept
   const { members } = identity.members
@@ -44,7 +44,7 @@ export function numbersOf(
     instancesForgotten: core.counts.forgotten,
     ...{ sessions, sessionNumbers, sessionBytes, tombstones },
     ...{ ticks: executor.sessions.ticks, sweeps: executor.sessions.generation },
-    reads: { answered, in_parts, timed_out, abandoned, refused },
+    reads: { complete, partial, timed_out, abandoned, refused },
     ...{ readKeys, readsWaited, readsBlocked },
     ...proposals.load,
     journalBytes: journal?.bytes ?? 0,
