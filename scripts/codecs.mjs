@@ -56,22 +56,22 @@ ${tables.map((table) => readFunction(table) + writeFunction(table)).join('')}`
     const isBatch = name === 'footprint' && fields[id + 1]?.name === 'commands'
     const isCommands = name === 'commands' && fields[id - 1]?.name === 'footprint'
     const path = (field.attributes.get('as') ?? (isBatch ? 'batch' : camel(name))).split('.')
-    const isLate = field.attributes.has('late')
-    if (isLate && fields.filter((each) => inlineShape(each, objects)[0] === 1).length > 1)
-      throw new Error(`${name}: late, and not the only byte`)
+    const omitsZero = field.attributes.has('omit_zero')
+    if (omitsZero && fields.filter((each) => inlineShape(each, objects)[0] === 1).length > 1)
+      throw new Error(`${name}: an omit_zero field must be the only one-byte field of its table`)
     if (inlineShape(field, objects)[0] === 2) throw new Error(`${name}: numbers of two bytes are not written`)
     if (field.default !== 0) throw new Error(`${name}: only 0 is a default here`)
-    const isOptional = isLate || (base === Base.vector && !required)
-    const nothing = isLate ? '0' : 'null'
+    const isOptional = omitsZero || (base === Base.vector && !required)
+    const nothing = omitsZero ? '0' : 'null'
     const kind = isCommands ? 'none' : isBatch ? 'batch' : kindOf(base, element, struct, field)
     const bytes = inlineShape(field, objects)[0]
     return { ...field, kind, path, isOptional, nothing, bytes, struct }
   }
 
   function kindOf(base, element, struct, { index, attributes }) {
-    if (struct !== null) return struct.name === 'common.Whole' ? 'whole' : 'instance'
+    if (struct !== null) return struct.name === 'common.Uint53' ? 'uint53' : 'instance'
     if (base !== Base.vector) return base === Base.bool ? 'flag' : 'number'
-    if (element === Base.object) return objects[index].name === 'common.Whole' ? 'wholes' : 'list'
+    if (element === Base.object) return objects[index].name === 'common.Uint53' ? 'uint53s' : 'list'
     if (element === Base.uint) return 'uint32s'
     return attributes.has('exact') ? 'exactly' : 'ubytes'
   }
@@ -101,10 +101,10 @@ ${lines.join('')}  return ${literal(tree, '  ')}
     const args = `${id}, '${name}'`
     const limited = `${id}, limits.${attributes.get('limit')}, '${name}'`
     const value = {
-      whole: () => (name.endsWith('_us') ? `from.ms(${args})` : ranged(`from.whole(${args})`, field)),
+      uint53: () => (name.endsWith('_us') ? `from.ms(${args})` : ranged(`from.uint53(${args})`, field)),
       flag: () => `from.flag(${args})`,
       number: () => ranged(`from.${field.bytes === 1 ? 'byte' : 'uint32'}(${args})`, field),
-      wholes: () => `from.wholes(${args})`,
+      uint53s: () => `from.uint53s(${args})`,
       batch: () => `from.batch(${id})`,
       uint32s: () => `from.uint32s(${limited})`,
       ubytes: () => `from.ubytes(${limited})`,
@@ -123,21 +123,21 @@ ${lines.join('')}  return ${literal(tree, '  ')}
   /** A field of a struct that begins at `at`. */
   function elementRead(field, at) {
     const place = field.offset === 0 ? at : `${at} + ${field.offset}`
-    if (field.base === Base.object) return ranged(`from.wholeAt(${place}, '${field.name}')`, field)
+    if (field.base === Base.object) return ranged(`from.uint53At(${place}, '${field.name}')`, field)
     const bytes = inlineShape(field, objects)[0]
     return ranged(`from.view.getUint${8 * bytes}(${place}${bytes === 1 ? '' : ', true'})`, field)
   }
 
-  /** The number, checked: the attributes \`least\` and \`most\` of its field, or the members of its enum, say how. */
+  /** The number, checked: the attributes \`min\` and \`max\` of its field, or the members of its enum, say how. */
   function ranged(number, { name, base, index, attributes }) {
     const isEnum = base !== Base.object && index >= 0
-    const [least, most] = [
-      attributes.get('least'),
-      isEnum ? `${enums[index].members.length - 1}` : attributes.get('most'),
+    const [min, max] = [
+      attributes.get('min'),
+      isEnum ? `${enums[index].members.length - 1}` : attributes.get('max'),
     ]
-    if (least === undefined && most === undefined) return number
-    const highest = (most ?? 'Infinity').replace(/[A-Z_]{2,}/, 'limits.$&').replace('replicas', 'from.replicas')
-    const checked = `from.within(${number}, ${least ?? 0}, ${highest}, '${name}')`
+    if (min === undefined && max === undefined) return number
+    const highest = (max ?? 'Infinity').replace(/[A-Z_]{2,}/, 'limits.$&').replace('replicas', 'from.replicas')
+    const checked = `from.within(${number}, ${min ?? 0}, ${highest}, '${name}')`
     return isEnum ? `${checked} as messages.${enums[index].name.replace('common.', '')}` : checked
   }
 
@@ -181,9 +181,9 @@ ${words.join('')}${lastWords(fields.filter(({ bytes }) => bytes === 1))}}
         const [row, slot] = name === 'about' ? ['value.row', 'value.slot'] : [`${value}.row`, `${value}.slot`]
         return `to.instance(value.epoch, ${row}, ${slot})`
       },
-      whole: () => `to.whole(${name.endsWith('_us') ? `Math.round(${value} * 1000)` : value})`,
+      uint53: () => `to.uint53(${name.endsWith('_us') ? `Math.round(${value} * 1000)` : value})`,
       number: () => `to.uint32(${value})`,
-      wholes: () => `to.wholes(${value}, '${name}')`,
+      uint53s: () => `to.uint53s(${value}, '${name}')`,
       batch: () => `to.batch(${value})`,
       uint32s: () => `to.uint32s(${limited})`,
       ubytes: () => `to.ubytes(${limited})`,
@@ -192,7 +192,7 @@ ${words.join('')}${lastWords(fields.filter(({ bytes }) => bytes === 1))}}
         const { size, fields: parts } = objects[field.index]
         const lines = parts
           .filter((part) => inlineShape(part, objects)[0] >= 4)
-          .map((part) => `    to.${part.base === Base.object ? 'whole' : 'uint32'}(each.${part.name})\n`)
+          .map((part) => `    to.${part.base === Base.object ? 'uint53' : 'uint32'}(each.${part.name})\n`)
         const small = parts.filter((part) => inlineShape(part, objects)[0] < 4)
         const first = small[0]?.offset
         const shifted = small.map((part) => [{ ...part, path: [part.name] }, part.offset - first])

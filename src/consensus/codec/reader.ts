@@ -77,8 +77,8 @@ export class Reader {
   }
 
   /** The number, if it is in the range. */
-  within(value: number, least: number, most: number, name: string): number {
-    if (value < least || value > most) throw outOfRange(value, least, most, name)
+  within(value: number, min: number, max: number, name: string): number {
+    if (value < min || value > max) throw outOfRange(value, min, max, name)
     return value
   }
 
@@ -104,26 +104,26 @@ export class Reader {
     return this.#field(id, size, name)
   }
 
-  whole(id: number, name: string): number {
-    return this.wholeAt(this.#field(id, 8, name), name)
+  uint53(id: number, name: string): number {
+    return this.uint53At(this.#field(id, 8, name), name)
   }
 
   /** A time in µs, as ms. Below 2⁵¹ µs, which is 71 years, no µs is lost. */
   ms(id: number, name: string): number {
-    const us = this.whole(id, name)
+    const us = this.uint53(id, name)
     if (us >= 2 ** 51) throw tooHigh(name)
     return us / 1000
   }
 
   /** A whole number below 2⁵³ at a position within the message. */
-  wholeAt(at: number, name: string): number {
+  uint53At(at: number, name: string): number {
     const upper = this.view.getUint32(at + 4, true)
     if (upper >= MAX_UPPER_LANE) throw tooHigh(name)
     return upper * 0x1_0000_0000 + this.view.getUint32(at, true)
   }
 
   /** One whole number per replica. */
-  wholes(id: number, name: string): Vector {
+  uint53s(id: number, name: string): Vector {
     const from = this.#vector(this.#field(id, 4, name), 8, MAX_REPLICAS, name)
     const length = this.#length
     if (length !== this.replicas) throw malformed(`${name} has ${length} entries for ${this.replicas} replicas`)
@@ -247,8 +247,8 @@ export class Reader {
 
 // Errors are made elsewhere than they are found: short methods become part of their callers.
 
-function outOfRange(value: number, least: number, most: number, name: string): EpaxosError {
-  return malformed(`${name} ${value} is ${value < least ? `less than ${least}` : `more than ${most}`}`)
+function outOfRange(value: number, min: number, max: number, name: string): EpaxosError {
+  return malformed(`${name} ${value} is ${value < min ? `less than ${min}` : `more than ${max}`}`)
 }
 
 function tooHigh(name: string): EpaxosError {

@@ -118,7 +118,7 @@ export class Writer {
   }
 
   /** A whole number below 2⁵³. */
-  whole(value: number): void {
+  uint53(value: number): void {
     this.#words[this.#next++] = value
     this.#words[this.#next++] = value < 0x1_0000_0000 ? 0 : value / 0x1_0000_0000
   }
@@ -135,7 +135,7 @@ export class Writer {
   }
 
   /** One whole number per replica. */
-  wholes(vector: Vector, name: string): void {
+  uint53s(vector: Vector, name: string): void {
     const { length } = vector
     let to = this.#vector(length, 2 * length, MAX_REPLICAS, name)
     const words = this.#words

@@ -65,9 +65,9 @@ function readPre(from: Reader): types.PreRecord {
     type: 1,
     epoch: from.view.getUint32(about, true),
     row: from.within(from.view.getUint32(about + 4, true), 0, from.replicas - 1, 'row'),
-    slot: from.within(from.wholeAt(about + 8, 'slot'), 1, Infinity, 'slot'),
-    initDeps: from.wholes(1, 'init_deps'),
-    deps: from.wholes(2, 'deps'),
+    slot: from.within(from.uint53At(about + 8, 'slot'), 1, Infinity, 'slot'),
+    initDeps: from.uint53s(1, 'init_deps'),
+    deps: from.uint53s(2, 'deps'),
     batch: from.batch(3),
     mode: from.within(from.byte(5, 'mode'), 0, 2, 'mode') as messages.Mode,
     ok: from.flag(6, 'ok'),
@@ -79,8 +79,8 @@ const PRE = shape(0x4a585045, 1, 38, [4, 20, 24, 28, 32, 36, 37])
 function writePre(to: Writer, value: types.PreRecord): void {
   to.begin(PRE)
   to.instance(value.epoch, value.row, value.slot)
-  to.wholes(value.initDeps, 'init_deps')
-  to.wholes(value.deps, 'deps')
+  to.uint53s(value.initDeps, 'init_deps')
+  to.uint53s(value.deps, 'deps')
   to.batch(value.batch)
   to.uint32(value.mode | ((value.ok ? 1 : 0) << 8))
 }
@@ -92,9 +92,9 @@ function readAcc(from: Reader): types.AccRecord {
     type: 2,
     epoch: from.view.getUint32(about, true),
     row: from.within(from.view.getUint32(about + 4, true), 0, from.replicas - 1, 'row'),
-    slot: from.within(from.wholeAt(about + 8, 'slot'), 1, Infinity, 'slot'),
-    ballot: from.whole(1, 'ballot'),
-    deps: from.wholes(2, 'deps'),
+    slot: from.within(from.uint53At(about + 8, 'slot'), 1, Infinity, 'slot'),
+    ballot: from.uint53(1, 'ballot'),
+    deps: from.uint53s(2, 'deps'),
     command: from.within(from.byte(3, 'command'), 0, 2, 'command') as messages.Command,
     batch: from.has(4) || from.has(5) ? from.batch(4) : null,
   }
@@ -108,8 +108,8 @@ const ACC = [
 function writeAcc(to: Writer, value: types.AccRecord): void {
   to.begin(ACC[(value.batch === null ? 0 : 1)] as Shape)
   to.instance(value.epoch, value.row, value.slot)
-  to.whole(value.ballot)
-  to.wholes(value.deps, 'deps')
+  to.uint53(value.ballot)
+  to.uint53s(value.deps, 'deps')
   if (value.batch !== null) to.batch(value.batch)
   to.uint32(value.command)
 }
@@ -121,8 +121,8 @@ function readBal(from: Reader): types.BalRecord {
     type: 3,
     epoch: from.view.getUint32(about, true),
     row: from.within(from.view.getUint32(about + 4, true), 0, from.replicas - 1, 'row'),
-    slot: from.within(from.wholeAt(about + 8, 'slot'), 1, Infinity, 'slot'),
-    ballot: from.whole(1, 'ballot'),
+    slot: from.within(from.uint53At(about + 8, 'slot'), 1, Infinity, 'slot'),
+    ballot: from.uint53(1, 'ballot'),
   }
 }
 
@@ -131,7 +131,7 @@ const BAL = shape(0x4a585045, 3, 28, [4, 20])
 function writeBal(to: Writer, value: types.BalRecord): void {
   to.begin(BAL)
   to.instance(value.epoch, value.row, value.slot)
-  to.whole(value.ballot)
+  to.uint53(value.ballot)
 }
 
 function readVal(from: Reader): types.ValRecord {
@@ -141,8 +141,8 @@ function readVal(from: Reader): types.ValRecord {
     type: 4,
     epoch: from.view.getUint32(about, true),
     row: from.within(from.view.getUint32(about + 4, true), 0, from.replicas - 1, 'row'),
-    slot: from.within(from.wholeAt(about + 8, 'slot'), 1, Infinity, 'slot'),
-    initDeps: from.wholes(1, 'init_deps'),
+    slot: from.within(from.uint53At(about + 8, 'slot'), 1, Infinity, 'slot'),
+    initDeps: from.uint53s(1, 'init_deps'),
     batch: from.has(2) || from.has(3) ? from.batch(2) : null,
   }
 }
@@ -155,7 +155,7 @@ const VAL = [
 function writeVal(to: Writer, value: types.ValRecord): void {
   to.begin(VAL[(value.batch === null ? 0 : 1)] as Shape)
   to.instance(value.epoch, value.row, value.slot)
-  to.wholes(value.initDeps, 'init_deps')
+  to.uint53s(value.initDeps, 'init_deps')
   if (value.batch !== null) to.batch(value.batch)
 }
 
@@ -166,9 +166,9 @@ function readCom(from: Reader): types.ComRecord {
     type: 5,
     epoch: from.view.getUint32(about, true),
     row: from.within(from.view.getUint32(about + 4, true), 0, from.replicas - 1, 'row'),
-    slot: from.within(from.wholeAt(about + 8, 'slot'), 1, Infinity, 'slot'),
-    ballot: from.whole(1, 'ballot'),
-    deps: from.wholes(2, 'deps'),
+    slot: from.within(from.uint53At(about + 8, 'slot'), 1, Infinity, 'slot'),
+    ballot: from.uint53(1, 'ballot'),
+    deps: from.uint53s(2, 'deps'),
     command: from.within(from.byte(3, 'command'), 0, 2, 'command') as messages.Command,
     batch: from.has(4) || from.has(5) ? from.batch(4) : null,
   }
@@ -182,8 +182,8 @@ const COM = [
 function writeCom(to: Writer, value: types.ComRecord): void {
   to.begin(COM[(value.batch === null ? 0 : 1)] as Shape)
   to.instance(value.epoch, value.row, value.slot)
-  to.whole(value.ballot)
-  to.wholes(value.deps, 'deps')
+  to.uint53(value.ballot)
+  to.uint53s(value.deps, 'deps')
   if (value.batch !== null) to.batch(value.batch)
   to.uint32(value.command)
 }
@@ -195,10 +195,10 @@ function readPeer(from: Reader): types.PeerRecord {
     id: from.uint32(0, 'id'),
     incarnation: from.exactly(1, limits.INCARNATION_BYTES, 'incarnation'),
     start: {
-      number: from.within(from.whole(2, 'start'), 1, Infinity, 'start'),
+      number: from.within(from.uint53(2, 'start'), 1, Infinity, 'start'),
       nonce: from.exactly(3, limits.START_NONCE_BYTES, 'nonce'),
     },
-    heard: from.whole(4, 'heard'),
+    heard: from.uint53(4, 'heard'),
   }
 }
 
@@ -208,9 +208,9 @@ function writePeer(to: Writer, value: types.PeerRecord): void {
   to.begin(PEER)
   to.uint32(value.id)
   to.exactly(value.incarnation, limits.INCARNATION_BYTES, 'incarnation')
-  to.whole(value.start.number)
+  to.uint53(value.start.number)
   to.exactly(value.start.nonce, limits.START_NONCE_BYTES, 'nonce')
-  to.whole(value.heard)
+  to.uint53(value.heard)
 }
 
 function readMet(from: Reader): types.MetRecord {
@@ -232,7 +232,7 @@ function readStart(from: Reader): types.StartRecord {
   from.enter('Start', 2)
   return {
     type: 8,
-    number: from.within(from.whole(0, 'start'), 1, Infinity, 'start'),
+    number: from.within(from.uint53(0, 'start'), 1, Infinity, 'start'),
     nonce: from.exactly(1, limits.START_NONCE_BYTES, 'nonce'),
   }
 }
@@ -241,7 +241,7 @@ const START = shape(0x4a585045, 8, 16, [4, 12])
 
 function writeStart(to: Writer, value: types.StartRecord): void {
   to.begin(START)
-  to.whole(value.number)
+  to.uint53(value.number)
   to.exactly(value.nonce, limits.START_NONCE_BYTES, 'nonce')
 }
 
@@ -250,7 +250,7 @@ function readRow(from: Reader): types.RowRecord {
   return {
     type: 9,
     epoch: from.uint32(0, 'epoch'),
-    limit: from.whole(1, 'limit'),
+    limit: from.uint53(1, 'limit'),
   }
 }
 
@@ -259,5 +259,5 @@ const ROW = shape(0x4a585045, 9, 16, [4, 8])
 function writeRow(to: Writer, value: types.RowRecord): void {
   to.begin(ROW)
   to.uint32(value.epoch)
-  to.whole(value.limit)
+  to.uint53(value.limit)
 }

@@ -129,8 +129,8 @@ function readPreAccept(from: Reader): types.PreAccept {
     type: 1,
     epoch: from.view.getUint32(about, true),
     row: from.within(from.view.getUint32(about + 4, true), 0, from.replicas - 1, 'row'),
-    slot: from.within(from.wholeAt(about + 8, 'slot'), 1, Infinity, 'slot'),
-    initDeps: from.wholes(1, 'init_deps'),
+    slot: from.within(from.uint53At(about + 8, 'slot'), 1, Infinity, 'slot'),
+    initDeps: from.uint53s(1, 'init_deps'),
     batch: from.batch(2),
     mode: from.within(from.byte(4, 'mode'), 0, 2, 'mode') as messages.Mode,
   }
@@ -141,7 +141,7 @@ const PRE_ACCEPT = shape(0x50585045, 1, 33, [4, 20, 24, 28, 32])
 function writePreAccept(to: Writer, value: types.PreAccept): void {
   to.begin(PRE_ACCEPT)
   to.instance(value.epoch, value.row, value.slot)
-  to.wholes(value.initDeps, 'init_deps')
+  to.uint53s(value.initDeps, 'init_deps')
   to.batch(value.batch)
   to.uint32(value.mode)
 }
@@ -153,8 +153,8 @@ function readPreAcceptOk(from: Reader): types.PreAcceptOk {
     type: 2,
     epoch: from.view.getUint32(about, true),
     row: from.within(from.view.getUint32(about + 4, true), 0, from.replicas - 1, 'row'),
-    slot: from.within(from.wholeAt(about + 8, 'slot'), 1, Infinity, 'slot'),
-    deps: from.wholes(1, 'deps'),
+    slot: from.within(from.uint53At(about + 8, 'slot'), 1, Infinity, 'slot'),
+    deps: from.uint53s(1, 'deps'),
     ok: from.flag(2, 'ok'),
   }
 }
@@ -164,7 +164,7 @@ const PRE_ACCEPT_OK = shape(0x50585045, 2, 25, [4, 20, 24])
 function writePreAcceptOk(to: Writer, value: types.PreAcceptOk): void {
   to.begin(PRE_ACCEPT_OK)
   to.instance(value.epoch, value.row, value.slot)
-  to.wholes(value.deps, 'deps')
+  to.uint53s(value.deps, 'deps')
   to.uint32((value.ok ? 1 : 0))
 }
 
@@ -175,9 +175,9 @@ function readAccept(from: Reader): types.Accept {
     type: 3,
     epoch: from.view.getUint32(about, true),
     row: from.within(from.view.getUint32(about + 4, true), 0, from.replicas - 1, 'row'),
-    slot: from.within(from.wholeAt(about + 8, 'slot'), 1, Infinity, 'slot'),
-    ballot: from.whole(1, 'ballot'),
-    deps: from.wholes(2, 'deps'),
+    slot: from.within(from.uint53At(about + 8, 'slot'), 1, Infinity, 'slot'),
+    ballot: from.uint53(1, 'ballot'),
+    deps: from.uint53s(2, 'deps'),
     command: from.within(from.byte(3, 'command'), 0, 2, 'command') as messages.Command,
     batch: from.has(4) || from.has(5) ? from.batch(4) : null,
   }
@@ -191,8 +191,8 @@ const ACCEPT = [
 function writeAccept(to: Writer, value: types.Accept): void {
   to.begin(ACCEPT[(value.batch === null ? 0 : 1)] as Shape)
   to.instance(value.epoch, value.row, value.slot)
-  to.whole(value.ballot)
-  to.wholes(value.deps, 'deps')
+  to.uint53(value.ballot)
+  to.uint53s(value.deps, 'deps')
   if (value.batch !== null) to.batch(value.batch)
   to.uint32(value.command)
 }
@@ -204,8 +204,8 @@ function readAcceptOk(from: Reader): types.AcceptOk {
     type: 4,
     epoch: from.view.getUint32(about, true),
     row: from.within(from.view.getUint32(about + 4, true), 0, from.replicas - 1, 'row'),
-    slot: from.within(from.wholeAt(about + 8, 'slot'), 1, Infinity, 'slot'),
-    ballot: from.whole(1, 'ballot'),
+    slot: from.within(from.uint53At(about + 8, 'slot'), 1, Infinity, 'slot'),
+    ballot: from.uint53(1, 'ballot'),
   }
 }
 
@@ -214,7 +214,7 @@ const ACCEPT_OK = shape(0x50585045, 4, 28, [4, 20])
 function writeAcceptOk(to: Writer, value: types.AcceptOk): void {
   to.begin(ACCEPT_OK)
   to.instance(value.epoch, value.row, value.slot)
-  to.whole(value.ballot)
+  to.uint53(value.ballot)
 }
 
 function readCommit(from: Reader): types.Commit {
@@ -224,9 +224,9 @@ function readCommit(from: Reader): types.Commit {
     type: 5,
     epoch: from.view.getUint32(about, true),
     row: from.within(from.view.getUint32(about + 4, true), 0, from.replicas - 1, 'row'),
-    slot: from.within(from.wholeAt(about + 8, 'slot'), 1, Infinity, 'slot'),
-    ballot: from.whole(1, 'ballot'),
-    deps: from.wholes(2, 'deps'),
+    slot: from.within(from.uint53At(about + 8, 'slot'), 1, Infinity, 'slot'),
+    ballot: from.uint53(1, 'ballot'),
+    deps: from.uint53s(2, 'deps'),
     command: from.within(from.byte(3, 'command'), 0, 2, 'command') as messages.Command,
     batch: from.has(4) || from.has(5) ? from.batch(4) : null,
   }
@@ -240,8 +240,8 @@ const COMMIT = [
 function writeCommit(to: Writer, value: types.Commit): void {
   to.begin(COMMIT[(value.batch === null ? 0 : 1)] as Shape)
   to.instance(value.epoch, value.row, value.slot)
-  to.whole(value.ballot)
-  to.wholes(value.deps, 'deps')
+  to.uint53(value.ballot)
+  to.uint53s(value.deps, 'deps')
   if (value.batch !== null) to.batch(value.batch)
   to.uint32(value.command)
 }
@@ -253,8 +253,8 @@ function readRecover(from: Reader): types.Recover {
     type: 6,
     epoch: from.view.getUint32(about, true),
     row: from.within(from.view.getUint32(about + 4, true), 0, from.replicas - 1, 'row'),
-    slot: from.within(from.wholeAt(about + 8, 'slot'), 1, Infinity, 'slot'),
-    ballot: from.whole(1, 'ballot'),
+    slot: from.within(from.uint53At(about + 8, 'slot'), 1, Infinity, 'slot'),
+    ballot: from.uint53(1, 'ballot'),
   }
 }
 
@@ -263,7 +263,7 @@ const RECOVER = shape(0x50585045, 6, 28, [4, 20])
 function writeRecover(to: Writer, value: types.Recover): void {
   to.begin(RECOVER)
   to.instance(value.epoch, value.row, value.slot)
-  to.whole(value.ballot)
+  to.uint53(value.ballot)
 }
 
 function readRecoverOk(from: Reader): types.RecoverOk {
@@ -273,15 +273,15 @@ function readRecoverOk(from: Reader): types.RecoverOk {
     type: 7,
     epoch: from.view.getUint32(about, true),
     row: from.within(from.view.getUint32(about + 4, true), 0, from.replicas - 1, 'row'),
-    slot: from.within(from.wholeAt(about + 8, 'slot'), 1, Infinity, 'slot'),
-    ballot: from.whole(1, 'ballot'),
-    voteBallot: from.whole(2, 'vote_ballot'),
+    slot: from.within(from.uint53At(about + 8, 'slot'), 1, Infinity, 'slot'),
+    ballot: from.uint53(1, 'ballot'),
+    voteBallot: from.uint53(2, 'vote_ballot'),
     phase: from.within(from.byte(3, 'phase'), 0, 3, 'phase') as messages.Phase,
     command: from.within(from.byte(4, 'command'), 0, 2, 'command') as messages.Command,
     mode: from.within(from.byte(5, 'mode'), 0, 2, 'mode') as messages.Mode,
     ok: from.flag(6, 'ok'),
-    initDeps: from.has(7) ? from.wholes(7, 'init_deps') : null,
-    deps: from.has(8) ? from.wholes(8, 'deps') : null,
+    initDeps: from.has(7) ? from.uint53s(7, 'init_deps') : null,
+    deps: from.has(8) ? from.uint53s(8, 'deps') : null,
     batch: from.has(9) || from.has(10) ? from.batch(9) : null,
     maybeCommitted: from.flag(11, 'maybe_committed'),
   }
@@ -301,10 +301,10 @@ const RECOVER_OK = [
 function writeRecoverOk(to: Writer, value: types.RecoverOk): void {
   to.begin(RECOVER_OK[(value.initDeps === null ? 0 : 1) + (value.deps === null ? 0 : 2) + (value.batch === null ? 0 : 4)] as Shape)
   to.instance(value.epoch, value.row, value.slot)
-  to.whole(value.ballot)
-  to.whole(value.voteBallot)
-  if (value.initDeps !== null) to.wholes(value.initDeps, 'init_deps')
-  if (value.deps !== null) to.wholes(value.deps, 'deps')
+  to.uint53(value.ballot)
+  to.uint53(value.voteBallot)
+  if (value.initDeps !== null) to.uint53s(value.initDeps, 'init_deps')
+  if (value.deps !== null) to.uint53s(value.deps, 'deps')
   if (value.batch !== null) to.batch(value.batch)
   to.uint32(value.phase | (value.command << 8) | (value.mode << 16) | ((value.ok ? 1 : 0) << 24))
   to.uint32((value.maybeCommitted ? 1 : 0))
@@ -317,10 +317,10 @@ function readValidate(from: Reader): types.Validate {
     type: 8,
     epoch: from.view.getUint32(about, true),
     row: from.within(from.view.getUint32(about + 4, true), 0, from.replicas - 1, 'row'),
-    slot: from.within(from.wholeAt(about + 8, 'slot'), 1, Infinity, 'slot'),
-    ballot: from.whole(1, 'ballot'),
-    deps: from.wholes(2, 'deps'),
-    initDeps: from.wholes(3, 'init_deps'),
+    slot: from.within(from.uint53At(about + 8, 'slot'), 1, Infinity, 'slot'),
+    ballot: from.uint53(1, 'ballot'),
+    deps: from.uint53s(2, 'deps'),
+    initDeps: from.uint53s(3, 'init_deps'),
     batch: from.batch(4),
   }
 }
@@ -330,9 +330,9 @@ const VALIDATE = shape(0x50585045, 8, 44, [4, 20, 28, 32, 36, 40])
 function writeValidate(to: Writer, value: types.Validate): void {
   to.begin(VALIDATE)
   to.instance(value.epoch, value.row, value.slot)
-  to.whole(value.ballot)
-  to.wholes(value.deps, 'deps')
-  to.wholes(value.initDeps, 'init_deps')
+  to.uint53(value.ballot)
+  to.uint53s(value.deps, 'deps')
+  to.uint53s(value.initDeps, 'init_deps')
   to.batch(value.batch)
 }
 
@@ -343,10 +343,10 @@ function readValidateOk(from: Reader): types.ValidateOk {
     type: 9,
     epoch: from.view.getUint32(about, true),
     row: from.within(from.view.getUint32(about + 4, true), 0, from.replicas - 1, 'row'),
-    slot: from.within(from.wholeAt(about + 8, 'slot'), 1, Infinity, 'slot'),
-    ballot: from.whole(1, 'ballot'),
+    slot: from.within(from.uint53At(about + 8, 'slot'), 1, Infinity, 'slot'),
+    ballot: from.uint53(1, 'ballot'),
     conflicts: from.list(2, limits.MAX_CONFLICTS, 'conflicts', 12, (at) => ({
-      slot: from.within(from.wholeAt(at, 'slot'), 1, Infinity, 'slot'),
+      slot: from.within(from.uint53At(at, 'slot'), 1, Infinity, 'slot'),
       row: from.within(from.view.getUint16(at + 8, true), 0, from.replicas - 1, 'row'),
       phase: from.within(from.view.getUint8(at + 10), 0, 3, 'phase') as messages.Phase,
     })),
@@ -358,9 +358,9 @@ const VALIDATE_OK = shape(0x50585045, 9, 32, [4, 20, 28])
 function writeValidateOk(to: Writer, value: types.ValidateOk): void {
   to.begin(VALIDATE_OK)
   to.instance(value.epoch, value.row, value.slot)
-  to.whole(value.ballot)
+  to.uint53(value.ballot)
   to.list(value.conflicts, limits.MAX_CONFLICTS, 'conflicts', 3, (each) => {
-    to.whole(each.slot)
+    to.uint53(each.slot)
     to.uint32(each.row | (each.phase << 16))
   })
 }
@@ -372,8 +372,8 @@ function readWaiting(from: Reader): types.Waiting {
     type: 10,
     epoch: from.view.getUint32(about, true),
     row: from.within(from.view.getUint32(about + 4, true), 0, from.replicas - 1, 'row'),
-    slot: from.within(from.wholeAt(about + 8, 'slot'), 1, Infinity, 'slot'),
-    deps: from.wholes(1, 'deps'),
+    slot: from.within(from.uint53At(about + 8, 'slot'), 1, Infinity, 'slot'),
+    deps: from.uint53s(1, 'deps'),
     count: from.within(from.uint32(2, 'count'), 0, from.replicas, 'count'),
   }
 }
@@ -383,7 +383,7 @@ const WAITING = shape(0x50585045, 10, 28, [4, 20, 24])
 function writeWaiting(to: Writer, value: types.Waiting): void {
   to.begin(WAITING)
   to.instance(value.epoch, value.row, value.slot)
-  to.wholes(value.deps, 'deps')
+  to.uint53s(value.deps, 'deps')
   to.uint32(value.count)
 }
 
@@ -394,8 +394,8 @@ function readNack(from: Reader): types.Nack {
     type: 11,
     epoch: from.view.getUint32(about, true),
     row: from.within(from.view.getUint32(about + 4, true), 0, from.replicas - 1, 'row'),
-    slot: from.within(from.wholeAt(about + 8, 'slot'), 1, Infinity, 'slot'),
-    ballot: from.whole(1, 'ballot'),
+    slot: from.within(from.uint53At(about + 8, 'slot'), 1, Infinity, 'slot'),
+    ballot: from.uint53(1, 'ballot'),
   }
 }
 
@@ -404,7 +404,7 @@ const NACK = shape(0x50585045, 11, 28, [4, 20])
 function writeNack(to: Writer, value: types.Nack): void {
   to.begin(NACK)
   to.instance(value.epoch, value.row, value.slot)
-  to.whole(value.ballot)
+  to.uint53(value.ballot)
 }
 
 function readTryRecover(from: Reader): types.TryRecover {
@@ -414,7 +414,7 @@ function readTryRecover(from: Reader): types.TryRecover {
     type: 12,
     epoch: from.view.getUint32(about, true),
     row: from.within(from.view.getUint32(about + 4, true), 0, from.replicas - 1, 'row'),
-    slot: from.within(from.wholeAt(about + 8, 'slot'), 1, Infinity, 'slot'),
+    slot: from.within(from.uint53At(about + 8, 'slot'), 1, Infinity, 'slot'),
   }
 }
 
@@ -432,7 +432,7 @@ function readAsk(from: Reader): types.Ask {
     type: 13,
     epoch: from.view.getUint32(about, true),
     row: from.within(from.view.getUint32(about + 4, true), 0, from.replicas - 1, 'row'),
-    slot: from.within(from.wholeAt(about + 8, 'slot'), 1, Infinity, 'slot'),
+    slot: from.within(from.uint53At(about + 8, 'slot'), 1, Infinity, 'slot'),
     count: from.within(from.uint32(1, 'count'), 1, limits.MAX_ASK_SLOTS, 'count'),
   }
 }
@@ -452,8 +452,8 @@ function readTruncated(from: Reader): types.Truncated {
     type: 14,
     epoch: from.view.getUint32(about, true),
     row: from.within(from.view.getUint32(about + 4, true), 0, from.replicas - 1, 'row'),
-    slot: from.within(from.wholeAt(about + 8, 'slot'), 1, Infinity, 'slot'),
-    executed: from.wholes(1, 'executed'),
+    slot: from.within(from.uint53At(about + 8, 'slot'), 1, Infinity, 'slot'),
+    executed: from.uint53s(1, 'executed'),
   }
 }
 
@@ -462,7 +462,7 @@ const TRUNCATED = shape(0x50585045, 14, 24, [4, 20])
 function writeTruncated(to: Writer, value: types.Truncated): void {
   to.begin(TRUNCATED)
   to.instance(value.epoch, value.row, value.slot)
-  to.wholes(value.executed, 'executed')
+  to.uint53s(value.executed, 'executed')
 }
 
 function readHeartbeat(from: Reader): types.Heartbeat {
@@ -472,14 +472,14 @@ function readHeartbeat(from: Reader): types.Heartbeat {
     epoch: from.uint32(0, 'epoch'),
     sentMs: from.ms(1, 'sent_us'),
     echoMs: from.ms(2, 'echo_us'),
-    committed: from.wholes(3, 'committed'),
-    executed: from.wholes(4, 'executed'),
-    floor: from.wholes(5, 'floor'),
-    journal: from.whole(6, 'journal'),
-    state: from.whole(7, 'state'),
-    rowFloor: from.whole(8, 'row_floor'),
+    committed: from.uint53s(3, 'committed'),
+    executed: from.uint53s(4, 'executed'),
+    floor: from.uint53s(5, 'floor'),
+    journal: from.uint53(6, 'journal'),
+    state: from.uint53(7, 'state'),
+    rowFloor: from.uint53(8, 'row_floor'),
     wallMs: from.ms(9, 'wall_us'),
-    sums: from.wholes(10, 'sums'),
+    sums: from.uint53s(10, 'sums'),
     refuses: from.within(from.byte(11, 'refuses'), 0, 2, 'refuses'),
   }
 }
@@ -492,16 +492,16 @@ const HEARTBEAT = [
 function writeHeartbeat(to: Writer, value: types.Heartbeat): void {
   to.begin(HEARTBEAT[(value.refuses === 0 ? 0 : 1)] as Shape)
   to.uint32(value.epoch)
-  to.whole(Math.round(value.sentMs * 1000))
-  to.whole(Math.round(value.echoMs * 1000))
-  to.wholes(value.committed, 'committed')
-  to.wholes(value.executed, 'executed')
-  to.wholes(value.floor, 'floor')
-  to.whole(value.journal)
-  to.whole(value.state)
-  to.whole(value.rowFloor)
-  to.whole(Math.round(value.wallMs * 1000))
-  to.wholes(value.sums, 'sums')
+  to.uint53(Math.round(value.sentMs * 1000))
+  to.uint53(Math.round(value.echoMs * 1000))
+  to.uint53s(value.committed, 'committed')
+  to.uint53s(value.executed, 'executed')
+  to.uint53s(value.floor, 'floor')
+  to.uint53(value.journal)
+  to.uint53(value.state)
+  to.uint53(value.rowFloor)
+  to.uint53(Math.round(value.wallMs * 1000))
+  to.uint53s(value.sums, 'sums')
   if (value.refuses !== 0) to.uint32(value.refuses)
 }
 
@@ -510,10 +510,10 @@ function readProbe(from: Reader): types.Probe {
   return {
     type: 16,
     epoch: from.uint32(0, 'epoch'),
-    start: from.whole(1, 'start'),
-    number: from.whole(2, 'number'),
+    start: from.uint53(1, 'start'),
+    number: from.uint53(2, 'number'),
     keys: from.uint32s(3, limits.MAX_PROBE_WORDS, 'keys'),
-    executed: from.wholes(4, 'executed'),
+    executed: from.uint53s(4, 'executed'),
   }
 }
 
@@ -522,10 +522,10 @@ const PROBE = shape(0x50585045, 16, 32, [4, 8, 16, 24, 28])
 function writeProbe(to: Writer, value: types.Probe): void {
   to.begin(PROBE)
   to.uint32(value.epoch)
-  to.whole(value.start)
-  to.whole(value.number)
+  to.uint53(value.start)
+  to.uint53(value.number)
   to.uint32s(value.keys, limits.MAX_PROBE_WORDS, 'keys')
-  to.wholes(value.executed, 'executed')
+  to.uint53s(value.executed, 'executed')
 }
 
 function readProbeOk(from: Reader): types.ProbeOk {
@@ -533,11 +533,11 @@ function readProbeOk(from: Reader): types.ProbeOk {
   return {
     type: 17,
     epoch: from.uint32(0, 'epoch'),
-    start: from.whole(1, 'start'),
-    number: from.whole(2, 'number'),
-    floor: from.wholes(3, 'floor'),
+    start: from.uint53(1, 'start'),
+    number: from.uint53(2, 'number'),
+    floor: from.uint53s(3, 'floor'),
     writers: from.list(4, limits.MAX_PROBE_WRITERS, 'writers', 16, (at) => ({
-      slot: from.within(from.wholeAt(at, 'slot'), 1, Infinity, 'slot'),
+      slot: from.within(from.uint53At(at, 'slot'), 1, Infinity, 'slot'),
       key: from.view.getUint32(at + 8, true),
       row: from.within(from.view.getUint32(at + 12, true), 0, from.replicas - 1, 'row'),
     })),
@@ -549,11 +549,11 @@ const PROBE_OK = shape(0x50585045, 17, 32, [4, 8, 16, 24, 28])
 function writeProbeOk(to: Writer, value: types.ProbeOk): void {
   to.begin(PROBE_OK)
   to.uint32(value.epoch)
-  to.whole(value.start)
-  to.whole(value.number)
-  to.wholes(value.floor, 'floor')
+  to.uint53(value.start)
+  to.uint53(value.number)
+  to.uint53s(value.floor, 'floor')
   to.list(value.writers, limits.MAX_PROBE_WRITERS, 'writers', 4, (each) => {
-    to.whole(each.slot)
+    to.uint53(each.slot)
     to.uint32(each.key)
     to.uint32(each.row)
   })
@@ -567,17 +567,17 @@ function readCheckpointAsk(from: Reader): types.CheckpointAsk {
     epoch: from.view.getUint32(lacking, true),
     lacking: {
       row: from.within(from.view.getUint32(lacking + 4, true), 0, from.replicas - 1, 'row'),
-      slot: from.within(from.wholeAt(lacking + 8, 'slot'), 1, Infinity, 'slot'),
+      slot: from.within(from.uint53At(lacking + 8, 'slot'), 1, Infinity, 'slot'),
     },
     executed: {
-      prefix: from.wholes(1, 'executed'),
+      prefix: from.uint53s(1, 'executed'),
       runs: from.list(2, limits.MAX_RUNS, 'beyond', 20, (at) => ({
-      first: from.within(from.wholeAt(at, 'first'), 1, Infinity, 'first'),
-      count: from.within(from.wholeAt(at + 8, 'count'), 1, Infinity, 'count'),
+      first: from.within(from.uint53At(at, 'first'), 1, Infinity, 'first'),
+      count: from.within(from.uint53At(at + 8, 'count'), 1, Infinity, 'count'),
       row: from.within(from.view.getUint32(at + 16, true), 0, from.replicas - 1, 'row'),
     })),
     },
-    number: from.whole(3, 'number'),
+    number: from.uint53(3, 'number'),
     chunk: from.uint32(4, 'chunk'),
     count: from.within(from.uint32(5, 'count'), 1, limits.MAX_CHECKPOINT_CHUNKS, 'count'),
   }
@@ -588,13 +588,13 @@ const CHECKPOINT_ASK = shape(0x50585045, 18, 44, [4, 20, 24, 28, 36, 40])
 function writeCheckpointAsk(to: Writer, value: types.CheckpointAsk): void {
   to.begin(CHECKPOINT_ASK)
   to.instance(value.epoch, value.lacking.row, value.lacking.slot)
-  to.wholes(value.executed.prefix, 'executed')
+  to.uint53s(value.executed.prefix, 'executed')
   to.list(value.executed.runs, limits.MAX_RUNS, 'beyond', 5, (each) => {
-    to.whole(each.first)
-    to.whole(each.count)
+    to.uint53(each.first)
+    to.uint53(each.count)
     to.uint32(each.row)
   })
-  to.whole(value.number)
+  to.uint53(value.number)
   to.uint32(value.chunk)
   to.uint32(value.count)
 }
@@ -604,7 +604,7 @@ function readCheckpointChunk(from: Reader): types.CheckpointChunk {
   return {
     type: 19,
     epoch: from.uint32(0, 'epoch'),
-    number: from.whole(1, 'number'),
+    number: from.uint53(1, 'number'),
     chunk: from.uint32(2, 'chunk'),
     bytes: from.ubytes(3, limits.MAX_CHECKPOINT_CHUNK_BYTES, 'bytes'),
   }
@@ -615,7 +615,7 @@ const CHECKPOINT_CHUNK = shape(0x50585045, 19, 24, [4, 8, 16, 20])
 function writeCheckpointChunk(to: Writer, value: types.CheckpointChunk): void {
   to.begin(CHECKPOINT_CHUNK)
   to.uint32(value.epoch)
-  to.whole(value.number)
+  to.uint53(value.number)
   to.uint32(value.chunk)
   to.ubytes(value.bytes, limits.MAX_CHECKPOINT_CHUNK_BYTES, 'bytes')
 }
@@ -645,8 +645,8 @@ function readLogAsk(from: Reader): types.LogAsk {
   return {
     type: 21,
     epoch: from.uint32(0, 'epoch'),
-    checkpoint: from.whole(1, 'checkpoint'),
-    place: from.whole(2, 'place'),
+    checkpoint: from.uint53(1, 'checkpoint'),
+    place: from.uint53(2, 'place'),
     gap: from.flag(3, 'gap'),
   }
 }
@@ -656,8 +656,8 @@ const LOG_ASK = shape(0x50585045, 21, 25, [4, 8, 16, 24])
 function writeLogAsk(to: Writer, value: types.LogAsk): void {
   to.begin(LOG_ASK)
   to.uint32(value.epoch)
-  to.whole(value.checkpoint)
-  to.whole(value.place)
+  to.uint53(value.checkpoint)
+  to.uint53(value.place)
   to.uint32((value.gap ? 1 : 0))
 }
 
@@ -666,8 +666,8 @@ function readLogEntry(from: Reader): types.LogEntry {
   return {
     type: 22,
     epoch: from.uint32(0, 'epoch'),
-    checkpoint: from.whole(1, 'checkpoint'),
-    place: from.whole(2, 'place'),
+    checkpoint: from.uint53(1, 'checkpoint'),
+    place: from.uint53(2, 'place'),
     row: from.within(from.uint32(3, 'row'), 0, limits.MAX_REPLICAS - 1, 'row'),
     commands: from.ubytes(4, limits.MAX_BATCH_BYTES, 'commands'),
   }
@@ -678,8 +678,8 @@ const LOG_ENTRY = shape(0x50585045, 22, 32, [4, 8, 16, 24, 28])
 function writeLogEntry(to: Writer, value: types.LogEntry): void {
   to.begin(LOG_ENTRY)
   to.uint32(value.epoch)
-  to.whole(value.checkpoint)
-  to.whole(value.place)
+  to.uint53(value.checkpoint)
+  to.uint53(value.place)
   to.uint32(value.row)
   to.ubytes(value.commands, limits.MAX_BATCH_BYTES, 'commands')
 }
@@ -689,8 +689,8 @@ function readLogEnd(from: Reader): types.LogEnd {
   return {
     type: 23,
     epoch: from.uint32(0, 'epoch'),
-    checkpoint: from.whole(1, 'checkpoint'),
-    place: from.whole(2, 'place'),
+    checkpoint: from.uint53(1, 'checkpoint'),
+    place: from.uint53(2, 'place'),
     start: from.ubytes(3, limits.MAX_EPOCH_START_BYTES, 'start'),
     members: from.ubytes(4, limits.MAX_EPOCH_START_BYTES, 'members'),
   }
@@ -701,8 +701,8 @@ const LOG_END = shape(0x50585045, 23, 32, [4, 8, 16, 24, 28])
 function writeLogEnd(to: Writer, value: types.LogEnd): void {
   to.begin(LOG_END)
   to.uint32(value.epoch)
-  to.whole(value.checkpoint)
-  to.whole(value.place)
+  to.uint53(value.checkpoint)
+  to.uint53(value.place)
   to.ubytes(value.start, limits.MAX_EPOCH_START_BYTES, 'start')
   to.ubytes(value.members, limits.MAX_EPOCH_START_BYTES, 'members')
 }
