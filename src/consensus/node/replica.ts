@@ -1,32 +1,21 @@
-import { randomBytes } from 'node:crypto'
 import { setTimeout as pause } from 'node:timers/promises'
-import { FORMAT_VERSION, INCARNATION_BYTES, START_NONCE_BYTES } from '../codec/limits.ts'
-import type { Engine } from '../engine/engine.ts'
-import { loadEngine, ReferenceEngine } from '../engine/index.ts'
+import { FORMAT_VERSION } from '../codec/limits.ts'
 import { EpaxosError, ErrorCode } from '../errors.ts'
 import { Watch, type WatchOptions } from '../execution/watch.ts'
 import { type Numbers, statusOf } from '../metrics/numbers.ts'
 import { isSameLevel, LOWEST_LEVEL, levelText } from '../protocol/level.ts'
-import type { Membership } from '../protocol/membership.ts'
-import { DataDirectory } from '../storage/directory.ts'
-import type { DiskSpace } from '../storage/space.ts'
-import { Credentials } from '../tls/credentials.ts'
-import { type ChosenServer, chooseServer, secureServer } from '../transport/server.ts'
-import type { Identity } from '../transport/transport.ts'
-import { WebSocketTransport } from '../transport/websocket.ts'
+import type { ChosenServer } from '../transport/server.ts'
 import { VERSION } from '../version.ts'
-import { type EpochStart, newestEpochStart } from './checkpoints/epoch-start.ts'
-import { CHECKPOINT_LIMITS, type CheckpointLimits } from './checkpoints/write-checkpoint.ts'
+import { assemble, createRunner, type ReplicaParts } from './assemble.ts'
 import { ClientUrls } from './client-urls.ts'
 import { NEARLY_FULL } from './clients/update-limits.ts'
 import { realClock } from './clock.ts'
-import { closeDisk, type Disk, openDisk } from './disk.ts'
-import { EpochRunner } from './epochs/epoch-runner.ts'
-import { formatAddress, whyNotAdvertised } from './identity/addresses.ts'
-import { asMember, firstOf } from './identity/newcomer.ts'
+import type { Disk } from './disk.ts'
+import type { EpochRunner } from './epochs/epoch-runner.ts'
+import { whyNotAdvertised } from './identity/addresses.ts'
 import { askReplica, LocalCalls } from './local-calls.ts'
 import { warn } from './logger.ts'
-import { assertGuarded, type ReplicaOptions, type ResolvedOptions, resolveOptions } from './options.ts'
+import type { ReplicaOptions, ResolvedOptions } from './options.ts'
 import { Reasons } from './reasons.ts'
 import type {
   Backup,
@@ -40,8 +29,7 @@ import type {
   Status,
   Told,
 } from './requests.ts'
-import { Security } from './security.ts'
-import { aboutSelf, assertOwnMachine, ownerOf, type Self, selfByDirectory, selfByOptions } from './self.ts'
+import type { Security } from './security.ts'
 
 /** How often {@link Replica.ready} looks. */
 const READY_POLL_MS = 10
@@ -57,21 +45,6 @@ const SECURITY_MS = 60_000
 
 /** The warning of a cluster whose last backup was a final one. */
 const READ_ONLY = 'the cluster takes no writes since its final backup: epaxos resume ends that'
-
-/** What a replica is constructed from, once its options are validated and its data directory is open. */
-export interface ReplicaParts {
-  readonly options: ResolvedOptions
-  readonly engine: Engine
-  readonly server: ChosenServer
-  readonly security: Security
-  // The build strips the next three from the declarations, which must compile without the types of Node.
-  /** @internal */
-  readonly self: Self
-  /** @internal */
-  readonly disk: Disk | null
-  /** @internal */
-  readonly epochStart: EpochStart | null
-}
 
 /** One replica of a replicated state machine: it takes commands and returns their results once they have executed. */
 export class Replica extends LocalCalls implements Requests {
@@ -107,81 +80,20 @@ export class Replica extends LocalCalls implements Requests {
   }
 
   /** Opens what a replica needs and passes it to `construct`. Closes the data directory again if anything throws. */
-  protected static async assemble<Made>(
-    options: ReplicaOptions,
-    construct: (parts: ReplicaParts) => Made,
-  ): Promise<Made> {
-    const resolved = resolveOptions(options)
-    const { data, logger, secret } = resolved
-    const server = await (resolved.tls === null ? chooseServer(resolved.server) : secureServer())
-    const asked = selfByOptions(resolved, resolved.known)
-    // Before anything is written: there may be no memory for it.
-    const engine = await makeEngine(resolved, asked.members)
-    if (data === null) {
-      await assertOwnMachine(asked)
-      const security = await securityOf(resolved, asked)
-      return construct({ options: resolved, self: asked, engine, server, security, disk: null, epochStart: null })
-    }
-    const disk = await openDisk(await DataDirectory.open(data, ownerOf(resolved, asked), resolved.journal))
-    try {
-      // Before the directory knows who it is.
-      if (disk.isNew) await assertOwnMachine(asked)
-      const newest = newestEpochStart(disk.checkpoints)
-      const { owner, foundingLevel } = disk.directory
-      const self = disk.isNew ? asked : selfByDirectory(resolved, owner, newest, foundingLevel)
-      if (self.members !== null) disk.directory.assertReads(self.members.level)
-      if (self.differs) logger.info(aboutSelf(self), 'the data directory says who this replica is, not its options')
-      assertGuarded(self.listen, secret)
-      const security = await securityOf(resolved, self)
-      if (newest === null) await disk.directory.belongTo(ownerOf(resolved, self), disk.isNew)
-      const isSameSize = (self.members?.quorums.replicas ?? 1) === engine.replicas
-      const own = isSameSize ? engine : await makeEngine(resolved, self.members)
-      const epochStart = newest?.start ?? null
-      return construct({ options: resolved, self, engine: own, server, security, disk, epochStart })
-    } catch (error) {
-      await closeDisk(disk)
-      throw error
-    }
+  protected static assemble<Made>(options: ReplicaOptions, construct: (parts: ReplicaParts) => Made): Promise<Made> {
+    return assemble(options, construct)
   }
 
   protected constructor(parts: ReplicaParts) {
-    const { options, self, engine, server, security, disk, epochStart } = parts
-    const { machine, secret, logger, requestTimeoutMs, sessionLifetimeMs, heldLimitBytes, upgradeAfterMs } = options
-    super(requestTimeoutMs)
+    const { options, server, security, disk } = parts
+    super(options.requestTimeoutMs)
     this.#options = options
-    this.#reasons = new Reasons(logger)
+    this.#reasons = new Reasons(options.logger)
     this.#server = server
     this.security = security
     this.#disk = disk
     this.#urls = new ClientUrls(() => this.id, options.clientUrl)
-    const founder = this.#identity(self)
-    const rules = { founder: options.founding ? asMember(founder) : null, exits: options.exitIfRefused }
-    const identity = disk?.isNew ? firstOf(founder, rules) : founder
-    const peers = identity.members === null ? new Map<number, string>() : self.peers
-    const namedHosts = options.peers.map(({ host }) => host)
-    const links = { identity, listen: self.listen, peers, namedHosts, secret, tls: security.tls, server }
-    this.#runner = new EpochRunner({
-      identity,
-      epochStart,
-      // Whoever restores a backup founds a new cluster, also beside the old one.
-      ...(disk?.directory.origin === null && epochStart === null && { newcomer: rules }),
-      startNonce: randomBytes(START_NONCE_BYTES),
-      engine,
-      makeEngine: (members) => makeEngine(options, members),
-      machine,
-      journal: disk?.journal ?? null,
-      ...(disk !== null && {
-        needs: disk.directory,
-        ...{ checkpoints: disk.checkpoints, space: disk.space, checkpointLimits: checkpointLimits(disk.space) },
-      }),
-      transport: new WebSocketTransport(links),
-      clock: realClock,
-      random: Math.random,
-      logger,
-      requestTimeoutMs,
-      sessionLifetimeMs,
-      heldLimitBytes,
-      upgradeAfterMs,
+    this.#runner = createRunner(parts, {
       linked: (peer, { clientUrl }) => this.#urls.learn(peer, whyNotAdvertised(clientUrl) === null ? clientUrl : ''),
       failed: (error) => {
         this.#failure = error
@@ -452,34 +364,4 @@ export class Replica extends LocalCalls implements Requests {
     await this.#runner.close()
     await this.#disk?.directory.close()
   }
-
-  #identity({ members, id, listen }: Self): Identity {
-    const { cluster, clientUrl, known, upgradeAfterMs, machine } = this.#options
-    const risesByItself = upgradeAfterMs < Number.POSITIVE_INFINITY
-    const incarnation = this.#disk?.directory.incarnation ?? randomBytes(INCARNATION_BYTES)
-    const origin = this.#disk?.directory.origin ?? null
-    const address = formatAddress(listen)
-    const named = { cluster, members, id, incarnation, address, clientUrl, known, risesByItself }
-    const own = { ...named, ...(machine.names !== undefined && { names: machine.names }) }
-    if (this.#disk === null) return { ...own, durable: false }
-    return { ...own, ...(origin !== null && { origin }) }
-  }
-}
-
-/** Rejects with an `EpaxosError` with code `configuration` if its certificate cannot be that of this replica. */
-async function securityOf({ tls, logger }: ResolvedOptions, { listen }: Self): Promise<Security> {
-  const security = new Security(tls === null ? null : await Credentials.open(tls, listen.host), logger)
-  security.listens(listen.host, 'replicas')
-  return security
-}
-
-/** @param members null for a joiner, which needs none yet */
-function makeEngine({ engine }: ResolvedOptions, members: Membership | null): Promise<Engine> {
-  const replicas = members?.quorums.replicas ?? 1
-  return engine === 'wasm' ? loadEngine({ replicas }) : Promise.resolve(new ReferenceEngine(replicas))
-}
-
-/** A checkpoint, the next one, and the journal between them must fit on a small disk as well. */
-function checkpointLimits({ totalBytes }: DiskSpace): CheckpointLimits {
-  return { ...CHECKPOINT_LIMITS, leastBytes: Math.min(CHECKPOINT_LIMITS.leastBytes, totalBytes / 16) }
 }

@@ -5,29 +5,32 @@ import type { SessionTable } from '../../execution/sessions.ts'
 import type { Numbers } from '../../metrics/numbers.ts'
 import { isSameLevel } from '../../protocol/level.ts'
 import { addressesOf, Epochs, haveSameMembers, type Membership, rowOf } from '../../protocol/membership.ts'
-import { MessageType, Refuses } from '../../protocol/messages.ts'
+import { Refuses } from '../../protocol/messages.ts'
 import type { CheckpointReader, CheckpointStore } from '../../storage/checkpoints.ts'
-import { type Claim, type Identity, knownTo, type MemberIdentity } from '../../transport/transport.ts'
+import type { Claim, Identity, MemberIdentity } from '../../transport/transport.ts'
 import { type EpochStart, memberWith, peersIn } from '../checkpoints/epoch-start.ts'
 import { ClientRequests } from '../clients/client-requests.ts'
-import { ReadOfAll } from '../clients/readiness.ts'
 import { Newcomer } from '../identity/newcomer.ts'
 import { assertOwnDirectory } from '../identity/own-directory.ts'
 import { type InFlight, refuse } from '../member/epoch-end.ts'
 import { Member } from '../member/member.ts'
 import { type MemberNumbers, NO_MEMBER } from '../member/numbers.ts'
 import { PresentInstances } from '../member/recorder.ts'
-import { type Backup, type ChangeRequest, HELD_LIMIT_BYTES, type Told, UPGRADE_AFTER_MS } from '../requests.ts'
+import type { Backup, ChangeRequest, Told } from '../requests.ts'
 import { EpochLinks, type NodeView } from './epoch-links.ts'
 import { type EpochRunnerOptions, nonceOf } from './epoch-runner-options.ts'
 import { follow } from './following.ts'
-import { Joining } from './joining.ts'
 import { watchForMount } from './late-mount.ts'
 import { Leaving } from './leaving.ts'
-import { OtherEpochLinks } from './other-epoch-links.ts'
 import { JOINING, removed, whyBehind, whyNotTakingPart } from './reasons.ts'
-import { Reconfiguration } from './reconfiguration.ts'
-import { Upgrade } from './upgrade.ts'
+import {
+  makeJoining,
+  makeOtherEpochLinks,
+  makeReconfiguration,
+  makeUpgrade,
+  type RunnerContext,
+} from './runner-parts.ts'
+import type { Upgrade } from './upgrade.ts'
 
 /**
  * The place of a replica in its cluster, over all epochs (protocol.md §11): it runs one `Member` after the other, one
@@ -39,6 +42,7 @@ export class EpochRunner {
   /** Those of clients; those of operators come to the runner itself. */
   readonly requests: ClientRequests
   readonly #options: EpochRunnerOptions
+  readonly #context: RunnerContext
   /** What the links, and whoever follows into an epoch, see of this replica. */
   readonly #now: { -readonly [Key in keyof NodeView]: NodeView[Key] }
   #start: EpochStart | null
@@ -60,14 +64,15 @@ export class EpochRunner {
 
   constructor(options: EpochRunnerOptions) {
     this.#options = options
+    this.#context = this.#makeContext()
     this.requests = new ClientRequests(this, options.clock)
     const { startNonce, transport, logger, linked = () => {} } = options
     const known = (claim: Claim, as: number) => this.#newcomer?.dialled({ claim, as })
     this.#now = {
       ...{ identity: options.identity, member: null, leaving: null, joining: null, otherEpochs: null },
       ...{
-        reconfiguration: this.#makeReconfiguration(),
-        upgrade: this.#makeUpgrade(),
+        reconfiguration: makeReconfiguration(this.#context),
+        upgrade: makeUpgrade(this.#context),
         beginning: Promise.resolve(),
         isClosing: false,
       },
@@ -78,7 +83,7 @@ export class EpochRunner {
     const { members, id } = this.#now.identity
     if (members !== null) this.#epochs = new Epochs(members, id)
     if (this.#isMember) this.#now.member = this.#make(options.engine, options.startNonce, null)
-    else if (members === null) this.#now.joining = this.#makeJoining()
+    else if (members === null) this.#now.joining = makeJoining(this.#context)
   }
 
   /** The member of the present epoch. */
@@ -150,7 +155,7 @@ export class EpochRunner {
       if (this.members !== null) await needs?.raise(this.members.level)
       if (this.#now.member !== null) await this.#now.member.start()
       else if (this.isLeaving) await this.#leave(this.#options.startNonce)
-      this.#now.otherEpochs = this.#makeOtherEpochLinks()
+      this.#now.otherEpochs = makeOtherEpochLinks(this.#context)
       const mayFound = this.#options.newcomer?.founder !== null
       const isNamed = this.#now.member !== null && this.#now.member.handshakes.standing.clusterId !== null
       if (!mayFound && this.#now.member !== null && !isNamed) await this.#wait()
@@ -314,7 +319,7 @@ export class EpochRunner {
     } else await this.#leave(nonceOf(this.#options, members.epoch))
     logger.info({ epoch: members.epoch, members: members.members.map(({ id }) => id) }, 'the epoch begins')
     if (this.#closing !== null) return
-    this.#now.otherEpochs = this.#makeOtherEpochLinks()
+    this.#now.otherEpochs = makeOtherEpochLinks(this.#context)
     transport.become(this.#now.identity, peersIn(start, this.#now.identity.id))
     this.#toldOfEpoch()
   }
@@ -339,8 +344,8 @@ export class EpochRunner {
     this.#become({ ...this.#now.identity, members: null, id: -1 })
     // The first checkpoint of a member comes after what the journal has of the founding.
     await new Promise<void>((resolve) => core.afterDurable(journal?.last ?? 0, resolve))
-    this.#now.joining = this.#makeJoining()
-    this.#now.otherEpochs = this.#makeOtherEpochLinks()
+    this.#now.joining = makeJoining(this.#context)
+    this.#now.otherEpochs = makeOtherEpochLinks(this.#context)
   }
 
   /** It takes part in the founding, again or for the first time. */
@@ -357,7 +362,7 @@ export class EpochRunner {
     )
     if (this.#closing !== null) return
     await this.#now.member.start()
-    this.#now.otherEpochs = this.#makeOtherEpochLinks()
+    this.#now.otherEpochs = makeOtherEpochLinks(this.#context)
     transport.become(founder, addressesOf(members))
   }
 
@@ -395,63 +400,18 @@ export class EpochRunner {
     await this.#now.leaving.begin()
   }
 
-  #makeReconfiguration(): Reconfiguration {
-    const { transport, journal, checkpoints = null, heldLimitBytes = HELD_LIMIT_BYTES, clock, logger } = this.#options
-    return new Reconfiguration({
-      ...{ heldLimitBytes, clock, logger, store: checkpoints, transport },
-      checkpoint: () => this.member.copies.checkpoint(),
-      send: (peer, message) => this.#now.otherEpochs?.send(peer, message),
-      members: () => this.#now.identity.members as Membership,
-      asked: {
-        probe: (address) => transport.probe(address, (this.#now.identity.members as Membership).nextId),
-        pause: (ms) => new Promise((resolve) => clock.after(ms, resolve)),
-        incarnationOf: (id) => this.member.incarnationOf(id),
-        isUp: (id) => id === this.id || this.isUp(id),
-        addressOf: (id) => (id === this.id ? this.#now.identity.address : this.#links.addressOf(id)),
-        isDurable: (id) => (id === this.id ? journal !== null : this.#links.isDurable(id)),
-      },
-      notReady: () => this.notReady,
-      catchUp: (done) => this.member.core.read([new ReadOfAll(done)]),
-      propose: (next) => this.member.reconfigure(next),
+  #makeContext(): RunnerContext {
+    return {
+      options: this.#options,
+      runner: this,
+      present: () => this.#now,
+      links: () => this.#links,
       mayLeave: () => this.#mayLeave,
-      held: () => this.#now.member?.held ?? null,
-      hasSpace: (bytes) => this.#now.member?.hasSpace(bytes) ?? true,
-      isWritingState: () => this.#now.member?.isWritingState ?? false,
-    })
-  }
-
-  #makeUpgrade(): Upgrade {
-    const { upgradeAfterMs: afterMs = UPGRADE_AFTER_MS, clock, logger } = this.#options
-    const { risesByItself = true } = this.#options.identity
-    const known = knownTo(this.#options.identity)
-    const { needs = { level: known, raise: async () => {} } } = this.#options
-    return new Upgrade({
-      ...{ afterMs, clock, logger, known, needs },
-      members: () => this.#now.identity.members as Membership,
-      id: () => this.id,
-      knownBy: (id) => this.#links.knownBy(id),
-      risesByItself: (id) => (id === this.id ? risesByItself : this.#links.risesByItself(id)),
-      isUp: (id) => this.isUp(id),
-      notReady: () => this.notReady,
-      tell: (id, { format, machine }) => {
-        const { epoch } = this.#now.identity.members as Membership
-        this.#now.otherEpochs?.send(id, { type: MessageType.levelNeeded, epoch, format, machine })
-      },
-      rise: (level) => this.#now.reconfiguration.change({ kind: 'level', level }, false),
-    })
-  }
-
-  #makeJoining(): Joining | null {
-    const { checkpoints, journal, machine, sessionLimits, clock, logger } = this.#options
-    const { cluster, incarnation } = this.#now.identity
-    if (checkpoints === undefined) return null
-    return new Joining({
-      ...{ cluster, incarnation, machine, store: checkpoints, journal, clock, logger },
-      ...(sessionLimits === undefined ? {} : { sessionLimits }),
-      send: (peer, message) => this.#now.otherEpochs?.send(peer, message),
+      isClosing: () => this.#closing !== null,
       joined: (start, sessions) => this.#advance(start, NOTHING, sessions),
+      follow: (reader, clusterId, store) => this.#follow(reader, clusterId, store),
       failed: (error) => this.#fail(error),
-    })
+    }
   }
 
   #makeNewcomer(): Newcomer | null {
@@ -468,25 +428,6 @@ export class EpochRunner {
       found: () => become(this.#found(rules.founder as MemberIdentity)),
       wait: () => become(this.#wait()),
       isLearning: () => this.#links.isLinked || (this.#now.joining?.epoch ?? -1) >= 0,
-    })
-  }
-
-  #makeOtherEpochLinks(): OtherEpochLinks | null {
-    const { checkpoints, transport, clock, logger, space } = this.#options
-    if (checkpoints === undefined) return null
-    return new OtherEpochLinks({
-      ...{ store: checkpoints, transport, clock, logger, epoch: this.#now.identity.members?.epoch ?? -1 },
-      reached: () =>
-        this.#now.joining === null ? (this.#now.identity.members as Membership).epoch : this.#now.joining.epoch,
-      hasSpace: (bytes) => space === undefined || this.#now.member === null || this.#now.member.hasSpace(bytes),
-      mayEnter: (epoch) => {
-        if (this.#closing !== null) return false
-        return this.#now.member === null ? (this.#now.joining?.needs(epoch) ?? true) : this.#now.member.makeWay()
-      },
-      enter: (reader, clusterId) => this.#follow(reader, clusterId, checkpoints),
-      heard: (from, message) => this.#links.heard(from, message),
-      stateNeeded: () => this.#now.member?.copies.neededByPeer() ?? 0,
-      failed: (error) => this.#fail(error),
     })
   }
 

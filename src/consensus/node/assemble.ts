@@ -1,0 +1,143 @@
+/** Opens and wires what a `Replica` runs on: the data directory, engine, TLS credentials, transport and clock. */
+import { randomBytes } from 'node:crypto'
+import { INCARNATION_BYTES, START_NONCE_BYTES } from '../codec/limits.ts'
+import type { Engine } from '../engine/engine.ts'
+import { loadEngine, ReferenceEngine } from '../engine/index.ts'
+import type { Membership } from '../protocol/membership.ts'
+import { DataDirectory } from '../storage/directory.ts'
+import type { DiskSpace } from '../storage/space.ts'
+import { Credentials } from '../tls/credentials.ts'
+import { type ChosenServer, chooseServer, secureServer } from '../transport/server.ts'
+import type { Identity } from '../transport/transport.ts'
+import { WebSocketTransport } from '../transport/websocket.ts'
+import { type EpochStart, newestEpochStart } from './checkpoints/epoch-start.ts'
+import { CHECKPOINT_LIMITS, type CheckpointLimits } from './checkpoints/write-checkpoint.ts'
+import { realClock } from './clock.ts'
+import { closeDisk, type Disk, openDisk } from './disk.ts'
+import { EpochRunner } from './epochs/epoch-runner.ts'
+import type { EpochRunnerOptions } from './epochs/epoch-runner-options.ts'
+import { formatAddress } from './identity/addresses.ts'
+import { asMember, firstOf } from './identity/newcomer.ts'
+import { assertGuarded, type ReplicaOptions, type ResolvedOptions, resolveOptions } from './options.ts'
+import { Security } from './security.ts'
+import { aboutSelf, assertOwnMachine, ownerOf, type Self, selfByDirectory, selfByOptions } from './self.ts'
+
+/** What a replica is constructed from, once its options are validated and its data directory is open. */
+export interface ReplicaParts {
+  readonly options: ResolvedOptions
+  readonly engine: Engine
+  readonly server: ChosenServer
+  readonly security: Security
+  // The build strips the next three from the declarations, which must compile without the types of Node.
+  /** @internal */
+  readonly self: Self
+  /** @internal */
+  readonly disk: Disk | null
+  /** @internal */
+  readonly epochStart: EpochStart | null
+}
+
+/** Opens what a replica needs and passes it to `construct`. Closes the data directory again if anything throws. */
+export async function assemble<Made>(options: ReplicaOptions, construct: (parts: ReplicaParts) => Made): Promise<Made> {
+  const resolved = resolveOptions(options)
+  const { data, logger, secret } = resolved
+  const server = await (resolved.tls === null ? chooseServer(resolved.server) : secureServer())
+  const asked = selfByOptions(resolved, resolved.known)
+  // Before anything is written: there may be no memory for it.
+  const engine = await makeEngine(resolved, asked.members)
+  if (data === null) {
+    await assertOwnMachine(asked)
+    const security = await securityOf(resolved, asked)
+    return construct({ options: resolved, self: asked, engine, server, security, disk: null, epochStart: null })
+  }
+  const disk = await openDisk(await DataDirectory.open(data, ownerOf(resolved, asked), resolved.journal))
+  try {
+    // Before the directory knows who it is.
+    if (disk.isNew) await assertOwnMachine(asked)
+    const newest = newestEpochStart(disk.checkpoints)
+    const { owner, foundingLevel } = disk.directory
+    const self = disk.isNew ? asked : selfByDirectory(resolved, owner, newest, foundingLevel)
+    if (self.members !== null) disk.directory.assertReads(self.members.level)
+    if (self.differs) logger.info(aboutSelf(self), 'the data directory says who this replica is, not its options')
+    assertGuarded(self.listen, secret)
+    const security = await securityOf(resolved, self)
+    if (newest === null) await disk.directory.belongTo(ownerOf(resolved, self), disk.isNew)
+    const isSameSize = (self.members?.quorums.replicas ?? 1) === engine.replicas
+    const own = isSameSize ? engine : await makeEngine(resolved, self.members)
+    const epochStart = newest?.start ?? null
+    return construct({ options: resolved, self, engine: own, server, security, disk, epochStart })
+  } catch (error) {
+    await closeDisk(disk)
+    throw error
+  }
+}
+
+/**
+ * Creates the runner of a replica on the real disk, network and clock. Does not start it.
+ * @internal
+ */
+export function createRunner(parts: ReplicaParts, hooks: Pick<EpochRunnerOptions, 'linked' | 'failed'>): EpochRunner {
+  const { options, self, engine, server, security, disk, epochStart } = parts
+  const { machine, secret, logger, requestTimeoutMs, sessionLifetimeMs, heldLimitBytes, upgradeAfterMs } = options
+  const founder = identityOf(parts)
+  const rules = { founder: options.founding ? asMember(founder) : null, exits: options.exitIfRefused }
+  const identity = disk?.isNew ? firstOf(founder, rules) : founder
+  const peers = identity.members === null ? new Map<number, string>() : self.peers
+  const namedHosts = options.peers.map(({ host }) => host)
+  const links = { identity, listen: self.listen, peers, namedHosts, secret, tls: security.tls, server }
+  return new EpochRunner({
+    identity,
+    epochStart,
+    // Whoever restores a backup founds a new cluster, also beside the old one.
+    ...(disk?.directory.origin === null && epochStart === null && { newcomer: rules }),
+    startNonce: randomBytes(START_NONCE_BYTES),
+    engine,
+    makeEngine: (members) => makeEngine(options, members),
+    machine,
+    journal: disk?.journal ?? null,
+    ...(disk !== null && {
+      needs: disk.directory,
+      ...{ checkpoints: disk.checkpoints, space: disk.space, checkpointLimits: checkpointLimits(disk.space) },
+    }),
+    transport: new WebSocketTransport(links),
+    clock: realClock,
+    random: Math.random,
+    logger,
+    requestTimeoutMs,
+    sessionLifetimeMs,
+    heldLimitBytes,
+    upgradeAfterMs,
+    ...hooks,
+  })
+}
+
+function identityOf({ options, self, disk }: ReplicaParts): Identity {
+  const { members, id, listen } = self
+  const { cluster, clientUrl, known, upgradeAfterMs, machine } = options
+  const risesByItself = upgradeAfterMs < Number.POSITIVE_INFINITY
+  const incarnation = disk?.directory.incarnation ?? randomBytes(INCARNATION_BYTES)
+  const origin = disk?.directory.origin ?? null
+  const address = formatAddress(listen)
+  const named = { cluster, members, id, incarnation, address, clientUrl, known, risesByItself }
+  const own = { ...named, ...(machine.names !== undefined && { names: machine.names }) }
+  if (disk === null) return { ...own, durable: false }
+  return { ...own, ...(origin !== null && { origin }) }
+}
+
+/** Rejects with an `EpaxosError` with code `configuration` if its certificate cannot be that of this replica. */
+async function securityOf({ tls, logger }: ResolvedOptions, { listen }: Self): Promise<Security> {
+  const security = new Security(tls === null ? null : await Credentials.open(tls, listen.host), logger)
+  security.listens(listen.host, 'replicas')
+  return security
+}
+
+/** @param members null for a joiner, which needs none yet */
+function makeEngine({ engine }: ResolvedOptions, members: Membership | null): Promise<Engine> {
+  const replicas = members?.quorums.replicas ?? 1
+  return engine === 'wasm' ? loadEngine({ replicas }) : Promise.resolve(new ReferenceEngine(replicas))
+}
+
+/** A checkpoint, the next one, and the journal between them must fit on a small disk as well. */
+function checkpointLimits({ totalBytes }: DiskSpace): CheckpointLimits {
+  return { ...CHECKPOINT_LIMITS, leastBytes: Math.min(CHECKPOINT_LIMITS.leastBytes, totalBytes / 16) }
+}

@@ -1,0 +1,123 @@
+import type { SessionTable } from '../../execution/sessions.ts'
+import type { Membership } from '../../protocol/membership.ts'
+import { MessageType } from '../../protocol/messages.ts'
+import type { CheckpointReader, CheckpointStore } from '../../storage/checkpoints.ts'
+import { knownTo } from '../../transport/transport.ts'
+import type { EpochStart } from '../checkpoints/epoch-start.ts'
+import { ReadOfAll } from '../clients/readiness.ts'
+import type { Member } from '../member/member.ts'
+import { HELD_LIMIT_BYTES, UPGRADE_AFTER_MS } from '../requests.ts'
+import type { EpochLinks, NodeView } from './epoch-links.ts'
+import type { EpochRunnerOptions } from './epoch-runner-options.ts'
+import { Joining } from './joining.ts'
+import { OtherEpochLinks } from './other-epoch-links.ts'
+import { Reconfiguration } from './reconfiguration.ts'
+import { Upgrade } from './upgrade.ts'
+
+/** What the parts use of their runner. They outlive a `Member`, so they look the current state up on every call. */
+export interface RunnerContext {
+  readonly options: EpochRunnerOptions
+  readonly runner: {
+    readonly id: number
+    /** Throws an `EpaxosError` with code `not_ready` if this replica is not a member. */
+    readonly member: Member
+    readonly notReady: string | null
+    isUp(id: number): boolean
+  }
+  readonly present: () => NodeView
+  readonly links: () => EpochLinks
+  /** Whether this replica was removed and is no longer needed. */
+  readonly mayLeave: () => boolean
+  readonly isClosing: () => boolean
+  /** Starts the first epoch in which a learner is a member. */
+  readonly joined: (start: EpochStart, sessions: SessionTable) => void
+  /** Enters a later epoch through a checkpoint that was fetched from a peer. */
+  readonly follow: (reader: CheckpointReader, clusterId: string, store: CheckpointStore) => Promise<void>
+  readonly failed: (error: Error) => void
+}
+
+/** Membership changes and epoch rollovers that start at this replica. */
+export function makeReconfiguration(context: RunnerContext): Reconfiguration {
+  const { options, runner, present, links } = context
+  const { transport, journal, checkpoints = null, heldLimitBytes = HELD_LIMIT_BYTES, clock, logger } = options
+  return new Reconfiguration({
+    ...{ heldLimitBytes, clock, logger, store: checkpoints, transport },
+    checkpoint: () => runner.member.copies.checkpoint(),
+    send: (peer, message) => present().otherEpochs?.send(peer, message),
+    members: () => present().identity.members as Membership,
+    asked: {
+      probe: (address) => transport.probe(address, (present().identity.members as Membership).nextId),
+      pause: (ms) => new Promise((resolve) => clock.after(ms, resolve)),
+      incarnationOf: (id) => runner.member.incarnationOf(id),
+      isUp: (id) => id === runner.id || runner.isUp(id),
+      addressOf: (id) => (id === runner.id ? present().identity.address : links().addressOf(id)),
+      isDurable: (id) => (id === runner.id ? journal !== null : links().isDurable(id)),
+    },
+    notReady: () => runner.notReady,
+    catchUp: (done) => runner.member.core.read([new ReadOfAll(done)]),
+    propose: (next) => runner.member.reconfigure(next),
+    mayLeave: context.mayLeave,
+    held: () => present().member?.held ?? null,
+    hasSpace: (bytes) => present().member?.hasSpace(bytes) ?? true,
+    isWritingState: () => present().member?.isWritingState ?? false,
+  })
+}
+
+/** Cluster version upgrades. */
+export function makeUpgrade(context: RunnerContext): Upgrade {
+  const { options, runner, present, links } = context
+  const { upgradeAfterMs: afterMs = UPGRADE_AFTER_MS, clock, logger } = options
+  const { risesByItself = true } = options.identity
+  const known = knownTo(options.identity)
+  const { needs = { level: known, raise: async () => {} } } = options
+  return new Upgrade({
+    ...{ afterMs, clock, logger, known, needs },
+    members: () => present().identity.members as Membership,
+    id: () => runner.id,
+    knownBy: (id) => links().knownBy(id),
+    risesByItself: (id) => (id === runner.id ? risesByItself : links().risesByItself(id)),
+    isUp: (id) => runner.isUp(id),
+    notReady: () => runner.notReady,
+    tell: (id, { format, machine }) => {
+      const { epoch } = present().identity.members as Membership
+      present().otherEpochs?.send(id, { type: MessageType.levelNeeded, epoch, format, machine })
+    },
+    rise: (level) => present().reconfiguration.change({ kind: 'level', level }, false),
+  })
+}
+
+/** The learner side of a join; null without a checkpoint store. */
+export function makeJoining(context: RunnerContext): Joining | null {
+  const { options, present } = context
+  const { checkpoints, journal, machine, sessionLimits, clock, logger } = options
+  const { cluster, incarnation } = present().identity
+  if (checkpoints === undefined) return null
+  return new Joining({
+    ...{ cluster, incarnation, machine, store: checkpoints, journal, clock, logger },
+    ...(sessionLimits === undefined ? {} : { sessionLimits }),
+    send: (peer, message) => present().otherEpochs?.send(peer, message),
+    joined: context.joined,
+    failed: context.failed,
+  })
+}
+
+/** Checkpoint transfer to and from peers in other epochs; null without a checkpoint store. */
+export function makeOtherEpochLinks(context: RunnerContext): OtherEpochLinks | null {
+  const { options, present, links } = context
+  const { checkpoints, transport, clock, logger, space } = options
+  if (checkpoints === undefined) return null
+  return new OtherEpochLinks({
+    ...{ store: checkpoints, transport, clock, logger, epoch: present().identity.members?.epoch ?? -1 },
+    reached: () =>
+      present().joining === null ? (present().identity.members as Membership).epoch : present().joining.epoch,
+    hasSpace: (bytes) => space === undefined || present().member === null || present().member.hasSpace(bytes),
+    mayEnter: (epoch) => {
+      if (context.isClosing()) return false
+      return present().member === null ? (present().joining?.needs(epoch) ?? true) : present().member.makeWay()
+    },
+    enter: (reader, clusterId) => context.follow(reader, clusterId, checkpoints),
+    heard: (from, message) => links().heard(from, message),
+    stateNeeded: () => present().member?.copies.neededByPeer() ?? 0,
+    failed: context.failed,
+  })
+}
