@@ -97,7 +97,9 @@ export function createRunner(parts: ReplicaParts, hooks: Pick<EpochRunnerOptions
     journal: disk?.journal ?? null,
     ...(disk !== null && {
       needs: disk.directory,
-      ...{ checkpoints: disk.checkpoints, space: disk.space, checkpointLimits: checkpointLimits(disk.space) },
+      checkpoints: disk.checkpoints,
+      space: disk.space,
+      checkpointLimits: checkpointLimits(disk.space),
     }),
     transport: new WebSocketTransport(links),
     clock: realClock,

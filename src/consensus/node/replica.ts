@@ -243,9 +243,16 @@ export class Replica extends LocalCalls implements Requests {
   members(): Members {
     const { epoch = 0, nextId = 0, isReadOnly = false, level = LOWEST_LEVEL, members = [] } = this.#runner.members ?? {}
     return {
-      ...{ epoch, nextId, leaving: this.#runner.isLeaving, readOnly: isReadOnly, level },
+      epoch,
+      nextId,
+      leaving: this.#runner.isLeaving,
+      readOnly: isReadOnly,
+      level,
       members: members.map(({ id, address }) => ({
-        ...{ id, address, client: this.#urls.of(id), up: id === this.id || this.#runner.isUp(id) },
+        id,
+        address,
+        client: this.#urls.of(id),
+        up: id === this.id || this.#runner.isUp(id),
       })),
     }
   }

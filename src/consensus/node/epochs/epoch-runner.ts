@@ -69,13 +69,15 @@ export class EpochRunner {
     const { startNonce, transport, logger, linked = () => {} } = options
     const known = (claim: Claim, as: number) => this.#newcomer?.dialled({ claim, as })
     this.#now = {
-      ...{ identity: options.identity, member: null, leaving: null, joining: null, otherEpochs: null },
-      ...{
-        reconfiguration: makeReconfiguration(this.#context),
-        upgrade: makeUpgrade(this.#context),
-        beginning: Promise.resolve(),
-        isClosing: false,
-      },
+      identity: options.identity,
+      member: null,
+      leaving: null,
+      joining: null,
+      otherEpochs: null,
+      reconfiguration: makeReconfiguration(this.#context),
+      upgrade: makeUpgrade(this.#context),
+      beginning: Promise.resolve(),
+      isClosing: false,
     }
     this.#links = new EpochLinks({ present: this.#now, startNonce, transport, logger, linked, known })
     this.#start = options.epochStart ?? null
@@ -262,13 +264,18 @@ export class EpochRunner {
       ...this.#options,
       time: keepsTime ? previous.time : undefined,
       transport: this.#links.ofMember,
-      ...{ engine, startNonce, sessions, identity: this.#now.identity as MemberIdentity },
+      engine,
+      startNonce,
+      sessions,
+      identity: this.#now.identity as MemberIdentity,
       told: (from, notice) => {
         for (const listener of this.#told) listener(from, notice)
       },
       lookers: this.instances,
       makeEngine: (members) => this.#makeEngine(members),
-      ...{ epochs: this.#epochs as Epochs, epochStart: this.#start, listener: this.#now.reconfiguration.listener },
+      epochs: this.#epochs as Epochs,
+      epochStart: this.#start,
+      listener: this.#now.reconfiguration.listener,
       ended: (next) => {
         this.#now.otherEpochs?.stop()
         this.#advance(next, member.handOver(), member.sessions)
@@ -387,7 +394,12 @@ export class EpochRunner {
     if (journal === null || checkpoints === undefined || this.#start === null) throw new Error('it was never a member')
     const start = this.#start
     this.#now.leaving = new Leaving({
-      ...{ identity: this.#now.identity, start, epochs: this.#epochs as Epochs, nonce, journal, store: checkpoints },
+      identity: this.#now.identity,
+      start,
+      epochs: this.#epochs as Epochs,
+      nonce,
+      journal,
+      store: checkpoints,
       logger,
       failed: (error) => this.#fail(error),
       mayLeave: () => {
@@ -424,7 +436,11 @@ export class EpochRunner {
       })
     }
     return new Newcomer({
-      ...{ ...rules, address: this.#now.identity.address, clock, logger, failed: (error) => this.#fail(error) },
+      ...rules,
+      address: this.#now.identity.address,
+      clock,
+      logger,
+      failed: (error) => this.#fail(error),
       found: () => become(this.#found(rules.founder as MemberIdentity)),
       wait: () => become(this.#wait()),
       isLearning: () => this.#links.isLinked || (this.#now.joining?.epoch ?? -1) >= 0,
@@ -435,7 +451,12 @@ export class EpochRunner {
   async #follow(reader: CheckpointReader, clusterId: string, store: CheckpointStore): Promise<void> {
     const { journal, clock } = this.#options
     const start = await follow({
-      ...{ reader, clusterId, store, journal, clock, present: this.#now },
+      reader,
+      clusterId,
+      store,
+      journal,
+      clock,
+      present: this.#now,
       isClosing: () => this.#closing !== null,
       failed: (error) => this.#fail(error),
     })

@@ -58,7 +58,11 @@ export class Joining {
     const { machine, sessionLimits, send, clock, logger, failed } = this.#options
     this.forget()
     this.#state = await JoiningState.load(reader, {
-      ...{ machine, send, clock, failed, goesOn: () => this.#assertGoesOn() },
+      machine,
+      send,
+      clock,
+      failed,
+      goesOn: () => this.#assertGoesOn(),
       ...(sessionLimits === undefined ? {} : { sessionLimits }),
       ended: (end) => this.#enter(end, reader.header.id),
       lost: () => {
@@ -114,7 +118,13 @@ export class Joining {
     if (id === undefined) throw new EpaxosError(ErrorCode.badChange, 'the members have changed, and it is none of them')
     const members = knownOfMembers(end.members, feed, start.members, id, [])
     await writeFirstCheckpoint({
-      ...{ start, execution: follower.capture(), store, cluster, id, clock, goesOn: () => this.#assertGoesOn() },
+      start,
+      execution: follower.capture(),
+      store,
+      cluster,
+      id,
+      clock,
+      goesOn: () => this.#assertGoesOn(),
       seal: async () => ({ members, journal: journal?.last ?? 0 }),
     })
     this.#assertGoesOn()

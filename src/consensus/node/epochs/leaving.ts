@@ -38,7 +38,12 @@ export class Leaving {
     const { members, clusterId } = start
     this.#options = options
     this.#incarnations = new Incarnations({
-      ...{ id: identity.id, members, clusterId, incarnation: identity.incarnation, origin: identity.origin, nonce },
+      id: identity.id,
+      members,
+      clusterId,
+      incarnation: identity.incarnation,
+      origin: identity.origin,
+      nonce,
       write: (records) => this.#write(records),
       heard: () => 0,
       superseded: () => {},

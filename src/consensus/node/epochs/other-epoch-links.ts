@@ -90,7 +90,11 @@ export class OtherEpochLinks {
     const { store, epoch, logger, transport } = options
     this.#options = options
     this.#giver = new CheckpointGiver({
-      ...{ store, epoch, logger, arm: () => this.#arm(), send: (peer, message) => this.send(peer, message) },
+      store,
+      epoch,
+      logger,
+      arm: () => this.#arm(),
+      send: (peer, message) => this.send(peer, message),
       unsentBytes: (peer) => transport.buffered(peer),
       wanted: () => options.stateNeeded(),
     })
@@ -174,7 +178,12 @@ export class OtherEpochLinks {
   #fetcher(epoch: number, clusterId: string): CheckpointFetcher {
     const { store, logger, hasSpace, enter, failed } = this.#options
     return new CheckpointFetcher({
-      ...{ store, epoch, logger, hasSpace, failed, needed: () => WHATEVER },
+      store,
+      epoch,
+      logger,
+      hasSpace,
+      failed,
+      needed: () => WHATEVER,
       send: (peer, message) => this.send(peer, message),
       givers: () => [...this.#peers].filter(([, claim]) => claim.epoch === epoch).map(([peer]) => peer),
       isUseful: (header: CheckpointHeader) => header.epoch === epoch,

@@ -72,7 +72,12 @@ export class Reconfiguration {
     const { heldLimitBytes, held, hasSpace, notReady, isWritingState, clock, logger } = options
     this.#options = options
     this.#renewal = new Renewal({
-      ...{ limitBytes: heldLimitBytes, held, hasSpace, clock, logger, isReady: () => notReady() === null },
+      limitBytes: heldLimitBytes,
+      held,
+      hasSpace,
+      clock,
+      logger,
+      isReady: () => notReady() === null,
       renew: () => this.#renew(),
       isMoving: () => this.#askedFor > 0 || isWritingState(),
       tell: () => this.#postpone(),
@@ -222,7 +227,11 @@ export class Reconfiguration {
     const { members, store, checkpoint, transport, send, clock, logger } = this.#options
     if (store === null) throw new EpaxosError(ErrorCode.configuration, 'without a disk nobody joins')
     const feed = new JoinerFeed({
-      ...{ epoch: members().epoch, incarnation: incarnation as Uint8Array, store, send, clock },
+      epoch: members().epoch,
+      incarnation: incarnation as Uint8Array,
+      store,
+      send,
+      clock,
       unsentBytes: (peer) => transport.buffered(peer),
     })
     this.#feed?.stop(new EpaxosError(ErrorCode.closed, 'another replica joins'))

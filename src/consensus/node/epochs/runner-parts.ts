@@ -41,7 +41,11 @@ export function makeReconfiguration(context: RunnerContext): Reconfiguration {
   const { options, runner, present, links } = context
   const { transport, journal, checkpoints = null, heldLimitBytes = HELD_LIMIT_BYTES, clock, logger } = options
   return new Reconfiguration({
-    ...{ heldLimitBytes, clock, logger, store: checkpoints, transport },
+    heldLimitBytes,
+    clock,
+    logger,
+    store: checkpoints,
+    transport,
     checkpoint: () => runner.member.copies.checkpoint(),
     send: (peer, message) => present().otherEpochs?.send(peer, message),
     members: () => present().identity.members as Membership,
@@ -71,7 +75,11 @@ export function makeUpgrade(context: RunnerContext): Upgrade {
   const known = knownTo(options.identity)
   const { needs = { level: known, raise: async () => {} } } = options
   return new Upgrade({
-    ...{ afterMs, clock, logger, known, needs },
+    afterMs,
+    clock,
+    logger,
+    known,
+    needs,
     members: () => present().identity.members as Membership,
     id: () => runner.id,
     knownBy: (id) => links().knownBy(id),
@@ -93,7 +101,13 @@ export function makeJoining(context: RunnerContext): Joining | null {
   const { cluster, incarnation } = present().identity
   if (checkpoints === undefined) return null
   return new Joining({
-    ...{ cluster, incarnation, machine, store: checkpoints, journal, clock, logger },
+    cluster,
+    incarnation,
+    machine,
+    store: checkpoints,
+    journal,
+    clock,
+    logger,
     ...(sessionLimits === undefined ? {} : { sessionLimits }),
     send: (peer, message) => present().otherEpochs?.send(peer, message),
     joined: context.joined,
@@ -107,7 +121,11 @@ export function makeOtherEpochLinks(context: RunnerContext): OtherEpochLinks | n
   const { checkpoints, transport, clock, logger, space } = options
   if (checkpoints === undefined) return null
   return new OtherEpochLinks({
-    ...{ store: checkpoints, transport, clock, logger, epoch: present().identity.members?.epoch ?? -1 },
+    store: checkpoints,
+    transport,
+    clock,
+    logger,
+    epoch: present().identity.members?.epoch ?? -1,
     reached: () =>
       present().joining === null ? (present().identity.members as Membership).epoch : present().joining.epoch,
     hasSpace: (bytes) => space === undefined || present().member === null || present().member.hasSpace(bytes),

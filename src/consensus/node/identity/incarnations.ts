@@ -119,8 +119,11 @@ export class Incarnations {
 
   get standing(): Standing {
     return {
-      ...{ start: this.#start, earlier: this.#earlier, journal: this.#startedAt },
-      ...{ clusterId: this.#clusterId, founded: this.#founded },
+      start: this.#start,
+      earlier: this.#earlier,
+      journal: this.#startedAt,
+      clusterId: this.#clusterId,
+      founded: this.#founded,
     }
   }
 

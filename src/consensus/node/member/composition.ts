@@ -89,7 +89,11 @@ export abstract class Composition {
     this.core = new Core({
       progress: this.recorder.step,
       wallClocks: { now: () => clock.wall(), heard: (...heard) => this.time.heard(...heard) },
-      ...{ id: row, members, engine, random, timing: options.timing ?? DEFAULT_TIMING },
+      id: row,
+      members,
+      engine,
+      random,
+      timing: options.timing ?? DEFAULT_TIMING,
       start: startOf(options.startNonce),
       readBatch,
       stateHash: () => this.executor.quickHash(),
@@ -103,7 +107,10 @@ export abstract class Composition {
       isThrifty: options.isThrifty,
     })
     this.executor = new Executor({
-      ...{ engine, machine, executed: this.core.executed, ownRow: row },
+      engine,
+      machine,
+      executed: this.core.executed,
+      ownRow: row,
       ...(options.sessionLimits === undefined ? {} : { sessionLimits: options.sessionLimits }),
       ...(sessions === null ? {} : { sessions }),
       batchOf: (row, slot) => {
@@ -126,9 +133,17 @@ export abstract class Composition {
       },
     })
     const parts = {
-      ...{ core: this.core, executor: this.executor, machine, identity, clock, logger },
-      ...{ requestTimeoutMs: options.requestTimeoutMs, time: () => this.time.now(), notReady: () => this.notReady },
-      ...{ arm: () => this.arm(), failed: (error: Error) => this.fail(error) },
+      core: this.core,
+      executor: this.executor,
+      machine,
+      identity,
+      clock,
+      logger,
+      requestTimeoutMs: options.requestTimeoutMs,
+      time: () => this.time.now(),
+      notReady: () => this.notReady,
+      arm: () => this.arm(),
+      failed: (error: Error) => this.fail(error),
       hasSpace: (bytes: number) => this.hasSpace(bytes),
     }
     this.drops = new Dropped(logger)
@@ -136,7 +151,11 @@ export abstract class Composition {
     this.frames = new PeerFrames({ transport, members, row, behindBytes, drops: this.drops })
     this.journal = new JournalWriter({ ...parts, members, journal })
     this.incarnations = new Incarnations({
-      ...{ id, members, incarnation: identity.incarnation, origin: identity.origin, nonce: options.startNonce },
+      id,
+      members,
+      incarnation: identity.incarnation,
+      origin: identity.origin,
+      nonce: options.startNonce,
       clusterId: epochStart?.clusterId ?? null,
       write: (records) => this.journal.write(records),
       heard: (peer) => this.core.peers.of(rowOf(members, peer)).journal,
@@ -147,7 +166,9 @@ export abstract class Composition {
     this.handshakes = new Handshakes({ ...parts, members, incarnations: this.incarnations, mayWait })
     this.limits = new UpdateLimits(this.executor.sessions, members.isReadOnly)
     this.proposals = new Proposals({
-      ...{ ...parts, window: options.window ?? WINDOW, limits: this.limits },
+      ...parts,
+      window: options.window ?? WINDOW,
+      limits: this.limits,
       before: (group) => this.expiries.before(group),
       place: (count) => {
         const { slot } = this.core
@@ -159,18 +180,24 @@ export abstract class Composition {
     this.reads = new Reads(parts)
     this.staleReads = new StaleReads({ ...parts, budget: turnBudget(clock, options.workPerTurn) })
     this.watches = new Watches({
-      ...{ ...parts, random, epoch: members.epoch },
+      ...parts,
+      random,
+      epoch: members.epoch,
       clusterId: () => this.incarnations.standing.clusterId ?? '',
       tell: () => this.frames.notify(WATCHED),
     })
     this.timeHold = new TimeHold({ ...parts, time: this.time })
     this.freshness = new Freshness(this.core)
     this.readiness = new Readiness({
-      ...{ ...parts, proposals: this.proposals },
+      ...parts,
+      proposals: this.proposals,
       suspended: () => this.suspended || this.executor.held,
     })
     this.sweeper = new Sweeper({
-      ...{ ...parts, sessions: this.executor.sessions, limits: this.limits, proposals: this.proposals },
+      ...parts,
+      sessions: this.executor.sessions,
+      limits: this.limits,
+      proposals: this.proposals,
       lifetimeMs: options.sessionLifetimeMs ?? SESSION_LIFETIME_MS,
     })
     const { checkpoints, space } = options
@@ -178,8 +205,14 @@ export abstract class Composition {
       checkpoints === undefined || journal === null
         ? null
         : new Checkpointer({
-            ...{ ...parts, incarnations: this.incarnations, epochStart, makeEngine: options.makeEngine },
-            ...{ journal, journalWriter: this.journal, store: checkpoints, hasState: sessions !== null },
+            ...parts,
+            incarnations: this.incarnations,
+            epochStart,
+            makeEngine: options.makeEngine,
+            journal,
+            journalWriter: this.journal,
+            store: checkpoints,
+            hasState: sessions !== null,
             barrier: (ended) =>
               this.proposals.submitEmpty(EVERYTHING, (answer) =>
                 ended(answer.outcome === 'done' ? null : answer.message),
@@ -190,12 +223,21 @@ export abstract class Composition {
       checkpoints === undefined || this.checkpointer === null
         ? null
         : new CatchUp({
-            ...{ ...parts, store: checkpoints, checkpointer: this.checkpointer, listener: options.listener },
-            ...{ frames: this.frames, readiness: this.readiness, watches: this.watches, proposals: this.proposals },
+            ...parts,
+            store: checkpoints,
+            checkpointer: this.checkpointer,
+            listener: options.listener,
+            frames: this.frames,
+            readiness: this.readiness,
+            watches: this.watches,
+            proposals: this.proposals,
           })
     this.expiries = new Expiries({
-      ...{ ...parts, deadlines: machine.deadlines ?? NO_DEADLINES, time: this.time },
-      ...{ members: members.members.length, proposals: this.proposals },
+      ...parts,
+      deadlines: machine.deadlines ?? NO_DEADLINES,
+      time: this.time,
+      members: members.members.length,
+      proposals: this.proposals,
     })
     this.brake = new Brake({
       // Without a disk no epoch is ever renewed.
@@ -213,7 +255,8 @@ export abstract class Composition {
       space === undefined
         ? null
         : new SpaceWatch({
-            ...{ ...parts, space },
+            ...parts,
+            space,
             written: () => this.journal.bytes,
             changed: (nearlyFull, full) => {
               this.limits.onlyReads = nearlyFull

@@ -124,8 +124,14 @@ export class EpochEnd {
     for (;;) {
       try {
         return await writeFirstCheckpoint({
-          ...{ start, execution: this.#isRestorable(start, store) ? null : executor.capture() },
-          ...{ store, cluster, id, clock, seal: () => this.#seal(start), goesOn: () => this.#assertGoesOn() },
+          start,
+          execution: this.#isRestorable(start, store) ? null : executor.capture(),
+          store,
+          cluster,
+          id,
+          clock,
+          seal: () => this.#seal(start),
+          goesOn: () => this.#assertGoesOn(),
         })
       } catch (error) {
         this.#member.freeze(false)

@@ -222,7 +222,13 @@ export type FrameDrop = 'damaged' | 'epoch' | 'malformed'
 export class Dropped {
   readonly #logger: Logger
   readonly #drops: Record<LinkDrop | FrameDrop, number> = {
-    ...{ connection: 0, handshake: 0, refused: 0, link: 0, damaged: 0, epoch: 0, malformed: 0 },
+    connection: 0,
+    handshake: 0,
+    refused: 0,
+    link: 0,
+    damaged: 0,
+    epoch: 0,
+    malformed: 0,
   }
   /** How many of the messages that the core dropped were logged. */
   #toldOutOfRange = 0

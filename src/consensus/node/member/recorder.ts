@@ -158,7 +158,9 @@ export class Recorder {
     const isFirst = phase === 'preaccepted' || phase === 'accepted'
     return eventOf(instance, phase, path, {
       ...(isFirst && batch !== null ? batchText(options.machine, batch.commands) : NO_TEXT),
-      ...{ replica: core.id, atMs: nowMs + this.#aheadMs(), component: phase === 'executed' ? executor.cycle : 0 },
+      replica: core.id,
+      atMs: nowMs + this.#aheadMs(),
+      component: phase === 'executed' ? executor.cycle : 0,
     })
   }
 
@@ -204,7 +206,14 @@ export class Recorder {
     })
     steps.sort((a, b) => a.timeMs - b.timeMs)
     return steps.map(({ phase, timeMs }) => ({
-      ...{ atMs: timeMs + aheadMs, replica, row, slot, phase, ballot, deps, ...text },
+      atMs: timeMs + aheadMs,
+      replica,
+      row,
+      slot,
+      phase,
+      ballot,
+      deps,
+      ...text,
       path: phase === 'committed' ? (PATHS[field('path')] ?? null) : null,
       component: phase === 'executed' ? field('component') : 0,
     }))

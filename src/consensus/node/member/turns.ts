@@ -54,7 +54,11 @@ export class Turns {
     this.#epochEnd = epochEnd
     this.#parts = parts
     this.pace = new Pace({
-      ...{ clock, core, parts, turn: () => this.turn(), poll: () => this.poll() },
+      clock,
+      core,
+      parts,
+      turn: () => this.turn(),
+      poll: () => this.poll(),
       stands: () => member.suspended || member.isFrozen,
     })
     this.#givers = parts.filter((part) => part.turn !== undefined) as WithMethod<'turn'>[]
