@@ -10,7 +10,7 @@ import type { CheckpointReader, CheckpointStore } from '../../storage/checkpoint
 import type { Claim, Identity, MemberIdentity } from '../../transport/transport.ts'
 import { type EpochStart, memberWith, peersIn } from '../checkpoints/epoch-start.ts'
 import { ClientRequests } from '../clients/client-requests.ts'
-import { Newcomer } from '../identity/newcomer.ts'
+import type { Newcomer } from '../identity/newcomer.ts'
 import { assertOwnDirectory } from '../identity/own-directory.ts'
 import { type InFlight, refuse } from '../member/epoch-end.ts'
 import { Member } from '../member/member.ts'
@@ -21,10 +21,11 @@ import { EpochLinks, type NodeView } from './epoch-links.ts'
 import { type EpochRunnerOptions, nonceOf } from './epoch-runner-options.ts'
 import { follow } from './following.ts'
 import { watchForMount } from './late-mount.ts'
-import { Leaving } from './leaving.ts'
 import { JOINING, removed, whyBehind, whyNotTakingPart } from './reasons.ts'
 import {
   makeJoining,
+  makeLeaving,
+  makeNewcomer,
   makeOtherEpochLinks,
   makeReconfiguration,
   makeUpgrade,
@@ -81,7 +82,7 @@ export class EpochRunner {
     }
     this.#links = new EpochLinks({ present: this.#now, startNonce, transport, logger, linked, known })
     this.#start = options.epochStart ?? null
-    this.#newcomer = this.#makeNewcomer()
+    this.#newcomer = makeNewcomer(this.#context)
     const { members, id } = this.#now.identity
     if (members !== null) this.#epochs = new Epochs(members, id)
     if (this.#isMember) this.#now.member = this.#make(options.engine, options.startNonce, null)
@@ -390,24 +391,11 @@ export class EpochRunner {
   }
 
   async #leave(nonce: Uint8Array): Promise<void> {
-    const { journal, checkpoints, logger } = this.#options
-    if (journal === null || checkpoints === undefined || this.#start === null) throw new Error('it was never a member')
-    const start = this.#start
-    this.#now.leaving = new Leaving({
-      identity: this.#now.identity,
-      start,
-      epochs: this.#epochs as Epochs,
-      nonce,
-      journal,
-      store: checkpoints,
-      logger,
-      failed: (error) => this.#fail(error),
-      mayLeave: () => {
-        this.#mayLeave = true
-        this.#toldOfEpoch()
-        // What waits for that is answered first.
-        this.#options.clock.soon(() => this.#fail(removed(start.members.epoch)))
-      },
+    this.#now.leaving = makeLeaving(this.#context, this.#start, this.#epochs as Epochs, nonce, (epoch) => {
+      this.#mayLeave = true
+      this.#toldOfEpoch()
+      // The caller that waits for the removal gets its response before the replica stops.
+      this.#options.clock.soon(() => this.#fail(removed(epoch)))
     })
     await this.#now.leaving.begin()
   }
@@ -420,30 +408,19 @@ export class EpochRunner {
       links: () => this.#links,
       mayLeave: () => this.#mayLeave,
       isClosing: () => this.#closing !== null,
+      found: (founder) => this.#track(this.#found(founder)),
+      wait: () => this.#track(this.#wait()),
       joined: (start, sessions) => this.#advance(start, NOTHING, sessions),
       follow: (reader, clusterId, store) => this.#follow(reader, clusterId, store),
       failed: (error) => this.#fail(error),
     }
   }
 
-  #makeNewcomer(): Newcomer | null {
-    const { newcomer: rules, clock, logger } = this.#options
-    if (rules === undefined) return null
-    const become = (begun: Promise<void>) => {
-      this.#now.beginning = begun
-      begun.catch((error) => {
-        if (this.#closing === null) this.#fail(error as Error)
-      })
-    }
-    return new Newcomer({
-      ...rules,
-      address: this.#now.identity.address,
-      clock,
-      logger,
-      failed: (error) => this.#fail(error),
-      found: () => become(this.#found(rules.founder as MemberIdentity)),
-      wait: () => become(this.#wait()),
-      isLearning: () => this.#links.isLinked || (this.#now.joining?.epoch ?? -1) >= 0,
+  /** Peers are admitted only after the transition. If it fails, so does the replica. */
+  #track(transition: Promise<void>): void {
+    this.#now.beginning = transition
+    transition.catch((error) => {
+      if (this.#closing === null) this.#fail(error as Error)
     })
   }
 

@@ -1,15 +1,19 @@
+/** Creates the parts of an `EpochRunner` that are not tied to one `Member`, and wires them to the runner's state. */
+
 import type { SessionTable } from '../../execution/sessions.ts'
-import type { Membership } from '../../protocol/membership.ts'
+import type { Epochs, Membership } from '../../protocol/membership.ts'
 import { MessageType } from '../../protocol/messages.ts'
 import type { CheckpointReader, CheckpointStore } from '../../storage/checkpoints.ts'
-import { knownTo } from '../../transport/transport.ts'
+import { knownTo, type MemberIdentity } from '../../transport/transport.ts'
 import type { EpochStart } from '../checkpoints/epoch-start.ts'
 import { ReadOfAll } from '../clients/readiness.ts'
+import { Newcomer } from '../identity/newcomer.ts'
 import type { Member } from '../member/member.ts'
 import { HELD_LIMIT_BYTES, UPGRADE_AFTER_MS } from '../requests.ts'
 import type { EpochLinks, NodeView } from './epoch-links.ts'
 import type { EpochRunnerOptions } from './epoch-runner-options.ts'
 import { Joining } from './joining.ts'
+import { Leaving } from './leaving.ts'
 import { OtherEpochLinks } from './other-epoch-links.ts'
 import { Reconfiguration } from './reconfiguration.ts'
 import { Upgrade } from './upgrade.ts'
@@ -29,6 +33,10 @@ export interface RunnerContext {
   /** Whether this replica was removed and is no longer needed. */
   readonly mayLeave: () => boolean
   readonly isClosing: () => boolean
+  /** Starts to take part in the bootstrap, as this member. */
+  readonly found: (founder: MemberIdentity) => void
+  /** Leaves the bootstrap and waits to be added to a cluster. */
+  readonly wait: () => void
   /** Starts the first epoch in which a learner is a member. */
   readonly joined: (start: EpochStart, sessions: SessionTable) => void
   /** Enters a later epoch through a checkpoint that was fetched from a peer. */
@@ -126,16 +134,61 @@ export function makeOtherEpochLinks(context: RunnerContext): OtherEpochLinks | n
     clock,
     logger,
     epoch: present().identity.members?.epoch ?? -1,
-    reached: () =>
-      present().joining === null ? (present().identity.members as Membership).epoch : present().joining.epoch,
-    hasSpace: (bytes) => space === undefined || present().member === null || present().member.hasSpace(bytes),
+    reached: () => {
+      const { joining, identity } = present()
+      return joining === null ? (identity.members as Membership).epoch : joining.epoch
+    },
+    hasSpace: (bytes) => space === undefined || (present().member?.hasSpace(bytes) ?? true),
     mayEnter: (epoch) => {
       if (context.isClosing()) return false
-      return present().member === null ? (present().joining?.needs(epoch) ?? true) : present().member.makeWay()
+      const { member, joining } = present()
+      return member === null ? (joining?.needs(epoch) ?? true) : member.makeWay()
     },
     enter: (reader, clusterId) => context.follow(reader, clusterId, checkpoints),
     heard: (from, message) => links().heard(from, message),
     stateNeeded: () => present().member?.copies.neededByPeer() ?? 0,
     failed: context.failed,
+  })
+}
+
+/** Decides between bootstrapping and waiting; null if the data directory already belongs to a cluster. */
+export function makeNewcomer(context: RunnerContext): Newcomer | null {
+  const { options, present, links } = context
+  const { newcomer: rules, clock, logger } = options
+  if (rules === undefined) return null
+  return new Newcomer({
+    ...rules,
+    address: present().identity.address,
+    clock,
+    logger,
+    failed: context.failed,
+    found: () => context.found(rules.founder as MemberIdentity),
+    wait: context.wait,
+    isLearning: () => links().isLinked || (present().joining?.epoch ?? -1) >= 0,
+  })
+}
+
+/** The last duty of a removed replica. `mayLeave` is called with the epoch of `start` once it is no longer needed. */
+export function makeLeaving(
+  { options, present, failed }: RunnerContext,
+  start: EpochStart | null,
+  epochs: Epochs,
+  nonce: Uint8Array,
+  mayLeave: (epoch: number) => void,
+): Leaving {
+  const { journal, checkpoints: store, logger } = options
+  if (journal === null || store === undefined || start === null) throw new Error('this replica was never a member')
+  const { identity } = present()
+  const { epoch } = start.members
+  return new Leaving({
+    identity,
+    start,
+    epochs,
+    nonce,
+    journal,
+    store,
+    logger,
+    failed,
+    mayLeave: () => mayLeave(epoch),
   })
 }
