@@ -80,7 +80,7 @@ Pages, in ${fileURLToPath(new URL('../../docs', import.meta.url))}:
   http.md         every path of the client port
   how-it-works.md how replicas agree, in seven short stories with pictures
   consistency.md  kinds of reads, sessions, and what to do when an answer is lost
-  embed.md        the library, and your own state machine`
+  embed.md        a replica in your own process; see also state-machines.md, client.md and engine.md`
 
 /** Runs the command line; resolves with the exit code. */
 export async function main(args: readonly string[]): Promise<number> {

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { ConnectOptions } from '../../src/client/index.ts'
-import type { ReplicaOptions, ServeOptions, StateMachine } from '../../src/index.ts'
+import type { RedisOptions, ReplicaOptions, ServeOptions, StateMachine } from '../../src/index.ts'
 import { RULES, targetOf } from '../../src/server/http/request.ts'
 
 const test = suite('the tables of the pages')
@@ -71,6 +71,14 @@ const MEMBERS = {
     logger: 0,
     isPrepared: 0,
   } satisfies Record<keyof ServeOptions, 0>,
+  'The options of `serveRedis': {
+    host: 0,
+    port: 0,
+    advertise: 0,
+    secret: 0,
+    maxConnections: 0,
+    logger: 0,
+  } satisfies Record<keyof RedisOptions, 0>,
   'A command is a range': {
     version: 0,
     names: 0,
@@ -91,9 +99,12 @@ const MEMBERS = {
   } satisfies Record<keyof StateMachine, 0>,
 }
 
-test('embed.md lists every option, and every member of a state machine', () => {
+test('the docs list every option, and every member of a state machine', () => {
+  const documents = ['docs/embed.md', 'docs/client.md', 'docs/state-machines.md']
   for (const [words, members] of Object.entries(MEMBERS)) {
-    const listed = tableAfter('docs/embed.md', words).map(([name = '']) => name.replace(/\(.*/, ''))
+    const document = documents.find((path) => readFileSync(join(ROOT, path), 'utf8').includes(words))
+    assert.ok(document, words)
+    const listed = tableAfter(document, words).map(([name = '']) => name.replace(/\(.*/, ''))
     assert.equal(listed.sort(), Object.keys(members).sort(), words)
   }
 })
