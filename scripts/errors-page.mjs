@@ -44,7 +44,7 @@ The exit code is that of \`put\`, \`get\`, \`del\`, \`incr\`, \`cas\` and \`memb
       not_counter: 'Use `put` to set the key to a number, or another key.',
       bad_command: 'Correct the command: the message says what is wrong.',
       malformed: 'Correct the request: the message says what is wrong. Both sides may also have different versions.',
-      too_large: 'Send less at once: see the limits in [operate.md](operate.md#limits).',
+      too_large: 'Send less at once: see the limits in [configuration.md](configuration.md#limits).',
       method_not_allowed: 'Use one of the methods in the header `Allow`.',
       forbidden: 'Add the origin of the page to `--allowed-origins`.',
       unauthorized: 'Give the secret: `--secret-file`, `EPAXOS_SECRET`, or `Authorization: Bearer …`.',

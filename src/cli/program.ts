@@ -72,7 +72,8 @@ Pages, in ${fileURLToPath(new URL('../../docs', import.meta.url))}:
   start.md        three machines, step by step
   deploy.md       systemd, containers, Kubernetes, Prometheus and Grafana
   plan.md         where to put the replicas
-  operate.md      running a cluster: settings, signals, disks, metrics
+  monitoring.md   status, health checks, metrics and logs
+  upgrade.md      rolling upgrade and rollback
   members.md      adding, replacing and removing replicas
   users.md        users, and what each may do
   backup.md       backup and restore

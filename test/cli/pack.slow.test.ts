@@ -104,7 +104,7 @@ test('its tarball works as a command and as a library, with types, and again wit
     ])
       assert.ok(paths.includes(path))
     const others = paths.filter((path) => /^(src|test|build|scripts)\//.test(path))
-    assert.ok(others.includes('src/consensus/metrics/README.md'), 'docs/operate.md names it')
+    assert.ok(others.includes('src/consensus/metrics/README.md'), 'docs/monitoring.md names it')
     assert.ok(others.every((path) => /^src\/.*README\.md$/.test(path)))
 
     writeFileSync(join(folder, 'package.json'), JSON.stringify({ private: true, type: 'module' }))

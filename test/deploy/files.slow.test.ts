@@ -115,8 +115,8 @@ requiring(test, 'promtool')('Prometheus accepts its configuration and every quer
   }),
 )
 
-test('the page of operation explains every metric that has an alert', () => {
-  const page = readFileSync(new URL('../../docs/operate.md', import.meta.url), 'utf8')
+test('docs/monitoring.md explains every metric that has an alert', () => {
+  const page = readFileSync(new URL('../../docs/monitoring.md', import.meta.url), 'utf8')
   const names = textOf('alerts.yaml').match(/epaxos_\w+/g) as string[]
   assert.equal(
     names.filter((name) => !page.includes(`\`${name}`)),

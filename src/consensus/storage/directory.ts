@@ -352,7 +352,7 @@ function refuseOld(path: string, format: number): void {
   if (format >= OLDEST_MEMBER_FORMAT) return
   const backup = 'make a backup with the version that wrote it, and restore that with this one'
   const between = `run version ${RELEASES[OLDEST_MEMBER_FORMAT]} first, and epaxos upgrade`
-  const todo = `${RELEASES[format] === undefined ? backup : between} (docs/operate.md#upgrade)`
+  const todo = `${RELEASES[format] === undefined ? backup : between} (docs/upgrade.md)`
   throw foreign(path, `has the old format ${format}, not ${OLDEST_MEMBER_FORMAT}: ${todo}`)
 }
 
