@@ -11,12 +11,12 @@ export type { Logger } from './node/logger.ts'
 export type { ReplicaOptions } from './node/options.ts'
 export { Replica } from './node/replica.ts'
 export type {
-  Answer,
   Backup,
   ChangeRequest,
   Consistency,
   Durability,
   EngineKind,
+  GroupResponse,
   Members,
   Requests,
   Respond,

@@ -4,7 +4,7 @@ import { union } from '../../src/consensus/codec/token.ts'
 import { encodeGroup } from '../../src/consensus/execution/groups.ts'
 import { onlyResult } from '../../src/consensus/execution/results.ts'
 import type { EpochRunner } from '../../src/consensus/node/epochs/epoch-runner.ts'
-import type { Answer, Backup } from '../../src/consensus/node/requests.ts'
+import type { Backup, GroupResponse } from '../../src/consensus/node/requests.ts'
 import { ListMachine } from '../simulator/list-machine.ts'
 import type { World } from '../simulator/world.ts'
 import { readBackup } from '../support/backup-bytes.ts'
@@ -58,7 +58,7 @@ test('a backup never holds a gift without what was taken for it before', async (
 function readFrom(place: Replica, key: string, token: string): Promise<string> {
   const group = encodeGroup([encoder.encode(`r ${key}`)])
   return new Promise((resolve) => {
-    const answered = (answer: Answer) => {
+    const answered = (answer: GroupResponse) => {
       resolve(answer.outcome === 'done' ? decoder.decode(onlyResult(answer.results)) : answer.code)
     }
     ;(place.runner as EpochRunner).requests.read(group, 'min', answered, token)

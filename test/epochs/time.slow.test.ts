@@ -5,7 +5,7 @@ import { encodeGroup } from '../../src/consensus/execution/groups.ts'
 import { onlyResult, ResultReader } from '../../src/consensus/execution/results.ts'
 import { MAX_HOLD_MS, REFUSAL_MS } from '../../src/consensus/node/clients/time-hold.ts'
 import type { EpochRunner } from '../../src/consensus/node/epochs/epoch-runner.ts'
-import type { Answer, Consistency } from '../../src/consensus/node/requests.ts'
+import type { Consistency, GroupResponse } from '../../src/consensus/node/requests.ts'
 import { renewed } from '../../src/consensus/protocol/membership.ts'
 import { done } from '../../src/store/calls.ts'
 import { collectionCommand } from '../../src/store/collection-command.ts'
@@ -159,7 +159,7 @@ test('each time a replica loses the time, it refuses XADD * so that clients can 
   const { requests, member } = zero.runner as EpochRunner
   const xadd = async () => {
     const group = encodeGroup([getCommand(`~${++names}`), collectionCommand('xadd', ['s'], ['*', 'f', 'v'])])
-    const answer = await settled(world, new Promise<Answer>((respond) => requests.read(group, 'log', respond)))
+    const answer = await settled(world, new Promise<GroupResponse>((respond) => requests.read(group, 'log', respond)))
     return answer.outcome === 'done' ? 'proposed' : `${answer.outcome}: ${answer.code}`
   }
   for (let period = 0; period < 2; period++) {
@@ -197,7 +197,7 @@ test('a replica without a quorum responds to min reads at once, although it cann
   const group = encodeGroup([collectionCommand('hget', ['h'], ['f'])])
   const { outcome } = await settled(
     world,
-    new Promise<Answer>((respond) => requests.read(group, 'min', respond, token)),
+    new Promise<GroupResponse>((respond) => requests.read(group, 'min', respond, token)),
   )
   assert.is(outcome, 'done')
   assert.ok(world.time.now - sinceMs < MAX_HOLD_MS / 2)

@@ -4,7 +4,7 @@ import { fromLatin1, latin1 } from '../../src/consensus/execution/bytes.ts'
 import { encodeExpire, encodeGroup, encodeOpen } from '../../src/consensus/execution/groups.ts'
 import type { StateMachine } from '../../src/consensus/execution/machine.ts'
 import { ResultReader, Status } from '../../src/consensus/execution/results.ts'
-import type { Answer, Consistency } from '../../src/consensus/node/requests.ts'
+import type { Consistency, GroupResponse } from '../../src/consensus/node/requests.ts'
 import type { Random } from '../support/random.ts'
 import { stream } from './options.ts'
 import { type Recorded, sessionGroup } from './record.ts'
@@ -313,7 +313,7 @@ export class SimulatedClient {
     })
   }
 
-  #heard(request: Request, attempt: number, answer: Answer): void {
+  #heard(request: Request, attempt: number, answer: GroupResponse): void {
     if (!request.open) return
     if (answer.outcome === 'done') return this.#done(request, answer.results)
     if (answer.outcome === 'unknown') return this.#unknown(request, attempt)

@@ -1,7 +1,7 @@
 import { latin1 } from '../../src/consensus/execution/bytes.ts'
 import { encodeGroup } from '../../src/consensus/execution/groups.ts'
 import { ResultReader, Status } from '../../src/consensus/execution/results.ts'
-import type { Answer } from '../../src/consensus/node/requests.ts'
+import type { GroupResponse } from '../../src/consensus/node/requests.ts'
 import { getCommand } from '../../src/store/commands.ts'
 import { KeyValueMachine } from '../../src/store/key-value.ts'
 import type { Random } from '../support/random.ts'
@@ -164,7 +164,7 @@ export class StringClients {
     // The first command identifies its group, because it occurs once.
     const group = encodeGroup(isAlone ? [step.command] : [getCommand(this.#name()), step.command])
     this.#world.happened('asks', replica.id, shown(step.command))
-    const respond = (answer: Answer): void => {
+    const respond = (answer: GroupResponse): void => {
       const copy = answer.outcome === 'done' ? { ...answer, results: answer.results.slice() } : answer
       time.after(HOP_MS, () => heard(this.#resultOf(copy, step, isAlone)))
     }
@@ -174,7 +174,7 @@ export class StringClients {
   }
 
   /** Null if it is refused, or if its outcome is unknown. */
-  #resultOf(answer: Answer, { refused }: Step, isAlone: boolean): Uint8Array | null {
+  #resultOf(answer: GroupResponse, { refused }: Step, isAlone: boolean): Uint8Array | null {
     if (answer.outcome === 'done') {
       const reader = new ResultReader(answer.results)
       if (!isAlone) reader.next()

@@ -1,7 +1,7 @@
 import { FootprintBuilder, hashed } from '../../src/consensus/engine/footprint.ts'
 import { encodeGroup } from '../../src/consensus/execution/groups.ts'
 import { ResultReader, Status } from '../../src/consensus/execution/results.ts'
-import type { Answer } from '../../src/consensus/node/requests.ts'
+import type { GroupResponse } from '../../src/consensus/node/requests.ts'
 import type { Random } from '../support/random.ts'
 import type { Life } from './life.ts'
 import type { Recorded } from './record.ts'
@@ -44,7 +44,7 @@ export class WeakReads {
     const { counters, record, replicas, time, workload } = this.#world
     const replica = replicas[random.below(replicas.length)] as SimulatedReplica
     const consistency = min === '' ? 'stale' : 'min'
-    const respond = (life: Life, answer: Answer): void => {
+    const respond = (life: Life, answer: GroupResponse): void => {
       if (answer.outcome !== 'done') return counters.add(`${consistency} reads refused: ${answer.code}`)
       const reader = new ResultReader(answer.results)
       reader.next()
@@ -57,7 +57,7 @@ export class WeakReads {
       const { life } = replica
       if (life === null) return
       // The process that is asked: when it answers, another one may be the replica.
-      const answered = (answer: Answer): void => respond(life, answer)
+      const answered = (answer: GroupResponse): void => respond(life, answer)
       replica.submit(encodeGroup([workload.command(input)]), { consistency, min }, answered, () => {})
     })
   }

@@ -4,7 +4,7 @@ import { assertBytes, built } from '../execution/given.ts'
 import { encodeGroup, type GroupOptions } from '../execution/groups.ts'
 import { onlyResult } from '../execution/results.ts'
 import type { Ask } from '../execution/watch.ts'
-import type { Answer, Consistency, Requests } from './requests.ts'
+import type { Consistency, GroupResponse, Requests } from './requests.ts'
 
 /** The commands of a program that has a replica in its own process: each call is one command, and gives its result. */
 export abstract class LocalCalls {
@@ -44,10 +44,11 @@ export abstract class LocalCalls {
       await Promise.race([this.#firstReady, pause(this.#requestTimeoutMs, undefined, { ref: false })])
     }
     return await new Promise((resolve, reject) => {
-      this.read(group, consistency, (answer) => {
-        if (answer.outcome !== 'done') return reject(new CommandError(answer.code, answer.outcome, answer.message))
+      this.read(group, consistency, (response) => {
+        if (response.outcome !== 'done')
+          return reject(new CommandError(response.code, response.outcome, response.message))
         try {
-          resolve(onlyResult(answer.results).slice())
+          resolve(onlyResult(response.results).slice())
         } catch (error) {
           reject(error as CommandError)
         }
@@ -72,14 +73,15 @@ const AGAIN_MS = 100
 export function askReplica(replica: Pick<Requests, 'read'>): Ask {
   return async (group, isOpen) => {
     while (isOpen()) {
-      const answer = await new Promise<Uint8Array | Exclude<Answer, { outcome: 'done' }>>((resolve) => {
+      const response = await new Promise<Uint8Array | Exclude<GroupResponse, { outcome: 'done' }>>((resolve) => {
         // The results are valid until this returns.
         replica.read(group, 'stale', (given) =>
           resolve(given.outcome === 'done' ? onlyResult(given.results).slice() : given),
         )
       })
-      if (answer instanceof Uint8Array) return answer
-      if (answer.code !== ErrorCode.notReady) throw new CommandError(answer.code, answer.outcome, answer.message)
+      if (response instanceof Uint8Array) return response
+      if (response.code !== ErrorCode.notReady)
+        throw new CommandError(response.code, response.outcome, response.message)
       await pause(AGAIN_MS)
     }
     return null

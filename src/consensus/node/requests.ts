@@ -26,7 +26,7 @@ export const MIN_SESSION_LIFETIME_MS = 60_000
  * How a group of commands ended. results.ts describes the layout of `results`; they are valid until the callback
  * returns.
  */
-export type Answer =
+export type GroupResponse =
   | { readonly outcome: 'done'; readonly results: Uint8Array }
   | {
       readonly outcome: Outcome
@@ -43,10 +43,10 @@ export type LateListener = (results: Uint8Array) => void
 
 export type Told = (from: number, notice: Uint8Array) => void
 
-export type Respond = (answer: Answer) => void
+export type Respond = (response: GroupResponse) => void
 
 /** What a client hears of an error that refuses its request. Throws any other error. */
-export function refusalBy(error: unknown): Exclude<Answer, { outcome: 'done' }> {
+export function refusalBy(error: unknown): Exclude<GroupResponse, { outcome: 'done' }> {
   if (!(error instanceof EpaxosError)) throw error
   return { outcome: 'refused', code: error.code, message: error.message }
 }

@@ -16,7 +16,7 @@ import { CLIENT_VERSION, MAX_FRAME_BYTES, NONCE_BYTES, OLDEST_CLIENT_VERSION } f
 import { readToken, union } from '../../consensus/codec/token.ts'
 import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
 import type { Logger } from '../../consensus/node/logger.ts'
-import type { Answer } from '../../consensus/node/requests.ts'
+import type { GroupResponse } from '../../consensus/node/requests.ts'
 import { type Runtime, systemRuntime, type Timer } from '../../consensus/runtime.ts'
 import type { LinkEvents, LinkOptions, LinkSocket } from '../../consensus/transport/link-server.ts'
 import type { Exchange } from '../../store/credentials.ts'
@@ -258,7 +258,7 @@ export class ClientLinks {
       return this.#answer(link, encodeNotDone(id, 'refused', code, message))
     }
     link.inFlightBytes += cost
-    const respond = (answer: Answer): void => {
+    const respond = (answer: GroupResponse): void => {
       link.inFlightBytes -= cost
       if (ordered && answer.outcome === 'refused' && RETRY_ELSEWHERE.includes(answer.code)) {
         link.fence ??= new EpaxosError(answer.code, answer.message)
@@ -269,7 +269,7 @@ export class ClientLinks {
     else link.principal.read(group, consistency, respond, min)
   }
 
-  #respond(link: ClientLink, { id, consistency, min, tokens }: Request, answer: Answer): void {
+  #respond(link: ClientLink, { id, consistency, min, tokens }: Request, answer: GroupResponse): void {
     // Answers for a client that is gone are not even encoded.
     if (link.socket === null) return
     if (answer.outcome !== 'done') {

@@ -5,7 +5,7 @@ import { onlyResult } from '../../consensus/execution/results.ts'
 import { type Batch, Watch } from '../../consensus/execution/watch.ts'
 import { type Listeners, someMs } from '../../consensus/node/listeners.ts'
 import { askReplica } from '../../consensus/node/local-calls.ts'
-import type { Answer, Consistency, Respond } from '../../consensus/node/requests.ts'
+import type { Consistency, GroupResponse, Respond } from '../../consensus/node/requests.ts'
 import { TYPES } from '../../store/collections/collection.ts'
 import {
   type CommandResult,
@@ -71,7 +71,7 @@ export function responding(
   onlyReads: boolean,
   answer: (result: Uint8Array) => void,
 ): Respond {
-  return (given: Answer) => {
+  return (given: GroupResponse) => {
     if (!reply.open) return
     try {
       if (given.outcome === 'done') {

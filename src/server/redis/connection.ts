@@ -2,7 +2,7 @@ import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { ErrorCode } from '../../consensus/errors.ts'
 import { plainHost } from '../../consensus/node/identity/addresses.ts'
-import type { Answer } from '../../consensus/node/requests.ts'
+import type { GroupResponse } from '../../consensus/node/requests.ts'
 import type { Runtime, Timer } from '../../consensus/runtime.ts'
 import type { Context, Port } from './call.ts'
 import { planOf } from './execute.ts'
@@ -315,7 +315,7 @@ export class Connection implements Wire {
     })
   }
 
-  #answer(group: Group, answer: Answer | null): void {
+  #answer(group: Group, answer: GroupResponse | null): void {
     const { putBacks } = this.#options.port
     if (answer?.outcome === 'unknown' && group.hasPops) {
       answer.onLateResults?.((results) => this.#guard(() => group.putBack(results, putBacks)))
@@ -329,12 +329,12 @@ export class Connection implements Wire {
   }
 
   /** The connection has closed before any reply of the group was sent. */
-  #discard(group: Group, answer: Answer | null): void {
+  #discard(group: Group, answer: GroupResponse | null): void {
     if (answer?.outcome === 'done') group.putBack(answer.results, this.#options.port.putBacks)
   }
 
   /** Writes replies as long as this turn may take; all are sent together. */
-  #write(replies: Generator<void, Group | null>, group: Group, answer: Answer | null): void {
+  #write(replies: Generator<void, Group | null>, group: Group, answer: GroupResponse | null): void {
     if (!this.#socket.writable) return this.#discard(group, answer)
     const { out } = this.#options
     out.version = this.session.version

@@ -1,7 +1,7 @@
 import { latin1 } from '../../consensus/execution/bytes.ts'
 import { encodeGroup } from '../../consensus/execution/groups.ts'
 import { ResultReader, Status } from '../../consensus/execution/results.ts'
-import type { Answer } from '../../consensus/node/requests.ts'
+import type { GroupResponse } from '../../consensus/node/requests.ts'
 import { type CommandResult, Outcome, readResult, readTransactionResult } from '../../store/command-results.ts'
 import { Code, MAX_VALUE_BYTES } from '../../store/commands.ts'
 import type { StoreRequests } from '../../store/requests.ts'
@@ -102,7 +102,7 @@ export class Group {
   }
 
   /** Calls `respond` once, with null if the replica was not asked. */
-  submit(replica: StoreRequests, respond: (answer: Answer | null) => void): void {
+  submit(replica: StoreRequests, respond: (answer: GroupResponse | null) => void): void {
     const wait = this.#plans[0]?.wait
     // Another client may end the wait in the midst of its own replies, and all are written into one buffer.
     if (wait !== undefined) return wait(() => queueMicrotask(() => respond(null)))
@@ -130,7 +130,7 @@ export class Group {
    * did not fit beside those before them, took longer, or would be out of order, with everything behind them; or a
    * script that has to run in another way: the replicas refused everything behind it. Pauses after what {@link isLong}.
    */
-  *reply(answer: Answer | null, out: Reply): Generator<void, Group | null> {
+  *reply(answer: GroupResponse | null, out: Reply): Generator<void, Group | null> {
     const isBegun = this.#plans[0]?.isBegun === true
     const error =
       answer === null || answer.outcome === 'done' ? '' : notDone(isBegun ? { ...answer, outcome: 'unknown' } : answer)

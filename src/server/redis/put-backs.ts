@@ -2,7 +2,7 @@ import { latin1 } from '../../consensus/execution/bytes.ts'
 import { encodeGroup, encodeOpen } from '../../consensus/execution/groups.ts'
 import { onlyResult, ResultReader, Status } from '../../consensus/execution/results.ts'
 import type { Logger } from '../../consensus/node/logger.ts'
-import type { Answer } from '../../consensus/node/requests.ts'
+import type { GroupResponse } from '../../consensus/node/requests.ts'
 import type { Runtime, Timer } from '../../consensus/runtime.ts'
 import { Outcome } from '../../store/command-results.ts'
 import type { StoreRequests } from '../../store/requests.ts'
@@ -84,13 +84,13 @@ export class PutBacks {
     return { commands, group, mayBeApplied: false }
   }
 
-  #onOpened(answer: Answer): void {
+  #onOpened(answer: GroupResponse): void {
     if (answer.outcome !== 'done') return this.#retry()
     this.#session = { name: onlyResult(answer.results).slice(), acknowledged: 0 }
     this.#send()
   }
 
-  #onResponse(batch: Batch, answer: Answer): void {
+  #onResponse(batch: Batch, answer: GroupResponse): void {
     if (answer.outcome === 'done' && this.#settle(batch, new ResultReader(answer.results))) return this.#send()
     batch.mayBeApplied ||= answer.outcome !== 'refused'
     this.#retry()

@@ -1,6 +1,6 @@
 import { type EpaxosError, ErrorCode } from '../../consensus/errors.ts'
 import { errorOf, type Status } from '../../consensus/execution/results.ts'
-import type { Answer } from '../../consensus/node/requests.ts'
+import type { GroupResponse } from '../../consensus/node/requests.ts'
 import { failureOf, Outcome } from '../../store/command-results.ts'
 
 /** The words by which clients of Redis know what to do; `ERR` for all others. */
@@ -24,7 +24,7 @@ export function errorText({ code, message }: Pick<EpaxosError, 'code' | 'message
 export const NO_TIME = 'TRYAGAIN the replicas have not agreed on the time yet'
 
 /** A group of commands got no results. */
-export function notDone(answer: Exclude<Answer, { outcome: 'done' }>): string {
+export function notDone(answer: Exclude<GroupResponse, { outcome: 'done' }>): string {
   return answer.outcome === 'unknown' ? unknown(answer.message) : errorText(answer)
 }
 

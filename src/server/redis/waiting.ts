@@ -1,6 +1,6 @@
 import { fromLatin1, latin1 } from '../../consensus/execution/bytes.ts'
 import { encodeGroup } from '../../consensus/execution/groups.ts'
-import type { Answer } from '../../consensus/node/requests.ts'
+import type { GroupResponse } from '../../consensus/node/requests.ts'
 import { type Runtime, systemRuntime } from '../../consensus/runtime.ts'
 import type { KeyWatch } from '../../store/key-watches.ts'
 import { sizesCommand } from '../../store/queries.ts'
@@ -10,7 +10,7 @@ import type { StoreRequests } from '../../store/requests.ts'
 export type Awaited = 'list' | 'zset' | 'stream'
 
 /** Why a wait pauses, or ends. `ask`: there may be something now. `gone`: the client has left. */
-export type Woken = 'ask' | 'timeout' | 'unblocked' | 'gone' | Exclude<Answer, { outcome: 'done' }>
+export type Woken = 'ask' | 'timeout' | 'unblocked' | 'gone' | Exclude<GroupResponse, { outcome: 'done' }>
 
 /** One client that waits until one of its keys has something. */
 export interface Waiter {

@@ -6,7 +6,7 @@ import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
 import { realClock } from '../../../src/consensus/node/clock.ts'
 import { EpochRunner } from '../../../src/consensus/node/epochs/epoch-runner.ts'
 import { SILENT } from '../../../src/consensus/node/logger.ts'
-import type { Answer } from '../../../src/consensus/node/requests.ts'
+import type { GroupResponse } from '../../../src/consensus/node/requests.ts'
 import { putCommand } from '../../../src/store/commands.ts'
 import { KeyValueMachine } from '../../../src/store/key-value.ts'
 import { wasmEngine } from '../../support/engine-makers.ts'
@@ -47,7 +47,7 @@ test('what is in flight is answered as unknown, and the failure is reported', as
     return member.notReady === null
   }, 'the member to be ready')
   await started
-  const answers: Answer[] = []
+  const answers: GroupResponse[] = []
   member.requests.submit(encodeGroup([putCommand('k', 'v')]), (answer) => answers.push({ ...answer }))
   const closed = member.close()
   await turn()

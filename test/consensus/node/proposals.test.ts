@@ -8,7 +8,7 @@ import { ResultWriter, Status } from '../../../src/consensus/execution/results.t
 import { Proposals } from '../../../src/consensus/node/clients/proposals.ts'
 import { UpdateLimits } from '../../../src/consensus/node/clients/update-limits.ts'
 import { realClock } from '../../../src/consensus/node/clock.ts'
-import type { Answer } from '../../../src/consensus/node/requests.ts'
+import type { GroupResponse } from '../../../src/consensus/node/requests.ts'
 import { Instance } from '../../../src/consensus/protocol/instance.ts'
 import type { Batch } from '../../../src/consensus/protocol/messages.ts'
 import { putCommand } from '../../../src/store/commands.ts'
@@ -67,7 +67,7 @@ class Client {
       keys.map((key) => putCommand(key, 'v')),
       session,
     )
-    this.proposals.submit(group, nowMs, (answer: Answer) => this.answers.push(answer.outcome))
+    this.proposals.submit(group, nowMs, (answer: GroupResponse) => this.answers.push(answer.outcome))
   }
 
   /** The instance executes, and its clients are answered. */

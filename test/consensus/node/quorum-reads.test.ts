@@ -11,7 +11,7 @@ import { PARTS_AFTER_MS } from '../../../src/consensus/node/clients/reads.ts'
 import { realClock } from '../../../src/consensus/node/clock.ts'
 import { EpochRunner } from '../../../src/consensus/node/epochs/epoch-runner.ts'
 import { SILENT } from '../../../src/consensus/node/logger.ts'
-import type { Answer, ReadMode } from '../../../src/consensus/node/requests.ts'
+import type { GroupResponse, ReadMode } from '../../../src/consensus/node/requests.ts'
 import { MessageType, Mode } from '../../../src/consensus/protocol/messages.ts'
 import { DEFAULT_TIMING } from '../../../src/consensus/protocol/timing.ts'
 import type { Journal } from '../../../src/consensus/storage/journal.ts'
@@ -60,7 +60,7 @@ async function withMembers(
   }
 }
 
-function read(member: EpochRunner, commands: readonly Uint8Array[], mode: ReadMode): Promise<Answer> {
+function read(member: EpochRunner, commands: readonly Uint8Array[], mode: ReadMode): Promise<GroupResponse> {
   return new Promise((resolve) => {
     member.requests.read(encodeGroup(commands), mode, (answer) => {
       resolve(answer.outcome === 'done' ? { ...answer, results: answer.results.slice() } : answer)
@@ -69,9 +69,9 @@ function read(member: EpochRunner, commands: readonly Uint8Array[], mode: ReadMo
 }
 
 /** The values of a group of gets; `crowded` for those that were not read. */
-function valuesOf(answer: Answer): string[] {
+function valuesOf(answer: GroupResponse): string[] {
   assert.is(answer.outcome, 'done')
-  const reader = new ResultReader((answer as Answer & { outcome: 'done' }).results)
+  const reader = new ResultReader((answer as GroupResponse & { outcome: 'done' }).results)
   const values: string[] = []
   while (reader.next()) {
     const isRead = reader.status === Status.applied
@@ -131,7 +131,7 @@ test('of several keys, or with a write, or by name, go through the log', () =>
 test('are refused if they are malformed, too many at a time, or the replica is not ready', () =>
   withMembers(5000, async ([first]) => {
     const { member } = first as Opened
-    const codeOf = async (answer: Promise<Answer>) => ((await answer) as Answer & { code?: string }).code
+    const codeOf = async (answer: Promise<GroupResponse>) => ((await answer) as GroupResponse & { code?: string }).code
     assert.is(await codeOf(read(member, [Uint8Array.of(99)], 'linearizable')), 'bad_command')
     const many = new Array(MAX_OPEN_READS / 2 + 1).fill(getCommand('a'))
     const answers = [read(member, many, 'linearizable'), read(member, many, 'linearizable')]
@@ -195,7 +195,7 @@ test('many groups that wait for such a key are answered in part over several tur
     for (let i = 0; i < groups; i++) {
       second.member.requests.read(gets, 'linearizable', (answer) => {
         assert.is(answer.outcome, 'done')
-        bytes += (answer as Answer & { outcome: 'done' }).results.length
+        bytes += (answer as GroupResponse & { outcome: 'done' }).results.length
         most = Math.max(most, bytes)
         answered++
       })

@@ -8,7 +8,7 @@ import { ResultReader, Status } from '../../../src/consensus/execution/results.t
 import { type Clock, realClock } from '../../../src/consensus/node/clock.ts'
 import { EpochRunner } from '../../../src/consensus/node/epochs/epoch-runner.ts'
 import { SILENT } from '../../../src/consensus/node/logger.ts'
-import type { Answer, Consistency } from '../../../src/consensus/node/requests.ts'
+import type { Consistency, GroupResponse } from '../../../src/consensus/node/requests.ts'
 import {
   getCommand,
   incrementCommand,
@@ -124,9 +124,9 @@ for (const [consistency, command] of Object.entries(LARGE_READS) as [Consistency
     })
     const answered: number[] = []
     for (let i = 0; i < READS; i++) {
-      const respond = (answer: Answer) => {
+      const respond = (answer: GroupResponse) => {
         assert.is(answer.outcome, 'done')
-        bytes += (answer as Answer & { outcome: 'done' }).results.length
+        bytes += (answer as GroupResponse & { outcome: 'done' }).results.length
         most = Math.max(most, bytes)
         answered.push(i)
       }
@@ -159,7 +159,7 @@ test('rewrites few large values in a turn, however small the commands are', asyn
     await member.start()
     await until(() => member.notReady === null, 'the member to be ready')
     const ask = (commands: readonly Uint8Array[]) =>
-      new Promise<Answer>((resolve) => member.requests.submit(encodeGroup(commands), resolve))
+      new Promise<GroupResponse>((resolve) => member.requests.submit(encodeGroup(commands), resolve))
     await ask([putCommand('large', new Uint8Array(LARGE))])
     member.onTurn(() => machine.cut())
     machine.most = 0
@@ -179,10 +179,10 @@ test('a group of reads without the log is answered in part if it would take too 
   // Its results are too large, so each of them reads 4 MiB for nothing.
   const command = transactionCommand({ then: new Array(5).fill({ get: 'large' }) })
   machine.total = 0
-  const answer = await new Promise<Answer>((resolve) => {
+  const answer = await new Promise<GroupResponse>((resolve) => {
     member.requests.read(encodeGroup(new Array(COMMANDS).fill(command)), 'stale', resolve)
   })
-  const results = new ResultReader((answer as Answer & { outcome: 'done' }).results)
+  const results = new ResultReader((answer as GroupResponse & { outcome: 'done' }).results)
   const statuses: Status[] = []
   while (results.next()) statuses.push(results.status)
   assert.ok(machine.total < 5, `${machine.total} transactions in a turn`)

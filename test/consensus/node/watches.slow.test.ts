@@ -6,7 +6,7 @@ import { onlyResult } from '../../../src/consensus/execution/results.ts'
 import { ChangeType, encodeWatch, readChanges } from '../../../src/consensus/execution/watch.ts'
 import { Watches } from '../../../src/consensus/node/clients/watches.ts'
 import { realClock } from '../../../src/consensus/node/clock.ts'
-import type { Answer } from '../../../src/consensus/node/requests.ts'
+import type { GroupResponse } from '../../../src/consensus/node/requests.ts'
 import { ExecutedSet } from '../../../src/consensus/protocol/executed.ts'
 import { deleteCommand, putCommand } from '../../../src/store/commands.ts'
 import { KeyValueMachine } from '../../../src/store/key-value.ts'
@@ -157,7 +157,7 @@ class Client {
     this.#jumps = new Set(allKeys())
   }
 
-  take(answer: Answer): void {
+  take(answer: GroupResponse): void {
     if (answer.outcome !== 'done') throw new Error(answer.message)
     const { token, changes } = readChanges(onlyResult(answer.results))
     for (const { type, key, value } of changes) {
@@ -253,18 +253,18 @@ test('the log of a process that was stopped for a while has no gap: a watch goes
   const peer = new Peer(history, random, 1 << 20)
   const client = new Client(history, '', 'stopped')
   const ask = () => {
-    const answers: Answer[] = []
+    const answers: GroupResponse[] = []
     peer.watches.submit(encodeWatch(utf8('in:'), client.token), (answer) => answers.push(answer))
     return answers
   }
   const [first] = [ask(), peer.watches.turned(realClock.now())]
-  client.take(first[0] as Answer)
+  client.take(first[0] as GroupResponse)
   const waiting = ask()
   peer.watches.abandon(ErrorCode.timeout, 'the replica was stopped meanwhile')
   assert.is(waiting[0]?.outcome, 'refused')
   while (peer.done.size < history.instances.length) peer.step(random)
   const [next] = [ask(), peer.watches.turned(realClock.now())]
-  client.take(next[0] as Answer)
+  client.take(next[0] as GroupResponse)
   assert.is(client.compactions, 0)
   assert.ok(client.map.size > 0)
 })
@@ -275,7 +275,7 @@ test('a token of a later epoch, or anything else, is refused; one of another clu
   let token = ''
   let types: ChangeType[] = []
   const ask = (asked: string) => {
-    let answered: Answer | null = null
+    let answered: GroupResponse | null = null
     peer.watches.submit(encodeWatch(utf8(''), asked), (answer) => {
       answered = answer
       if (answer.outcome !== 'done') return
@@ -284,7 +284,7 @@ test('a token of a later epoch, or anything else, is refused; one of another clu
       types = read.changes.map(({ type }) => type)
     })
     peer.watches.turned(realClock.now())
-    const { outcome, code, message } = answered as unknown as Exclude<Answer, { outcome: 'done' }>
+    const { outcome, code, message } = answered as unknown as Exclude<GroupResponse, { outcome: 'done' }>
     if (outcome === 'refused') throw new EpaxosError(code, message)
   }
   ask('')

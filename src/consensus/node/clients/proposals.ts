@@ -6,7 +6,7 @@ import { groupEnd } from '../../execution/results.ts'
 import type { Numbers } from '../../metrics/numbers.ts'
 import type { Core } from '../../protocol/core.ts'
 import type { Batch } from '../../protocol/messages.ts'
-import type { Answer, LateListener, Respond } from '../requests.ts'
+import type { GroupResponse, LateListener, Respond } from '../requests.ts'
 import type { PartOptions, TurnPart } from '../turn-part.ts'
 import { Admission, divide, Gathering, type GatheringOptions, keysHeldUp } from './gathering.ts'
 import type { UpdateLimits } from './update-limits.ts'
@@ -348,7 +348,7 @@ export class Proposals implements TurnPart {
     }
   }
 
-  #answer(entry: Entry, answer: Answer): void {
+  #answer(entry: Entry, answer: GroupResponse): void {
     const { waiters } = entry
     entry.waiters = []
     for (const respond of waiters) respond(answer)

@@ -5,7 +5,7 @@ import { GroupReader } from '../../execution/groups.ts'
 import { addFootprint, addTime } from '../../execution/machine.ts'
 import { ResultBuffer } from '../../execution/result-buffer.ts'
 import { NO_HALT } from '../../execution/results.ts'
-import { type Answer, type Respond, refusalBy } from '../requests.ts'
+import { type GroupResponse, type Respond, refusalBy } from '../requests.ts'
 import type { PartOptions, TurnPart } from '../turn-part.ts'
 import { AppliedReads, isOneGroup, Line, MAX_OPEN_READS } from './read-groups.ts'
 
@@ -63,7 +63,7 @@ export class StaleReads implements TurnPart {
   }
 
   #answer(bytes: Uint8Array, respond: Respond): void {
-    let answer: Answer
+    let answer: GroupResponse
     try {
       answer = { outcome: 'done', results: this.#results(bytes) }
     } catch (error) {

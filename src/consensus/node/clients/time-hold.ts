@@ -2,7 +2,7 @@ import { RETRY_ELSEWHERE } from '../../codec/client-messages.ts'
 import { FootprintBuilder } from '../../engine/footprint.ts'
 import { EpaxosError, ErrorCode } from '../../errors.ts'
 import { prepareGroup } from '../../execution/groups.ts'
-import { type Answer, type Respond, refusalBy } from '../requests.ts'
+import { type GroupResponse, type Respond, refusalBy } from '../requests.ts'
 import type { PartOptions, TurnPart } from '../turn-part.ts'
 import type { AgreedTime } from './agreed-time.ts'
 import { MAX_WAITING_BYTES } from './proposals.ts'
@@ -101,8 +101,8 @@ export class TimeHold implements TurnPart {
 
   /** After a refusal that clients retry elsewhere, the requests behind it are refused, too: none may overtake it. */
   #release(): void {
-    let fence: Answer | null = null
-    const refused: [Respond, Answer][] = []
+    let fence: GroupResponse | null = null
+    const refused: [Respond, GroupResponse][] = []
     for (const { group, respond, submit } of this.#take()) {
       if (fence !== null) {
         refused.push([respond, fence])

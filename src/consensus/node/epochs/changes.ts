@@ -94,7 +94,7 @@ function checkAddresses({ members }: Membership, { addressOf }: Asked): void {
 }
 
 /** A replica that founds a cluster gives way to a member, which ends the link: it is asked twice. */
-async function whoAnswers(address: string, { probe, pause }: Asked): Promise<Claim> {
+async function probeTwice(address: string, { probe, pause }: Asked): Promise<Claim> {
   try {
     return await probe(address)
   } catch (error) {
@@ -117,7 +117,7 @@ async function joinerOf(
   if (member !== undefined) {
     throw new EpaxosError(ErrorCode.badChange, `${address} is the address of replica ${member.id}, a member`)
   }
-  const claim = await whoAnswers(address, asked)
+  const claim = await probeTwice(address, asked)
   if (claim.replicas === 0) {
     // All members get this address. Another one than it knows itself may lead elsewhere from another machine.
     if (claim.address === address) return { address, incarnation: claim.incarnation }

@@ -39,10 +39,10 @@ export interface UpgradeOptions {
 }
 
 const POLL_MS = 1000
-const ANSWER_POLL_MS = 25
+const CONFIRM_POLL_MS = 25
 
 /** Members write one small file, and answer. */
-const ANSWER_MS = 5000
+const CONFIRM_TIMEOUT_MS = 5000
 
 /** After a rise by itself that did not come about. */
 const RETRY_MS = 60_000
@@ -97,12 +97,12 @@ export class Upgrade {
     if (lacking.length > mayLack)
       throw incomplete(lacking, `must be up, with a program that knows ${levelText(highest)}`)
     await this.#need(highest)
-    const endMs = clock.now() + ANSWER_MS
+    const endMs = clock.now() + CONFIRM_TIMEOUT_MS
     // The members may change meanwhile.
     const silent = () => members().members.filter(({ id }) => !knows(this.#neededBy(id), highest))
     const isConfirmed = () => silent().length <= Math.min(lacking.length, members().quorums.crashes)
     while (!isConfirmed() && clock.now() < endMs) {
-      await new Promise<void>((resolve) => clock.after(ANSWER_POLL_MS, resolve))
+      await new Promise<void>((resolve) => clock.after(CONFIRM_POLL_MS, resolve))
     }
     if (!isConfirmed()) throw incomplete(silent(), `did not confirm ${levelText(highest)}`)
     await rise(highest)

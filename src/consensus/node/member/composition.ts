@@ -214,8 +214,8 @@ export abstract class Composition {
             store: checkpoints,
             hasState: sessions !== null,
             barrier: (ended) =>
-              this.proposals.submitEmpty(EVERYTHING, (answer) =>
-                ended(answer.outcome === 'done' ? null : answer.message),
+              this.proposals.submitEmpty(EVERYTHING, (response) =>
+                ended(response.outcome === 'done' ? null : response.message),
               ),
             limits: options.checkpointLimits ?? CHECKPOINT_LIMITS,
           })

@@ -52,9 +52,9 @@ export class EpochEnd {
     const { proposals } = this.#member
     const command = encodeReconfigure(encodeMembership(next))
     return new Promise((resolve, reject) => {
-      proposals.submitAlone(command, (answer) => {
-        if (answer.outcome === 'unknown') reject(new CommandError(answer.code, 'unknown', answer.message))
-        else if (answer.outcome === 'done' && onlyStatus(answer.results) === Status.applied) resolve()
+      proposals.submitAlone(command, (response) => {
+        if (response.outcome === 'unknown') reject(new CommandError(response.code, 'unknown', response.message))
+        else if (response.outcome === 'done' && onlyStatus(response.results) === Status.applied) resolve()
         else reject(overtaken())
       })
     })
