@@ -153,9 +153,9 @@ export class FakeRequests implements StoreRequests {
     return { ...(Object.fromEntries(numbers) as Numbers), epoch: this.epoch }
   }
 
-  tell(): void {}
+  broadcast(): void {}
 
-  onTold(): () => void {
+  onBroadcast(): () => void {
     return () => {}
   }
 

@@ -19,6 +19,7 @@ import type { ReplicaOptions, ResolvedOptions } from './options.ts'
 import { Reasons } from './reasons.ts'
 import type {
   Backup,
+  BroadcastListener,
   ChangeRequest,
   Instances,
   Members,
@@ -27,7 +28,6 @@ import type {
   Requests,
   Respond,
   Status,
-  Told,
 } from './requests.ts'
 import type { Security } from './security.ts'
 
@@ -270,12 +270,12 @@ export class Replica extends LocalCalls implements Requests {
     return this.#runner.onTurn(listener)
   }
 
-  tell(notice: Uint8Array): void {
-    this.#runner.tell(notice)
+  broadcast(notice: Uint8Array): void {
+    this.#runner.broadcast(notice)
   }
 
-  onTold(listener: Told): () => void {
-    return this.#runner.onTold(listener)
+  onBroadcast(listener: BroadcastListener): () => void {
+    return this.#runner.onBroadcast(listener)
   }
 
   get instances(): Instances {

@@ -41,7 +41,7 @@ export type GroupResponse =
 
 export type LateListener = (results: Uint8Array) => void
 
-export type Told = (from: number, notice: Uint8Array) => void
+export type BroadcastListener = (from: number, notice: Uint8Array) => void
 
 export type Respond = (response: GroupResponse) => void
 
@@ -247,13 +247,13 @@ export interface Requests {
    * to say. It may be lost, and waits for nobody: a member that is behind gets nothing. At most {@link
    * MAX_NOTICE_BYTES}; the first byte says which front end it is for.
    */
-  tell(notice: Uint8Array): void
+  broadcast(notice: Uint8Array): void
 
   /**
-   * Calls `listener` with what others {@link tell}, and the id of the member; the bytes are valid until it returns. It
+   * Calls `listener` with what others {@link broadcast}, and the id of the member; the bytes are valid until it returns. It
    * must not throw. Returns a function that ends this.
    */
-  onTold(listener: Told): () => void
+  onBroadcast(listener: BroadcastListener): () => void
 
   /** Calls `listener` when a server should send the answers that it gathered. Returns a function that ends this. */
   onTurn(listener: () => void): () => void

@@ -50,7 +50,7 @@ export class PeerQuestions {
   }
 
   start(): void {
-    this.#end = this.#replica.onTold((from, bytes) => {
+    this.#end = this.#replica.onBroadcast((from, bytes) => {
       if (bytes[0] === BRACE) this.#heard(from, bytes)
     })
   }
@@ -88,7 +88,7 @@ export class PeerQuestions {
 
   #tell(notice: Notice): void {
     const bytes = new TextEncoder().encode(JSON.stringify(notice))
-    if (bytes.length <= MAX_NOTICE_BYTES) this.#replica.tell(bytes)
+    if (bytes.length <= MAX_NOTICE_BYTES) this.#replica.broadcast(bytes)
   }
 
   /** A peer's frame is being received: an exception would end the replica. */

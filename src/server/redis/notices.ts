@@ -73,7 +73,7 @@ export class Notices {
   /** @param address at which clients reach this port */
   start(address: string): void {
     this.#address = address
-    this.#end = this.#replica.onTold((from, bytes) => this.#heard(from, bytes))
+    this.#end = this.#replica.onBroadcast((from, bytes) => this.#heard(from, bytes))
     this.#look()
   }
 
@@ -135,7 +135,7 @@ export class Notices {
     this.#out.array(words.length)
     for (const word of words) this.#out.bytes(typeof word === 'string' ? Buffer.from(word) : word)
     const notice = this.#out.take()
-    this.#replica.tell(notice)
+    this.#replica.broadcast(notice)
   }
 
   /** Ignores what no port of this version sends: nothing may throw within the turn of a replica. */

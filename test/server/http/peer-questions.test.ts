@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { Instances, Told } from '../../../src/consensus/node/requests.ts'
+import type { BroadcastListener, Instances } from '../../../src/consensus/node/requests.ts'
 import type { Account } from '../../../src/consensus/trace/events.ts'
 import { readPage, shownStatus } from '../../../src/server/http/looking.ts'
 import { livesOf, PeerQuestions } from '../../../src/server/http/peer-questions.ts'
@@ -11,15 +11,15 @@ const test = suite('what client ports ask each other')
 /** Its notices arrive at the others at once. */
 class Linked extends FakeRequests {
   readonly others: Linked[] = []
-  readonly #listeners = new Set<Told>()
+  readonly #listeners = new Set<BroadcastListener>()
 
-  override tell(notice?: Uint8Array): void {
+  override broadcast(notice?: Uint8Array): void {
     for (const other of this.others)
       for (const heard of other.#listeners) heard(this.id as number, notice as Uint8Array)
   }
 
-  override onTold(listener?: Told): () => void {
-    this.#listeners.add(listener as Told)
+  override onBroadcast(listener?: BroadcastListener): () => void {
+    this.#listeners.add(listener as BroadcastListener)
     return () => {}
   }
 }

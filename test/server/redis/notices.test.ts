@@ -1,7 +1,7 @@
 import { mock } from 'node:test'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { Told } from '../../../src/consensus/node/requests.ts'
+import type { BroadcastListener } from '../../../src/consensus/node/requests.ts'
 import { OWN_LEVEL } from '../../../src/consensus/protocol/level.ts'
 import { Channels } from '../../../src/server/redis/channels.ts'
 import { Notices } from '../../../src/server/redis/notices.ts'
@@ -12,15 +12,15 @@ const test = suite('What the ports for clients of Redis tell each other')
 /** Member 0 of three, with its port; the others are as the test says. */
 function open(up: Set<number>, hosts = '127.0.0.') {
   const told: string[] = []
-  let hear: Told = () => {}
+  let hear: BroadcastListener = () => {}
   const replica: Partial<StoreRequests> = {
     id: 0,
     members: () => ({
       ...{ epoch: 0, nextId: 3, leaving: false, readOnly: false, level: OWN_LEVEL },
       members: [0, 1, 2].map((id) => ({ id, address: `${hosts}${id}:7100`, client: '', up: up.has(id) })),
     }),
-    tell: (notice) => told.push(Buffer.from(notice).toString('latin1').replaceAll('\r\n', ' ')),
-    onTold(listener) {
+    broadcast: (notice) => told.push(Buffer.from(notice).toString('latin1').replaceAll('\r\n', ' ')),
+    onBroadcast(listener) {
       hear = listener
       return () => {}
     },

@@ -158,8 +158,8 @@ function requestsOf({ runner, process, machine, boot }: Life): StoreRequests {
       const listed = members.map(({ id, address }) => ({ id, address, client: urls.of(id), up: isUp(id) }))
       return { epoch, nextId, leaving: runner.isLeaving, readOnly: isReadOnly, level, members: listed }
     },
-    tell: (notice) => process.run(() => runner.tell(notice)),
-    onTold: (listener) => runner.onTold(listener),
+    broadcast: (notice) => process.run(() => runner.broadcast(notice)),
+    onBroadcast: (listener) => runner.onBroadcast(listener),
     onTurn: (listener) => runner.onTurn(listener),
   }
   return requests as StoreRequests

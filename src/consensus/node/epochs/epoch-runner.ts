@@ -16,7 +16,7 @@ import { type InFlight, refuse } from '../member/epoch-end.ts'
 import { Member } from '../member/member.ts'
 import { type MemberNumbers, NO_MEMBER } from '../member/numbers.ts'
 import { PresentInstances } from '../member/recorder.ts'
-import type { Backup, ChangeRequest, Told } from '../requests.ts'
+import type { Backup, BroadcastListener, ChangeRequest } from '../requests.ts'
 import { EpochLinks, type NodeView } from './epoch-links.ts'
 import { type EpochRunnerOptions, nonceOf } from './epoch-runner-options.ts'
 import { follow } from './following.ts'
@@ -54,7 +54,7 @@ export class EpochRunner {
   /** See `Requests.instances`. */
   readonly instances = new PresentInstances(() => this.#now.member?.recorder ?? null)
   readonly #servers = new Set<() => void>()
-  readonly #told = new Set<Told>()
+  readonly #broadcastListeners = new Set<BroadcastListener>()
   #closing: Promise<void> | null = null
   #failed = false
   /** How often it has begun to take part in the founding again. */
@@ -188,14 +188,14 @@ export class EpochRunner {
   }
 
   /** See `Requests.tell`. */
-  tell(notice: Uint8Array): void {
-    this.#now.member?.tell(notice)
+  broadcast(notice: Uint8Array): void {
+    this.#now.member?.broadcast(notice)
   }
 
-  /** See `Requests.onTold`. */
-  onTold(listener: Told): () => void {
-    this.#told.add(listener)
-    return () => this.#told.delete(listener)
+  /** See `Requests.onBroadcast`. */
+  onBroadcast(listener: BroadcastListener): () => void {
+    this.#broadcastListeners.add(listener)
+    return () => this.#broadcastListeners.delete(listener)
   }
 
   /** See `Requests.change`. Resolves when the next epoch has begun here. */
@@ -269,8 +269,8 @@ export class EpochRunner {
       startNonce,
       sessions,
       identity: this.#now.identity as MemberIdentity,
-      told: (from, notice) => {
-        for (const listener of this.#told) listener(from, notice)
+      onBroadcast: (from, notice) => {
+        for (const listener of this.#broadcastListeners) listener(from, notice)
       },
       lookers: this.instances,
       makeEngine: (members) => this.#makeEngine(members),

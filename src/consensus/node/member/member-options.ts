@@ -17,7 +17,7 @@ import type { AgreedTime } from '../clients/agreed-time.ts'
 import type { Clock } from '../clock.ts'
 import type { NewcomerRules } from '../identity/newcomer.ts'
 import type { Logger } from '../logger.ts'
-import type { Told } from '../requests.ts'
+import type { BroadcastListener } from '../requests.ts'
 import type { Lookers } from './recorder.ts'
 import type { Space } from './space.ts'
 
@@ -78,8 +78,8 @@ export interface MemberOptions {
   readonly listener: MemberListener
   /** Those who look at its instances; nobody does if absent. */
   readonly lookers?: Lookers
-  /** See `Requests.onTold`; nobody listens if absent. */
-  readonly told?: Told
+  /** See `Requests.onBroadcast`; nobody listens if absent. */
+  readonly onBroadcast?: BroadcastListener
   /**
    * A change of the members has closed the epoch, and the closing checkpoint is whole: the next one may begin. The
    * member takes part in nothing any more: {@link Member.handOver}.

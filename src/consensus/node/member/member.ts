@@ -308,7 +308,7 @@ export class Member extends Composition implements Answering {
     this.#turns.arm()
   }
 
-  tell(notice: Uint8Array): void {
+  broadcast(notice: Uint8Array): void {
     // A peer takes any frame as proof that its sender has completed the bootstrap (`Incarnations.spoke`).
     if (!this.incarnations.founded) return
     this.frames.notify(notice)
@@ -383,8 +383,8 @@ export class Member extends Composition implements Answering {
   }
 
   #heard(row: number, { bytes }: Notice): void {
-    const { identity, told } = this.options
+    const { identity, onBroadcast } = this.options
     if (equalBytes(bytes, 0, bytes.length, WATCHED, 0, WATCHED.length)) return this.watches.keep()
-    told?.((identity.members.members[row] as MemberInfo).id, bytes)
+    onBroadcast?.((identity.members.members[row] as MemberInfo).id, bytes)
   }
 }
