@@ -84,7 +84,7 @@ test('a replica that has just installed a checkpoint of a peer closes the epoch 
   for (let i = 0; i < 150; i++) await settled(world, inLog(zero, `r ${'k'.repeat(2000)}${i}`))
   await world.run(2000)
   two.start()
-  await reached(world, () => (two.runner?.numbers.checkpointsInstalled ?? 0) > 0, 'it installs one')
+  await reached(world, () => (two.runner?.metrics.checkpointsInstalled ?? 0) > 0, 'it installs one')
   await crashAfterClosing(world, two, () => zero.change({ kind: 'remove', id: 1 }))
   assert.is(await settled(world, ask(two, 'r k')), 'x')
 })

@@ -112,10 +112,10 @@ test('who comes back gets the state, although the epoch would be renewed again a
   await reached(world, () => zero.epoch === 3, 'three times')
   two.start()
   const startedMs = world.time.now
-  const { commands } = (zero.runner as EpochRunner).numbers
+  const { commands } = (zero.runner as EpochRunner).metrics
   await reached(world, () => two.ready, 'it is back')
   assert.ok(world.time.now - startedMs > 3000, 'it took long')
-  assert.ok((zero.runner as EpochRunner).numbers.commands > commands + 20, 'the others went on')
+  assert.ok((zero.runner as EpochRunner).metrics.commands > commands + 20, 'the others went on')
   await unload()
 })
 

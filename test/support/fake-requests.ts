@@ -131,7 +131,7 @@ export class FakeRequests implements StoreRequests {
       ...{ version: this.version, format: this.format, level: OWN_LEVEL },
       ...{ ready: this.notReady === null, reason: this.notReady ?? '' },
       replicas: this.present.map(({ id, client, up }) => ({ id, client, up })),
-      ...statusOf(this.numbers()),
+      ...statusOf(this.metrics()),
       roundTripMs: {},
       ...{ durability: 'fsync', engine: 'wasm', server: 'node' },
       ...this.security.status,
@@ -146,7 +146,7 @@ export class FakeRequests implements StoreRequests {
     reach: { lastMs: 0, isCut: false },
   }
 
-  numbers(): Numbers {
+  metrics(): Numbers {
     const numbers = Object.entries(TABLE).map(([name, { kind, by }]) => {
       return [name, kind === 'histogram' ? new Durations() : by === undefined ? 0 : by === 'row' ? [0, 0, 0] : {}]
     })

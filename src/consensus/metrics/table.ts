@@ -17,14 +17,20 @@ const READ_WAITS = 'Keys of quorum reads that waited for an instance to execute,
 
 /**
  * The numbers of a replica, as `GET /metrics` shows them. Those in `Ms` are shown in seconds. The names in it are
- * promises. A new number needs a line here, and its source in `src/consensus/node/member/numbers.ts`.
+ * promises. A new number needs a line here, and its source in `src/consensus/node/member/metrics.ts`.
  */
 export const TABLE = {
   ready: gauge('epaxos_ready', 'Whether the replica is ready to serve clients (1 or 0).'),
   epoch: gauge('epaxos_epoch', 'Current epoch. Each membership change, cluster upgrade or rollover starts a new one.'),
-  format: gauge('epaxos_cluster_format_version', 'Format version that the cluster uses. The binary may support a newer one.'),
+  format: gauge(
+    'epaxos_cluster_format_version',
+    'Format version that the cluster uses. The binary may support a newer one.',
+  ),
   machineVersion: gauge('epaxos_cluster_state_machine_version', 'State machine version that the cluster uses.'),
-  renewals: counter('epaxos_epoch_rollovers_total', 'Epoch rollovers: new epochs with the same members, started because the backlog grew too large.'),
+  renewals: counter(
+    'epaxos_epoch_rollovers_total',
+    'Epoch rollovers: new epochs with the same members, started because the backlog grew too large.',
+  ),
   up: gauge('epaxos_peer_up', 'Whether this replica considers the peer up (1 or 0).', { by: 'peer' }),
   roundTripMs: gauge('epaxos_peer_round_trip_seconds', 'Round-trip time to the peer; 0 if unknown.', { by: 'peer' }),
 
@@ -33,26 +39,56 @@ export const TABLE = {
   recovered: counter('epaxos_commits_total', COMMITS, { labels: { path: 'recovered' } }),
   noop: counter('epaxos_noops_total', 'Instances committed as no-ops, by any replica.'),
   recoveries: counter('epaxos_recoveries_total', 'Instance recoveries started by this replica.'),
-  falseSuspicions: counter('epaxos_false_suspicions_total', 'Times that a peer was suspected to be down but was only slow.'),
-  deferred: counter('epaxos_peer_requests_deferred_total', 'Peer requests ignored because the peer exceeded its rate limit. The peer retries them.'),
-  dropped: counter('epaxos_peer_drops_total', 'Messages and connections dropped on the peer port because they were invalid or not allowed.', {
-    by: 'reason',
-  }),
-  committed: gauge('epaxos_committed_slot', 'Highest slot of the row up to which all instances are committed or executed on this replica.', {
-    by: 'row',
-  }),
-  executed: gauge('epaxos_executed_slot', 'Highest slot of the row up to which all instances are executed on this replica.', { by: 'row' }),
+  falseSuspicions: counter(
+    'epaxos_false_suspicions_total',
+    'Times that a peer was suspected to be down but was only slow.',
+  ),
+  deferred: counter(
+    'epaxos_peer_requests_deferred_total',
+    'Peer requests ignored because the peer exceeded its rate limit. The peer retries them.',
+  ),
+  dropped: counter(
+    'epaxos_peer_drops_total',
+    'Messages and connections dropped on the peer port because they were invalid or not allowed.',
+    {
+      by: 'reason',
+    },
+  ),
+  committed: gauge(
+    'epaxos_committed_slot',
+    'Highest slot of the row up to which all instances are committed or executed on this replica.',
+    {
+      by: 'row',
+    },
+  ),
+  executed: gauge(
+    'epaxos_executed_slot',
+    'Highest slot of the row up to which all instances are executed on this replica.',
+    { by: 'row' },
+  ),
   timeKnown: gauge('epaxos_agreed_time_known', 'Whether this replica knows the agreed time, which TTLs need (1 or 0).'),
   timeOffMs: gauge('epaxos_clock_offset_seconds', 'How far the local clock is ahead of the agreed time.'),
   oldestUncommittedMs: gauge('epaxos_oldest_uncommitted_seconds', 'Age of the oldest uncommitted instance.'),
 
   instances: counter('epaxos_executed_instances_total', 'Executed instances.'),
-  instancesHeld: gauge('epaxos_backlog_instances', 'Instances retained because a member may not have executed them yet.'),
+  instancesHeld: gauge(
+    'epaxos_backlog_instances',
+    'Instances retained because a member may not have executed them yet.',
+  ),
   heldBytes: gauge('epaxos_backlog_bytes', 'Approximate size of the backlog, in memory and in the journal.'),
-  instancesForgotten: counter('epaxos_truncated_instances_total', 'Instances truncated after all members executed them.'),
+  instancesForgotten: counter(
+    'epaxos_truncated_instances_total',
+    'Instances truncated after all members executed them.',
+  ),
   commands: counter('epaxos_executed_commands_total', 'Executed commands.'),
-  cycles: counter('epaxos_executed_cycles_total', 'Executed dependency cycles: strongly connected components of more than one instance.'),
-  voidBatches: counter('epaxos_invalid_batches_total', 'Malformed batches from a faulty peer, which every replica skips.'),
+  cycles: counter(
+    'epaxos_executed_cycles_total',
+    'Executed dependency cycles: strongly connected components of more than one instance.',
+  ),
+  voidBatches: counter(
+    'epaxos_invalid_batches_total',
+    'Malformed batches from a faulty peer, which every replica skips.',
+  ),
   undeclaredScripts: counter(
     'epaxos_undeclared_key_scripts_total',
     'Scripts from clients of this replica that accessed undeclared keys. They rerun and block all other commands.',
@@ -71,30 +107,50 @@ export const TABLE = {
     ...gauge('epaxos_response_seconds', 'Latency of command groups with outcome done, from arrival to response.'),
     kind: 'histogram',
   },
-  reads: counter('epaxos_quorum_reads_total', 'Groups of quorum reads, which bypass the log, by outcome.', { by: 'outcome' }),
+  reads: counter('epaxos_quorum_reads_total', 'Groups of quorum reads, which bypass the log, by outcome.', {
+    by: 'outcome',
+  }),
   readKeys: counter('epaxos_quorum_read_keys_total', 'Keys read by quorum reads.'),
   readsWaited: counter('epaxos_quorum_read_waits_total', READ_WAITS, { labels: { for: 'execution' } }),
   readsBlocked: counter('epaxos_quorum_read_waits_total', READ_WAITS, { labels: { for: 'payload' } }),
   running: gauge('epaxos_inflight_instances', 'Instances proposed by this replica and not yet executed.'),
   runningWork: gauge('epaxos_admission_inflight_cost', 'Estimated cost of the in-flight commands, in work units.'),
-  runningLimit: gauge('epaxos_admission_cost_limit', 'Limit on the in-flight cost, in work units. It adapts to the latency.'),
+  runningLimit: gauge(
+    'epaxos_admission_cost_limit',
+    'Limit on the in-flight cost, in work units. It adapts to the latency.',
+  ),
   flightMs: gauge('epaxos_admission_latency_seconds', 'Average time from proposal to execution.'),
   waiting: gauge('epaxos_pending_groups', 'Command groups that await a response.'),
   waitingBytes: gauge('epaxos_queued_bytes', 'Size of the commands that wait to be proposed.'),
 
   journalBytes: gauge('epaxos_journal_bytes', 'Size of the journal (write-ahead log).'),
-  journalFileBytes: gauge('epaxos_journal_file_bytes', 'Size of the journal on disk, including free space in its files.'),
+  journalFileBytes: gauge(
+    'epaxos_journal_file_bytes',
+    'Size of the journal on disk, including free space in its files.',
+  ),
   journalValues: counter('epaxos_journal_appends_total', 'Values appended to the journal since it was created.'),
-  journalWriteMs: gauge('epaxos_journal_write_seconds', 'Moving average of the time until a journal append is durable.'),
+  journalWriteMs: gauge(
+    'epaxos_journal_write_seconds',
+    'Moving average of the time until a journal append is durable.',
+  ),
   checkpoints: counter('epaxos_checkpoints_total', 'Checkpoints written.'),
   checkpointFailures: counter('epaxos_checkpoint_failures_total', 'Failed checkpoint writes.'),
   checkpointBytes: gauge('epaxos_checkpoint_bytes', 'Size of the latest checkpoint.'),
   checkpointsInstalled: counter('epaxos_checkpoints_installed_total', 'Checkpoints received from peers and installed.'),
   checkpointGivenBytes: counter('epaxos_checkpoint_sent_bytes_total', 'Checkpoint bytes sent to peers.'),
-  checkpointsNotYet: counter('epaxos_checkpoint_requests_deferred_total', 'Checkpoint requests from peers that were deferred because no checkpoint was recent enough.'),
-  fetchedBytes: gauge('epaxos_checkpoint_fetch_received_bytes', 'Bytes received so far of the checkpoint being fetched from a peer.'),
+  checkpointsNotYet: counter(
+    'epaxos_checkpoint_requests_deferred_total',
+    'Checkpoint requests from peers that were deferred because no checkpoint was recent enough.',
+  ),
+  fetchedBytes: gauge(
+    'epaxos_checkpoint_fetch_received_bytes',
+    'Bytes received so far of the checkpoint being fetched from a peer.',
+  ),
   fetchBytes: gauge('epaxos_checkpoint_fetch_size_bytes', 'Size of the checkpoint being fetched; 0 if there is none.'),
-  fetchRemainingMs: gauge('epaxos_checkpoint_fetch_remaining_seconds', 'Estimated time until the checkpoint is fetched; 0 if unknown.'),
+  fetchRemainingMs: gauge(
+    'epaxos_checkpoint_fetch_remaining_seconds',
+    'Estimated time until the checkpoint is fetched; 0 if unknown.',
+  ),
   replayMs: gauge('epaxos_replay_seconds', 'Duration of the latest journal replay.'),
   freeBytes: gauge('epaxos_disk_free_bytes', 'Free disk space at the latest check.'),
   nearlyFull: gauge('epaxos_disk_nearly_full', 'Whether writes are refused because the disk is nearly full (1 or 0).'),
@@ -105,8 +161,14 @@ export const TABLE = {
   ),
 
   connections: gauge('epaxos_client_connections', 'Open connections to the client port.'),
-  clientLinks: gauge('epaxos_client_websockets', 'Open WebSocket connections of the client library; a subset of the client connections.'),
-  clientsDropped: counter('epaxos_client_websockets_dropped_total', 'Client WebSocket connections closed for a protocol violation or for not reading responses.'),
+  clientLinks: gauge(
+    'epaxos_client_websockets',
+    'Open WebSocket connections of the client library; a subset of the client connections.',
+  ),
+  clientsDropped: counter(
+    'epaxos_client_websockets_dropped_total',
+    'Client WebSocket connections closed for a protocol violation or for not reading responses.',
+  ),
 } satisfies Record<string, Row>
 
 type Details = Omit<Row, 'name' | 'kind' | 'help'>

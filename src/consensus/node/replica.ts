@@ -297,7 +297,7 @@ export class Replica extends LocalCalls implements Requests {
 
   quickStatus(): QuickStatus {
     const { cluster, durability, engine } = this.#options
-    const numbers = this.numbers()
+    const metrics = this.metrics()
     const { members, level } = this.members()
     return {
       id: this.id,
@@ -309,13 +309,13 @@ export class Replica extends LocalCalls implements Requests {
       ready: this.notReady === null,
       reason: this.notReady ?? '',
       replicas: members.map(({ id, client, up }) => ({ id, client, up })),
-      ...statusOf(numbers),
-      roundTripMs: numbers.roundTripMs,
+      ...statusOf(metrics),
+      roundTripMs: metrics.roundTripMs,
       durability,
       engine,
       server: this.#server.kind,
       ...this.security.status,
-      warnings: this.#warningsOf(numbers),
+      warnings: this.#warningsOf(metrics),
     }
   }
 
@@ -339,9 +339,9 @@ export class Replica extends LocalCalls implements Requests {
     return [`the cluster has ${levelText(members.level)}, and could have ${levelText(upgrade.highest)}: ${todo}`]
   }
 
-  numbers(): Numbers {
+  metrics(): Numbers {
     const certificateUntilMs = this.security.tls?.untilMs ?? null
-    return { ...this.#runner.numbers, ...this.#runner.requests.answers.numbers, certificateUntilMs }
+    return { ...this.#runner.metrics, ...this.#runner.requests.answers.numbers, certificateUntilMs }
   }
 
   /**

@@ -240,7 +240,7 @@ export interface Requests {
   readonly instances: Instances
 
   /** For `GET /metrics`. */
-  numbers(): Numbers
+  metrics(): Numbers
 
   /**
    * Tells something to the same front end at all other members that are linked, after everything that the replicas have

@@ -183,7 +183,7 @@ export class Routes {
       const { prometheusText } = await import('../../consensus/metrics/prometheus.ts')
       const { id, cluster, version, format, durability, engine, server } = this.#replica.quickStatus()
       const info = { id: String(id ?? ''), cluster, version, format: String(format), durability, engine, server }
-      const numbers = { ...this.#replica.numbers(), ...this.#port.numbers() }
+      const numbers = { ...this.#replica.metrics(), ...this.#port.numbers() }
       reply.send(ContentType.metrics, await prometheusText(info, numbers))
     } catch (error) {
       reply.refuse(ErrorCode.resources, `the metrics cannot be made: ${(error as Error).message}`)

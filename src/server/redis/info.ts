@@ -83,7 +83,7 @@ const SECTIONS: Readonly<Record<string, (port: Port, sizes: readonly number[]) =
     const { cluster, id, epoch, ready, reason } = replica.quickStatus()
     return {
       ...{ cluster, replica: id ?? '', epoch, ready: ready ? 1 : 0, ...(reason !== '' && { reason }) },
-      scripts_with_undeclared_keys: replica.numbers().undeclaredScripts,
+      scripts_with_undeclared_keys: replica.metrics().undeclaredScripts,
     }
   },
   keyspace: (_, sizes) => {

@@ -158,7 +158,7 @@ test('its numbers are those of GET /status', async () => {
 test('what there is not has no number, as 0 would raise an alert: a certificate, the disk of a joiner', async () => {
   assert.is(valueIn(await scrape(), 'epaxos_certificate_expiry_timestamp_seconds'), undefined)
   const info = { id: '', cluster: '', version: '', format: '', durability: '', engine: '', server: '' }
-  const numbers = { ...replicas.replica(0).numbers(), connections: 0, clientLinks: 0, clientsDropped: 0 }
+  const numbers = { ...replicas.replica(0).metrics(), connections: 0, clientLinks: 0, clientsDropped: 0 }
   for (const freeBytes of [5, null, 7]) {
     const value = valueIn(parse(await prometheusText(info, { ...numbers, freeBytes })), 'epaxos_disk_free_bytes')
     assert.is(value, freeBytes ?? undefined)
@@ -204,7 +204,7 @@ test('the dashboard shows a single pause of the process', async () => {
 })
 
 test('what is dropped is counted by its reason', async () => {
-  const dropped = () => replicas.replica(0).numbers().dropped
+  const dropped = () => replicas.replica(0).metrics().dropped
   const families = await scrape()
   const reasons = families
     .find(({ name }) => name === 'epaxos_peer_drops_total')

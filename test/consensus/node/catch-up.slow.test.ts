@@ -91,8 +91,8 @@ async function leaveBehind(trio: Trio, checkpoints: number): Promise<void> {
   await trio.ready(0, 1, 2)
   await fill(trio.member(0), 0, 50)
   await trio.stop(LAGGARD)
-  const enough = trio.member(0).numbers.checkpoints + checkpoints
-  for (let i = 0; trio.member(0).numbers.checkpoints < enough; i += 50) await fill(trio.member(0), i, 50)
+  const enough = trio.member(0).metrics.checkpoints + checkpoints
+  for (let i = 0; trio.member(0).metrics.checkpoints < enough; i += 50) await fill(trio.member(0), i, 50)
 }
 
 /** The journal of so many is beyond what is kept for a member that is away. */
@@ -104,7 +104,7 @@ test('a member that was away for a short time goes on from the journals of its p
     await leaveBehind(trio, 1)
     await trio.start(LAGGARD)
     await trio.ready(0, 1, 2)
-    assert.is(trio.member(LAGGARD).numbers.checkpointsInstalled, 0)
+    assert.is(trio.member(LAGGARD).metrics.checkpointsInstalled, 0)
   } finally {
     await trio.close()
   }
@@ -116,7 +116,7 @@ test('a member that was away for long takes a checkpoint of a peer, goes on, and
     await leaveBehind(trio, LONG)
     await trio.start(2)
     await trio.ready(0, 1, 2)
-    assert.ok(trio.member(2).numbers.checkpointsInstalled > 0)
+    assert.ok(trio.member(2).metrics.checkpointsInstalled > 0)
     await fill(trio.member(2), 0, 20)
     const states = () => new Set([0, 1, 2].map((id) => trio.member(id).stateHash))
     await until(() => states().size === 1, 'equal states')
@@ -129,7 +129,7 @@ test('a member that was away for long takes a checkpoint of a peer, goes on, and
     await trio.stop(2)
     await trio.start(2)
     await trio.ready(2)
-    assert.is(trio.member(2).numbers.checkpointsInstalled, 0)
+    assert.is(trio.member(2).metrics.checkpointsInstalled, 0)
     await until(() => states().size === 1, 'equal states')
     // The journal does not hold what was installed, so without the checkpoint it is not enough.
     await trio.stop(2)

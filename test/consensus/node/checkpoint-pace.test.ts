@@ -130,7 +130,7 @@ test('one that could not be written is due again, though nothing more is written
   for (let i = 0; i < 55; i++) await put(1, 'v')
   const { now } = time
   await until(() => time.now > now + 1000)
-  assert.is(member.numbers.checkpointFailures, 1)
+  assert.is(member.metrics.checkpointFailures, 1)
   checkpoints.full = false
   await until(() => rates.length === 1)
   await member.close()

@@ -86,7 +86,7 @@ class Subject {
 
   /** Writes until so many checkpoints are taken. */
   async take(count: number): Promise<void> {
-    for (let i = 0; this.member.numbers.checkpoints < count; i++) {
+    for (let i = 0; this.member.metrics.checkpoints < count; i++) {
       await this.submit(putCommand(`key ${i % 50}`, 'x'.repeat(100)))
       await this.submit(incrementCommand('n'))
     }
@@ -218,7 +218,7 @@ test('none is begun while there is no space for it', async () => {
   const subject = new Subject({ nearlyFullBytes: 2000, fullBytes: 1000, free: async () => free })
   await subject.start()
   for (let i = 0; i < 100; i++) await subject.submit(putCommand(`key ${i}`, 'x'.repeat(100)))
-  assert.is(subject.member.numbers.checkpoints, 0)
+  assert.is(subject.member.metrics.checkpoints, 0)
   free = 1_000_000
   await subject.take(1)
   await subject.member.close()
@@ -230,10 +230,10 @@ test('updates are refused while the disk is nearly full, and taken again when th
   await subject.start()
   for (let round = 0; round < 2; round++) {
     free = 500
-    await until(() => subject.member.numbers.nearlyFull === 1, 'the member to see that the disk is nearly full')
+    await until(() => subject.member.metrics.nearlyFull === 1, 'the member to see that the disk is nearly full')
     assert.is(await subject.outcome(putCommand('k', 'v')), 'refused')
     free = 1_000_000
-    await until(() => subject.member.numbers.nearlyFull === 0, 'the member to see that there is space')
+    await until(() => subject.member.metrics.nearlyFull === 0, 'the member to see that there is space')
     assert.is(await subject.outcome(putCommand('k', 'v')), 'done')
   }
   await subject.member.close()
@@ -264,7 +264,7 @@ test('a backup has what was done before it, also while another checkpoint is bei
     values.every((value, i) => value >= i),
     `${values}`,
   )
-  assert.ok(subject.member.numbers.checkpoints <= 5)
+  assert.ok(subject.member.metrics.checkpoints <= 5)
   assert.is(subject.checkpoints.count, 1, 'those that were read are gone')
   await subject.member.close()
 })
@@ -275,10 +275,10 @@ test('a backup ends with the reason where there is no checkpoint, and one is tak
   await subject.start()
   free = 100
   await subject.submit(putCommand('k', 'v'))
-  await until(() => subject.member.numbers.freeBytes === free, 'the member to see that the disk is full')
+  await until(() => subject.member.metrics.freeBytes === free, 'the member to see that the disk is full')
   assert.is(await codeOf(subject.member.backup('')), 'disk_full')
   free = 1_000_000
-  await until(() => subject.member.numbers.freeBytes === free, 'the member to see that there is space')
+  await until(() => subject.member.metrics.freeBytes === free, 'the member to see that there is space')
   subject.checkpoints.full = true
   assert.is(await codeOf(subject.member.backup('')), 'storage')
   subject.checkpoints.full = false

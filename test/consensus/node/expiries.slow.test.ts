@@ -133,7 +133,7 @@ test('what ends together is ended once, and whoever wants a part of it does not 
   await cluster.start()
   await herd(cluster)
   const { time, replicas } = cluster
-  const executed = () => replicas[0]?.member.numbers.commands as number
+  const executed = () => replicas[0]?.member.metrics.commands as number
   const [sinceMs, before] = [time.now, executed()]
   const wanted = [0, HERD / 2, HERD - 1]
   for (const i of wanted) assert.is(await ask(cluster, 1, getCommand(`herd${i}`), 'linearizable'), 'absent')

@@ -71,7 +71,7 @@ for (const kind of JOURNAL_KINDS) {
       const good = join(folder, 'good')
       const { member, close } = await openMember(good, kind)
       await fill(member, 0, 300)
-      assert.ok(member.numbers.checkpoints > 0)
+      assert.ok(member.metrics.checkpoints > 0)
       await close()
       const copy = join(folder, 'copy')
       const copied = () => {

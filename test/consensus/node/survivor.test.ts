@@ -19,7 +19,7 @@ for (const kind of JOURNAL_KINDS) {
     try {
       const { member, close } = await openMember(path, kind)
       let last = 0
-      while (member.numbers.checkpoints === 0) {
+      while (member.metrics.checkpoints === 0) {
         await fill(member, ++last, 1)
         await new Promise((resolve) => setTimeout(resolve, 40))
       }

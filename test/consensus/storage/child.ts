@@ -252,7 +252,7 @@ const verbs: Record<string, (directory: string, argument: string) => Promise<voi
     const { member } = await openMember(directory, journal as JournalKind)
     for (let i = 0; ; i += 10) {
       await fill(member, i, 10)
-      say(`${member.numbers.checkpoints}`)
+      say(`${member.metrics.checkpoints}`)
     }
   },
 

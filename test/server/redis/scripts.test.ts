@@ -88,7 +88,7 @@ test('a script that touches undeclared keys runs again, and nothing overtakes it
   }
   assert.is(await second().ask('get x1'), '$1 7')
   // The first one; then the port knows.
-  assert.is(replicas.replica(0).numbers().undeclaredScripts, 1)
+  assert.is(replicas.replica(0).metrics().undeclaredScripts, 1)
   assert.match(await first().ask('info epaxos'), 'scripts_with_undeclared_keys:1')
 })
 
@@ -137,7 +137,7 @@ test('a reply that is suddenly much longer is not lost, nor is its effect double
   const tooLong = "redis.call('incr', KEYS[1]) local v = redis.call('get', KEYS[2]) return {v, v, v, v, v, v, v, v}"
   assert.match(await first().ask(`eval "${tooLong}" 2 runs large`), /^-ERR /)
   assert.is(await second().ask('get runs'), '$2 20')
-  assert.is(replicas.replica(0).numbers().undeclaredScripts, 3, 'those of the tests before')
+  assert.is(replicas.replica(0).metrics().undeclaredScripts, 3, 'those of the tests before')
 })
 
 test('scripts on the same key run one after the other at all replicas', async () => {

@@ -14,7 +14,7 @@ import type { Newcomer } from '../identity/newcomer.ts'
 import { assertOwnDirectory } from '../identity/own-directory.ts'
 import { type InFlight, refuse } from '../member/epoch-end.ts'
 import { Member } from '../member/member.ts'
-import { type MemberNumbers, NO_MEMBER } from '../member/numbers.ts'
+import { type MemberMetrics, NO_MEMBER } from '../member/metrics.ts'
 import { PresentInstances } from '../member/recorder.ts'
 import type { Backup, BroadcastListener, ChangeRequest } from '../requests.ts'
 import { EpochLinks, type NodeView } from './epoch-links.ts'
@@ -101,8 +101,8 @@ export class EpochRunner {
   }
 
   /** The numbers of the present epoch's member, or of the last one. */
-  get numbers(): MemberNumbers & Pick<Numbers, 'renewals'> {
-    return { ...(this.#now.member?.numbers ?? NO_MEMBER), renewals: this.#renewals }
+  get metrics(): MemberMetrics & Pick<Numbers, 'renewals'> {
+    return { ...(this.#now.member?.metrics ?? NO_MEMBER), renewals: this.#renewals }
   }
 
   /** Who takes part; null at a joiner. */

@@ -18,7 +18,7 @@ import { Composition } from './composition.ts'
 import { EpochEnd, type InFlight, overtaken } from './epoch-end.ts'
 import { type Held, heldBytes } from './held.ts'
 import type { MemberOptions } from './member-options.ts'
-import { type MemberNumbers, numbersOf } from './numbers.ts'
+import { type MemberMetrics, metricsOf } from './metrics.ts'
 import { STALL_MS, Turns } from './turns.ts'
 
 /** Copies of a member's state that others ask for: backups, and checkpoints for joiners. */
@@ -147,9 +147,9 @@ export class Member extends Composition implements Answering {
     return this.handshakes.clusterId
   }
 
-  get numbers(): MemberNumbers {
+  get metrics(): MemberMetrics {
     const own = { ready: Number(this.notReady === null), replayMs: this.#replayMs }
-    return numbersOf(this, own)
+    return metricsOf(this, own)
   }
 
   /** Restores the state. From then on it may be linked with its peers. */

@@ -4,16 +4,16 @@ import type { Composition } from './composition.ts'
 import { heldBytes } from './held.ts'
 
 /** The numbers of a member, in its epoch. What its clients get is counted outside of it (`AnswerCounts`). */
-export type MemberNumbers = Omit<
+export type MemberMetrics = Omit<
   Numbers,
   'done' | 'refused' | 'unknown' | 'answerMs' | 'renewals' | 'certificateUntilMs'
 >
 
 /** @param own what only the member itself knows */
-export function numbersOf(
+export function metricsOf(
   { core, executor, time, proposals, reads, drops: dropped, checkpointer, catchUp, space, options }: Composition,
   own: Pick<Numbers, 'ready' | 'replayMs'>,
-): MemberNumbers {
+): MemberMetrics {
   const { identity, engine, journal } = options
   const { fast, slow, recovered, noop, recoveries, falseSuspicions, deferred, drops } = core.counts
   const { reads: readKeys, readsWaited, readsBlocked } = core.counts
@@ -95,4 +95,4 @@ export const NO_MEMBER = {
   executed: [],
   reads: {},
   freeBytes: null,
-} as unknown as MemberNumbers
+} as unknown as MemberMetrics
