@@ -1,4 +1,4 @@
-import { HELD_LIMIT_BYTES, MIN_SESSION_LIFETIME_MS, SESSION_LIFETIME_MS } from '../consensus/node/requests.ts'
+import { HELD_LIMIT_BYTES, MIN_SESSION_TTL_MS, SESSION_TTL_MS } from '../consensus/node/requests.ts'
 import { MAX_REPLICAS } from '../consensus/protocol/quorums.ts'
 import { DEFAULT_JOURNAL, JOURNAL_KINDS } from '../consensus/storage/journal.ts'
 import { MAX_KEY_BYTES, MAX_VALUE_BYTES } from '../store/commands.ts'
@@ -28,8 +28,8 @@ export const commonFlags = {
   sessionLifetimeMs: integer(
     'MS',
     'how long a session is remembered after its last use, at least; a majority decides',
-    [MIN_SESSION_LIFETIME_MS],
-    SESSION_LIFETIME_MS,
+    [MIN_SESSION_TTL_MS],
+    SESSION_TTL_MS,
   ),
   heldLimitBytes: integer(
     'N',

@@ -167,7 +167,7 @@ export class Life {
       ...(options.thrifty !== null && { isThrifty: this.#isThrifty(options.thrifty) }),
       behindBytes: options.network.behindBytes,
       sessionLimits: options.sessions,
-      sessionLifetimeMs: options.sessionLifetimeMs,
+      sessionTtlMs: options.sessionLifetimeMs,
       ...(options.changes !== undefined && { heldLimitBytes: options.changes.heldLimitBytes }),
       ...(options.upgrades !== undefined && { upgradeAfterMs: options.upgrades.afterMs }),
       ...(newcomer !== null && { newcomer }),

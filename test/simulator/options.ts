@@ -1,7 +1,7 @@
 import { COMMAND_WORK } from '../../src/consensus/execution/batch-run.ts'
 import { type Limits, SESSION_LIMITS } from '../../src/consensus/execution/sweep.ts'
 import type { CheckpointLimits } from '../../src/consensus/node/checkpoints/write-checkpoint.ts'
-import { SESSION_LIFETIME_MS } from '../../src/consensus/node/requests.ts'
+import { SESSION_TTL_MS } from '../../src/consensus/node/requests.ts'
 import { quorums } from '../../src/consensus/protocol/quorums.ts'
 import { MAX_SLOTS_AHEAD } from '../../src/consensus/protocol/ranges.ts'
 import { DEFAULT_TIMING, type Timing } from '../../src/consensus/protocol/timing.ts'
@@ -362,7 +362,7 @@ function drawSessions(random: Random): Limits {
  * anew then. Names that a command has made do not.
  */
 function drawLifetime(random: Random, { opens }: ClientOptions): number {
-  return opens && random.chance(0.4) ? random.pick([1200, 3000]) : SESSION_LIFETIME_MS
+  return opens && random.chance(0.4) ? random.pick([1200, 3000]) : SESSION_TTL_MS
 }
 
 function drawTiming(random: Random, duel: boolean, roundMs: number): Timing {

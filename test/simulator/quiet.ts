@@ -1,6 +1,6 @@
 import { SESSION_LIMITS } from '../../src/consensus/execution/sweep.ts'
 import { BEHIND_BYTES } from '../../src/consensus/node/member/member-options.ts'
-import { SESSION_LIFETIME_MS, UPGRADE_AFTER_MS } from '../../src/consensus/node/requests.ts'
+import { SESSION_TTL_MS, UPGRADE_AFTER_MS } from '../../src/consensus/node/requests.ts'
 import { quorums } from '../../src/consensus/protocol/quorums.ts'
 import { MAX_SLOTS_AHEAD } from '../../src/consensus/protocol/ranges.ts'
 import { DEFAULT_TIMING } from '../../src/consensus/protocol/timing.ts'
@@ -22,7 +22,7 @@ export interface Quiet extends Partial<ChangeOptions> {
 
 /** Lists on a good network and usual disks, and no faults: what happens is what a test does. */
 export function quietOptions(replicas: number, quiet: Quiet = {}): Options {
-  const { requestTimeoutMs = 2000, sessionLifetimeMs = SESSION_LIFETIME_MS, bytesPerMs = 250 } = quiet
+  const { requestTimeoutMs = 2000, sessionLifetimeMs = SESSION_TTL_MS, bytesPerMs = 250 } = quiet
   const { upgradeAfterMs = UPGRADE_AFTER_MS, never = -1, ...changes } = quiet
   const ids = Array.from({ length: replicas }, (_, id) => id)
   return {

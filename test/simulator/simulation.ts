@@ -1,4 +1,4 @@
-import { SESSION_LIFETIME_MS } from '../../src/consensus/node/requests.ts'
+import { SESSION_TTL_MS } from '../../src/consensus/node/requests.ts'
 import { KeyValueMachine } from '../../src/store/key-value.ts'
 import type { EngineMaker } from '../support/engine-makers.ts'
 import { strayPages } from '../support/stray-pages.ts'
@@ -150,7 +150,7 @@ export class Simulation {
   /** Sessions that nobody uses are forgotten, whoever the members are. */
   async #untilForgotten(): Promise<void> {
     const world = this.#world
-    if (world.options.sessionLifetimeMs === SESSION_LIFETIME_MS || world.failure !== null) return
+    if (world.options.sessionLifetimeMs === SESSION_TTL_MS || world.failure !== null) return
     const sizes = () => world.members.map(({ life }) => life?.member?.executor?.sessions.size)
     if (await world.until(() => sizes().every((size) => size === 0), SETTLE_MS)) return
     if (world.failure === null) throw new Violation('Sweeps', `sessions are never forgotten: ${sizes()}`)

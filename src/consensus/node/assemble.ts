@@ -78,7 +78,7 @@ export async function assemble<Made>(options: ReplicaOptions, construct: (parts:
  */
 export function createRunner(parts: ReplicaParts, hooks: Pick<EpochRunnerOptions, 'linked' | 'failed'>): EpochRunner {
   const { options, self, engine, server, security, disk, epochStart } = parts
-  const { machine, secret, logger, requestTimeoutMs, sessionLifetimeMs, heldLimitBytes, upgradeAfterMs } = options
+  const { machine, secret, logger, requestTimeoutMs, sessionTtlMs, heldLimitBytes, upgradeAfterMs } = options
   const founder = identityOf(parts)
   const rules = { founder: options.founding ? asMember(founder) : null, exits: options.exitIfRefused }
   const identity = disk?.isNew ? firstOf(founder, rules) : founder
@@ -106,7 +106,7 @@ export function createRunner(parts: ReplicaParts, hooks: Pick<EpochRunnerOptions
     random: Math.random,
     logger,
     requestTimeoutMs,
-    sessionLifetimeMs,
+    sessionTtlMs,
     heldLimitBytes,
     upgradeAfterMs,
     ...hooks,

@@ -16,8 +16,8 @@ import {
   type Durability,
   type EngineKind,
   HELD_LIMIT_BYTES,
-  MIN_SESSION_LIFETIME_MS,
-  SESSION_LIFETIME_MS,
+  MIN_SESSION_TTL_MS,
+  SESSION_TTL_MS,
   UPGRADE_AFTER_MS,
 } from './requests.ts'
 
@@ -79,7 +79,7 @@ export interface ReplicaOptions<Machine extends StateMachine = StateMachine> {
    * How long a session is remembered after its last use, at least. It holds for the cluster as soon as a majority says
    * so. Default 86,400,000, a day; at least a minute.
    */
-  readonly sessionLifetimeMs?: number
+  readonly sessionTtlMs?: number
   /**
    * How much may be kept for members that are away, in bytes: beyond that, the cluster begins the next epoch with the
    * same members, without what was kept. Default 1,073,741,824; 0 for no limit.
@@ -142,7 +142,7 @@ const NAMES: Record<keyof ReplicaOptions, true> = {
   secret: true,
   tls: true,
   requestTimeoutMs: true,
-  sessionLifetimeMs: true,
+  sessionTtlMs: true,
   heldLimitBytes: true,
   advertise: true,
   upgradeAfterMs: true,
@@ -182,9 +182,9 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
   const requestTimeoutMs = options.requestTimeoutMs ?? 2000
   const isTimeout = requestTimeoutMs >= 1 && requestTimeoutMs <= MAX_TIMER_MS
   check(isTimeout, `not a timeout from 1 to ${MAX_TIMER_MS} ms: ${requestTimeoutMs}`)
-  const sessionLifetimeMs = options.sessionLifetimeMs ?? SESSION_LIFETIME_MS
-  const isLifetime = sessionLifetimeMs >= MIN_SESSION_LIFETIME_MS && Number.isSafeInteger(sessionLifetimeMs)
-  check(isLifetime, `a session lives for at least ${MIN_SESSION_LIFETIME_MS} ms: ${sessionLifetimeMs}`)
+  const sessionTtlMs = options.sessionTtlMs ?? SESSION_TTL_MS
+  const isTtl = sessionTtlMs >= MIN_SESSION_TTL_MS && Number.isSafeInteger(sessionTtlMs)
+  check(isTtl, `a session lives for at least ${MIN_SESSION_TTL_MS} ms: ${sessionTtlMs}`)
   const { heldLimitBytes = HELD_LIMIT_BYTES } = options
   const isLimit = Number.isSafeInteger(heldLimitBytes) && heldLimitBytes >= 0
   check(isLimit, `not a number of bytes that may be held: ${heldLimitBytes}`)
@@ -212,7 +212,7 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
     secret,
     tls,
     requestTimeoutMs,
-    sessionLifetimeMs,
+    sessionTtlMs,
     heldLimitBytes,
     clientUrl: advertise,
     server: server ?? null,

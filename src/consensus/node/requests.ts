@@ -17,10 +17,10 @@ export const HELD_LIMIT_BYTES = 1 << 30
 export const UPGRADE_AFTER_MS = 86_400_000
 
 /** By default, how long a session is remembered: a day. No client should repeat a request for longer. */
-export const SESSION_LIFETIME_MS = 86_400_000
+export const SESSION_TTL_MS = 86_400_000
 
 /** A duplicate of a request may be on its way for many times the request timeout. */
-export const MIN_SESSION_LIFETIME_MS = 60_000
+export const MIN_SESSION_TTL_MS = 60_000
 
 /**
  * How a group of commands ended. results.ts describes the layout of `results`; they are valid until the callback

@@ -23,7 +23,7 @@ import { WATCHED, Watches } from '../clients/watches.ts'
 import { Handshakes } from '../identity/handshakes.ts'
 import { Incarnations } from '../identity/incarnations.ts'
 import { type Logger, warn } from '../logger.ts'
-import { HELD_LIMIT_BYTES, SESSION_LIFETIME_MS } from '../requests.ts'
+import { HELD_LIMIT_BYTES, SESSION_TTL_MS } from '../requests.ts'
 import { heldBytes, isFar } from './held.ts'
 import { BEHIND_BYTES, type MemberOptions, WINDOW } from './member-options.ts'
 import { Dropped, JournalWriter, PeerFrames } from './outgoing.ts'
@@ -198,7 +198,7 @@ export abstract class Composition {
       sessions: this.executor.sessions,
       limits: this.limits,
       proposals: this.proposals,
-      lifetimeMs: options.sessionLifetimeMs ?? SESSION_LIFETIME_MS,
+      lifetimeMs: options.sessionTtlMs ?? SESSION_TTL_MS,
     })
     const { checkpoints, space } = options
     this.checkpointer =

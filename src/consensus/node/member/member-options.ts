@@ -71,8 +71,8 @@ export interface MemberOptions {
   readonly workPerTurn?: number
   /** The limits of what sessions keep; the same at all replicas. */
   readonly sessionLimits?: Limits
-  /** How long a session is remembered after its last use, at least; {@link SESSION_LIFETIME_MS} by default. */
-  readonly sessionLifetimeMs?: number
+  /** How long a session is remembered after its last use, at least; {@link SESSION_TTL_MS} by default. */
+  readonly sessionTtlMs?: number
   /** How much may be kept for members that are away, in bytes; {@link HELD_LIMIT_BYTES} by default, 0 for no limit. */
   readonly heldLimitBytes?: number
   readonly listener: MemberListener
