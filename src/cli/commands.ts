@@ -1,4 +1,4 @@
-import { HELD_LIMIT_BYTES, MIN_SESSION_TTL_MS, SESSION_TTL_MS } from '../consensus/node/requests.ts'
+import { BACKLOG_LIMIT_BYTES, MIN_SESSION_TTL_MS, SESSION_TTL_MS } from '../consensus/node/requests.ts'
 import { MAX_REPLICAS } from '../consensus/protocol/quorums.ts'
 import { DEFAULT_JOURNAL, JOURNAL_KINDS } from '../consensus/storage/journal.ts'
 import { MAX_KEY_BYTES, MAX_VALUE_BYTES } from '../store/commands.ts'
@@ -35,7 +35,7 @@ export const commonFlags = {
     'N',
     'what is kept for members that are away; beyond it a new epoch begins without that; 0: never',
     [0],
-    HELD_LIMIT_BYTES,
+    BACKLOG_LIMIT_BYTES,
   ),
   upgradeAfter: choice(
     ['day', 'never'],

@@ -14,7 +14,7 @@ test('a member that is away keeps its seat, however often the epoch is renewed, 
   const unload = load(world)
   two.crash()
   for (const epoch of [1, 2, 3, 4]) await reached(world, () => zero.epoch === epoch, `epoch ${epoch}`)
-  assert.ok((zero.runner?.member.held?.bytes ?? 0) < 20_000)
+  assert.ok((zero.runner?.member.backlog?.bytes ?? 0) < 20_000)
   two.start()
   await reached(world, () => two.ready, 'it is back')
   await unload()

@@ -168,7 +168,7 @@ export class Life {
       behindBytes: options.network.behindBytes,
       sessionLimits: options.sessions,
       sessionTtlMs: options.sessionLifetimeMs,
-      ...(options.changes !== undefined && { heldLimitBytes: options.changes.heldLimitBytes }),
+      ...(options.changes !== undefined && { backlogLimitBytes: options.changes.heldLimitBytes }),
       ...(options.upgrades !== undefined && { upgradeAfterMs: options.upgrades.afterMs }),
       ...(newcomer !== null && { newcomer }),
       failed: (error) => handlers.stopped(error),

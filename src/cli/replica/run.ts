@@ -152,7 +152,7 @@ function optionsOf(
   return {
     ...defined({ cluster, founding, exitIfRefused, data, durability, journal, engine, server, secret, tls }),
     ...{ ...place, ...advertised(settings, address, place, logger), machine: new KeyValueStore(), logger, onFailure },
-    ...{ requestTimeoutMs, sessionTtlMs: sessionLifetimeMs, heldLimitBytes },
+    ...{ requestTimeoutMs, sessionTtlMs: sessionLifetimeMs, backlogLimitBytes: heldLimitBytes },
     upgradeAfterMs: settings.upgradeAfter === 'never' ? Number.POSITIVE_INFINITY : UPGRADE_AFTER_MS,
   }
 }

@@ -78,7 +78,7 @@ export async function assemble<Made>(options: ReplicaOptions, construct: (parts:
  */
 export function createRunner(parts: ReplicaParts, hooks: Pick<EpochRunnerOptions, 'linked' | 'failed'>): EpochRunner {
   const { options, self, engine, server, security, disk, epochStart } = parts
-  const { machine, secret, logger, requestTimeoutMs, sessionTtlMs, heldLimitBytes, upgradeAfterMs } = options
+  const { machine, secret, logger, requestTimeoutMs, sessionTtlMs, backlogLimitBytes, upgradeAfterMs } = options
   const founder = identityOf(parts)
   const rules = { founder: options.founding ? asMember(founder) : null, exits: options.exitIfRefused }
   const identity = disk?.isNew ? firstOf(founder, rules) : founder
@@ -107,7 +107,7 @@ export function createRunner(parts: ReplicaParts, hooks: Pick<EpochRunnerOptions
     logger,
     requestTimeoutMs,
     sessionTtlMs,
-    heldLimitBytes,
+    backlogLimitBytes,
     upgradeAfterMs,
     ...hooks,
   })

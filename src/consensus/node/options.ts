@@ -13,9 +13,9 @@ import { formatAddress, isAnyHost, isLoopback, whyNotAdvertised } from './identi
 import { isClusterName } from './identity/cluster-name.ts'
 import { type Logger, SILENT } from './logger.ts'
 import {
+  BACKLOG_LIMIT_BYTES,
   type Durability,
   type EngineKind,
-  HELD_LIMIT_BYTES,
   MIN_SESSION_TTL_MS,
   SESSION_TTL_MS,
   UPGRADE_AFTER_MS,
@@ -84,7 +84,7 @@ export interface ReplicaOptions<Machine extends StateMachine = StateMachine> {
    * How much may be kept for members that are away, in bytes: beyond that, the cluster begins the next epoch with the
    * same members, without what was kept. Default 1,073,741,824; 0 for no limit.
    */
-  readonly heldLimitBytes?: number
+  readonly backlogLimitBytes?: number
   /**
    * All members run a program that knows a higher level than the cluster has: after this time the cluster rises to it
    * by itself, unless one of them has `Infinity` here. Default 86,400,000, a day.
@@ -143,7 +143,7 @@ const NAMES: Record<keyof ReplicaOptions, true> = {
   tls: true,
   requestTimeoutMs: true,
   sessionTtlMs: true,
-  heldLimitBytes: true,
+  backlogLimitBytes: true,
   advertise: true,
   upgradeAfterMs: true,
   logger: true,
@@ -185,9 +185,9 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
   const sessionTtlMs = options.sessionTtlMs ?? SESSION_TTL_MS
   const isTtl = sessionTtlMs >= MIN_SESSION_TTL_MS && Number.isSafeInteger(sessionTtlMs)
   check(isTtl, `a session lives for at least ${MIN_SESSION_TTL_MS} ms: ${sessionTtlMs}`)
-  const { heldLimitBytes = HELD_LIMIT_BYTES } = options
-  const isLimit = Number.isSafeInteger(heldLimitBytes) && heldLimitBytes >= 0
-  check(isLimit, `not a number of bytes that may be held: ${heldLimitBytes}`)
+  const { backlogLimitBytes = BACKLOG_LIMIT_BYTES } = options
+  const isLimit = Number.isSafeInteger(backlogLimitBytes) && backlogLimitBytes >= 0
+  check(isLimit, `not a number of bytes that may be held: ${backlogLimitBytes}`)
   const { upgradeAfterMs = UPGRADE_AFTER_MS } = options
   check(upgradeAfterMs >= 0, `not a time after which the cluster rises: ${upgradeAfterMs}`)
   const { version = 0 } = machine
@@ -213,7 +213,7 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
     tls,
     requestTimeoutMs,
     sessionTtlMs,
-    heldLimitBytes,
+    backlogLimitBytes,
     clientUrl: advertise,
     server: server ?? null,
     upgradeAfterMs,

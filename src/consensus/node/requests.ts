@@ -11,7 +11,7 @@ export { MAX_NOTICE_BYTES } from '../codec/limits.ts'
 export { MAX_MEMBER_ID } from '../protocol/membership.ts'
 
 /** By default, what is kept for members that are away: 1 GiB. */
-export const HELD_LIMIT_BYTES = 1 << 30
+export const BACKLOG_LIMIT_BYTES = 1 << 30
 
 /** By default, how long all members know a higher level before the cluster rises to it by itself: a day. */
 export const UPGRADE_AFTER_MS = 86_400_000

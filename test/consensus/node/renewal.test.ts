@@ -3,15 +3,15 @@ import * as assert from 'uvu/assert'
 import { EpaxosError } from '../../../src/consensus/errors.ts'
 import { Renewal } from '../../../src/consensus/node/epochs/renewal.ts'
 import { SILENT } from '../../../src/consensus/node/logger.ts'
-import type { Held } from '../../../src/consensus/node/member/held.ts'
+import type { Backlog } from '../../../src/consensus/node/member/backlog.ts'
 import { SimulatedProcess } from '../../simulator/process.ts'
 import { VirtualTime } from '../../simulator/time.ts'
 
 const test = suite('Renewal')
 
-const NOTHING: Held = { bytes: 0, lags: [] }
+const NOTHING: Backlog = { bytes: 0, lags: [] }
 
-function away(bytes: number): Held {
+function away(bytes: number): Backlog {
   return { bytes, lags: [{ id: 2, isUp: false, instances: 1000 }] }
 }
 
@@ -30,7 +30,7 @@ class Subject {
   constructor(limitBytes = 1000) {
     this.renewal = new Renewal({
       ...{ limitBytes, clock: new SimulatedProcess(this.time, { rate: 1, turnMs: 0 }), logger: SILENT },
-      held: () => this.held,
+      backlog: () => this.held,
       hasSpace: (bytes) => bytes <= this.freeBytes,
       isReady: () => this.ready,
       isMoving: () => this.moving,
@@ -131,7 +131,7 @@ test('whoever waits until the state is written is waited for after that', async 
 
 test('not while a member that was away catches up; one that was never away is only slow', async () => {
   const subject = new Subject()
-  const lacking = (instances: number): Held => ({ bytes: 2000, lags: [{ id: 2, isUp: true, instances }] })
+  const lacking = (instances: number): Backlog => ({ bytes: 2000, lags: [{ id: 2, isUp: true, instances }] })
   subject.held = { ...away(0), bytes: 0 }
   await subject.run(2000)
   for (let instances = 60_000; instances > 1000; instances -= 1000) {

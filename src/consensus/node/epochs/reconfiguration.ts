@@ -7,8 +7,8 @@ import type { Claim, Transport } from '../../transport/transport.ts'
 import { memberWith } from '../checkpoints/epoch-start.ts'
 import type { Clock } from '../clock.ts'
 import type { Logger } from '../logger.ts'
+import type { Backlog } from '../member/backlog.ts'
 import { isOvertaken, overtaken } from '../member/epoch-end.ts'
-import type { Held } from '../member/held.ts'
 import type { MemberListener } from '../member/member-options.ts'
 import { type Asked, changeOf, checkQuorum, type PlannedChange, renewalOf } from './changes.ts'
 import { JoinerFeed } from './joiner-feed.ts'
@@ -33,8 +33,8 @@ export interface ReconfigurationOptions {
   /** To a replica that is no member, or about the epoch itself. */
   readonly send: (peer: number, message: LogMessage | NotYet) => void
   /** See {@link Renewal}. */
-  readonly heldLimitBytes: number
-  readonly held: () => Held | null
+  readonly backlogLimitBytes: number
+  readonly backlog: () => Backlog | null
   readonly hasSpace: (bytes: number) => boolean
   /** Whether the state with which the epoch began is being written to the disk. */
   readonly isWritingState: () => boolean
@@ -69,11 +69,11 @@ export class Reconfiguration {
   #awaited: (() => void)[] = []
 
   constructor(options: ReconfigurationOptions) {
-    const { heldLimitBytes, held, hasSpace, notReady, isWritingState, clock, logger } = options
+    const { backlogLimitBytes, backlog, hasSpace, notReady, isWritingState, clock, logger } = options
     this.#options = options
     this.#renewal = new Renewal({
-      limitBytes: heldLimitBytes,
-      held,
+      limitBytes: backlogLimitBytes,
+      backlog,
       hasSpace,
       clock,
       logger,

@@ -1,13 +1,13 @@
 import type { CheckpointAsk } from '../../protocol/messages.ts'
 import type { Clock } from '../clock.ts'
 import type { Logger } from '../logger.ts'
-import { type Held, isFar, type Lag } from '../member/held.ts'
+import { type Backlog, isFar, type Lag } from '../member/backlog.ts'
 
 export interface RenewalOptions {
   /** 0 for no limit. */
   readonly limitBytes: number
   /** Null at a replica that takes no part, or is no member. */
-  readonly held: () => Held | null
+  readonly backlog: () => Backlog | null
   /** Whether the disk has space for so many bytes, besides what must stay free. */
   readonly hasSpace: (bytes: number) => boolean
   /** Whether this replica may begin a change of the epoch now. */
@@ -113,9 +113,9 @@ export class Renewal {
   }
 
   #poll(): void {
-    const { held, isReady, isMoving, tell, clock } = this.#options
+    const { backlog, isReady, isMoving, tell, clock } = this.#options
     const nowMs = clock.now()
-    const kept = held()
+    const kept = backlog()
     if (kept === null) return
     const far = kept.lags.filter(isFar)
     this.#follow(far, nowMs)
@@ -156,11 +156,14 @@ export class Renewal {
     }
   }
 
-  async #renew(heldBytes: number, far: readonly Lag[]): Promise<void> {
+  async #renew(backlogBytes: number, far: readonly Lag[]): Promise<void> {
     const { limitBytes, renew, clock, logger } = this.#options
     this.#isRunning = true
     const away = far.map(({ id }) => id)
-    logger.warn({ away, heldBytes, limitBytes }, 'too much is kept for members that are away: the epoch is renewed')
+    logger.warn(
+      { away, heldBytes: backlogBytes, limitBytes },
+      'too much is kept for members that are away: the epoch is renewed',
+    )
     try {
       await renew()
     } catch (error) {

@@ -9,7 +9,7 @@ import type { EpochStart } from '../checkpoints/epoch-start.ts'
 import { ReadOfAll } from '../clients/readiness.ts'
 import { Newcomer } from '../identity/newcomer.ts'
 import type { Member } from '../member/member.ts'
-import { HELD_LIMIT_BYTES, UPGRADE_AFTER_MS } from '../requests.ts'
+import { BACKLOG_LIMIT_BYTES, UPGRADE_AFTER_MS } from '../requests.ts'
 import type { EpochLinks, NodeView } from './epoch-links.ts'
 import type { EpochRunnerOptions } from './epoch-runner-options.ts'
 import { Joining } from './joining.ts'
@@ -47,9 +47,9 @@ export interface RunnerContext {
 /** Membership changes and epoch rollovers that start at this replica. */
 export function makeReconfiguration(context: RunnerContext): Reconfiguration {
   const { options, runner, present, links } = context
-  const { transport, journal, checkpoints = null, heldLimitBytes = HELD_LIMIT_BYTES, clock, logger } = options
+  const { transport, journal, checkpoints = null, backlogLimitBytes = BACKLOG_LIMIT_BYTES, clock, logger } = options
   return new Reconfiguration({
-    heldLimitBytes,
+    backlogLimitBytes,
     clock,
     logger,
     store: checkpoints,
@@ -69,7 +69,7 @@ export function makeReconfiguration(context: RunnerContext): Reconfiguration {
     catchUp: (done) => runner.member.core.read([new ReadOfAll(done)]),
     propose: (next) => runner.member.reconfigure(next),
     mayLeave: context.mayLeave,
-    held: () => present().member?.held ?? null,
+    backlog: () => present().member?.backlog ?? null,
     hasSpace: (bytes) => present().member?.hasSpace(bytes) ?? true,
     isWritingState: () => present().member?.isWritingState ?? false,
   })

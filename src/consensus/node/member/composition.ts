@@ -23,8 +23,8 @@ import { WATCHED, Watches } from '../clients/watches.ts'
 import { Handshakes } from '../identity/handshakes.ts'
 import { Incarnations } from '../identity/incarnations.ts'
 import { type Logger, warn } from '../logger.ts'
-import { HELD_LIMIT_BYTES, SESSION_TTL_MS } from '../requests.ts'
-import { heldBytes, isFar } from './held.ts'
+import { BACKLOG_LIMIT_BYTES, SESSION_TTL_MS } from '../requests.ts'
+import { backlogBytes, isFar } from './backlog.ts'
 import { BEHIND_BYTES, type MemberOptions, WINDOW } from './member-options.ts'
 import { Dropped, JournalWriter, PeerFrames } from './outgoing.ts'
 import { Recorder } from './recorder.ts'
@@ -241,11 +241,11 @@ export abstract class Composition {
     })
     this.brake = new Brake({
       // Without a disk no epoch is ever renewed.
-      limitBytes: this.checkpointer === null ? 0 : (options.heldLimitBytes ?? HELD_LIMIT_BYTES),
+      limitBytes: this.checkpointer === null ? 0 : (options.backlogLimitBytes ?? BACKLOG_LIMIT_BYTES),
       // Where nobody is getting the state, the epoch is renewed instead, or the log says why it cannot be.
       heldBytes: () =>
         options.listener.isPostponed() && this.core.lags.some(isFar)
-          ? heldBytes(this.core, engine, this.checkpointer)
+          ? backlogBytes(this.core, engine, this.checkpointer)
           : 0,
       accept: (mostBytes) => {
         this.limits.largestUpdate = mostBytes

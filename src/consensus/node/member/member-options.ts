@@ -73,8 +73,8 @@ export interface MemberOptions {
   readonly sessionLimits?: Limits
   /** How long a session is remembered after its last use, at least; {@link SESSION_TTL_MS} by default. */
   readonly sessionTtlMs?: number
-  /** How much may be kept for members that are away, in bytes; {@link HELD_LIMIT_BYTES} by default, 0 for no limit. */
-  readonly heldLimitBytes?: number
+  /** How much may be kept for members that are away, in bytes; {@link BACKLOG_LIMIT_BYTES} by default, 0 for no limit. */
+  readonly backlogLimitBytes?: number
   readonly listener: MemberListener
   /** Those who look at its instances; nobody does if absent. */
   readonly lookers?: Lookers

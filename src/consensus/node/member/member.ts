@@ -14,9 +14,9 @@ import type { Answering } from '../clients/client-requests.ts'
 import { WATCHED } from '../clients/watches.ts'
 import type { Backup } from '../requests.ts'
 import type { TurnPart } from '../turn-part.ts'
+import { type Backlog, backlogBytes } from './backlog.ts'
 import { Composition } from './composition.ts'
 import { EpochEnd, type InFlight, overtaken } from './epoch-end.ts'
-import { type Held, heldBytes } from './held.ts'
 import type { MemberOptions } from './member-options.ts'
 import { type MemberMetrics, metricsOf } from './metrics.ts'
 import { STALL_MS, Turns } from './turns.ts'
@@ -321,12 +321,12 @@ export class Member extends Composition implements Answering {
   }
 
   /** What is kept because some member has not executed it; null while this one takes no part. */
-  get held(): Held | null {
+  get backlog(): Backlog | null {
     if (this.suspended) return null
     const { engine, identity } = this.options
     const idOf = (row: number) => (identity.members.members[row] as { readonly id: number }).id
     const lags = this.core.lags.map(({ peer, isUp, instances }) => ({ id: idOf(peer), isUp, instances }))
-    return { bytes: heldBytes(this.core, engine, this.checkpointer), lags }
+    return { bytes: backlogBytes(this.core, engine, this.checkpointer), lags }
   }
 
   /** Whether the state with which the epoch began is being written to the disk: before that, no peer gets it. */

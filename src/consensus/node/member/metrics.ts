@@ -1,7 +1,7 @@
 import type { Numbers } from '../../metrics/numbers.ts'
 import { TABLE } from '../../metrics/table.ts'
+import { backlogBytes } from './backlog.ts'
 import type { Composition } from './composition.ts'
-import { heldBytes } from './held.ts'
 
 /** The numbers of a member, in its epoch. What its clients get is counted outside of it (`AnswerCounts`). */
 export type MemberMetrics = Omit<
@@ -49,7 +49,7 @@ export function metricsOf(
     voidBatches,
     undeclaredScripts: halted,
     instancesHeld: core.held.instances,
-    heldBytes: heldBytes(core, engine, checkpointer),
+    backlogBytes: backlogBytes(core, engine, checkpointer),
     instancesForgotten: core.counts.forgotten,
     sessions,
     sessionNumbers,

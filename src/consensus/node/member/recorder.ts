@@ -177,29 +177,29 @@ export class Recorder {
     const hasExecuted = core.executed.has(row, slot)
     const at = this.#place(row, slot)
     const isRecorded = this.#entries[at] === row && this.#entries[at + At.slot] === slot
-    const held = core.instance(row, slot)
+    const instance = core.instance(row, slot)
     if (isRecorded) {
-      const waitsFor = hasExecuted ? this.#waitedFor(at) : held?.committed ? nameOf(engine.blocker(row, slot)) : ''
-      return { replica, standing: hasExecuted ? 'executed' : 'open', events: this.#eventsAt(at, held), waitsFor }
+      const waitsFor = hasExecuted ? this.#waitedFor(at) : instance?.committed ? nameOf(engine.blocker(row, slot)) : ''
+      return { replica, standing: hasExecuted ? 'executed' : 'open', events: this.#eventsAt(at, instance), waitsFor }
     }
     if (hasExecuted) return { replica, standing: 'forgotten', events: [], waitsFor: '' }
-    if (held === undefined || (held.phase === 0 && held.ballot === 0)) {
+    if (instance === undefined || (instance.phase === 0 && instance.ballot === 0)) {
       return { replica, standing: 'unheard', events: [], waitsFor: '' }
     }
-    const phase = (['recovering', 'preaccepted', 'accepted', 'committed'] as const)[held.phase]
-    const text = held.batch === null ? NO_TEXT : batchText(machine, held.batch.commands)
-    const events = [eventOf(held, phase, null, { ...text, replica, atMs: 0, component: 0 })]
-    return { replica, standing: 'open', events, waitsFor: held.committed ? nameOf(engine.blocker(row, slot)) : '' }
+    const phase = (['recovering', 'preaccepted', 'accepted', 'committed'] as const)[instance.phase]
+    const text = instance.batch === null ? NO_TEXT : batchText(machine, instance.batch.commands)
+    const events = [eventOf(instance, phase, null, { ...text, replica, atMs: 0, component: 0 })]
+    return { replica, standing: 'open', events, waitsFor: instance.committed ? nameOf(engine.blocker(row, slot)) : '' }
   }
 
-  #eventsAt(at: number, held: Instance | undefined): InstanceEvent[] {
+  #eventsAt(at: number, instance: Instance | undefined): InstanceEvent[] {
     const { core, options } = this.#member
     const [replica, { engine }] = [core.id, options]
     const entry = this.#entries.subarray(at, at + this.#fields)
     const field = (name: keyof typeof At) => entry[At[name]] as number
     const [row, slot, ballot, aheadMs] = [field('row'), field('slot'), field('ballot'), this.#aheadMs()]
     const deps = field('noop') === 1 ? [] : [...entry.subarray(At.deps, At.deps + engine.replicas)]
-    const text = this.#textOf(held?.batch?.commands ?? this.#read(field('value'), field('record')))
+    const text = this.#textOf(instance?.batch?.commands ?? this.#read(field('value'), field('record')))
     const steps = PHASES.flatMap((phase, i) => {
       const timeMs = entry[At.times + i] as number
       return timeMs === 0 ? [] : [{ phase, timeMs }]

@@ -6,8 +6,8 @@ import type { Checkpointer } from '../checkpoints/checkpointer.ts'
 const NEAR_INSTANCES = 256
 
 /** What a replica keeps because some member has not executed it, and for whom (protocol.md §10). */
-export interface Held {
-  /** See {@link heldBytes}. */
+export interface Backlog {
+  /** See {@link backlogBytes}. */
   readonly bytes: number
   /** Members that have not executed everything that is executed here. */
   readonly lags: readonly Lag[]
@@ -24,7 +24,7 @@ export interface Lag {
  * About all that is committed and not forgotten: the index, outcomes and batches in memory, and the batches in the part
  * of the journal that nothing else needs.
  */
-export function heldBytes(core: Core, engine: Engine, checkpointer: Pick<Checkpointer, 'owedBytes'> | null): number {
+export function backlogBytes(core: Core, engine: Engine, checkpointer: Pick<Checkpointer, 'owedBytes'> | null): number {
   return engine.bytes + core.held.bytes + (checkpointer?.owedBytes ?? 0)
 }
 
