@@ -25,6 +25,7 @@ export const upgrade = {
 
 export function runUpgrade(given: Given<typeof upgradeFlags>): Promise<number> {
   const body = JSON.stringify({ upgrade: true, ...(given.settings.force && { force: true }) })
-  const tell = ({ epoch, level }: Members) => `The cluster has ${levelText(level)}, in epoch ${epoch}.\n`
+  const tell = ({ epoch, clusterVersion: level }: Members) =>
+    `The cluster has ${levelText(level)}, in epoch ${epoch}.\n`
   return askAndPrint('upgrade', given, ['POST', '/members', body, whileItLives], tell)
 }

@@ -65,7 +65,7 @@ export class FakeRequests implements StoreRequests {
 
   members(): Members {
     const { epoch, nextId, present: members, leaving } = this
-    return { epoch, nextId, members, leaving, readOnly: false, level: OWN_LEVEL }
+    return { epoch, nextId, members, leaving, readOnly: false, clusterVersion: OWN_LEVEL }
   }
 
   /** Those that are up, and this one only if it is ready. */
@@ -128,7 +128,7 @@ export class FakeRequests implements StoreRequests {
   quickStatus(): QuickStatus {
     return {
       ...{ id: this.id, cluster: 'local', clusterId: this.clusterId },
-      ...{ version: this.version, format: this.format, level: OWN_LEVEL },
+      ...{ version: this.version, format: this.format, clusterVersion: OWN_LEVEL },
       ...{ ready: this.notReady === null, reason: this.notReady ?? '' },
       replicas: this.present.map(({ id, client, up }) => ({ id, client, up })),
       ...statusOf(this.metrics()),

@@ -120,7 +120,7 @@ test('replicas get the next program one by one, some go back and forth, and then
     const redis = new RedisClient(cluster.redisPort(0))
     const upgrade = () => runCli(['upgrade', '--url', cluster.url(0)])
     const levels = async () =>
-      (await Promise.all(cluster.ids.map((id) => cluster.status(id)))).map(({ level }) => level)
+      (await Promise.all(cluster.ids.map((id) => cluster.status(id)))).map(({ clusterVersion: level }) => level)
 
     try {
       const early = some('replicas that go back and forth', [1, 2], 1)

@@ -247,7 +247,7 @@ export class Replica extends LocalCalls implements Requests {
       nextId,
       leaving: this.#runner.isLeaving,
       readOnly: isReadOnly,
-      level,
+      clusterVersion: level,
       members: members.map(({ id, address }) => ({
         id,
         address,
@@ -298,14 +298,14 @@ export class Replica extends LocalCalls implements Requests {
   quickStatus(): QuickStatus {
     const { cluster, durability, engine } = this.#options
     const metrics = this.metrics()
-    const { members, level } = this.members()
+    const { members, clusterVersion: level } = this.members()
     return {
       id: this.id,
       cluster,
       clusterId: this.clusterId,
       version: VERSION,
       format: FORMAT_VERSION,
-      level,
+      clusterVersion: level,
       ready: this.notReady === null,
       reason: this.notReady ?? '',
       replicas: members.map(({ id, client, up }) => ({ id, client, up })),

@@ -98,7 +98,7 @@ export interface Members {
   /** Whether writes of clients are refused, at every replica, since a final backup. */
   readonly readOnly: boolean
   /** What all members write and execute, whichever programs they run. */
-  readonly level: Level
+  readonly clusterVersion: Level
 }
 
 /** One change of the members. Addresses are where a replica listens for the members, `HOST:PORT`. */
@@ -125,8 +125,8 @@ export interface Status extends StatusNumbers {
   /** The version of its package, and the newest format that it knows. */
   readonly version: string
   readonly format: number
-  /** See {@link Members.level}. */
-  readonly level: Level
+  /** See {@link Members.clusterVersion}. */
+  readonly clusterVersion: Level
   readonly ready: boolean
   /** Why it is not ready; empty if it is ready. */
   readonly reason: string

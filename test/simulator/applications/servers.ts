@@ -156,7 +156,7 @@ function requestsOf({ runner, process, machine, boot }: Life): StoreRequests {
       const { epoch = 0, nextId = 0, isReadOnly = false, level = LOWEST_LEVEL, members = [] } = runner.members ?? {}
       const isUp = (id: number) => id === runner.id || runner.isUp(id)
       const listed = members.map(({ id, address }) => ({ id, address, client: urls.of(id), up: isUp(id) }))
-      return { epoch, nextId, leaving: runner.isLeaving, readOnly: isReadOnly, level, members: listed }
+      return { epoch, nextId, leaving: runner.isLeaving, readOnly: isReadOnly, clusterVersion: level, members: listed }
     },
     broadcast: (notice) => process.run(() => runner.broadcast(notice)),
     onBroadcast: (listener) => runner.onBroadcast(listener),
