@@ -50,7 +50,7 @@ export const APPLICATIONS: readonly Mutant[] = [
   }),
   mutant('application: a notice is sent before the bootstrap is complete', 'writes', {
     file: 'consensus/node/member/member.ts',
-    from: '    if (!this.incarnations.founded) return\n    this.frames.notify',
+    from: '    if (!this.incarnations.bootstrapped) return\n    this.frames.notify',
     to: '    this.frames.notify',
   }),
   mutant('application: a replica accepts a library write behind one that it has refused', 'one wrong clock', {

@@ -28,8 +28,8 @@ export const MEMBERS: readonly Mutant[] = [
     patches: [
       {
         file: INCARNATIONS,
-        from: '    if (this.#founded || this.#met.size < this.#peers.length) return\n',
-        to: '    if (this.#founded || this.#met.size < 0) return\n',
+        from: '    if (this.#bootstrapped || this.#met.size < this.#peers.length) return\n',
+        to: '    if (this.#bootstrapped || this.#met.size < 0) return\n',
       },
     ],
     hunter: { by: 'simulator' },
@@ -39,8 +39,8 @@ export const MEMBERS: readonly Mutant[] = [
     patches: [
       {
         file: INCARNATIONS,
-        from: '    if (this.#founded || this.#met.size < this.#peers.length) return\n',
-        to: '    if (this.#founded || this.#met.size < Math.floor((this.#peers.length + 1) / 2)) return\n',
+        from: '    if (this.#bootstrapped || this.#met.size < this.#peers.length) return\n',
+        to: '    if (this.#bootstrapped || this.#met.size < Math.floor((this.#peers.length + 1) / 2)) return\n',
       },
     ],
     hunter: { by: 'simulator' },
@@ -141,13 +141,17 @@ export const MEMBERS: readonly Mutant[] = [
   },
   {
     name: 'an emptied founder founds again',
-    patches: [{ file: NEWCOMER, from: 'founder === null || isAlone ?', to: 'founder === null ?' }],
+    patches: [{ file: NEWCOMER, from: 'initialMember === null || isAlone ?', to: 'initialMember === null ?' }],
     hunter: EMPTIED,
   },
   {
     name: 'an emptied founder that its members have dialled founds again while they are down',
     patches: [
-      { file: NEWCOMER, from: '    if (this.#wasDialled && founder.members.members.length === 1) return\n', to: '' },
+      {
+        file: NEWCOMER,
+        from: '    if (this.#wasDialled && initialMember.members.members.length === 1) return\n',
+        to: '',
+      },
     ],
     hunter: EMPTIED,
   },

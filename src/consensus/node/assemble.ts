@@ -79,9 +79,9 @@ export async function assemble<Made>(options: ReplicaOptions, construct: (parts:
 export function createRunner(parts: ReplicaParts, hooks: Pick<EpochRunnerOptions, 'linked' | 'failed'>): EpochRunner {
   const { options, self, engine, server, security, disk, epochStart } = parts
   const { machine, secret, logger, requestTimeoutMs, sessionTtlMs, backlogLimitBytes, upgradeAfterMs } = options
-  const founder = identityOf(parts)
-  const rules = { founder: options.founding ? asMember(founder) : null, exits: options.exitIfRefused }
-  const identity = disk?.isNew ? firstOf(founder, rules) : founder
+  const initialMember = identityOf(parts)
+  const rules = { initialMember: options.bootstrap ? asMember(initialMember) : null, exits: options.exitIfRefused }
+  const identity = disk?.isNew ? firstOf(initialMember, rules) : initialMember
   const peers = identity.members === null ? new Map<number, string>() : self.peers
   const namedHosts = options.peers.map(({ host }) => host)
   const links = { identity, listen: self.listen, peers, namedHosts, secret, tls: security.tls, server }

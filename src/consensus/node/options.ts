@@ -38,7 +38,7 @@ export interface ReplicaOptions<Machine extends StateMachine = StateMachine> {
    * False: it never founds a cluster. With an empty directory it waits until the members take it in, as with `join`.
    * For every start after the first one: then a lost disk cannot become a cluster of its own. Default true.
    */
-  readonly founding?: boolean
+  readonly bootstrap?: boolean
   /**
    * Whether a replica with an empty directory ends (`refused_by_peers`) if a cluster knows it with another one, instead
    * of waiting until the members take it in. Default false.
@@ -130,7 +130,7 @@ const NAMES: Record<keyof ReplicaOptions, true> = {
   id: true,
   peers: true,
   join: true,
-  founding: true,
+  bootstrap: true,
   exitIfRefused: true,
   data: true,
   machine: true,
@@ -160,7 +160,7 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
   const { cluster = 'local', durability = 'fsync', engine = 'wasm', server } = options
   const { journal = DEFAULT_JOURNAL } = options
   const machine = instantiate(options.machine)
-  const place = options.join === undefined ? founderOf(options) : joinerOf(options, options.join)
+  const place = options.join === undefined ? initialMemberPlacement(options) : joinerOf(options, options.join)
   for (const method of METHODS) {
     check(
       typeof machine?.[method] === 'function',
@@ -177,8 +177,8 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
   check(engine === 'wasm' || engine === 'reference', `engine is wasm or reference, not ${engine}`)
   check(server === undefined || server === 'uws' || server === 'node', `server is uws or node, not ${server}`)
   check(durability === 'memory' || Boolean(options.data), 'durability fsync needs a data directory')
-  const { founding = true, exitIfRefused = false } = options
-  check(founding || durability === 'fsync', 'a replica with durability memory begins with a founding')
+  const { bootstrap = true, exitIfRefused = false } = options
+  check(bootstrap || durability === 'fsync', 'a replica with durability memory begins with a founding')
   const requestTimeoutMs = options.requestTimeoutMs ?? 2000
   const isTimeout = requestTimeoutMs >= 1 && requestTimeoutMs <= MAX_TIMER_MS
   check(isTimeout, `not a timeout from 1 to ${MAX_TIMER_MS} ms: ${requestTimeoutMs}`)
@@ -202,7 +202,7 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
   assertGuarded(place.listen, secret)
   return {
     ...place,
-    founding,
+    bootstrap,
     exitIfRefused,
     machine,
     cluster,
@@ -250,7 +250,7 @@ export function assertGuarded({ host }: Address, secret: Uint8Array | null): voi
 
 type Place = Pick<ResolvedOptions, 'id' | 'peers' | 'listen'>
 
-function founderOf({ id, peers: texts }: ReplicaOptions): Place {
+function initialMemberPlacement({ id, peers: texts }: ReplicaOptions): Place {
   check(id !== undefined && texts !== undefined, 'a replica has an id and peers, or join')
   check(Array.isArray(texts), `peers are a list of addresses, not ${texts}`)
   const peers = texts.map(parseAddress)

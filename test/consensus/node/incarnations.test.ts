@@ -40,7 +40,7 @@ class Subject {
       },
       heard: () => this.heard,
       superseded: (peer) => this.superseded.push(peer),
-      founded: () => this.founded++,
+      bootstrapped: () => this.founded++,
     })
   }
 

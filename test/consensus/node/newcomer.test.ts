@@ -13,10 +13,10 @@ test('it founds no cluster while a member gives it the state, nor with that stat
   let isLearning = false
   const foundedMs: number[] = []
   const newcomer = new Newcomer({
-    ...{ founder: identityOf(0, 1), exits: false, address: '127.0.0.1:7100' },
+    ...{ initialMember: identityOf(0, 1), exits: false, address: '127.0.0.1:7100' },
     ...{ clock: new SimulatedProcess(time, { rate: 1, turnMs: 0 }), logger: SILENT },
     ...{ wait: assert.unreachable, failed: assert.unreachable, isLearning: () => isLearning },
-    found: () => foundedMs.push(time.now),
+    bootstrap: () => foundedMs.push(time.now),
   })
   newcomer.begin(true)
   await time.run(LISTEN_MS / 2)

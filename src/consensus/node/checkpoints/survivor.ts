@@ -126,7 +126,7 @@ async function readState(directory: DataDirectory, machine: StateMachine, journa
   const bytes = Buffer.from(incarnation, 'hex')
   const incarnations = new Incarnations({
     ...{ id, members, clusterId: newest?.start.clusterId ?? null, incarnation: bytes, origin },
-    ...{ nonce: new Uint8Array(16), heard: () => 0, write: async () => 0, superseded() {}, founded() {} },
+    ...{ nonce: new Uint8Array(16), heard: () => 0, write: async () => 0, superseded() {}, bootstrapped() {} },
   })
   // The one before the newest stays as well: this directory may be all that is left.
   const kept = { whole: store.whole, read: (number: number) => store.read(number), settle: () => {} }

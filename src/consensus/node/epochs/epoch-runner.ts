@@ -58,7 +58,7 @@ export class EpochRunner {
   #closing: Promise<void> | null = null
   #failed = false
   /** How often it has begun to take part in the founding again. */
-  #foundings = 0
+  #bootstrapAttempts = 0
   #mayLeave = false
   #renewals = 0
   #stopLooking = () => {}
@@ -159,9 +159,9 @@ export class EpochRunner {
       if (this.#now.member !== null) await this.#now.member.start()
       else if (this.isLeaving) await this.#leave(this.#options.startNonce)
       this.#now.otherEpochs = makeOtherEpochLinks(this.#context)
-      const mayFound = this.#options.newcomer?.founder !== null
+      const mayBootstrap = this.#options.newcomer?.initialMember !== null
       const isNamed = this.#now.member !== null && this.#now.member.handshakes.standing.clusterId !== null
-      if (!mayFound && this.#now.member !== null && !isNamed) await this.#wait()
+      if (!mayBootstrap && this.#now.member !== null && !isNamed) await this.#wait()
       await transport.start(this.#links.handlers)
       this.#newcomer?.begin(this.#now.member === null)
       this.#now.reconfiguration.start()
@@ -357,21 +357,21 @@ export class EpochRunner {
   }
 
   /** It takes part in the founding, again or for the first time. */
-  async #found(founder: MemberIdentity): Promise<void> {
+  async #bootstrap(initialMember: MemberIdentity): Promise<void> {
     const { transport } = this.#options
-    const { members, id } = founder
+    const { members, id } = initialMember
     this.#epochs = new Epochs(members, id)
-    this.#become(founder)
+    this.#become(initialMember)
     // Each is a start of its own.
     this.#now.member = this.#make(
       await this.#makeEngine(members),
-      nonceOf(this.#options, `founding ${++this.#foundings}`),
+      nonceOf(this.#options, `founding ${++this.#bootstrapAttempts}`),
       null,
     )
     if (this.#closing !== null) return
     await this.#now.member.start()
     this.#now.otherEpochs = makeOtherEpochLinks(this.#context)
-    transport.become(founder, addressesOf(members))
+    transport.become(initialMember, addressesOf(members))
   }
 
   #giveOn(carried: InFlight): void {
@@ -408,7 +408,7 @@ export class EpochRunner {
       links: () => this.#links,
       mayLeave: () => this.#mayLeave,
       isClosing: () => this.#closing !== null,
-      found: (founder) => this.#track(this.#found(founder)),
+      bootstrap: (initialMember) => this.#track(this.#bootstrap(initialMember)),
       wait: () => this.#track(this.#wait()),
       joined: (start, sessions) => this.#advance(start, NOTHING, sessions),
       follow: (reader, clusterId, store) => this.#follow(reader, clusterId, store),

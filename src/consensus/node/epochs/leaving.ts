@@ -47,7 +47,7 @@ export class Leaving {
       write: (records) => this.#write(records),
       heard: () => 0,
       superseded: () => {},
-      founded: () => {},
+      bootstrapped: () => {},
     })
   }
 

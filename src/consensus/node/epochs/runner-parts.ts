@@ -34,7 +34,7 @@ export interface RunnerContext {
   readonly mayLeave: () => boolean
   readonly isClosing: () => boolean
   /** Starts to take part in the bootstrap, as this member. */
-  readonly found: (founder: MemberIdentity) => void
+  readonly bootstrap: (initialMember: MemberIdentity) => void
   /** Leaves the bootstrap and waits to be added to a cluster. */
   readonly wait: () => void
   /** Starts the first epoch in which a learner is a member. */
@@ -162,7 +162,7 @@ export function makeNewcomer(context: RunnerContext): Newcomer | null {
     clock,
     logger,
     failed: context.failed,
-    found: () => context.found(rules.founder as MemberIdentity),
+    bootstrap: () => context.bootstrap(rules.initialMember as MemberIdentity),
     wait: context.wait,
     isLearning: () => links().isLinked || (present().joining?.epoch ?? -1) >= 0,
   })

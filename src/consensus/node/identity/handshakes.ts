@@ -22,7 +22,7 @@ export class Handshakes implements TurnPart {
   /** Of replicas that are no members. */
   readonly #others = new Refusals(0)
   /** What was last logged about the founding. */
-  #toldFounding = ''
+  #loggedBootstrap = ''
 
   constructor(options: HandshakesOptions) {
     this.#options = options
@@ -32,13 +32,13 @@ export class Handshakes implements TurnPart {
   /** The same at all members once they are founded, and different at every other cluster; null before. */
   get clusterId(): string | null {
     const { incarnations } = this.#options
-    return incarnations.founded ? incarnations.clusterId : null
+    return incarnations.bootstrapped ? incarnations.clusterId : null
   }
 
   /** Null if all members have met; otherwise what the founding waits for. */
-  get notFounded(): string | null {
+  get notBootstrapped(): string | null {
     const { incarnations } = this.#options
-    if (incarnations.founded) return null
+    if (incarnations.bootstrapped) return null
     const names = incarnations.missing.map((peer) => this.#nameOf(peer))
     return `founding: waits for ${names.join(', ')}: the first start needs all members`
   }
@@ -74,11 +74,11 @@ export class Handshakes implements TurnPart {
   }
 
   poll(): void {
-    const { clusterId, notFounded } = this
-    const text = notFounded ?? 'founded: all members know each other'
-    if (text === this.#toldFounding) return
-    this.#toldFounding = text
-    this.#options.logger.info(notFounded === null ? { clusterId } : {}, text)
+    const { clusterId, notBootstrapped } = this
+    const text = notBootstrapped ?? 'founded: all members know each other'
+    if (text === this.#loggedBootstrap) return
+    this.#loggedBootstrap = text
+    this.#options.logger.info(notBootstrapped === null ? { clusterId } : {}, text)
   }
 
   #nameOf(peer: number): string {

@@ -21,7 +21,7 @@ export interface IncarnationsOptions {
   /** Called before a later start of the peer is admitted: nothing from an earlier start may be handled any more. */
   readonly superseded: (peer: number) => void
   /** Called once, when all members are known to know each other. */
-  readonly founded: () => void
+  readonly bootstrapped: () => void
 }
 
 /**
@@ -51,7 +51,7 @@ export class Incarnations {
   #earlier: Uint8Array = new Uint8Array(0)
   #startedAt = 0
   #clusterId: string | null = null
-  #founded = false
+  #bootstrapped = false
   /** The founding was heard of, and is being written down. */
   #gossip = false
 
@@ -83,8 +83,8 @@ export class Incarnations {
     const latest = [...this.#nonces].reverse()
     this.#earlier = Buffer.concat(latest.map((nonce) => nonce.subarray(0, EARLIER_START_BYTES)))
     this.#name()
-    if (this.#isLater) this.#isFounded()
-    else this.#found()
+    if (this.#isLater) this.#markBootstrapped()
+    else this.#checkBootstrapped()
   }
 
   /** Writes this start down. Resolves when it is durable; no link may be made before. */
@@ -113,8 +113,8 @@ export class Incarnations {
     return this.#clusterId
   }
 
-  get founded(): boolean {
-    return this.#founded
+  get bootstrapped(): boolean {
+    return this.#bootstrapped
   }
 
   get standing(): Standing {
@@ -123,13 +123,13 @@ export class Incarnations {
       earlier: this.#earlier,
       journal: this.#startedAt,
       clusterId: this.#clusterId,
-      founded: this.#founded,
+      founded: this.#bootstrapped,
     }
   }
 
   /** The peers that founding waits for. */
   get missing(): number[] {
-    return this.#peers.filter((peer) => !this.#founded && !this.#met.has(peer))
+    return this.#peers.filter((peer) => !this.#bootstrapped && !this.#met.has(peer))
   }
 
   /** See `TransportHandlers.admit`. */
@@ -150,7 +150,7 @@ export class Incarnations {
    * as now.
    */
   spoke(peer: number): void {
-    if (this.#founded || this.#gossip || !this.#met.has(peer)) return
+    if (this.#bootstrapped || this.#gossip || !this.#met.has(peer)) return
     this.#gossip = true
     // Where that fails, the replica stops.
     this.#meet(this.#peers).catch(() => {})
@@ -241,8 +241,8 @@ export class Incarnations {
     this.#pending.set(id, written)
   }
 
-  async #meetBy(peer: number, { founded, clusterId }: Claim, dialled: boolean): Promise<void> {
-    if (founded) await this.#meet(this.#peers)
+  async #meetBy(peer: number, { founded: bootstrapped, clusterId }: Claim, dialled: boolean): Promise<void> {
+    if (bootstrapped) await this.#meet(this.#peers)
     else if (dialled && clusterId !== null && clusterId === this.#clusterId) await this.#meet([peer])
   }
 
@@ -252,7 +252,7 @@ export class Incarnations {
     for (const id of ids) this.#metRecorded.add(id)
     await this.#options.write(ids.map((id) => ({ type: RecordType.met, id })))
     for (const id of ids) this.#met.add(id)
-    this.#found()
+    this.#checkBootstrapped()
   }
 
   /** The cluster has a name as soon as all its members are durably known. */
@@ -267,14 +267,14 @@ export class Incarnations {
     this.#clusterId = hash.digest('hex').slice(0, 2 * CLUSTER_ID_BYTES)
   }
 
-  #found(): void {
-    if (this.#founded || this.#met.size < this.#peers.length) return
-    this.#isFounded()
+  #checkBootstrapped(): void {
+    if (this.#bootstrapped || this.#met.size < this.#peers.length) return
+    this.#markBootstrapped()
   }
 
-  #isFounded(): void {
-    this.#founded = true
-    this.#options.founded()
+  #markBootstrapped(): void {
+    this.#bootstrapped = true
+    this.#options.bootstrapped()
   }
 
   #heard({ id, heard }: PeerRecord): number {

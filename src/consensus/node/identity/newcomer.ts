@@ -22,7 +22,7 @@ const POLL_MS = 100
 /** What a replica does whose directory belongs to no cluster yet. */
 export interface NewcomerRules {
   /** As whom it founds a cluster; null if it only waits until one takes it in. */
-  readonly founder: MemberIdentity | null
+  readonly initialMember: MemberIdentity | null
   /** It ends, instead of waiting, if a cluster knows it with another directory. */
   readonly exits: boolean
 }
@@ -37,16 +37,16 @@ export function asMember(identity: Identity): MemberIdentity | null {
  * As whom a replica with a new directory begins: it waits if it is not to found a cluster, or would do so alone, and at
  * once. At port 0 nobody can ever have reached it.
  */
-export function firstOf(identity: Identity, { founder }: NewcomerRules): Identity {
-  const isAlone = founder?.members.members.length === 1 && parseAddress(founder.address).port !== 0
-  return founder === null || isAlone ? { ...identity, members: null, id: -1 } : identity
+export function firstOf(identity: Identity, { initialMember }: NewcomerRules): Identity {
+  const isAlone = initialMember?.members.members.length === 1 && parseAddress(initialMember.address).port !== 0
+  return initialMember === null || isAlone ? { ...identity, members: null, id: -1 } : identity
 }
 
 export interface NewcomerOptions extends NewcomerRules {
   /** Where the members reach it. */
   readonly address: string
   /** Takes part in the founding from now on; or does not any more, and waits until a cluster takes it in. */
-  readonly found: () => void
+  readonly bootstrap: () => void
   readonly wait: () => void
   /** Whether a member gives this replica the state, or has given it: with that it must not found a cluster. */
   readonly isLearning: () => boolean
@@ -124,10 +124,10 @@ export class Newcomer {
 
   /** What it waits for, and what helps; null if nobody has dialled it and it founds nothing. */
   get reason(): string | null {
-    const { founder, address } = this.#options
+    const { initialMember, address } = this.#options
     const knowers = [...this.#knowers.values()].filter((one) => this.#isSure(one) && this.#isHere(one))
     const latest = knowers.sort((a, b) => b.claim.epoch - a.claim.epoch)[0]
-    if (latest === undefined) return founder === null ? null : this.#silence
+    if (latest === undefined) return initialMember === null ? null : this.#silence
     const { as, claim } = latest
     const { replicas, epoch, clientUrl } = claim
     const at = clientUrl === '' ? '' : ` --url ${clientUrl}`
@@ -154,7 +154,7 @@ export class Newcomer {
   }
 
   #poll(): void {
-    const { founder, clock, logger, found, isLearning } = this.#options
+    const { initialMember, clock, logger, bootstrap, isLearning } = this.#options
     const nowMs = clock.now()
     if (isLearning()) this.#heardMs = nowMs
     const silentMs = nowMs - this.#heardMs
@@ -164,12 +164,12 @@ export class Newcomer {
       this.#told = reason
       logger.warn({}, reason)
     }
-    if (founder === null || isLearning() || silentMs < (this.#wasDialled ? GONE_MS : LISTEN_MS)) return
+    if (initialMember === null || isLearning() || silentMs < (this.#wasDialled ? GONE_MS : LISTEN_MS)) return
     // Alone it would answer at once. Several need each other, and whoever has not lost its disk refuses.
-    if (this.#wasDialled && founder.members.members.length === 1) return
+    if (this.#wasDialled && initialMember.members.members.length === 1) return
     this.#waits = false
     this.#stopTimer()
     this.#knowers.clear()
-    found()
+    bootstrap()
   }
 }

@@ -160,7 +160,7 @@ export abstract class Composition {
       write: (records) => this.journal.write(records),
       heard: (peer) => this.core.peers.of(rowOf(members, peer)).journal,
       superseded: (peer) => transport.drop(peer),
-      founded: () => this.core.found(),
+      bootstrapped: () => this.core.found(),
     })
     const mayWait = options.newcomer !== undefined
     this.handshakes = new Handshakes({ ...parts, members, incarnations: this.incarnations, mayWait })

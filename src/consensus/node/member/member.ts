@@ -121,7 +121,7 @@ export class Member extends Composition implements Answering {
     if (this.#turns.stalledMs > STALL_MS) return 'the process was stopped'
     if (!this.options.epochs.isOpen) return CHANGING
     const { handshakes, readiness, executor, catchUp } = this
-    const reason = handshakes.notFounded ?? (executor.held ? catchUp?.reason : null) ?? readiness.reason
+    const reason = handshakes.notBootstrapped ?? (executor.held ? catchUp?.reason : null) ?? readiness.reason
     if (reason === null) return null
     const { refusals } = handshakes
     return refusals === '' ? reason : `${reason}; ${refusals}`
@@ -310,7 +310,7 @@ export class Member extends Composition implements Answering {
 
   broadcast(notice: Uint8Array): void {
     // A peer takes any frame as proof that its sender has completed the bootstrap (`Incarnations.spoke`).
-    if (!this.incarnations.founded) return
+    if (!this.incarnations.bootstrapped) return
     this.frames.notify(notice)
     this.#turns.arm()
   }
