@@ -140,7 +140,7 @@ export class FakeRequests implements StoreRequests {
 
   readonly instances: Instances = {
     skipped: 0,
-    look: () => () => {},
+    observe: () => () => {},
     account: () => null,
     touching: () => [],
     reach: { lastMs: 0, isCut: false },

@@ -155,13 +155,13 @@ export interface Instances {
    * Calls `seen` for the steps of instances from now on: of 1,000 instances a second at most, and for each of them all
    * steps. It must not throw. Returns a function that ends this.
    */
-  look(seen: (event: InstanceEvent) => void): () => void
+  observe(observer: (event: InstanceEvent) => void): () => void
   /** How many instances have executed while somebody looked, and were not among them. */
   readonly skipped: number
   /** What is known of an instance of the present epoch; null at a replica that takes no part. */
   account(row: number, slot: number): Account | null
   /** The last instances that touch the key, the newest first: at most `most`, of some thousand that are remembered. */
-  touching(key: Uint8Array, most: number): readonly InstanceId[]
+  touching(key: Uint8Array, max: number): readonly InstanceId[]
   /** How far {@link touching} looks back. */
   readonly reach: KeyReach
 }

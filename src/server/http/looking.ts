@@ -106,7 +106,7 @@ export class Looking {
     const { instances } = this.#replica
     this.#steps = []
     this.#skipped = instances.skipped
-    const endLooking = instances.look((event: InstanceEvent) => {
+    const endLooking = instances.observe((event: InstanceEvent) => {
       if (this.#steps.length < MOST_STEPS) this.#steps.push(pack(event))
     })
     const flush = setInterval(() => this.#flush(), FLUSH_MS)

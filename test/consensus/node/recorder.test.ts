@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { FootprintBuilder, hashed, hashKey } from '../../../src/consensus/engine/footprint.ts'
-import { KeyTrail, Lookers, type Recorded, Recorder } from '../../../src/consensus/node/member/recorder.ts'
+import { InstanceObservers, KeyTrail, type Recorded, Recorder } from '../../../src/consensus/node/member/recorder.ts'
 import type { Instance } from '../../../src/consensus/protocol/instance.ts'
 
 const test = suite('what a replica remembers of instances')
@@ -44,7 +44,7 @@ test('a footprint that is too large is cut, and everything touches every key', (
 
 test('a replica says how far back it knows the keys of all instances', () => {
   let nowMs = 1000
-  const options = { engine: { replicas: 1 }, clock: { now: () => nowMs }, lookers: new Lookers() }
+  const options = { engine: { replicas: 1 }, clock: { now: () => nowMs }, lookers: new InstanceObservers() }
   const recorder = new Recorder({ options } as unknown as Recorded)
   assert.equal(recorder.reach, { lastMs: 0, isCut: false })
   const commands = new Uint8Array(64)
@@ -70,27 +70,27 @@ test('a replica says how far back it knows the keys of all instances', () => {
 })
 
 test('an instance is shown with all its steps or not at all, 1,000 in a second', () => {
-  const lookers = new Lookers()
-  const end = lookers.look(() => {})
+  const lookers = new InstanceObservers()
+  const end = lookers.observe(() => {})
   const steps = new Map<number, number>()
   for (let slot = 1; slot <= 5000; slot++) {
     for (const isLast of [false, false, true]) {
       // Each ends long after it began.
       const nowMs = slot / 5 + (isLast ? 150 : 0)
-      if (lookers.takes(0, slot, isLast, nowMs)) steps.set(slot, (steps.get(slot) ?? 0) + 1)
+      if (lookers.samples(0, slot, isLast, nowMs)) steps.set(slot, (steps.get(slot) ?? 0) + 1)
     }
   }
   assert.ok([...steps.values()].every((count) => count === 3))
   assert.ok(steps.size >= 900 && steps.size <= 1200, String(steps.size))
   assert.is(lookers.skipped, 5000 - steps.size)
   end()
-  assert.is(lookers.isWatched, false)
+  assert.is(lookers.isObserved, false)
 })
 
 test('what was under way when somebody began to look is not shown', () => {
-  const lookers = new Lookers()
-  lookers.look(() => {})
-  assert.equal([lookers.takes(1, 5, true, 1000), lookers.skipped], [false, 0])
+  const lookers = new InstanceObservers()
+  lookers.observe(() => {})
+  assert.equal([lookers.samples(1, 5, true, 1000), lookers.skipped], [false, 0])
 })
 
 test.run()

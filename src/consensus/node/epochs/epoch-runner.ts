@@ -15,7 +15,7 @@ import { assertOwnDirectory } from '../identity/own-directory.ts'
 import { type InFlight, refuse } from '../member/epoch-end.ts'
 import { Member } from '../member/member.ts'
 import { type MemberMetrics, NO_MEMBER } from '../member/metrics.ts'
-import { PresentInstances } from '../member/recorder.ts'
+import { CurrentInstances } from '../member/recorder.ts'
 import type { Backup, BroadcastListener, ChangeRequest } from '../requests.ts'
 import { EpochLinks, type NodeView } from './epoch-links.ts'
 import { type EpochRunnerOptions, nonceOf } from './epoch-runner-options.ts'
@@ -52,7 +52,7 @@ export class EpochRunner {
   readonly #links: EpochLinks
   readonly #newcomer: Newcomer | null
   /** See `Requests.instances`. */
-  readonly instances = new PresentInstances(() => this.#now.member?.recorder ?? null)
+  readonly instances = new CurrentInstances(() => this.#now.member?.recorder ?? null)
   readonly #servers = new Set<() => void>()
   readonly #broadcastListeners = new Set<BroadcastListener>()
   #closing: Promise<void> | null = null
@@ -272,7 +272,7 @@ export class EpochRunner {
       onBroadcast: (from, notice) => {
         for (const listener of this.#broadcastListeners) listener(from, notice)
       },
-      lookers: this.instances,
+      observers: this.instances,
       makeEngine: (members) => this.#makeEngine(members),
       epochs: this.#epochs as Epochs,
       epochStart: this.#start,

@@ -18,7 +18,7 @@ import type { Clock } from '../clock.ts'
 import type { NewcomerRules } from '../identity/newcomer.ts'
 import type { Logger } from '../logger.ts'
 import type { BroadcastListener } from '../requests.ts'
-import type { Lookers } from './recorder.ts'
+import type { InstanceObservers } from './recorder.ts'
 import type { Space } from './space.ts'
 
 export interface MemberOptions {
@@ -77,7 +77,7 @@ export interface MemberOptions {
   readonly backlogLimitBytes?: number
   readonly listener: MemberListener
   /** Those who look at its instances; nobody does if absent. */
-  readonly lookers?: Lookers
+  readonly observers?: InstanceObservers
   /** See `Requests.onBroadcast`; nobody listens if absent. */
   readonly onBroadcast?: BroadcastListener
   /**

@@ -61,7 +61,10 @@ export interface Recorded {
   readonly core: Core
   readonly executor: Pick<Executor, 'cycle'>
   readonly time: Pick<AgreedTime, 'now'>
-  readonly options: Pick<PartOptions, 'machine' | 'clock'> & { readonly engine: Engine; readonly lookers?: Lookers }
+  readonly options: Pick<PartOptions, 'machine' | 'clock'> & {
+    readonly engine: Engine
+    readonly observers?: InstanceObservers
+  }
 }
 
 /**
@@ -70,21 +73,21 @@ export interface Recorded {
  */
 export class Recorder {
   readonly #member: Recorded
-  readonly #lookers: Lookers
+  readonly #observers: InstanceObservers
   readonly #fields: number
   #entries: Float64Array
   #size = FIRST_ENTRIES
   readonly #trail = new KeyTrail()
   /** Since then no instance was overwritten here, whose keys would be missing. */
-  #wholeSinceMs: number
+  #completeSinceMs: number
 
   constructor(member: Recorded) {
     const { options } = member
     this.#member = member
-    this.#lookers = options.lookers ?? new Lookers()
+    this.#observers = options.observers ?? new InstanceObservers()
     this.#fields = At.deps + options.engine.replicas
     this.#entries = new Float64Array(this.#size * this.#fields)
-    this.#wholeSinceMs = options.clock.now()
+    this.#completeSinceMs = options.clock.now()
   }
 
   /** See `CoreOptions.progress`. */
@@ -94,7 +97,7 @@ export class Recorder {
     const at = this.#entryOf(instance, nowMs)
     const entries = this.#entries
     if (entries[at + At.trail] === UNKNOWN && instance.batch !== null) {
-      entries[at + At.trail] = isHousework(instance.batch) ? NO_KEYS : this.#trail.add(instance.batch.footprint)
+      entries[at + At.trail] = isInternalBatch(instance.batch) ? NO_KEYS : this.#trail.add(instance.batch.footprint)
     }
     const time = at + At.times + PHASES.indexOf(phase)
     if (entries[time] === 0) entries[time] = nowMs
@@ -109,23 +112,23 @@ export class Recorder {
     const deps = isNoop ? null : instance.deps
     entries[at + At.noop] = Number(isNoop)
     for (let row = 0; row < options.engine.replicas; row++) entries[at + At.deps + row] = deps?.[row] ?? 0
-    const lookers = this.#lookers
-    if (!lookers.isWatched || !lookers.takes(instance.row, instance.slot, phase === 'executed', nowMs)) return
-    lookers.show(this.#event(instance, phase, path, nowMs))
+    const observers = this.#observers
+    if (!observers.isObserved || !observers.samples(instance.row, instance.slot, phase === 'executed', nowMs)) return
+    observers.emit(this.#event(instance, phase, path, nowMs))
   }
 
-  #place(row: number, slot: number): number {
+  #offset(row: number, slot: number): number {
     return ((slot * this.#member.options.engine.replicas + row) % this.#size) * this.#fields
   }
 
   /** Where the entry of the instance is, which begins now if there was none. */
   #entryOf(instance: Instance, nowMs: number): number {
     const { row, slot } = instance
-    let at = this.#place(row, slot)
+    let at = this.#offset(row, slot)
     if (this.#entries[at] === row && this.#entries[at + At.slot] === slot) return at
     while (this.#entries[at + At.slot] !== 0 && this.#size < ENTRIES) {
       this.#grow()
-      at = this.#place(row, slot)
+      at = this.#offset(row, slot)
     }
     this.#begin(at, instance, nowMs)
     return at
@@ -138,13 +141,13 @@ export class Recorder {
     this.#entries = new Float64Array(2 * before.length)
     for (let at = 0; at < before.length; at += this.#fields) {
       if (before[at + At.slot] === 0) continue
-      const place = this.#place(before[at] as number, before[at + At.slot] as number)
-      this.#entries.set(before.subarray(at, at + this.#fields), place)
+      const offset = this.#offset(before[at] as number, before[at + At.slot] as number)
+      this.#entries.set(before.subarray(at, at + this.#fields), offset)
     }
   }
 
   #begin(at: number, { row, slot }: Instance, nowMs: number): void {
-    this.#wholeSinceMs = Math.max(this.#wholeSinceMs, this.#entries[at + At.begun] as number)
+    this.#completeSinceMs = Math.max(this.#completeSinceMs, this.#entries[at + At.begun] as number)
     this.#entries.fill(0, at, at + this.#fields)
     this.#entries[at] = row
     this.#entries[at + At.slot] = slot
@@ -175,7 +178,7 @@ export class Recorder {
     const { core, options } = this.#member
     const [replica, { engine, machine }] = [core.id, options]
     const hasExecuted = core.executed.has(row, slot)
-    const at = this.#place(row, slot)
+    const at = this.#offset(row, slot)
     const isRecorded = this.#entries[at] === row && this.#entries[at + At.slot] === slot
     const instance = core.instance(row, slot)
     if (isRecorded) {
@@ -244,7 +247,7 @@ export class Recorder {
     let [last, lastMs] = ['', committedMs]
     for (let row = 0; row < this.#member.options.engine.replicas; row++) {
       const slot = entries[at + At.deps + row] as number
-      const other = this.#place(row, slot)
+      const other = this.#offset(row, slot)
       if (row === entries[at] || entries[other] !== row || entries[other + At.slot] !== slot) continue
       const otherMs = entries[other + EXECUTED] as number
       if (otherMs > lastMs && otherMs <= executedMs) [last, lastMs] = [`${row}.${slot}`, otherMs]
@@ -253,7 +256,7 @@ export class Recorder {
   }
 
   /** The last instances that touch the key, the newest first, as far as they are remembered. */
-  touching(key: Uint8Array, most: number): InstanceId[] {
+  touching(key: Uint8Array, max: number): InstanceId[] {
     hashOrder(key)
     const { lo, hi } = hashed
     const found: { readonly row: number; readonly slot: number; readonly begunMs: number }[] = []
@@ -264,12 +267,12 @@ export class Recorder {
       found.push({ row, slot, begunMs: this.#entries[at + At.begun] as number })
     }
     found.sort((a, b) => b.begunMs - a.begunMs)
-    return found.slice(0, most).map(({ row, slot }) => ({ row, slot }))
+    return found.slice(0, max).map(({ row, slot }) => ({ row, slot }))
   }
 
   /** How far {@link touching} looks back. */
   get reach(): KeyReach {
-    let sinceMs = this.#wholeSinceMs
+    let sinceMs = this.#completeSinceMs
     for (let at = 0; at < this.#entries.length; at += this.#fields) {
       const trail = this.#entries[at + At.trail] as number
       if (trail >= 0 && !this.#trail.has(trail)) sinceMs = Math.max(sinceMs, this.#entries[at + At.begun] as number)
@@ -279,7 +282,7 @@ export class Recorder {
 }
 
 /** Barriers, trials and the like touch no key: they are empty, or their only group has no commands. */
-function isHousework({ commands }: Batch): boolean {
+function isInternalBatch({ commands }: Batch): boolean {
   return (
     commands.length < GROUP_HEADER_BYTES || (groupSize(commands, 0) === commands.length && readU32(commands, 8) === 0)
   )
@@ -296,7 +299,7 @@ const WORDS = 1 << 21
 const FIRST_WORDS = 1 << 13
 
 /** A larger footprint is cut, behind a whole key: the trail would forget all others for it. */
-const MOST_WORDS = WORDS / 64 - 1
+const MAX_FOOTPRINT_WORDS = WORDS / 64 - 1
 
 /**
  * Which keys the last instances touch: their footprints, one behind the other in a ring. To add one costs a copy;
@@ -311,7 +314,7 @@ export class KeyTrail {
 
   /** Returns the position of the footprint, for {@link touches}. */
   add(footprint: Footprint): number {
-    const length = Math.min(footprint.length, MOST_WORDS)
+    const length = Math.min(footprint.length, MAX_FOOTPRINT_WORDS)
     const left = WORDS - (this.#written % WORDS)
     if (left < length + 1) this.#written += left
     const at = this.#written
@@ -355,53 +358,53 @@ export class KeyTrail {
 }
 
 /** So many new instances are shown in {@link WINDOW_MS}: 1,000 a second. The others are only counted. */
-const MOST_BEGUN = 100
+const MAX_SAMPLED = 100
 const WINDOW_MS = 100
 
 /** Instances that have not executed; beyond that the first ones are not followed any more. */
-const MOST_OPEN = 16_384
+const MAX_OPEN = 16_384
 
 /** More than a cluster has members. */
 const MAX_ROWS = 32
 
-type Seen = (event: InstanceEvent) => void
+type InstanceObserver = (event: InstanceEvent) => void
 
 /**
  * Those who look at the instances of a replica, in whatever epoch. An instance is shown with all its steps or not at
  * all. While nobody looks, nothing is made for them.
  */
-export class Lookers {
+export class InstanceObservers {
   /** Instances that have executed while somebody looked, and were not shown because there were too many. */
   skipped = 0
-  readonly #seen = new Set<Seen>()
+  readonly #observer = new Set<InstanceObserver>()
   /** The instances that have not executed, and whether they are shown. */
   readonly #open = new Map<number, boolean>()
   #begun = 0
   #windowMs = 0
 
-  isWatched = false
+  isObserved = false
 
-  look(seen: Seen): () => void {
-    this.#seen.add(seen)
-    this.isWatched = true
+  observe(observer: InstanceObserver): () => void {
+    this.#observer.add(observer)
+    this.isObserved = true
     return () => {
-      this.#seen.delete(seen)
-      this.isWatched = this.#seen.size > 0
-      if (!this.isWatched) this.#open.clear()
+      this.#observer.delete(observer)
+      this.isObserved = this.#observer.size > 0
+      if (!this.isObserved) this.#open.clear()
     }
   }
 
   /** Whether a step of the instance is shown; `isLast` says that no other follows. */
-  takes(row: number, slot: number, isLast: boolean, nowMs: number): boolean {
+  samples(row: number, slot: number, isLast: boolean, nowMs: number): boolean {
     const id = slot * MAX_ROWS + row
     // What was under way when somebody began to look is not shown.
-    const isShown = this.#open.get(id) ?? (!isLast && this.#begin(id, nowMs))
-    if (isLast && this.#open.delete(id) && !isShown) this.skipped++
-    return isShown
+    const isSampled = this.#open.get(id) ?? (!isLast && this.#begin(id, nowMs))
+    if (isLast && this.#open.delete(id) && !isSampled) this.skipped++
+    return isSampled
   }
 
-  show(event: InstanceEvent): void {
-    for (const seen of this.#seen) seen(event)
+  emit(event: InstanceEvent): void {
+    for (const observer of this.#observer) observer(event)
   }
 
   #begin(id: number, nowMs: number): boolean {
@@ -409,15 +412,15 @@ export class Lookers {
       this.#windowMs = nowMs
       this.#begun = 0
     }
-    const isShown = ++this.#begun <= MOST_BEGUN
-    this.#open.set(id, isShown)
-    if (this.#open.size > MOST_OPEN) this.#open.delete(this.#open.keys().next().value as number)
-    return isShown
+    const isSampled = ++this.#begun <= MAX_SAMPLED
+    this.#open.set(id, isSampled)
+    if (this.#open.size > MAX_OPEN) this.#open.delete(this.#open.keys().next().value as number)
+    return isSampled
   }
 }
 
 /** What front ends see of the instances of a replica: those of its present epoch. */
-export class PresentInstances extends Lookers implements Instances {
+export class CurrentInstances extends InstanceObservers implements Instances {
   readonly #recorder: () => Recorder | null
 
   /** @param recorder that of the present member; null if there is none */
@@ -430,8 +433,8 @@ export class PresentInstances extends Lookers implements Instances {
     return this.#recorder()?.account(row, slot) ?? null
   }
 
-  touching(key: Uint8Array, most: number): readonly InstanceId[] {
-    return this.#recorder()?.touching(key, most) ?? []
+  touching(key: Uint8Array, max: number): readonly InstanceId[] {
+    return this.#recorder()?.touching(key, max) ?? []
   }
 
   get reach(): KeyReach {
