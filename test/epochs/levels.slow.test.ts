@@ -7,7 +7,7 @@ import { emptied, founded, joiner, load, type Replica, reached, settled } from '
 /** A cluster rises to what a later program has (protocol.md §11, Levels). */
 const test = suite('levels')
 
-const RISE = { kind: 'level' } as const
+const RISE = { kind: 'upgrade' } as const
 
 const levelOf = ({ runner }: Replica) => runner?.members?.level
 

@@ -146,7 +146,7 @@ export class Epochs {
   changed(who: string, asked: number, change: ChangeRequest): void {
     const isDone = ({ epoch, members, isReadOnly }: Membership) => {
       if (change.kind === 'writes') return epoch >= asked && isReadOnly === change.isReadOnly
-      if (change.kind === 'level') return epoch >= asked
+      if (change.kind === 'upgrade') return epoch >= asked
       const hasCome =
         change.kind === 'remove' ||
         members.some(({ address }) => address === change.address || change.address === undefined)

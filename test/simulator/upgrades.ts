@@ -79,7 +79,7 @@ export class Upgrades {
       await world.until(() => world.isAtRest(), RISEN_MS)
       const [asked] = world.members.filter(({ ready }) => ready)
       let code: string | null | undefined
-      void asked?.change({ kind: 'level' }).then((answer) => {
+      void asked?.change({ kind: 'upgrade' }).then((answer) => {
         code = answer
       })
       // A change that was still under way may remove it: then it ends without an answer.
@@ -119,7 +119,7 @@ export class Upgrades {
     this.#world.counters.add(ASKED)
     if (force) this.#world.counters.add(FORCED)
     if (this.#betweenSteps.chance(0.5)) this.#goBackUnheard(asked)
-    const code = await asked.change({ kind: 'level' }, force)
+    const code = await asked.change({ kind: 'upgrade' }, force)
     this.#world.counters.add(`level: ${code ?? 'done'}`)
   }
 

@@ -110,7 +110,7 @@ export type ChangeRequest =
   /** From now on the cluster takes no writes of clients, or takes them again. */
   | { readonly kind: 'writes'; readonly isReadOnly: boolean }
   /** The cluster rises to the highest level that the programs of all members know. */
-  | { readonly kind: 'level' }
+  | { readonly kind: 'upgrade' }
 
 export type Durability = 'fsync' | 'memory'
 export type EngineKind = 'wasm' | 'reference'

@@ -149,7 +149,7 @@ export type Change =
   /** The same members take no writes of clients any more, or take them again. */
   | { readonly kind: 'writes'; readonly isReadOnly: boolean }
   /** The same members write and execute what this level has. */
-  | { readonly kind: 'level'; readonly level: Level }
+  | { readonly kind: 'upgrade'; readonly level: Level }
 
 /** Names the directory of a member: in epoch 0 its membership does not. */
 export type IncarnationOf = (member: MemberInfo) => Uint8Array
@@ -167,7 +167,7 @@ export function changed(
   change: Change,
   incarnationOf: IncarnationOf = ({ incarnation }) => incarnation as Uint8Array,
 ): Membership {
-  if (change.kind === 'writes' || change.kind === 'level') return renewed(current, incarnationOf, change)
+  if (change.kind === 'writes' || change.kind === 'upgrade') return renewed(current, incarnationOf, change)
   const { isReadOnly, level } = current
   const leaver = change.kind === 'add' ? -1 : leaverOf(current, change.id)
   const members = membersOf(current, incarnationOf)

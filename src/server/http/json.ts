@@ -71,7 +71,7 @@ function changeOf(fields: Fields): ChangeRequest {
   if (names === 'replace') return { kind: 'replace', id: idOf(fields, 'replace') }
   if (names === 'by,replace') return { kind: 'replace', id: idOf(fields, 'replace'), address: addressOf(fields, 'by') }
   if (names === 'readOnly') return { kind: 'writes', isReadOnly: flagOf(fields, 'readOnly') }
-  if (names === 'upgrade' && fields.upgrade === true) return { kind: 'level' }
+  if (names === 'upgrade' && fields.upgrade === true) return { kind: 'upgrade' }
   const all = '{"add"}, {"remove"}, {"replace", "by"}, {"readOnly"} or {"upgrade": true}'
   throw malformed(`a change is ${all}, each with an optional "force"`)
 }

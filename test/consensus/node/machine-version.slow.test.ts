@@ -46,7 +46,7 @@ test('rises when all replicas have the new release, and says so to the program',
       await replicas.ready()
       assert.is(replicas.replica(id).machineVersion, 2)
     }
-    const { clusterVersion: level } = await replicas.replica(1).change({ kind: 'level' }, false)
+    const { clusterVersion: level } = await replicas.replica(1).change({ kind: 'upgrade' }, false)
     assert.is(level.machine, 3)
     await replicas.ready()
     for (const { replica } of replicas.served) assert.is(replica.machineVersion, 3)

@@ -17,7 +17,7 @@ import type { ChangeRequest } from '../requests.ts'
 const GIVE_WAY_MS = 500
 
 /** A change with all that this replica can know of it before it asks others. */
-export type PlannedChange = Exclude<ChangeRequest, { kind: 'level' }> | Extract<Change, { kind: 'level' }>
+export type PlannedChange = Exclude<ChangeRequest, { kind: 'upgrade' }> | Extract<Change, { kind: 'upgrade' }>
 
 /** What a change is judged by. */
 export interface Asked {

@@ -201,7 +201,7 @@ export class EpochRunner {
   /** See `Requests.change`. Resolves when the next epoch has begun here. */
   change(request: ChangeRequest, force: boolean): Promise<void> {
     const { reconfiguration, upgrade } = this.#now
-    return request.kind === 'level' ? upgrade.run(force) : reconfiguration.change(request, force)
+    return request.kind === 'upgrade' ? upgrade.run(force) : reconfiguration.change(request, force)
   }
 
   /** Of a member. */

@@ -329,5 +329,5 @@ export class Reconfiguration {
 function isMade(request: PlannedChange, { isReadOnly, level }: Membership): boolean {
   return request.kind === 'writes'
     ? request.isReadOnly === isReadOnly
-    : request.kind === 'level' && knows(level, request.level)
+    : request.kind === 'upgrade' && knows(level, request.level)
 }

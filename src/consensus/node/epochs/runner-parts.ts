@@ -98,7 +98,7 @@ export function makeUpgrade(context: RunnerContext): Upgrade {
       const { epoch } = present().identity.members as Membership
       present().otherEpochs?.send(id, { type: MessageType.levelNeeded, epoch, format, machine })
     },
-    rise: (level) => present().reconfiguration.change({ kind: 'level', level }, false),
+    rise: (level) => present().reconfiguration.change({ kind: 'upgrade', level }, false),
   })
 }
 
