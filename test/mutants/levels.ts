@@ -8,7 +8,7 @@ const LIST_MACHINE = '../test/simulator/list-machine.ts'
 function followsProgram(name: string, from: string): Mutant {
   const patches = [
     {
-      file: 'consensus/node/member/composition.ts',
+      file: 'consensus/node/member/member-parts.ts',
       from: 'machine.useLevel?.(members.level)',
       to: 'machine.useLevel?.(members.level)\n    machine.isLaterProgram = identity.known?.machine > 0',
     },
@@ -23,7 +23,7 @@ export const LEVELS: readonly Mutant[] = [
     name: 'the machine follows the program, and not the epoch',
     patches: [
       {
-        file: 'consensus/node/member/composition.ts',
+        file: 'consensus/node/member/member-parts.ts',
         from: 'machine.useLevel?.(members.level)',
         to: 'machine.useLevel?.(identity.known ?? members.level)',
       },
@@ -36,7 +36,7 @@ export const LEVELS: readonly Mutant[] = [
     name: 'a record has the format of the program',
     patches: [
       {
-        file: 'consensus/node/member/composition.ts',
+        file: 'consensus/node/member/member-parts.ts',
         from: 'new JournalWriter({ ...parts, members, journal })',
         to: 'new JournalWriter({ ...parts, members: { ...members, level: identity.known ?? members.level }, journal })',
       },

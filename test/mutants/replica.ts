@@ -108,14 +108,14 @@ export const REPLICA: readonly Mutant[] = [
   },
   {
     name: 'a replica takes part although its disk is full',
-    patches: [{ file: 'consensus/node/member/composition.ts', from: '              this.suspended = full\n', to: '' }],
+    patches: [{ file: 'consensus/node/member/member-parts.ts', from: '              this.suspended = full\n', to: '' }],
     hunter: { by: 'simulator' },
   },
   {
     name: 'updates are refused for ever once the disk was nearly full',
     patches: [
       {
-        file: 'consensus/node/member/composition.ts',
+        file: 'consensus/node/member/member-parts.ts',
         from: '              this.limits.onlyReads = nearlyFull\n',
         to: '              this.limits.onlyReads ||= nearlyFull\n',
       },

@@ -14,7 +14,7 @@ import { type Seal, writeFirstCheckpoint } from '../checkpoints/write-checkpoint
 import type { VoidGroup } from '../clients/proposals.ts'
 import type { CarriedReads } from '../clients/reads.ts'
 import { type Respond, refusalBy } from '../requests.ts'
-import type { Composition } from './composition.ts'
+import type { MemberParts } from './member-parts.ts'
 
 /** What clients wait for when an epoch ends. */
 export interface InFlight {
@@ -37,13 +37,13 @@ const RETRY_MS = 2000
  * checkpoint is written; or the peers are in a later epoch, and this replica follows by a checkpoint of theirs.
  */
 export class EpochEnd {
-  readonly #member: Composition
+  readonly #member: MemberParts
   #begun = false
   #stopped = false
   /** Checkpoints of later epochs for which this replica has given way. */
   #entering = 0
 
-  constructor(member: Composition) {
+  constructor(member: MemberParts) {
     this.#member = member
   }
 

@@ -15,17 +15,17 @@ import { WATCHED } from '../clients/watches.ts'
 import type { Backup } from '../requests.ts'
 import type { TurnPart } from '../turn-part.ts'
 import { type Backlog, backlogBytes } from './backlog.ts'
-import { Composition } from './composition.ts'
 import { EpochEnd, type InFlight, overtaken } from './epoch-end.ts'
 import type { MemberOptions } from './member-options.ts'
+import { MemberParts } from './member-parts.ts'
 import { type MemberMetrics, metricsOf } from './metrics.ts'
 import { STALL_MS, Turns } from './turns.ts'
 
 /** Copies of a member's state that others ask for: backups, and checkpoints for joiners. */
 export class StateCopies {
-  readonly #member: Composition
+  readonly #member: MemberParts
 
-  constructor(member: Composition) {
+  constructor(member: MemberParts) {
     this.#member = member
   }
 
@@ -79,7 +79,7 @@ const CLOSE_POLL_MS = 5
  * A member of a cluster, in one epoch: the only place where time, sockets and disks meet the core. Network, disk and
  * time are passed in, real ones by `Replica`, simulated ones by the simulator. {@link Turns} calls its parts in order.
  */
-export class Member extends Composition implements Answering {
+export class Member extends MemberParts implements Answering {
   readonly copies = new StateCopies(this)
   readonly #epochEnd = new EpochEnd(this)
   readonly #turns: Turns

@@ -1,7 +1,7 @@
 import type { Numbers } from '../../metrics/numbers.ts'
 import { TABLE } from '../../metrics/table.ts'
 import { backlogBytes } from './backlog.ts'
-import type { Composition } from './composition.ts'
+import type { MemberParts } from './member-parts.ts'
 
 /** The numbers of a member, in its epoch. What its clients get is counted outside of it (`AnswerCounts`). */
 export type MemberMetrics = Omit<
@@ -11,7 +11,7 @@ export type MemberMetrics = Omit<
 
 /** @param own what only the member itself knows */
 export function metricsOf(
-  { core, executor, time, proposals, reads, drops: dropped, checkpointer, catchUp, space, options }: Composition,
+  { core, executor, time, proposals, reads, drops: dropped, checkpointer, catchUp, space, options }: MemberParts,
   own: Pick<Numbers, 'ready' | 'replayMs'>,
 ): MemberMetrics {
   const { identity, engine, journal } = options

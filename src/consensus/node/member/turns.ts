@@ -7,8 +7,8 @@ import { turnBudget } from '../checkpoints/slices.ts'
 import type { OwnedRead } from '../clients/read-groups.ts'
 import type { Clock } from '../clock.ts'
 import type { TurnPart } from '../turn-part.ts'
-import type { Composition } from './composition.ts'
 import type { EpochEnd } from './epoch-end.ts'
+import type { MemberParts } from './member-parts.ts'
 
 /** More than this between two turns means that the process was stopped, as by SIGSTOP. */
 export const STALL_MS = 1000
@@ -24,7 +24,7 @@ type WithMethod<Name extends keyof TurnPart> = TurnPart & Required<Pick<TurnPart
 export class Turns {
   /** When a turn is taken although nothing arrives. */
   readonly pace: Pace
-  readonly #member: Composition
+  readonly #member: MemberParts
   readonly #clock: Clock
   readonly #epochEnd: EpochEnd
   /** In the order in which they are called. */
@@ -46,7 +46,7 @@ export class Turns {
   /** When something last happened here, in ms. */
   #awakeMs = 0
 
-  constructor(member: Composition, epochEnd: EpochEnd, parts: readonly TurnPart[]) {
+  constructor(member: MemberParts, epochEnd: EpochEnd, parts: readonly TurnPart[]) {
     const { core, options } = member
     const { clock, workPerTurn } = options
     this.#member = member

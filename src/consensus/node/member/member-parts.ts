@@ -31,7 +31,7 @@ import { Recorder } from './recorder.ts'
 import { SpaceWatch } from './space.ts'
 
 /** The core, the execution and the parts of a member, wired to each other, and what they need of the member itself. */
-export abstract class Composition {
+export abstract class MemberParts {
   readonly options: MemberOptions
   readonly recorder: Recorder
   readonly core: Core
