@@ -197,9 +197,9 @@ export const CHANGES: readonly Mutant[] = [
     name: 'an epoch renewed while somebody fetches its state',
     patches: [
       {
-        file: 'consensus/node/epochs/renewal.ts',
-        from: 'if (isWaitedFor || isMovingHere) {',
-        to: 'if (isMovingHere) {',
+        file: 'consensus/node/epochs/rollover.ts',
+        from: 'if (isWaitedFor || isTransferringHere) {',
+        to: 'if (isTransferringHere) {',
       },
     ],
     hunter: { by: 'test', file: 'consensus/node/renewal.test.ts' },

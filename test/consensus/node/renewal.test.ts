@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { EpaxosError } from '../../../src/consensus/errors.ts'
-import { Renewal } from '../../../src/consensus/node/epochs/renewal.ts'
+import { EpochRollover } from '../../../src/consensus/node/epochs/rollover.ts'
 import { SILENT } from '../../../src/consensus/node/logger.ts'
 import type { Backlog } from '../../../src/consensus/node/member/backlog.ts'
 import { SimulatedProcess } from '../../simulator/process.ts'
@@ -25,19 +25,19 @@ class Subject {
   renewals = 0
   told = 0
   readonly time = new VirtualTime()
-  readonly renewal: Renewal
+  readonly renewal: EpochRollover
 
   constructor(limitBytes = 1000) {
-    this.renewal = new Renewal({
+    this.renewal = new EpochRollover({
       ...{ limitBytes, clock: new SimulatedProcess(this.time, { rate: 1, turnMs: 0 }), logger: SILENT },
       backlog: () => this.held,
       hasSpace: (bytes) => bytes <= this.freeBytes,
       isReady: () => this.ready,
-      isMoving: () => this.moving,
-      tell: () => {
+      isTransferring: () => this.moving,
+      notifyPeers: () => {
         this.told++
       },
-      renew: async () => {
+      rollOver: async () => {
         this.renewals++
         if (this.refusal !== null) throw this.refusal
         this.held = NOTHING
@@ -93,14 +93,14 @@ test('not while somebody fetches a checkpoint here and gets further; nor for som
   const subject = new Subject()
   subject.held = away(2000)
   for (let chunk = 1; chunk <= 30; chunk++) {
-    subject.renewal.asked(7, { chunk })
+    subject.renewal.onCheckpointRequest(7, { chunk })
     await subject.run(1000)
   }
   // It may install it for as long as it took to fetch it.
   await subject.run(25_000)
   assert.is(subject.renewals, 0)
   for (let i = 0; i < 40; i++) {
-    subject.renewal.asked(7, { chunk: i % 30 })
+    subject.renewal.onCheckpointRequest(7, { chunk: i % 30 })
     await subject.run(1000)
   }
   assert.is(subject.renewals, 1)
@@ -108,9 +108,9 @@ test('not while somebody fetches a checkpoint here and gets further; nor for som
 
 test('a fetch that ended long ago says nothing of the next one', async () => {
   const subject = new Subject()
-  subject.renewal.asked(7, { chunk: 5 })
+  subject.renewal.onCheckpointRequest(7, { chunk: 5 })
   await subject.run(600_000)
-  subject.renewal.asked(7, { chunk: 6 })
+  subject.renewal.onCheckpointRequest(7, { chunk: 6 })
   subject.held = away(2000)
   await subject.run(12_000)
   assert.is(subject.renewals, 1)
@@ -121,7 +121,7 @@ test('whoever waits until the state is written is waited for after that', async 
   subject.held = away(2000)
   subject.moving = true
   for (let i = 0; i < 60; i++) {
-    subject.renewal.asked(7, { chunk: 0 })
+    subject.renewal.onCheckpointRequest(7, { chunk: 0 })
     await subject.run(500)
   }
   subject.moving = false

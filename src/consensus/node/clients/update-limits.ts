@@ -100,7 +100,7 @@ const LOOK_MS = 5
 
 /**
  * Slows updates down while much more than the limit is kept for others, and no epoch is renewed because one of them is
- * just getting the state (`renewal.ts`). What is kept grows more and more slowly, and never stops: the cluster goes on.
+ * just getting the state (`rollover.ts`). What is kept grows more and more slowly, and never stops: the cluster goes on.
  */
 export class Brake implements TurnPart {
   readonly #options: BrakeOptions

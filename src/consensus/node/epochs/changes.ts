@@ -52,7 +52,7 @@ export async function changeOf(
 }
 
 /** The same members in the next epoch. Throws as {@link changeOf} rejects. */
-export function renewalOf(members: Membership, asked: Asked): Membership {
+export function rolloverOf(members: Membership, asked: Asked): Membership {
   return renewed(members, directoriesOf(members, asked))
 }
 

@@ -60,7 +60,7 @@ export class EpochRunner {
   /** How often it has begun to take part in the founding again. */
   #bootstrapAttempts = 0
   #mayLeave = false
-  #renewals = 0
+  #rollovers = 0
   #stopLooking = () => {}
 
   constructor(options: EpochRunnerOptions) {
@@ -102,7 +102,7 @@ export class EpochRunner {
 
   /** The numbers of the present epoch's member, or of the last one. */
   get metrics(): MemberMetrics & Pick<Numbers, 'renewals'> {
-    return { ...(this.#now.member?.metrics ?? NO_MEMBER), renewals: this.#renewals }
+    return { ...(this.#now.member?.metrics ?? NO_MEMBER), rollovers: this.#rollovers }
   }
 
   /** Who takes part; null at a joiner. */
@@ -310,8 +310,8 @@ export class EpochRunner {
     const { transport, logger } = this.#options
     const { members, previous } = start
     await this.#options.needs?.raise(members.level, this.#epochs === null)
-    const isRenewal = members.isReadOnly === previous.isReadOnly && isSameLevel(members.level, previous.level)
-    if (isRenewal && haveSameMembers(members, previous)) this.#renewals++
+    const isRollover = members.isReadOnly === previous.isReadOnly && isSameLevel(members.level, previous.level)
+    if (isRollover && haveSameMembers(members, previous)) this.#rollovers++
     this.#newcomer?.stop()
     const { identity } = this.#now
     const id = identity.id >= 0 ? identity.id : (memberWith(members, identity.incarnation)?.id ?? -1)

@@ -10,9 +10,9 @@ import type { Logger } from '../logger.ts'
 import type { Backlog } from '../member/backlog.ts'
 import { isOvertaken, overtaken } from '../member/epoch-end.ts'
 import type { MemberListener } from '../member/member-options.ts'
-import { type Asked, changeOf, checkQuorum, type PlannedChange, renewalOf } from './changes.ts'
+import { type Asked, changeOf, checkQuorum, type PlannedChange, rolloverOf } from './changes.ts'
 import { JoinerFeed } from './joiner-feed.ts'
-import { Renewal } from './renewal.ts'
+import { EpochRollover } from './rollover.ts'
 
 export interface ReconfigurationOptions {
   readonly members: () => Membership
@@ -32,7 +32,7 @@ export interface ReconfigurationOptions {
   readonly transport: Pick<Transport, 'dial' | 'drop' | 'buffered'>
   /** To a replica that is no member, or about the epoch itself. */
   readonly send: (peer: number, message: LogMessage | NotYet) => void
-  /** See {@link Renewal}. */
+  /** See {@link EpochRollover}. */
   readonly backlogLimitBytes: number
   readonly backlog: () => Backlog | null
   readonly hasSpace: (bytes: number) => boolean
@@ -58,10 +58,10 @@ const MOST_TRIES = 3
  */
 export class Reconfiguration {
   readonly #options: ReconfigurationOptions
-  readonly #renewal: Renewal
+  readonly #rollover: EpochRollover
   #isRunning = false
   /** Never rejects. */
-  #renewing: Promise<void> | null = null
+  #rollingOver: Promise<void> | null = null
   /** Changes that operators have asked for, and that are not over. */
   #askedFor = 0
   #feed: JoinerFeed | null = null
@@ -71,16 +71,16 @@ export class Reconfiguration {
   constructor(options: ReconfigurationOptions) {
     const { backlogLimitBytes, backlog, hasSpace, notReady, isWritingState, clock, logger } = options
     this.#options = options
-    this.#renewal = new Renewal({
+    this.#rollover = new EpochRollover({
       limitBytes: backlogLimitBytes,
       backlog,
       hasSpace,
       clock,
       logger,
       isReady: () => notReady() === null,
-      renew: () => this.#renew(),
-      isMoving: () => this.#askedFor > 0 || isWritingState(),
-      tell: () => this.#postpone(),
+      rollOver: () => this.#rollOver(),
+      isTransferring: () => this.#askedFor > 0 || isWritingState(),
+      notifyPeers: () => this.#postpone(),
     })
   }
 
@@ -103,8 +103,8 @@ export class Reconfiguration {
   async #changeInTurn(request: PlannedChange, force: boolean): Promise<void> {
     this.#askedFor++
     try {
-      if (this.#renewing !== null) {
-        await this.#renewing
+      if (this.#rollingOver !== null) {
+        await this.#rollingOver
         await this.#ready()
       }
       for (let tries = 1; ; tries++) {
@@ -144,17 +144,17 @@ export class Reconfiguration {
   }
 
   /** Another change that comes first is as good. */
-  async #renew(): Promise<void> {
+  async #rollOver(): Promise<void> {
     const { members, asked } = this.#options
-    const next = renewalOf(members(), asked)
-    const renewal = this.#run(() => this.#make(next)).catch((error) => {
+    const next = rolloverOf(members(), asked)
+    const rollover = this.#run(() => this.#make(next)).catch((error) => {
       if (!isOvertaken(error)) throw error
     })
     const ended = () => {
-      this.#renewing = null
+      this.#rollingOver = null
     }
-    this.#renewing = renewal.then(ended, ended)
-    await renewal
+    this.#rollingOver = rollover.then(ended, ended)
+    await rollover
   }
 
   /** Tells the other members that a state is on its way here. */
@@ -287,7 +287,7 @@ export class Reconfiguration {
 
   /** A replica of no cluster, or of another epoch, asks. Whoever gives checkpoints answers the asks for those. */
   asked(from: number, ask: CheckpointAsk | LogAsk): void {
-    if (ask.type === MessageType.checkpointAsk) this.#renewal.asked(from, ask)
+    if (ask.type === MessageType.checkpointAsk) this.#rollover.onCheckpointRequest(from, ask)
     if (this.#feed !== null) this.#feed.asked(from, ask)
     else if (ask.type === MessageType.logAsk) {
       this.#options.send(from, { type: MessageType.notYet, epoch: ask.epoch, percent: 0 })
@@ -296,13 +296,13 @@ export class Reconfiguration {
 
   /** A state is on its way at another member: the epoch must not be renewed now. */
   postpone(): void {
-    this.#renewal.postpone()
+    this.#rollover.postpone()
   }
 
   /** Hears what executes at this replica. */
   readonly listener: MemberListener = {
-    asked: (peer, ask) => this.#renewal.asked(peer, ask),
-    isPostponed: () => this.#renewal.isPostponed,
+    asked: (peer, ask) => this.#rollover.onCheckpointRequest(peer, ask),
+    isPostponed: () => this.#rollover.isPostponed,
     executes: (row, slot, commands) => this.#feed?.executes(row, slot, commands),
     jumps: () => this.#feed?.jumps(),
     ends: (next, members) => this.#feed?.ends(next, members),
@@ -311,17 +311,17 @@ export class Reconfiguration {
   /** Those who wait for the next epoch may look. */
   settled(): void {
     if (this.#feed?.hasEnded === false) this.#feed.stop(overtaken())
-    this.#renewal.begin()
+    this.#rollover.begin()
     for (const resolve of this.#awaited.splice(0)) resolve()
   }
 
   start(): void {
-    this.#renewal.start()
+    this.#rollover.start()
   }
 
   stop(): void {
     this.#feed?.stop(new EpaxosError(ErrorCode.closed, 'the replica is being closed'))
-    this.#renewal.stop()
+    this.#rollover.stop()
   }
 }
 

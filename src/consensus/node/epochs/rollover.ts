@@ -3,7 +3,7 @@ import type { Clock } from '../clock.ts'
 import type { Logger } from '../logger.ts'
 import { type Backlog, isFar, type Lag } from '../member/backlog.ts'
 
-export interface RenewalOptions {
+export interface EpochRolloverOptions {
   /** 0 for no limit. */
   readonly limitBytes: number
   /** Null at a replica that takes no part, or is no member. */
@@ -13,11 +13,11 @@ export interface RenewalOptions {
   /** Whether this replica may begin a change of the epoch now. */
   readonly isReady: () => boolean
   /** Whether a state is on its way here: to a replica that joins, or to the disk for the first time in this epoch. */
-  readonly isMoving: () => boolean
-  /** Tells the other members that the epoch must not end yet: they call {@link Renewal.postpone}. */
-  readonly tell: () => void
+  readonly isTransferring: () => boolean
+  /** Tells the other members that the epoch must not end yet: they call {@link EpochRollover.postpone}. */
+  readonly notifyPeers: () => void
   /** Begins the next epoch with the same members. Rejects with an `EpaxosError` if there is none. */
-  readonly renew: () => Promise<void>
+  readonly rollOver: () => Promise<void>
   readonly clock: Clock
   readonly logger: Logger
 }
@@ -28,13 +28,13 @@ const LARGE_BYTES = 16 << 20
 const POLL_MS = 1000
 
 /** What a member says of a state that is on its way counts for so long: some polls may get lost. */
-const TOLD_MS = 3000
+const POSTPONE_MS = 3000
 
 /** After a renewal that was refused. */
 const RETRY_MS = 10_000
 
 /** Whoever gets no further for so long, or for as long as it took until then, is not waited for. */
-const PATIENCE_MS = 10_000
+const PROGRESS_TIMEOUT_MS = 10_000
 
 /** Somebody who gets further, as far as that shows here. */
 interface Progress {
@@ -50,10 +50,10 @@ interface Fetch extends Progress {
 
 /** Of a member that was away, until it lacks little. */
 interface Rejoin extends Progress {
-  readonly leastInstances: number
+  readonly minInstances: number
 }
 
-const AWAY: Rejoin = { leastInstances: Number.POSITIVE_INFINITY, sinceMs: 0, atMs: Number.NEGATIVE_INFINITY }
+const DOWN: Rejoin = { minInstances: Number.POSITIVE_INFINITY, sinceMs: 0, atMs: Number.NEGATIVE_INFINITY }
 
 /**
  * A bound on what a member that stays away costs the others (protocol.md §11, Renewal): beyond it, they begin the next
@@ -63,19 +63,19 @@ const AWAY: Rejoin = { leastInstances: Number.POSITIVE_INFINITY, sinceMs: 0, atM
  * Whoever takes a state would have to begin anew in the next epoch. So there is none while somebody gets further: each
  * member tells the others what it knows of that.
  */
-export class Renewal {
-  readonly #options: RenewalOptions
+export class EpochRollover {
+  readonly #options: EpochRolloverOptions
   #stopTimer: () => void = () => {}
   #isRunning = false
   /** Not before this time. */
   #retryMs = 0
-  #toldMs = Number.NEGATIVE_INFINITY
-  #tellsMs = Number.NEGATIVE_INFINITY
+  #notifiedByPeerMs = Number.NEGATIVE_INFINITY
+  #notifiedPeersMs = Number.NEGATIVE_INFINITY
   /** By peer, in this epoch. */
   readonly #fetches = new Map<number, Fetch>()
-  readonly #returns = new Map<number, Rejoin>()
+  readonly #rejoins = new Map<number, Rejoin>()
 
-  constructor(options: RenewalOptions) {
+  constructor(options: EpochRolloverOptions) {
     this.#options = options
   }
 
@@ -88,7 +88,7 @@ export class Renewal {
   }
 
   /** A replica fetches a checkpoint of this one. Whoever begins again and again gets no further. */
-  asked(peer: number, { chunk }: Pick<CheckpointAsk, 'chunk'>): void {
+  onCheckpointRequest(peer: number, { chunk }: Pick<CheckpointAsk, 'chunk'>): void {
     const nowMs = this.#options.clock.now()
     const before = this.#fetches.get(peer)
     if (before !== undefined && chunk <= before.chunk) return
@@ -104,68 +104,68 @@ export class Renewal {
 
   /** Whether a state is on its way, here or at another member: no epoch is renewed before it is there. */
   get isPostponed(): boolean {
-    return this.#options.clock.now() - Math.max(this.#toldMs, this.#tellsMs) <= TOLD_MS
+    return this.#options.clock.now() - Math.max(this.#notifiedByPeerMs, this.#notifiedPeersMs) <= POSTPONE_MS
   }
 
   /** Another member knows of a state that is on its way. */
   postpone(): void {
-    this.#toldMs = this.#options.clock.now()
+    this.#notifiedByPeerMs = this.#options.clock.now()
   }
 
   #poll(): void {
-    const { backlog, isReady, isMoving, tell, clock } = this.#options
+    const { backlog, isReady, isTransferring, notifyPeers, clock } = this.#options
     const nowMs = clock.now()
     const kept = backlog()
     if (kept === null) return
     const far = kept.lags.filter(isFar)
-    this.#follow(far, nowMs)
-    const isMovingHere = isMoving()
+    this.#trackRejoins(far, nowMs)
+    const isTransferringHere = isTransferring()
     // Whoever asks for a state that is being written gets no further before it is whole.
     for (const [peer, fetch] of this.#fetches) {
-      if (isMovingHere && isRecent(fetch, nowMs)) this.#fetches.set(peer, { ...fetch, atMs: nowMs })
+      if (isTransferringHere && isRecent(fetch, nowMs)) this.#fetches.set(peer, { ...fetch, atMs: nowMs })
     }
-    const isWaitedFor = [...this.#fetches.values(), ...this.#returns.values()].some((one) => isRecent(one, nowMs))
-    if (isWaitedFor || isMovingHere) {
-      this.#tellsMs = nowMs
-      return tell()
+    const isWaitedFor = [...this.#fetches.values(), ...this.#rejoins.values()].some((one) => isRecent(one, nowMs))
+    if (isWaitedFor || isTransferringHere) {
+      this.#notifiedPeersMs = nowMs
+      return notifyPeers()
     }
-    if (!this.#isTooMuch(kept.bytes) || far.length === 0 || !isReady()) return
-    if (this.#isRunning || nowMs < this.#retryMs || nowMs - this.#toldMs <= TOLD_MS) return
-    void this.#renew(kept.bytes, far)
+    if (!this.#exceedsLimit(kept.bytes) || far.length === 0 || !isReady()) return
+    if (this.#isRunning || nowMs < this.#retryMs || nowMs - this.#notifiedByPeerMs <= POSTPONE_MS) return
+    void this.#rollOver(kept.bytes, far)
   }
 
-  #isTooMuch(bytes: number): boolean {
+  #exceedsLimit(bytes: number): boolean {
     const { limitBytes, hasSpace } = this.#options
     return limitBytes > 0 && (bytes > limitBytes || (bytes > LARGE_BYTES && !hasSpace(bytes)))
   }
 
   /** Whoever has the state of this epoch still lacks what was written since. */
-  #follow(far: readonly Lag[], nowMs: number): void {
-    for (const id of this.#returns.keys()) if (!far.some((lag) => lag.id === id)) this.#returns.delete(id)
+  #trackRejoins(far: readonly Lag[], nowMs: number): void {
+    for (const id of this.#rejoins.keys()) if (!far.some((lag) => lag.id === id)) this.#rejoins.delete(id)
     for (const { id, isUp, instances } of far) {
-      const before = this.#returns.get(id)
-      if (!isUp) this.#returns.set(id, AWAY)
+      const before = this.#rejoins.get(id)
+      if (!isUp) this.#rejoins.set(id, DOWN)
       // One that was never away is slow, and has its time in the next epoch.
-      else if (before !== undefined && instances < before.leastInstances) {
-        this.#returns.set(id, {
-          leastInstances: instances,
-          sinceMs: before === AWAY ? nowMs : before.sinceMs,
+      else if (before !== undefined && instances < before.minInstances) {
+        this.#rejoins.set(id, {
+          minInstances: instances,
+          sinceMs: before === DOWN ? nowMs : before.sinceMs,
           atMs: nowMs,
         })
       }
     }
   }
 
-  async #renew(backlogBytes: number, far: readonly Lag[]): Promise<void> {
-    const { limitBytes, renew, clock, logger } = this.#options
+  async #rollOver(backlogBytes: number, far: readonly Lag[]): Promise<void> {
+    const { limitBytes, rollOver, clock, logger } = this.#options
     this.#isRunning = true
-    const away = far.map(({ id }) => id)
+    const down = far.map(({ id }) => id)
     logger.warn(
-      { away, heldBytes: backlogBytes, limitBytes },
+      { away: down, heldBytes: backlogBytes, limitBytes },
       'too much is kept for members that are away: the epoch is renewed',
     )
     try {
-      await renew()
+      await rollOver()
     } catch (error) {
       const { code, message } = error as { code?: string; message: string }
       logger.error({ code, error: message }, 'the epoch is not renewed')
@@ -176,5 +176,5 @@ export class Renewal {
 }
 
 function isRecent({ sinceMs, atMs }: Progress, nowMs: number): boolean {
-  return nowMs - atMs <= Math.max(PATIENCE_MS, atMs - sinceMs)
+  return nowMs - atMs <= Math.max(PROGRESS_TIMEOUT_MS, atMs - sinceMs)
 }
