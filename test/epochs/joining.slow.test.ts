@@ -6,7 +6,7 @@ import { SessionTable } from '../../src/consensus/execution/sessions.ts'
 import { realClock } from '../../src/consensus/node/clock.ts'
 import { enterEpoch } from '../../src/consensus/node/epochs/entering.ts'
 import type { EpochRunner } from '../../src/consensus/node/epochs/epoch-runner.ts'
-import { Joining } from '../../src/consensus/node/epochs/joining.ts'
+import { JoinProcess } from '../../src/consensus/node/epochs/join-process.ts'
 import { SILENT } from '../../src/consensus/node/logger.ts'
 import { isOvertaken } from '../../src/consensus/node/member/epoch-end.ts'
 import { foundingMembers, type Membership } from '../../src/consensus/protocol/membership.ts'
@@ -238,7 +238,7 @@ test('a member that goes away while a joiner loads its state is given up', async
       return () => {}
     },
   }
-  const joining = new Joining({
+  const joining = new JoinProcess({
     ...{
       cluster: '',
       incarnation: new Uint8Array(16),

@@ -237,7 +237,7 @@ export const CHANGES: readonly Mutant[] = [
     name: 'a joiner begins the next epoch without the batches that it has not applied',
     patches: [
       {
-        file: 'consensus/node/epochs/joining-state.ts',
+        file: 'consensus/node/epochs/learner-state.ts',
         from: '    if (message.place > next) {',
         to: '    if (message.place > next && message.type !== MessageType.logEnd) {',
       },
@@ -248,7 +248,7 @@ export const CHANGES: readonly Mutant[] = [
     name: 'a joiner gets what executes in the next epoch, too',
     patches: [
       {
-        file: 'consensus/node/epochs/joiner-feed.ts',
+        file: 'consensus/node/epochs/learner-feed.ts',
         from: 'is of the next epoch.\n    if (this.#stopped || this.hasEnded) return\n',
         to: 'is of the next epoch.\n    if (this.#stopped) return\n',
       },
@@ -259,7 +259,7 @@ export const CHANGES: readonly Mutant[] = [
     name: 'a joiner applies what its checkpoint has once more',
     patches: [
       {
-        file: 'consensus/node/epochs/joiner-feed.ts',
+        file: 'consensus/node/epochs/learner-feed.ts',
         from: '    return first < 0 ? this.#entries.length : first\n',
         to: '    return first < 0 ? 0 : Math.max(0, first - 1)\n',
       },

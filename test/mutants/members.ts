@@ -157,7 +157,7 @@ export const MEMBERS: readonly Mutant[] = [
   },
   {
     name: 'a replica that is taken in remembers whom it met in a founding that came to nothing',
-    patches: [{ file: 'consensus/node/epochs/joining.ts', from: 'journal: journal?.last ?? 0', to: 'journal: 0' }],
+    patches: [{ file: 'consensus/node/epochs/join-process.ts', from: 'journal: journal?.last ?? 0', to: 'journal: 0' }],
     hunter: EMPTIED,
   },
   {

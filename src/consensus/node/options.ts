@@ -160,7 +160,7 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
   const { cluster = 'local', durability = 'fsync', engine = 'wasm', server } = options
   const { journal = DEFAULT_JOURNAL } = options
   const machine = instantiate(options.machine)
-  const place = options.join === undefined ? initialMemberPlacement(options) : joinerOf(options, options.join)
+  const place = options.join === undefined ? initialMemberPlacement(options) : learnerPlacement(options, options.join)
   for (const method of METHODS) {
     check(
       typeof machine?.[method] === 'function',
@@ -261,7 +261,7 @@ function initialMemberPlacement({ id, peers: texts }: ReplicaOptions): Place {
   return { id, peers, listen: peers[id] as Address }
 }
 
-function joinerOf({ id, peers, durability }: ReplicaOptions, join: string): Place {
+function learnerPlacement({ id, peers, durability }: ReplicaOptions, join: string): Place {
   check(id === undefined && peers === undefined, 'join is instead of id and peers')
   check(durability !== 'memory', 'a replica with durability memory cannot join: it would not come back as a member')
   const listen = parseAddress(join)

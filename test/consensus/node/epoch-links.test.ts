@@ -40,7 +40,7 @@ test('a joiner whose id another replica has got in a later epoch does not take t
 test('in the next epoch each id may be taken anew', async () => {
   const replica = links()
   await replica.handlers.admit(2, member as unknown as Claim, false, 1)
-  replica.forget()
+  replica.reset()
   assert.is(await replica.handlers.admit(2, joiner as unknown as Claim, false, 1), 'yes')
 })
 

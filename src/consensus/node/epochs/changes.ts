@@ -45,7 +45,7 @@ export async function changeOf(
 ): Promise<Membership> {
   const incarnationOf = directoriesOf(members, asked)
   const joins = request.kind === 'add' || request.kind === 'replace'
-  const change = joins ? { ...request, joiner: await joinerOf(members, request, asked) } : request
+  const change = joins ? { ...request, learner: await learnerOf(members, request, asked) } : request
   const next = changed(members, change, incarnationOf)
   if (!force) checkQuorum(members, next, asked)
   return next
@@ -104,7 +104,7 @@ async function probeTwice(address: string, { probe, pause }: Asked): Promise<Cla
   }
 }
 
-async function joinerOf(
+async function learnerOf(
   { members }: Membership,
   request: Extract<ChangeRequest, { kind: 'add' | 'replace' }>,
   asked: Asked,

@@ -23,7 +23,7 @@ import { memberWith } from '../checkpoints/epoch-start.ts'
 import { Refusals } from '../identity/handshakes.ts'
 import type { Logger } from '../logger.ts'
 import type { Member } from '../member/member.ts'
-import type { Joining } from './joining.ts'
+import type { JoinProcess } from './join-process.ts'
 import type { Leaving } from './leaving.ts'
 import { isForeign, OtherEpochLinks } from './other-epoch-links.ts'
 import type { Reconfiguration } from './reconfiguration.ts'
@@ -37,7 +37,7 @@ export interface NodeView {
   /** Of a replica that was removed. */
   readonly leaving: Leaving | null
   /** Of a joiner. */
-  readonly joining: Joining | null
+  readonly joining: JoinProcess | null
   readonly otherEpochs: OtherEpochLinks | null
   readonly reconfiguration: Reconfiguration
   readonly upgrade: Upgrade
@@ -143,7 +143,7 @@ export class EpochLinks {
   }
 
   /** Another epoch begins: peers say anew who they are. */
-  forget(): void {
+  reset(): void {
     this.#claims.clear()
     this.#dialledAs.clear()
     this.#taken.clear()

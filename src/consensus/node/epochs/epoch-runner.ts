@@ -23,7 +23,7 @@ import { follow } from './following.ts'
 import { watchForMount } from './late-mount.ts'
 import { JOINING, removed, whyBehind, whyNotTakingPart } from './reasons.ts'
 import {
-  makeJoining,
+  makeJoinProcess,
   makeLeaving,
   makeNewcomer,
   makeOtherEpochLinks,
@@ -86,7 +86,7 @@ export class EpochRunner {
     const { members, id } = this.#now.identity
     if (members !== null) this.#epochs = new Epochs(members, id)
     if (this.#isMember) this.#now.member = this.#make(options.engine, options.startNonce, null)
-    else if (members === null) this.#now.joining = makeJoining(this.#context)
+    else if (members === null) this.#now.joining = makeJoinProcess(this.#context)
   }
 
   /** The member of the present epoch. */
@@ -339,7 +339,7 @@ export class EpochRunner {
     this.#now.joining = null
     this.#now.identity = identity
     this.#options.transport.become(identity, new Map())
-    this.#links.forget()
+    this.#links.reset()
   }
 
   /** It takes part in no founding, where it has voted for nothing yet: it waits until a cluster takes it in. */
@@ -352,7 +352,7 @@ export class EpochRunner {
     this.#become({ ...this.#now.identity, members: null, id: -1 })
     // The first checkpoint of a member comes after what the journal has of the founding.
     await new Promise<void>((resolve) => core.afterDurable(journal?.last ?? 0, resolve))
-    this.#now.joining = makeJoining(this.#context)
+    this.#now.joining = makeJoinProcess(this.#context)
     this.#now.otherEpochs = makeOtherEpochLinks(this.#context)
   }
 

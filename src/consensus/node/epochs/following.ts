@@ -36,7 +36,7 @@ export async function follow(options: FollowingOptions): Promise<EpochStart | nu
     await joining.learn(reader)
     return null
   }
-  joining?.forget()
+  joining?.reset()
   if (start === null || start.clusterId !== clusterId || reader.header.cluster !== identity.cluster) {
     throw new EpaxosError(ErrorCode.malformed, 'a peer gave a checkpoint of another cluster')
   }

@@ -71,7 +71,7 @@ interface Later {
 /**
  * Links between replicas of different epochs (protocol.md §11). The one that is behind fetches a checkpoint, which is
  * all that it gets: no request of an earlier epoch is answered, and nothing it says counts anywhere. A replica that is
- * to join also gets what executes (joiner-feed.ts).
+ * to join also gets what executes (learner-feed.ts).
  */
 export class OtherEpochLinks {
   readonly #options: OtherEpochLinksOptions

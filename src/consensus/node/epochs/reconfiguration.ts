@@ -11,7 +11,7 @@ import type { Backlog } from '../member/backlog.ts'
 import { isOvertaken, overtaken } from '../member/epoch-end.ts'
 import type { MemberListener } from '../member/member-options.ts'
 import { type Asked, changeOf, checkQuorum, type PlannedChange, rolloverOf } from './changes.ts'
-import { JoinerFeed } from './joiner-feed.ts'
+import { LearnerFeed } from './learner-feed.ts'
 import { EpochRollover } from './rollover.ts'
 
 export interface ReconfigurationOptions {
@@ -64,7 +64,7 @@ export class Reconfiguration {
   #rollingOver: Promise<void> | null = null
   /** Changes that operators have asked for, and that are not over. */
   #askedFor = 0
-  #feed: JoinerFeed | null = null
+  #feed: LearnerFeed | null = null
   /** Called when the next epoch has begun here, or cannot. */
   #awaited: (() => void)[] = []
 
@@ -185,15 +185,15 @@ export class Reconfiguration {
     const before = members()
     if (isMade(request, before)) return await this.#confirm(before)
     const next = await changeOf(before, request, force, asked)
-    const joiner = next.members.find(({ id }) => rowOf(before, id) < 0)
-    if (joiner === undefined) return this.#make(next)
+    const learner = next.members.find(({ id }) => rowOf(before, id) < 0)
+    if (learner === undefined) return this.#make(next)
     try {
-      if (force) await this.#teach(joiner).catch((error) => this.#goOnWithout(joiner, error as Error))
-      else await this.#teach(joiner)
+      if (force) await this.#catchUpLearner(learner).catch((error) => this.#goOnWithout(learner, error as Error))
+      else await this.#catchUpLearner(learner)
       if (!force) checkQuorum(before, next, asked)
       await this.#make(next)
     } finally {
-      this.#dismiss(joiner)
+      this.#dismiss(learner)
     }
   }
 
@@ -223,10 +223,10 @@ export class Reconfiguration {
   }
 
   /** Resolves when the joiner has the state, but for the latest commands. */
-  async #teach({ id, address, incarnation }: MemberInfo): Promise<void> {
+  async #catchUpLearner({ id, address, incarnation }: MemberInfo): Promise<void> {
     const { members, store, checkpoint, transport, send, clock, logger } = this.#options
     if (store === null) throw new EpaxosError(ErrorCode.configuration, 'without a disk nobody joins')
-    const feed = new JoinerFeed({
+    const feed = new LearnerFeed({
       epoch: members().epoch,
       incarnation: incarnation as Uint8Array,
       store,
@@ -241,13 +241,13 @@ export class Reconfiguration {
     feed.begin(reader)
     reader.close()
     transport.dial(id, address)
-    await feed.near
+    await feed.caughtUp
   }
 
   /** A large one takes minutes. Whoever interrupts the feed does not wait for it. */
-  async #checkpointFor(feed: JoinerFeed, taken: Promise<CheckpointReader>): Promise<CheckpointReader> {
+  async #checkpointFor(feed: LearnerFeed, taken: Promise<CheckpointReader>): Promise<CheckpointReader> {
     try {
-      await Promise.race([taken, feed.near])
+      await Promise.race([taken, feed.caughtUp])
       return await taken
     } catch (error) {
       taken.then(
@@ -255,7 +255,7 @@ export class Reconfiguration {
         () => {},
       )
       // The end of the epoch ends its checkpoints, too.
-      throw feed.why ?? error
+      throw feed.error ?? error
     }
   }
 
@@ -288,7 +288,7 @@ export class Reconfiguration {
   /** A replica of no cluster, or of another epoch, asks. Whoever gives checkpoints answers the asks for those. */
   asked(from: number, ask: CheckpointAsk | LogAsk): void {
     if (ask.type === MessageType.checkpointAsk) this.#rollover.onCheckpointRequest(from, ask)
-    if (this.#feed !== null) this.#feed.asked(from, ask)
+    if (this.#feed !== null) this.#feed.onRequest(from, ask)
     else if (ask.type === MessageType.logAsk) {
       this.#options.send(from, { type: MessageType.notYet, epoch: ask.epoch, percent: 0 })
     }

@@ -12,7 +12,7 @@ import type { Member } from '../member/member.ts'
 import { BACKLOG_LIMIT_BYTES, UPGRADE_AFTER_MS } from '../requests.ts'
 import type { EpochLinks, NodeView } from './epoch-links.ts'
 import type { EpochRunnerOptions } from './epoch-runner-options.ts'
-import { Joining } from './joining.ts'
+import { JoinProcess } from './join-process.ts'
 import { Leaving } from './leaving.ts'
 import { OtherEpochLinks } from './other-epoch-links.ts'
 import { Reconfiguration } from './reconfiguration.ts'
@@ -103,12 +103,12 @@ export function makeUpgrade(context: RunnerContext): Upgrade {
 }
 
 /** The learner side of a join; null without a checkpoint store. */
-export function makeJoining(context: RunnerContext): Joining | null {
+export function makeJoinProcess(context: RunnerContext): JoinProcess | null {
   const { options, present } = context
   const { checkpoints, journal, machine, sessionLimits, clock, logger } = options
   const { cluster, incarnation } = present().identity
   if (checkpoints === undefined) return null
-  return new Joining({
+  return new JoinProcess({
     cluster,
     incarnation,
     machine,

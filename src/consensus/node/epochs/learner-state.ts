@@ -7,14 +7,14 @@ import { type LogAsk, type LogEnd, type LogEntry, MessageType, type NotYet } fro
 import type { CheckpointReader } from '../../storage/checkpoints.ts'
 import { inSlices, turnBudget } from '../checkpoints/slices.ts'
 import type { Clock } from '../clock.ts'
-import { WINDOW_BATCHES } from './joiner-feed.ts'
+import { WINDOW_BATCHES } from './learner-feed.ts'
 
 /** It asks so often where nothing comes, or something is missing, and waits so long for a feed that is gone. */
-const ASK_MS = 250
+const REQUEST_MS = 250
 const GAP_MS = 20
 const GONE_MS = 10_000
 
-export interface JoiningStateOptions {
+export interface LearnerStateOptions {
   readonly machine: StateMachine
   readonly sessionLimits?: Limits
   readonly send: (peer: number, message: LogAsk) => void
@@ -31,13 +31,13 @@ export interface JoiningStateOptions {
 
 /**
  * A replica that is to join has the state before it becomes a member: it has loaded a checkpoint of its feed, and
- * applies what executes there since (joiner-feed.ts). It never votes, and answers nobody.
+ * applies what executes there since (learner-feed.ts). It never votes, and answers nobody.
  */
-export class JoiningState {
+export class LearnerState {
   /** The epoch whose batches it applies. */
   readonly epoch: number
   readonly follower: Follower
-  readonly #options: JoiningStateOptions
+  readonly #options: LearnerStateOptions
   readonly #feed: number
   readonly #checkpoint: number
   readonly #budget: Budget
@@ -49,14 +49,14 @@ export class JoiningState {
   #isApplying = false
   #isInBatch = false
   /** When it last asked, in ms. */
-  #askedMs = 0
+  #requestedMs = 0
   /** Since when the feed is gone, in ms; null while it is there. */
   #goneMs: number | null = null
   #hasEnded = false
   #stopped = false
   readonly #stopTimer: () => void
 
-  private constructor(options: JoiningStateOptions, { header, number }: CheckpointReader, follower: Follower) {
+  private constructor(options: LearnerStateOptions, { header, number }: CheckpointReader, follower: Follower) {
     const { clock } = options
     this.#options = options
     this.epoch = header.epoch
@@ -64,12 +64,12 @@ export class JoiningState {
     this.#feed = header.id
     this.#checkpoint = number
     this.#budget = turnBudget(clock)
-    this.#stopTimer = clock.every(ASK_MS, () => this.#poll())
-    this.#ask()
+    this.#stopTimer = clock.every(REQUEST_MS, () => this.#poll())
+    this.#request()
   }
 
   /** Loads the checkpoint of a member. Rejects with an `EpaxosError`: `corrupt` if it is not what its giver wrote. */
-  static async load(reader: CheckpointReader, options: JoiningStateOptions): Promise<JoiningState> {
+  static async load(reader: CheckpointReader, options: LearnerStateOptions): Promise<LearnerState> {
     const { machine, sessionLimits, clock, goesOn } = options
     const replicas = reader.header.executed.length
     machine.useLevel?.(levelOf(reader.header))
@@ -77,7 +77,7 @@ export class JoiningState {
     const { steps, finish } = follower.restoring((section) => reader.chunks(section))
     await inSlices(steps, clock, goesOn)
     finish()
-    return new JoiningState(options, reader, follower)
+    return new LearnerState(options, reader, follower)
   }
 
   /** Whether the epoch has ended here: the next one begins with this state. */
@@ -92,13 +92,13 @@ export class JoiningState {
     if (message.checkpoint !== this.#checkpoint || message.place < next) return
     if (message.place > next) {
       if (message.place <= next + WINDOW_BATCHES) this.#early.set(message.place, message)
-      return this.#askForGap()
+      return this.#requestGap()
     }
     for (let one: typeof message | undefined = message; one !== undefined; one = this.#early.get(one.place + 1)) {
       this.#early.delete(one.place)
       this.#queue.push(one)
     }
-    this.#goOnSoon()
+    this.#scheduleApply()
   }
 
   up(peer: number): void {
@@ -116,17 +116,17 @@ export class JoiningState {
 
   #poll(): void {
     if (this.#goneMs !== null && this.#options.clock.now() - this.#goneMs > GONE_MS) this.#lose()
-    else if (this.#queue.length === 0) this.#ask()
+    else if (this.#queue.length === 0) this.#request()
   }
 
   /** Something was lost, or overtaken. The feed goes on from what is applied. */
-  #askForGap(): void {
-    if (this.#queue.length === 0 && this.#options.clock.now() - this.#askedMs >= GAP_MS) this.#ask(true)
+  #requestGap(): void {
+    if (this.#queue.length === 0 && this.#options.clock.now() - this.#requestedMs >= GAP_MS) this.#request(true)
   }
 
-  #ask(gap = false): void {
+  #request(gap = false): void {
     const { epoch } = this
-    this.#askedMs = this.#options.clock.now()
+    this.#requestedMs = this.#options.clock.now()
     const place = this.#applied
     this.#options.send(this.#feed, { type: MessageType.logAsk, epoch, checkpoint: this.#checkpoint, place, gap })
   }
@@ -136,7 +136,7 @@ export class JoiningState {
     this.#options.lost()
   }
 
-  #goOnSoon(): void {
+  #scheduleApply(): void {
     if (this.#isApplying) return
     this.#isApplying = true
     this.#options.clock.soon(() => {
@@ -166,7 +166,7 @@ export class JoiningState {
       this.#queue.shift()
       this.#applied++
     }
-    if (this.#queue.length === 0) this.#ask()
-    else this.#goOnSoon()
+    if (this.#queue.length === 0) this.#request()
+    else this.#scheduleApply()
   }
 }

@@ -10,9 +10,9 @@ import { writeFirstCheckpoint } from '../checkpoints/write-checkpoint.ts'
 import type { Clock } from '../clock.ts'
 import type { Logger } from '../logger.ts'
 import { knownOfMembers } from './entering.ts'
-import { JoiningState } from './joining-state.ts'
+import { LearnerState } from './learner-state.ts'
 
-export interface JoiningOptions {
+export interface JoinProcessOptions {
   readonly cluster: string
   readonly incarnation: Uint8Array
   readonly machine: StateMachine
@@ -32,14 +32,14 @@ export interface JoiningOptions {
  * A replica that belongs to no cluster yet learns the state while a member prepares the change that takes it in
  * (protocol.md §11, Joining). If that does not come to an end, it waits for the next one that is told to take it in.
  */
-export class Joining {
-  readonly #options: JoiningOptions
-  #state: JoiningState | null = null
+export class JoinProcess {
+  readonly #options: JoinProcessOptions
+  #state: LearnerState | null = null
   #stopped = false
   /** Peers whose links have ended, also while the state was loaded. */
   readonly #down = new Set<number>()
 
-  constructor(options: JoiningOptions) {
+  constructor(options: JoinProcessOptions) {
     this.#options = options
   }
 
@@ -56,8 +56,8 @@ export class Joining {
   /** Loads the checkpoint of a member, and follows that member from then on. */
   async learn(reader: CheckpointReader): Promise<void> {
     const { machine, sessionLimits, send, clock, logger, failed } = this.#options
-    this.forget()
-    this.#state = await JoiningState.load(reader, {
+    this.reset()
+    this.#state = await LearnerState.load(reader, {
       machine,
       send,
       clock,
@@ -90,11 +90,11 @@ export class Joining {
 
   stop(): void {
     this.#stopped = true
-    this.forget()
+    this.reset()
   }
 
   /** What it has learned is of no use any more. */
-  forget(): void {
+  reset(): void {
     this.#state?.stop()
     this.#state = null
   }
@@ -112,7 +112,7 @@ export class Joining {
   /** It has the state with which the epoch has ended: that is enough to begin the next one, if that names it. */
   async #write(end: LogEnd, feed: number): Promise<void> {
     const { cluster, incarnation, store, journal, clock, logger, joined } = this.#options
-    const { follower } = this.#state as JoiningState
+    const { follower } = this.#state as LearnerState
     const start = decodeEpochStart(end.start)
     const id = memberWith(start.members, incarnation)?.id
     if (id === undefined) throw new EpaxosError(ErrorCode.badChange, 'the members have changed, and it is none of them')

@@ -35,7 +35,7 @@ const END_MS = 10_000
 
 const POLL_MS = 25
 
-export interface JoinerFeedOptions {
+export interface LearnerFeedOptions {
   readonly epoch: number
   /** The directory that learns. */
   readonly incarnation: Uint8Array
@@ -53,7 +53,7 @@ interface Entry {
 }
 
 /** What the joiner has loaded, and how far it is. Places count from the first entry that is kept. */
-interface JoinerProgress {
+interface LearnerProgress {
   readonly peer: number
   readonly checkpoint: number
   /** Of the first batch after the checkpoint. */
@@ -69,38 +69,38 @@ interface JoinerProgress {
  * checkpoint of this one, and then every batch in the order in which it executes here. So the next epoch, in which its
  * vote may be needed at once, waits only for the rest.
  */
-export class JoinerFeed implements ExecutionListener {
+export class LearnerFeed implements ExecutionListener {
   /** Resolves when the joiner is nearly up to date. Rejects with an `EpaxosError`: it does not become a member now. */
-  readonly near: Promise<void>
-  readonly #options: JoinerFeedOptions
+  readonly caughtUp: Promise<void>
+  readonly #options: LearnerFeedOptions
   readonly #entries: Entry[] = []
   #keptBytes = 0
   /** Of the first checkpoint that has everything before the entries; 0 as long as there is none. */
   #checkpoint = 0
-  #progress: JoinerProgress | null = null
+  #progress: LearnerProgress | null = null
   /** By the number of a checkpoint: the place of the first entry that it lacks. */
   readonly #firsts = new Map<number, number>()
   /** Entries that the joiner had not applied, when it was nearest. */
-  #leastLag = Number.POSITIVE_INFINITY
+  #minLag = Number.POSITIVE_INFINITY
   #end: Pick<Extract<LogMessage, { type: typeof MessageType.logEnd }>, 'start' | 'members'> | null = null
   /** When the joiner last got further, and the last part of the checkpoint that it has asked for. */
   #progressMs: number
   #chunk: Pick<CheckpointAsk, 'number' | 'chunk'> = { number: 0, chunk: 0 }
-  #isNear = false
+  #isCaughtUp = false
   #stopped = false
-  #why: EpaxosError | null = null
+  #error: EpaxosError | null = null
   readonly #stopTimer: () => void
   #resolve: () => void = () => {}
   #reject: (error: EpaxosError) => void = () => {}
 
-  constructor(options: JoinerFeedOptions) {
+  constructor(options: LearnerFeedOptions) {
     this.#options = options
-    this.near = new Promise((resolve, reject) => {
+    this.caughtUp = new Promise((resolve, reject) => {
       this.#resolve = resolve
       this.#reject = reject
     })
     // Whoever teaches may not have come to wait for it yet.
-    this.near.catch(() => {})
+    this.caughtUp.catch(() => {})
     this.#progressMs = options.clock.now()
     this.#stopTimer = options.clock.every(POLL_MS, () => this.#poll())
   }
@@ -142,22 +142,22 @@ export class JoinerFeed implements ExecutionListener {
       return this.stop(overtaken())
     }
     // It may be the change of another member, which the joiner has come nearer to.
-    if (!this.#isNear) this.#refuse(overtaken())
+    if (!this.#isCaughtUp) this.#refuse(overtaken())
     this.#end = { start: encodeEpochStart(next), members: encodeRecords(members, next.members.level) }
     this.#progressMs = this.#options.clock.now()
-    this.#teach()
+    this.#sendEntries()
   }
 
   /** The joiner asks for a part of the checkpoint, which it gets elsewhere, or for what has executed since. */
-  asked(peer: number, ask: CheckpointAsk | LogAsk): void {
-    if (ask.type === MessageType.checkpointAsk) return this.#fetches(ask)
-    if (this.#stopped || !this.#follow(peer, ask)) {
+  onRequest(peer: number, request: CheckpointAsk | LogAsk): void {
+    if (request.type === MessageType.checkpointAsk) return this.#onCheckpointRequest(request)
+    if (this.#stopped || !this.#follow(peer, request)) {
       return this.#options.send(peer, { type: MessageType.notYet, epoch: this.#options.epoch, percent: 0 })
     }
-    this.#teach()
-    const { applied } = this.#progress as JoinerProgress
+    this.#sendEntries()
+    const { applied } = this.#progress as LearnerProgress
     if (this.#entries.length - applied > NEAR_BATCHES) return
-    this.#isNear = true
+    this.#isCaughtUp = true
     this.#resolve()
   }
 
@@ -166,34 +166,34 @@ export class JoinerFeed implements ExecutionListener {
     const progress = this.#progress
     if (progress?.peer !== peer) return
     progress.sent = progress.applied
-    this.#teach()
+    this.#sendEntries()
   }
 
   /** Stops it, unless the joiner is nearly up to date: its change goes on then. */
-  interrupt(why: EpaxosError): void {
-    if (!this.#isNear) this.stop(why)
+  interrupt(error: EpaxosError): void {
+    if (!this.#isCaughtUp) this.stop(error)
   }
 
   /** `why`: what keeps the joiner from becoming a member, if it is not nearly up to date yet. */
-  stop(why: EpaxosError): void {
+  stop(error: EpaxosError): void {
     if (this.#stopped) return
     this.#stopped = true
     this.#stopTimer()
     this.#entries.length = 0
-    this.#refuse(why)
+    this.#refuse(error)
   }
 
   /** Why the joiner does not become a member by the change that was asked for here; null as long as it may. */
-  get why(): EpaxosError | null {
-    return this.#why
+  get error(): EpaxosError | null {
+    return this.#error
   }
 
-  #refuse(why: EpaxosError): void {
-    this.#why ??= why
-    this.#reject(why)
+  #refuse(error: EpaxosError): void {
+    this.#error ??= error
+    this.#reject(error)
   }
 
-  #fetches({ number, chunk }: CheckpointAsk): void {
+  #onCheckpointRequest({ number, chunk }: CheckpointAsk): void {
     if (this.#stopped) return
     // It may be gone when it is loaded.
     this.#firstAfter(number)
@@ -212,13 +212,13 @@ export class JoinerFeed implements ExecutionListener {
     const applied = first + place
     const nowMs = this.#options.clock.now()
     const lag = this.#entries.length - applied
-    if (lag < this.#leastLag) this.#progressMs = nowMs
-    this.#leastLag = Math.min(this.#leastLag, lag)
+    if (lag < this.#minLag) this.#progressMs = nowMs
+    this.#minLag = Math.min(this.#minLag, lag)
     const isFurther = isSame && applied > before.applied
     const isLost = !isFurther && (!isSame || nowMs - before.sinceMs >= (gap ? GAP_MS : RESEND_MS))
     // The end comes once more with each ask.
-    const sent = isLost ? applied : Math.min(Math.max((before as JoinerProgress).sent, applied), this.#entries.length)
-    const sinceMs = isFurther || isLost ? nowMs : (before as JoinerProgress).sinceMs
+    const sent = isLost ? applied : Math.min(Math.max((before as LearnerProgress).sent, applied), this.#entries.length)
+    const sinceMs = isFurther || isLost ? nowMs : (before as LearnerProgress).sinceMs
     this.#progress = { peer, checkpoint, first, applied, sent, sinceMs }
     return true
   }
@@ -247,11 +247,11 @@ export class JoinerFeed implements ExecutionListener {
     const isStuck = this.#options.clock.now() - this.#progressMs > (this.hasEnded ? END_MS : STUCK_MS)
     if ((this.#checkpoint > 0 || this.hasEnded) && isStuck)
       this.stop(lost('it gets no further, and its log may say why'))
-    else this.#teach()
+    else this.#sendEntries()
   }
 
   /** Sends what the joiner has not got yet, as far as its link takes it. */
-  #teach(): void {
+  #sendEntries(): void {
     const progress = this.#progress
     if (progress === null || this.#stopped) return
     const { epoch, send, unsentBytes } = this.#options
@@ -268,6 +268,6 @@ export class JoinerFeed implements ExecutionListener {
   }
 }
 
-function lost(why: string): EpaxosError {
-  return new EpaxosError(ErrorCode.unreachable, `the replica that is to join does not follow: ${why}`)
+function lost(error: string): EpaxosError {
+  return new EpaxosError(ErrorCode.unreachable, `the replica that is to join does not follow: ${error}`)
 }
