@@ -2,7 +2,7 @@ import type { StateMachine } from '../../src/consensus/execution/machine.ts'
 import { type EpochStart, peersIn } from '../../src/consensus/node/checkpoints/epoch-start.ts'
 import type { Answering, ClientRequests } from '../../src/consensus/node/clients/client-requests.ts'
 import { EpochRunner } from '../../src/consensus/node/epochs/epoch-runner.ts'
-import type { Needs } from '../../src/consensus/node/epochs/upgrade.ts'
+import type { RequiredVersion } from '../../src/consensus/node/epochs/upgrade.ts'
 import { asMember, firstOf } from '../../src/consensus/node/identity/newcomer.ts'
 import { SILENT } from '../../src/consensus/node/logger.ts'
 import type { Backup, Consistency, Respond } from '../../src/consensus/node/requests.ts'
@@ -189,10 +189,10 @@ export class Life {
   }
 
   /** The file that says so is written whatever the process does; that it hears of it is another matter. */
-  get #needs(): Needs {
+  get #needs(): RequiredVersion {
     const { directory } = this.boot
     return {
-      get level() {
+      get version() {
         return directory.level
       },
       raise: (level, joins = false) =>

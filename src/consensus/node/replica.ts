@@ -323,11 +323,11 @@ export class Replica extends LocalCalls implements Requests {
     const isReadOnly = this.#runner.members?.isReadOnly === true
     const refusesUpdates = nearlyFull === 1 && full === 0
     const warnings = [...this.security.warnings, ...(isReadOnly ? [READ_ONLY] : [])]
-    return [...warnings, ...(refusesUpdates ? [NEARLY_FULL] : []), ...this.#higherLevel]
+    return [...warnings, ...(refusesUpdates ? [NEARLY_FULL] : []), ...this.#upgradeWarnings]
   }
 
   /** Between the restarts of an upgrade and its end. */
-  get #higherLevel(): string[] {
+  get #upgradeWarnings(): string[] {
     const { members, upgrade } = this.#runner
     // Before it is founded, no cluster rises.
     if (members === null || this.clusterId === null || isSameLevel(upgrade.highest, members.level)) return []

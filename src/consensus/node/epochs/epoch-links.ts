@@ -271,7 +271,7 @@ export class EpochLinks {
     const { identity, reconfiguration, upgrade, joining } = this.#options.present
     const { type, epoch } = message
     if (type === MessageType.levelNeeded)
-      return upgrade.heard(from, { format: message.format, machine: message.machine })
+      return upgrade.onVersionNeeded(from, { format: message.format, machine: message.machine })
     if (type === MessageType.logAsk || type === MessageType.checkpointAsk) reconfiguration.asked(from, message)
     else if (type === MessageType.notYet && epoch === identity.members?.epoch) reconfiguration.postpone()
     else if (type !== MessageType.checkpointChunk) joining?.receive(from, message)

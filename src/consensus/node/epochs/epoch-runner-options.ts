@@ -5,7 +5,7 @@ import type { Membership } from '../../protocol/membership.ts'
 import type { Announcement, Identity, Transport } from '../../transport/transport.ts'
 import type { EpochStart } from '../checkpoints/epoch-start.ts'
 import type { MemberOptions } from '../member/member-options.ts'
-import type { Needs } from './upgrade.ts'
+import type { RequiredVersion } from './upgrade.ts'
 
 type Shared = Omit<
   MemberOptions,
@@ -20,7 +20,7 @@ export interface EpochRunnerOptions extends Shared {
   /** Made with this identity and, in a later epoch than the first one, {@link peersIn} it; not started. */
   readonly transport: Transport
   /** Of the data directory; for durability "memory" and for tests there is none. */
-  readonly needs?: Needs
+  readonly needs?: RequiredVersion
   /** How long all members know a higher level before the cluster rises to it; a day by default. */
   readonly upgradeAfterMs?: number
   /** For an epoch of so many members; that of the first one is `engine`. */

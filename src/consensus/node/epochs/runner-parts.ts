@@ -81,7 +81,7 @@ export function makeUpgrade(context: RunnerContext): Upgrade {
   const { upgradeAfterMs: afterMs = UPGRADE_AFTER_MS, clock, logger } = options
   const { risesByItself = true } = options.identity
   const known = knownTo(options.identity)
-  const { needs = { level: known, raise: async () => {} } } = options
+  const { needs = { version: known, raise: async () => {} } } = options
   return new Upgrade({
     afterMs,
     clock,
@@ -91,14 +91,14 @@ export function makeUpgrade(context: RunnerContext): Upgrade {
     members: () => present().identity.members as Membership,
     id: () => runner.id,
     knownBy: (id) => links().knownBy(id),
-    risesByItself: (id) => (id === runner.id ? risesByItself : links().risesByItself(id)),
+    autoUpgrades: (id) => (id === runner.id ? risesByItself : links().risesByItself(id)),
     isUp: (id) => runner.isUp(id),
     notReady: () => runner.notReady,
-    tell: (id, { format, machine }) => {
+    notify: (id, { format, machine }) => {
       const { epoch } = present().identity.members as Membership
       present().otherEpochs?.send(id, { type: MessageType.levelNeeded, epoch, format, machine })
     },
-    rise: (level) => present().reconfiguration.change({ kind: 'upgrade', level }, false),
+    upgradeTo: (level) => present().reconfiguration.change({ kind: 'upgrade', level }, false),
   })
 }
 

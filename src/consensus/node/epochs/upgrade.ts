@@ -6,13 +6,13 @@ import type { Logger } from '../logger.ts'
 import { isOvertaken } from '../member/epoch-end.ts'
 
 /** What a program must know to open the data directory of this replica. */
-export interface Needs {
-  readonly level: Level
+export interface RequiredVersion {
+  readonly version: Level
   /**
    * From now on, also after a crash, it must know this level, too; and only this one if the replica `joins`, whatever
    * it needed to found a cluster. Rejects with an `EpaxosError`.
    */
-  raise(level: Level, joins?: boolean): Promise<void>
+  raise(version: Level, joins?: boolean): Promise<void>
 }
 
 export interface UpgradeOptions {
@@ -23,17 +23,17 @@ export interface UpgradeOptions {
   /** The highest level that the program of another member knows; null for one that this replica has not met. */
   readonly knownBy: (id: number) => Level | null
   /** Whether a member lets the cluster rise without an operator. */
-  readonly risesByItself: (id: number) => boolean
+  readonly autoUpgrades: (id: number) => boolean
   readonly isUp: (id: number) => boolean
   /** Null if this replica may change the epoch; otherwise why not. */
   readonly notReady: () => string | null
-  readonly needs: Needs
+  readonly needs: RequiredVersion
   /** Tells a member what the directory of this replica needs. */
-  readonly tell: (id: number, level: Level) => void
+  readonly notify: (id: number, version: Level) => void
   /** All members run the same new program for so long before the cluster rises by itself. */
   readonly afterMs: number
   /** Begins the next epoch, with the same members at this level. */
-  readonly rise: (level: Level) => Promise<void>
+  readonly upgradeTo: (version: Level) => Promise<void>
   readonly clock: Clock
   readonly logger: Logger
 }
@@ -87,12 +87,12 @@ export class Upgrade {
    * @param force n − f members are enough; the others need the new program to come back. This one is never without it
    */
   async run(force: boolean): Promise<void> {
-    const { members, known, notReady, clock, rise } = this.#options
+    const { members, known, notReady, clock, upgradeTo } = this.#options
     const reason = notReady()
     if (reason !== null) throw new EpaxosError(ErrorCode.notReady, reason)
     const { highest, lacking } = this
-    const { level, quorums } = members()
-    if (isSameLevel(highest, level)) return
+    const { level: version, quorums } = members()
+    if (isSameLevel(highest, version)) return
     const mayLack = force && knows(known, highest) ? quorums.crashes : 0
     if (lacking.length > mayLack)
       throw incomplete(lacking, `must be up, with a program that knows ${levelText(highest)}`)
@@ -105,7 +105,7 @@ export class Upgrade {
       await new Promise<void>((resolve) => clock.after(CONFIRM_POLL_MS, resolve))
     }
     if (!isConfirmed()) throw incomplete(silent(), `did not confirm ${levelText(highest)}`)
-    await rise(highest)
+    await upgradeTo(highest)
   }
 
   /** The members that are away, or run a program without the {@link highest} level. */
@@ -122,26 +122,26 @@ export class Upgrade {
    * The directory of a member needs this level. Whoever knows it follows: the others wait for that. A joiner is told
    * again when it is a member.
    */
-  heard(id: number, level: Level): void {
+  onVersionNeeded(id: number, version: Level): void {
     const { id: own, known, needs, logger } = this.#options
     if (own() < 0) return
-    this.#needed.set(id, level)
-    if (knows(needs.level, level) || !knows(known, level)) return
-    this.#need(level).catch((error) =>
+    this.#needed.set(id, version)
+    if (knows(needs.version, version) || !knows(known, version)) return
+    this.#need(version).catch((error) =>
       logger.error({ error: (error as Error).message }, 'the level is not written down'),
     )
   }
 
-  async #need(level: Level): Promise<void> {
+  async #need(version: Level): Promise<void> {
     const { needs, logger } = this.#options
-    await needs.raise(level)
-    logger.info(level, 'the data directory needs a program of this level from now on')
-    this.#tell()
+    await needs.raise(version)
+    logger.info(version, 'the data directory needs a program of this level from now on')
+    this.#notify()
   }
 
-  #tell(): void {
-    const { members, id: own, needs, tell } = this.#options
-    for (const { id } of members().members) if (id !== own()) tell(id, needs.level)
+  #notify(): void {
+    const { members, id: own, needs, notify } = this.#options
+    for (const { id } of members().members) if (id !== own()) notify(id, needs.version)
   }
 
   #knownBy(id: number): Level | null {
@@ -152,19 +152,19 @@ export class Upgrade {
 
   #neededBy(id: number): Level {
     const { id: own, needs, members } = this.#options
-    return id === own() ? needs.level : (this.#needed.get(id) ?? members().level)
+    return id === own() ? needs.version : (this.#needed.get(id) ?? members().level)
   }
 
   #poll(): void {
-    const { members, needs, notReady, risesByItself, afterMs, clock, logger } = this.#options
+    const { members, needs, notReady, autoUpgrades, afterMs, clock, logger } = this.#options
     if (notReady() !== null) return
-    const { level, members: all } = members()
-    if (!isSameLevel(needs.level, level)) this.#tell()
+    const { level: version, members: all } = members()
+    if (!isSameLevel(needs.version, version)) this.#notify()
     const nowMs = clock.now()
     const { highest } = this
-    const isHigher = !isSameLevel(highest, level)
-    const isWhole = this.lacking.length === 0 && all.every(({ id }) => risesByItself(id))
-    if (!isHigher || !isWhole) this.#knownSinceMs = null
+    const isHigher = !isSameLevel(highest, version)
+    const isUnanimous = this.lacking.length === 0 && all.every(({ id }) => autoUpgrades(id))
+    if (!isHigher || !isUnanimous) this.#knownSinceMs = null
     else this.#knownSinceMs ??= nowMs
     if (this.#knownSinceMs === null || nowMs - this.#knownSinceMs < afterMs || nowMs < this.#retryMs) return
     this.#retryMs = nowMs + RETRY_MS
