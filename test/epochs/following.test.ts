@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { EpaxosError } from '../../src/consensus/errors.ts'
 import { EPOCH_SECTION, encodeEpochStart } from '../../src/consensus/node/checkpoints/epoch-start.ts'
 import type { NodeView } from '../../src/consensus/node/epochs/epoch-links.ts'
-import { follow } from '../../src/consensus/node/epochs/following.ts'
+import { follow } from '../../src/consensus/node/epochs/follow-epoch.ts'
 import { foundingMembers, membership } from '../../src/consensus/protocol/membership.ts'
 import type { CheckpointReader, CheckpointStore } from '../../src/consensus/storage/checkpoints.ts'
 

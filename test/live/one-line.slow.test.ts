@@ -1,5 +1,5 @@
 import * as assert from 'uvu/assert'
-import { LISTEN_MS } from '../../src/consensus/node/identity/newcomer.ts'
+import { LISTEN_MS } from '../../src/consensus/node/identity/bootstrap-guard.ts'
 import { runCli } from '../support/cli.ts'
 import { sideBySide } from '../support/side-by-side.ts'
 import { ByHand, type HandStarted } from './by-hand.ts'

@@ -3,7 +3,7 @@ import type { Mutant } from './mutant.ts'
 const PROPOSALS = 'consensus/node/clients/proposals.ts'
 const INCARNATIONS = 'consensus/node/identity/incarnations.ts'
 const CLOSING = 'consensus/node/member/epoch-end.ts'
-const ENTERING = 'consensus/node/epochs/entering.ts'
+const ENTERING = 'consensus/node/epochs/enter-epoch.ts'
 
 /** Stories for what the campaign meets seldom. */
 const READ = 'a read that waits for the change sees what was written after it'
@@ -109,7 +109,7 @@ export const CHANGES: readonly Mutant[] = [
     name: 'a removed replica leaves at once',
     patches: [
       {
-        file: 'consensus/node/epochs/leaving.ts',
+        file: 'consensus/node/epochs/removed-member.ts',
         from: '    if (this.#left || !epochs.mayLeave) return\n',
         to: '    if (this.#left) return\n',
       },
@@ -185,10 +185,10 @@ export const CHANGES: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/node/epochs/changes.ts',
-        from: '  return renewed(members, directoriesOf(members, asked))\n',
+        from: '  return renewed(members, directoriesOf(members, cluster))\n',
         to:
-          '  const { id } = members.members.find((member) => !asked.isUp(member.id)) ?? { id: -1 }\n' +
-          "  return changed(members, { kind: 'remove', id }, directoriesOf(members, asked))\n",
+          '  const { id } = members.members.find((member) => !cluster.isUp(member.id)) ?? { id: -1 }\n' +
+          "  return changed(members, { kind: 'remove', id }, directoriesOf(members, cluster))\n",
       },
     ],
     hunter: { by: 'story', story: LOST_DISK },
@@ -207,7 +207,11 @@ export const CHANGES: readonly Mutant[] = [
   {
     name: 'the checkpoint of a peer takes the place of votes in an epoch that has begun meanwhile',
     patches: [
-      { file: 'consensus/node/epochs/following.ts', from: 'present.identity !== identity', to: 'options.isClosing()' },
+      {
+        file: 'consensus/node/epochs/follow-epoch.ts',
+        from: 'present.identity !== identity',
+        to: 'options.isClosing()',
+      },
     ],
     hunter: { by: 'story', story: TWICE },
   },

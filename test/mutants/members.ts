@@ -1,7 +1,7 @@
 import type { Mutant } from './mutant.ts'
 
 const INCARNATIONS = 'consensus/node/identity/incarnations.ts'
-const NEWCOMER = 'consensus/node/identity/newcomer.ts'
+const NEWCOMER = 'consensus/node/identity/bootstrap-guard.ts'
 
 const EMPTIED = { by: 'test', file: 'epochs/emptied.slow.test.ts' } as const
 

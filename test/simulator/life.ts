@@ -3,7 +3,7 @@ import { type EpochStart, peersIn } from '../../src/consensus/node/checkpoints/e
 import type { Answering, ClientRequests } from '../../src/consensus/node/clients/client-requests.ts'
 import { EpochRunner } from '../../src/consensus/node/epochs/epoch-runner.ts'
 import type { RequiredVersion } from '../../src/consensus/node/epochs/upgrade.ts'
-import { asMember, firstOf } from '../../src/consensus/node/identity/newcomer.ts'
+import { asMember, firstOf } from '../../src/consensus/node/identity/bootstrap-guard.ts'
 import { SILENT } from '../../src/consensus/node/logger.ts'
 import type { Backup, Consistency, Respond } from '../../src/consensus/node/requests.ts'
 import { knows, type Level } from '../../src/consensus/protocol/level.ts'
@@ -170,7 +170,7 @@ export class Life {
       sessionTtlMs: options.sessionLifetimeMs,
       ...(options.changes !== undefined && { backlogLimitBytes: options.changes.heldLimitBytes }),
       ...(options.upgrades !== undefined && { upgradeAfterMs: options.upgrades.afterMs }),
-      ...(newcomer !== null && { newcomer }),
+      ...(newcomer !== null && { bootstrapGuard: newcomer }),
       failed: (error) => handlers.stopped(error),
     })
     const { requests } = this.runner

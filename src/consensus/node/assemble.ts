@@ -17,10 +17,10 @@ import { closeDisk, type Disk, openDisk } from './disk.ts'
 import { EpochRunner } from './epochs/epoch-runner.ts'
 import type { EpochRunnerOptions } from './epochs/epoch-runner-options.ts'
 import { formatAddress } from './identity/addresses.ts'
-import { asMember, firstOf } from './identity/newcomer.ts'
+import { asMember, firstOf } from './identity/bootstrap-guard.ts'
 import { assertGuarded, type ReplicaOptions, type ResolvedOptions, resolveOptions } from './options.ts'
 import { Security } from './security.ts'
-import { aboutSelf, assertOwnMachine, ownerOf, type Self, selfByDirectory, selfByOptions } from './self.ts'
+import { aboutSelf, assertOwnMachine, type LocalNode, ownerOf, selfByDirectory, selfByOptions } from './self.ts'
 
 /** What a replica is constructed from, once its options are validated and its data directory is open. */
 export interface ReplicaParts {
@@ -30,7 +30,7 @@ export interface ReplicaParts {
   readonly security: Security
   // The build strips the next three from the declarations, which must compile without the types of Node.
   /** @internal */
-  readonly self: Self
+  readonly self: LocalNode
   /** @internal */
   readonly disk: Disk | null
   /** @internal */
@@ -89,7 +89,7 @@ export function createRunner(parts: ReplicaParts, hooks: Pick<EpochRunnerOptions
     identity,
     epochStart,
     // Whoever restores a backup founds a new cluster, also beside the old one.
-    ...(disk?.directory.origin === null && epochStart === null && { newcomer: rules }),
+    ...(disk?.directory.origin === null && epochStart === null && { bootstrapGuard: rules }),
     startNonce: randomBytes(START_NONCE_BYTES),
     engine,
     makeEngine: (members) => makeEngine(options, members),
@@ -127,7 +127,7 @@ function identityOf({ options, self, disk }: ReplicaParts): Identity {
 }
 
 /** Rejects with an `EpaxosError` with code `configuration` if its certificate cannot be that of this replica. */
-async function securityOf({ tls, logger }: ResolvedOptions, { listen }: Self): Promise<Security> {
+async function securityOf({ tls, logger }: ResolvedOptions, { listen }: LocalNode): Promise<Security> {
   const security = new Security(tls === null ? null : await Credentials.open(tls, listen.host), logger)
   security.listens(listen.host, 'replicas')
   return security

@@ -248,9 +248,9 @@ export function assertGuarded({ host }: Address, secret: Uint8Array | null): voi
   check(isLoopback(host) || secret !== null, `listening beyond loopback (${host}) needs a secret`)
 }
 
-type Place = Pick<ResolvedOptions, 'id' | 'peers' | 'listen'>
+type Placement = Pick<ResolvedOptions, 'id' | 'peers' | 'listen'>
 
-function initialMemberPlacement({ id, peers: texts }: ReplicaOptions): Place {
+function initialMemberPlacement({ id, peers: texts }: ReplicaOptions): Placement {
   check(id !== undefined && texts !== undefined, 'a replica has an id and peers, or join')
   check(Array.isArray(texts), `peers are a list of addresses, not ${texts}`)
   const peers = texts.map(parseAddress)
@@ -261,7 +261,7 @@ function initialMemberPlacement({ id, peers: texts }: ReplicaOptions): Place {
   return { id, peers, listen: peers[id] as Address }
 }
 
-function learnerPlacement({ id, peers, durability }: ReplicaOptions, join: string): Place {
+function learnerPlacement({ id, peers, durability }: ReplicaOptions, join: string): Placement {
   check(id === undefined && peers === undefined, 'join is instead of id and peers')
   check(durability !== 'memory', 'a replica with durability memory cannot join: it would not come back as a member')
   const listen = parseAddress(join)

@@ -16,7 +16,7 @@ import { whyNotAdvertised } from './identity/addresses.ts'
 import { askReplica, LocalCalls } from './local-calls.ts'
 import { warn } from './logger.ts'
 import type { ReplicaOptions, ResolvedOptions } from './options.ts'
-import { Reasons } from './reasons.ts'
+import { ReadinessLog } from './readiness-log.ts'
 import type {
   Backup,
   BroadcastListener,
@@ -55,7 +55,7 @@ export class Replica extends LocalCalls implements Requests {
   readonly #server: ChosenServer
   readonly security: Security
   readonly #urls: ClientUrls
-  readonly #reasons: Reasons
+  readonly #readinessLog: ReadinessLog
   /** The last one that was seen. */
   #reason: string | null | undefined
   #stopLooking: () => void = () => {}
@@ -88,7 +88,7 @@ export class Replica extends LocalCalls implements Requests {
     const { options, server, security, disk } = parts
     super(options.requestTimeoutMs)
     this.#options = options
-    this.#reasons = new Reasons(options.logger)
+    this.#readinessLog = new ReadinessLog(options.logger)
     this.#server = server
     this.security = security
     this.#disk = disk
@@ -128,7 +128,7 @@ export class Replica extends LocalCalls implements Requests {
     const reason = this.#runner.notReady
     if (reason !== this.#reason && this.#closing === null) {
       this.#reason = reason
-      this.#reasons.see(reason)
+      this.#readinessLog.see(reason)
     }
     return reason
   }
@@ -174,13 +174,13 @@ export class Replica extends LocalCalls implements Requests {
    * that takes some seconds, it says why: to the logger, or without one as a warning of the process.
    */
   async ready(): Promise<void> {
-    let said = ''
+    let lastWarning = ''
     let sinceMs = realClock.now()
     for (let reason = this.notReady; reason !== null; reason = this.notReady) {
       if (this.#closing !== null) throw this.#ended()
-      if (reason !== said && realClock.now() - sinceMs >= READY_SILENT_MS) {
+      if (reason !== lastWarning && realClock.now() - sinceMs >= READY_SILENT_MS) {
         warn(this.#options.logger, `the replica is not ready: ${reason}`)
-        said = reason
+        lastWarning = reason
         sinceMs = realClock.now()
       }
       await pause(READY_POLL_MS)

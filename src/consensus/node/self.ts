@@ -10,10 +10,10 @@ import { machineIn } from './identity/own-directory.ts'
 import type { ResolvedOptions } from './options.ts'
 
 /** What the options say of a replica. */
-export type Place = Pick<ResolvedOptions, 'id' | 'peers' | 'listen'>
+export type Placement = Pick<ResolvedOptions, 'id' | 'peers' | 'listen'>
 
 /** Who a replica is. */
-export interface Self {
+export interface LocalNode {
   /** Null for a joiner, whose id is {@link JOINER}. */
   readonly members: Membership | null
   readonly id: number
@@ -26,7 +26,7 @@ export interface Self {
 }
 
 /** As the options say: the directory belongs to nobody yet. `level`: at which it founds. */
-export function selfByOptions({ id, peers, listen }: Place, level: Level): Self {
+export function selfByOptions({ id, peers, listen }: Placement, level: Level): LocalNode {
   if (id === null) return { members: null, id: JOINER, listen, peers: new Map(), differs: false }
   const members = foundingMembers(peers.map(formatAddress), { level })
   return { members, id, listen, peers: addressesOf(members), differs: false }
@@ -43,11 +43,11 @@ export function selfByOptions({ id, peers, listen }: Place, level: Level): Self 
  * @throws EpaxosError `foreign_directory` if nobody knows the addresses of the members
  */
 export function selfByDirectory(
-  options: Place,
+  options: Placement,
   owner: Owner,
   newest: { readonly start: EpochStart; readonly id: number } | null,
   level: Level,
-): Self {
+): LocalNode {
   if (newest !== null) return memberOf(options, newest)
   const { id, replicas } = owner
   if (id === JOINER) return selfByOptions({ id: null, peers: [], listen: options.listen }, level)
@@ -66,7 +66,7 @@ export function selfByDirectory(
  * Throws an `EpaxosError` with code `configuration` if another member has an address of this machine, and this one has
  * none: its id is wrong.
  */
-export async function assertOwnMachine({ id, listen, members }: Self): Promise<void> {
+export async function assertOwnMachine({ id, listen, members }: LocalNode): Promise<void> {
   if (members === null || (await isHere(listen.host))) return
   for (const { id: other, address } of members.members) {
     if (!(await isHere(parseAddress(address).host))) continue
@@ -89,18 +89,18 @@ async function isHere(host: string): Promise<boolean> {
 }
 
 /** For the log. */
-export function aboutSelf({ members, id, listen }: Self): object {
+export function aboutSelf({ members, id, listen }: LocalNode): object {
   const addresses = members === null ? [] : [...addressesOf(members).values()]
   return { id, address: formatAddress(listen), epoch: members?.epoch, members: addresses }
 }
 
 /** What a directory says of a replica in epoch 0, or of a joiner. */
-export function ownerOf({ cluster, machine }: ResolvedOptions, { members, id }: Self): Owner {
+export function ownerOf({ cluster, machine }: ResolvedOptions, { members, id }: LocalNode): Owner {
   const addresses = members === null ? [] : [...addressesOf(members).values()]
   return { cluster, id, replicas: addresses.length, ...machineIn(machine), addresses }
 }
 
-function memberOf(options: Place, { start, id }: { readonly start: EpochStart; readonly id: number }): Self {
+function memberOf(options: Placement, { start, id }: { readonly start: EpochStart; readonly id: number }): LocalNode {
   const { members, previous } = start
   const isIt = (member: MemberInfo) => member.id === id
   // A replica that was removed listens as before.

@@ -3,9 +3,9 @@ import { CommandError, EpaxosError, ErrorCode } from '../../consensus/errors.ts'
 import { encodeGroup, type GroupOptions } from '../../consensus/execution/groups.ts'
 import { onlyResult } from '../../consensus/execution/results.ts'
 import { type Batch, Watch } from '../../consensus/execution/watch.ts'
-import { type Listeners, someMs } from '../../consensus/node/listeners.ts'
 import { askReplica } from '../../consensus/node/local-calls.ts'
 import type { Consistency, GroupResponse, Respond } from '../../consensus/node/requests.ts'
+import { jitteredDelayMs, type Subscribers } from '../../consensus/node/subscribers.ts'
 import { TYPES } from '../../store/collections/collection.ts'
 import {
   type CommandResult,
@@ -291,7 +291,7 @@ export async function sendChanges(
   reply: Reply,
   replica: Pick<StoreRequests, 'read'>,
   asked: AskedWatch,
-  listeners: Listeners,
+  listeners: Subscribers,
 ): Promise<void> {
   const { prefix, present, token } = asked
   const watch = new Watch(prefix, { present, ...(token !== '' && { token }) }, askReplica(replica))
@@ -303,7 +303,7 @@ export async function sendChanges(
     // What is wrong with the question is an error, and no event.
     const first = await batches.next().catch(notBusy)
     reply.onEnd(() => {})
-    const text = first.done ? `retry: ${someMs()}\n\n` : eventsOf(first.value)
+    const text = first.done ? `retry: ${jitteredDelayMs()}\n\n` : eventsOf(first.value)
     await reply.pieces(ContentType.events, text, texts(batches), () => watch.close())
   } catch (error) {
     reply.fail(error)

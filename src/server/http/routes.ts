@@ -1,8 +1,8 @@
 import { readToken } from '../../consensus/codec/token.ts'
 import { CommandError, EpaxosError, ErrorCode } from '../../consensus/errors.ts'
 import type { PortNumbers } from '../../consensus/metrics/numbers.ts'
-import { Listeners } from '../../consensus/node/listeners.ts'
 import type { Logger } from '../../consensus/node/logger.ts'
+import { Subscribers } from '../../consensus/node/subscribers.ts'
 import type { StoreRequests } from '../../store/requests.ts'
 import { Role } from '../../store/roles.ts'
 import { type Accounts, Principal } from '../auth/accounts.ts'
@@ -66,14 +66,14 @@ interface ClientPort {
 export class Routes {
   readonly #port: ClientPort
   readonly #replica: StoreRequests
-  readonly #listeners: Listeners
+  readonly #listeners: Subscribers
   /** That are being taken or read. */
   #backups = 0
 
   constructor(port: ClientPort) {
     this.#port = port
     this.#replica = port.replica
-    this.#listeners = new Listeners(port.replica)
+    this.#listeners = new Subscribers(port.replica)
   }
 
   /** Handles any request; whatever it contains, it is answered. */

@@ -1,4 +1,4 @@
-import type { Listeners } from '../../consensus/node/listeners.ts'
+import type { Subscribers } from '../../consensus/node/subscribers.ts'
 import type { Runtime } from '../../consensus/runtime.ts'
 import { storedKey } from '../../store/databases.ts'
 import { effortOf } from '../../store/glob.ts'
@@ -64,7 +64,7 @@ export interface Port {
   /** Of the clients that are connected. */
   readonly sessions: ReadonlySet<Session>
   readonly channels: Channels
-  readonly listeners: Listeners
+  readonly listeners: Subscribers
   readonly scripts: KnownScripts
   readonly waiters: Waiters
   readonly putBacks: PutBacks

@@ -2,9 +2,9 @@ import { createServer, type Server, type Socket } from 'node:net'
 import { createServer as createTlsServer } from 'node:tls'
 import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
 import { formatAddress, isLoopback } from '../../consensus/node/identity/addresses.ts'
-import { Listeners } from '../../consensus/node/listeners.ts'
 import { type Logger, SILENT } from '../../consensus/node/logger.ts'
 import { secretBytes } from '../../consensus/node/options.ts'
+import { Subscribers } from '../../consensus/node/subscribers.ts'
 import { type Runtime, systemRuntime } from '../../consensus/runtime.ts'
 import { listen } from '../../consensus/transport/links.ts'
 import { Strangers, watchHandshakes } from '../../consensus/transport/strangers.ts'
@@ -107,7 +107,7 @@ export class RedisPort implements Port, RedisServer {
   readonly settings = new Map<string, string>()
   memoryLimit = 0
   readonly masterNames = new Set(['mymaster'])
-  readonly listeners: Listeners
+  readonly listeners: Subscribers
   port: number
   readonly #advertise: string | undefined
   readonly #notices: Notices
@@ -140,7 +140,7 @@ export class RedisPort implements Port, RedisServer {
     this.replica = replica
     this.runtime = runtime
     this.counts = { connections: 0, refused: 0, commands: 0, sinceMs: runtime.now() }
-    this.listeners = new Listeners(replica, runtime)
+    this.listeners = new Subscribers(replica, runtime)
     this.waiters = new Waiters(replica, runtime)
     this.putBacks = new PutBacks(replica, runtime, logger)
     this.#advertise = advertise

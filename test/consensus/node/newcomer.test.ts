@@ -1,5 +1,5 @@
 import * as assert from 'uvu/assert'
-import { LISTEN_MS, Newcomer } from '../../../src/consensus/node/identity/newcomer.ts'
+import { BootstrapGuard, LISTEN_MS } from '../../../src/consensus/node/identity/bootstrap-guard.ts'
 import { SILENT } from '../../../src/consensus/node/logger.ts'
 import { SimulatedProcess } from '../../simulator/process.ts'
 import { VirtualTime } from '../../simulator/time.ts'
@@ -12,7 +12,7 @@ test('it founds no cluster while a member gives it the state, nor with that stat
   const time = new VirtualTime()
   let isLearning = false
   const foundedMs: number[] = []
-  const newcomer = new Newcomer({
+  const newcomer = new BootstrapGuard({
     ...{ initialMember: identityOf(0, 1), exits: false, address: '127.0.0.1:7100' },
     ...{ clock: new SimulatedProcess(time, { rate: 1, turnMs: 0 }), logger: SILENT },
     ...{ wait: assert.unreachable, failed: assert.unreachable, isLearning: () => isLearning },

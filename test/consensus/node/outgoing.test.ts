@@ -4,7 +4,7 @@ import { encodeMessage } from '../../../src/consensus/codec/core.ts'
 import { sealedFrames } from '../../../src/consensus/codec/frame.ts'
 import { SILENT } from '../../../src/consensus/node/logger.ts'
 
-import { Dropped, PeerFrames } from '../../../src/consensus/node/member/outgoing.ts'
+import { DropCounter, PeerFrames } from '../../../src/consensus/node/member/outgoing.ts'
 import type { Envelope } from '../../../src/consensus/protocol/effects.ts'
 import { type AcceptOk, type AnyMessage, MessageType } from '../../../src/consensus/protocol/messages.ts'
 import { members } from '../../support/members.ts'
@@ -95,11 +95,11 @@ test('a frame of another epoch is counted and not handled, one that is damaged i
 })
 
 test('what a member and its core drop of other epochs is one number', () => {
-  const dropped = new Dropped(SILENT)
+  const dropped = new DropCounter(SILENT)
   dropped.add('epoch', 'a frame')
   dropped.add('damaged', 'a frame')
   const byCore = { epoch: 2, slot: 3, field: 0, heartbeat: 0, ballot: 0 }
-  const { epoch, damaged, slot } = dropped.all(byCore as Parameters<Dropped['all']>[0])
+  const { epoch, damaged, slot } = dropped.all(byCore as Parameters<DropCounter['all']>[0])
   assert.equal([epoch, damaged, slot, dropped.count], [3, 1, 3, 2])
 })
 

@@ -20,7 +20,7 @@ const GIVE_WAY_MS = 500
 export type PlannedChange = Exclude<ChangeRequest, { kind: 'upgrade' }> | Extract<Change, { kind: 'upgrade' }>
 
 /** What a change is judged by. */
-export interface Asked {
+export interface ClusterView {
   /** Who answers at an address. */
   readonly probe: (address: string) => Promise<Claim>
   readonly pause: (ms: number) => Promise<void>
@@ -41,25 +41,25 @@ export async function changeOf(
   members: Membership,
   request: PlannedChange,
   force: boolean,
-  asked: Asked,
+  cluster: ClusterView,
 ): Promise<Membership> {
-  const incarnationOf = directoriesOf(members, asked)
+  const incarnationOf = directoriesOf(members, cluster)
   const joins = request.kind === 'add' || request.kind === 'replace'
-  const change = joins ? { ...request, learner: await learnerOf(members, request, asked) } : request
+  const change = joins ? { ...request, learner: await learnerOf(members, request, cluster) } : request
   const next = changed(members, change, incarnationOf)
-  if (!force) checkQuorum(members, next, asked)
+  if (!force) checkQuorum(members, next, cluster)
   return next
 }
 
 /** The same members in the next epoch. Throws as {@link changeOf} rejects. */
-export function rolloverOf(members: Membership, asked: Asked): Membership {
-  return renewed(members, directoriesOf(members, asked))
+export function rolloverOf(members: Membership, cluster: ClusterView): Membership {
+  return renewed(members, directoriesOf(members, cluster))
 }
 
 /** The directories of the members: what each change names. Throws an `EpaxosError` if this cluster cannot change. */
-function directoriesOf(members: Membership, asked: Asked): IncarnationOf {
-  const { incarnationOf, isDurable } = asked
-  if (members.epoch === 0) checkAddresses(members, asked)
+function directoriesOf(members: Membership, cluster: ClusterView): IncarnationOf {
+  const { incarnationOf, isDurable } = cluster
+  if (members.epoch === 0) checkAddresses(members, cluster)
   const forgetful = members.members.find(({ id }) => !isDurable(id))
   if (forgetful !== undefined) {
     const message = `replica ${forgetful.id} has durability memory: its cluster keeps its members`
@@ -73,7 +73,7 @@ function directoriesOf(members: Membership, asked: Asked): IncarnationOf {
 }
 
 /** Throws an `EpaxosError` with code `no_quorum` if the members after the change could decide nothing at once. */
-export function checkQuorum(members: Membership, next: Membership, { isUp }: Pick<Asked, 'isUp'>): void {
+export function checkQuorum(members: Membership, next: Membership, { isUp }: Pick<ClusterView, 'isUp'>): void {
   // A joiner has just answered.
   if (hasQuorumUp(next, ({ id }) => rowOf(members, id) < 0 || isUp(id))) return
   const message = 'too few of the members after this change are up: the cluster would stand still until they come'
@@ -84,7 +84,7 @@ export function checkQuorum(members: Membership, next: Membership, { isUp }: Pic
  * The founders are known by the lists that they were started with. From epoch 1 on all have the one of the replica that
  * was asked, so theirs must not differ.
  */
-function checkAddresses({ members }: Membership, { addressOf }: Asked): void {
+function checkAddresses({ members }: Membership, { addressOf }: ClusterView): void {
   for (const { id, address } of members) {
     const said = addressOf(id) ?? address
     if (said === address && !isAnyHost(parseAddress(said).host)) continue
@@ -94,7 +94,7 @@ function checkAddresses({ members }: Membership, { addressOf }: Asked): void {
 }
 
 /** A replica that founds a cluster gives way to a member, which ends the link: it is asked twice. */
-async function probeTwice(address: string, { probe, pause }: Asked): Promise<Claim> {
+async function probeTwice(address: string, { probe, pause }: ClusterView): Promise<Claim> {
   try {
     return await probe(address)
   } catch (error) {
@@ -107,7 +107,7 @@ async function probeTwice(address: string, { probe, pause }: Asked): Promise<Cla
 async function learnerOf(
   { members }: Membership,
   request: Extract<ChangeRequest, { kind: 'add' | 'replace' }>,
-  asked: Asked,
+  cluster: ClusterView,
 ): Promise<Joiner> {
   // A new directory may take the place of a lost one.
   const replaced = request.kind === 'replace' ? request.id : -1
@@ -117,7 +117,7 @@ async function learnerOf(
   if (member !== undefined) {
     throw new EpaxosError(ErrorCode.badChange, `${address} is the address of replica ${member.id}, a member`)
   }
-  const claim = await probeTwice(address, asked)
+  const claim = await probeTwice(address, cluster)
   if (claim.replicas === 0) {
     // All members get this address. Another one than it knows itself may lead elsewhere from another machine.
     if (claim.address === address) return { address, incarnation: claim.incarnation }

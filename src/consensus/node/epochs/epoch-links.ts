@@ -24,9 +24,9 @@ import { Refusals } from '../identity/handshakes.ts'
 import type { Logger } from '../logger.ts'
 import type { Member } from '../member/member.ts'
 import type { JoinProcess } from './join-process.ts'
-import type { Leaving } from './leaving.ts'
 import { isForeign, OtherEpochLinks } from './other-epoch-links.ts'
 import type { Reconfiguration } from './reconfiguration.ts'
+import type { RemovedMember } from './removed-member.ts'
 import type { Upgrade } from './upgrade.ts'
 
 /** What a replica is at present: a view that changes with it. */
@@ -35,7 +35,7 @@ export interface NodeView {
   /** Null at a joiner. */
   readonly member: Member | null
   /** Of a replica that was removed. */
-  readonly leaving: Leaving | null
+  readonly leaving: RemovedMember | null
   /** Of a joiner. */
   readonly joining: JoinProcess | null
   readonly otherEpochs: OtherEpochLinks | null
@@ -272,7 +272,7 @@ export class EpochLinks {
     const { type, epoch } = message
     if (type === MessageType.levelNeeded)
       return upgrade.onVersionNeeded(from, { format: message.format, machine: message.machine })
-    if (type === MessageType.logAsk || type === MessageType.checkpointAsk) reconfiguration.asked(from, message)
+    if (type === MessageType.logAsk || type === MessageType.checkpointAsk) reconfiguration.cluster(from, message)
     else if (type === MessageType.notYet && epoch === identity.members?.epoch) reconfiguration.postpone()
     else if (type !== MessageType.checkpointChunk) joining?.receive(from, message)
   }

@@ -10,7 +10,7 @@ import type { CheckpointReader, CheckpointStore } from '../../storage/checkpoint
 import type { Claim, Identity, MemberIdentity } from '../../transport/transport.ts'
 import { type EpochStart, memberWith, peersIn } from '../checkpoints/epoch-start.ts'
 import { ClientRequests } from '../clients/client-requests.ts'
-import type { Newcomer } from '../identity/newcomer.ts'
+import type { BootstrapGuard } from '../identity/bootstrap-guard.ts'
 import { assertOwnDirectory } from '../identity/own-directory.ts'
 import { type InFlight, refuse } from '../member/epoch-end.ts'
 import { Member } from '../member/member.ts'
@@ -19,15 +19,15 @@ import { CurrentInstances } from '../member/recorder.ts'
 import type { Backup, BroadcastListener, ChangeRequest } from '../requests.ts'
 import { EpochLinks, type NodeView } from './epoch-links.ts'
 import { type EpochRunnerOptions, nonceOf } from './epoch-runner-options.ts'
-import { follow } from './following.ts'
+import { follow } from './follow-epoch.ts'
 import { watchForMount } from './late-mount.ts'
 import { JOINING, removed, whyBehind, whyNotTakingPart } from './reasons.ts'
 import {
+  makeBootstrapGuard,
   makeJoinProcess,
-  makeLeaving,
-  makeNewcomer,
   makeOtherEpochLinks,
   makeReconfiguration,
+  makeRemovedMember,
   makeUpgrade,
   type RunnerContext,
 } from './runner-parts.ts'
@@ -50,7 +50,7 @@ export class EpochRunner {
   /** Null at a joiner. */
   #epochs: Epochs | null = null
   readonly #links: EpochLinks
-  readonly #newcomer: Newcomer | null
+  readonly #bootstrapGuard: BootstrapGuard | null
   /** See `Requests.instances`. */
   readonly instances = new CurrentInstances(() => this.#now.member?.recorder ?? null)
   readonly #servers = new Set<() => void>()
@@ -68,7 +68,7 @@ export class EpochRunner {
     this.#context = this.#makeContext()
     this.requests = new ClientRequests(this, options.clock)
     const { startNonce, transport, logger, linked = () => {} } = options
-    const known = (claim: Claim, as: number) => this.#newcomer?.dialled({ claim, as })
+    const known = (claim: Claim, as: number) => this.#bootstrapGuard?.dialled({ claim, as })
     this.#now = {
       identity: options.identity,
       member: null,
@@ -82,7 +82,7 @@ export class EpochRunner {
     }
     this.#links = new EpochLinks({ present: this.#now, startNonce, transport, logger, linked, known })
     this.#start = options.epochStart ?? null
-    this.#newcomer = makeNewcomer(this.#context)
+    this.#bootstrapGuard = makeBootstrapGuard(this.#context)
     const { members, id } = this.#now.identity
     if (members !== null) this.#epochs = new Epochs(members, id)
     if (this.#isMember) this.#now.member = this.#make(options.engine, options.startNonce, null)
@@ -146,7 +146,7 @@ export class EpochRunner {
   }
 
   get #notTakingPart(): string {
-    return whyNotTakingPart(this.#now, this.#links.isLinked, this.#mayLeave, this.#newcomer)
+    return whyNotTakingPart(this.#now, this.#links.isLinked, this.#mayLeave, this.#bootstrapGuard)
   }
 
   /** Restores the state, then listens and connects. */
@@ -159,11 +159,11 @@ export class EpochRunner {
       if (this.#now.member !== null) await this.#now.member.start()
       else if (this.isLeaving) await this.#leave(this.#options.startNonce)
       this.#now.otherEpochs = makeOtherEpochLinks(this.#context)
-      const mayBootstrap = this.#options.newcomer?.initialMember !== null
+      const mayBootstrap = this.#options.bootstrapGuard?.initialMember !== null
       const isNamed = this.#now.member !== null && this.#now.member.handshakes.standing.clusterId !== null
       if (!mayBootstrap && this.#now.member !== null && !isNamed) await this.#wait()
       await transport.start(this.#links.handlers)
-      this.#newcomer?.begin(this.#now.member === null)
+      this.#bootstrapGuard?.begin(this.#now.member === null)
       this.#now.reconfiguration.start()
       this.#now.upgrade.start()
       const isMember = () => this.members !== null
@@ -231,7 +231,7 @@ export class EpochRunner {
     const { transport, journal, checkpoints, logger } = this.#options
     this.#now.otherEpochs?.stop()
     this.#now.joining?.stop()
-    this.#newcomer?.stop()
+    this.#bootstrapGuard?.stop()
     this.#now.reconfiguration.stop()
     this.#now.upgrade.stop()
     this.#stopLooking()
@@ -312,7 +312,7 @@ export class EpochRunner {
     await this.#options.needs?.raise(members.level, this.#epochs === null)
     const isRollover = members.isReadOnly === previous.isReadOnly && isSameLevel(members.level, previous.level)
     if (isRollover && haveSameMembers(members, previous)) this.#rollovers++
-    this.#newcomer?.stop()
+    this.#bootstrapGuard?.stop()
     const { identity } = this.#now
     const id = identity.id >= 0 ? identity.id : (memberWith(members, identity.incarnation)?.id ?? -1)
     this.#start = start
@@ -391,7 +391,7 @@ export class EpochRunner {
   }
 
   async #leave(nonce: Uint8Array): Promise<void> {
-    this.#now.leaving = makeLeaving(this.#context, this.#start, this.#epochs as Epochs, nonce, (epoch) => {
+    this.#now.leaving = makeRemovedMember(this.#context, this.#start, this.#epochs as Epochs, nonce, (epoch) => {
       this.#mayLeave = true
       this.#toldOfEpoch()
       // The caller that waits for the removal gets its response before the replica stops.

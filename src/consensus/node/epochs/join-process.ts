@@ -9,7 +9,7 @@ import { decodeEpochStart, type EpochStart, memberWith } from '../checkpoints/ep
 import { writeFirstCheckpoint } from '../checkpoints/write-checkpoint.ts'
 import type { Clock } from '../clock.ts'
 import type { Logger } from '../logger.ts'
-import { knownOfMembers } from './entering.ts'
+import { knownOfMembers } from './enter-epoch.ts'
 import { LearnerState } from './learner-state.ts'
 
 export interface JoinProcessOptions {

@@ -1,6 +1,6 @@
 import { EpaxosError, ErrorCode } from '../../errors.ts'
 import { rowOf } from '../../protocol/membership.ts'
-import type { Newcomer } from '../identity/newcomer.ts'
+import type { BootstrapGuard } from '../identity/bootstrap-guard.ts'
 import type { NodeView } from './epoch-links.ts'
 import type { OtherEpochLinks } from './other-epoch-links.ts'
 
@@ -13,7 +13,7 @@ export function whyNotTakingPart(
   { identity, joining, otherEpochs }: NodeView,
   isLinked: boolean,
   mayLeave: boolean,
-  newcomer: Newcomer | null,
+  bootstrapGuard: BootstrapGuard | null,
 ): string {
   const { members, id } = identity
   if (members !== null && rowOf(members, id) < 0) {
@@ -22,7 +22,7 @@ export function whyNotTakingPart(
   if ((joining?.epoch ?? -1) >= 0) return 'joining: it has the state, and waits for the change of the members'
   // A change that was interrupted is over: it is to be asked for again.
   const waitsFor = isLinked ? (otherEpochs?.waitsFor ?? null) : null
-  return waitsFor === null ? (newcomer?.reason ?? JOINING) : `joining: ${waitsFor}`
+  return waitsFor === null ? (bootstrapGuard?.reason ?? JOINING) : `joining: ${waitsFor}`
 }
 
 /** Why it waits for a later epoch; null if it does not. */

@@ -10,13 +10,13 @@ import type { Logger } from '../logger.ts'
 import type { Backlog } from '../member/backlog.ts'
 import { isOvertaken, overtaken } from '../member/epoch-end.ts'
 import type { MemberListener } from '../member/member-options.ts'
-import { type Asked, changeOf, checkQuorum, type PlannedChange, rolloverOf } from './changes.ts'
+import { type ClusterView, changeOf, checkQuorum, type PlannedChange, rolloverOf } from './changes.ts'
 import { LearnerFeed } from './learner-feed.ts'
 import { EpochRollover } from './rollover.ts'
 
 export interface ReconfigurationOptions {
   readonly members: () => Membership
-  readonly asked: Asked
+  readonly cluster: ClusterView
   /** Null if this replica may be asked for a change; otherwise why not. */
   readonly notReady: () => string | null
   /** Calls back when everything that was answered before, by any replica, has executed here. */
@@ -50,7 +50,7 @@ const POLL_MS = 25
 const LINKED_MS = 2000
 
 /** A change that a renewal has overtaken is tried again: so often, at most. */
-const MOST_TRIES = 3
+const MAX_ATTEMPTS = 3
 
 /**
  * The changes of the members that begin at this replica, one at a time (protocol.md §11): those that an operator asks
@@ -63,7 +63,7 @@ export class Reconfiguration {
   /** Never rejects. */
   #rollingOver: Promise<void> | null = null
   /** Changes that operators have asked for, and that are not over. */
-  #askedFor = 0
+  #pendingRequests = 0
   #feed: LearnerFeed | null = null
   /** Called when the next epoch has begun here, or cannot. */
   #awaited: (() => void)[] = []
@@ -79,7 +79,7 @@ export class Reconfiguration {
       logger,
       isReady: () => notReady() === null,
       rollOver: () => this.#rollOver(),
-      isTransferring: () => this.#askedFor > 0 || isWritingState(),
+      isTransferring: () => this.#pendingRequests > 0 || isWritingState(),
       notifyPeers: () => this.#postpone(),
     })
   }
@@ -89,11 +89,11 @@ export class Reconfiguration {
    * the answer says who they are.
    */
   async change(request: PlannedChange, force: boolean): Promise<void> {
-    const { members, asked, mayLeave, notReady } = this.#options
-    this.#demandReady()
-    const down = members().members.filter(({ id }) => !asked.isUp(id))
+    const { members, cluster, mayLeave, notReady } = this.#options
+    this.#assertReady()
+    const down = members().members.filter(({ id }) => !cluster.isUp(id))
     await this.#changeInTurn(request, force)
-    const isThere = ({ id }: MemberInfo) => asked.isUp(id) || down.some((member) => member.id === id)
+    const isThere = ({ id }: MemberInfo) => cluster.isUp(id) || down.some((member) => member.id === id)
     // Whoever asked for it may write at once.
     const isDone = () => notReady() === null && members().members.every(isThere)
     await this.#until(() => mayLeave() || isDone(), LINKED_MS)
@@ -101,25 +101,25 @@ export class Reconfiguration {
 
   /** After a renewal that is under way; again after one that came first. */
   async #changeInTurn(request: PlannedChange, force: boolean): Promise<void> {
-    this.#askedFor++
+    this.#pendingRequests++
     try {
       if (this.#rollingOver !== null) {
         await this.#rollingOver
         await this.#ready()
       }
-      for (let tries = 1; ; tries++) {
+      for (let attempts = 1; ; attempts++) {
         const before = this.#options.members()
         try {
           return await this.#run(() => this.#change(request, force))
         } catch (error) {
-          if (tries === MOST_TRIES || !isOvertaken(error)) throw error
+          if (attempts === MAX_ATTEMPTS || !isOvertaken(error)) throw error
           await this.#ready()
           const after = this.#options.members()
           if (after.epoch === before.epoch || !haveSameMembers(before, after)) throw error
         }
       }
     } finally {
-      this.#askedFor--
+      this.#pendingRequests--
     }
   }
 
@@ -145,8 +145,8 @@ export class Reconfiguration {
 
   /** Another change that comes first is as good. */
   async #rollOver(): Promise<void> {
-    const { members, asked } = this.#options
-    const next = rolloverOf(members(), asked)
+    const { members, cluster } = this.#options
+    const next = rolloverOf(members(), cluster)
     const rollover = this.#run(() => this.#make(next)).catch((error) => {
       if (!isOvertaken(error)) throw error
     })
@@ -159,18 +159,18 @@ export class Reconfiguration {
 
   /** Tells the other members that a state is on its way here. */
   #postpone(): void {
-    const { members, asked, send } = this.#options
+    const { members, cluster, send } = this.#options
     const { epoch, members: all } = members()
-    for (const { id } of all) if (asked.isUp(id)) send(id, { type: MessageType.notYet, epoch, percent: 0 })
+    for (const { id } of all) if (cluster.isUp(id)) send(id, { type: MessageType.notYet, epoch, percent: 0 })
   }
 
-  #demandReady(): void {
+  #assertReady(): void {
     const notReady = this.#options.notReady()
     if (notReady !== null) throw new EpaxosError(ErrorCode.notReady, notReady)
   }
 
   async #run(change: () => Promise<void>): Promise<void> {
-    this.#demandReady()
+    this.#assertReady()
     if (this.#isRunning) throw new EpaxosError(ErrorCode.busy, 'another change of the members is under way')
     this.#isRunning = true
     try {
@@ -181,16 +181,17 @@ export class Reconfiguration {
   }
 
   async #change(request: PlannedChange, force: boolean): Promise<void> {
-    const { members, asked } = this.#options
+    const { members, cluster } = this.#options
     const before = members()
     if (isMade(request, before)) return await this.#confirm(before)
-    const next = await changeOf(before, request, force, asked)
+    const next = await changeOf(before, request, force, cluster)
     const learner = next.members.find(({ id }) => rowOf(before, id) < 0)
     if (learner === undefined) return this.#make(next)
     try {
-      if (force) await this.#catchUpLearner(learner).catch((error) => this.#goOnWithout(learner, error as Error))
+      if (force)
+        await this.#catchUpLearner(learner).catch((error) => this.#warnAddedWithoutState(learner, error as Error))
       else await this.#catchUpLearner(learner)
-      if (!force) checkQuorum(before, next, asked)
+      if (!force) checkQuorum(before, next, cluster)
       await this.#make(next)
     } finally {
       this.#dismiss(learner)
@@ -206,7 +207,7 @@ export class Reconfiguration {
     })
     const isOver = () => members().epoch !== epoch
     await this.#until(() => isConfirmed || isOver(), READY_MS)
-    if (!isConfirmed && !isOver()) this.#demandReady()
+    if (!isConfirmed && !isOver()) this.#assertReady()
     if (!isConfirmed || isOver() || notReady() !== null) throw overtaken()
   }
 
@@ -260,7 +261,7 @@ export class Reconfiguration {
   }
 
   /** It gets the state when it is a member. */
-  #goOnWithout({ id, address }: MemberInfo, { message }: Error): void {
+  #warnAddedWithoutState({ id, address }: MemberInfo, { message }: Error): void {
     this.#options.logger.warn({ id, address, error: message }, 'a replica becomes a member without the state')
   }
 
@@ -286,7 +287,7 @@ export class Reconfiguration {
   }
 
   /** A replica of no cluster, or of another epoch, asks. Whoever gives checkpoints answers the asks for those. */
-  asked(from: number, ask: CheckpointAsk | LogAsk): void {
+  cluster(from: number, ask: CheckpointAsk | LogAsk): void {
     if (ask.type === MessageType.checkpointAsk) this.#rollover.onCheckpointRequest(from, ask)
     if (this.#feed !== null) this.#feed.onRequest(from, ask)
     else if (ask.type === MessageType.logAsk) {

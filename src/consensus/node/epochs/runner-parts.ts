@@ -7,15 +7,15 @@ import type { CheckpointReader, CheckpointStore } from '../../storage/checkpoint
 import { knownTo, type MemberIdentity } from '../../transport/transport.ts'
 import type { EpochStart } from '../checkpoints/epoch-start.ts'
 import { ReadOfAll } from '../clients/readiness.ts'
-import { Newcomer } from '../identity/newcomer.ts'
+import { BootstrapGuard } from '../identity/bootstrap-guard.ts'
 import type { Member } from '../member/member.ts'
 import { BACKLOG_LIMIT_BYTES, UPGRADE_AFTER_MS } from '../requests.ts'
 import type { EpochLinks, NodeView } from './epoch-links.ts'
 import type { EpochRunnerOptions } from './epoch-runner-options.ts'
 import { JoinProcess } from './join-process.ts'
-import { Leaving } from './leaving.ts'
 import { OtherEpochLinks } from './other-epoch-links.ts'
 import { Reconfiguration } from './reconfiguration.ts'
+import { RemovedMember } from './removed-member.ts'
 import { Upgrade } from './upgrade.ts'
 
 /** What the parts use of their runner. They outlive a `Member`, so they look the current state up on every call. */
@@ -57,7 +57,7 @@ export function makeReconfiguration(context: RunnerContext): Reconfiguration {
     checkpoint: () => runner.member.copies.checkpoint(),
     send: (peer, message) => present().otherEpochs?.send(peer, message),
     members: () => present().identity.members as Membership,
-    asked: {
+    cluster: {
       probe: (address) => transport.probe(address, (present().identity.members as Membership).nextId),
       pause: (ms) => new Promise((resolve) => clock.after(ms, resolve)),
       incarnationOf: (id) => runner.member.incarnationOf(id),
@@ -152,11 +152,11 @@ export function makeOtherEpochLinks(context: RunnerContext): OtherEpochLinks | n
 }
 
 /** Decides between bootstrapping and waiting; null if the data directory already belongs to a cluster. */
-export function makeNewcomer(context: RunnerContext): Newcomer | null {
+export function makeBootstrapGuard(context: RunnerContext): BootstrapGuard | null {
   const { options, present, links } = context
-  const { newcomer: rules, clock, logger } = options
+  const { bootstrapGuard: rules, clock, logger } = options
   if (rules === undefined) return null
-  return new Newcomer({
+  return new BootstrapGuard({
     ...rules,
     address: present().identity.address,
     clock,
@@ -169,18 +169,18 @@ export function makeNewcomer(context: RunnerContext): Newcomer | null {
 }
 
 /** The last duty of a removed replica. `mayLeave` is called with the epoch of `start` once it is no longer needed. */
-export function makeLeaving(
+export function makeRemovedMember(
   { options, present, failed }: RunnerContext,
   start: EpochStart | null,
   epochs: Epochs,
   nonce: Uint8Array,
   mayLeave: (epoch: number) => void,
-): Leaving {
+): RemovedMember {
   const { journal, checkpoints: store, logger } = options
   if (journal === null || store === undefined || start === null) throw new Error('this replica was never a member')
   const { identity } = present()
   const { epoch } = start.members
-  return new Leaving({
+  return new RemovedMember({
     identity,
     start,
     epochs,

@@ -15,7 +15,7 @@ import type { EpochStart } from '../checkpoints/epoch-start.ts'
 import type { CheckpointLimits } from '../checkpoints/write-checkpoint.ts'
 import type { AgreedTime } from '../clients/agreed-time.ts'
 import type { Clock } from '../clock.ts'
-import type { NewcomerRules } from '../identity/newcomer.ts'
+import type { BootstrapRules } from '../identity/bootstrap-guard.ts'
 import type { Logger } from '../logger.ts'
 import type { BroadcastListener } from '../requests.ts'
 import type { InstanceObservers } from './recorder.ts'
@@ -42,7 +42,7 @@ export interface MemberOptions {
   /** The agreed time of the previous epoch, if that had the same members. */
   readonly time?: AgreedTime | undefined
   /** Of a replica with a disk that belongs to no founded cluster yet, as far as it knows. */
-  readonly newcomer?: NewcomerRules
+  readonly bootstrapGuard?: BootstrapRules
   /** Null for durability "memory": everything counts as durable at once. */
   readonly journal: Journal | null
   /** Where checkpoints are kept; without it none are taken, and the journal is never trimmed. */

@@ -26,7 +26,7 @@ import { type Logger, warn } from '../logger.ts'
 import { BACKLOG_LIMIT_BYTES, SESSION_TTL_MS } from '../requests.ts'
 import { backlogBytes, isFar } from './backlog.ts'
 import { BEHIND_BYTES, type MemberOptions, WINDOW } from './member-options.ts'
-import { Dropped, JournalWriter, PeerFrames } from './outgoing.ts'
+import { DropCounter, JournalWriter, PeerFrames } from './outgoing.ts'
 import { Recorder } from './recorder.ts'
 import { SpaceWatch } from './space.ts'
 
@@ -37,7 +37,7 @@ export abstract class MemberParts {
   readonly core: Core
   readonly executor: Executor
   /** What was dropped before it reached the core. */
-  readonly drops: Dropped
+  readonly drops: DropCounter
   readonly journal: JournalWriter
   readonly frames: PeerFrames
   readonly incarnations: Incarnations
@@ -146,7 +146,7 @@ export abstract class MemberParts {
       failed: (error: Error) => this.fail(error),
       hasSpace: (bytes: number) => this.hasSpace(bytes),
     }
-    this.drops = new Dropped(logger)
+    this.drops = new DropCounter(logger)
     const behindBytes = options.behindBytes ?? BEHIND_BYTES
     this.frames = new PeerFrames({ transport, members, row, behindBytes, drops: this.drops })
     this.journal = new JournalWriter({ ...parts, members, journal })
@@ -162,7 +162,7 @@ export abstract class MemberParts {
       superseded: (peer) => transport.drop(peer),
       bootstrapped: () => this.core.found(),
     })
-    const mayWait = options.newcomer !== undefined
+    const mayWait = options.bootstrapGuard !== undefined
     this.handshakes = new Handshakes({ ...parts, members, incarnations: this.incarnations, mayWait })
     this.limits = new UpdateLimits(this.executor.sessions, members.isReadOnly)
     this.proposals = new Proposals({

@@ -76,7 +76,7 @@ export interface PeerFramesOptions {
   readonly row: number
   /** A link with this many unsent bytes is behind. */
   readonly behindBytes: number
-  readonly drops: Pick<Dropped, 'add'>
+  readonly drops: Pick<DropCounter, 'add'>
 }
 
 /** Longer frames are split: each that arrives is a sign of life, on however slow a link. */
@@ -219,7 +219,7 @@ export type FrameDrop = 'damaged' | 'epoch' | 'malformed'
  * Counts messages and links that were dropped, by the reason, and logs them. A flood of garbage must not become a flood
  * of log lines.
  */
-export class Dropped {
+export class DropCounter {
   readonly #logger: Logger
   readonly #drops: Record<LinkDrop | FrameDrop, number> = {
     connection: 0,

@@ -4,10 +4,10 @@ import type { Journal } from '../../storage/journal.ts'
 import { type EpochStart, epochStartOf, memberWith } from '../checkpoints/epoch-start.ts'
 import { inSlices } from '../checkpoints/slices.ts'
 import type { Clock } from '../clock.ts'
-import { type EnteringOptions, enterEpoch } from './entering.ts'
+import { type EnterEpochOptions, enterEpoch } from './enter-epoch.ts'
 import type { NodeView } from './epoch-links.ts'
 
-export interface FollowingOptions {
+export interface FollowOptions {
   /** The checkpoint of a peer in a later epoch, and the cluster of that peer. */
   readonly reader: CheckpointReader
   readonly clusterId: string
@@ -26,7 +26,7 @@ export interface FollowingOptions {
  * Rejects with an `EpaxosError`: `malformed` for a checkpoint that is not for this replica, `corrupt`, `storage`, or
  * `closed` where nothing is to be followed any more.
  */
-export async function follow(options: FollowingOptions): Promise<EpochStart | null> {
+export async function follow(options: FollowOptions): Promise<EpochStart | null> {
   const { reader, clusterId, store, journal, clock, present } = options
   const { identity, beginning, joining } = present
   const start = epochStartOf(reader)
@@ -62,7 +62,7 @@ export async function follow(options: FollowingOptions): Promise<EpochStart | nu
 }
 
 /** If the disk refuses the checkpoint for which a replica has given way, only a restart leads back to where it was. */
-async function enterOrFail(entering: EnteringOptions, { present, failed }: FollowingOptions): Promise<void> {
+async function enterOrFail(entering: EnterEpochOptions, { present, failed }: FollowOptions): Promise<void> {
   const { member } = present
   try {
     await enterEpoch(entering)

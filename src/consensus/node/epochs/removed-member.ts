@@ -8,7 +8,7 @@ import type { EpochStart } from '../checkpoints/epoch-start.ts'
 import { Incarnations } from '../identity/incarnations.ts'
 import type { Logger } from '../logger.ts'
 
-export interface LeavingOptions {
+export interface RemovedMemberOptions {
   readonly identity: Identity
   readonly start: EpochStart
   /** In the epoch of `start`. */
@@ -26,14 +26,14 @@ export interface LeavingOptions {
  * A replica that was removed: it serves the closing checkpoint until a quorum of the new members has shown that they
  * hold it, or a later one, durably (protocol.md §11). Switched off before, it could take what was answered with it.
  */
-export class Leaving {
-  readonly #options: LeavingOptions
+export class RemovedMember {
+  readonly #options: RemovedMemberOptions
   readonly #incarnations: Incarnations
   #left = false
   /** By the number of the journal's value: what waits for it. */
   readonly #writing = new Map<number, { readonly resolve: () => void; readonly reject: (error: Error) => void }>()
 
-  constructor(options: LeavingOptions) {
+  constructor(options: RemovedMemberOptions) {
     const { identity, start, nonce } = options
     const { members, clusterId } = start
     this.#options = options

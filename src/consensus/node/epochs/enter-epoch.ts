@@ -7,7 +7,7 @@ import type { CheckpointReader } from '../../storage/checkpoints.ts'
 import type { EpochStart } from '../checkpoints/epoch-start.ts'
 import { STATE_SECTIONS, type WriteOptions, writeCheckpoint } from '../checkpoints/write-checkpoint.ts'
 
-export interface EnteringOptions extends Omit<WriteOptions, 'level' | 'members' | 'core' | 'state' | 'seal'> {
+export interface EnterEpochOptions extends Omit<WriteOptions, 'level' | 'members' | 'core' | 'state' | 'seal'> {
   /** The checkpoint of a peer. */
   readonly reader: CheckpointReader
   readonly start: EpochStart
@@ -22,7 +22,7 @@ export interface EnteringOptions extends Omit<WriteOptions, 'level' | 'members' 
  *
  * Rejects with an `EpaxosError`: `corrupt` if the checkpoint is not what its giver has written, or `storage`.
  */
-export async function enterEpoch({ reader, records, ...options }: EnteringOptions): Promise<void> {
+export async function enterEpoch({ reader, records, ...options }: EnterEpochOptions): Promise<void> {
   const { start, id } = options
   // These read, and throw if a later epoch has made the checkpoint needless: before there is anything to abandon.
   const given = Buffer.concat([...reader.chunks('members')])

@@ -20,7 +20,7 @@ const SETTLED_MS = 2500
 const POLL_MS = 100
 
 /** What a replica does whose directory belongs to no cluster yet. */
-export interface NewcomerRules {
+export interface BootstrapRules {
   /** As whom it founds a cluster; null if it only waits until one takes it in. */
   readonly initialMember: MemberIdentity | null
   /** It ends, instead of waiting, if a cluster knows it with another directory. */
@@ -37,12 +37,12 @@ export function asMember(identity: Identity): MemberIdentity | null {
  * As whom a replica with a new directory begins: it waits if it is not to found a cluster, or would do so alone, and at
  * once. At port 0 nobody can ever have reached it.
  */
-export function firstOf(identity: Identity, { initialMember }: NewcomerRules): Identity {
+export function firstOf(identity: Identity, { initialMember }: BootstrapRules): Identity {
   const isAlone = initialMember?.members.members.length === 1 && parseAddress(initialMember.address).port !== 0
   return initialMember === null || isAlone ? { ...identity, members: null, id: -1 } : identity
 }
 
-export interface NewcomerOptions extends NewcomerRules {
+export interface BootstrapGuardOptions extends BootstrapRules {
   /** Where the members reach it. */
   readonly address: string
   /** Takes part in the founding from now on; or does not any more, and waits until a cluster takes it in. */
@@ -56,7 +56,7 @@ export interface NewcomerOptions extends NewcomerRules {
 }
 
 /** A member that dials this replica. */
-interface Knower {
+interface Dialler {
   readonly claim: Claim
   /** The id that it dials. */
   readonly as: number
@@ -69,10 +69,10 @@ interface Knower {
  * A replica with a new directory cannot know whether it is new itself, or has lost its disk (protocol.md §9). So it
  * founds no cluster while a founded one of the same name dials it as a member: it waits until that one takes it in.
  */
-export class Newcomer {
-  readonly #options: NewcomerOptions
+export class BootstrapGuard {
+  readonly #options: BootstrapGuardOptions
   /** By id. */
-  readonly #knowers = new Map<number, Knower>()
+  readonly #diallers = new Map<number, Dialler>()
   #waits = false
   /** When it began to wait, or was last dialled by a member. */
   #heardMs = 0
@@ -82,7 +82,7 @@ export class Newcomer {
   #stopped = false
   #stopTimer = () => {}
 
-  constructor(options: NewcomerOptions) {
+  constructor(options: BootstrapGuardOptions) {
     this.#options = options
   }
 
@@ -104,17 +104,17 @@ export class Newcomer {
   }
 
   /** A member of a founded cluster dials it, as the replica with this id. */
-  dialled({ claim, as }: Pick<Knower, 'claim' | 'as'>): void {
+  dialled({ claim, as }: Pick<Dialler, 'claim' | 'as'>): void {
     const { clock, exits, wait, failed } = this.#options
-    const before = this.#knowers.get(claim.id)
+    const before = this.#diallers.get(claim.id)
     const atMs = clock.now()
     this.#heardMs = atMs
     if (!this.#wasDialled) this.#firstMs = atMs
     this.#wasDialled = true
     // A change that takes it in gives it a higher id than any before.
     const isChange = before !== undefined && this.#isHere(before) && before.as < as
-    if (!isChange) this.#knowers.set(claim.id, { claim, as, atMs, times: before?.as === as ? before.times + 1 : 1 })
-    if (exits && this.#isSure(this.#knowers.get(claim.id))) {
+    if (!isChange) this.#diallers.set(claim.id, { claim, as, atMs, times: before?.as === as ? before.times + 1 : 1 })
+    if (exits && this.#isSure(this.#diallers.get(claim.id))) {
       failed(new EpaxosError(ErrorCode.refusedByPeers, this.reason ?? 'a cluster knows this replica'))
     } else if (!this.#waits) {
       this.#wait()
@@ -125,15 +125,15 @@ export class Newcomer {
   /** What it waits for, and what helps; null if nobody has dialled it and it founds nothing. */
   get reason(): string | null {
     const { initialMember, address } = this.#options
-    const knowers = [...this.#knowers.values()].filter((one) => this.#isSure(one) && this.#isHere(one))
-    const latest = knowers.sort((a, b) => b.claim.epoch - a.claim.epoch)[0]
+    const diallers = [...this.#diallers.values()].filter((one) => this.#isSure(one) && this.#isHere(one))
+    const latest = diallers.sort((a, b) => b.claim.epoch - a.claim.epoch)[0]
     if (latest === undefined) return initialMember === null ? null : this.#silence
     const { as, claim } = latest
     const { replicas, epoch, clientUrl } = claim
     const at = clientUrl === '' ? '' : ` --url ${clientUrl}`
     const what = `a cluster knows this replica as ${as}, with another data directory, which is lost here`
     const how = `\`epaxos members replace ${as}${at}\` takes it in (\`members add ${address}\` if ${as} was removed)`
-    const here = knowers.filter((one) => one.claim.epoch === epoch).length
+    const here = diallers.filter((one) => one.claim.epoch === epoch).length
     const { slow } = quorums(replicas)
     if (here >= slow) return `${what}: ${how}`
     const few = `that needs ${slow} of the ${replicas} members, and ${here} ${here === 1 ? 'is' : 'are'} here`
@@ -145,11 +145,11 @@ export class Newcomer {
     return 'a cluster knows this replica, and is silent now: it waits for that, and founds none of its own'
   }
 
-  #isSure(knower: Knower | undefined): boolean {
-    return knower !== undefined && knower.times > 2
+  #isSure(dialler: Dialler | undefined): boolean {
+    return dialler !== undefined && dialler.times > 2
   }
 
-  #isHere({ atMs }: Knower): boolean {
+  #isHere({ atMs }: Dialler): boolean {
     return this.#options.clock.now() - atMs < GONE_MS
   }
 
@@ -169,7 +169,7 @@ export class Newcomer {
     if (this.#wasDialled && initialMember.members.members.length === 1) return
     this.#waits = false
     this.#stopTimer()
-    this.#knowers.clear()
+    this.#diallers.clear()
     bootstrap()
   }
 }

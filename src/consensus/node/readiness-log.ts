@@ -1,7 +1,7 @@
 import type { Logger } from './logger.ts'
 
 /** Logs why a replica is not ready, one line for each reason, and when it is ready. */
-export class Reasons {
+export class ReadinessLog {
   readonly #logger: Logger
   /** The last one; null if the replica was ready. */
   #last: string | null = ''
