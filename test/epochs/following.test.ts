@@ -42,7 +42,7 @@ test('a replica that still writes down the level of an epoch that has just begun
           queueMicrotask(action)
         },
       },
-      present: present as unknown as NodeView,
+      current: present as unknown as NodeView,
       ...{ isClosing: () => false, failed: () => {} },
     }).then(
       () => 'followed',

@@ -8,7 +8,7 @@ import { enterEpoch } from '../../src/consensus/node/epochs/enter-epoch.ts'
 import type { EpochRunner } from '../../src/consensus/node/epochs/epoch-runner.ts'
 import { JoinProcess } from '../../src/consensus/node/epochs/join-process.ts'
 import { SILENT } from '../../src/consensus/node/logger.ts'
-import { isOvertaken } from '../../src/consensus/node/member/epoch-end.ts'
+import { isSuperseded } from '../../src/consensus/node/member/epoch-end.ts'
 import { foundingMembers, type Membership } from '../../src/consensus/protocol/membership.ts'
 import type { CheckpointReader, CheckpointStore } from '../../src/consensus/storage/checkpoints.ts'
 import type { Life } from '../simulator/life.ts'
@@ -58,7 +58,7 @@ test('a change that is proposed between two epochs is refused, and keeps no late
   assert.ok(
     await settled(
       world,
-      proposed.then(() => false, isOvertaken),
+      proposed.then(() => false, isSuperseded),
     ),
   )
 })

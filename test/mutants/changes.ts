@@ -71,8 +71,8 @@ export const CHANGES: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/node/epochs/epoch-runner.ts',
-        from: '    this.#advance(start, this.#now.member?.handOver() ?? NOTHING, null)\n',
-        to: '    this.#now.member?.handOver()\n    this.#advance(start, NOTHING, null)\n',
+        from: '    this.#advance(start, this.#current.member?.handOver() ?? NOTHING, null)\n',
+        to: '    this.#current.member?.handOver()\n    this.#advance(start, NOTHING, null)\n',
       },
     ],
     hunter: { by: 'story', story: LEFT },
@@ -82,8 +82,8 @@ export const CHANGES: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/node/epochs/epoch-runner.ts',
-        from: 'this.#now.member?.handOver() ?? NOTHING, null)',
-        to: 'this.#now.member?.handOver() ?? NOTHING, this.#now.member?.sessions ?? null)',
+        from: 'this.#current.member?.handOver() ?? NOTHING, null)',
+        to: 'this.#current.member?.handOver() ?? NOTHING, this.#current.member?.sessions ?? null)',
       },
     ],
     hunter: { by: 'simulator', variant: 'changes' },
@@ -132,8 +132,8 @@ export const CHANGES: readonly Mutant[] = [
     patches: [
       {
         file: CLOSING,
-        from: 'records = incarnations.image(members)',
-        to: "records = incarnations.image(members).filter((record) => !('incarnation' in record))",
+        from: 'records = incarnations.snapshot(members)',
+        to: "records = incarnations.snapshot(members).filter((record) => !('incarnation' in record))",
       },
     ],
     hunter: { by: 'story', story: COPY },
@@ -143,8 +143,8 @@ export const CHANGES: readonly Mutant[] = [
     patches: [
       {
         file: CLOSING,
-        from: 'records = incarnations.image(members)',
-        to: "records = incarnations.image(members).filter((record) => 'id' in record)",
+        from: 'records = incarnations.snapshot(members)',
+        to: "records = incarnations.snapshot(members).filter((record) => 'id' in record)",
       },
     ],
     hunter: { by: 'simulator', variant: 'changes' },
@@ -209,7 +209,7 @@ export const CHANGES: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/node/epochs/follow-epoch.ts',
-        from: 'present.identity !== identity',
+        from: 'current.identity !== identity',
         to: 'options.isClosing()',
       },
     ],

@@ -18,9 +18,9 @@ import { EpochRunner } from './epochs/epoch-runner.ts'
 import type { EpochRunnerOptions } from './epochs/epoch-runner-options.ts'
 import { formatAddress } from './identity/addresses.ts'
 import { asMember, firstOf } from './identity/bootstrap-guard.ts'
-import { assertGuarded, type ReplicaOptions, type ResolvedOptions, resolveOptions } from './options.ts'
+import { assertSecretIfExposed, type ReplicaOptions, type ResolvedOptions, resolveOptions } from './options.ts'
 import { Security } from './security.ts'
-import { aboutSelf, assertOwnMachine, type LocalNode, ownerOf, selfByDirectory, selfByOptions } from './self.ts'
+import { assertOwnMachine, type LocalNode, logFieldsOf, ownerOf, selfByDirectory, selfByOptions } from './self.ts'
 
 /** What a replica is constructed from, once its options are validated and its data directory is open. */
 export interface ReplicaParts {
@@ -58,8 +58,8 @@ export async function assemble<Made>(options: ReplicaOptions, construct: (parts:
     const { owner, foundingLevel } = disk.directory
     const self = disk.isNew ? asked : selfByDirectory(resolved, owner, newest, foundingLevel)
     if (self.members !== null) disk.directory.assertReads(self.members.level)
-    if (self.differs) logger.info(aboutSelf(self), 'the data directory says who this replica is, not its options')
-    assertGuarded(self.listen, secret)
+    if (self.differs) logger.info(logFieldsOf(self), 'the data directory says who this replica is, not its options')
+    assertSecretIfExposed(self.listen, secret)
     const security = await securityOf(resolved, self)
     if (newest === null) await disk.directory.belongTo(ownerOf(resolved, self), disk.isNew)
     const isSameSize = (self.members?.quorums.replicas ?? 1) === engine.replicas
@@ -129,7 +129,7 @@ function identityOf({ options, self, disk }: ReplicaParts): Identity {
 /** Rejects with an `EpaxosError` with code `configuration` if its certificate cannot be that of this replica. */
 async function securityOf({ tls, logger }: ResolvedOptions, { listen }: LocalNode): Promise<Security> {
   const security = new Security(tls === null ? null : await Credentials.open(tls, listen.host), logger)
-  security.listens(listen.host, 'replicas')
+  security.recordListener(listen.host, 'replicas')
   return security
 }
 

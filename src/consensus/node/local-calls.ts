@@ -67,7 +67,7 @@ export abstract class LocalCalls {
 }
 
 /** A replica that is not ready is asked again after this time. */
-const AGAIN_MS = 100
+const RETRY_MS = 100
 
 /** Lets a watch ask one replica. While that is not ready, the watch waits. */
 export function askReplica(replica: Pick<Requests, 'read'>): Ask {
@@ -82,7 +82,7 @@ export function askReplica(replica: Pick<Requests, 'read'>): Ask {
       if (response instanceof Uint8Array) return response
       if (response.code !== ErrorCode.notReady)
         throw new CommandError(response.code, response.outcome, response.message)
-      await pause(AGAIN_MS)
+      await pause(RETRY_MS)
     }
     return null
   }

@@ -199,7 +199,7 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
   const wrongUrl = advertise === '' ? null : whyNotAdvertised(advertise)
   check(wrongUrl === null, `the URL to advertise ${wrongUrl}: ${advertise.slice(0, 300)}`)
   check(tls === null || !/^(http|ws):/i.test(advertise), `with TLS the URL to advertise is https://…: ${advertise}`)
-  assertGuarded(place.listen, secret)
+  assertSecretIfExposed(place.listen, secret)
   return {
     ...place,
     bootstrap,
@@ -244,7 +244,7 @@ export function secretBytes(given: Uint8Array | string | null | undefined): Uint
 }
 
 /** Throws an `EpaxosError` with code `configuration` if others than this machine could link without a secret. */
-export function assertGuarded({ host }: Address, secret: Uint8Array | null): void {
+export function assertSecretIfExposed({ host }: Address, secret: Uint8Array | null): void {
   check(isLoopback(host) || secret !== null, `listening beyond loopback (${host}) needs a secret`)
 }
 

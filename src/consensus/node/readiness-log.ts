@@ -12,7 +12,7 @@ export class ReadinessLog {
   }
 
   /** Looks at the present reason; null if the replica is ready. */
-  see(reason: string | null): void {
+  update(reason: string | null): void {
     // What has changed in a reason may only be the progress.
     const kind = reason?.replaceAll(/\d+/g, '') ?? null
     if (kind === this.#last) return

@@ -58,7 +58,7 @@ export class Replica extends LocalCalls implements Requests {
   readonly #readinessLog: ReadinessLog
   /** The last one that was seen. */
   #reason: string | null | undefined
-  #stopLooking: () => void = () => {}
+  #stopTimers: () => void = () => {}
   #starting: Promise<void> | null = null
   #closing: Promise<void> | null = null
   /** Why it has stopped by itself. */
@@ -128,7 +128,7 @@ export class Replica extends LocalCalls implements Requests {
     const reason = this.#runner.notReady
     if (reason !== this.#reason && this.#closing === null) {
       this.#reason = reason
-      this.#readinessLog.see(reason)
+      this.#readinessLog.update(reason)
     }
     return reason
   }
@@ -154,16 +154,16 @@ export class Replica extends LocalCalls implements Requests {
     }
     const stops = [
       realClock.every(REASON_MS, () => this.notReady),
-      realClock.every(SECURITY_MS, () => void this.security.refresh().then(() => this.security.look())),
+      realClock.every(SECURITY_MS, () => void this.security.refresh().then(() => this.security.logWarnings())),
     ]
-    this.#stopLooking = () => {
+    this.#stopTimers = () => {
       for (const stop of stops) stop()
     }
-    this.security.look()
+    this.security.logWarnings()
     try {
       await this.#runner.start()
     } catch (error) {
-      this.#stopLooking()
+      this.#stopTimers()
       await this.#disk?.directory.close()
       throw error
     }
@@ -367,7 +367,7 @@ export class Replica extends LocalCalls implements Requests {
   }
 
   async #close(): Promise<void> {
-    this.#stopLooking()
+    this.#stopTimers()
     await this.#runner.close()
     await this.#disk?.directory.close()
   }

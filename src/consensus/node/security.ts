@@ -18,7 +18,7 @@ export class Security {
   readonly #logger: Logger
   /** Who is served beyond loopback. */
   readonly #exposed = new Set<string>()
-  readonly #toldAtMs = new Map<string, number>()
+  readonly #loggedAtMs = new Map<string, number>()
   #isRefreshing = false
 
   constructor(tls: Credentials | null, logger: Logger) {
@@ -38,8 +38,8 @@ export class Security {
   }
 
   /** A port is open at the host. */
-  listens(host: string, forWhom: 'replicas' | 'clients' | 'clients of Redis'): void {
-    if (!isLoopback(host)) this.#exposed.add(forWhom)
+  recordListener(host: string, audience: 'replicas' | 'clients' | 'clients of Redis'): void {
+    if (!isLoopback(host)) this.#exposed.add(audience)
   }
 
   /** Takes over new files of TLS, if there are any. That they are bad is a warning. */
@@ -57,18 +57,18 @@ export class Security {
   }
 
   /** Logs the warnings that are new, or were last logged long ago. */
-  look(nowMs = Date.now()): void {
+  logWarnings(nowMs = Date.now()): void {
     for (const warning of this.warnings) {
-      if (nowMs - (this.#toldAtMs.get(warning) ?? Number.NEGATIVE_INFINITY) < REPEAT_MS) continue
-      this.#toldAtMs.set(warning, nowMs)
+      if (nowMs - (this.#loggedAtMs.get(warning) ?? Number.NEGATIVE_INFINITY) < REPEAT_MS) continue
+      this.#loggedAtMs.set(warning, nowMs)
       this.#logger.warn({}, warning)
     }
   }
 
   get #plain(): string | null {
     if (this.tls !== null || this.#exposed.size === 0) return null
-    const whom = [...this.#exposed].join(', ')
-    return `no TLS: everybody on the network can read and change what goes to and from ${whom} (--tls-cert)`
+    const audiences = [...this.#exposed].join(', ')
+    return `no TLS: everybody on the network can read and change what goes to and from ${audiences} (--tls-cert)`
   }
 
   get #refusal(): string | null {

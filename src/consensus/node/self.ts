@@ -89,7 +89,7 @@ async function isHere(host: string): Promise<boolean> {
 }
 
 /** For the log. */
-export function aboutSelf({ members, id, listen }: LocalNode): object {
+export function logFieldsOf({ members, id, listen }: LocalNode): object {
   const addresses = members === null ? [] : [...addressesOf(members).values()]
   return { id, address: formatAddress(listen), epoch: members?.epoch, members: addresses }
 }

@@ -7,7 +7,7 @@ const NOT_READY_TIMEOUT_MS = 3000
 /** Up to so much longer, so that not all come back at one moment. */
 const JITTER_MS = 3000
 
-const LOOK_MS = 250
+const CHECK_MS = 250
 
 interface Subscriber {
   readonly sinceMs: number
@@ -42,7 +42,7 @@ export class Subscribers {
   add(subscriber: object, end: () => void): void {
     if (this.#open.has(subscriber)) return
     this.#open.set(subscriber, { sinceMs: this.#runtime.now(), timeoutMs: jitteredDelayMs(this.#runtime), end })
-    this.#timer ??= this.#runtime.every(LOOK_MS, () => this.#check())
+    this.#timer ??= this.#runtime.every(CHECK_MS, () => this.#check())
   }
 
   delete(subscriber: object): void {

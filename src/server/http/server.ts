@@ -152,7 +152,7 @@ class ClientPort {
     const port = await listen(this.#server, { host, port: wanted })
     this.#server.on('error', (error) => this.logger.warn({ error: error.message }, 'a connection was not taken'))
     this.access.listening(port)
-    this.replica.security.listens(host, 'clients')
+    this.replica.security.recordListener(host, 'clients')
     this.looking.start()
     this.#endFlush = this.replica.onTurn(() => {
       this.accounts.look()

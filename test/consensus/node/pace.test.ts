@@ -20,7 +20,7 @@ test('polls go on while a client asks for one thing after the other, and end whe
   const poll = () => {
     polls++
   }
-  const pace: Pace = new Pace({ clock, core, parts: [], turn: () => pace.adjust(), poll, stands: () => false })
+  const pace: Pace = new Pace({ clock, core, parts: [], turn: () => pace.adjust(), poll, isPaused: () => false })
   pace.start()
   for (let ms = 0; ms < 1000; ms++) {
     isOpen = ms % 2 === 0

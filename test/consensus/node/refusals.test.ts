@@ -12,24 +12,24 @@ const fresh = standingOf()
 test('a member ends when more than f members of its own cluster refuse it at present, and not before', () => {
   const refusals = new Refusals(1)
   refusals.refused(0, 'copy', OURS)
-  assert.is(refusals.whyEnd(member), null, "one peer's word ends nobody")
+  assert.is(refusals.fatalReason(member), null, "one peer's word ends nobody")
   refusals.refused(0, 'copy', OURS)
-  assert.is(refusals.whyEnd(member), null, 'the same one twice')
+  assert.is(refusals.fatalReason(member), null, 'the same one twice')
   refusals.refused(2, 'foreign', OTHERS)
   refusals.refused(3, 'amnesiac', OTHERS)
   refusals.refused(4, 'amnesiac', null)
-  assert.is(refusals.whyEnd(member), null, 'what strangers say')
+  assert.is(refusals.fatalReason(member), null, 'what strangers say')
   refusals.welcomed(0)
   refusals.refused(2, 'copy', OURS)
-  assert.is(refusals.whyEnd(member), null, 'the first one has welcomed it since')
+  assert.is(refusals.fatalReason(member), null, 'the first one has welcomed it since')
   refusals.refused(4, 'amnesiac', OURS)
-  assert.match(refusals.whyEnd(member) ?? '', /replicas 2, 4 refuse this one/)
+  assert.match(refusals.fatalReason(member) ?? '', /replicas 2, 4 refuse this one/)
 })
 
 test('where no crash is survived, one is more than f', () => {
   const refusals = new Refusals(0)
   refusals.refused(1, 'copy', OURS)
-  assert.match(refusals.whyEnd(member) ?? '', /a later start/)
+  assert.match(refusals.fatalReason(member) ?? '', /a later start/)
 })
 
 test('a replica that is not founded ends when several members know its id with another directory', () => {
@@ -38,12 +38,12 @@ test('a replica that is not founded ends when several members know its id with a
   refusals.refused(1, 'amnesiac', OTHERS)
   refusals.refused(2, 'copy', OURS)
   refusals.refused(3, 'amnesiac', null)
-  assert.is(refusals.whyEnd(fresh), null)
+  assert.is(refusals.fatalReason(fresh), null)
   refusals.refused(4, 'amnesiac', OURS)
-  assert.match(refusals.whyEnd(fresh) ?? '', /replicas 0, 4 .* another data directory/)
+  assert.match(refusals.fatalReason(fresh) ?? '', /replicas 0, 4 .* another data directory/)
   const ofTwo = new Refusals(0)
   ofTwo.refused(1, 'amnesiac', OURS)
-  assert.is(ofTwo.whyEnd(fresh), null, "one peer's word ends nobody")
+  assert.is(ofTwo.fatalReason(fresh), null, "one peer's word ends nobody")
 })
 
 test('it is news once, and is described', () => {
@@ -77,7 +77,7 @@ test('a replica without its disk learns that it is to be replaced, if its cluste
     /another data directory under this id; a member that lost its disk is replaced.*`epaxos members replace`/,
   )
   refusals.refused(2, 'amnesiac', OURS)
-  assert.match(refusals.whyEnd(member) ?? '', /`epaxos members replace`/)
+  assert.match(refusals.fatalReason(member) ?? '', /`epaxos members replace`/)
 })
 
 test.run()

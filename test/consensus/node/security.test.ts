@@ -30,19 +30,19 @@ async function expiring(days: number, lifetimeDays: number): Promise<Credentials
 
 test('ports beyond loopback without TLS are named, once a day in the log', () => {
   const { security, logged } = watched(null)
-  security.listens('127.0.0.1', 'clients')
+  security.recordListener('127.0.0.1', 'clients')
   assert.equal(security.warnings, [])
-  security.listens('10.0.0.1', 'replicas')
-  security.listens('0.0.0.0', 'clients')
+  security.recordListener('10.0.0.1', 'replicas')
+  security.recordListener('0.0.0.0', 'clients')
   assert.match(security.warnings.join(), /^no TLS: .* replicas, clients/)
-  for (const hours of [0, 1, 23, 25]) security.look(hours * 3_600_000)
+  for (const hours of [0, 1, 23, 25]) security.logWarnings(hours * 3_600_000)
   assert.is(logged.length, 2)
 })
 
 test('with TLS there is nothing to say until the certificate expires soon, by its own lifetime', async () => {
   const warns = async (days: number, lifetimeDays: number) => {
     const { security } = watched(await expiring(days, lifetimeDays))
-    security.listens('10.0.0.1', 'replicas')
+    security.recordListener('10.0.0.1', 'replicas')
     return security.warnings.join()
   }
   assert.is(await warns(40, 800), '')

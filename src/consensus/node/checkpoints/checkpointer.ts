@@ -351,7 +351,7 @@ export class Checkpointer implements TurnPart {
       return this.#tellFailure(error as Error)
     }
     const execution = executor.capture()
-    const contents = { level, start, members: incarnations.image(), core: image, state: execution.sections }
+    const contents = { level, start, members: incarnations.snapshot(), core: image, state: execution.sections }
     this.#writing = {
       ...{ writer, number: journal.last, image, execution, slices: slicesOf(contents, limits, clock) },
       ...{ sinceMs: nowMs, before: this.#point, isAwaited: this.#wanted.any, allowedBytes: 0, pacedMs: nowMs },

@@ -60,9 +60,9 @@ export function rolloverOf(members: Membership, cluster: ClusterView): Membershi
 function directoriesOf(members: Membership, cluster: ClusterView): IncarnationOf {
   const { incarnationOf, isDurable } = cluster
   if (members.epoch === 0) checkAddresses(members, cluster)
-  const forgetful = members.members.find(({ id }) => !isDurable(id))
-  if (forgetful !== undefined) {
-    const message = `replica ${forgetful.id} has durability memory: its cluster keeps its members`
+  const memoryOnly = members.members.find(({ id }) => !isDurable(id))
+  if (memoryOnly !== undefined) {
+    const message = `replica ${memoryOnly.id} has durability memory: its cluster keeps its members`
     throw new EpaxosError(ErrorCode.badChange, message)
   }
   return ({ id }) => {
@@ -86,9 +86,9 @@ export function checkQuorum(members: Membership, next: Membership, { isUp }: Pic
  */
 function checkAddresses({ members }: Membership, { addressOf }: ClusterView): void {
   for (const { id, address } of members) {
-    const said = addressOf(id) ?? address
-    if (said === address && !isAnyHost(parseAddress(said).host)) continue
-    const contradiction = `replica ${id} says that it listens at ${said}, and is ${address} here`
+    const reported = addressOf(id) ?? address
+    if (reported === address && !isAnyHost(parseAddress(reported).host)) continue
+    const contradiction = `replica ${id} says that it listens at ${reported}, and is ${address} here`
     throw new EpaxosError(ErrorCode.badChange, `${contradiction}: start it with an address that all others use, too`)
   }
 }

@@ -37,13 +37,13 @@ export async function enterEpoch({ reader, records, ...options }: EnterEpochOpti
  * a newcomer would believe each copy of a directory (protocol.md §9).
  *
  * @param given the records of a member
- * @param giver its id
+ * @param sender its id
  * @param id of this replica
  * @param own its records
  */
 export function knownOfMembers(
   given: Uint8Array,
-  giver: number,
+  sender: number,
   membership: Membership,
   id: number,
   own: readonly MemberRecord[],
@@ -56,10 +56,10 @@ export function knownOfMembers(
     const isMember = members.some((member) => member.id === record.id)
     if (isNewer && record.id !== id && isMember) known.set(record.id, record)
   }
-  const learnGiver = ({ number, nonce }: StartRecord) => {
-    const incarnation = members.find((member) => member.id === giver)?.incarnation ?? null
+  const learnSender = ({ number, nonce }: StartRecord) => {
+    const incarnation = members.find((member) => member.id === sender)?.incarnation ?? null
     if (incarnation === null) return
-    learn({ type: RecordType.peer, id: giver, incarnation, start: { number, nonce }, heard: 0 })
+    learn({ type: RecordType.peer, id: sender, incarnation, start: { number, nonce }, heard: 0 })
   }
   for (const record of own) {
     if (record.type === RecordType.peer) learn(record)
@@ -67,7 +67,7 @@ export function knownOfMembers(
   }
   decodeRecords(given, membership, (record) => {
     if (record.type === RecordType.peer) learn(record)
-    else if (record.type === RecordType.start) learnGiver(record)
+    else if (record.type === RecordType.start) learnSender(record)
   })
   return [...starts, ...known.values()]
 }

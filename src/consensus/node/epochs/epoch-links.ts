@@ -47,7 +47,7 @@ export interface NodeView {
 }
 
 export interface EpochLinksOptions {
-  readonly present: NodeView
+  readonly current: NodeView
   readonly startNonce: Uint8Array
   readonly transport: Transport
   readonly logger: Logger
@@ -68,7 +68,7 @@ export class EpochLinks {
   /** Peers that can be sent to, by id: whether as members of the same epoch. */
   readonly #linked = new Map<number, boolean>()
   /** Members with durability "memory", by id. */
-  readonly #forgetful = new Set<number>()
+  readonly #memoryOnly = new Set<number>()
   /** The highest id under which a peer has dialled this replica, which is no member, by cluster and peer. */
   readonly #dialledAs = new Map<string, number>()
   /** Ids that replicas have in later epochs: whoever is to join here gets none of them any more. */
@@ -88,7 +88,7 @@ export class EpochLinks {
     refused: (...refusal) => this.#refused(...refusal),
     up: (peer, identity) => this.#up(peer, identity),
     down: (peer) => this.#down(peer),
-    dropped: (reason, what) => this.#options.present.member?.drops.add(reason, what),
+    dropped: (reason, what) => this.#options.current.member?.drops.add(reason, what),
   }
 
   /**
@@ -103,7 +103,7 @@ export class EpochLinks {
 
   /** Whether the peer is up, as far as this replica knows. */
   isUp(id: number): boolean {
-    const { identity, member, leaving } = this.#options.present
+    const { identity, member, leaving } = this.#options.current
     if (identity.members === null || member === null || leaving !== null) return this.#linked.has(id)
     const row = rowOf(identity.members, id)
     return row >= 0 && member.core.alive(row)
@@ -111,7 +111,7 @@ export class EpochLinks {
 
   /** What a member refuses its clients, one of `Refuses`, as far as this replica knows. */
   refusesOf(id: number): number {
-    const { identity, member, leaving } = this.#options.present
+    const { identity, member, leaving } = this.#options.current
     const row = identity.members === null ? -1 : rowOf(identity.members, id)
     if (row >= 0 && member !== null && leaving === null) return member.core.refuses(row)
     return this.isUp(id) ? Refuses.nothing : Refuses.everything
@@ -134,7 +134,7 @@ export class EpochLinks {
 
   /** False for a peer with durability "memory", as far as that is known. */
   isDurable(id: number): boolean {
-    return !this.#forgetful.has(id)
+    return !this.#memoryOnly.has(id)
   }
 
   /** Whether any peer can be sent to. */
@@ -150,7 +150,7 @@ export class EpochLinks {
   }
 
   get #standing(): Standing {
-    const { leaving, member } = this.#options.present
+    const { leaving, member } = this.#options.current
     const current = leaving?.standing ?? member?.handshakes.standing
     if (current !== undefined) return current
     const start = { number: 1, nonce: this.#options.startNonce }
@@ -158,20 +158,20 @@ export class EpochLinks {
   }
 
   async #admit(peer: number, claim: Claim, dialled: boolean, as: number): Promise<Verdict> {
-    await this.#options.present.beginning
+    await this.#options.current.beginning
     if (!dialled && isOtherCluster(this.#standing, claim)) {
       this.#options.known(claim, as)
       // It may give way, which ends this link.
-      await this.#options.present.beginning
+      await this.#options.current.beginning
       if (this.#isOutdated(`${claim.clusterId} ${peer}`, as)) return 'row'
     }
-    const { identity } = this.#options.present
+    const { identity } = this.#options.current
     const verdict = this.#expects(claim) ? 'yes' : await this.#judge(peer, claim, dialled)
     if (verdict !== 'yes') return verdict
     if (claim.epoch > (identity.members?.epoch ?? claim.epoch)) this.#taken.add(peer)
     // Another one has become this member: links of the joiner would take the place of those of the member.
     else if (isJoiner(claim) && this.#taken.has(peer)) return 'row'
-    if (claim.durable === false) this.#forgetful.add(peer)
+    if (claim.durable === false) this.#memoryOnly.add(peer)
     if (dialled) {
       this.#claims.set(peer, claim)
       this.#refusals.welcomed(peer)
@@ -181,7 +181,7 @@ export class EpochLinks {
 
   /** A joiner that this replica feeds. Once it is a member it is judged like all: it may be a copy from before. */
   #expects(claim: Claim): boolean {
-    const { identity, leaving, reconfiguration } = this.#options.present
+    const { identity, leaving, reconfiguration } = this.#options.current
     if (!reconfiguration.expects(claim)) return false
     return leaving !== null || identity.members === null || memberWith(identity.members, claim.incarnation) === null
   }
@@ -197,7 +197,7 @@ export class EpochLinks {
   }
 
   #judge(peer: number, claim: Claim, dialled: boolean): Promise<Verdict> {
-    const { leaving, member } = this.#options.present
+    const { leaving, member } = this.#options.current
     if (leaving !== null) return leaving.admit(peer, claim, dialled)
     if (member !== null) return member.handshakes.admit(peer, claim, dialled)
     // A joiner believes whoever knows the secret: what it fetches must name it.
@@ -206,12 +206,12 @@ export class EpochLinks {
 
   /** Whether a replica that links would not be dialled otherwise: one of the two needs a checkpoint of the other. */
   #isGuest({ id, founded, address }: Claim): boolean {
-    const { members } = this.#options.present.identity
+    const { members } = this.#options.current.identity
     return address !== '' && founded && (members === null || rowOf(members, id) < 0)
   }
 
   #refused(peer: number, reason: Refusal, clusterId: string | null, details = ''): void {
-    const { leaving, member } = this.#options.present
+    const { leaving, member } = this.#options.current
     if (member !== null && leaving === null) member.handshakes.refused(peer, reason, clusterId, details)
     else if (this.#refusals.refused(peer, reason, clusterId)) {
       this.#options.logger.info({ peer, reason, clusterId }, 'refused by a peer')
@@ -219,7 +219,7 @@ export class EpochLinks {
   }
 
   #up(peer: number, identity: Announcement): void {
-    const { member, otherEpochs, joining, reconfiguration } = this.#options.present
+    const { member, otherEpochs, joining, reconfiguration } = this.#options.current
     const isPeer = identity.replicas > 0 && this.#isMember(peer, identity.epoch)
     this.#linked.set(peer, isPeer)
     this.#options.linked(peer, identity)
@@ -232,13 +232,13 @@ export class EpochLinks {
 
   /** Whether both are members of this epoch, and it is the present one. */
   #isMember(peer: number, epoch: number): boolean {
-    const { members, id } = this.#options.present.identity
+    const { members, id } = this.#options.current.identity
     if (members === null || meetingOf(members.epoch, epoch) !== 'present') return false
     return rowOf(members, id) >= 0 && rowOf(members, peer) >= 0
   }
 
   #down(peer: number): void {
-    const { member, otherEpochs, joining, isClosing } = this.#options.present
+    const { member, otherEpochs, joining, isClosing } = this.#options.current
     this.#options.logger[isClosing ? 'info' : 'warn']({ peer }, 'link closed')
     if (this.#linked.get(peer)) member?.linkDown(peer)
     else {
@@ -250,13 +250,13 @@ export class EpochLinks {
 
   #receive(from: number, bytes: Uint8Array): boolean {
     if (OtherEpochLinks.isFor(bytes)) return this.#receiveGuest(from, bytes)
-    const { identity, member } = this.#options.present
+    const { identity, member } = this.#options.current
     if (member === null || identity.members === null || rowOf(identity.members, from) < 0) return true
     return member.receive(from, bytes)
   }
 
   #receiveGuest(from: number, bytes: Uint8Array): boolean {
-    const { otherEpochs, member } = this.#options.present
+    const { otherEpochs, member } = this.#options.current
     try {
       return otherEpochs?.receive(from, bytes) ?? true
     } catch (error) {
@@ -268,7 +268,7 @@ export class EpochLinks {
 
   /** Something between epochs that may be about what executes: `OtherEpochLinksOptions.heard`. */
   heard(from: number, message: CheckpointMessage | LogMessage | LevelNeeded): void {
-    const { identity, reconfiguration, upgrade, joining } = this.#options.present
+    const { identity, reconfiguration, upgrade, joining } = this.#options.current
     const { type, epoch } = message
     if (type === MessageType.levelNeeded)
       return upgrade.onVersionNeeded(from, { format: message.format, machine: message.machine })

@@ -45,14 +45,14 @@ export class EpochRunner {
   readonly #options: EpochRunnerOptions
   readonly #context: RunnerContext
   /** What the links, and whoever follows into an epoch, see of this replica. */
-  readonly #now: { -readonly [Key in keyof NodeView]: NodeView[Key] }
+  readonly #current: { -readonly [Key in keyof NodeView]: NodeView[Key] }
   #start: EpochStart | null
   /** Null at a joiner. */
   #epochs: Epochs | null = null
   readonly #links: EpochLinks
   readonly #bootstrapGuard: BootstrapGuard | null
   /** See `Requests.instances`. */
-  readonly instances = new CurrentInstances(() => this.#now.member?.recorder ?? null)
+  readonly instances = new CurrentInstances(() => this.#current.member?.recorder ?? null)
   readonly #servers = new Set<() => void>()
   readonly #broadcastListeners = new Set<BroadcastListener>()
   #closing: Promise<void> | null = null
@@ -61,7 +61,7 @@ export class EpochRunner {
   #bootstrapAttempts = 0
   #mayLeave = false
   #rollovers = 0
-  #stopLooking = () => {}
+  #stopMountWatch = () => {}
 
   constructor(options: EpochRunnerOptions) {
     this.#options = options
@@ -69,7 +69,7 @@ export class EpochRunner {
     this.requests = new ClientRequests(this, options.clock)
     const { startNonce, transport, logger, linked = () => {} } = options
     const known = (claim: Claim, as: number) => this.#bootstrapGuard?.dialled({ claim, as })
-    this.#now = {
+    this.#current = {
       identity: options.identity,
       member: null,
       leaving: null,
@@ -80,51 +80,51 @@ export class EpochRunner {
       beginning: Promise.resolve(),
       isClosing: false,
     }
-    this.#links = new EpochLinks({ present: this.#now, startNonce, transport, logger, linked, known })
+    this.#links = new EpochLinks({ current: this.#current, startNonce, transport, logger, linked, known })
     this.#start = options.epochStart ?? null
     this.#bootstrapGuard = makeBootstrapGuard(this.#context)
-    const { members, id } = this.#now.identity
+    const { members, id } = this.#current.identity
     if (members !== null) this.#epochs = new Epochs(members, id)
-    if (this.#isMember) this.#now.member = this.#make(options.engine, options.startNonce, null)
-    else if (members === null) this.#now.joining = makeJoinProcess(this.#context)
+    if (this.#isMember) this.#current.member = this.#make(options.engine, options.startNonce, null)
+    else if (members === null) this.#current.joining = makeJoinProcess(this.#context)
   }
 
   /** The member of the present epoch. */
   get member(): Member {
-    if (this.#now.member === null) throw new EpaxosError(ErrorCode.notReady, this.notReady ?? JOINING)
-    return this.#now.member
+    if (this.#current.member === null) throw new EpaxosError(ErrorCode.notReady, this.notReady ?? JOINING)
+    return this.#current.member
   }
 
   /** Of the state; empty at a joiner. */
   get stateHash(): string {
-    return this.#now.member?.executor.stateHash() ?? ''
+    return this.#current.member?.executor.stateHash() ?? ''
   }
 
   /** The numbers of the present epoch's member, or of the last one. */
   get metrics(): MemberMetrics & Pick<Numbers, 'renewals'> {
-    return { ...(this.#now.member?.metrics ?? NO_MEMBER), rollovers: this.#rollovers }
+    return { ...(this.#current.member?.metrics ?? NO_MEMBER), rollovers: this.#rollovers }
   }
 
   /** Who takes part; null at a joiner. */
   get members(): Membership | null {
-    return this.#now.identity.members
+    return this.#current.identity.members
   }
 
   /** -1 at a joiner. */
   get id(): number {
-    return this.#now.identity.id
+    return this.#current.identity.id
   }
 
   /** Whether this replica was removed. */
   get isLeaving(): boolean {
-    return this.#now.identity.members !== null && !this.#isMember
+    return this.#current.identity.members !== null && !this.#isMember
   }
 
   /** See `Requests.forWrites`. */
   get forWrites(): readonly number[] {
     const members = (this.members?.members ?? []).map(({ id }) => ({ id, refuses: this.#links.refusesOf(id) }))
-    const least = Math.min(Refuses.writes, ...members.map(({ refuses }) => refuses))
-    return members.flatMap(({ id, refuses }) => (refuses === least ? [id] : []))
+    const minRefuses = Math.min(Refuses.writes, ...members.map(({ refuses }) => refuses))
+    return members.flatMap(({ id, refuses }) => (refuses === minRefuses ? [id] : []))
   }
 
   /** See {@link EpochLinks.isUp}. */
@@ -133,43 +133,44 @@ export class EpochRunner {
   }
 
   get clusterId(): string | null {
-    return this.#start?.clusterId ?? this.#now.member?.clusterId ?? null
+    return this.#start?.clusterId ?? this.#current.member?.clusterId ?? null
   }
 
   get notReady(): string | null {
-    if (this.#now.member === null || this.isLeaving) return this.#notTakingPart
-    return whyBehind(this.#now.otherEpochs) ?? this.#now.member.notReady
+    if (this.#current.member === null || this.isLeaving) return this.#notTakingPart
+    return whyBehind(this.#current.otherEpochs) ?? this.#current.member.notReady
   }
 
   get notReadable(): string | null {
-    return this.#now.member === null || this.isLeaving ? this.#notTakingPart : this.#now.member.notReadable
+    return this.#current.member === null || this.isLeaving ? this.#notTakingPart : this.#current.member.notReadable
   }
 
   get #notTakingPart(): string {
-    return whyNotTakingPart(this.#now, this.#links.isLinked, this.#mayLeave, this.#bootstrapGuard)
+    return whyNotTakingPart(this.#current, this.#links.isLinked, this.#mayLeave, this.#bootstrapGuard)
   }
 
   /** Restores the state, then listens and connects. */
   async start(): Promise<void> {
     const { transport, journal, checkpoints, needs, space, clock } = this.#options
     try {
-      assertOwnDirectory(this.#now.identity, journal, checkpoints)
+      assertOwnDirectory(this.#current.identity, journal, checkpoints)
       // The last end may have come between the first checkpoint of an epoch and this.
       if (this.members !== null) await needs?.raise(this.members.level)
-      if (this.#now.member !== null) await this.#now.member.start()
+      if (this.#current.member !== null) await this.#current.member.start()
       else if (this.isLeaving) await this.#leave(this.#options.startNonce)
-      this.#now.otherEpochs = makeOtherEpochLinks(this.#context)
+      this.#current.otherEpochs = makeOtherEpochLinks(this.#context)
       const mayBootstrap = this.#options.bootstrapGuard?.initialMember !== null
-      const isNamed = this.#now.member !== null && this.#now.member.handshakes.standing.clusterId !== null
-      if (!mayBootstrap && this.#now.member !== null && !isNamed) await this.#wait()
+      const isNamed = this.#current.member !== null && this.#current.member.handshakes.standing.clusterId !== null
+      if (!mayBootstrap && this.#current.member !== null && !isNamed) await this.#wait()
       await transport.start(this.#links.handlers)
-      this.#bootstrapGuard?.begin(this.#now.member === null)
-      this.#now.reconfiguration.start()
-      this.#now.upgrade.start()
+      this.#bootstrapGuard?.begin(this.#current.member === null)
+      this.#current.reconfiguration.start()
+      this.#current.upgrade.start()
       const isMember = () => this.members !== null
-      if (space !== undefined) this.#stopLooking = watchForMount(space, clock, isMember, (error) => this.#fail(error))
+      if (space !== undefined)
+        this.#stopMountWatch = watchForMount(space, clock, isMember, (error) => this.#fail(error))
     } catch (error) {
-      await this.#now.member?.close()
+      await this.#current.member?.close()
       await this.#release()
       throw error
     }
@@ -189,7 +190,7 @@ export class EpochRunner {
 
   /** See `Requests.tell`. */
   broadcast(notice: Uint8Array): void {
-    this.#now.member?.broadcast(notice)
+    this.#current.member?.broadcast(notice)
   }
 
   /** See `Requests.onBroadcast`. */
@@ -200,13 +201,13 @@ export class EpochRunner {
 
   /** See `Requests.change`. Resolves when the next epoch has begun here. */
   change(request: ChangeRequest, force: boolean): Promise<void> {
-    const { reconfiguration, upgrade } = this.#now
+    const { reconfiguration, upgrade } = this.#current
     return request.kind === 'upgrade' ? upgrade.run(force) : reconfiguration.change(request, force)
   }
 
   /** Of a member. */
   get upgrade(): Upgrade {
-    return this.#now.upgrade
+    return this.#current.upgrade
   }
 
   /**
@@ -214,28 +215,28 @@ export class EpochRunner {
    * closes.
    */
   close(): Promise<void> {
-    this.#now.isClosing = true
+    this.#current.isClosing = true
     this.#closing ??= this.#close()
     return this.#closing
   }
 
   async #close(): Promise<void> {
-    const closed = this.#now.member?.close()
-    await this.#now.beginning.catch(() => {})
+    const closed = this.#current.member?.close()
+    await this.#current.beginning.catch(() => {})
     await closed
-    await this.#now.member?.close()
+    await this.#current.member?.close()
     await this.#release()
   }
 
   async #release(): Promise<void> {
     const { transport, journal, checkpoints, logger } = this.#options
-    this.#now.otherEpochs?.stop()
-    this.#now.joining?.stop()
+    this.#current.otherEpochs?.stop()
+    this.#current.joining?.stop()
     this.#bootstrapGuard?.stop()
-    this.#now.reconfiguration.stop()
-    this.#now.upgrade.stop()
-    this.#stopLooking()
-    this.#toldOfEpoch()
+    this.#current.reconfiguration.stop()
+    this.#current.upgrade.stop()
+    this.#stopMountWatch()
+    this.#notifyEpochWaiters()
     await transport.close()
     try {
       await checkpoints?.close()
@@ -248,18 +249,18 @@ export class EpochRunner {
   #fail(error: Error): void {
     if (this.#failed) return
     this.#failed = true
-    this.#toldOfEpoch()
+    this.#notifyEpochWaiters()
     this.#options.failed(error)
   }
 
   get #isMember(): boolean {
-    const { members, id } = this.#now.identity
+    const { members, id } = this.#current.identity
     return members !== null && rowOf(members, id) >= 0
   }
 
   #make(engine: Engine, startNonce: Uint8Array, sessions: SessionTable | null): Member {
-    const previous = this.#now.member
-    const { members } = this.#now.identity as MemberIdentity
+    const previous = this.#current.member
+    const { members } = this.#current.identity as MemberIdentity
     const keepsTime = previous !== null && haveSameMembers(previous.options.identity.members, members)
     const member: Member = new Member({
       ...this.#options,
@@ -268,7 +269,7 @@ export class EpochRunner {
       engine,
       startNonce,
       sessions,
-      identity: this.#now.identity as MemberIdentity,
+      identity: this.#current.identity as MemberIdentity,
       onBroadcast: (from, notice) => {
         for (const listener of this.#broadcastListeners) listener(from, notice)
       },
@@ -276,9 +277,9 @@ export class EpochRunner {
       makeEngine: (members) => this.#makeEngine(members),
       epochs: this.#epochs as Epochs,
       epochStart: this.#start,
-      listener: this.#now.reconfiguration.listener,
+      listener: this.#current.reconfiguration.listener,
       ended: (next) => {
-        this.#now.otherEpochs?.stop()
+        this.#current.otherEpochs?.stop()
         this.#advance(next, member.handOver(), member.sessions)
       },
       failed: (error) => this.#fail(error),
@@ -296,11 +297,11 @@ export class EpochRunner {
    * @param sessions if this replica has closed the epoch before itself: the machine has the state of the checkpoint
    */
   #advance(start: EpochStart, carried: InFlight, sessions: SessionTable | null): void {
-    this.#now.beginning = this.#begin(start, sessions)
-    this.#now.beginning.then(
-      () => this.#giveOn(carried),
+    this.#current.beginning = this.#begin(start, sessions)
+    this.#current.beginning.then(
+      () => this.#resubmit(carried),
       (error) => {
-        this.#giveBack(carried, ErrorCode.closed, 'the next epoch does not begin here')
+        this.#refuseInFlight(carried, ErrorCode.closed, 'the next epoch does not begin here')
         if (this.#closing === null) this.#fail(error as Error)
       },
     )
@@ -313,7 +314,7 @@ export class EpochRunner {
     const isRollover = members.isReadOnly === previous.isReadOnly && isSameLevel(members.level, previous.level)
     if (isRollover && haveSameMembers(members, previous)) this.#rollovers++
     this.#bootstrapGuard?.stop()
-    const { identity } = this.#now
+    const { identity } = this.#current
     const id = identity.id >= 0 ? identity.id : (memberWith(members, identity.incarnation)?.id ?? -1)
     this.#start = start
     if (this.#epochs === null) this.#epochs = new Epochs(members, id)
@@ -321,23 +322,23 @@ export class EpochRunner {
     this.#become({ ...identity, members, id })
     if (this.#isMember) {
       const engine = await this.#makeEngine(members)
-      this.#now.member = this.#make(engine, nonceOf(this.#options, members.epoch), sessions)
+      this.#current.member = this.#make(engine, nonceOf(this.#options, members.epoch), sessions)
       if (this.#closing !== null) return
-      await this.#now.member.start()
+      await this.#current.member.start()
     } else await this.#leave(nonceOf(this.#options, members.epoch))
     logger.info({ epoch: members.epoch, members: members.members.map(({ id }) => id) }, 'the epoch begins')
     if (this.#closing !== null) return
-    this.#now.otherEpochs = makeOtherEpochLinks(this.#context)
-    transport.become(this.#now.identity, peersIn(start, this.#now.identity.id))
-    this.#toldOfEpoch()
+    this.#current.otherEpochs = makeOtherEpochLinks(this.#context)
+    transport.become(this.#current.identity, peersIn(start, this.#current.identity.id))
+    this.#notifyEpochWaiters()
   }
 
   /** Under this identity it has no links, until it is ready for them. */
   #become(identity: Identity): void {
-    this.#now.otherEpochs?.stop()
-    this.#now.joining?.stop()
-    this.#now.joining = null
-    this.#now.identity = identity
+    this.#current.otherEpochs?.stop()
+    this.#current.joining?.stop()
+    this.#current.joining = null
+    this.#current.identity = identity
     this.#options.transport.become(identity, new Map())
     this.#links.reset()
   }
@@ -347,13 +348,13 @@ export class EpochRunner {
     const { journal } = this.#options
     const { core } = this.member
     this.member.handOver()
-    this.#now.member = null
+    this.#current.member = null
     this.#epochs = null
-    this.#become({ ...this.#now.identity, members: null, id: -1 })
+    this.#become({ ...this.#current.identity, members: null, id: -1 })
     // The first checkpoint of a member comes after what the journal has of the founding.
     await new Promise<void>((resolve) => core.afterDurable(journal?.last ?? 0, resolve))
-    this.#now.joining = makeJoinProcess(this.#context)
-    this.#now.otherEpochs = makeOtherEpochLinks(this.#context)
+    this.#current.joining = makeJoinProcess(this.#context)
+    this.#current.otherEpochs = makeOtherEpochLinks(this.#context)
   }
 
   /** It takes part in the founding, again or for the first time. */
@@ -363,25 +364,25 @@ export class EpochRunner {
     this.#epochs = new Epochs(members, id)
     this.#become(initialMember)
     // Each is a start of its own.
-    this.#now.member = this.#make(
+    this.#current.member = this.#make(
       await this.#makeEngine(members),
       nonceOf(this.#options, `founding ${++this.#bootstrapAttempts}`),
       null,
     )
     if (this.#closing !== null) return
-    await this.#now.member.start()
-    this.#now.otherEpochs = makeOtherEpochLinks(this.#context)
+    await this.#current.member.start()
+    this.#current.otherEpochs = makeOtherEpochLinks(this.#context)
     transport.become(initialMember, addressesOf(members))
   }
 
-  #giveOn(carried: InFlight): void {
-    if (this.#closing !== null) return this.#giveBack(carried, ErrorCode.closed, 'the replica is being closed')
+  #resubmit(carried: InFlight): void {
+    if (this.#closing !== null) return this.#refuseInFlight(carried, ErrorCode.closed, 'the replica is being closed')
     // What was in flight has not executed, and never does in the epoch before.
     if (this.#isMember) return this.member.takeOver(carried)
-    this.#giveBack(carried, ErrorCode.notReady, 'this replica was removed: ask another one')
+    this.#refuseInFlight(carried, ErrorCode.notReady, 'this replica was removed: ask another one')
   }
 
-  #giveBack(carried: InFlight, code: ErrorCode, message: string): void {
+  #refuseInFlight(carried: InFlight, code: ErrorCode, message: string): void {
     refuse(carried, code, message)
     for (const server of this.#servers) server()
   }
@@ -391,20 +392,20 @@ export class EpochRunner {
   }
 
   async #leave(nonce: Uint8Array): Promise<void> {
-    this.#now.leaving = makeRemovedMember(this.#context, this.#start, this.#epochs as Epochs, nonce, (epoch) => {
+    this.#current.leaving = makeRemovedMember(this.#context, this.#start, this.#epochs as Epochs, nonce, (epoch) => {
       this.#mayLeave = true
-      this.#toldOfEpoch()
+      this.#notifyEpochWaiters()
       // The caller that waits for the removal gets its response before the replica stops.
       this.#options.clock.soon(() => this.#fail(removed(epoch)))
     })
-    await this.#now.leaving.begin()
+    await this.#current.leaving.begin()
   }
 
   #makeContext(): RunnerContext {
     return {
       options: this.#options,
       runner: this,
-      present: () => this.#now,
+      current: () => this.#current,
       links: () => this.#links,
       mayLeave: () => this.#mayLeave,
       isClosing: () => this.#closing !== null,
@@ -418,7 +419,7 @@ export class EpochRunner {
 
   /** Peers are admitted only after the transition. If it fails, so does the replica. */
   #track(transition: Promise<void>): void {
-    this.#now.beginning = transition
+    this.#current.beginning = transition
     transition.catch((error) => {
       if (this.#closing === null) this.#fail(error as Error)
     })
@@ -433,18 +434,18 @@ export class EpochRunner {
       store,
       journal,
       clock,
-      present: this.#now,
+      current: this.#current,
       isClosing: () => this.#closing !== null,
       failed: (error) => this.#fail(error),
     })
     if (start === null) return
-    this.#advance(start, this.#now.member?.handOver() ?? NOTHING, null)
+    this.#advance(start, this.#current.member?.handOver() ?? NOTHING, null)
   }
 
   /** Those who wait for the next epoch may look; a removed replica keeps them until it may leave. */
-  #toldOfEpoch(): void {
+  #notifyEpochWaiters(): void {
     if (this.isLeaving && !this.#mayLeave && this.#closing === null && !this.#failed) return
-    this.#now.reconfiguration.settled()
+    this.#current.reconfiguration.settled()
   }
 }
 

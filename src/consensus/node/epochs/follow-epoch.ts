@@ -14,7 +14,7 @@ export interface FollowOptions {
   readonly store: CheckpointStore
   readonly journal: Journal | null
   readonly clock: Clock
-  readonly present: Pick<NodeView, 'identity' | 'beginning' | 'member' | 'joining'>
+  readonly current: Pick<NodeView, 'identity' | 'beginning' | 'member' | 'joining'>
   readonly isClosing: () => boolean
   readonly failed: (error: Error) => void
 }
@@ -27,8 +27,8 @@ export interface FollowOptions {
  * `closed` where nothing is to be followed any more.
  */
 export async function follow(options: FollowOptions): Promise<EpochStart | null> {
-  const { reader, clusterId, store, journal, clock, present } = options
-  const { identity, beginning, joining } = present
+  const { reader, clusterId, store, journal, clock, current } = options
+  const { identity, beginning, joining } = current
   const start = epochStartOf(reader)
   const named = start === null ? null : memberWith(start.members, identity.incarnation)
   // A member prepares the change that takes it in.
@@ -48,22 +48,22 @@ export async function follow(options: FollowOptions): Promise<EpochStart | null>
   const goesOn = () => {
     if (options.isClosing()) throw new EpaxosError(ErrorCode.closed, 'the replica is closed')
     // It has votes there, which the checkpoint knows nothing of. An epoch begins before the identity tells it.
-    if (present.identity !== identity || present.beginning !== beginning) {
+    if (current.identity !== identity || current.beginning !== beginning) {
       throw new EpaxosError(ErrorCode.closed, 'another epoch has begun here meanwhile')
     }
   }
   // A damaged one is found before this replica gives way.
   for (const { name } of reader.sections) await inSlices(reader.chunks(name), clock, goesOn)
   goesOn()
-  const records = (await present.member?.giveWay(start.members)) ?? []
+  const records = (await current.member?.giveWay(start.members)) ?? []
   const entering = { reader, start, store, cluster: identity.cluster, id, records, clock, goesOn }
   await enterOrFail({ ...entering, journal: journal?.last ?? 0 }, options)
   return start
 }
 
 /** If the disk refuses the checkpoint for which a replica has given way, only a restart leads back to where it was. */
-async function enterOrFail(entering: EnterEpochOptions, { present, failed }: FollowOptions): Promise<void> {
-  const { member } = present
+async function enterOrFail(entering: EnterEpochOptions, { current, failed }: FollowOptions): Promise<void> {
+  const { member } = current
   try {
     await enterEpoch(entering)
   } catch (error) {

@@ -62,7 +62,7 @@ export class JoinProcess {
       send,
       clock,
       failed,
-      goesOn: () => this.#assertGoesOn(),
+      goesOn: () => this.#assertRunning(),
       ...(sessionLimits === undefined ? {} : { sessionLimits }),
       ended: (end) => this.#enter(end, reader.header.id),
       lost: () => {
@@ -124,15 +124,15 @@ export class JoinProcess {
       cluster,
       id,
       clock,
-      goesOn: () => this.#assertGoesOn(),
+      goesOn: () => this.#assertRunning(),
       seal: async () => ({ members, journal: journal?.last ?? 0 }),
     })
-    this.#assertGoesOn()
+    this.#assertRunning()
     logger.info({ epoch: start.members.epoch, id }, 'joined with the state that was learned')
     joined(start, follower.sessions)
   }
 
-  #assertGoesOn(): void {
+  #assertRunning(): void {
     if (this.#stopped) throw new EpaxosError(ErrorCode.closed, 'the replica is closed')
   }
 }

@@ -2,7 +2,7 @@ import type { Clock } from '../clock.ts'
 import type { Space } from '../member/space.ts'
 
 /** How often a replica that belongs to no cluster looks whether its data directory is still there. */
-const LOOK_MS = 800
+const CHECK_MS = 800
 
 /**
  * A replica that waits may do so in an empty mount point, because its disk came too late. Once that is mounted, the
@@ -17,15 +17,15 @@ export function watchForMount(
   isMember: () => boolean,
   failed: (error: Error) => void,
 ): () => void {
-  let isLooking = false
-  return clock.every(LOOK_MS, () => {
-    if (isLooking || isMember()) return
-    isLooking = true
+  let isChecking = false
+  return clock.every(CHECK_MS, () => {
+    if (isChecking || isMember()) return
+    isChecking = true
     space
       .free()
       .catch((error) => failed(error as Error))
       .finally(() => {
-        isLooking = false
+        isChecking = false
       })
   })
 }

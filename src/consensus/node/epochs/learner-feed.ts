@@ -7,7 +7,7 @@ import type { CheckpointHeader, CheckpointReader, CheckpointStore } from '../../
 import { executedBy } from '../checkpoints/checkpoint-giver.ts'
 import { type EpochStart, encodeEpochStart, memberWith } from '../checkpoints/epoch-start.ts'
 import type { Clock } from '../clock.ts'
-import { overtaken } from '../member/epoch-end.ts'
+import { superseded } from '../member/epoch-end.ts'
 import type { ExecutionListener } from '../member/member-options.ts'
 
 /** A joiner that lacks no more than this is nearly up to date: the change of the members waits for the rest. */
@@ -139,10 +139,10 @@ export class LearnerFeed implements ExecutionListener {
   ends(next: EpochStart, members: readonly MemberRecord[]): void {
     if (this.#stopped || this.hasEnded) return
     if (memberWith(next.members, this.#options.incarnation) === null) {
-      return this.stop(overtaken())
+      return this.stop(superseded())
     }
     // It may be the change of another member, which the joiner has come nearer to.
-    if (!this.#isCaughtUp) this.#refuse(overtaken())
+    if (!this.#isCaughtUp) this.#refuse(superseded())
     this.#end = { start: encodeEpochStart(next), members: encodeRecords(members, next.members.level) }
     this.#progressMs = this.#options.clock.now()
     this.#sendEntries()

@@ -30,7 +30,7 @@ const AHEAD_MS = 500
 const LOST_MS = 5000
 
 /** Nobody's votes are counted by it: it only bounds what is read of a checkpoint message. */
-const ANYBODY = foundingMembers(['anybody:1'])
+const PLACEHOLDER_MEMBERS = foundingMembers(['anybody:1'])
 
 export interface OtherEpochLinksOptions {
   readonly store: CheckpointStore
@@ -75,7 +75,7 @@ interface Later {
  */
 export class OtherEpochLinks {
   readonly #options: OtherEpochLinksOptions
-  readonly #giver: CheckpointGiver
+  readonly #sender: CheckpointGiver
   /** By peer, while it may be sent to: what it said of itself. */
   readonly #peers = new Map<number, Claim>()
   #later: Later | null = null
@@ -89,7 +89,7 @@ export class OtherEpochLinks {
   constructor(options: OtherEpochLinksOptions) {
     const { store, epoch, logger, transport } = options
     this.#options = options
-    this.#giver = new CheckpointGiver({
+    this.#sender = new CheckpointGiver({
       store,
       epoch,
       logger,
@@ -123,7 +123,7 @@ export class OtherEpochLinks {
     const sinceMs = isBehind ? (this.#later as Later).sinceMs : nowMs
     this.#later = { epoch, clusterId, sinceMs, fetcher: this.#fetcher(epoch, clusterId) }
     this.#linkedMs = nowMs
-    this.#lookAfter()
+    this.#startPolling()
   }
 
   /**
@@ -149,13 +149,13 @@ export class OtherEpochLinks {
   receive(from: number, bytes: Uint8Array): boolean {
     const frame = unsealed(bytes)
     if (frame === null) return false
-    decodeFrame(frame.content, ANYBODY, (message) => {
+    decodeFrame(frame.content, PLACEHOLDER_MEMBERS, (message) => {
       if (isCoreMessage(message) || message.type === MessageType.notice) return
       this.#options.heard(from, message)
       if (isLogMessage(message) || message.type === MessageType.levelNeeded) return
       if (message.type !== MessageType.checkpointAsk) return this.#later?.fetcher.receive(from, message)
-      this.#giver.receive(from, message, NOTHING, this.#options.clock.now())
-      this.#lookAfter()
+      this.#sender.receive(from, message, NOTHING, this.#options.clock.now())
+      this.#startPolling()
     })
     return true
   }
@@ -168,7 +168,7 @@ export class OtherEpochLinks {
   stop(): void {
     this.#stopped = true
     this.#stopTimer?.()
-    this.#giver.stop()
+    this.#sender.stop()
   }
 
   send(peer: number, message: CheckpointMessage | LogMessage | LevelNeeded): void {
@@ -183,7 +183,7 @@ export class OtherEpochLinks {
       logger,
       hasSpace,
       failed,
-      needed: () => WHATEVER,
+      needed: () => ANY_CHECKPOINT,
       send: (peer, message) => this.send(peer, message),
       givers: () => [...this.#peers].filter(([, claim]) => claim.epoch === epoch).map(([peer]) => peer),
       isUseful: (header: CheckpointHeader) => header.epoch === epoch,
@@ -211,27 +211,27 @@ export class OtherEpochLinks {
     this.#armed = true
     this.#options.clock.soon(() => {
       this.#armed = false
-      if (!this.#stopped) this.#giver.background()
+      if (!this.#stopped) this.#sender.background()
     })
   }
 
-  #lookAfter(): void {
+  #startPolling(): void {
     if (!this.#stopped) this.#stopTimer ??= this.#options.clock.every(POLL_MS, () => this.#poll())
   }
 
   #poll(): void {
     const nowMs = this.#options.clock.now()
-    this.#giver.poll(nowMs)
+    this.#sender.poll(nowMs)
     if (this.#later !== null) this.#followOthers(this.#later, nowMs)
     this.#later?.fetcher.poll(nowMs, this.#isTime(this.#later))
-    if (this.#later !== null || this.#giver.isOpen) return
+    if (this.#later !== null || this.#sender.isOpen) return
     this.#stopTimer?.()
     this.#stopTimer = null
   }
 }
 
 /** An ask from another epoch: each checkpoint is of use. */
-const WHATEVER: Needed = { lacking: { row: 0, slot: 1 }, executed: { prefix: [0], runs: [] } }
+const ANY_CHECKPOINT: Needed = { lacking: { row: 0, slot: 1 }, executed: { prefix: [0], runs: [] } }
 
 /** Whoever comes from another epoch has executed nothing of this one. */
 const NOTHING: Executed = { prefix: [], runs: [] }

@@ -8,7 +8,7 @@ import { memberWith } from '../checkpoints/epoch-start.ts'
 import type { Clock } from '../clock.ts'
 import type { Logger } from '../logger.ts'
 import type { Backlog } from '../member/backlog.ts'
-import { isOvertaken, overtaken } from '../member/epoch-end.ts'
+import { isSuperseded, superseded } from '../member/epoch-end.ts'
 import type { MemberListener } from '../member/member-options.ts'
 import { type ClusterView, changeOf, checkQuorum, type PlannedChange, rolloverOf } from './changes.ts'
 import { LearnerFeed } from './learner-feed.ts'
@@ -112,7 +112,7 @@ export class Reconfiguration {
         try {
           return await this.#run(() => this.#change(request, force))
         } catch (error) {
-          if (attempts === MAX_ATTEMPTS || !isOvertaken(error)) throw error
+          if (attempts === MAX_ATTEMPTS || !isSuperseded(error)) throw error
           await this.#ready()
           const after = this.#options.members()
           if (after.epoch === before.epoch || !haveSameMembers(before, after)) throw error
@@ -148,7 +148,7 @@ export class Reconfiguration {
     const { members, cluster } = this.#options
     const next = rolloverOf(members(), cluster)
     const rollover = this.#run(() => this.#make(next)).catch((error) => {
-      if (!isOvertaken(error)) throw error
+      if (!isSuperseded(error)) throw error
     })
     const ended = () => {
       this.#rollingOver = null
@@ -208,12 +208,12 @@ export class Reconfiguration {
     const isOver = () => members().epoch !== epoch
     await this.#until(() => isConfirmed || isOver(), READY_MS)
     if (!isConfirmed && !isOver()) this.#assertReady()
-    if (!isConfirmed || isOver() || notReady() !== null) throw overtaken()
+    if (!isConfirmed || isOver() || notReady() !== null) throw superseded()
   }
 
   async #make(next: Membership): Promise<void> {
     const { members, propose, mayLeave } = this.#options
-    if (next.epoch !== members().epoch + 1) throw overtaken()
+    if (next.epoch !== members().epoch + 1) throw superseded()
     const begun = new Promise<void>((resolve) => this.#awaited.push(resolve))
     await propose(next)
     await begun
@@ -311,7 +311,7 @@ export class Reconfiguration {
 
   /** Those who wait for the next epoch may look. */
   settled(): void {
-    if (this.#feed?.hasEnded === false) this.#feed.stop(overtaken())
+    if (this.#feed?.hasEnded === false) this.#feed.stop(superseded())
     this.#rollover.begin()
     for (const resolve of this.#awaited.splice(0)) resolve()
   }

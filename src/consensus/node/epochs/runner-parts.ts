@@ -28,7 +28,7 @@ export interface RunnerContext {
     readonly notReady: string | null
     isUp(id: number): boolean
   }
-  readonly present: () => NodeView
+  readonly current: () => NodeView
   readonly links: () => EpochLinks
   /** Whether this replica was removed and is no longer needed. */
   readonly mayLeave: () => boolean
@@ -46,7 +46,7 @@ export interface RunnerContext {
 
 /** Membership changes and epoch rollovers that start at this replica. */
 export function makeReconfiguration(context: RunnerContext): Reconfiguration {
-  const { options, runner, present, links } = context
+  const { options, runner, current, links } = context
   const { transport, journal, checkpoints = null, backlogLimitBytes = BACKLOG_LIMIT_BYTES, clock, logger } = options
   return new Reconfiguration({
     backlogLimitBytes,
@@ -55,29 +55,29 @@ export function makeReconfiguration(context: RunnerContext): Reconfiguration {
     store: checkpoints,
     transport,
     checkpoint: () => runner.member.copies.checkpoint(),
-    send: (peer, message) => present().otherEpochs?.send(peer, message),
-    members: () => present().identity.members as Membership,
+    send: (peer, message) => current().otherEpochs?.send(peer, message),
+    members: () => current().identity.members as Membership,
     cluster: {
-      probe: (address) => transport.probe(address, (present().identity.members as Membership).nextId),
+      probe: (address) => transport.probe(address, (current().identity.members as Membership).nextId),
       pause: (ms) => new Promise((resolve) => clock.after(ms, resolve)),
       incarnationOf: (id) => runner.member.incarnationOf(id),
       isUp: (id) => id === runner.id || runner.isUp(id),
-      addressOf: (id) => (id === runner.id ? present().identity.address : links().addressOf(id)),
+      addressOf: (id) => (id === runner.id ? current().identity.address : links().addressOf(id)),
       isDurable: (id) => (id === runner.id ? journal !== null : links().isDurable(id)),
     },
     notReady: () => runner.notReady,
     catchUp: (done) => runner.member.core.read([new ReadOfAll(done)]),
     propose: (next) => runner.member.reconfigure(next),
     mayLeave: context.mayLeave,
-    backlog: () => present().member?.backlog ?? null,
-    hasSpace: (bytes) => present().member?.hasSpace(bytes) ?? true,
-    isWritingState: () => present().member?.isWritingState ?? false,
+    backlog: () => current().member?.backlog ?? null,
+    hasSpace: (bytes) => current().member?.hasSpace(bytes) ?? true,
+    isWritingState: () => current().member?.isWritingState ?? false,
   })
 }
 
 /** Cluster version upgrades. */
 export function makeUpgrade(context: RunnerContext): Upgrade {
-  const { options, runner, present, links } = context
+  const { options, runner, current, links } = context
   const { upgradeAfterMs: afterMs = UPGRADE_AFTER_MS, clock, logger } = options
   const { risesByItself = true } = options.identity
   const known = knownTo(options.identity)
@@ -88,25 +88,25 @@ export function makeUpgrade(context: RunnerContext): Upgrade {
     logger,
     known,
     needs,
-    members: () => present().identity.members as Membership,
+    members: () => current().identity.members as Membership,
     id: () => runner.id,
     knownBy: (id) => links().knownBy(id),
     autoUpgrades: (id) => (id === runner.id ? risesByItself : links().risesByItself(id)),
     isUp: (id) => runner.isUp(id),
     notReady: () => runner.notReady,
     notify: (id, { format, machine }) => {
-      const { epoch } = present().identity.members as Membership
-      present().otherEpochs?.send(id, { type: MessageType.levelNeeded, epoch, format, machine })
+      const { epoch } = current().identity.members as Membership
+      current().otherEpochs?.send(id, { type: MessageType.levelNeeded, epoch, format, machine })
     },
-    upgradeTo: (level) => present().reconfiguration.change({ kind: 'upgrade', level }, false),
+    upgradeTo: (level) => current().reconfiguration.change({ kind: 'upgrade', level }, false),
   })
 }
 
 /** The learner side of a join; null without a checkpoint store. */
 export function makeJoinProcess(context: RunnerContext): JoinProcess | null {
-  const { options, present } = context
+  const { options, current } = context
   const { checkpoints, journal, machine, sessionLimits, clock, logger } = options
-  const { cluster, incarnation } = present().identity
+  const { cluster, incarnation } = current().identity
   if (checkpoints === undefined) return null
   return new JoinProcess({
     cluster,
@@ -117,7 +117,7 @@ export function makeJoinProcess(context: RunnerContext): JoinProcess | null {
     clock,
     logger,
     ...(sessionLimits === undefined ? {} : { sessionLimits }),
-    send: (peer, message) => present().otherEpochs?.send(peer, message),
+    send: (peer, message) => current().otherEpochs?.send(peer, message),
     joined: context.joined,
     failed: context.failed,
   })
@@ -125,7 +125,7 @@ export function makeJoinProcess(context: RunnerContext): JoinProcess | null {
 
 /** Checkpoint transfer to and from peers in other epochs; null without a checkpoint store. */
 export function makeOtherEpochLinks(context: RunnerContext): OtherEpochLinks | null {
-  const { options, present, links } = context
+  const { options, current, links } = context
   const { checkpoints, transport, clock, logger, space } = options
   if (checkpoints === undefined) return null
   return new OtherEpochLinks({
@@ -133,44 +133,44 @@ export function makeOtherEpochLinks(context: RunnerContext): OtherEpochLinks | n
     transport,
     clock,
     logger,
-    epoch: present().identity.members?.epoch ?? -1,
+    epoch: current().identity.members?.epoch ?? -1,
     reached: () => {
-      const { joining, identity } = present()
+      const { joining, identity } = current()
       return joining === null ? (identity.members as Membership).epoch : joining.epoch
     },
-    hasSpace: (bytes) => space === undefined || (present().member?.hasSpace(bytes) ?? true),
+    hasSpace: (bytes) => space === undefined || (current().member?.hasSpace(bytes) ?? true),
     mayEnter: (epoch) => {
       if (context.isClosing()) return false
-      const { member, joining } = present()
+      const { member, joining } = current()
       return member === null ? (joining?.needs(epoch) ?? true) : member.makeWay()
     },
     enter: (reader, clusterId) => context.follow(reader, clusterId, checkpoints),
     heard: (from, message) => links().heard(from, message),
-    stateNeeded: () => present().member?.copies.neededByPeer() ?? 0,
+    stateNeeded: () => current().member?.copies.neededByPeer() ?? 0,
     failed: context.failed,
   })
 }
 
 /** Decides between bootstrapping and waiting; null if the data directory already belongs to a cluster. */
 export function makeBootstrapGuard(context: RunnerContext): BootstrapGuard | null {
-  const { options, present, links } = context
+  const { options, current, links } = context
   const { bootstrapGuard: rules, clock, logger } = options
   if (rules === undefined) return null
   return new BootstrapGuard({
     ...rules,
-    address: present().identity.address,
+    address: current().identity.address,
     clock,
     logger,
     failed: context.failed,
     bootstrap: () => context.bootstrap(rules.initialMember as MemberIdentity),
     wait: context.wait,
-    isLearning: () => links().isLinked || (present().joining?.epoch ?? -1) >= 0,
+    isLearning: () => links().isLinked || (current().joining?.epoch ?? -1) >= 0,
   })
 }
 
 /** The last duty of a removed replica. `mayLeave` is called with the epoch of `start` once it is no longer needed. */
 export function makeRemovedMember(
-  { options, present, failed }: RunnerContext,
+  { options, current, failed }: RunnerContext,
   start: EpochStart | null,
   epochs: Epochs,
   nonce: Uint8Array,
@@ -178,7 +178,7 @@ export function makeRemovedMember(
 ): RemovedMember {
   const { journal, checkpoints: store, logger } = options
   if (journal === null || store === undefined || start === null) throw new Error('this replica was never a member')
-  const { identity } = present()
+  const { identity } = current()
   const { epoch } = start.members
   return new RemovedMember({
     identity,

@@ -3,7 +3,7 @@ import { highestLevel, isSameLevel, knows, type Level, levelText } from '../../p
 import type { MemberInfo, Membership } from '../../protocol/membership.ts'
 import type { Clock } from '../clock.ts'
 import type { Logger } from '../logger.ts'
-import { isOvertaken } from '../member/epoch-end.ts'
+import { isSuperseded } from '../member/epoch-end.ts'
 
 /** What a program must know to open the data directory of this replica. */
 export interface RequiredVersion {
@@ -170,7 +170,7 @@ export class Upgrade {
     this.#retryMs = nowMs + RETRY_MS
     logger.info(highest, 'all members know a higher level: the cluster rises to it')
     this.run(false).catch((error) => {
-      if (!isOvertaken(error)) logger.warn({ error: (error as Error).message }, 'the cluster stays at its level')
+      if (!isSuperseded(error)) logger.warn({ error: (error as Error).message }, 'the cluster stays at its level')
     })
   }
 }

@@ -75,10 +75,10 @@ export class BootstrapGuard {
   readonly #diallers = new Map<number, Dialler>()
   #waits = false
   /** When it began to wait, or was last dialled by a member. */
-  #heardMs = 0
+  #lastContactMs = 0
   #wasDialled = false
   #firstMs = 0
-  #told = ''
+  #loggedReason = ''
   #stopped = false
   #stopTimer = () => {}
 
@@ -88,7 +88,7 @@ export class BootstrapGuard {
 
   /** @param waits whether it begins so, instead of with the founding */
   begin(waits: boolean): void {
-    this.#heardMs = this.#options.clock.now()
+    this.#lastContactMs = this.#options.clock.now()
     if (waits) this.#wait()
   }
 
@@ -108,7 +108,7 @@ export class BootstrapGuard {
     const { clock, exits, wait, failed } = this.#options
     const before = this.#diallers.get(claim.id)
     const atMs = clock.now()
-    this.#heardMs = atMs
+    this.#lastContactMs = atMs
     if (!this.#wasDialled) this.#firstMs = atMs
     this.#wasDialled = true
     // A change that takes it in gives it a higher id than any before.
@@ -156,12 +156,12 @@ export class BootstrapGuard {
   #poll(): void {
     const { initialMember, clock, logger, bootstrap, isLearning } = this.#options
     const nowMs = clock.now()
-    if (isLearning()) this.#heardMs = nowMs
-    const silentMs = nowMs - this.#heardMs
+    if (isLearning()) this.#lastContactMs = nowMs
+    const silentMs = nowMs - this.#lastContactMs
     const { reason } = this
     // At first, some of the members have not dialled yet.
-    if (this.#wasDialled && nowMs - this.#firstMs > SETTLED_MS && reason !== null && reason !== this.#told) {
-      this.#told = reason
+    if (this.#wasDialled && nowMs - this.#firstMs > SETTLED_MS && reason !== null && reason !== this.#loggedReason) {
+      this.#loggedReason = reason
       logger.warn({}, reason)
     }
     if (initialMember === null || isLearning() || silentMs < (this.#wasDialled ? GONE_MS : LISTEN_MS)) return

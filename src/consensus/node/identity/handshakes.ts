@@ -69,7 +69,7 @@ export class Handshakes implements TurnPart {
     }
     if (!this.#refusals.refused(peer, reason, clusterId, details)) return
     logger.warn({ peer, reason, clusterId }, `refused by a peer: ${meaningOf(reason, clusterId, details)}`)
-    const why = mayWait && !this.standing.founded ? null : this.#refusals.whyEnd(this.standing)
+    const why = mayWait && !this.standing.founded ? null : this.#refusals.fatalReason(this.standing)
     if (why !== null) this.#options.failed(new EpaxosError(ErrorCode.refusedByPeers, why))
   }
 
@@ -150,7 +150,7 @@ export class Refusals {
   }
 
   /** Why this replica must end for good; null if it need not. */
-  whyEnd({ clusterId, founded }: Standing): string | null {
+  fatalReason({ clusterId, founded }: Standing): string | null {
     const refusers = founded ? this.#byOwn(clusterId) : this.#bySome()
     if (refusers === null) return null
     const whole = refusers.map(([, { reason }]) => reason)

@@ -98,7 +98,7 @@ export class Incarnations {
    *
    * @param members those whose checkpoint it is for; of another epoch for its beginning
    */
-  image(members = this.#options.members): MemberRecord[] {
+  snapshot(members = this.#options.members): MemberRecord[] {
     const nonces = [...this.#nonces, this.#start.nonce]
     const first = this.#start.number - this.#nonces.length
     const starts = nonces.map((nonce, i) => ({ type: RecordType.start, number: first + i, nonce }))
@@ -149,7 +149,7 @@ export class Incarnations {
    * A frame came from an admitted peer. Only who is founded speaks; what the peer named as its members is the same then
    * as now.
    */
-  spoke(peer: number): void {
+  onFrame(peer: number): void {
     if (this.#bootstrapped || this.#gossip || !this.#met.has(peer)) return
     this.#gossip = true
     // Where that fails, the replica stops.

@@ -55,7 +55,7 @@ export class EpochEnd {
       proposals.submitAlone(command, (response) => {
         if (response.outcome === 'unknown') reject(new CommandError(response.code, 'unknown', response.message))
         else if (response.outcome === 'done' && onlyStatus(response.results) === Status.applied) resolve()
-        else reject(overtaken())
+        else reject(superseded())
       })
     })
   }
@@ -96,7 +96,7 @@ export class EpochEnd {
       return member.fail(new EpaxosError(ErrorCode.configuration, message))
     }
     catchUp?.stop()
-    options.listener.ends(next, incarnations.image(members))
+    options.listener.ends(next, incarnations.snapshot(members))
     this.#close(next, checkpointer).then(
       () => {
         if (member.isRunning) options.ended(next)
@@ -131,7 +131,7 @@ export class EpochEnd {
           id,
           clock,
           seal: () => this.#seal(start),
-          goesOn: () => this.#assertGoesOn(),
+          goesOn: () => this.#assertRunning(),
         })
       } catch (error) {
         this.#member.freeze(false)
@@ -163,9 +163,9 @@ export class EpochEnd {
     const { incarnations, options } = this.#member
     this.#member.freeze(true)
     const { last: journal } = options.journal as Journal
-    const records = incarnations.image(members)
+    const records = incarnations.snapshot(members)
     await this.#durable(journal)
-    this.#assertGoesOn()
+    this.#assertRunning()
     return { members: records, journal }
   }
 
@@ -173,7 +173,7 @@ export class EpochEnd {
     return new Promise((resolve) => this.#member.core.afterDurable(journal, resolve))
   }
 
-  #assertGoesOn(): void {
+  #assertRunning(): void {
     if (this.#stopped) throw new EpaxosError(ErrorCode.closed, 'the replica is closed')
   }
 
@@ -214,7 +214,7 @@ export class EpochEnd {
     catchUp?.stop()
     await checkpointer?.end()
     await this.#durable(journal?.last ?? 0)
-    return incarnations.image(members)
+    return incarnations.snapshot(members)
   }
 
   /**
@@ -252,13 +252,13 @@ function retake(respond: Respond, submit: () => void): void {
   }
 }
 
-const OVERTAKEN = 'another change of the members came first'
+const SUPERSEDED = 'another change of the members came first'
 
 /** The change is certainly not made, and can be asked for again. */
-export function overtaken(): EpaxosError {
-  return new EpaxosError(ErrorCode.busy, OVERTAKEN)
+export function superseded(): EpaxosError {
+  return new EpaxosError(ErrorCode.busy, SUPERSEDED)
 }
 
-export function isOvertaken(error: unknown): boolean {
-  return error instanceof EpaxosError && error.message === OVERTAKEN
+export function isSuperseded(error: unknown): boolean {
+  return error instanceof EpaxosError && error.message === SUPERSEDED
 }

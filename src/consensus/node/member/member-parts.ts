@@ -56,7 +56,7 @@ export abstract class MemberParts {
   readonly checkpointer: Checkpointer | null
   readonly catchUp: CatchUp | null
   readonly expiries: Expiries
-  readonly brake: Brake
+  readonly throttle: Brake
   /** Null if no space is watched. */
   readonly space: SpaceWatch | null
   /** Nothing is received, sent or begun, as if the process were stopped: the disk is full. */
@@ -102,7 +102,7 @@ export abstract class MemberParts {
         return this.limits.onlyReads ? Refuses.writes : Refuses.nothing
       },
       // Snapshots may differ although the states are equal, because the machine writes them in another order.
-      differs: machine.stateHash === undefined ? sayOnce(logger) : undefined,
+      differs: machine.stateHash === undefined ? warnOnce(logger) : undefined,
       slotsAhead: options.slotsAhead,
       isThrifty: options.isThrifty,
     })
@@ -239,7 +239,7 @@ export abstract class MemberParts {
       members: members.members.length,
       proposals: this.proposals,
     })
-    this.brake = new Brake({
+    this.throttle = new Brake({
       // Without a disk no epoch is ever renewed.
       limitBytes: this.checkpointer === null ? 0 : (options.backlogLimitBytes ?? BACKLOG_LIMIT_BYTES),
       // Where nobody is getting the state, the epoch is renewed instead, or the log says why it cannot be.
@@ -247,8 +247,8 @@ export abstract class MemberParts {
         options.listener.isPostponed() && this.core.lags.some(isFar)
           ? backlogBytes(this.core, engine, this.checkpointer)
           : 0,
-      accept: (mostBytes) => {
-        this.limits.largestUpdate = mostBytes
+      accept: (maxBytes) => {
+        this.limits.largestUpdate = maxBytes
       },
     })
     this.space =
@@ -274,11 +274,12 @@ export abstract class MemberParts {
 }
 
 /** The state differs again and again, until the replica ends. */
-function sayOnce(logger: Logger): (why: string) => void {
-  let isSaid = false
+function warnOnce(logger: Logger): (why: string) => void {
+  let hasWarned = false
   return (why) => {
-    if (!isSaid) warn(logger, `apply() of the state machine is not the same everywhere, or snapshot() is not: ${why}`)
-    isSaid = true
+    if (!hasWarned)
+      warn(logger, `apply() of the state machine is not the same everywhere, or snapshot() is not: ${why}`)
+    hasWarned = true
   }
 }
 

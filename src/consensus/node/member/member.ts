@@ -15,7 +15,7 @@ import { WATCHED } from '../clients/watches.ts'
 import type { Backup } from '../requests.ts'
 import type { TurnPart } from '../turn-part.ts'
 import { type Backlog, backlogBytes } from './backlog.ts'
-import { EpochEnd, type InFlight, overtaken } from './epoch-end.ts'
+import { EpochEnd, type InFlight, superseded } from './epoch-end.ts'
 import type { MemberOptions } from './member-options.ts'
 import { MemberParts } from './member-parts.ts'
 import { type MemberMetrics, metricsOf } from './metrics.ts'
@@ -93,10 +93,10 @@ export class Member extends MemberParts implements Answering {
   constructor(options: MemberOptions) {
     super(options)
     const { proposals, reads, watches, staleReads, timeHold, freshness, readiness } = this
-    const { handshakes, sweeper, expiries, frames, brake, space, checkpointer, catchUp } = this
+    const { handshakes, sweeper, expiries, frames, throttle, space, checkpointer, catchUp } = this
     const requests = [proposals, reads, watches, staleReads, timeHold, freshness, readiness]
     // The point of a checkpoint is after everything else of a turn.
-    const others = [handshakes, sweeper, expiries, frames, brake, space, checkpointer, catchUp]
+    const others = [handshakes, sweeper, expiries, frames, throttle, space, checkpointer, catchUp]
     this.#parts = [...requests, ...others].filter((part) => part !== null)
     this.#turns = new Turns(this, this.#epochEnd, this.#parts)
   }
@@ -225,7 +225,7 @@ export class Member extends MemberParts implements Answering {
 
   reconfigure(next: Membership): Promise<void> {
     // The next epoch has not begun here yet, and nobody would answer the proposal.
-    if (this.#hasEnded) return Promise.reject(overtaken())
+    if (this.#hasEnded) return Promise.reject(superseded())
     return this.#epochEnd.propose(next)
   }
 
@@ -355,7 +355,7 @@ export class Member extends MemberParts implements Answering {
   /** A frame of a peer of this epoch; see `TransportHandlers.frame`. */
   receive(from: number, bytes: Uint8Array): boolean {
     const { frames, incarnations } = this
-    incarnations.spoke(from)
+    incarnations.onFrame(from)
     if (!this.isRunning || this.suspended || this.isFrozen) return true
     const nowMs = this.options.clock.now()
     if (this.#turns.noticeStall(nowMs)) return true
@@ -375,14 +375,14 @@ export class Member extends MemberParts implements Answering {
     if (isCoreMessage(message)) return core.receive(row, message)
     // What clients are told of it is sent at the end of a turn.
     this.#turns.arm()
-    if (message.type === MessageType.notice) this.#heard(row, message)
+    if (message.type === MessageType.notice) this.#onNotice(row, message)
     else if (isLogMessage(message) || message.type === MessageType.levelNeeded) {
       drops.add('malformed', 'a message between epochs, within one')
     } else if (catchUp === null) drops.add('malformed', 'a part of a checkpoint, and none are kept here')
     else catchUp.receive(row, message)
   }
 
-  #heard(row: number, { bytes }: Notice): void {
+  #onNotice(row: number, { bytes }: Notice): void {
     const { identity, onBroadcast } = this.options
     if (equalBytes(bytes, 0, bytes.length, WATCHED, 0, WATCHED.length)) return this.watches.keep()
     onBroadcast?.((identity.members.members[row] as MemberInfo).id, bytes)

@@ -68,7 +68,7 @@ export function metricsOf(
     journalWriteMs: tenths(core.writeMs),
     ...(checkpointer?.numbers ?? { checkpoints: 0, checkpointFailures: 0, checkpointBytes: 0 }),
     ...(catchUp?.numbers ?? NO_CATCH_UP),
-    ...(space?.found ?? { freeBytes: null, nearlyFull: 0, full: 0 }),
+    ...(space?.metrics ?? { freeBytes: null, nearlyFull: 0, full: 0 }),
   }
 }
 

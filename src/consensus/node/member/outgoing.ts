@@ -231,7 +231,7 @@ export class DropCounter {
     malformed: 0,
   }
   /** How many of the messages that the core dropped were logged. */
-  #toldOutOfRange = 0
+  #loggedOutOfRange = 0
 
   constructor(logger: Logger) {
     this.#logger = logger
@@ -249,16 +249,16 @@ export class DropCounter {
 
   add(reason: LinkDrop | FrameDrop, what: string): void {
     this.#drops[reason]++
-    this.#tell(what, this.count)
+    this.#log(what, this.count)
   }
 
   /** @param dropped all messages that the core has dropped */
   outOfRange(dropped: number): void {
-    if (dropped > this.#toldOutOfRange) this.#tell('a message out of range', dropped)
-    this.#toldOutOfRange = dropped
+    if (dropped > this.#loggedOutOfRange) this.#log('a message out of range', dropped)
+    this.#loggedOutOfRange = dropped
   }
 
-  #tell(what: string, dropped: number): void {
+  #log(what: string, dropped: number): void {
     if (dropped <= 100 || dropped % 1000 === 0) this.#logger.warn({ what, dropped }, 'dropped')
   }
 }

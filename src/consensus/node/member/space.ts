@@ -23,11 +23,11 @@ export interface SpaceWatchOptions extends PartOptions {
 }
 
 /** Often enough that the reserved space cannot fill up in between: while it is short, more often. */
-const LOOK_MS = 200
-const SHORT_LOOK_MS = 25
+const CHECK_MS = 200
+const LOW_SPACE_CHECK_MS = 25
 
 /** While nothing is written: a lost directory is noticed within a second. */
-const QUIET_LOOK_MS = 800
+const IDLE_CHECK_MS = 800
 
 /**
  * Refuses updates, and then everything, while the disk has too little space, and takes part again when there is enough.
@@ -38,10 +38,10 @@ export class SpaceWatch implements TurnPart {
   #freeBytes = 0
   #nearlyFull = false
   #full = false
-  #looking = false
+  #isChecking = false
   /** What was written at the last look. */
   #writtenBytes = 0
-  #everyMs = LOOK_MS
+  #everyMs = CHECK_MS
   /** Null before the first look, and at the end. */
   #stop: (() => void) | null = null
 
@@ -51,35 +51,35 @@ export class SpaceWatch implements TurnPart {
 
   /** Looks for the first time, then again and again. Rejects if the directory is lost. */
   async start(): Promise<void> {
-    await this.#look()
-    this.#lookEvery(this.#pauseMs)
+    await this.#check()
+    this.#checkEvery(this.#pauseMs)
   }
 
   /** What is written after a quiet time is looked at soon. */
   poll(): void {
-    if (this.#stop !== null && this.#everyMs === QUIET_LOOK_MS) this.#adjust()
+    if (this.#stop !== null && this.#everyMs === IDLE_CHECK_MS) this.#adjust()
   }
 
   get #pauseMs(): number {
-    if (this.#nearlyFull) return SHORT_LOOK_MS
-    return this.#options.written() === this.#writtenBytes ? QUIET_LOOK_MS : LOOK_MS
+    if (this.#nearlyFull) return LOW_SPACE_CHECK_MS
+    return this.#options.written() === this.#writtenBytes ? IDLE_CHECK_MS : CHECK_MS
   }
 
   #adjust(): void {
-    if (this.#everyMs !== this.#pauseMs) this.#lookEvery(this.#pauseMs)
+    if (this.#everyMs !== this.#pauseMs) this.#checkEvery(this.#pauseMs)
   }
 
-  #lookEvery(ms: number): void {
+  #checkEvery(ms: number): void {
     this.#stop?.()
     this.#everyMs = ms
     this.#stop = this.#options.clock.every(ms, () => {
       // A disk that hangs must not occupy all threads of the pool.
-      if (this.#looking) return
-      this.#looking = true
-      this.#look()
+      if (this.#isChecking) return
+      this.#isChecking = true
+      this.#check()
         .catch((error) => this.#options.failed(error as Error))
         .finally(() => {
-          this.#looking = false
+          this.#isChecking = false
           if (this.#stop !== null) this.#adjust()
         })
     })
@@ -90,7 +90,7 @@ export class SpaceWatch implements TurnPart {
     this.#stop = null
   }
 
-  get found(): Pick<Numbers, 'freeBytes' | 'nearlyFull' | 'full'> {
+  get metrics(): Pick<Numbers, 'freeBytes' | 'nearlyFull' | 'full'> {
     return { freeBytes: this.#freeBytes, nearlyFull: Number(this.#nearlyFull), full: Number(this.#full) }
   }
 
@@ -99,7 +99,7 @@ export class SpaceWatch implements TurnPart {
     return this.#freeBytes - bytes >= this.#options.space.fullBytes
   }
 
-  async #look(): Promise<void> {
+  async #check(): Promise<void> {
     const { space, logger, written, changed } = this.#options
     this.#writtenBytes = written()
     const free = await space.free()

@@ -30,9 +30,9 @@ export class Turns {
   /** In the order in which they are called. */
   readonly #parts: readonly TurnPart[]
   /** The parts with each of these methods. */
-  readonly #givers: readonly WithMethod<'turn'>[]
-  readonly #enders: readonly WithMethod<'turned'>[]
-  readonly #workers: readonly WithMethod<'background'>[]
+  readonly #turnParts: readonly WithMethod<'turn'>[]
+  readonly #turnedParts: readonly WithMethod<'turned'>[]
+  readonly #backgroundParts: readonly WithMethod<'background'>[]
   /** Of execution, and of the answers to what has executed. */
   readonly #budget: Budget
   /** Of reads without the log, which must not starve behind the execution, nor the execution behind them. */
@@ -59,11 +59,11 @@ export class Turns {
       parts,
       turn: () => this.turn(),
       poll: () => this.poll(),
-      stands: () => member.suspended || member.isFrozen,
+      isPaused: () => member.suspended || member.isFrozen,
     })
-    this.#givers = parts.filter((part) => part.turn !== undefined) as WithMethod<'turn'>[]
-    this.#enders = parts.filter((part) => part.turned !== undefined) as WithMethod<'turned'>[]
-    this.#workers = parts.filter((part) => part.background !== undefined) as WithMethod<'background'>[]
+    this.#turnParts = parts.filter((part) => part.turn !== undefined) as WithMethod<'turn'>[]
+    this.#turnedParts = parts.filter((part) => part.turned !== undefined) as WithMethod<'turned'>[]
+    this.#backgroundParts = parts.filter((part) => part.background !== undefined) as WithMethod<'background'>[]
     this.#budget = turnBudget(clock, workPerTurn)
     this.#readBudget = turnBudget(clock, workPerTurn)
   }
@@ -165,12 +165,13 @@ export class Turns {
     if (core.isLookDue(nowMs)) core.linksBehind(frames.behind)
     core.tick(nowMs)
     // Without a disk to wait for, journaling releases effects at once: then there is more to take.
-    do if (!executor.closed) for (const part of this.#givers) if (part.hasWork !== false) part.turn(this.#clock.now())
+    do
+      if (!executor.closed) for (const part of this.#turnParts) if (part.hasWork !== false) part.turn(this.#clock.now())
     while (this.#handle())
     // Clients first: their answers rest on what is done, and nothing for the peers rests on them.
     this.turned()
     frames.send()
-    for (const part of this.#workers) if (part.hasWork !== false) part.background()
+    for (const part of this.#backgroundParts) if (part.hasWork !== false) part.background()
     if (executor.pending || (reads.hasWork && reads.pending)) this.arm()
     this.#armForBrief(this.#clock.now())
     if (executor.closed) this.#epochEnd.beginIfDue()
@@ -232,7 +233,7 @@ export class Turns {
   /** The parts give what clients wait for, and the servers send it. */
   turned(): void {
     const nowMs = this.#clock.now()
-    for (const part of this.#enders) if (part.hasWork !== false) part.turned(nowMs)
+    for (const part of this.#turnedParts) if (part.hasWork !== false) part.turned(nowMs)
     for (const server of this.#servers) server()
   }
 }
@@ -250,7 +251,7 @@ interface PaceOptions {
   readonly turn: () => void
   readonly poll: () => void
   /** There are no turns for the time being. */
-  readonly stands: () => boolean
+  readonly isPaused: () => boolean
 }
 
 /**
@@ -307,8 +308,8 @@ export class Pace {
 
   /** 0 while something is open. */
   get #dueMs(): number {
-    const { core, parts, stands } = this.#options
-    let earliest = stands() ? 0 : core.dueMs
+    const { core, parts, isPaused } = this.#options
+    let earliest = isPaused() ? 0 : core.dueMs
     for (const part of parts) {
       if (earliest <= 0) return 0
       earliest = Math.min(earliest, part.dueMs ?? earliest)
