@@ -16,6 +16,8 @@ const COMMAND_STEPS = 50
 const ARGUMENT_STEPS = 10
 /** More of them if it is refused, mostly by an error that is thrown. */
 const ERROR_STEPS = 2000
+/** Extra steps for a numeric argument that is not a safe integer: formatting its 17 digits takes 1 to 2 µs. */
+const FLOAT_ARGUMENT_STEPS = 300
 const BYTES_PER_STEP = 8
 /** The same for values in the store: some commands look at each byte, others copy and hash it. */
 export const VALUE_BYTES_PER_STEP = 8
@@ -131,8 +133,10 @@ export class ScriptHost {
   #argument(L: number, index: number): Buffer | null {
     const { memory } = this
     const type = memory.lua.lua_type(L, index)
-    if (type === Type.number) return Buffer.from(numberText(memory.lua.lua_tonumber(L, index)))
-    return type === Type.string ? memory.text(L, index) : null
+    if (type !== Type.number) return type === Type.string ? memory.text(L, index) : null
+    const number = memory.lua.lua_tonumber(L, index)
+    if (!Number.isSafeInteger(number)) this.#pay(FLOAT_ARGUMENT_STEPS)
+    return Buffer.from(numberText(number))
   }
 
   #push(L: number, texts: readonly Uint8Array[]): void {

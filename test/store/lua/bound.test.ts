@@ -91,6 +91,11 @@ test('steps and addresses are those that replicas agree on (docs/internals/store
   }
 })
 
+test('a numeric argument that is not a safe integer pays for its conversion to text', () => {
+  const steps = (number: string) => end(`for i = 1, 100 do redis.call('GET', ${number}) end`).steps
+  for (const number of ['0.1', '1e300']) assert.ok(steps(number) - steps('7') >= 100 * 250, number)
+})
+
 test('random numbers depend on the seed of the run only', () => {
   const numbers = (seed: number) => run(first, 'return {tostring(math.random()), math.random(100)}', { seed }).reply
   assert.is(numbers(7), numbers(7))
