@@ -1,90 +1,88 @@
-/**
- * Every error that leaves this package has a stable `code`: programs match on the code, people read the message.
- */
+/** Every error that this package throws or sends has a stable `code`. Match on the code: messages may change. */
 export const ErrorCode = {
-  /** A flag, an environment variable, a configuration file or an option is wrong. */
+  /** A flag, environment variable, configuration file or option is invalid. */
   configuration: 'configuration',
-  /** The data directory belongs to another cluster or replica, or has another format. */
+  /** The data directory belongs to another cluster or replica, or has an incompatible format. */
   foreignDirectory: 'foreign_directory',
-  /** A file or a directory that is to be made is there already, and is not empty: it is left as it is. */
+  /** The target file or directory already exists and is not empty. It was left unchanged. */
   exists: 'exists',
-  /** A file is not a backup. */
+  /** The file is not a backup. */
   notBackup: 'not_a_backup',
-  /** A backup was written by another version, whose format this one does not read. */
+  /** The backup was written by another version, in a format that this version cannot read. */
   wrongFormat: 'wrong_format',
-  /** Another process uses the data directory. */
+  /** The data directory is locked by another process. */
   locked: 'locked',
-  /** The disk is full, or nearly full: updates are certainly not done until there is space again. */
+  /** The disk is full or nearly full. Writes are refused until space is freed. */
   diskFull: 'disk_full',
-  /** The disk cannot be read or written. A replica stops then, and nothing that was answered is lost. */
+  /** A disk read or write failed. The replica stops; no acknowledged write is lost. */
   storage: 'storage',
-  /** The system gives this process too little memory, addresses or file descriptors (`ulimit`). */
+  /** The process has run out of memory, address space or file descriptors (`ulimit`). */
   resources: 'resources',
   /** The journal, a checkpoint or a backup is corrupt. */
   corrupt: 'corrupt',
-  /** Bytes from a socket or a disk are not what they should be. */
+  /** Data read from a socket or from disk cannot be decoded. */
   malformed: 'malformed',
   /**
-   * More than f members of its cluster refuse this replica: they know it with another data directory, or with a later
-   * start.
+   * More than f members of the cluster reject this replica, because they know it with a different data directory or a
+   * higher start number.
    */
   refusedByPeers: 'refused_by_peers',
-  /** The state of the peers, or what they committed, contradicts this replica: it stops. */
+  /** The state of the peers, or an instance that they committed, contradicts this replica. The replica stops. */
   contradiction: 'contradiction',
-  /** The state machine cannot read the command. */
+  /** The state machine cannot parse the command. */
   badCommand: 'bad_command',
-  /** The function of the command threw an error, or returned what is no JSON: nothing was changed. */
+  /** The command's function threw an error or returned a value that is not JSON. Nothing was changed. */
   commandFailed: 'command_failed',
-  /** The value is not a counter, or the sum is out of its range: nothing was changed. */
+  /** The value is not a counter, or the result would be out of range. Nothing was changed. */
   notCounter: 'not_counter',
-  /** The key has a collection of Redis, and the command is for another type: nothing was changed. */
+  /** The key holds a Redis collection, and the command is for another type. Nothing was changed. */
   wrongType: 'wrong_type',
-  /** The key is not as `If-Match` or `If-None-Match` say: nothing was changed. */
+  /** The `If-Match` or `If-None-Match` precondition failed. Nothing was changed. */
   changed: 'changed',
-  /** Somebody else has the lock, or leads, and the time to wait for that is over. */
+  /** Another client holds the lock or the leadership, and the wait for it timed out. */
   held: 'held',
-  /** A lock or a leadership is over, because it was not renewed in time, or somebody deleted its key. */
+  /** The lock or leadership was lost, because it was not renewed in time or its key was deleted. */
   lost: 'lost',
-  /** There is no such key, no such path, or no backup of a replica that keeps nothing on a disk. */
+  /** The key or path does not exist, or a backup was requested from a replica that stores nothing on disk. */
   notFound: 'not_found',
-  /** The path has other HTTP methods. */
+  /** The path does not support this HTTP method. */
   methodNotAllowed: 'method_not_allowed',
-  /** The request comes from a page of another origin, or the roles of the user do not allow it. */
+  /** The request comes from a web page of another origin, or the user's roles do not permit it. */
   forbidden: 'forbidden',
-  /** Larger than a limit. */
+  /** A size limit was exceeded. */
   tooLarge: 'too_large',
-  /** Too much is waiting, or is not acknowledged in a session. The outcome says whether it is certainly not done. */
+  /** Backpressure: too many requests are queued, or unacknowledged in a session. Check the outcome before a retry. */
   busy: 'busy',
-  /** Not replayed yet, or no quorum: certainly not done. */
+  /** The replica is still replaying its journal, or has no quorum. The request was not applied. */
   notReady: 'not_ready',
-  /** The cluster takes no writes since its final backup (`epaxos backup --final`): certainly not done. */
+  /** The cluster is read-only since its final backup (`epaxos backup --final`). The request was not applied. */
   readOnly: 'read_only',
-  /** The command needs the time, and this replica does not know it: certainly not done. */
+  /** The command needs the agreed time, which this replica does not know. The request was not applied. */
   clock: 'clock',
-  /** Not answered in time: it may be done, now or later. */
+  /** No response arrived in time. The request may have been applied, or may still be. */
   timeout: 'timeout',
   /**
-   * The request number was acknowledged before, or its session was closed: it was not done again, but may have been
-   * done before.
+   * The request number was already acknowledged, or its session was closed. This attempt was not applied, but an
+   * earlier one may have been.
    */
   sessionExpired: 'session_expired',
-  /** The request was done before, and its result is no longer kept. */
+  /** The request was already applied, and its result is no longer retained. */
   resultGone: 'result_gone',
-  /** The replica or the client is being closed. */
+  /** The replica or the client is shutting down. */
   closed: 'closed',
   /** No replica could be reached. */
   unreachable: 'unreachable',
-  /** The replica does not belong to the client's cluster: nothing was sent to it. */
+  /** The replica does not belong to the client's cluster. Nothing was sent to it. */
   foreignCluster: 'foreign_cluster',
-  /** The secret, or the password of a user, is missing or wrong. */
+  /** The secret or the user's password is missing or wrong. */
   unauthorized: 'unauthorized',
-  /** A change of the members, or of the users, that cannot be: nothing was changed. */
+  /** The membership change or user change is invalid. Nothing was changed. */
   badChange: 'bad_change',
-  /** Fewer than a quorum of the members that a change would leave are up: nothing was changed. */
+  /** Fewer than a quorum of the new membership would be up. Nothing was changed. */
   noQuorum: 'no_quorum',
-  /** The cluster has a level that this program does not know: the replica stops, and a newer version goes on. */
+  /** This binary does not support the cluster version. The replica stops, and a newer binary can resume it. */
   outdated: 'outdated',
-  /** This replica was removed from its cluster: it stops. */
+  /** This replica was removed from its cluster, and stops. */
   removed: 'removed',
   /** A native dependency has no binary for this platform. */
   unsupportedPlatform: 'unsupported_platform',
@@ -92,8 +90,8 @@ export const ErrorCode = {
 export type ErrorCode = (typeof ErrorCode)[keyof typeof ErrorCode]
 
 /**
- * Why a connection failed. The error of a host with several addresses says nothing itself, but has an error for each
- * address. Those of a wrong port, scheme or authority speak of the parser, or of OpenSSL.
+ * Describes why a connection failed. Node's own messages are often of no help: the error for a host with several
+ * addresses is empty and wraps one error per address, and a wrong port, scheme or CA yields parser or OpenSSL jargon.
  */
 export function reasonOf(error: Error & { readonly code?: string }): string {
   if (error instanceof AggregateError) return error.errors.map(reasonOf).join(', ')
@@ -125,7 +123,9 @@ export function isLackOfMemory(error: unknown): boolean {
   return className === 'Error' && code === 'ERR_MEMORY_ALLOCATION_FAILED'
 }
 
-/** For clients: `refused` is certainly not done, `unknown` may be done. */
+/**
+ * The outcome of a failed request. `refused`: it was not applied. `unknown`: it may have been applied, or may still be.
+ */
 export type Outcome = 'refused' | 'unknown'
 
 export class EpaxosError extends Error {
@@ -138,7 +138,7 @@ export class EpaxosError extends Error {
   }
 }
 
-/** A command that got no result. */
+/** A command failed to return a result. `outcome` tells whether it may have been applied. */
 export class CommandError extends EpaxosError {
   override readonly name = 'CommandError'
   readonly outcome: Outcome

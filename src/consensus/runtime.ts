@@ -15,11 +15,11 @@ export interface Runtime {
   now(): number
   /** Wall-clock time since 1970, in ms. It may be wrong, and may jump. */
   wall(): number
-  /** Returns a number in [0, 1). It is not fit for secrets. */
+  /** Returns a number in [0, 1). It is not cryptographically secure. */
   random(): number
   /**
-   * Runs `action` when the current turn of the event loop is over: all promises resolved together have then continued,
-   * however deep their continuations are nested. Microtasks would be too early, timers of browsers too late.
+   * Runs `action` after the current turn of the event loop, when the continuations of all resolved promises have run,
+   * however deeply they are nested. A microtask would run too early, and a browser timer too late.
    */
   soon(action: () => void): void
   /** Runs `action` once, after `ms`. */
@@ -51,7 +51,7 @@ class SystemTimer implements Timer {
   }
 }
 
-/** The function is captured at load time: a test that installs fake timers would otherwise stop a client for good. */
+/** The function is captured at load time: a test that installs fake timers would otherwise stall a client forever. */
 const { setImmediate } = globalThis
 
 /** The runtime of Node, or of a browser. */

@@ -1,9 +1,9 @@
 import type { Footprint } from './footprint.ts'
 
 /**
- * A dependency vector: one slot per row. `deps[r] = s` stands for every instance of row r up to and including slot s; 0
- * stands for none (slots count from 1). Slots are whole numbers below 2⁵³. Vectors are values: nobody changes one after
- * handing it over.
+ * A dependency vector, with one slot per row. `deps[r] = s` stands for every instance of row r up to and including slot
+ * s, and 0 for none (slots start at 1). Slots are integers below 2⁵³. A vector must not be modified after it has been
+ * passed to or returned from a function.
  */
 export type Vector = readonly number[]
 
@@ -12,91 +12,96 @@ export interface InstanceId {
   readonly slot: number
 }
 
-/** What one {@link Engine.blocker} looks at, at most: it takes some ms of a turn. */
+/** The default work limit of one {@link Engine.blocker} call, which takes a few ms. */
 export const BLOCKER_WORK = 1 << 14
 
 /**
- * The dependency computation and the execution ordering (protocol.md §2, §4, §6), without I/O.
+ * Computes dependencies and the execution order (protocol.md §2, §4, §6), without I/O.
  *
- * One call enters the payload of an instance for both jobs. Payloads and commits may come in any order, late, and more
- * than once: an instance has one payload and one outcome for ever, so a repetition is ignored. Errors: a `RangeError`
- * if a row, slot, vector or footprint is out of range; nothing changes then.
+ * A single call registers the payload of an instance for both purposes. Payloads and commits may arrive in any order,
+ * late, and more than once: the payload and the outcome of an instance never change, so duplicates are ignored. Every
+ * method throws a `RangeError`, and changes nothing, if a row, slot, vector or footprint is out of range.
  */
 export interface Engine {
   readonly replicas: number
 
   /**
-   * What the instance depends on, as far as this replica knows: per row the highest indexed slot that interferes with
-   * `footprint`, never the instance itself; the entry of its own row is `slot - 1`. Enters the instance into the index.
+   * Returns the dependencies of the instance as known to this replica, and adds the instance to the conflict index. For
+   * each row, the result holds the highest indexed slot that interferes with `footprint`; for the instance's own row it
+   * holds `slot - 1`.
    */
   dependencies(row: number, slot: number, footprint: Footprint): Vector
 
-  /** Enters the payload of an instance into the conflict index and into the order. */
+  /** Adds the payload of an instance to the conflict index and to the dependency graph. */
   enter(row: number, slot: number, footprint: Footprint): void
 
   /**
-   * Every indexed instance x ≠ (row, slot) outside the prefix `beyond` that interferes with `footprint`, whatever its
-   * phase (Validate, protocol.md §4), ordered by (slot, row).
+   * Returns every other indexed instance outside the prefix `beyond` that interferes with `footprint`, in any phase
+   * (Validate, protocol.md §4), ordered by (slot, row).
    */
   conflicts(row: number, slot: number, footprint: Footprint, beyond: Vector): InstanceId[]
 
   /**
-   * Per row the highest indexed slot that writes the key; "everything" footprints count as writers (quorum reads,
-   * protocol.md §7).
+   * Returns, for each row, the highest indexed slot that writes the key with the hash (`lo`, `hi`). "Everything"
+   * footprints count as writers (quorum reads, protocol.md §7).
    */
   writers(lo: number, hi: number): Vector
 
   /**
-   * The same for many keys, two lanes each, as far as it is beyond the prefix `beyond`. The view is valid until the
-   * next call. It holds `key, row, slot, …`, where `key` is the position of the key, in the order of keys and rows.
+   * Like {@link writers} for many key hashes (two 32-bit lanes each), but returns only slots outside the prefix
+   * `beyond`. The result is a view that is valid until the next call. It holds `key, row, slot, …`, ordered by key and
+   * row, where `key` is the index of the key in `keys`.
    */
   writersBeyond(keys: Uint32Array, beyond: Vector): Float64Array
 
-  /** The instance is committed with `deps`, or as a no-op (`null`). The order changes only with {@link execute}. */
+  /** Marks the instance as committed with `deps`, or as a no-op (`null`). Nothing executes before {@link execute}. */
   commit(row: number, slot: number, deps: Vector | null): void
 
   /**
-   * All components that became executable since the last call; a no-op is a component of one. The view is valid until
-   * the next call. It holds `size, row, slot, row, slot, …` for each component, with the members ordered by (slot,
-   * row). Components are ordered by level, then by the (slot, row) of their first member. The level is 1 + the highest
-   * level among the components of this same call that they depend on, or 1 if there are none. So the order depends only
-   * on what was entered and committed, not on the search.
+   * Returns all strongly connected components that have become executable since the last call; a no-op is a component
+   * of size one. The result is a view that is valid until the next call. It holds `size, row, slot, row, slot, …` for
+   * each component, with the members ordered by (slot, row).
+   *
+   * Components are ordered by level, then by the (slot, row) of their first member. The level of a component is 1 + the
+   * highest level among the components of the same call that it depends on, or 1 if there are none. The order therefore
+   * depends only on the payloads and commits, not on how the graph is searched.
    */
   execute(): Float64Array
 
   /**
-   * Why a committed instance has not executed: the uncommitted instance with the smallest (slot, row) among its
-   * transitive dependencies that interfere or have an unknown payload. `null` if nothing blocks it, or if to tell it
-   * takes more than `most` committed instances and keys of theirs; by default {@link BLOCKER_WORK}.
+   * Returns the instance that blocks a committed instance from executing: the uncommitted instance with the smallest
+   * (slot, row) among its transitive dependencies that interfere or have an unknown payload. Returns `null` if nothing
+   * blocks it, or if the search would visit more than `maxWork` committed instances and keys (default:
+   * {@link BLOCKER_WORK}).
    */
   blocker(row: number, slot: number, most?: number): InstanceId | null
 
-  /** Instances that are committed but not executed yet. */
+  /** The number of instances that are committed but not yet executed. */
   readonly pending: number
 
-  /** Forgets every instance up to `floor`; all of them must have executed. Their memory is used again. */
+  /** Discards every instance up to `floor`, and reuses their memory. All of them must have executed. */
   truncate(floor: Vector): void
 
-  /** Forgets everything. It begins behind `floor`: every instance up to there counts as executed and forgotten. */
+  /** Discards all state and restarts at `floor`: every instance up to there counts as executed and truncated. */
   restart(floor: Vector): void
 
   /**
-   * Enters an instance that has executed, from a checkpoint: into the index only, as the order is done with it.
-   * `footprint` is null for a no-op whose payload is unknown. Nothing may be known of the instance yet.
+   * Adds an already executed instance from a checkpoint, to the conflict index only. `footprint` is null for a no-op
+   * whose payload is unknown. The engine must not know the instance yet.
    */
   enterExecuted(row: number, slot: number, footprint: Footprint | null): void
 
   /**
-   * The footprint of an indexed instance; null if it is not indexed. If it is "everything", its keys are left out; a
-   * key may be named once or more often.
+   * Returns the footprint of an indexed instance, or null if it is not indexed. An "everything" footprint is returned
+   * without its keys. A key may occur more than once.
    */
   footprint(row: number, slot: number): Footprint | null
 
-  /** Bytes of memory that live entries use (not the reserved memory). */
+  /** The bytes of memory used by live entries (not the memory that is reserved). */
   readonly bytes: number
 }
 
-/** The order of instances within a component, and of every list of instances (protocol.md §6). */
+/** Compares instances by (slot, row): the order within a component and of every list of instances (protocol.md §6). */
 export function byInstance(a: InstanceId, b: InstanceId): number {
   return a.slot - b.slot || a.row - b.row
 }

@@ -16,10 +16,10 @@ export const EVERYTHING = 0x8000_0000
 /** The maximum number of keys in a footprint; larger batches are refused before they are proposed. */
 export const MAX_FOOTPRINT_KEYS = 1 << 19
 
-/** The two lanes of the last key hashed by {@link hashKey}: read them before the next call. */
+/** The two lanes of the last key hashed by {@link hashKey}. The next call overwrites them. */
 export const hashed = { lo: 0, hi: 0 }
 
-/** Part of the format version: changing it changes what interferes with what. */
+/** The seeds are part of the format version: changing them changes which commands interfere. */
 const SEED_LO = 0x9747b28c
 const SEED_HI = 0x5bd1e995
 
@@ -51,12 +51,12 @@ export function hashKey(bytes: Uint8Array, start = 0, end = bytes.length): void 
   hashed.hi = finish(hi)
 }
 
-/** From so many bytes on it is faster to copy them to where they can be read as words. */
+/** For keys of at least this length, it is faster to copy the bytes to a buffer that can be read as words. */
 const LONG_BYTES = 192
 const WORDS = new Int32Array(1024)
 const WORD_BYTES = new Uint8Array(WORDS.buffer)
 
-/** The steps of {@link hashKey} for all whole words, from these lanes on, into {@link hashed}; returns their bytes. */
+/** Runs the rounds of {@link hashKey} over all whole words into {@link hashed}. Returns the bytes consumed. */
 function mixWords(bytes: Uint8Array, firstLo: number, firstHi: number): number {
   let [lo, hi] = [firstLo, firstHi]
   for (let at = 0; at < bytes.length; at += WORD_BYTES.length) {
@@ -87,9 +87,9 @@ const OPEN = 0x7b
 const CLOSE = 0x7d
 
 /**
- * Hashes what orders a key into {@link hashed}: the key; or the part in its first braces, if there is one, as Redis
- * Cluster does it. Commands on `{cart7}:items` and `{cart7}:total` have one order, and a script that names one of them
- * may touch both.
+ * Hashes the part of a key that determines its ordering into {@link hashed}: the hash tag in its first pair of braces,
+ * as in Redis Cluster, or else the whole key. Commands on `{cart7}:items` and `{cart7}:total` are therefore ordered
+ * with each other, and a script that declares one of these keys may access both.
  */
 export function hashOrder(key: Uint8Array, start = 0, end = key.length): void {
   for (let open = start; open < end; open++) {
@@ -102,23 +102,23 @@ export function hashOrder(key: Uint8Array, start = 0, end = key.length): void {
   hashKey(key, start, end)
 }
 
-/** Gathers the footprint of one batch. It is reused for every batch, so that a command creates no object. */
+/** Builds the footprint of one batch. A builder is reused for every batch, so that a command allocates nothing. */
 export class FootprintBuilder {
   #writes = new Uint32Array(256)
   #writeWords = 0
   #reads = new Uint32Array(256)
   #readWords = 0
-  /** How often {@link everything} was called. Counted, so that each such command shows as a writing command. */
+  /** The number of {@link everything} calls. They are counted so that each such command shows up in {@link writes}. */
   #everything = 0
-  /** Of {@link writes}, those that change nothing: they only give a command its place in the order. */
+  /** The number of {@link writes} that modify nothing and are declared only to order a command. */
   unchanging = 0
 
-  /** Keys named so far; a repeated key counts again. */
+  /** The number of keys added so far, including duplicates. */
   get keys(): number {
     return (this.#writeWords + this.#readWords) >>> 1
   }
 
-  /** Keys written so far, "everything" included: a command that leaves this unchanged only reads. */
+  /** The number of written keys so far, including "everything". A command that does not raise it is read-only. */
   get writes(): number {
     return (this.#writeWords >>> 1) + this.#everything
   }
@@ -137,12 +137,12 @@ export class FootprintBuilder {
     this.#reads[this.#readWords++] = hashed.hi
   }
 
-  /** The batch interferes with every other one. */
+  /** Marks the batch as interfering with every other batch. */
   everything(): void {
     this.#everything++
   }
 
-  /** How much was gathered: pass it to {@link rewind} to remove a command that turned out to be malformed. */
+  /** Returns the current position. Pass it to {@link rewind} to remove a command that turns out to be malformed. */
   mark(): readonly [number, number, number] {
     return [this.#writeWords, this.#readWords, this.#everything]
   }
@@ -159,7 +159,7 @@ export class FootprintBuilder {
     this.#everything = 0
   }
 
-  /** Whether exactly one key was named, and read; its lanes are in {@link hashed} then. */
+  /** Whether the footprint consists of exactly one read key. If so, stores its hash in {@link hashed}. */
   isOneRead(): boolean {
     if (this.#readWords !== 2 || this.#writeWords > 0 || this.#everything > 0) return false
     hashed.lo = this.#reads[0] as number
@@ -167,7 +167,7 @@ export class FootprintBuilder {
     return true
   }
 
-  /** The footprint of everything gathered; the builder is empty afterwards. */
+  /** Returns the footprint and resets the builder. */
   take(): Footprint {
     const words = new Uint32Array(1 + this.#writeWords + this.#readWords)
     words[0] = (this.#writeWords >>> 1) | (this.#everything > 0 ? EVERYTHING : 0)

@@ -1,5 +1,5 @@
 /**
- * `epaxos/engine`: what commands depend on, and in which order committed ones execute; without network, disk or clock.
+ * `epaxos/engine`: computes the dependencies of commands and their execution order, without network, disk or clock.
  *
  * ```ts
  * import { FootprintBuilder, loadEngine } from 'epaxos/engine'

@@ -5,7 +5,7 @@ import { checkReplicas } from './ranges.ts'
 import { type EngineExports, engineImports, noMemory, WasmEngine } from './wasm.ts'
 
 export interface EngineOptions {
-  /** The number of rows, from 1 to 16. */
+  /** The number of replicas (rows), from 1 to 16. */
   readonly replicas: number
 }
 
@@ -13,9 +13,12 @@ export interface EngineOptions {
 let compiled: Promise<WebAssembly.Module> | undefined
 
 /**
- * Makes a WebAssembly engine, in Node, browsers and workers, without file access. Every engine has its own memory.
- * Errors: `RangeError` if the number of replicas is out of range; `EpaxosError` with code `resources` if there is no
- * memory for it (each engine reserves about 10 GiB of addresses), and `unsupported_platform` if it does not run here.
+ * Creates a WebAssembly engine. It works in Node, browsers and workers, and needs no file access. Every engine has its
+ * own memory.
+ *
+ * @throws RangeError if the number of replicas is out of range
+ * @throws EpaxosError with code `resources` if the memory cannot be allocated (each engine reserves about 10 GiB of
+ *   address space), or `unsupported_platform` if this platform cannot compile the module
  */
 export async function loadEngine(options: EngineOptions): Promise<Engine> {
   checkReplicas(options.replicas)

@@ -3,7 +3,7 @@ import { type Footprint, isFootprint } from './footprint.ts'
 
 export const MAX_REPLICAS = 16
 
-/** Refuses what both engines refuse, in the same words. */
+/** Both engines validate their arguments with the functions of this file, so they throw the same errors. */
 export function checkReplicas(replicas: number): void {
   if (Number.isInteger(replicas) && replicas >= 1 && replicas <= MAX_REPLICAS) return
   throw new RangeError(`replicas must be a whole number from 1 to ${MAX_REPLICAS}, not ${replicas}`)

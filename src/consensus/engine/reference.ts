@@ -3,12 +3,12 @@ import { EVERYTHING, type Footprint } from './footprint.ts'
 import { checkFootprint, checkInstance, checkKey, checkKeys, checkReplicas, checkVector } from './ranges.ts'
 import { components } from './tarjan.ts'
 
-/** Key hashes as text, without "everything". */
+/** A footprint with its key hashes as strings. The sets are empty if the footprint is "everything". */
 interface Payload {
   readonly writes: ReadonlySet<string>
   readonly reads: ReadonlySet<string>
   readonly everything: boolean
-  /** As it was entered. */
+  /** The footprint as it was passed in. */
   readonly footprint: Footprint
 }
 
@@ -37,9 +37,9 @@ interface KeyIndex {
 }
 
 /**
- * The engine in plain TypeScript, written for clarity: full sets of edges, and in every call a textbook search over all
- * committed instances. It defines what the wasm engine must answer, and shares no code with it. It is fast enough for a
- * replica that keeps up, not for a long backlog.
+ * The engine in plain TypeScript, written for clarity: it builds all edges, and runs a textbook search over all
+ * committed instances in every call. It defines the results that the WebAssembly engine must return, and shares no
+ * logic with it. It is fast enough for a replica that keeps up, but not for a long backlog.
  */
 export class ReferenceEngine implements Engine {
   readonly replicas: number
@@ -48,7 +48,7 @@ export class ReferenceEngine implements Engine {
   /** Committed but not executed. */
   readonly #pending = new Set<Instance>()
 
-  /** Errors: `RangeError` unless `replicas` is from 1 to 16. */
+  /** Throws a `RangeError` unless `replicas` is from 1 to 16. */
   constructor(replicas: number) {
     checkReplicas(replicas)
     this.replicas = replicas
@@ -263,8 +263,8 @@ export class ReferenceEngine implements Engine {
   }
 
   /**
-   * What the dependencies of the instance come down to (protocol.md §6): committed instances to execute before it or
-   * with it; uncommitted instances that interfere; per row the first slot whose payload and outcome are both unknown.
+   * Resolves the dependencies of the instance (protocol.md §6) into: committed instances that execute before or with
+   * it; uncommitted instances that interfere; and per row the first slot whose payload and outcome are both unknown.
    */
   #edges({ row, slot, payload, outcome }: Instance) {
     const edges = new Set<Instance>()
@@ -316,7 +316,7 @@ export class ReferenceEngine implements Engine {
   }
 }
 
-/** How many keys its footprint names; 0 if it interferes with everything. */
+/** Returns the number of keys in the instance's footprint, or 0 if the footprint is "everything". */
 function keysOf({ payload }: Instance): number {
   return payload === null ? 0 : (payload.footprint.length - 1) / 2
 }

@@ -36,7 +36,7 @@ export const engineImports: WebAssembly.Imports = {
   },
 }
 
-/** The engine does not get the memory that it needs. */
+/** Returns the error for a failure to allocate the engine's memory. */
 export function noMemory(why: string, options?: ErrorOptions): EpaxosError {
   return new EpaxosError(
     ErrorCode.resources,
@@ -47,27 +47,25 @@ export function noMemory(why: string, options?: ErrorOptions): EpaxosError {
 
 const NOTHING = new Float64Array(0)
 
-/** Up to here a loop copies words faster than `set`. */
+/** Up to this many words, a loop copies faster than `set`. */
 const FEW_WORDS = 32
 
-/**
- * The engine in WebAssembly: writes input into the instance's memory and reads results from it. Made by `loadEngine`.
- */
+/** The WebAssembly engine: writes arguments into the module's memory and reads results from it. See `loadEngine`. */
 export class WasmEngine implements Engine {
   readonly replicas: number
   readonly #instantiate: () => EngineExports
   #wasm!: EngineExports
   #vectorAt = 0
-  /** The area for footprints: its first word, and how many words it surely has. */
+  /** The input area for footprints: the index of its first word, and its guaranteed size in words. */
   #inputAt = 0
   #inputWords = 0
-  /** Views of the memory. They become empty when the memory grows, and are then made anew. */
+  /** Views of the memory. They are detached when the memory grows, and are then recreated. */
   #numbers = NOTHING
   #words = new Uint32Array(0)
   /** What the last call of {@link execute} returned. */
   #order = NOTHING
 
-  /** @param instantiate makes an instance of the module, which nobody else uses */
+  /** @param instantiate creates a new instance of the module, for this engine only */
   constructor(instantiate: () => EngineExports, replicas: number) {
     checkReplicas(replicas)
     this.replicas = replicas
@@ -145,7 +143,7 @@ export class WasmEngine implements Engine {
     const count = this.#wasm.execute()
     if (count === 0) return NOTHING
     const at = this.#wasm.outputAddress() >>> 0
-    // To make a view takes longer than to execute an instance.
+    // Creating a view takes longer than executing an instance.
     if (this.#order.length !== count || this.#order.byteOffset !== at) {
       this.#order = new Float64Array(this.#wasm.memory.buffer, at, count)
     }
@@ -205,7 +203,7 @@ export class WasmEngine implements Engine {
     else for (let i = 0; i < words.length; i++) memory[at + i] = words[i] as number
   }
 
-  /** Where the area for footprints begins in {@link #words}, with room for so many words. */
+  /** Grows the input area for footprints to at least `words` words, and returns its index in {@link #words}. */
   #areaOf(words: number): number {
     if (words > this.#inputWords) {
       this.#inputAt = this.#wasm.footprintArea(words) >>> 2
@@ -222,7 +220,7 @@ export class WasmEngine implements Engine {
 
   #readVector(): Vector {
     this.#refresh()
-    // Of this length from the beginning: one that grows takes three times the memory.
+    // The array is preallocated, because one that grows takes three times the memory.
     const vector = new Array<number>(this.replicas)
     for (let row = 0; row < this.replicas; row++) vector[row] = this.#numbers[this.#vectorAt + row] as number
     return vector

@@ -1,36 +1,36 @@
 import { mix } from './session.ts'
 
-/** The lifetime of what sessions remember, in ticks of the replicated clock. Part of the format. */
+/** The session TTL, in ticks of the replicated clock. It is part of the format. */
 export const LIFETIME_TICKS = 24
 
-/** What the clock holds, for a snapshot. */
+/** The state of the clock, as stored in a snapshot. */
 export interface Reading {
   readonly ticks: number
-  /** Who has said in this epoch that the present tick is over: a bit for each row. */
+  /** The epoch of `claims`, which has a bit for each row that has claimed that the current tick has ended. */
   readonly epoch: number
   readonly claims: number
-  /** The generations in which the last ticks began; the last one is the present one. */
+  /** The generations in which the most recent ticks started. The last entry is for the current tick. */
   readonly begins: readonly number[]
 }
 
 /**
- * The clock of the sessions: replicated state, moved only by commands. A member that has measured the length of a tick
- * since it executed the beginning of the present one claims that it is over. A majority of claims ends it.
+ * The session clock: replicated state that only commands advance. A member claims that the current tick has ended when
+ * it has measured one tick's duration since it executed the start of that tick. A majority of claims ends the tick.
  *
- * So a tick lasts at least its length by the clock of some member whose clock is right, as long as no majority is
- * wrong: a member whose clock runs too fast claims early and alone, one whose clock stands still is not needed. Only
- * durations are measured, with clocks that never go back, so no date can be wrong. After a restart a member measures
- * anew: it claims late, never early. A clock that jumps ahead ends one tick at most, because the next one begins to be
- * measured when that has executed.
+ * Unless a majority of clocks is wrong, a tick therefore lasts at least its duration on some correct clock: a member
+ * with a fast clock claims early but alone, and one with a stopped clock is not needed. Only durations are measured,
+ * with monotonic clocks, so a wrong date has no effect. After a restart a member measures from zero, so it claims late,
+ * never early. A clock that jumps ahead ends at most one tick, because measuring the next one starts only when the end
+ * of the previous one has executed.
  */
 export class AgeClock {
-  /** Ticks that are over. */
+  /** The number of completed ticks. */
   ticks = 0
   #epoch = 0
   #claims = 0
   #begins: number[] = [0]
 
-  /** What was last used before this generation is older than the lifetime. */
+  /** Sessions that were last used before this generation are older than the TTL. */
   get oldest(): number {
     return this.#begins.length > LIFETIME_TICKS ? (this.#begins[0] as number) : 0
   }
@@ -40,8 +40,8 @@ export class AgeClock {
   }
 
   /**
-   * The member with this row in the epoch says that tick number `tick` is over. Returns whether a majority has said so
-   * now; `generation` is then the one in which the next tick begins.
+   * Records the claim of the member with this row in `epoch` that tick number `tick` has ended. Returns whether that
+   * completes a majority; the next tick then starts in `generation`.
    */
   claim(tick: number, row: number, epoch: number, majority: number, generation: number): boolean {
     if (tick !== this.ticks) return false
@@ -67,7 +67,7 @@ export class AgeClock {
     this.#begins = [...begins]
   }
 
-  /** A hash of 32 bits. The beginnings follow from what was executed, as the ticks do. */
+  /** Returns a 32-bit hash. Like the ticks, the start generations follow from the executed commands. */
   hash(salt: number): number {
     return mix(salt, this.ticks, this.#claims) ^ mix(salt, this.#begins[0] as number, this.#epoch)
   }

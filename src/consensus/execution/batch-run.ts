@@ -5,32 +5,32 @@ import { MAX_INSTANCE_RESULT_BYTES, type ResultWriter, Status } from './results.
 import type { Session } from './session.ts'
 import type { SessionTable } from './sessions.ts'
 
-/**
- * The cost of a command, or an instance, beside its bytes: the number of bytes that are copied in about the same time.
- */
+/** The fixed cost of a command or an instance, as the number of bytes that can be copied in about the same time. */
 export const COMMAND_WORK = 1024
 
 /** The work between two checks of the clock. */
 const LOOK_EVERY = 32 * COMMAND_WORK
 
 export interface BudgetLimits {
-  /** In bytes of commands and of results; each command, instance and answer adds {@link COMMAND_WORK}. */
+  /**
+   * The work per turn, in bytes of commands and results. Each command, instance and response adds {@link COMMAND_WORK}.
+   */
   readonly work: number
-  /** For machines whose commands take longer than their bytes suggest. */
+  /** The time per turn, for machines whose commands take longer than their size suggests. */
   readonly ms: number
-  /** In ms. */
+  /** Returns the current time in ms. */
   readonly now: () => number
 }
 
 /**
- * How much is executed, read or answered in one turn of the event loop. Peers are heard and answered between two turns,
- * however much there is to do. Where a slice ends does not change the results, so replicas need not agree on it.
+ * Limits the execution, reads and responses in one turn of the event loop, so that peer messages are handled between
+ * turns under any load. Where a slice ends does not affect the results, so replicas need not agree on it.
  */
 export class Budget {
   readonly #limits: BudgetLimits
   #left = 0
   #endMs = 0
-  /** Since the clock was last checked. */
+  /** The work since the clock was last checked. */
   #unseen = 0
 
   constructor(limits: BudgetLimits) {
@@ -38,7 +38,7 @@ export class Budget {
     this.renew()
   }
 
-  /** A new turn begins. */
+  /** Resets the budget for a new turn. */
   renew(nowMs = this.#limits.now()): void {
     this.#left = this.#limits.work
     this.#endMs = nowMs + this.#limits.ms
@@ -49,7 +49,7 @@ export class Budget {
     return this.#left <= 0
   }
 
-  /** A command was executed, an instance was begun, or a client was answered. */
+  /** Charges for executing a command, starting an instance, or responding to a client. */
   spend(bytes: number): void {
     const work = COMMAND_WORK + bytes
     this.#left -= work
@@ -67,14 +67,14 @@ export const UNLIMITED = new Budget({
   now: () => 0,
 })
 
-/** The buffer for results that sessions keep becomes no larger than this for good. */
+/** The scratch buffer for results that sessions keep is shrunk again when it has grown beyond this size. */
 const MADE_BYTES = 64 << 10
 
-/** A batch on its way through the machine, group by group and command by command, in as many slices as it needs. */
+/** Applies a batch to the machine, group by group and command by command, in as many slices as needed. */
 export class BatchRun {
-  /** Commands of all batches, including those that were not applied again because they had been applied before. */
+  /** The commands of all batches, including duplicates that were not applied again. */
   commands = 0
-  /** Commands of clients of this replica that halted their groups. */
+  /** The commands from clients of this replica that halted their groups. */
   halted = 0
   readonly #machine: StateMachine
   readonly #sessions: SessionTable
@@ -83,29 +83,29 @@ export class BatchRun {
   readonly #ahead: Ahead
   readonly #group = new GroupReader()
   #bytes: Uint8Array = NOTHING
-  /** The batch has one command: there is nothing to load ahead. */
+  /** Whether the batch has only one command, so that there is nothing to prefetch. */
   #isLone = false
   #row = 0
-  /** Null if nobody is answered here. */
+  /** Null if this replica does not respond to the clients of the batch. */
   #results: ResultWriter | null = null
-  /** Of the current group; undefined if it was not looked up yet. */
+  /** The session of the current group; undefined if it has not been looked up yet. */
   #session: Session | null | undefined
   /** Bytes of results that sessions keep because of this batch. */
   #keptBytes = 0
-  /** Commands of the current batch that were executed or left out. */
+  /** The commands of the current batch that were executed or skipped. */
   done = 0
-  /** Of the present command, in bytes that could have been copied meanwhile. */
+  /** The cost of the current command, in bytes that could have been copied in the same time. */
   #work = 0
-  /** The rest of the group is refused. */
+  /** Whether the rest of the group is refused. */
   #isHalted = false
-  /** Takes results that nobody gets. */
+  /** Receives results that no client is waiting for. */
   readonly #nowhere = new ResultBuffer()
-  /** Takes results that sessions keep. */
+  /** Receives results that sessions keep. */
   readonly #made = new ResultBuffer()
 
   /**
-   * @param majority of the members
-   * @param reconfigure a change of the members executes: returns whether it counts
+   * @param majority the size of a majority of the members
+   * @param reconfigure called when a membership change executes; returns whether it takes effect
    */
   constructor(
     machine: StateMachine,
@@ -121,8 +121,8 @@ export class BatchRun {
   }
 
   /**
-   * @param bytes groups that were all opened before
-   * @param row of the replica that proposed it
+   * @param bytes groups that have all been validated
+   * @param row the row of the replica that proposed the batch
    */
   begin(bytes: Uint8Array, results: ResultWriter | null, row: number): void {
     this.#bytes = bytes
@@ -176,7 +176,7 @@ export class BatchRun {
     this.#results?.add(Status.applied, this.#bytes.subarray(sessionStart, sessionEnd))
   }
 
-  /** Executes the command that was found; returns the bytes of results that were made or copied. */
+  /** Executes the current command. Returns the bytes of results that were produced or copied. */
   #execute(): number {
     if (this.#isHalted) return this.#refuse()
     if (this.#group.kind === GroupKind.reconfigure) return this.#change()
@@ -196,20 +196,20 @@ export class BatchRun {
     return 0
   }
 
-  /** A read is applied only where it is answered, because its result is its only effect. */
+  /** A read is applied only on the replica that responds to it, because its result is its only effect. */
   #read(): number {
     const { commandStart, commandEnd } = this.#group
     return this.#results?.read(this.#machine, this.#bytes, commandStart, commandEnd) ?? 0
   }
 
-  /** The result is written only as far as somebody gets it. */
+  /** Applies a write without a session. Its result is kept only if a client is waiting for it. */
   #apply(): number {
     const results = this.#results
     this.#applyTo(results === null ? this.#nowhere : results.begin())
     return results === null ? 0 : results.end(Status.applied)
   }
 
-  /** Updates are checked against the session and entered into it, reads are not (protocol.md §8). */
+  /** Writes are checked against the session and recorded in it; reads are not (protocol.md §8). */
   #applyOnce(): number {
     const group = this.#group
     if (this.#session === undefined) this.#session = this.#sessions.open(group.session())
@@ -222,7 +222,7 @@ export class BatchRun {
     }
     const result = this.#make()
     this.#results?.add(Status.applied, result)
-    // Nothing was done. If the group is repeated, this must run again, to halt it again.
+    // The command had no effect. If the group is retried, the command must run again, to halt the group again.
     if (this.#isHalted) return result.length
     session.trim(group.acknowledged)
     session.enter(group.first + group.index, result)
@@ -231,8 +231,8 @@ export class BatchRun {
   }
 
   /**
-   * Every replica must build what sessions keep, so one batch, even a small one, must not cause an unlimited amount of
-   * it.
+   * Every replica must build the results that sessions keep, so the amount per batch is limited: even a small batch can
+   * produce very large results.
    */
   #judge(session: Session): Status {
     const { first, index, acknowledged } = this.#group
@@ -259,12 +259,11 @@ export class BatchRun {
   }
 }
 
-/** More than a processor can wait for at once, and few enough to stay in its cache until they are used. */
+/** The prefetch window, in commands: more than a CPU can load in parallel, and few enough to stay in its cache. */
 const WINDOW = 128
 
 /**
- * Walks over a batch ahead of its execution, and lets the machine load what the next commands need, one window at a
- * time.
+ * Runs ahead of the execution of a batch, and lets the machine prefetch for the next commands, one window at a time.
  */
 export class Ahead {
   readonly #machine: StateMachine
@@ -278,7 +277,7 @@ export class Ahead {
     this.#machine = machine
   }
 
-  /** @param bytes groups that were all opened before */
+  /** @param bytes groups that have all been validated */
   begin(bytes: Uint8Array): void {
     this.#bytes = bytes
     this.#left = this.#machine.loadAhead === undefined ? Number.POSITIVE_INFINITY : 0

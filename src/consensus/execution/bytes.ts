@@ -70,7 +70,7 @@ export function equalBytes(
   return true
 }
 
-/** Below 0 if `a[aStart, aEnd)` comes before `b[bStart, bEnd)`, 0 if they hold the same bytes. */
+/** Returns a negative number if `a[aStart, aEnd)` sorts before `b[bStart, bEnd)`, and 0 if they are equal. */
 export function compareBytes(
   a: Uint8Array,
   aStart: number,
@@ -86,7 +86,7 @@ export function compareBytes(
   return aEnd - aStart - (bEnd - bStart)
 }
 
-/** So many characters are made at once: one by one, a long text is slow. */
+/** Characters are converted in runs of this length, because converting a long text one by one is slow. */
 const LONG_TEXT = 1024
 
 /** The bytes as a string of one character per byte: a key for a Map. */
@@ -104,14 +104,14 @@ export function hexOf(bytes: Uint8Array): string {
   return Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('')
 }
 
-/** The bytes of a string that {@link latin1} made. */
+/** The inverse of {@link latin1}. */
 export function fromLatin1(text: string): Uint8Array {
   const bytes = new Uint8Array(text.length)
   for (let i = 0; i < text.length; i++) bytes[i] = text.charCodeAt(i)
   return bytes
 }
 
-/** Whether it is a Uint8Array, also one of another realm: callers in plain JavaScript have no compiler to tell them. */
+/** Whether the value is a Uint8Array, from any realm. Callers in plain JavaScript have no type checks. */
 export function isBytes(given: unknown): given is Uint8Array {
   return ArrayBuffer.isView(given) && (given as Uint8Array).BYTES_PER_ELEMENT === 1
 }

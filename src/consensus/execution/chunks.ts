@@ -4,12 +4,12 @@ import { copyBytes, readU32, readU64, writeU32, writeU64 } from './bytes.ts'
 /** Bytes of a chunk of a snapshot; the last chunk is shorter, and a chunk with a large value is longer. */
 const CHUNK_BYTES = 64 << 10
 
-/** Gathers a snapshot into chunks. */
+/** Collects the bytes of a snapshot into chunks. */
 export class ChunkWriter {
   #bytes = new Uint8Array(CHUNK_BYTES)
   #length = 0
 
-  /** Whether enough was gathered for {@link take}. */
+  /** Whether a full chunk is ready for {@link take}. */
   get full(): boolean {
     return this.#length >= CHUNK_BYTES
   }
@@ -41,7 +41,7 @@ export class ChunkWriter {
     this.#length += end - start
   }
 
-  /** What was gathered since the last call, as a copy. */
+  /** Returns a copy of the bytes written since the last call. */
   take(): Uint8Array {
     const chunk = this.#bytes.slice(0, this.#length)
     this.#length = 0
@@ -56,7 +56,7 @@ export class ChunkWriter {
   }
 }
 
-/** Behind what `out` has, what is written for each item; in chunks that are not small. */
+/** Writes each item to `out`, after its current contents, and yields the bytes in full-sized chunks. */
 export function* inChunks<T>(
   items: Iterable<T>,
   write: (item: T, out: ChunkWriter) => void,
@@ -69,15 +69,12 @@ export function* inChunks<T>(
   if (out.length > 0) yield out.take()
 }
 
-/** The same bytes, however small the chunks are that a machine gives. They are copies. */
+/** Copies chunks of any size into full-sized chunks. */
 export function gathered(chunks: Iterable<Uint8Array>): Iterable<Uint8Array> {
   return inChunks(chunks, (chunk, out) => out.bytes(chunk))
 }
 
-/**
- * Reads a snapshot, wherever its chunks were cut. Throws an {@link EpaxosError} with code `corrupt` if it ends too
- * early.
- */
+/** Reads a snapshot across chunk boundaries. Throws an {@link EpaxosError} with code `corrupt` if it is truncated. */
 export class ChunkReader {
   readonly #chunks: Iterator<Uint8Array>
   #chunk = new Uint8Array(0)
@@ -101,7 +98,7 @@ export class ChunkReader {
     return readU64(this.bytes(8), 0)
   }
 
-  /** The next `size` bytes, in an array of their own. */
+  /** Returns a copy of the next `size` bytes. */
   bytes(size: number): Uint8Array {
     if (this.#at + size <= this.#chunk.length) {
       this.#at += size
@@ -110,7 +107,7 @@ export class ChunkReader {
     return this.#across(size)
   }
 
-  /** The next `size` bytes, which may be a part of the chunk. */
+  /** Returns the next `size` bytes, possibly as a view of the chunk. */
   view(size: number): Uint8Array {
     if (this.#at + size > this.#chunk.length) return this.#across(size)
     this.#at += size
@@ -128,7 +125,7 @@ export class ChunkReader {
     throw new EpaxosError(ErrorCode.corrupt, 'a snapshot is longer than it should be')
   }
 
-  /** Gathers piece by piece, so that a damaged length allocates no more than exists. */
+  /** Reads piece by piece, so that a corrupt length cannot allocate more memory than the input has. */
   #across(size: number): Uint8Array {
     const pieces: Uint8Array[] = []
     let gathered = 0
@@ -165,7 +162,7 @@ export interface Lanes {
   readonly hi: number
 }
 
-/** The hash of all bytes, wherever the chunks were cut. */
+/** Hashes all bytes, independently of the chunk boundaries. */
 export function lanesOf(chunks: Iterable<Uint8Array>): Lanes {
   let lo = 0x811c9dc5
   let hi = 0x9e3779b1

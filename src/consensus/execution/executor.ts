@@ -13,50 +13,46 @@ import type { Limits } from './sweep.ts'
 
 interface ExecutorOptions {
   readonly engine: Engine
-  /** What has executed here; {@link onExecuted} enters each instance. */
+  /** The instances that have executed on this replica. {@link onExecuted} must add each instance. */
   readonly executed: ExecutedSet
   readonly machine: StateMachine
-  /** This replica: results are built for the instances of its row only. */
+  /** The row of this replica. Results are built only for the instances of this row. */
   readonly ownRow: number
-  /** What sessions may keep; the same at all replicas. */
+  /** The limits on what sessions keep. They must be the same on all replicas. */
   readonly sessionLimits?: Limits
-  /** Those that belong to the state that the machine has; if absent, there are none. */
+  /** The sessions that belong to the machine's current state. Default: none. */
   readonly sessions?: SessionTable
-  /**
-   * The batch of a committed instance; null if it was committed as a no-op. Called once, when the instance executes.
-   */
+  /** Returns the batch of a committed instance, or null for a no-op. Called once, when the instance executes. */
   batchOf(row: number, slot: number): Batch | null
-  /** Whether the batch of an own instance was made here, of groups that were checked; if absent, none was. */
+  /** Whether this process built the batch of a local instance from validated groups. Default: false. */
   isChecked?(slot: number, batch: Batch): boolean
   /**
-   * Called for each executed instance, in order: it is to be entered as executed. `results` holds the results of its
-   * groups (results.ts) in bytes of their own; null for a no-op and for the instances of other rows. `change` is
-   * the difference that the instance has made to `StateMachine.stateSum`, a signed 32-bit integer. It may commit
-   * further instances, but must not call `run`.
+   * Called for each executed instance, in order; it must mark the instance as executed. `results` is a copy of the
+   * results of its groups (results.ts), or null for a no-op and for instances of other rows. `change` is the difference
+   * that the instance made to `StateMachine.stateSum`, as a signed 32-bit integer. The callback may commit further
+   * instances, but must not call `run`.
    */
   onExecuted(row: number, slot: number, results: Uint8Array | null, change: number): void
   /**
-   * A change of the members executes (protocol.md §11): returns whether it counts. After the component of one that
-   * counts nothing executes any more. Nothing counts if it is left out.
+   * Called when a membership change executes (protocol.md §11); returns whether it takes effect. If so, nothing
+   * executes after its component. Without this callback, no change takes effect.
    */
   reconfigure?(membership: Uint8Array): boolean
-  /** Hears what `snapshot` of the machine threw when it was only to be compared: at most once. */
+  /** Called at most once, if the machine's `snapshot` throws while it is called only to compare states. */
   noSnapshot?(error: Error): void
 }
 
-/** Counted since the executor was made. */
+/** Counters since the executor was created. */
 interface ExecutionCounts {
   instances: number
-  /**
-   * Commands of executed instances, including those that were not applied again because they had been applied before.
-   */
+  /** The commands of executed instances, including duplicates that were not applied again. */
   commands: number
-  /** Commands of clients of this replica for which the rest of their groups was refused. */
+  /** The commands from clients of this replica that halted their groups. */
   halted: number
   noops: number
   /** Components of more than one instance. */
   cycles: number
-  /** Batches whose bytes are not groups: a faulty peer made them. Every replica skips them. */
+  /** Malformed batches, which only a faulty peer produces. Every replica skips them. */
   voidBatches: number
 }
 
@@ -66,7 +62,7 @@ interface Present {
   readonly slot: number
   /** Null for a no-op. */
   readonly batch: Batch | null
-  /** Null where nobody is answered: only the replica that proposed a batch answers its clients. */
+  /** Null for instances of other rows: only the replica that proposed a batch responds to its clients. */
   readonly results: ResultWriter | null
   /** `StateMachine.stateSum` before its first command. Between its slices only reads touch the machine. */
   readonly sumBefore: number
@@ -74,16 +70,16 @@ interface Present {
 
 /**
  * Applies committed instances to the state machine in execution order (protocol.md §6), and each request of a session
- * once. A batch may take several slices; the only effect is that the state between two of its commands is visible in
- * between. A machine that throws makes the executor unusable: the replica must stop.
+ * exactly once. A batch may take several slices, whose only effect is that the state between two of its commands is
+ * visible. If the machine throws, the executor is unusable and the replica must stop.
  */
 export class Executor {
-  /** While true, nothing is begun: what has executed in part ends. */
+  /** While true, no new component starts; a partly executed one still finishes. */
   held = false
-  /** The same: a checkpoint begins behind the present component, before anything else executes. */
+  /** Like {@link paused}, for a checkpoint that must start right after the current component. */
   atPoint = false
   readonly sessions: SessionTable
-  /** The epoch is closed: what has not executed yet never does (protocol.md §11). */
+  /** Whether the epoch is closed: instances that have not executed yet never will (protocol.md §11). */
   closed = false
   readonly #options: ExecutorOptions
   readonly #counts = { instances: 0, noops: 0, cycles: 0, voidBatches: 0 }
@@ -91,12 +87,9 @@ export class Executor {
   readonly #batch: BatchRun
   readonly #snapshotHash: SnapshotHash
   readonly #results = new ResultWriter()
-  /**
-   * Of the component that executes, or has executed last: 0 if it is one instance, otherwise its number among those of
-   * several.
-   */
+  /** The number of the current or last executed component among those with several instances; 0 if it has only one. */
   cycle = 0
-  /** The order of the engine, copied, because the next commits overwrite it. */
+  /** A copy of the engine's execution order, which later commits overwrite. */
   #order = new Float64Array(256)
   #words = 0
   #at = 0
@@ -123,7 +116,7 @@ export class Executor {
     return { ...this.#counts, commands: this.#batch.commands, halted: this.#batch.halted }
   }
 
-  /** The instance that has executed only in part; null if there is none. */
+  /** The partly executed instance, or null if there is none. */
   get unfinished(): { readonly row: number; readonly slot: number } | null {
     return this.#present
   }
@@ -135,26 +128,26 @@ export class Executor {
   }
 
   /**
-   * Whether no component has executed only in part: the state is that of a set of instances that contains everything
-   * they depend on.
+   * Whether no component is partly executed. The state then reflects a set of instances that is closed under
+   * dependencies.
    */
   get betweenComponents(): boolean {
     return this.#members === 0
   }
 
-  /** The instance is committed with `deps`, or as a no-op (`null`). A repeated commit has no effect. */
+  /** Marks the instance as committed with `deps`, or as a no-op (`null`). A repeated commit has no effect. */
   commit(row: number, slot: number, deps: Vector | null): void {
     if (this.executed.has(row, slot)) return
     this.#options.engine.commit(row, slot, deps)
     this.#fresh = true
   }
 
-  /** A payload may have become known, which makes others executable without a commit (protocol.md §6). */
+  /** Call this when a payload may have become known: that can unblock instances without a commit (protocol.md §6). */
   look(): void {
     if (this.#options.engine.pending > 0) this.#fresh = true
   }
 
-  /** Executes what has become executable, until the budget is spent; returns the number of instances that ended. */
+  /** Executes the executable instances until the budget is spent. Returns the number of instances that finished. */
   run(budget: Budget = UNLIMITED): number {
     assert(!this.#running, 'execution is not re-entered, and does not go on after a machine threw')
     this.#running = true
@@ -166,9 +159,8 @@ export class Executor {
   }
 
   /**
-   * A hash of the machine's state and of the sessions: equal at replicas that have executed the same. If a batch has
-   * executed only in part, the hash includes how far: it equals only that of a replica that is equally far in the same
-   * batch.
+   * Returns a hash of the machine's state and the sessions, which is equal on replicas that have executed the same
+   * instances. If a batch is partly executed, the hash includes the position in that batch.
    */
   stateHash(): string {
     const { machine } = this.#options
@@ -182,8 +174,8 @@ export class Executor {
   }
 
   /**
-   * A short form of {@link stateHash}, from 1 and below 2^53, that costs little. 0 if a batch has executed only in
-   * part, if more than the prefixes has executed, or if the state is large and the machine has no hash at hand.
+   * Returns a cheap, short form of {@link stateHash}, from 1 to below 2^53. Returns 0 if a batch is partly executed, if
+   * the executed set has gaps, or if the state is large and the machine has no `stateHash`.
    */
   quickHash(): number {
     if (this.#present !== null || !this.executed.isPrefix) return 0
@@ -199,8 +191,9 @@ export class Executor {
   }
 
   /**
-   * Begins an image of the state and the sessions as they are now, {@link betweenComponents}: they are those of the set
-   * of executed instances. One image is open at a time. It takes a moment, except where the machine offers no image.
+   * Starts a snapshot of the current state and sessions. Call it only {@link betweenComponents}, so that it reflects
+   * the set of executed instances. One snapshot is open at a time. The call is fast unless the machine has no
+   * `capture`.
    */
   capture(): ExecutionImage {
     assert(this.betweenComponents, 'an image is begun between two components')
@@ -208,8 +201,8 @@ export class Executor {
   }
 
   /**
-   * Replaces the state and the sessions by those of an image. Throws an `EpaxosError` with code `corrupt`: then the
-   * replica must stop.
+   * Replaces the state and the sessions with those of a snapshot. If it throws an `EpaxosError` with code `corrupt`,
+   * the replica must stop.
    */
   restore(chunksOf: (section: ExecutedSection) => Iterable<Uint8Array>): void {
     assert(this.betweenComponents, 'the state is replaced between two components')
@@ -218,7 +211,7 @@ export class Executor {
     finish()
   }
 
-  /** The same in steps, beside the present state and sessions; both are replaced at the end, between two components. */
+  /** The incremental form of {@link restore}. State and sessions are replaced at the end, between two components. */
   restoring(chunksOf: (section: ExecutedSection) => Iterable<Uint8Array>): Restoring {
     const { steps, finish } = restoringOf(this.#options.machine, this.sessions, chunksOf)
     return {
@@ -226,7 +219,7 @@ export class Executor {
       finish: () => {
         assert(this.betweenComponents, 'the state is replaced between two components')
         finish()
-        // What was to execute next is in it, or is committed again.
+        // The instances that were next in the order are in the snapshot, or will be committed again.
         this.#words = 0
         this.#at = 0
         this.#fresh = true
@@ -243,10 +236,10 @@ export class Executor {
     this.#at = 0
   }
 
-  /** Begins the next instance of the order; returns false if there is none, or the budget is spent. */
+  /** Starts the next instance in the order. Returns false if there is none, or if the budget is spent. */
   #begin(budget: Budget): boolean {
     if (this.#at === this.#words || budget.spent) return false
-    // Nothing executes behind the present component.
+    // Nothing executes after the current component.
     if (this.#members === 0 && (this.held || this.atPoint || this.closed)) return false
     budget.spend(0)
     if (this.#members === 0) {
@@ -285,28 +278,30 @@ export class Executor {
   }
 }
 
-/** Making and hashing a snapshot of so many bytes takes some ms, and is done each time when clients fall silent. */
+/** Taking and hashing a snapshot of this size takes a few ms, and happens each time the replica becomes idle. */
 const MOST_BYTES = 1 << 18
 
-/** The hash of a machine that has none at hand: that of its snapshot, as long as this is small. */
+/** The state hash of a machine without `stateHash`: the hash of its snapshot, as long as that is small. */
 export class SnapshotHash {
   readonly #machine: StateMachine
   readonly #failed: (error: Error) => void
-  /** From now on there is none: the state is large, or the machine threw an error. */
+  /** Set permanently once the state is too large, or the machine has thrown an error. */
   #isOver: boolean
   #hash = ''
-  /** What had executed when the hash was made. */
+  /** The executed vector for which `#hash` was computed. */
   #executed = ''
 
-  /** @param failed hears at most once what `snapshot` threw: nobody needs the snapshot yet */
+  /**
+   * @param failed called at most once if `snapshot` throws; that is not fatal, since no checkpoint depends on it yet
+   */
   constructor(machine: StateMachine, failed: (error: Error) => void) {
     this.#machine = machine
     this.#failed = failed
-    // Who can capture a state has a large one.
+    // A machine that implements `capture` is assumed to have a large state.
     this.#isOver = machine.capture !== undefined
   }
 
-  /** Null if there is none. */
+  /** Returns the hash of the state after `executed`, or null if hashing is disabled. */
   after(executed: Vector): string | null {
     if (this.#isOver) return null
     const now = executed.join()
@@ -321,7 +316,7 @@ export class SnapshotHash {
     return this.#isOver ? null : this.#hash
   }
 
-  /** The snapshot, up to where it is seen to be large: the rest would take long to make, and much memory. */
+  /** Yields the snapshot until it exceeds the size limit: the rest would cost too much time and memory. */
   *#beginning(): Iterable<Uint8Array> {
     let bytes = 0
     for (const chunk of snapshotChunks(this.#machine)) {
@@ -335,15 +330,15 @@ export class SnapshotHash {
 
 export interface FollowerOptions {
   readonly machine: StateMachine
-  /** Members of the epoch whose batches it applies. */
+  /** The number of members in the epoch whose batches are applied. */
   readonly replicas: number
   /** See `ExecutorOptions.sessionLimits`. */
   readonly sessionLimits?: Limits
 }
 
 /**
- * The state of a replica that takes no part yet: it applies batches in the order in which a member has executed them,
- * and answers nobody. An {@link Executor} finds that order itself.
+ * The state of a learner. It applies batches in the order in which a member executed them, and responds to no clients.
+ * An {@link Executor} computes that order itself.
  */
 export class Follower {
   readonly sessions: SessionTable
@@ -354,16 +349,16 @@ export class Follower {
   constructor({ machine, replicas, sessionLimits }: FollowerOptions) {
     this.#machine = machine
     this.sessions = new SessionTable(sessionLimits)
-    // Whoever sends the order says what becomes of a change of the members.
+    // The member that sends the order decides whether a membership change takes effect.
     this.#batch = new BatchRun(machine, this.sessions, Math.floor(replicas / 2) + 1, () => false)
   }
 
-  /** See `Executor.restoring`. */
+  /** See `Executor.beginRestore`. */
   restoring(chunksOf: (section: ExecutedSection) => Iterable<Uint8Array>): Restoring {
     return restoringOf(this.#machine, this.sessions, chunksOf)
   }
 
-  /** The next batch, when the last one has ended. `row`: of the replica that proposed it. */
+  /** Starts the next batch, after the previous one has finished. `row` is the row of the replica that proposed it. */
   begin(row: number, commands: Uint8Array): void {
     if (areGroups(commands, this.#group)) this.#batch.begin(commands, null, row)
   }

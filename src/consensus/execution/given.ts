@@ -1,7 +1,7 @@
 import { CommandError, EpaxosError, ErrorCode } from '../errors.ts'
 import { isBytes } from './bytes.ts'
 
-// Callers in plain JavaScript have no compiler that would tell them.
+// Argument checks for callers in plain JavaScript, which have no type checks.
 
 /** Throws an {@link EpaxosError} with code `bad_command` for a command that is not bytes. */
 export function assertBytes(command: Uint8Array): void {
@@ -11,8 +11,8 @@ export function assertBytes(command: Uint8Array): void {
 }
 
 /**
- * Throws an {@link EpaxosError} for what is no object, and for names that nobody reads: with another name, conditions
- * would count as none, and a prefix as all keys.
+ * Throws an {@link EpaxosError} if the value is not an object or has an unknown property. A misspelled property would
+ * otherwise be ignored: a condition would not be checked, and a prefix would match all keys.
  */
 export function assertNames(
   what: string,
@@ -25,7 +25,7 @@ export function assertNames(
   if (other !== undefined) throw new EpaxosError(code, `${what} has ${names.join(', ')}, not ${other}`)
 }
 
-/** A command that the builders refuse was certainly not done. */
+/** Runs a command builder, and rethrows its `EpaxosError` as a `CommandError` with the outcome `refused`. */
 export function built<Built>(build: () => Built): Built {
   try {
     return build()

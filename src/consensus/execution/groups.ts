@@ -18,7 +18,7 @@ import { refusalOf } from './machine.ts'
  * | 8 | u32 count of commands |
  * | 12 | u64 request number of the first command, 0 without a session; of a sweep: the generation that it ends; of a
  *        tick: its number |
- * | 20 | u64 acknowledged: the client has the answers of its requests up to here; of a tick: the epoch |
+ * | 20 | u64 acknowledged: the client has the results of its requests up to here; of a tick: the epoch |
  * | 28 | session id, then per command u32 length with bit 31 = {@link ONLY_READS}, and its bytes |
  */
 export const GroupKind = { commands: 1, expire: 2, sweep: 3, open: 4, tick: 5, reconfigure: 6 } as const
@@ -29,8 +29,8 @@ export const GROUP_HEADER_BYTES = 28
 export const GROUP_KIND_AT = 4
 
 /**
- * The largest group of a client: half a batch between replicas (codec/limits.ts), so that a batch that is less than
- * half full has room for one more.
+ * The largest group that a client may send: half the largest batch (codec/limits.ts), so that any group fits into a
+ * batch that is less than half full.
  */
 export const MAX_GROUP_BYTES = 4 << 20
 
@@ -38,15 +38,15 @@ export const MAX_GROUP_COMMANDS = 1 << 16
 
 export const MAX_SESSION_ID_BYTES = 64
 
-/** Set by the replica that received the group, whatever the client sent there: the command writes no key. */
+/** Marks a command that writes no key. The replica that received the group sets it, whatever the client sent. */
 export const ONLY_READS = 0x8000_0000
 
 export interface GroupOptions {
-  /** 1 to 64 bytes; a string is UTF-8. */
+  /** The session id: 1 to 64 bytes. A string is encoded as UTF-8. */
   readonly session: string | Uint8Array
   /** Request number of the first command, from 1. */
   readonly first: number
-  /** Every request up to here is answered, or given up for ever; below `first`. */
+  /** The client has received, or permanently abandoned, the result of every request up to here. Below `first`. */
   readonly acknowledged: number
 }
 
@@ -78,29 +78,29 @@ export function encodeExpire(session: string | Uint8Array): Uint8Array {
 }
 
 /**
- * The name of a session that was opened by a command has this many bytes: 0, the row of the replica that took the
- * command, the last slot of that row at that time (6 bytes), the number of earlier openings in the process (4 bytes),
- * the epoch (4 bytes), and 8 bytes that follow from all that, the cluster, and random bytes of the replica. Slots are
- * never used again, so no name occurs twice in a cluster; a cluster that was restored from a backup keeps the names of
- * the old one, and gives no name that the old one gave, before or after the backup. Nobody guesses the session of
- * another client.
+ * The size of a session name that a replica assigns. The name consists of: 0, the row of the replica that received the
+ * open command, the last slot of that row at the time (6 bytes), the number of sessions that the process opened before
+ * (4 bytes), the epoch (4 bytes), and 8 bytes derived from all of these, the cluster id and random bytes of the
+ * replica. Slots are never reused, so a name is unique within a cluster. A cluster restored from a backup keeps the
+ * names of the old cluster, and never assigns a name that the old one assigned, before or after the backup. A client
+ * cannot guess the session of another client.
  */
 export const OPENED_NAME_BYTES = 24
 
-/** The first byte of such a name. A session with such a name exists only between its opening and its expiry. */
+/** The first byte of an assigned name. Such a session exists only between its open command and its expiry. */
 export const OPENED_MARK = 0
 
-/** The contents of such a name ({@link OPENED_NAME_BYTES}). */
+/** The fields of an assigned name ({@link OPENED_NAME_BYTES}). */
 export interface NameParts {
   readonly row: number
   readonly slot: number
   readonly count: number
   readonly epoch: number
-  /** 8 bytes that nobody guesses, and that are others in each cluster. */
+  /** 8 unguessable bytes that differ between clusters. */
   readonly tail: Uint8Array
 }
 
-/** Encodes the opening of a session. The replica that takes it makes the name, which is the result. */
+/** Encodes the command that opens a session. The receiving replica assigns the name, which is also the result. */
 export function encodeOpen(): Uint8Array {
   const session = new Uint8Array(OPENED_NAME_BYTES)
   return encodeHeader(GroupKind.open, 0, 0, { session })
@@ -119,22 +119,22 @@ export function giveName(group: Uint8Array, { row, slot, count, epoch, tail }: N
 }
 
 /**
- * Encodes a sweep of all sessions (sweep.ts). Only replicas make one, as a batch of its own that interferes with
+ * Encodes a sweep of all sessions (sweep.ts). Only replicas propose it, in a batch of its own that interferes with
  * everything.
  */
 export function encodeSweep(generation: number): Uint8Array {
   return encodeHeader(GroupKind.sweep, 0, 0, { first: generation })
 }
 
-/** Encodes the claim that a tick of the sessions' clock is over (age.ts). Made and sent like a sweep. */
+/** Encodes the claim that a tick of the session clock has ended (age.ts). It is proposed like a sweep. */
 export function encodeTick(tick: number, epoch: number): Uint8Array {
   return encodeHeader(GroupKind.tick, 0, 0, { first: tick, acknowledged: epoch })
 }
 
 /**
- * Encodes a change of the members (protocol.md §11). Made and sent like a sweep.
+ * Encodes a membership change (protocol.md §11). It is proposed like a sweep.
  *
- * @param membership the bytes of the members of the next epoch
+ * @param membership the encoded membership of the next epoch
  */
 export function encodeReconfigure(membership: Uint8Array): Uint8Array {
   const group = encodeHeader(GroupKind.reconfigure, 4 + membership.length, 1)
@@ -173,8 +173,8 @@ function sessionBytes(session: string | Uint8Array): Uint8Array {
 }
 
 /**
- * Walks over the groups of a batch and their commands without creating objects: {@link open} a group, then call {@link
- * next} repeatedly.
+ * Iterates over the groups of a batch and their commands without allocating: {@link open} a group, then call
+ * {@link next} repeatedly.
  */
 export class GroupReader {
   kind: GroupKind = GroupKind.commands
@@ -192,7 +192,7 @@ export class GroupReader {
   commandStart = 0
   commandEnd = 0
   onlyReads = false
-  /** Its position in the group, from 0. */
+  /** The index of that command in the group, from 0. */
   index = -1
 
   #bytes: Uint8Array = new Uint8Array(0)
@@ -229,7 +229,7 @@ export class GroupReader {
     this.commandStart = this.commandEnd = this.sessionEnd
   }
 
-  /** Goes to the next command of the group; false after the last one. */
+  /** Advances to the next command of the group. Returns false after the last one. */
   next(): boolean {
     if (++this.index >= this.count) return false
     const word = readU32(this.#bytes, this.commandEnd)
@@ -240,8 +240,8 @@ export class GroupReader {
   }
 
   /**
-   * Goes over the next commands without a stop at each: writes from place `count` of `ranges` on where each begins and
-   * ends, up to `most` in all. Returns how many there are then.
+   * Advances over the next commands and stores their start and end offsets in `ranges`, from entry `count` on, up to
+   * `max` entries in total. Returns the new number of entries.
    */
   collect(ranges: Int32Array, count: number, most: number): number {
     const bytes = this.#bytes
@@ -302,7 +302,7 @@ export class GroupReader {
   }
 }
 
-/** Whether so many commands of a session may have these request numbers: they count from 1, all below 2⁵³. */
+/** Whether `count` commands of a session may have these request numbers, which start at 1 and are below 2⁵³. */
 function areNumbers(first: number, acknowledged: number, count: number): boolean {
   return first >= 1 && acknowledged < first && Number.isSafeInteger(first + count)
 }
@@ -311,7 +311,7 @@ function tooManyCommands(): EpaxosError {
   return new EpaxosError(ErrorCode.tooLarge, 'a group has too many commands')
 }
 
-/** The bytes of the group at `at`, which was opened before. */
+/** Returns the size in bytes of the validated group at `at`. */
 export function groupSize(bytes: Uint8Array, at: number): number {
   return readU32(bytes, at)
 }
@@ -321,8 +321,8 @@ function malformed(what: string): EpaxosError {
 }
 
 /**
- * Whether `commands` of a batch is a concatenation of well-formed groups; a change of the members is alone in its
- * batch. `reader` is used for the walk.
+ * Whether `commands` is a concatenation of well-formed groups. A membership change must be alone in its batch. The
+ * state of `reader` is overwritten.
  */
 export function areGroups(commands: Uint8Array, reader: GroupReader): boolean {
   try {
@@ -343,7 +343,7 @@ export interface PreparedGroup {
   readonly count: number
   /** How many of the commands may write. */
   readonly updates: number
-  /** How many of these may change something: a script that only reads is an update, for its place in the order. */
+  /** How many of those may modify the state. A read-only script counts as a write, but only for ordering. */
   readonly changes: number
   /** The session id, one character per byte; empty for none. */
   readonly session: string
@@ -353,17 +353,16 @@ export interface PreparedGroup {
 
 const prepareReader = new GroupReader()
 
-/** The other kinds are made by replicas. */
+/** Only replicas create groups of the other kinds. */
 const CLIENT_KINDS: ReadonlySet<GroupKind> = new Set([GroupKind.commands, GroupKind.expire, GroupKind.open])
 
 /**
- * The work of the replica that received a group, before it proposes it: checks the whole group, marks the commands that
- * only read (in place) and adds its footprint to `keys`. If the group updates something in a session, the pseudo-key of
- * the session is among the written keys, so that updates of one session execute in one order everywhere (protocol.md
- * §8).
+ * Prepares a group for proposal, on the replica that received it: validates the group, marks its read-only commands in
+ * place, and adds its footprint to `keys`. If the group writes within a session, the pseudo-key of the session is added
+ * as a written key, so that the writes of one session execute in the same order everywhere (protocol.md §8).
  *
  * @param group the bytes of exactly one group
- * @param now see `StateMachine.stamp`; null if the group was stamped before, and keeps that time
+ * @param now see `StateMachine.stamp`; null if the group is already stamped and keeps that time
  * @throws EpaxosError with code `malformed`, `too_large`, or what the machine's `footprint` throws; `keys` is then
  *   unchanged
  */

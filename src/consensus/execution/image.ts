@@ -5,21 +5,21 @@ import type { MachineImage, Restoring, StateMachine } from './machine.ts'
 import type { SessionImage } from './session-image.ts'
 import type { SessionTable } from './sessions.ts'
 
-/** The parts of what is executed, in the order in which they are written. */
+/** The sections of the replicated state, in the order in which they are written. */
 export type ExecutedSection = 'machine' | 'sessions'
 
-/** State and sessions as of one moment between two components, read in pieces while execution goes on. */
+/** A snapshot of state and sessions, taken between two components and read incrementally while execution continues. */
 export interface ExecutionImage {
   /**
-   * Iterated once, one after the other. Each step does a small amount of work, and may give an empty chunk; execution
-   * may go on between two steps.
+   * Each section is iterated once, in order. Each step does a small amount of work and may yield an empty chunk;
+   * execution may continue between two steps.
    */
   readonly sections: readonly { readonly name: ExecutedSection; readonly chunks: Iterable<Uint8Array> }[]
-  /** Whether the machine has stopped for its whole snapshot, because it offers no image. */
+  /** Whether the replica blocked for the entire snapshot, because the machine has no `capture`. */
   readonly stopped: boolean
-  /** Bytes of the machine that are copied and not read yet. */
+  /** The bytes of the machine's state that are copied and not yet read. */
   readonly waitingBytes: number
-  /** The rest is not read, or everything was. Releasing twice is releasing. */
+  /** Ends the snapshot, whether or not it was read completely. Idempotent. */
   release(): void
 }
 
@@ -41,7 +41,7 @@ export function imageOf(machine: StateMachine, sessions: SessionImage): Executio
   }
 }
 
-/** Reads an image in steps, beside the present state and sessions; both are replaced at the end. */
+/** Reads a snapshot incrementally, alongside the current state and sessions. Both are replaced at the end. */
 export function restoringOf(
   machine: StateMachine,
   table: SessionTable,
@@ -68,8 +68,8 @@ function restoringMachine(machine: StateMachine, chunks: Iterable<Uint8Array>): 
 }
 
 /**
- * The chunks of `machine.snapshot()`. Throws an `EpaxosError` with code `configuration` for anything but bytes: a text,
- * or a single array instead of a list, would be written as something else, and nobody would know before the next start.
+ * Yields the chunks of `machine.snapshot()`. Throws an `EpaxosError` with code `configuration` for anything but byte
+ * arrays: a string, or a single array instead of a list, would be stored incorrectly and go unnoticed until a restart.
  */
 export function* snapshotChunks(machine: StateMachine): Iterable<Uint8Array> {
   const chunks: Partial<Iterable<Uint8Array>> | undefined = machine.snapshot()
@@ -85,7 +85,7 @@ function noChunk(given: unknown): EpaxosError {
   return new EpaxosError(ErrorCode.configuration, why)
 }
 
-/** The image of a machine that has none of its own: all of its state, copied at once. */
+/** The fallback for a machine without `capture`: copies its entire state at once. */
 function snapshotOf(machine: StateMachine): MachineImage {
   let chunks = [...gathered(snapshotChunks(machine))]
   function* take(): Iterable<Uint8Array> {

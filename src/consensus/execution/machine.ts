@@ -4,177 +4,181 @@ import type { Level } from '../protocol/level.ts'
 import type { ResultBuffer } from './result-buffer.ts'
 
 /**
- * A deterministic state machine, which is what the cluster replicates. The same commands in the same order give the
- * same results and the same state at every replica. So `apply` uses nothing but the command and the state: no clock, no
- * randomness, no file.
+ * The deterministic state machine that the cluster replicates. The same commands in the same order must produce the
+ * same results and the same state on every replica, so `apply` may use only the command and the state: no clock, no
+ * randomness, no files.
  *
- * A command is a range of a larger array, `bytes[start, end)`. The array is valid only during the call, and what is
- * around the range belongs to others.
+ * A command is passed as a range of a larger array, `bytes[start, end)`. The array is valid only during the call, and
+ * the bytes outside the range belong to other commands.
  */
 export interface StateMachine {
   /**
-   * Raise it when the machine gets commands that an earlier program does not know; 0 where absent. Such a command may
-   * be sent as soon as all replicas run the new program and the cluster has risen to the version
-   * (`Replica.machineVersion`). What a command does never changes: another effect is another command.
+   * The version of the machine; 0 by default. Increment it when you add commands that older binaries do not know.
+   * Clients may send such a command once all replicas run the new binary and the cluster has been upgraded to this
+   * version (`Replica.machineVersion`). Never change the behavior of an existing command: add a new one instead.
    */
   readonly version?: number
   /**
-   * The commands by name, each with the {@link version} that brought it. Replicas refuse each other if they differ in
-   * the commands of a version that both know: then the same command would do something else, or nothing. A machine
-   * without it is not compared.
+   * Maps each command name to the {@link version} that introduced it. Replicas reject each other if they disagree on
+   * the commands of a version that both support, because the same command would behave differently on them. Without
+   * this property, the check is skipped.
    */
   readonly names?: Readonly<Record<string, number>>
   /**
-   * Called before anything of an epoch is restored or applied, with the level of that epoch. Footprints, images, hashes
-   * and results that a later version has in another form follow it, so that all replicas have the same.
+   * Called with the cluster version of an epoch, before anything of that epoch is restored or applied. If footprints,
+   * snapshots, hashes or results differ between versions, choose their form by this value, so that all replicas agree
+   * during a rolling upgrade.
    */
   useLevel?(level: Level): void
   /**
-   * Names every key that `apply` may read or write for this command, in any state: commands whose footprints do not
-   * interfere are applied in different orders at different replicas. Called at the replica that received the command,
-   * and again wherever somebody looks at the command. Throws for a command that cannot be applied: the client is told
-   * `bad_command`, and nothing happens.
+   * Adds to `keys` every key that `apply` may read or write for this command, in any state. Commands whose footprints
+   * do not interfere may be applied in different orders on different replicas. Called on the replica that received the
+   * command, and again wherever the command is inspected. Throw to reject an invalid command: it is not applied, and
+   * the client gets `bad_command`.
    */
   footprint(bytes: Uint8Array, start: number, end: number, keys: FootprintBuilder): void
   /**
-   * Writes the time into a command, in place, whatever was there: `apply` has no clock. Called for each command after
-   * {@link footprint}, at the replica that received it. Throws an `EpaxosError` with code `clock` for a command that
-   * cannot do without: then nothing happens.
+   * Writes the current time into a command, in place, because `apply` has no clock. Called for each command after
+   * {@link footprint}, on the replica that received it. If the command needs the time and it is unknown, throw an
+   * `EpaxosError` with code `clock`: the command is then not applied.
    *
-   * @param now gives the time on which the replicas agree, a whole number of ms since 1970, or null while this one does
-   *   not know it
+   * @param now returns the agreed time of the replicas, in integer ms since 1970, or null while this replica does not
+   *   know it
    */
   stamp?(bytes: Uint8Array, start: number, end: number, now: () => number | null): void
   /**
-   * Applies the command and writes its result, piece by piece. A command whose footprint names no written key changes
-   * nothing: it is applied only at the replica that answers it, and refused if this throws. For any other command it
-   * must not throw. Often nobody gets the result, or there is room for a short one only: then the buffer drops it. A
-   * machine whose results are expensive looks at `result.room` first. The effects of the command must not depend on the
-   * room.
+   * Applies the command and writes its result to `result`.
+   *
+   * A command whose footprint has no written key must not modify the state. It is applied only on the replica that
+   * responds to the client, and is refused if this method throws. For any other command, this method must not throw.
+   *
+   * The buffer drops a result that no client is waiting for or that exceeds `result.budget`. Check the budget before
+   * you build an expensive result, but never let the effects of a command depend on it.
    */
   apply(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void
   /**
-   * Announces commands that are probably applied next: `bytes[ranges[2i], ranges[2i + 1])` for `i` below `count`. A
-   * machine with a large state can touch everything that they need at once; applied one after the other, each would
-   * wait for memory. Changes nothing. Must not throw.
+   * Announces the commands that will probably be applied next: `bytes[ranges[2i], ranges[2i + 1])` for each `i` below
+   * `count`. A machine with a large state can load their data into the CPU cache together, instead of taking one cache
+   * miss after another. Must not modify the state, and must not throw.
    */
   loadAhead?(bytes: Uint8Array, ranges: Int32Array, count: number): void
-  /** The whole state, in chunks; equal states give equal bytes. */
+  /** Returns the entire state in chunks. Equal states must yield equal bytes. */
   snapshot(): Iterable<Uint8Array>
   /**
-   * Begins an image of the state as of this call, which is read in pieces while commands go on. A machine without this
-   * method stops for its whole {@link snapshot} each time a checkpoint is taken. At most one image is open.
+   * Starts a snapshot of the current state that is read incrementally while further commands are applied. Without this
+   * method, every checkpoint blocks the replica for an entire {@link snapshot}. At most one is open at a time.
    */
   capture?(): MachineImage
   /**
-   * Replaces the state by that of a snapshot or of an image. Throws an `EpaxosError` with code `corrupt` for anything
-   * else; nothing changes then.
+   * Replaces the state with the chunks from {@link snapshot} or {@link capture}. For any other input, it must throw an
+   * `EpaxosError` with code `corrupt` and leave the state unchanged.
    */
   restore(chunks: Iterable<Uint8Array>): void
   /**
-   * The same in steps, at a restart, and while the replica goes on taking part: then it reads the chunks of a peer's
-   * checkpoint beside its present state. A machine without this method stops for its whole {@link restore}.
+   * The incremental form of {@link restore}. It is used on restart, and to load a peer's checkpoint alongside the
+   * current state while the replica keeps voting. Without this method, the replica blocks for the entire restore.
    */
   restoring?(chunks: Iterable<Uint8Array>): Restoring
-  /** A hash of the state, equal for equal states. If it is absent, the snapshot is hashed. */
+  /** Returns a hash of the state; equal states must have equal hashes. By default the snapshot is hashed. */
   stateHash?(): string
   /**
-   * A 32-bit hash of the state that is the sum, modulo 2³², of one hash for each key and its value. With it, replicas
-   * detect divergence under load; without it, only while nothing executes. It is called twice for each batch, so keep
-   * it up to date in `apply`.
+   * Returns a 32-bit hash of the state that is the sum, modulo 2³², of one hash per key and value. With this method,
+   * replicas detect divergence under load; without it, only while they are idle. It is called twice per batch, so
+   * maintain the sum in `apply`.
    *
-   * A command must change it by the same amount at every replica, in whichever order commands that do not interfere are
-   * applied. Otherwise healthy replicas stop. To add or change it in a running cluster, raise {@link version} and
-   * follow {@link useLevel}: a machine without this method counts as one that returns 0.
+   * A command must change the sum by the same amount on every replica, regardless of the order in which non-interfering
+   * commands are applied. Otherwise healthy replicas stop. To add or change this method in a running cluster, increment
+   * {@link version} and switch in {@link useVersion}; a machine without it counts as returning 0.
    */
   stateSum?(): number
   /**
-   * A listener for the keys that commands change. A machine that can be watched has this property, null until somebody
-   * listens; then `apply` calls it after each change of a key. A restore does not: everything may have changed.
-   * Nor does a command that removes very many keys: it takes the listener away.
+   * The listener for changed keys. To support watches, define this property as null; the replica assigns a listener,
+   * which `apply` must call after each change of a key. A restore does not call it, since any key may have changed. A
+   * command that deletes very many keys does not call it either, and resets the property to null instead.
    */
   changed?: ChangeListener | null
-  /** What can be asked about any number of keys at once; a machine without it answers single commands only. */
+  /** Queries over any number of keys. Without this property, the machine supports only individual commands. */
   readonly queries?: Queries
-  /** What ends by itself in the state; a machine without it knows no time. */
+  /** The expiry times in the state. Without this property, nothing in the state expires. */
   readonly deadlines?: MachineDeadlines
 }
 
 /**
- * Deadlines in the state, in ms since 1970. `apply` has no clock, so nothing ends by itself: the replicas propose
- * commands for it when the time has come. They may come late, and more than once.
+ * The expiry times in a state, in ms since 1970. `apply` has no clock, so nothing expires by itself: the replicas
+ * propose an expire command when an entry is due. Such a command may be applied late, and more than once.
  */
 export interface MachineDeadlines {
-  /** The next one; infinity if there is none. Read very often. */
+  /** The earliest expiry time, or infinity if there is none. It is read very often. */
   readonly nextMs: number
   /**
-   * Looks at what was due at `timeMs`: each step gives a command that ends one thing, or null if that is not wanted.
-   * Commands may be applied between two steps, and a walk may leave some things out. The hash is the same at all
-   * replicas.
+   * Iterates over the entries that are due at `timeMs`. Each step yields a command that expires one entry, or null if
+   * `isWanted` rejects the entry. Commands may be applied between two steps, and an iteration may miss entries. The
+   * `hash` of an entry is the same on all replicas.
    */
   due(timeMs: number, isWanted: (hash: number, deadlineMs: number) => boolean): Iterable<Uint8Array | null>
-  /** Whether the command that begins there is one of {@link due} or of {@link before}. */
+  /** Whether the command at `bytes[start]` is an expire command, as returned by {@link due} or {@link before}. */
   ends(bytes: Uint8Array, start: number): boolean
   /**
-   * The same for everything that the command `bytes[start, end)` touches: they are applied before it. It was not
-   * checked yet, and there is nothing to do for one that is malformed.
+   * Returns the expire commands for the due entries that the command `bytes[start, end)` accesses; they are applied
+   * before it. The command has not been validated yet: return nothing for a malformed one.
    */
   before(bytes: Uint8Array, start: number, end: number, timeMs: number): Uint8Array[]
 }
 
 /**
- * Questions about any part of the state. A replica answers them from its own state, when that is new enough. They never
- * go through the log, so answers may depend on how this replica keeps its state.
+ * Queries over any part of the state. A replica evaluates them on its local state, once that is recent enough. They
+ * never go through the log, so results may depend on how this replica stores its state.
  */
 export interface Queries {
-  /** Whether `bytes[start]` begins a query. Any other command is one for {@link StateMachine.apply}. */
+  /** Whether a query starts at `bytes[start]`. Any other command goes to {@link StateMachine.apply}. */
   has(bytes: Uint8Array, start: number): boolean
   /**
-   * What has to be done before the query `bytes[start, end)` is answered, in small steps between which commands are
-   * applied; null if there is nothing (more) to do. Throws an `EpaxosError` for a malformed one.
+   * Returns the work that must be done before the query `bytes[start, end)` is evaluated, as small steps between which
+   * commands may be applied, or null if none is left. Throws an `EpaxosError` if the query is malformed.
    */
   prepare(bytes: Uint8Array, start: number, end: number): Iterable<unknown> | null
-  /** Writes the answer. Called only when there is nothing to prepare. */
+  /** Writes the result of the query. Called only when there is nothing left to prepare. */
   answer(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void
-  /** What has to be done before {@link each}, as {@link prepare} says it. */
+  /** Like {@link prepare}, for the work that must be done before {@link each}. */
   order(): Iterable<unknown> | null
   /**
-   * Calls `visit` for the keys with the prefix that come behind `after`, in an order of their bytes that is the same at
-   * all replicas, until it returns false. An empty `after` is before all keys. Returns whether all keys were visited.
+   * Calls `visit` for each key with the prefix that sorts after `after`, until it returns false. The order depends on
+   * the bytes of the keys and is the same on all replicas. An empty `after` sorts before all keys. Returns whether all
+   * keys were visited.
    */
   each(prefix: Uint8Array, after: Uint8Array, visit: (...entry: Parameters<EntryListener>) => boolean): boolean
   /**
-   * Whether {@link each} leaves out the key `bytes[start, end)` although it begins with the prefix. Watches of that
-   * prefix then leave out its changes, too.
+   * Whether {@link each} omits the key `bytes[start, end)` although it has the prefix. Watches on that prefix then omit
+   * its changes as well.
    */
   hides?(prefix: Uint8Array, bytes: Uint8Array, start: number, end: number): boolean
 }
 
-/** A state that is read from chunks, beside the present one. */
+/** A restore in progress: the new state is built from chunks alongside the current one. */
 export interface Restoring {
   /**
-   * Iterated to its end, once; each step does a small amount of work. Throws an `EpaxosError` with code `corrupt`. The
-   * present state may be read meanwhile, and does not change.
+   * Iterated once, to the end; each step does a small amount of work. A step throws an `EpaxosError` with code
+   * `corrupt` on invalid input. Meanwhile the current state may be read, and does not change.
    */
   readonly steps: Iterable<unknown>
-  /** Replaces the present state, in a moment. Called when all steps are done, or not at all. */
+  /** Atomically replaces the current state. Called after the last step, or never if the restore is abandoned. */
   finish(): void
 }
 
-/** The state of a machine as of one moment. */
+/** A point-in-time snapshot of a machine's state that is read while further commands are applied. */
 export interface MachineImage {
   /**
-   * What `restore` takes, in any order of its parts, iterated once. Each step does a small amount of work, and may give
-   * an empty chunk; commands may be applied between two steps.
+   * The input for `restore`, with entries in any order. Iterated once. Each step does a small amount of work and may
+   * yield an empty chunk; commands may be applied between two steps.
    */
   readonly chunks: Iterable<Uint8Array>
-  /** Bytes that were copied because they changed, and are not read yet: what the image takes in memory. */
+  /** The memory that the snapshot uses: bytes that were copied on write and have not been read yet. */
   readonly waitingBytes: number
-  /** The rest is not read, or everything was: from now on changes cost nothing extra. Releasing twice is releasing. */
+  /** Ends the snapshot, whether or not it was read completely, and with it the copying on write. Idempotent. */
   release(): void
 }
 
-/** A key, `bytes[start, end)`, and its value, `value[valueStart, valueEnd)`, valid only during the call. */
+/** Receives a key, `bytes[start, end)`, and its value, `value[valueStart, valueEnd)`, valid only during the call. */
 export type EntryListener = (
   bytes: Uint8Array,
   start: number,
@@ -185,9 +189,9 @@ export type EntryListener = (
 ) => void
 
 /**
- * Called for a key that was written or removed: `bytes[start, end)`, with its value if the machine has one to show, or
- * null if it was removed; `hasExpired` says why. All is valid only during the call. It may read the machine, and must
- * neither change it nor throw.
+ * Called when the key `bytes[start, end)` was written or deleted. `value` holds the new value if the machine exposes
+ * one, and is null if the key was deleted; `hasExpired` is true if it was deleted by expiry. The arguments are valid
+ * only during the call. The listener may read the machine, but must not modify it or throw.
  */
 export type ChangeListener = (
   bytes: Uint8Array,
@@ -200,8 +204,8 @@ export type ChangeListener = (
 ) => void
 
 /**
- * Adds the keys of a command, as the machine names them. Throws an `EpaxosError`, `bad_command` for whatever a machine
- * throws that is no such error: a client that sends nonsense must not stop the replica.
+ * Adds the footprint of a command to `keys`. Throws only `EpaxosError`s: any other error from the machine becomes
+ * `bad_command`, because an invalid command from a client must not stop the replica.
  */
 export function addFootprint(
   machine: StateMachine,
@@ -217,7 +221,7 @@ export function addFootprint(
   }
 }
 
-/** Has the machine write the time into a command; see `StateMachine.stamp`. Throws like {@link addFootprint}. */
+/** Writes the time into a command; see `StateMachine.stamp`. Throws like {@link addFootprint}. */
 export function addTime(
   machine: StateMachine,
   bytes: Uint8Array,
@@ -232,7 +236,7 @@ export function addTime(
   }
 }
 
-/** What a client is told whose command the machine refused by throwing `cause`. */
+/** Returns the error for a client whose command the machine rejected by throwing `cause`. */
 export function refusalOf(cause: unknown): EpaxosError {
   if (cause instanceof EpaxosError) return cause
   const why = cause instanceof Error ? cause.message : String(cause)

@@ -1,40 +1,40 @@
 import { copyBytes, writeU32 } from './bytes.ts'
 
-/** The result of a command without a result. */
+/** The empty result. */
 export const NOTHING: Uint8Array = new Uint8Array(0)
 
-/** The room of a result that nobody gets. */
+/** The budget of a result that no client is waiting for. */
 export const NOT_WANTED = -1
 
 const encoder = new TextEncoder()
 
 /**
- * Where a state machine writes the result of a command, piece by piece. Whoever passes it says how long a result it
- * takes, by {@link begin}. What a machine writes beyond that is dropped, so a machine need not look; one with expensive
- * results looks at {@link room} first.
+ * The buffer to which a state machine appends the result of a command. The caller sets a size limit with {@link begin}.
+ * A result that exceeds the limit is dropped, so a machine need not check it; one whose results are expensive to build
+ * should check {@link budget} first.
  */
 export class ResultBuffer {
   #bytes = new Uint8Array(256)
   #start = 0
   #end = 0
-  /** Where the result must end; -1 when it does not fit. */
+  /** The offset at which the result must end; -1 once the result is dropped. */
   #limit = -1
-  /** The same as it was at the beginning of the result. */
+  /** The value of `#limit` when the result was started. */
   #firstLimit = -1
   /** Bytes of the result that were dropped. */
   #dropped = 0
 
-  /** How long the result may become, in bytes; {@link NOT_WANTED} if nobody gets it, or if it was dropped. */
+  /** The bytes that may still be written; {@link NOT_WANTED} if no client waits for the result or it was dropped. */
   get room(): number {
     return this.#limit < 0 ? NOT_WANTED : this.#limit - this.#end
   }
 
-  /** Bytes of the result so far. */
+  /** The length of the result so far, in bytes. */
   get length(): number {
     return this.#end - this.#start
   }
 
-  /** Bytes that were written so far, those that were dropped included: it does not depend on the room. */
+  /** The bytes written so far, including dropped ones. Unlike {@link length}, it does not depend on the budget. */
   get written(): number {
     return this.length + this.#dropped
   }
@@ -44,21 +44,21 @@ export class ResultBuffer {
     this.#bytes[this.#end++] = value
   }
 
-  /** Little-endian. */
+  /** Appends an unsigned 32-bit integer, little-endian. */
   u32(value: number): void {
     if (!this.#reserve(4)) return
     writeU32(this.#bytes, this.#end, value)
     this.#end += 4
   }
 
-  /** `source[start, end)`. */
+  /** Appends `source[start, end)`. */
   bytes(source: Uint8Array, start = 0, end = source.length): void {
     if (!this.#reserve(end - start)) return
     copyBytes(source, start, end, this.#bytes, this.#end)
     this.#end += end - start
   }
 
-  /** In UTF-8. */
+  /** Appends text as UTF-8. */
   text(text: string): void {
     this.bytes(encoder.encode(text))
   }
@@ -68,48 +68,49 @@ export class ResultBuffer {
     if (this.#limit >= 0) writeU32(this.#bytes, this.#start + at, value)
   }
 
-  /** The result does not fit into the room, or is too expensive to make for nobody: what was written is dropped. */
+  /** Drops the result. Call it if the result would exceed the budget, or is expensive and not wanted. */
   drop(): void {
     this.#dropped += this.length
     this.#limit = -1
     this.#end = this.#start
   }
 
-  /** Everything that was written of the result is replaced by what is written from now on. */
+  /** Discards what was written so far, and starts the result again with its original budget. */
   restart(): void {
     this.#limit = this.#firstLimit
     this.#dropped = 0
     this.#end = this.#start
   }
 
-  /** The command took longer than its bytes suggest: by the time in which so many bytes are copied. */
+  /** Reports extra work of the command, as the number of bytes that could be copied in the same time. */
   addWork(bytes: number): void {
     this.work += bytes
   }
 
   /**
-   * Nothing was done, and the client will send something else in its place: the rest of the group is refused. Only for
-   * commands that write; a read that calls this fails, and the rest of its group is done.
-   * @param isCostly what comes in its place holds others up: see `undeclaredScripts` of the metrics
+   * Signals that the command had no effect and that the client will send a replacement: the rest of the group is
+   * refused. Only for commands that write; a read that calls this fails, and the rest of its group is still applied.
+   *
+   * @param isCostly whether the replacement will delay other commands: see the metric `undeclaredScripts`
    */
   halt(isCostly = true): void {
     this.isHalted = true
     this.isCostly = isCostly
   }
 
-  // What follows is for the caller of the machine.
+  // The members below are for the caller of the state machine.
 
-  /** So many bytes, which the caller writes later: until then they hold what was there before. */
+  /** Reserves `size` bytes for the caller to fill in later. Until then their contents are undefined. */
   skip(size: number): void {
     if (this.#reserve(size)) this.#end += size
   }
 
-  /** Since the caller has set them back. */
+  /** The total of {@link addWork}. The caller resets this field and `isHalted` before each command. */
   work = 0
   isHalted = false
   isCostly = false
 
-  /** A result of at most `room` bytes begins, behind those that were written since {@link clear}. */
+  /** Starts a result of at most `budget` bytes, after the results that were written since {@link clear}. */
   begin(room = Number.POSITIVE_INFINITY): void {
     this.#start = this.#end
     this.#limit = this.#firstLimit = room < 0 ? -1 : this.#end + room
@@ -120,7 +121,7 @@ export class ResultBuffer {
     return this.#limit >= 0
   }
 
-  /** All results since {@link clear}: they begin at 0 and end at {@link end}. Valid until more is written. */
+  /** The buffer with all results since {@link clear}, from 0 to {@link end}. Valid until the next write. */
   get all(): Uint8Array {
     return this.#bytes
   }
@@ -129,20 +130,20 @@ export class ResultBuffer {
     return this.#end
   }
 
-  /** Forgets everything behind `end`, and keeps a buffer of at most `capacity` bytes. */
+  /** Discards everything after `end`, and shrinks the buffer if it is larger than `capacity` bytes. */
   clear(end = 0, capacity = Number.POSITIVE_INFINITY): void {
     this.#start = this.#end = end
     this.#limit = this.#firstLimit = -1
     if (this.#bytes.length > capacity) this.#bytes = this.#bytes.slice(0, end)
   }
 
-  /** The present result in an array of its own, or a shared one: nobody may change it. */
+  /** Returns a copy of the current result. Short results share their arrays, so it must not be modified. */
   copy(): Uint8Array {
     if (this.length > 1) return this.#bytes.slice(this.#start, this.#end)
     return this.length === 0 ? NOTHING : (ONE_BYTE[this.#bytes[this.#start] as number] as Uint8Array)
   }
 
-  /** Makes room for `size` more bytes; false if the result becomes too long. */
+  /** Reserves capacity for `size` more bytes. Returns false, and drops the result, if that exceeds the budget. */
   #reserve(size: number): boolean {
     const end = this.#end + size
     if (end > this.#limit) {
@@ -161,7 +162,9 @@ export class ResultBuffer {
   }
 }
 
-/** The same result; a shared array if it has one byte, because sessions keep very many of them. */
+/**
+ * Returns the result, or a shared array with the same contents if it has one byte: sessions keep very many of those.
+ */
 export function shared(result: Uint8Array): Uint8Array {
   return result.length === 1 ? (ONE_BYTE[result[0] as number] as Uint8Array) : result
 }

@@ -11,34 +11,30 @@ export { NOTHING }
  * and per command `u8 status, u32 length, bytes`. Little-endian, no padding. A client gets the bytes of its group.
  */
 export const Status = {
-  /** Done now; the result is the machine's. */
+  /** Applied by this execution. The result comes from the machine. */
   applied: 0,
-  /** Done by an earlier execution of the same request; this is its result. */
+  /** Applied by an earlier execution of the same request, whose result this is. */
   kept: 1,
   /**
-   * The request was acknowledged before, or its session has expired: this execution did nothing, but an earlier one may
-   * have. No result.
+   * The request was already acknowledged, or its session has expired. This execution had no effect, but an earlier one
+   * may have. There is no result.
    */
   expired: 2,
   /**
-   * The request number is too far beyond the acknowledged one, or the session keeps too many bytes of results: this
-   * execution did nothing, but that of a copy may do it. No result.
+   * The request number is too far beyond the acknowledged one, or the session keeps too many bytes of results. This
+   * execution had no effect, but a duplicate may still be applied. There is no result.
    */
   refused: 3,
-  /**
-   * Done, but its result does not fit beside the others of its group ({@link MAX_GROUP_RESULT_BYTES}): request it
-   * alone.
-   */
+  /** Applied, but the results of the group exceed {@link MAX_GROUP_RESULT_BYTES}. Retry the request alone. */
   omitted: 4,
   /**
-   * Done, but its result does not fit beside those of the other groups of its instance ({@link
-   * MAX_INSTANCE_RESULT_BYTES}): request it again. Also a read that took longer than the others of its group, or that
-   * would have been out of order in it.
+   * Applied, but the results of the instance exceed {@link MAX_INSTANCE_RESULT_BYTES}. Retry the request. Also used for
+   * a read that took longer than the others of its group, or that would have been out of order in it.
    */
   crowded: 5,
-  /** Done by an earlier execution of the same request, whose result is no longer kept. No result. */
+  /** Applied by an earlier execution of the same request, whose result is no longer kept. There is no result. */
   gone: 6,
-  /** A read that the machine did not answer. The result says why, as text. */
+  /** A read failed in the state machine. The result is the reason, as text. */
   failed: 7,
 } as const
 export type Status = (typeof Status)[keyof typeof Status]
@@ -46,25 +42,25 @@ export type Status = (typeof Status)[keyof typeof Status]
 /** Reads of large values could add up to any size: results beyond this many bytes of their group are omitted. */
 export const MAX_GROUP_RESULT_BYTES = 8 << 20
 
-/** The same for all groups of an instance. */
+/** The corresponding limit for all groups of an instance. */
 export const MAX_INSTANCE_RESULT_BYTES = 64 << 20
 
 /**
- * A shorter result is never omitted: a client that changes something learns the result, whatever else was read beside
- * it.
+ * Results up to this size are never omitted, so a client learns the result of a write however much the other commands
+ * have read.
  */
 const SMALL_RESULT_BYTES = 64
 
 /** Why a read fails for which the machine calls `ResultBuffer.halt`. */
 export const NO_HALT = 'only a command that writes may halt its group'
 
-/** The longest reason of a read that failed, in characters. */
+/** The maximum length of the reason for a failed read, in characters. */
 const MOST_REASON = 200
 
 const GROUP_HEADER_BYTES = 8
 const RESULT_HEADER_BYTES = 5
 
-/** Gathers the results of instance after instance, in a buffer that is reused. */
+/** Collects the results of one instance at a time, in a reused buffer. */
 export class ResultWriter {
   readonly #out = new ResultBuffer()
   #groupStart = 0
@@ -79,7 +75,7 @@ export class ResultWriter {
     this.#count = 0
   }
 
-  /** Returns where the next result is written, as far as there is room; call {@link end} afterwards. */
+  /** Returns the buffer for the next result, limited to the remaining budget. Call {@link end} afterwards. */
   begin(): ResultBuffer {
     const out = this.#out
     const { room } = this
@@ -90,7 +86,7 @@ export class ResultWriter {
     return out
   }
 
-  /** The result is written. Returns its length, 0 if it did not fit: then it is told as omitted. */
+  /** Finishes the result. Returns its length, or 0 if it did not fit and is reported as `omitted` or `crowded`. */
   end(status: Status): number {
     const out = this.#out
     const { length, whole } = out
@@ -106,9 +102,9 @@ export class ResultWriter {
   }
 
   /**
-   * Has the machine answer the command `bytes[start, end)`, which only reads; returns what that has cost, in bytes that
-   * could have been copied meanwhile. Replicas that answer nobody leave reads out. So what goes wrong concerns this
-   * command alone: it can neither halt its group nor stop the replica, unless an invariant is broken.
+   * Applies the read-only command `bytes[start, end)`. Returns its cost, in bytes that could have been copied in the
+   * same time. The other replicas skip reads, so a failure must affect only this command: it can neither halt its group
+   * nor stop the replica, unless an invariant is violated.
    */
   read(machine: Pick<StateMachine, 'apply'>, bytes: Uint8Array, start: number, end: number): number {
     const out = this.begin()
@@ -118,7 +114,7 @@ export class ResultWriter {
     let work = 0
     try {
       machine.apply(bytes, start, end, out)
-      // Also what was dropped behind the end of the room.
+      // The cost includes dropped bytes, up to the budget.
       work = Math.min(out.written, room) + out.work
       if (!out.isHalted) this.end(Status.applied)
       else {
@@ -132,14 +128,14 @@ export class ResultWriter {
     return work
   }
 
-  /** The result of a read that failed because of `error`, unless that is a broken invariant, which is thrown again. */
+  /** Adds the result of a read that failed with `error`. Rethrows the error if it is an invariant violation. */
   fail(error: unknown): void {
     if (error instanceof ProtocolError) throw error
     const why = error instanceof Error ? error.message : String(error)
     this.add(Status.failed, new TextEncoder().encode(why.slice(0, MOST_REASON)))
   }
 
-  /** A result that was made before. */
+  /** Adds an existing result. */
   add(status: Status, result: Uint8Array): void {
     const { length } = result
     if (length <= this.room) this.#add(status, result)
@@ -152,16 +148,16 @@ export class ResultWriter {
     writeU32(all, this.#groupStart + 4, this.#count)
   }
 
-  /** All groups since the last call, in bytes of their own. */
+  /** Returns the results of all groups since the last call, in an array that the caller owns. */
   take(): Uint8Array {
     const { all, end } = this.#out
-    // A buffer that is too large to keep is given away: a copy of 64 MiB would take long.
+    // A buffer that is too large to reuse is handed over instead of copied: copying 64 MiB would take too long.
     const results = all.length > MAX_GROUP_RESULT_BYTES ? all.subarray(0, end) : all.slice(0, end)
     this.#out.clear(0, MAX_GROUP_RESULT_BYTES)
     return results
   }
 
-  /** The longest result that is not omitted. */
+  /** The size of the largest result that still fits. */
   get room(): number {
     const { end } = this.#out
     const inGroup = MAX_GROUP_RESULT_BYTES - (end - this.#groupStart)
@@ -186,7 +182,7 @@ export class ResultWriter {
   }
 }
 
-/** The end of the group of results that begins at `start`, where the next group begins. */
+/** Returns the end offset of the group of results that starts at `start`. */
 export function groupEnd(results: Uint8Array, start: number): number {
   return start + readU32(results, start)
 }
@@ -216,7 +212,7 @@ export class ResultReader {
     this.#bytes = bytes
   }
 
-  /** Goes to the next result; false after the last one. */
+  /** Advances to the next result. Returns false after the last one. */
   next(): boolean {
     const at = this.#at
     if (at === this.#bytes.length) return false
@@ -234,9 +230,9 @@ export function onlyStatus(results: Uint8Array): Status {
 }
 
 /**
- * The result of the only command of a group, as a view. Throws {@link errorOf} its status if there is none.
+ * Returns the result of the only command of a group, as a view. Throws the {@link errorOf} its status if it has none.
  *
- * @param onlyReads the command changes nothing
+ * @param onlyReads whether the command is read-only
  */
 export function onlyResult(results: Uint8Array, onlyReads = false): Uint8Array {
   const reader = new ResultReader(results)
@@ -246,19 +242,19 @@ export function onlyResult(results: Uint8Array, onlyReads = false): Uint8Array {
   return reader.result
 }
 
-/** How a command without a result was executed. */
+/** The circumstances in which a command without a result was executed. */
 interface Execution {
-  /** It changes nothing, so it can be sent again. */
+  /** The command is read-only, so it is safe to retry. */
   readonly onlyReads?: boolean
-  /** Its request was sent once only: there is no other execution. */
+  /** The request was sent only once, so there is no other execution. */
   readonly once?: boolean
-  /** What came with the status. */
+  /** The bytes that accompany the status. */
   readonly result?: Uint8Array
 }
 
 /**
- * Why a command has no result although it was executed; null if it has one. What this execution did not do may have
- * been done by another execution of the same request, or may be done by a later one (protocol.md §8).
+ * Returns the error for a command that was executed without a result, or null if it has one. Even if this execution had
+ * no effect, an earlier or later execution of the same request may have one (protocol.md §8).
  */
 export function errorOf(
   status: Status,

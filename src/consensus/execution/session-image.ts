@@ -3,13 +3,13 @@ import { fromLatin1 } from './bytes.ts'
 import { ChunkWriter } from './chunks.ts'
 import { GONE, type Session } from './session.ts'
 
-/** Sessions that are looked at in one step, if they are small. */
+/** The number of small sessions that are visited in one step. */
 const SESSIONS_PER_STEP = 256
 
 /** The length of a result that is not kept. */
 export const GONE_LENGTH = 0xffff_ffff
 
-/** What a session table held when an image of it was begun. */
+/** The totals of a session table at the start of a snapshot. */
 export interface SessionTableTotals {
   readonly generation: number
   /** Sessions that are open, and tombstones. */
@@ -34,28 +34,28 @@ export type SessionCopy = {
 }
 
 /**
- * The sessions of a table as of one moment, written while the table goes on changing (copy on update): what changes
- * before its turn is copied first.
+ * A point-in-time snapshot of a session table, written while the table keeps changing (copy on write): a session that
+ * is about to change before it has been written is copied first.
  *
- * Format: `u64 generation, u32 size, u32 lo, u32 hi`; of the clock `u64 ticks, u64 epoch, u32 claims, u8 count` and
- * `u64` for each beginning; and per session `u8 length, name`, then `u8 0, u64 generation` for a tombstone, or `u8 1,
- * u64 used in, u64 acknowledged, u32 count` and per request `u64 number, u32 length, result`. The order is that of the
- * table, with the changed ones between.
+ * Format: `u64 generation, u32 size, u32 lo, u32 hi`; for the clock `u64 ticks, u64 epoch, u32 claims, u8 count` and a
+ * `u64` start generation per tick; and per session `u8 length, name`, then `u8 0, u64 generation` for a tombstone, or
+ * `u8 1, u64 used in, u64 acknowledged, u32 count` and per request `u64 number, u32 length, result`. Sessions are in
+ * table order, with the copied ones interspersed.
  */
 export class SessionImage {
   /** Iterated once. A step may give an empty chunk. */
   readonly chunks: Iterable<Uint8Array>
   readonly #number: number
   readonly #released: () => void
-  /** Copied, and not written yet. */
+  /** The sessions that are copied and not yet written. */
   #copies: SessionCopy[] = []
-  /** Tombstones go in the order of the table, oldest first: how many were written, and forgotten, of these. */
+  /** The number of tombstones at the start. They are written (`#written`) and removed (`#gone`) oldest first. */
   readonly #tombstones: number
   #written = 0
   #gone = 0
   #open = true
 
-  /** @param number differs from that of the image before */
+  /** @param number must differ from the number of the previous snapshot */
   constructor(
     number: number,
     totals: SessionTableTotals,
@@ -69,14 +69,14 @@ export class SessionImage {
     this.chunks = this.#walk(totals, sessions, tombstones)
   }
 
-  /** The session is about to change, or to be closed. */
+  /** Call this before the session is changed or closed. */
   save(id: string, session: Session): void {
     if (session.image === this.#number) return
     session.image = this.#number
     this.#copies.push(copyOf(id, session))
   }
 
-  /** The oldest tombstone of the table was forgotten. */
+  /** Call this when the oldest tombstone of the table is removed. */
   forgotten(id: string, generation: number): void {
     const place = this.#gone++
     if (place < this.#written || place >= this.#tombstones) return

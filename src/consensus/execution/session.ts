@@ -17,10 +17,10 @@ export const GONE: Uint8Array = new Uint8Array(0)
 
 const FIRST_CAPACITY = 4
 
-/** What some sessions of a table keep together, and their hash. Each session keeps its share up to date. */
+/** The combined usage and hash of a set of sessions. Each session keeps its own share up to date. */
 export class SessionTotals {
   sessions = 0
-  /** Of kept results, including the cost of each beside its bytes. */
+  /** The bytes of kept results, including the fixed cost of each. */
   bytes = 0
   /** Remembered request numbers, with or without kept results. */
   numbers = 0
@@ -44,10 +44,10 @@ export class Session {
   acknowledged = 0
   /** Requests that are remembered. */
   size = 0
-  /** Requests with kept results, and the bytes of these. */
+  /** The number of requests with kept results, and the bytes of those results. */
   #kept = 0
   #bytes = 0
-  /** What {@link #bytesUpTo} found last, if nothing was entered or trimmed since; otherwise 0. */
+  /** The cached argument and result of {@link #bytesUpTo}. Adding or trimming a request resets it to 0. */
   #addedUpTo = 0
   #addedBytes = 0
   /** Request `acknowledged + 1 + i` is at `(head + i) & (capacity - 1)`, or in `#far`. */
@@ -61,16 +61,16 @@ export class Session {
   #lo = 0
   #hi = 0
 
-  /** The number of the last image of the table that has it, or that was begun before it was opened. */
+  /** The number of the last snapshot that contains this session, or that started before the session was opened. */
   image = 0
 
-  /** The kept result that {@link judge} found. */
+  /** The kept result that {@link classify} found. */
   kept: Uint8Array = NOTHING
 
   /**
-   * @param totals what it adds to, until {@link leave}
-   * @param salt a hash of its name
-   * @param usedIn the generation of its table
+   * @param totals the totals to which the session contributes until {@link leave}
+   * @param salt a hash of the session's name
+   * @param usedIn the current generation of the table
    */
   constructor(totals = new SessionTotals(), salt: Lanes = { lo: 0, hi: 0 }, usedIn = 0) {
     this.#totals = totals
@@ -80,7 +80,7 @@ export class Session {
     this.#hashHeader(1)
   }
 
-  /** What its kept results cost, in bytes. */
+  /** The memory cost of the kept results, in bytes. */
   get cost(): number {
     return this.#bytes + RESULT_COST_BYTES * this.#kept
   }
@@ -98,8 +98,8 @@ export class Session {
   }
 
   /**
-   * What to do with request `number` of a client that had acknowledged everything up to `acknowledged` when it sent it:
-   * `applied` (apply it, then enter it), `kept`, `gone`, `expired` or `refused`.
+   * Decides what to do with request `number`, sent by a client that had acknowledged everything up to `acknowledged`:
+   * `applied` (apply it, then call {@link enter}), `kept`, `gone`, `expired` or `refused`.
    */
   judge(number: number, acknowledged: number): Status {
     if (number <= this.acknowledged) return Status.expired
@@ -114,12 +114,12 @@ export class Session {
     return full ? Status.refused : Status.applied
   }
 
-  /** Whether request `number` is never applied any more, because it was. */
+  /** Whether request `number` will never be applied again, because it was applied or acknowledged. */
   isOver(number: number): boolean {
     return number <= this.acknowledged || this.#find(number) !== undefined
   }
 
-  /** Like {@link enter}, from a snapshot; false if it cannot be part of one. */
+  /** Like {@link enter}, for a request from a snapshot. Returns false if no valid snapshot can contain it. */
   restore(number: number, result: Uint8Array): boolean {
     const offset = number - this.acknowledged - 1
     if (offset < 0 || offset >= MAX_REQUEST_WINDOW || this.#find(number) !== undefined) return false
@@ -127,7 +127,7 @@ export class Session {
     return true
   }
 
-  /** Request `number`, judged as to be applied, was applied. Its result is not kept if it is {@link GONE}. */
+  /** Records that request `number` was applied. Pass {@link GONE} if its result is not kept. */
   enter(number: number, result: Uint8Array): void {
     const offset = number - this.acknowledged - 1
     if (offset < 0) return
@@ -162,7 +162,7 @@ export class Session {
     this.#head &= this.#ring.length - 1
   }
 
-  /** Forgets the results, but remembers that their requests were executed. */
+  /** Drops the results, but remembers that their requests were executed. */
   forgetResults(): void {
     this.#addedUpTo = 0
     for (let i = 0; i < this.#ring.length; i++) {
@@ -178,17 +178,14 @@ export class Session {
     }
   }
 
-  /**
-   * Forgets everything up to the highest executed request: none of these requests is ever applied, as if they were
-   * acknowledged.
-   */
+  /** Treats every request up to the highest executed one as acknowledged, so that none of them is ever applied. */
   cut(): void {
     let highest = this.acknowledged
     for (const [number] of this.entries()) highest = number
     this.trim(highest)
   }
 
-  /** It is no longer part of the table. */
+  /** Removes the session from the totals of its table. */
   leave(): void {
     this.#totals.sessions--
     this.#totals.bytes -= this.cost
@@ -209,7 +206,7 @@ export class Session {
     yield* far.slice(next)
   }
 
-  /** The shorter way: over the numbers to remove, or over all that are far. */
+  /** Iterates over the numbers to remove or over the map, whichever is shorter. */
   #trimFar(far: Map<number, Uint8Array>, upTo: number): void {
     const isShort = upTo - this.acknowledged < far.size
     const numbers = isShort ? numbersFrom(this.acknowledged + 1, upTo) : far.keys()
@@ -244,7 +241,7 @@ export class Session {
     return bytes
   }
 
-  /** A remembered request comes (`sign` 1) or goes (-1): it is counted and hashed. */
+  /** Adds (`sign` 1) or removes (-1) a request in the counters and the hash. */
   #tally(number: number, result: Uint8Array, sign: 1 | -1): void {
     const totals = this.#totals
     this.size += sign
@@ -307,10 +304,7 @@ function contentOf(result: Uint8Array): number {
   return h >>> 1
 }
 
-/**
- * Mixes a salt, a whole number up to 2⁵³ and 32 bits. The sum of such values does not depend on the order in which they
- * are added.
- */
+/** Mixes a salt, an integer up to 2⁵³ and 32 bits. The sum of such values does not depend on their order. */
 export function mix(salt: number, number: number, bits: number): number {
   let h = Math.imul(salt ^ (number | 0), 0x85ebca6b)
   h = Math.imul(h ^ (h >>> 15) ^ Math.floor(number / 0x1_0000_0000), 0xc2b2ae35)

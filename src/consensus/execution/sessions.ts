@@ -9,7 +9,7 @@ import { GONE, mix, Session, SessionTotals } from './session.ts'
 import { GONE_LENGTH, SessionImage, type SessionTableTotals } from './session-image.ts'
 import { kindOf, type Limits, SESSION_LIMITS, type SessionKind, type Swept, sweepSessions } from './sweep.ts'
 
-/** Names of sessions that the end of a tick removed, because they were not used for a lifetime. */
+/** The names that were removed at the end of a tick, because they were unused for the session TTL. */
 export interface Aged {
   readonly sessions: readonly string[]
   readonly tombstones: readonly string[]
@@ -19,19 +19,19 @@ export interface Aged {
 const SESSIONS_PER_STEP = 64
 
 /**
- * The sessions of all clients (protocol.md §8): replicated state, changed only at execution, equal at all replicas that
- * have executed the same updates of each session.
+ * The sessions of all clients (protocol.md §8). The table is replicated state: only execution changes it, and it is
+ * equal on all replicas that have executed the same writes of each session.
  *
- * A session is expired only by a command. A duplicate of one of its requests may still be on its way then, in an
- * instance that executes later, and must not be applied a second time. Sessions of the client library are opened by a
- * command, which names them: such a name occurs once, so one that is not here has expired. A session whose name a
- * client chose opens with its first update, so its expiry leaves a tombstone, about a hundred bytes, even if it was
- * never open. What is not used for a lifetime of the replicated clock (age.ts) goes, tombstones too.
+ * Only a command expires a session. A duplicate of one of its requests may still be in flight then, in an instance that
+ * executes later, and must not be applied again. Sessions of the client library are opened by a command that assigns a
+ * unique name, so an assigned name that is not in the table has expired. A session with a client-chosen name opens with
+ * its first write, so its expiry leaves a tombstone of about a hundred bytes, even if it was never open. Sessions and
+ * tombstones that are unused for the session TTL, by the replicated clock (age.ts), are removed.
  *
- * Sessions do not interfere with each other, so replicas execute the updates of two sessions in different orders, and
- * what all sessions keep together may differ from replica to replica at any moment. A bound on the whole can therefore
- * be kept only by a command that interferes with all others, a {@link sweep}: every replica has executed the same
- * before it. Sweeps divide the log into generations.
+ * Sessions do not interfere with each other, so replicas execute the writes of two sessions in different orders, and
+ * the total usage may differ between replicas at any moment. A limit on the total can therefore be enforced only by a
+ * command that interferes with all others, a {@link sweep}: every replica has executed the same commands before it.
+ * Sweeps divide the log into generations.
  */
 export class SessionTable {
   readonly limits: Limits
@@ -39,10 +39,10 @@ export class SessionTable {
   /** The names of closed sessions, with the generation in which each was closed; the oldest come first. */
   #tombstones = new Map<string, number>()
   #totals = { opened: new SessionTotals(), chosen: new SessionTotals() }
-  /** The number of executed sweeps, and of ticks that are over. */
+  /** The number of executed sweeps plus the number of completed ticks. */
   generation = 0
   #age = new AgeClock()
-  /** The image that is being written. */
+  /** The snapshot that is being written. */
   #image: SessionImage | null = null
   #imageNumber = 0
 
@@ -56,35 +56,37 @@ export class SessionTable {
     return this.#sessions.size + this.#tombstones.size
   }
 
-  /** What is kept: the cost of results in bytes, request numbers, the number of open sessions and of tombstones. */
+  /** The current usage: the bytes of results, and the counts of request numbers, open sessions and tombstones. */
   get kept(): Limits {
     const { opened, chosen } = this.#totals
     const [bytes, numbers] = [opened.bytes + chosen.bytes, opened.numbers + chosen.numbers]
     return { bytes, numbers, sessions: this.#sessions.size, tombstones: this.#tombstones.size }
   }
 
-  /** The same of one kind of sessions. */
+  /** Like {@link kept}, for one kind of session. */
   keptBy(kind: SessionKind): Limits {
     const { bytes, numbers, sessions } = this.#totals[kind]
     return { bytes, numbers, sessions, tombstones: kind === 'chosen' ? this.#tombstones.size : 0 }
   }
 
-  /** The ticks of the clock that are over. */
+  /** The number of completed ticks of the session clock. */
   get ticks(): number {
     return this.#age.ticks
   }
 
-  /** Whether the member has claimed that the present tick is over. */
+  /** Whether the member has claimed that the current tick has ended. */
   hasClaimed(row: number, epoch: number): boolean {
     return this.#age.hasClaimed(row, epoch)
   }
 
-  /** Whether an update of the session `id` adds none: it is open, or has expired. */
+  /** Whether the session `id` is open or has expired, so that a write in it adds no session. */
   has(id: string): boolean {
     return isOpenedName(id) || this.#sessions.has(id) || this.#tombstones.has(id)
   }
 
-  /** Whether no request from `first` on, of so many, is ever applied: they are done, or the session has expired. */
+  /**
+   * Whether none of the `count` requests from `first` on can still be applied: they were, or the session has expired.
+   */
   areOver(id: string, first: number, count: number): boolean {
     const session = this.#sessions.get(id)
     if (session === undefined) return isOpenedName(id) || this.#tombstones.has(id)
@@ -123,8 +125,8 @@ export class SessionTable {
   }
 
   /**
-   * Ends `generation`, and makes room if much is kept (sweep.ts). Null if another sweep has ended it. Every replica
-   * must call it between the same updates.
+   * Ends `generation`, and frees space if usage is high (sweep.ts). Returns null if another sweep has already ended it.
+   * Every replica must call this between the same writes.
    */
   sweep(generation: number): Swept | null {
     if (generation !== this.generation) return null
@@ -133,9 +135,9 @@ export class SessionTable {
   }
 
   /**
-   * The member with this row in the epoch claims that tick `tick` is over (age.ts). If a majority has said so now,
-   * everything that was not used for a lifetime is removed; otherwise null. Every replica must call it between the same
-   * updates.
+   * Records the claim of the member with this row in `epoch` that tick `tick` has ended (age.ts). If that completes a
+   * majority, removes and returns everything that was unused for the session TTL; otherwise returns null. Every replica
+   * must call this between the same writes.
    */
   tick(tick: number, row: number, epoch: number, majority: number): Aged | null {
     if (!this.#age.claim(tick, row, epoch, majority, this.generation + 1)) return null
@@ -157,7 +159,7 @@ export class SessionTable {
     return aged
   }
 
-  /** Who has claimed the end of the present tick was a member of another cluster: these claims do not count. */
+  /** Discards the claims for the current tick, because they were made by the members of another cluster. */
   forgetClaims(): void {
     this.#age.reading = { ...this.#age.reading, epoch: 0, claims: 0 }
   }
@@ -169,7 +171,7 @@ export class SessionTable {
     return hex(hi ^ mix(1, generation, 0) ^ this.#age.hash(3)) + hex(lo ^ mix(2, generation, 0) ^ this.#age.hash(4))
   }
 
-  /** Begins an image of the table as it is now (session-image.ts). There is one at a time. */
+  /** Starts a snapshot of the table (session-snapshot.ts). Only one may be open at a time. */
   capture(): SessionImage {
     assert(this.#image === null, 'one image of the sessions is written at a time')
     this.#imageNumber++
@@ -185,7 +187,7 @@ export class SessionTable {
     if (this.#image !== null) this.#image.save(id, session)
   }
 
-  /** Replaces the table by that of an image. A step throws an `EpaxosError` with code `corrupt`. */
+  /** Replaces the table with a snapshot, incrementally. A step may throw an `EpaxosError` with code `corrupt`. */
   restoring(chunks: Iterable<Uint8Array>): Restoring {
     const restored = new SessionTable(this.limits)
     return { steps: restored.#fill(chunks), finish: () => this.#takeOver(restored) }
@@ -220,7 +222,7 @@ export class SessionTable {
     this.#totals = restored.#totals
     this.generation = restored.generation
     this.#age = restored.#age
-    // An image that is being read goes on with the table as it was.
+    // A snapshot that is still being read continues with the old table.
     this.#image = null
   }
 
@@ -258,7 +260,7 @@ export class SessionTable {
   }
 }
 
-/** Whether a replica made the name at the opening of the session. */
+/** Whether a replica assigned the name when the session was opened. */
 function isOpenedName(id: string): boolean {
   return kindOf(id) === 'opened'
 }

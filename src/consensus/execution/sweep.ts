@@ -2,8 +2,8 @@ import { OPENED_MARK } from './groups.ts'
 import type { Session } from './session.ts'
 
 /**
- * A session has a name that a replica gave it when a command opened it, as the client library does, or one that its
- * client chose. Each kind has limits of its own, so that a crowd of one takes nothing from the other.
+ * A session's name is either assigned by a replica when a command opens it, as in the client library, or chosen by its
+ * client. Each kind has its own limits, so that a flood of one kind cannot starve the other.
  */
 export const SESSION_KINDS = ['opened', 'chosen'] as const
 export type SessionKind = (typeof SESSION_KINDS)[number]
@@ -12,9 +12,9 @@ export function kindOf(id: string): SessionKind {
   return id.charCodeAt(0) === OPENED_MARK ? 'opened' : 'chosen'
 }
 
-/** How much all sessions of one kind together may keep. */
+/** The limits on the combined usage of all sessions of one kind. */
 export interface Limits {
-  /** Results, including the cost of each beside its bytes. */
+  /** The bytes of results, including the fixed cost of each. */
   readonly bytes: number
   /** Request numbers that were executed and are not acknowledged. */
   readonly numbers: number
@@ -30,8 +30,8 @@ export interface Limits {
 export const SESSION_LIMITS: Limits = { bytes: 128 << 20, numbers: 1 << 21, sessions: 1 << 17, tombstones: 1 << 20 }
 
 /**
- * A sweep makes room above this share of a limit, down to this share, so that there is room for what executes
- * meanwhile.
+ * A sweep frees space when usage exceeds `FULL` of a limit, down to `LEFT` of it. The headroom is for the writes that
+ * execute in the meantime.
  */
 const FULL = 3 / 4
 const LEFT = 1 / 2
@@ -41,9 +41,9 @@ const GENERATION = 1 / 8
 
 /** Names of sessions that a sweep changed, in the order of the changes. */
 export interface Swept {
-  /** Their results are forgotten: a repetition is answered as done, without its result. */
+  /** Their results were dropped: a retry gets the status `gone`. */
   readonly forgotten: readonly string[]
-  /** Everything unacknowledged is forgotten up to their highest number: a repetition is answered as expired. */
+  /** Their unacknowledged requests were discarded up to their highest number: a retry gets the status `expired`. */
   readonly cut: readonly string[]
   /** They are closed. */
   readonly expired: readonly string[]
@@ -57,22 +57,22 @@ interface Table {
   beforeChange(id: string, session: Session): void
 }
 
-/** Whether a sweep would make room for sessions of a kind that keep so much. */
+/** Whether a sweep would free space for a kind of session with this usage. */
 export function isFull(kept: Limits, limits: Limits): boolean {
   return exceeds(mayClose(kept, limits) ? kept : { ...kept, sessions: 0 }, limits, FULL)
 }
 
-/** Tombstones keep a promise: they go when they are old enough, and until then there may be no room for more. */
+/** Tombstones guarantee exactly-once execution and are removed only by age, so at their limit no session is closed. */
 function mayClose(kept: Limits, limits: Limits): boolean {
   return kept.tombstones < limits.tombstones
 }
 
-/** Whether they keep more than allowed: none of them is updated. */
+/** Whether usage exceeds the limits, so that writes in these sessions are refused. */
 export function isOverfull(kept: Contents, limits: Limits): boolean {
   return kept.bytes > limits.bytes || kept.numbers > limits.numbers
 }
 
-/** Whether there are more names than allowed: none is added. */
+/** Whether there are more names than allowed, so that new sessions are refused. */
 export function isCrowded(kept: Limits, limits: Limits): boolean {
   return kept.sessions > limits.sessions || kept.tombstones > limits.tombstones
 }
@@ -87,7 +87,7 @@ export function isGenerationDue(kept: Contents, limits: Limits, before: Contents
   return exceeds(come, limits, GENERATION)
 }
 
-/** What a sweep can make room for. */
+/** The kinds of usage that a sweep can reduce. */
 export type Contents = Omit<Limits, 'tombstones'>
 
 function exceeds(kept: Contents, limits: Limits, share: number): boolean {
@@ -96,9 +96,9 @@ function exceeds(kept: Contents, limits: Limits, share: number): boolean {
 }
 
 /**
- * Makes room for each kind of sessions of which there is too much: forgets results, cuts unacknowledged numbers off
- * sessions, closes sessions. It begins with the sessions that were not used for the longest time, and among these with
- * those that keep most. What it does depends only on the table, not on the order in which its sessions came.
+ * Frees space for each kind of session that uses too much: drops results, discards unacknowledged request numbers, and
+ * closes sessions. It starts with the least recently used sessions, and among those with the largest. The outcome
+ * depends only on the contents of the table, not on the order in which sessions were added.
  */
 export function sweepSessions(table: Table, open: Iterable<readonly [string, Session]>): Swept {
   const swept = { forgotten: [], cut: [], expired: [] }

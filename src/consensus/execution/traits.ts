@@ -1,4 +1,4 @@
-/** What the state machines of this package tell a replica beyond `StateMachine`. None of it is public API. */
+/** Internal traits that the state machines of this package have beyond `StateMachine`. They are not public API. */
 import type { StateMachine } from './machine.ts'
 
 /** A method of a machine that is a definition, which many replicas may share: it returns an empty instance. */

@@ -4,30 +4,30 @@ import { assertNames } from './given.ts'
 import { encodeGroup, GROUP_KIND_AT, GroupKind, GroupReader } from './groups.ts'
 
 /**
- * Watching keys: a client asks a replica again and again for what has changed since a token. The question has the
+ * A watch is a long poll: the client repeatedly asks a replica for the changes since a token. The request has the
  * layout of a group (groups.ts) with two commands, the prefix and the token, and a kind of its own, so that it never
- * gets into a log. The answer is the result of one command: `u32 length of the token, token`, and per change `u8 type,
- * u32 length of the key, u32 length of the value, key, value`.
+ * enters the log. The response is the result of one command: `u32 token length, token`, and per change `u8 type, u32
+ * key length, u32 value length, key, value`.
  */
 const WATCH_KIND = 0x77
 
 export const ChangeType = {
   put: 1,
   delete: 2,
-  /** What changed in between is not known any more: all keys that there are follow, as puts. */
+  /** The changes since the token are no longer known. All existing keys follow, as puts. */
   compacted: 3,
-  /** All keys that there were have come. */
+  /** All existing keys have been sent. */
   current: 4,
-  /** Deleted because its deadline had passed. */
+  /** The key was deleted because it expired. */
   expired: 5,
 } as const
 export type ChangeType = (typeof ChangeType)[keyof typeof ChangeType]
 
 export const CHANGE_HEADER_BYTES = 9
 
-/** In the place of a token: from now on. */
+/** The special token that starts a watch at the current state. */
 export const FROM_NOW = ''
-/** In the place of a token: all keys that there are, and then what changes. */
+/** The special token that starts a watch with all existing keys, followed by their changes. */
 export const FROM_PRESENT = 'present'
 
 export function encodeWatch(prefix: Uint8Array, token: string): Uint8Array {
@@ -53,7 +53,7 @@ export function decodeWatch(group: Uint8Array): { readonly prefix: Uint8Array; r
   return { prefix, token: latin1(bytes, reader.commandStart, reader.commandEnd) }
 }
 
-/** What happened to a key, or to the watch. */
+/** An event of a watch, as it is encoded. */
 export interface RawChange {
   readonly type: ChangeType
   readonly key: Uint8Array
@@ -67,7 +67,7 @@ export function writeChangeHeader(bytes: Uint8Array, at: number, type: ChangeTyp
   writeU32(bytes, at + 5, value)
 }
 
-/** Views. Throws an `EpaxosError` with code `malformed`. */
+/** Decodes a response into views of `result`. Throws an `EpaxosError` with code `malformed`. */
 export function readChanges(result: Uint8Array): { readonly token: string; readonly changes: RawChange[] } {
   let at = 4 + readU32(result, 0)
   if (at > result.length) throw malformed()
@@ -92,9 +92,11 @@ function malformed(): EpaxosError {
 }
 
 export interface WatchOptions {
-  /** Goes on behind what another watch of the same prefix has seen ({@link Watch.token}), at whichever replica. */
+  /**
+   * Resumes after the changes that an earlier watch of the same prefix has seen ({@link Watch.token}), on any replica.
+   */
   readonly token?: string
-  /** Begins with all keys that there are, and a change of type `current` behind them. By default false. */
+  /** Starts with all existing keys, followed by a change of type `current`. Default: false. */
   readonly present?: boolean
 }
 
@@ -108,16 +110,17 @@ const TYPES = {
 const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 
 /**
- * A change that a watch gives. `put` and `delete` are about a key. `compacted`: too much has changed since the token to
- * tell it; forget the keys that you know, all that there are follow as puts. `current`: now they have all come.
+ * An event of a watch. `put` and `delete` concern one key. `compacted` means that the changes since the token are no
+ * longer available: discard the keys that you know; all existing keys follow as puts. `current` marks the end of those
+ * puts.
  */
 export class Change {
   readonly type: 'put' | 'delete' | 'compacted' | 'current'
-  /** The key was deleted because its deadline had passed. */
+  /** Whether the key was deleted because it expired. */
   readonly expired: boolean
   /** Empty for `compacted` and `current`. */
   readonly keyBytes: Uint8Array
-  /** Empty unless it is a put. */
+  /** Empty unless the type is `put`. */
   readonly valueBytes: Uint8Array
 
   constructor({ type, key, value }: RawChange) {
@@ -127,12 +130,12 @@ export class Change {
     this.valueBytes = value
   }
 
-  /** Throws an `EpaxosError` with code `malformed` if it is not UTF-8. */
+  /** The key as text. Throws an `EpaxosError` with code `malformed` if it is not valid UTF-8. */
   get key(): string {
     return textOf(this.keyBytes)
   }
 
-  /** Throws an `EpaxosError` with code `malformed` if it is not UTF-8. */
+  /** The value as text. Throws an `EpaxosError` with code `malformed` if it is not valid UTF-8. */
   get value(): string {
     return textOf(this.valueBytes)
   }
@@ -147,20 +150,20 @@ function textOf(bytes: Uint8Array): string {
 }
 
 /**
- * Asks a replica, or one after the other, until one answers. Resolves with the result in bytes of its own; with null if
- * nobody is to be asked any more, which is so when `isOpen` is false.
+ * Sends a watch request to a replica, failing over to others until one responds. Resolves with a copy of the result, or
+ * with null if polling should stop, which is the case once `isOpen` returns false.
  */
 export type Ask = (group: Uint8Array, isOpen: () => boolean) => Promise<Uint8Array | null>
 
-/** Changes that came together. The token names them and all before. */
+/** The changes of one response. The token covers them and all earlier changes. */
 export interface Batch {
   readonly changes: readonly Change[]
   readonly token: string
 }
 
 /**
- * Has the end of an iteration close its watch at once, as that of a `Readable.from(watch)` must: a generator by itself
- * ends only when the change has come that it waits for.
+ * Makes `return` and `throw` of the generator close the watch immediately, as `Readable.from(watch)` requires. A plain
+ * generator would end only after the change that it is waiting for has arrived.
  */
 export function endingWith<T>(watch: Watch, changes: AsyncGenerator<T, void, undefined>): typeof changes {
   const [end, fail] = [changes.return.bind(changes), changes.throw.bind(changes)]
@@ -176,9 +179,9 @@ export function endingWith<T>(watch: Watch, changes: AsyncGenerator<T, void, und
 }
 
 /**
- * What changes among the keys with a prefix. Every change comes at least once, and the changes of one key in their
- * order. Nothing is asked for, and nothing waits anywhere, until the changes before are taken: a slow reader falls
- * behind, and at last gets `compacted`.
+ * The changes to the keys with a prefix, as an async iterable. Every change is delivered at least once, and the changes
+ * to one key are delivered in order. Further changes are requested only after the previous ones have been consumed, so
+ * nothing is buffered for a slow reader: it falls behind, and eventually receives `compacted`.
  */
 export class Watch implements AsyncIterable<Change> {
   readonly #prefix: Uint8Array
@@ -188,7 +191,7 @@ export class Watch implements AsyncIterable<Change> {
   #closed = false
   #wake: () => void = () => {}
 
-  /** @param ended called once, when nothing is asked any more */
+  /** @param ended called once, when the watch is closed */
   constructor(prefix: string | Uint8Array, options: WatchOptions, ask: Ask, ended = () => {}) {
     assertNames('a watch', options, ['token', 'present'])
     const bytes = typeof prefix === 'string' ? new TextEncoder().encode(prefix) : prefix
@@ -201,7 +204,7 @@ export class Watch implements AsyncIterable<Change> {
     this.#ended = ended
   }
 
-  /** Names all changes that were taken so far. Another watch of the prefix may go on from there. */
+  /** Covers all changes that were consumed so far. Pass it to another watch of the same prefix to resume from there. */
   get token(): string {
     return this.#token
   }
@@ -222,7 +225,7 @@ export class Watch implements AsyncIterable<Change> {
     for await (const { changes } of this.batches()) yield* changes
   }
 
-  /** The changes as they come from a replica. */
+  /** Iterates over the changes in the batches in which a replica sends them. */
   async *batches(): AsyncGenerator<Batch, void, undefined> {
     try {
       while (!this.#closed) {
@@ -237,7 +240,7 @@ export class Watch implements AsyncIterable<Change> {
     }
   }
 
-  /** Null if it was closed meanwhile. */
+  /** Resolves with the next response, or with null if the watch is closed first. */
   #next(): Promise<Uint8Array | null> {
     return new Promise((resolve, reject) => {
       this.#wake = () => resolve(null)
