@@ -21,7 +21,7 @@ const VALUE_BYTES = 16_000
 const AWAY = 2
 const LOOK_MS = 200
 
-const subject = await startReplicas({ heldLimitBytes: LIMIT_MIB * MIB })
+const subject = await startReplicas({ backlogLimitBytes: LIMIT_MIB * MIB })
 const staying = subject.urls.slice(0, AWAY)
 let longestMs = 0
 let puts = 0

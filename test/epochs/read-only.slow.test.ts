@@ -93,7 +93,7 @@ test('a request that was done before is not refused when it is repeated: its res
 })
 
 test('no session is forgotten until writes are resumed: a repetition would be taken for a new request', async () => {
-  const world = await founded(3, { sessionLifetimeMs: 1000 })
+  const world = await founded(3, { sessionTtlMs: 1000 })
   const [zero, one] = world.replicas as [Replica, Replica]
   const options = { session: 'mine', first: 1, acknowledged: 0 }
   const request = encodeGroup([new TextEncoder().encode('a a once')], options)

@@ -9,7 +9,7 @@ import { add, ask, founded, idsOf, joiner, load, type Replica, reached, settled 
 const test = suite('renewal')
 
 test('a member that is away keeps its seat, however often the epoch is renewed, and comes back', async () => {
-  const world = await founded(3, { heldLimitBytes: 20_000 })
+  const world = await founded(3, { backlogLimitBytes: 20_000 })
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   const unload = load(world)
   two.crash()
@@ -23,11 +23,11 @@ test('a member that is away keeps its seat, however often the epoch is renewed, 
 })
 
 test('nothing is renewed while nobody is away, or without a limit', async () => {
-  for (const [heldLimitBytes, isAway] of [
+  for (const [backlogLimitBytes, isAway] of [
     [3000, false],
     [0, true],
   ] as const) {
-    const world = await founded(3, { heldLimitBytes })
+    const world = await founded(3, { backlogLimitBytes })
     const [zero, , two] = world.replicas as [Replica, Replica, Replica]
     if (isAway) two.crash()
     const unload = load(world)
@@ -38,7 +38,7 @@ test('nothing is renewed while nobody is away, or without a limit', async () => 
 })
 
 test('the epoch is renewed by one, although several notice at the same moment', async () => {
-  const world = await founded(5, { heldLimitBytes: 20_000 })
+  const world = await founded(5, { backlogLimitBytes: 20_000 })
   const [zero, one, , , four] = world.replicas as [Replica, Replica, Replica, Replica, Replica]
   const unload = load(world)
   four.crash()
@@ -61,7 +61,7 @@ async function proposer(world: World): Promise<Replica> {
 
 test('whoever begins a renewal may crash in the middle', async () => {
   for (const ms of [0.5, 2, 6]) {
-    const world = await founded(5, { heldLimitBytes: 20_000 })
+    const world = await founded(5, { backlogLimitBytes: 20_000 })
     const four = world.replicas[4] as Replica
     const unload = load(world)
     four.crash()
@@ -79,7 +79,7 @@ test('whoever begins a renewal may crash in the middle', async () => {
 
 test('what an operator asks for is done, although a renewal comes first, here or elsewhere', async () => {
   for (const isHere of [true, false]) {
-    const world = await founded(4, { heldLimitBytes: 20_000 })
+    const world = await founded(4, { backlogLimitBytes: 20_000 })
     const [zero, , , three] = world.replicas as [Replica, Replica, Replica, Replica]
     const { address } = await joiner(world)
     const unload = load(world)
@@ -105,7 +105,7 @@ const slowLinks = (slow: number) => ({
 })
 
 test('who comes back gets the state, although the epoch would be renewed again and again meanwhile', async () => {
-  const world = await founded(3, { heldLimitBytes: 8000, network: slowLinks(2) })
+  const world = await founded(3, { backlogLimitBytes: 8000, network: slowLinks(2) })
   const [zero, , two] = world.replicas as [Replica, Replica, Replica]
   const unload = await withLargeState(world, zero)
   two.crash()
@@ -120,7 +120,7 @@ test('who comes back gets the state, although the epoch would be renewed again a
 })
 
 test('a joiner gets the state, and is a member, although the epoch would be renewed meanwhile', async () => {
-  const world = await founded(3, { heldLimitBytes: 8000, network: slowLinks(3) })
+  const world = await founded(3, { backlogLimitBytes: 8000, network: slowLinks(3) })
   const [zero, , two] = world.replicas as [Replica, Replica, Replica]
   const unload = await withLargeState(world, zero)
   two.crash()
@@ -131,7 +131,7 @@ test('a joiner gets the state, and is a member, although the epoch would be rene
 })
 
 test('who comes back and gets no further is not waited for', async () => {
-  const world = await founded(3, { heldLimitBytes: 20_000 })
+  const world = await founded(3, { backlogLimitBytes: 20_000 })
   const [zero, , two] = world.replicas as [Replica, Replica, Replica]
   const unload = load(world)
   two.crash()

@@ -387,7 +387,7 @@ async function hangingJournal(): Promise<void> {
  * back: two of three have their disks, and one of them has everything.
  */
 async function lostDisk(): Promise<void> {
-  const world = await founded(3, { heldLimitBytes: 20_000 })
+  const world = await founded(3, { backlogLimitBytes: 20_000 })
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   two.crash()
   const unload = load(world)

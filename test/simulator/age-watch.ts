@@ -24,7 +24,7 @@ export class AgeWatch {
   readonly #usedMs = new Map<string, number>()
 
   constructor(counters: Counters, time: VirtualTime, options: Options) {
-    const { sessionLifetimeMs, replicas, clockRates, faults, changes } = options
+    const { sessionTtlMs, replicas, clockRates, faults, changes } = options
     this.#counters = counters
     this.#time = time
     const jumps = new Set(faults.flatMap((fault) => (fault.kind === 'jump' ? [fault.replica] : [])))
@@ -39,7 +39,7 @@ export class AgeWatch {
     const fastestFirst = rates.sort((a, b) => b - a)
     // The slowest of the fastest majority ends a tick; where the members change, that may be any one.
     const slowest = changes === undefined ? Math.floor(replicas / 2) : 0
-    this.#leastMs = sessionLifetimeMs / LIFETIME_TICKS / (fastestFirst[slowest] as number)
+    this.#leastMs = sessionTtlMs / LIFETIME_TICKS / (fastestFirst[slowest] as number)
   }
 
   /** `session#number` was applied. */

@@ -6,7 +6,7 @@ import type { World } from './world.ts'
 /** Where the members change: see `Changes` and `Aftermath`. */
 export interface ChangeOptions {
   /** What may be kept for members that stay away, in bytes; 0 for no limit. */
-  readonly heldLimitBytes: number
+  readonly backlogLimitBytes: number
   /** Changes with everything else at rest. */
   readonly rounds: number
   /** How long a replica reads a chunk of a checkpoint that it has fetched. */

@@ -126,7 +126,7 @@ export class Life {
       risesByItself: options.upgrades?.never !== id,
     }
     // Who comes back without a disk cannot know whether it is new.
-    const newcomer = boot.line !== null && newest === null ? { founder: asMember(self), exits: false } : null
+    const newcomer = boot.line !== null && newest === null ? { initialMember: asMember(self), exits: false } : null
     const identity = newcomer !== null && opened.last === 0 ? firstOf(self, newcomer) : self
     const { members } = identity
     const peers = newest === null ? {} : { peers: peersIn(newest.start, newest.id) }
@@ -167,8 +167,8 @@ export class Life {
       ...(options.thrifty !== null && { isThrifty: this.#isThrifty(options.thrifty) }),
       behindBytes: options.network.behindBytes,
       sessionLimits: options.sessions,
-      sessionTtlMs: options.sessionLifetimeMs,
-      ...(options.changes !== undefined && { backlogLimitBytes: options.changes.heldLimitBytes }),
+      sessionTtlMs: options.sessionTtlMs,
+      ...(options.changes !== undefined && { backlogLimitBytes: options.changes.backlogLimitBytes }),
       ...(options.upgrades !== undefined && { upgradeAfterMs: options.upgrades.afterMs }),
       ...(newcomer !== null && { bootstrapGuard: newcomer }),
       failed: (error) => handlers.stopped(error),

@@ -130,7 +130,7 @@ export interface Options {
   /** The limits of what sessions keep: small, so that they are reached. */
   readonly sessions: Limits
   /** How long sessions are remembered; far longer than a run, except where each name occurs once. */
-  readonly sessionLifetimeMs: number
+  readonly sessionTtlMs: number
   readonly keys: KeyOptions
   /** Clients of another kind, if there are any. */
   readonly strings?: StringOptions
@@ -199,7 +199,7 @@ export function drawOptions(seed: number, durationMs?: number): Options {
     slotsAhead: MAX_SLOTS_AHEAD,
     clients,
     sessions: drawSessions(stream(seed, 'sessions')),
-    sessionLifetimeMs: drawLifetime(stream(seed, 'lifetime of sessions'), clients),
+    sessionTtlMs: drawLifetime(stream(seed, 'lifetime of sessions'), clients),
     keys: drawKeys(random, duel),
     network,
     disk,

@@ -11,7 +11,7 @@ import type { Options } from './options.ts'
 /** What a test may want otherwise. */
 export interface Quiet extends Partial<ChangeOptions> {
   readonly requestTimeoutMs?: number
-  readonly sessionLifetimeMs?: number
+  readonly sessionTtlMs?: number
   /** See `EpochRunnerOptions`. */
   readonly upgradeAfterMs?: number
   /** See `UpgradeOptions`. */
@@ -22,20 +22,20 @@ export interface Quiet extends Partial<ChangeOptions> {
 
 /** Lists on a good network and usual disks, and no faults: what happens is what a test does. */
 export function quietOptions(replicas: number, quiet: Quiet = {}): Options {
-  const { requestTimeoutMs = 2000, sessionLifetimeMs = SESSION_TTL_MS, bytesPerMs = 250 } = quiet
+  const { requestTimeoutMs = 2000, sessionTtlMs = SESSION_TTL_MS, bytesPerMs = 250 } = quiet
   const { upgradeAfterMs = UPGRADE_AFTER_MS, never = -1, ...changes } = quiet
   const ids = Array.from({ length: replicas }, (_, id) => id)
   return {
     ...{ seed: 1, replicas, fastCrashes: quorums(replicas).fastCrashes, machine: 'list', durationMs: 0 },
     ...{ timing: DEFAULT_TIMING, requestTimeoutMs, turnMs: 0.1, workPerTurn: 1 << 30, window: 16 },
-    ...{ slotsAhead: MAX_SLOTS_AHEAD, thrifty: null, sessions: SESSION_LIMITS, sessionLifetimeMs },
+    ...{ slotsAhead: MAX_SLOTS_AHEAD, thrifty: null, sessions: SESSION_LIMITS, sessionTtlMs },
     clients: {
       ...{ count: 4, withSession: 4, window: 1, thinkMs: 40, operations: Number.POSITIVE_INFINITY },
       ...{ patienceMs: 2500, hedge: 0, expire: 0, opens: false },
     },
     keys: { pools: [1, 1, 1], hot: 0, reads: 0.4, transactions: 0, rotateMs: 1e9 },
     upgrades: { everyMs: Number.POSITIVE_INFINITY, afterMs: upgradeAfterMs, never },
-    changes: { ...{ heldLimitBytes: 0, rounds: 0, readMs: 0, readingMs: 0 }, ...changes },
+    changes: { ...{ backlogLimitBytes: 0, rounds: 0, readMs: 0, readingMs: 0 }, ...changes },
     network: {
       ...{ distanceMs: 0.3, farMs: 0, jitterMs: 1, loss: 0, duplicate: 0, ordered: true, split: false, deaf: 0 },
       ...{ lostCommit: 0, lostOk: 0, bytesPerMs: 0, behindBytes: BEHIND_BYTES },

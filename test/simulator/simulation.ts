@@ -150,7 +150,7 @@ export class Simulation {
   /** Sessions that nobody uses are forgotten, whoever the members are. */
   async #untilForgotten(): Promise<void> {
     const world = this.#world
-    if (world.options.sessionLifetimeMs === SESSION_TTL_MS || world.failure !== null) return
+    if (world.options.sessionTtlMs === SESSION_TTL_MS || world.failure !== null) return
     const sizes = () => world.members.map(({ life }) => life?.member?.executor?.sessions.size)
     if (await world.until(() => sizes().every((size) => size === 0), SETTLE_MS)) return
     if (world.failure === null) throw new Violation('Sweeps', `sessions are never forgotten: ${sizes()}`)

@@ -47,7 +47,7 @@ export function withChanges(options: Options): Options {
     ...{ clockRates: ofThese(options.clockRates), firstStarts: ofThese(options.firstStarts) },
     survivors: ofThese(options.clockRates).map((_, id) => id),
     changes: {
-      heldLimitBytes: random.pick([0, 1000]),
+      backlogLimitBytes: random.pick([0, 1000]),
       rounds: random.pick([0, 0, 1, 3]),
       readMs: random.pick([0, 0, 0, 20]),
       readingMs: random.pick([0, 0, 6]),

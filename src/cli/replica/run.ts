@@ -150,7 +150,7 @@ function optionsOf(
     throw wrong(`serving clients beyond loopback (${host}) needs a secret: --secret-file or EPAXOS_SECRET`)
   }
   return {
-    ...defined({ cluster, founding, exitIfRefused, data, durability, journal, engine, server, secret, tls }),
+    ...defined({ cluster, bootstrap: founding, exitIfRefused, data, durability, journal, engine, server, secret, tls }),
     ...{ ...place, ...advertised(settings, address, place, logger), machine: new KeyValueStore(), logger, onFailure },
     ...{ requestTimeoutMs, sessionTtlMs: sessionLifetimeMs, backlogLimitBytes: heldLimitBytes },
     upgradeAfterMs: settings.upgradeAfter === 'never' ? Number.POSITIVE_INFINITY : UPGRADE_AFTER_MS,

@@ -85,7 +85,7 @@ export interface StatusNumbers {
 }
 
 export function statusOf(numbers: Numbers): StatusNumbers {
-  const { epoch, rollovers: renewals, committed, executed, oldestUncommittedMs, replayMs } = numbers
+  const { epoch, renewals, committed, executed, oldestUncommittedMs, replayMs } = numbers
   const { fast, slow, recovered, noop, deferred, commands, cycles } = numbers
   const { journalBytes, journalFileBytes, journalWriteMs, fetchedBytes: receivedBytes, fetchBytes: bytes } = numbers
   const dropped = Object.values(numbers.dropped).reduce((sum, one) => sum + one, 0)

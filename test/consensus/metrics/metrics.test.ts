@@ -172,8 +172,8 @@ test('the status keeps its fields', async () => {
   assert.equal(Object.keys(counts).sort(), 'commands,cycles,deferred,dropped,fast,noop,recovered,slow'.split(','))
   assert.equal(Object.keys(sessions).sort(), ['bytes', 'numbers', 'open'])
   const names =
-    'certificateUntil,cluster,clusterId,committed,durability,engine,epoch,executed,format,id,journalBytes,' +
-    'journalFileBytes,journalWriteMs,level,oldestUncommittedMs,ready,reason,renewals,replayMs,replicas,roundTripMs,' +
+    'certificateUntil,cluster,clusterId,clusterVersion,committed,durability,engine,epoch,executed,format,id,journalBytes,' +
+    'journalFileBytes,journalWriteMs,oldestUncommittedMs,ready,reason,renewals,replayMs,replicas,roundTripMs,' +
     'server,stateHash,time,version,warnings'
   assert.equal(Object.keys(others).sort(), names.split(','))
   for (const count of [...Object.values(counts), ...Object.values(sessions)]) assert.type(count, 'number')

@@ -49,7 +49,7 @@ test('ends also while it waits for a cluster: a disk that was mounted late hides
   const data = join(folder, 'data')
   const [port] = (await freePorts(1)) as [number]
   const failure = new Promise<Error & { code?: string }>((resolve) => {
-    const place = { id: 0, peers: [`127.0.0.1:${port}`], data, founding: false }
+    const place = { id: 0, peers: [`127.0.0.1:${port}`], data, bootstrap: false }
     const options = { ...place, machine: new KeyValueMachine(), onFailure: resolve }
     void Replica.open(options).then(async () => {
       await rename(data, `${data}.hidden`)

@@ -78,8 +78,8 @@ test('a timeout is one that a timer can wait for', () => {
 })
 
 test('a session lives for a day, or as long as said, but for no less than a minute', () => {
-  for (const sessionLifetimeMs of [0, 59_999, 1e5 + 0.5, Number.NaN, Number.POSITIVE_INFINITY]) {
-    refused({ sessionTtlMs: sessionLifetimeMs }, /a session lives/)
+  for (const sessionTtlMs of [0, 59_999, 1e5 + 0.5, Number.NaN, Number.POSITIVE_INFINITY]) {
+    refused({ sessionTtlMs }, /a session lives/)
   }
   assert.is(resolveOptions({ ...good, sessionTtlMs: 60_000 }).sessionTtlMs, 60_000)
   assert.is(resolveOptions(good).sessionTtlMs, 86_400_000)

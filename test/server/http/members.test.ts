@@ -42,7 +42,7 @@ test('GET says who they are, also at a replica that is not ready; HEAD has no bo
     ],
     leaving: false,
     readOnly: false,
-    level: OWN_LEVEL,
+    clusterVersion: OWN_LEVEL,
   })
   const head = await ask(url, 'HEAD', '/members')
   assert.equal([head.status, head.text], [200, ''])

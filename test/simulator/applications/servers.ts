@@ -112,7 +112,7 @@ export class Servers {
 }
 
 /** What the servers do not use: backups, changes of the members, and diagnostics. */
-type Unused = 'backup' | 'change' | 'status' | 'quickStatus' | 'instances' | 'numbers'
+type Unused = 'backup' | 'change' | 'status' | 'quickStatus' | 'instances' | 'metrics'
 
 /**
  * What `Replica` is for its servers, on the runner of a simulated process. It has no users, whichever the state has:

@@ -72,7 +72,7 @@ function fillsSessions({ kind, session }: PreparedGroup): boolean {
 }
 
 interface BrakeOptions {
-  /** See `MemberOptions.heldLimitBytes`. */
+  /** See `MemberOptions.backlogLimitBytes`. */
   readonly limitBytes: number
   /** What is kept for members that lack much; see `heldBytes`. */
   readonly heldBytes: () => number

@@ -102,7 +102,7 @@ export class EpochRunner {
 
   /** The numbers of the present epoch's member, or of the last one. */
   get metrics(): MemberMetrics & Pick<Numbers, 'renewals'> {
-    return { ...(this.#current.member?.metrics ?? NO_MEMBER), rollovers: this.#rollovers }
+    return { ...(this.#current.member?.metrics ?? NO_MEMBER), renewals: this.#rollovers }
   }
 
   /** Who takes part; null at a joiner. */

@@ -81,7 +81,7 @@ export function makeUpgrade(context: RunnerContext): Upgrade {
   const { upgradeAfterMs: afterMs = UPGRADE_AFTER_MS, clock, logger } = options
   const { risesByItself = true } = options.identity
   const known = knownTo(options.identity)
-  const { needs = { version: known, raise: async () => {} } } = options
+  const { needs = { level: known, raise: async () => {} } } = options
   return new Upgrade({
     afterMs,
     clock,

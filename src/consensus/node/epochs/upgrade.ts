@@ -7,7 +7,7 @@ import { isSuperseded } from '../member/epoch-end.ts'
 
 /** What a program must know to open the data directory of this replica. */
 export interface RequiredVersion {
-  readonly version: Level
+  readonly level: Level
   /**
    * From now on, also after a crash, it must know this level, too; and only this one if the replica `joins`, whatever
    * it needed to found a cluster. Rejects with an `EpaxosError`.
@@ -126,7 +126,7 @@ export class Upgrade {
     const { id: own, known, needs, logger } = this.#options
     if (own() < 0) return
     this.#needed.set(id, version)
-    if (knows(needs.version, version) || !knows(known, version)) return
+    if (knows(needs.level, version) || !knows(known, version)) return
     this.#need(version).catch((error) =>
       logger.error({ error: (error as Error).message }, 'the level is not written down'),
     )
@@ -141,7 +141,7 @@ export class Upgrade {
 
   #notify(): void {
     const { members, id: own, needs, notify } = this.#options
-    for (const { id } of members().members) if (id !== own()) notify(id, needs.version)
+    for (const { id } of members().members) if (id !== own()) notify(id, needs.level)
   }
 
   #knownBy(id: number): Level | null {
@@ -152,14 +152,14 @@ export class Upgrade {
 
   #neededBy(id: number): Level {
     const { id: own, needs, members } = this.#options
-    return id === own() ? needs.version : (this.#needed.get(id) ?? members().level)
+    return id === own() ? needs.level : (this.#needed.get(id) ?? members().level)
   }
 
   #poll(): void {
     const { members, needs, notReady, autoUpgrades, afterMs, clock, logger } = this.#options
     if (notReady() !== null) return
     const { level: version, members: all } = members()
-    if (!isSameLevel(needs.version, version)) this.#notify()
+    if (!isSameLevel(needs.level, version)) this.#notify()
     const nowMs = clock.now()
     const { highest } = this
     const isHigher = !isSameLevel(highest, version)

@@ -49,7 +49,7 @@ export function metricsOf(
     voidBatches,
     undeclaredScripts: halted,
     instancesHeld: core.held.instances,
-    backlogBytes: backlogBytes(core, engine, checkpointer),
+    heldBytes: backlogBytes(core, engine, checkpointer),
     instancesForgotten: core.counts.forgotten,
     sessions,
     sessionNumbers,
