@@ -192,7 +192,7 @@ export class Life {
   get #needs(): RequiredVersion {
     const { directory } = this.boot
     return {
-      get version() {
+      get level() {
         return directory.level
       },
       raise: (level, joins = false) =>
