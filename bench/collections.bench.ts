@@ -73,7 +73,7 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
     const image = alone.store.capture()
     const chunks = Array.from(image.chunks, (chunk) => chunk.slice())
     image.release()
-    const { steps, finish } = new Alone().store.restoring(chunks)
+    const { steps, finish } = new Alone().store.beginRestore(chunks)
     let [longestMs, beforeMs] = [0, performance.now()]
     const step = () => {
       longestMs = Math.max(longestMs, performance.now() - beforeMs)

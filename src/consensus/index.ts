@@ -2,7 +2,7 @@
 export { FootprintBuilder } from './engine/footprint.ts'
 export { CommandError, EpaxosError, ErrorCode, type Outcome } from './errors.ts'
 export { encodeGroup, type GroupOptions } from './execution/groups.ts'
-export type { ChangeListener, MachineImage, Restoring, StateMachine } from './execution/machine.ts'
+export type { ChangeListener, IncrementalRestore, IncrementalSnapshot, StateMachine } from './execution/machine.ts'
 export { ResultBuffer } from './execution/result-buffer.ts'
 export type { Change, Watch, WatchOptions } from './execution/watch.ts'
 export { type RestoreBackupOptions, type RestoredBackup, restoreBackup } from './node/checkpoints/restore-backup.ts'

@@ -3,9 +3,9 @@ import { readU16 } from '../consensus/execution/bytes.ts'
 import { ChunkReader, hex } from '../consensus/execution/chunks.ts'
 import type {
   ChangeListener,
+  IncrementalRestore,
+  IncrementalSnapshot,
   MachineDeadlines,
-  MachineImage,
-  Restoring,
   StateMachine,
 } from '../consensus/execution/machine.ts'
 import type { ResultBuffer } from '../consensus/execution/result-buffer.ts'
@@ -206,7 +206,7 @@ export class KeyValueMachine implements StateMachine {
     yield* this.#parts(this.#pages.snapshot())
   }
 
-  capture(): MachineImage {
+  capture(): IncrementalSnapshot {
     const keys = this.#table.capture()
     const reserved = this.#reserved.size === 0 ? null : this.#reserved.capture()
     const pages = this.#pages.capture()
@@ -233,12 +233,12 @@ export class KeyValueMachine implements StateMachine {
 
   /** Throws an `EpaxosError` with code `corrupt`; nothing changes then. */
   restore(chunks: Iterable<Uint8Array>): void {
-    const { steps, finish } = this.restoring(chunks)
+    const { steps, finish } = this.beginRestore(chunks)
     for (const _ of steps);
     finish()
   }
 
-  restoring(chunks: Iterable<Uint8Array>): Restoring {
+  beginRestore(chunks: Iterable<Uint8Array>): IncrementalRestore {
     const table = this.#makeTable()
     const reserved = this.#makeTable()
     table.reserved = reserved

@@ -1,7 +1,7 @@
 import type { FootprintBuilder } from '../consensus/engine/footprint.ts'
 import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
 import { ChunkReader, ChunkWriter, inChunks } from '../consensus/execution/chunks.ts'
-import type { MachineImage, StateMachine } from '../consensus/execution/machine.ts'
+import type { IncrementalSnapshot, StateMachine } from '../consensus/execution/machine.ts'
 import type { ResultBuffer } from '../consensus/execution/result-buffer.ts'
 
 export const MAX_LINE_BYTES = 64 << 10
@@ -51,7 +51,7 @@ export class PrintingMachine implements StateMachine {
   }
 
   /** What was printed stays as it is: the number of lines says what the transcript was. */
-  capture(): MachineImage {
+  capture(): IncrementalSnapshot {
     return { chunks: write([...this.#lines]), waitingBytes: 0, release: () => {} }
   }
 

@@ -1,5 +1,5 @@
 import { ChunkWriter } from '../consensus/execution/chunks.ts'
-import type { MachineImage } from '../consensus/execution/machine.ts'
+import type { IncrementalSnapshot } from '../consensus/execution/machine.ts'
 import { assert } from '../consensus/protocol/assert.ts'
 import type { Records } from './records.ts'
 
@@ -34,7 +34,7 @@ export interface TableTotals {
  * length, key, value`. An entry with a deadline has {@link HAS_DEADLINE} in the length of its key, and `u64 deadline`
  * before the key; with {@link HAS_STAMP} `u64 stamp` follows the deadline. {@link IS_COLLECTION} is added, too.
  */
-export class TableImage implements MachineImage {
+export class TableImage implements IncrementalSnapshot {
   readonly chunks: Iterable<Uint8Array>
   readonly #records: Records
   readonly #generation: number

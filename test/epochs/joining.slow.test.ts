@@ -1,8 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { encodeGroup } from '../../src/consensus/execution/groups.ts'
-import { imageOf } from '../../src/consensus/execution/image.ts'
 import { SessionTable } from '../../src/consensus/execution/sessions.ts'
+import { captureExecution } from '../../src/consensus/execution/snapshot.ts'
 import { realClock } from '../../src/consensus/node/clock.ts'
 import { enterEpoch } from '../../src/consensus/node/epochs/enter-epoch.ts'
 import type { EpochRunner } from '../../src/consensus/node/epochs/epoch-runner.ts'
@@ -214,7 +214,7 @@ test('a joiner whose machine throws ends, and the members go on', async () => {
 })
 
 test('a member that goes away while a joiner loads its state is given up', async () => {
-  const image = imageOf(new ListMachine(), new SessionTable().capture())
+  const image = captureExecution(new ListMachine(), new SessionTable().capture())
   const chunks = new Map(image.sections.map(({ name, chunks }) => [name as string, [...chunks]]))
   const header = {
     formatVersion: 1,

@@ -1,5 +1,5 @@
 import * as assert from 'uvu/assert'
-import type { MachineImage } from '../../src/consensus/execution/machine.ts'
+import type { IncrementalSnapshot } from '../../src/consensus/execution/machine.ts'
 import { MessageType } from '../../src/consensus/protocol/messages.ts'
 import type { Life } from '../simulator/life.ts'
 import type { World } from '../simulator/world.ts'
@@ -30,7 +30,7 @@ async function fill(world: World, place: Replica): Promise<void> {
 /** The machine gives its state in many pieces, while commands go on. */
 function divide({ life }: Replica): void {
   const { machine } = life as Life
-  const capture = (): MachineImage => {
+  const capture = (): IncrementalSnapshot => {
     const bytes = Buffer.concat([...machine.snapshot()])
     function* chunks() {
       for (let at = 0; at < bytes.length; at += 500) yield bytes.subarray(at, at + 500)

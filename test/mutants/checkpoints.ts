@@ -104,7 +104,7 @@ export const CHECKPOINTS: readonly Mutant[] = [
   },
   {
     name: 'sessions are not restored from a checkpoint, the own or that of a peer',
-    patches: [{ file: 'consensus/execution/image.ts', from: '      sessions.finish()\n', to: '' }],
+    patches: [{ file: 'consensus/execution/snapshot.ts', from: '      sessions.finish()\n', to: '' }],
     hunter: bySimulator,
   },
   {

@@ -104,7 +104,7 @@ export const INSTALLS: readonly Mutant[] = [
   },
   {
     name: 'an install leaves the state of the machine as it was',
-    patches: [{ file: 'consensus/execution/image.ts', from: '      state.finish()\n', to: '' }],
+    patches: [{ file: 'consensus/execution/snapshot.ts', from: '      state.finish()\n', to: '' }],
     hunter: bySimulator,
   },
 ]

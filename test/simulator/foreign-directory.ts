@@ -1,8 +1,8 @@
 import { encodeRecords } from '../../src/consensus/codec/core.ts'
 import { encodeImage } from '../../src/consensus/codec/image.ts'
 import { FORMAT_VERSION } from '../../src/consensus/codec/limits.ts'
-import { imageOf } from '../../src/consensus/execution/image.ts'
 import { SessionTable } from '../../src/consensus/execution/sessions.ts'
+import { captureExecution } from '../../src/consensus/execution/snapshot.ts'
 import { EPOCH_SECTION, encodeEpochStart } from '../../src/consensus/node/checkpoints/epoch-start.ts'
 import { imageOfNothing, nothingExecuted } from '../../src/consensus/protocol/image.ts'
 import { OWN_LEVEL } from '../../src/consensus/protocol/level.ts'
@@ -74,7 +74,7 @@ export async function laterForeignDirectory(world: World, number: number, addres
     encodeRecords([{ type: RecordType.start, number: 1, nonce: bytesOf(random) }], OWN_LEVEL),
   )
   for (const chunk of encodeImage(imageOfNothing(nothing), OWN_LEVEL)) await writer.append('core', chunk)
-  for (const { name, chunks } of imageOf(world.workload.machine(), new SessionTable().capture()).sections) {
+  for (const { name, chunks } of captureExecution(world.workload.machine(), new SessionTable().capture()).sections) {
     for (const chunk of chunks) await writer.append(name, chunk)
   }
   await writer.finish()

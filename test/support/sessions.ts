@@ -1,4 +1,4 @@
-import { GONE_LENGTH } from '../../src/consensus/execution/session-image.ts'
+import { GONE_LENGTH } from '../../src/consensus/execution/session-snapshot.ts'
 import type { SessionTable } from '../../src/consensus/execution/sessions.ts'
 
 /** An image of the table as it is now. */
@@ -7,7 +7,7 @@ export function imageOf(table: SessionTable): Buffer {
 }
 
 export function restore(table: SessionTable, chunks: Iterable<Uint8Array>): void {
-  const { steps, finish } = table.restoring(chunks)
+  const { steps, finish } = table.beginRestore(chunks)
   for (const _ of steps);
   finish()
 }

@@ -5,10 +5,16 @@ import type { Batch } from '../protocol/messages.ts'
 import { BatchRun, type Budget, UNLIMITED } from './batch-run.ts'
 import { hashChunks } from './chunks.ts'
 import { areGroups, GroupReader } from './groups.ts'
-import { type ExecutedSection, type ExecutionImage, imageOf, restoringOf, snapshotChunks } from './image.ts'
-import type { Restoring, StateMachine } from './machine.ts'
+import type { IncrementalRestore, StateMachine } from './machine.ts'
 import { ResultWriter } from './results.ts'
 import { SessionTable } from './sessions.ts'
+import {
+  beginExecutionRestore,
+  captureExecution,
+  type ExecutedSection,
+  type ExecutionSnapshot,
+  snapshotChunks,
+} from './snapshot.ts'
 import type { Limits } from './sweep.ts'
 
 interface ExecutorOptions {
@@ -195,9 +201,9 @@ export class Executor {
    * the set of executed instances. One snapshot is open at a time. The call is fast unless the machine has no
    * `capture`.
    */
-  capture(): ExecutionImage {
+  capture(): ExecutionSnapshot {
     assert(this.betweenComponents, 'an image is begun between two components')
-    return imageOf(this.#options.machine, this.sessions.capture())
+    return captureExecution(this.#options.machine, this.sessions.capture())
   }
 
   /**
@@ -206,14 +212,14 @@ export class Executor {
    */
   restore(chunksOf: (section: ExecutedSection) => Iterable<Uint8Array>): void {
     assert(this.betweenComponents, 'the state is replaced between two components')
-    const { steps, finish } = this.restoring(chunksOf)
+    const { steps, finish } = this.beginRestore(chunksOf)
     for (const _ of steps);
     finish()
   }
 
   /** The incremental form of {@link restore}. State and sessions are replaced at the end, between two components. */
-  restoring(chunksOf: (section: ExecutedSection) => Iterable<Uint8Array>): Restoring {
-    const { steps, finish } = restoringOf(this.#options.machine, this.sessions, chunksOf)
+  beginRestore(chunksOf: (section: ExecutedSection) => Iterable<Uint8Array>): IncrementalRestore {
+    const { steps, finish } = beginExecutionRestore(this.#options.machine, this.sessions, chunksOf)
     return {
       steps,
       finish: () => {
@@ -354,8 +360,8 @@ export class Follower {
   }
 
   /** See `Executor.beginRestore`. */
-  restoring(chunksOf: (section: ExecutedSection) => Iterable<Uint8Array>): Restoring {
-    return restoringOf(this.#machine, this.sessions, chunksOf)
+  beginRestore(chunksOf: (section: ExecutedSection) => Iterable<Uint8Array>): IncrementalRestore {
+    return beginExecutionRestore(this.#machine, this.sessions, chunksOf)
   }
 
   /** Starts the next batch, after the previous one has finished. `row` is the row of the replica that proposed it. */
@@ -369,7 +375,7 @@ export class Follower {
   }
 
   /** See `Executor.capture`. Called between two batches. */
-  capture(): ExecutionImage {
-    return imageOf(this.#machine, this.sessions.capture())
+  capture(): ExecutionSnapshot {
+    return captureExecution(this.#machine, this.sessions.capture())
   }
 }

@@ -68,7 +68,7 @@ export interface StateMachine {
    * Starts a snapshot of the current state that is read incrementally while further commands are applied. Without this
    * method, every checkpoint blocks the replica for an entire {@link snapshot}. At most one is open at a time.
    */
-  capture?(): MachineImage
+  capture?(): IncrementalSnapshot
   /**
    * Replaces the state with the chunks from {@link snapshot} or {@link capture}. For any other input, it must throw an
    * `EpaxosError` with code `corrupt` and leave the state unchanged.
@@ -78,7 +78,7 @@ export interface StateMachine {
    * The incremental form of {@link restore}. It is used on restart, and to load a peer's checkpoint alongside the
    * current state while the replica keeps voting. Without this method, the replica blocks for the entire restore.
    */
-  restoring?(chunks: Iterable<Uint8Array>): Restoring
+  beginRestore?(chunks: Iterable<Uint8Array>): IncrementalRestore
   /** Returns a hash of the state; equal states must have equal hashes. By default the snapshot is hashed. */
   stateHash?(): string
   /**
@@ -155,7 +155,7 @@ export interface Queries {
 }
 
 /** A restore in progress: the new state is built from chunks alongside the current one. */
-export interface Restoring {
+export interface IncrementalRestore {
   /**
    * Iterated once, to the end; each step does a small amount of work. A step throws an `EpaxosError` with code
    * `corrupt` on invalid input. Meanwhile the current state may be read, and does not change.
@@ -166,7 +166,7 @@ export interface Restoring {
 }
 
 /** A point-in-time snapshot of a machine's state that is read while further commands are applied. */
-export interface MachineImage {
+export interface IncrementalSnapshot {
   /**
    * The input for `restore`, with entries in any order. Iterated once. Each step does a small amount of work and may
    * yield an empty chunk; commands may be applied between two steps.

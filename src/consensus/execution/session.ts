@@ -62,7 +62,7 @@ export class Session {
   #hi = 0
 
   /** The number of the last snapshot that contains this session, or that started before the session was opened. */
-  image = 0
+  snapshotNumber = 0
 
   /** The kept result that {@link classify} found. */
   kept: Uint8Array = NOTHING

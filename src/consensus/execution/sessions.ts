@@ -3,10 +3,10 @@ import { assert } from '../protocol/assert.ts'
 import { AgeClock, LIFETIME_TICKS, type Reading } from './age.ts'
 import { fromLatin1, latin1 } from './bytes.ts'
 import { ChunkReader, hex, type Lanes, lanesOf } from './chunks.ts'
-import type { Restoring } from './machine.ts'
+import type { IncrementalRestore } from './machine.ts'
 import { shared } from './result-buffer.ts'
 import { GONE, mix, Session, SessionTotals } from './session.ts'
-import { GONE_LENGTH, SessionImage, type SessionTableTotals } from './session-image.ts'
+import { GONE_LENGTH, SessionSnapshot, type SessionTableTotals } from './session-snapshot.ts'
 import { kindOf, type Limits, SESSION_LIMITS, type SessionKind, type Swept, sweepSessions } from './sweep.ts'
 
 /** The names that were removed at the end of a tick, because they were unused for the session TTL. */
@@ -43,8 +43,8 @@ export class SessionTable {
   generation = 0
   #age = new AgeClock()
   /** The snapshot that is being written. */
-  #image: SessionImage | null = null
-  #imageNumber = 0
+  #snapshot: SessionSnapshot | null = null
+  #snapshotNumber = 0
 
   /** @param limits the same at all replicas */
   constructor(limits: Limits = SESSION_LIMITS) {
@@ -111,7 +111,7 @@ export class SessionTable {
     const present = this.#sessions.get(id)
     if (present !== undefined) return present
     const session = new Session(this.#totals[kindOf(id)], saltOf(id), this.generation)
-    session.image = this.#imageNumber
+    session.snapshotNumber = this.#snapshotNumber
     this.#sessions.set(id, session)
     return session
   }
@@ -152,7 +152,7 @@ export class SessionTable {
     for (const [id, generation] of this.#tombstones) {
       if (generation >= oldest) break
       this.#tombstones.delete(id)
-      this.#image?.forgotten(id, generation)
+      this.#snapshot?.forgotten(id, generation)
       this.#addTombstoneHash(id, generation, -1)
       aged.tombstones.push(id)
     }
@@ -172,23 +172,29 @@ export class SessionTable {
   }
 
   /** Starts a snapshot of the table (session-snapshot.ts). Only one may be open at a time. */
-  capture(): SessionImage {
-    assert(this.#image === null, 'one image of the sessions is written at a time')
-    this.#imageNumber++
-    const image = new SessionImage(this.#imageNumber, this.#imageTotals, this.#sessions, this.#tombstones, () => {
-      if (this.#image === image) this.#image = null
-    })
-    this.#image = image
-    return image
+  capture(): SessionSnapshot {
+    assert(this.#snapshot === null, 'one image of the sessions is written at a time')
+    this.#snapshotNumber++
+    const snapshot = new SessionSnapshot(
+      this.#snapshotNumber,
+      this.#snapshotTotals,
+      this.#sessions,
+      this.#tombstones,
+      () => {
+        if (this.#snapshot === snapshot) this.#snapshot = null
+      },
+    )
+    this.#snapshot = snapshot
+    return snapshot
   }
 
   /** Call this before a session of the table is changed, unless {@link open} has just returned it. */
   beforeChange(id: string, session: Session): void {
-    if (this.#image !== null) this.#image.save(id, session)
+    if (this.#snapshot !== null) this.#snapshot.save(id, session)
   }
 
   /** Replaces the table with a snapshot, incrementally. A step may throw an `EpaxosError` with code `corrupt`. */
-  restoring(chunks: Iterable<Uint8Array>): Restoring {
+  beginRestore(chunks: Iterable<Uint8Array>): IncrementalRestore {
     const restored = new SessionTable(this.limits)
     return { steps: restored.#fill(chunks), finish: () => this.#takeOver(restored) }
   }
@@ -223,7 +229,7 @@ export class SessionTable {
     this.generation = restored.generation
     this.#age = restored.#age
     // A snapshot that is still being read continues with the old table.
-    this.#image = null
+    this.#snapshot = null
   }
 
   get #totalHash(): Lanes {
@@ -231,7 +237,7 @@ export class SessionTable {
     return { lo: (opened.lo + chosen.lo) | 0, hi: (opened.hi + chosen.hi) | 0 }
   }
 
-  get #imageTotals(): SessionTableTotals {
+  get #snapshotTotals(): SessionTableTotals {
     const { lo, hi } = this.#totalHash
     return {
       generation: this.generation,

@@ -1,7 +1,7 @@
 import { EpaxosError, ErrorCode } from '../errors.ts'
 import { assertNames } from '../execution/given.ts'
-import { snapshotChunks } from '../execution/image.ts'
 import type { StateMachine } from '../execution/machine.ts'
+import { snapshotChunks } from '../execution/snapshot.ts'
 import { instantiate } from '../execution/traits.ts'
 import { FORMAT_VERSION, type Level } from '../protocol/level.ts'
 import { MAX_REPLICAS } from '../protocol/quorums.ts'

@@ -1,6 +1,6 @@
 import { writeU16, writeU32 } from '../../consensus/execution/bytes.ts'
 import { type ChunkReader, ChunkWriter } from '../../consensus/execution/chunks.ts'
-import type { MachineImage } from '../../consensus/execution/machine.ts'
+import type { IncrementalSnapshot } from '../../consensus/execution/machine.ts'
 import { assert } from '../../consensus/protocol/assert.ts'
 import type { Annex, Table } from '../table.ts'
 import { writeTable } from '../table-snapshot.ts'
@@ -183,7 +183,7 @@ export class Pages implements Annex {
    * The part of an image, of all pages as they are now; null if there are none. Behind the table stand those that are
    * not freed yet.
    */
-  capture(): MachineImage | null {
+  capture(): IncrementalSnapshot | null {
     if (this.table.size === 0) return null
     const image = this.table.capture()
     const out = new ChunkWriter()

@@ -1,7 +1,12 @@
 import type { FootprintBuilder } from '../../consensus/engine/footprint.ts'
 import { EpaxosError, ErrorCode, isLackOfMemory } from '../../consensus/errors.ts'
 import { ChunkReader } from '../../consensus/execution/chunks.ts'
-import type { ChangeListener, MachineImage, Restoring, StateMachine } from '../../consensus/execution/machine.ts'
+import type {
+  ChangeListener,
+  IncrementalRestore,
+  IncrementalSnapshot,
+  StateMachine,
+} from '../../consensus/execution/machine.ts'
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
 import { NEW_INSTANCE } from '../../consensus/execution/traits.ts'
 import type { Level } from '../../consensus/protocol/level.ts'
@@ -148,18 +153,18 @@ export class JsonMachine<Commands extends JsonCommands = JsonCommands> implement
     return writeTable(this.#table)
   }
 
-  capture(): MachineImage {
+  capture(): IncrementalSnapshot {
     return this.#table.capture()
   }
 
   /** Throws an `EpaxosError` with code `corrupt`; nothing changes then. */
   restore(chunks: Iterable<Uint8Array>): void {
-    const { steps, finish } = this.restoring(chunks)
+    const { steps, finish } = this.beginRestore(chunks)
     for (const _ of steps);
     finish()
   }
 
-  restoring(chunks: Iterable<Uint8Array>): Restoring {
+  beginRestore(chunks: Iterable<Uint8Array>): IncrementalRestore {
     const table = new Table()
     return { steps: read(table, new ChunkReader(chunks)), finish: () => this.#table.become(table) }
   }

@@ -158,7 +158,7 @@ test('a journal that ends before the checkpoint was taken is damage, an empty on
 /** Its state is restored at once, not in steps. */
 function restoredAtOnce(): StateMachine {
   const machine = new KeyValueMachine()
-  const restoring = machine.restoring.bind(machine)
+  const restoring = machine.beginRestore.bind(machine)
   const restore = (chunks: Iterable<Uint8Array>) => {
     const { steps, finish } = restoring(chunks)
     for (const _ of steps);

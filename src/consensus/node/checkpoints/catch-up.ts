@@ -1,7 +1,7 @@
 import { decodeImage } from '../../codec/image.ts'
 import { MAX_RUNS } from '../../codec/limits.ts'
 import { EpaxosError, ErrorCode } from '../../errors.ts'
-import type { Restoring } from '../../execution/machine.ts'
+import type { IncrementalRestore } from '../../execution/machine.ts'
 import { coarse, contains, type Executed, plus } from '../../protocol/executed.ts'
 import { isSameLevel, levelOf } from '../../protocol/level.ts'
 import type { MemberInfo } from '../../protocol/membership.ts'
@@ -186,7 +186,7 @@ export class CatchUp implements TurnPart {
   async #takeOver(reader: CheckpointReader): Promise<void> {
     const { executor, identity, checkpointer, failed, arm } = this.#options
     checkHeader(reader, identity)
-    const read = executor.restoring((section) => reader.chunks(section))
+    const read = executor.beginRestore((section) => reader.chunks(section))
     await this.#inSlices(decodeImage(reader.chunks('core'), identity.members))
     await this.#inSlices(read.steps)
     // What is being written is as of before.
@@ -201,7 +201,7 @@ export class CatchUp implements TurnPart {
     arm()
   }
 
-  #replace(reader: CheckpointReader, read: Restoring): void {
+  #replace(reader: CheckpointReader, read: IncrementalRestore): void {
     const { core, identity, proposals, watches } = this.#options
     const installed = core.install(decodeImage(reader.chunks('core'), identity.members))
     read.finish()

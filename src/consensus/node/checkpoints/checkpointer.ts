@@ -1,6 +1,6 @@
 import type { Engine } from '../../engine/engine.ts'
 import { EpaxosError, ErrorCode } from '../../errors.ts'
-import type { ExecutionImage } from '../../execution/image.ts'
+import type { ExecutionSnapshot } from '../../execution/snapshot.ts'
 import type { Numbers } from '../../metrics/numbers.ts'
 import type { Image } from '../../protocol/image.ts'
 import type { Membership } from '../../protocol/membership.ts'
@@ -52,7 +52,7 @@ interface Writing {
   /** It holds the effects of the journal's values up to this number. */
   readonly number: number
   readonly image: Image
-  readonly execution: ExecutionImage
+  readonly execution: ExecutionSnapshot
   readonly slices: Iterator<Piece, undefined>
   readonly sinceMs: number
   /** Of the checkpoint before, which counts again if this one is given up. */

@@ -3,7 +3,7 @@ import { decodeImage } from '../../codec/image.ts'
 import type { Engine } from '../../engine/engine.ts'
 import { EpaxosError, ErrorCode } from '../../errors.ts'
 import { Executor } from '../../execution/executor.ts'
-import type { Restoring, StateMachine } from '../../execution/machine.ts'
+import type { IncrementalRestore, StateMachine } from '../../execution/machine.ts'
 import type { SessionTable } from '../../execution/sessions.ts'
 import { Core } from '../../protocol/core.ts'
 import { knows, levelOf, levelText, OLDEST_MEMBER_FORMAT, RELEASES } from '../../protocol/level.ts'
@@ -127,7 +127,7 @@ async function restoreStateBefore(options: RestoreOptions, reader: CheckpointRea
 interface Undamaged {
   readonly reader: CheckpointReader
   /** What the machine and the sessions will have; null if it is not needed, or not in it. */
-  readonly state: Restoring | null
+  readonly state: IncrementalRestore | null
 }
 
 async function readUndamaged(
@@ -149,10 +149,10 @@ async function readUndamaged(
     reader = store.read(number)
     checkHeader(reader, identity)
     const { header, sections } = reader
-    const state = hasState || header.withoutState ? null : executor.restoring(chunksOf)
+    const state = hasState || header.withoutState ? null : executor.beginRestore(chunksOf)
     for (const { name } of sections) if (!STATE_SECTIONS.includes(name)) await inSlices(chunksOf(name), clock)
     // Such a machine reads all of its chunks when the rest has been taken over.
-    if (state !== null && machine.restoring === undefined) await inSlices(chunksOf('machine'), clock)
+    if (state !== null && machine.beginRestore === undefined) await inSlices(chunksOf('machine'), clock)
     if (state !== null) await inSlices(state.steps, clock)
     return { reader, state }
   } catch (error) {

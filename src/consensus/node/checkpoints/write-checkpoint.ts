@@ -1,6 +1,6 @@
 import { encodeRecords } from '../../codec/core.ts'
 import { encodeImage } from '../../codec/image.ts'
-import type { ExecutionImage } from '../../execution/image.ts'
+import type { ExecutionSnapshot } from '../../execution/snapshot.ts'
 import { type Image, type ImageHead, imageOfNothing, nothingExecuted } from '../../protocol/image.ts'
 import { type Level, versionsOf } from '../../protocol/level.ts'
 import type { MemberRecord } from '../../protocol/records.ts'
@@ -124,7 +124,7 @@ export async function writeCheckpoint(options: WriteOptions): Promise<void> {
 export interface FirstCheckpointOptions extends Omit<WriteOptions, keyof Contents | 'journal'> {
   readonly start: EpochStart
   /** The state with which the epoch before has ended; null as in {@link Contents.state}. It is released here. */
-  readonly execution: ExecutionImage | null
+  readonly execution: ExecutionSnapshot | null
   readonly seal: () => Promise<Seal>
 }
 

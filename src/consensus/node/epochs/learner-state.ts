@@ -74,7 +74,7 @@ export class LearnerState {
     const replicas = reader.header.executed.length
     machine.useLevel?.(levelOf(reader.header))
     const follower = new Follower({ machine, replicas, ...(sessionLimits === undefined ? {} : { sessionLimits }) })
-    const { steps, finish } = follower.restoring((section) => reader.chunks(section))
+    const { steps, finish } = follower.beginRestore((section) => reader.chunks(section))
     await inSlices(steps, clock, goesOn)
     finish()
     return new LearnerState(options, reader, follower)

@@ -2,8 +2,8 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Budget, COMMAND_WORK } from '../../../src/consensus/execution/batch-run.ts'
 import { Executor } from '../../../src/consensus/execution/executor.ts'
-import type { ExecutionImage } from '../../../src/consensus/execution/image.ts'
 import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
+import type { ExecutionSnapshot } from '../../../src/consensus/execution/snapshot.ts'
 import { ExecutedSet } from '../../../src/consensus/protocol/executed.ts'
 import { incrementCommand, putCommand } from '../../../src/store/commands.ts'
 import { KeyValueMachine } from '../../../src/store/key-value.ts'
@@ -106,7 +106,7 @@ test('a machine without an image is copied at once, in chunks that are not small
     },
     restore: () => {},
   }
-  const image: ExecutionImage = new Replica(machine).executor.capture()
+  const image: ExecutionSnapshot = new Replica(machine).executor.capture()
   assert.ok(image.stopped)
   assert.is(image.waitingBytes, 200_000)
   const sizes = [...(image.sections[0]?.chunks ?? [])].map(({ length }) => length)

@@ -1,15 +1,15 @@
 import { EpaxosError, ErrorCode } from '../errors.ts'
 import { isBytes } from './bytes.ts'
 import { gathered } from './chunks.ts'
-import type { MachineImage, Restoring, StateMachine } from './machine.ts'
-import type { SessionImage } from './session-image.ts'
+import type { IncrementalRestore, IncrementalSnapshot, StateMachine } from './machine.ts'
+import type { SessionSnapshot } from './session-snapshot.ts'
 import type { SessionTable } from './sessions.ts'
 
 /** The sections of the replicated state, in the order in which they are written. */
 export type ExecutedSection = 'machine' | 'sessions'
 
 /** A snapshot of state and sessions, taken between two components and read incrementally while execution continues. */
-export interface ExecutionImage {
+export interface ExecutionSnapshot {
   /**
    * Each section is iterated once, in order. Each step does a small amount of work and may yield an empty chunk;
    * execution may continue between two steps.
@@ -23,32 +23,32 @@ export interface ExecutionImage {
   release(): void
 }
 
-export function imageOf(machine: StateMachine, sessions: SessionImage): ExecutionImage {
-  const image = machine.capture?.() ?? snapshotOf(machine)
+export function captureExecution(machine: StateMachine, sessions: SessionSnapshot): ExecutionSnapshot {
+  const snapshot = machine.capture?.() ?? captureAtOnce(machine)
   return {
     sections: [
-      { name: 'machine', chunks: image.chunks },
+      { name: 'machine', chunks: snapshot.chunks },
       { name: 'sessions', chunks: sessions.chunks },
     ],
     stopped: machine.capture === undefined,
     get waitingBytes() {
-      return image.waitingBytes
+      return snapshot.waitingBytes
     },
     release() {
-      image.release()
+      snapshot.release()
       sessions.release()
     },
   }
 }
 
 /** Reads a snapshot incrementally, alongside the current state and sessions. Both are replaced at the end. */
-export function restoringOf(
+export function beginExecutionRestore(
   machine: StateMachine,
   table: SessionTable,
   chunksOf: (section: ExecutedSection) => Iterable<Uint8Array>,
-): Restoring {
-  const sessions = table.restoring(chunksOf('sessions'))
-  const state = restoringMachine(machine, chunksOf('machine'))
+): IncrementalRestore {
+  const sessions = table.beginRestore(chunksOf('sessions'))
+  const state = beginMachineRestore(machine, chunksOf('machine'))
   function* steps() {
     yield* sessions.steps
     yield* state.steps
@@ -63,8 +63,8 @@ export function restoringOf(
 }
 
 /** A machine that cannot be restored in steps is restored at once, at the end. */
-function restoringMachine(machine: StateMachine, chunks: Iterable<Uint8Array>): Restoring {
-  return machine.restoring?.(chunks) ?? { steps: [], finish: () => machine.restore(chunks) }
+function beginMachineRestore(machine: StateMachine, chunks: Iterable<Uint8Array>): IncrementalRestore {
+  return machine.beginRestore?.(chunks) ?? { steps: [], finish: () => machine.restore(chunks) }
 }
 
 /**
@@ -86,7 +86,7 @@ function noChunk(given: unknown): EpaxosError {
 }
 
 /** The fallback for a machine without `capture`: copies its entire state at once. */
-function snapshotOf(machine: StateMachine): MachineImage {
+function captureAtOnce(machine: StateMachine): IncrementalSnapshot {
   let chunks = [...gathered(snapshotChunks(machine))]
   function* take(): Iterable<Uint8Array> {
     for (let chunk = chunks.shift(); chunk !== undefined; chunk = chunks.shift()) yield chunk

@@ -42,7 +42,7 @@ export type SessionCopy = {
  * `u8 1, u64 used in, u64 acknowledged, u32 count` and per request `u64 number, u32 length, result`. Sessions are in
  * table order, with the copied ones interspersed.
  */
-export class SessionImage {
+export class SessionSnapshot {
   /** Iterated once. A step may give an empty chunk. */
   readonly chunks: Iterable<Uint8Array>
   readonly #number: number
@@ -71,8 +71,8 @@ export class SessionImage {
 
   /** Call this before the session is changed or closed. */
   save(id: string, session: Session): void {
-    if (session.image === this.#number) return
-    session.image = this.#number
+    if (session.snapshotNumber === this.#number) return
+    session.snapshotNumber = this.#number
     this.#copies.push(copyOf(id, session))
   }
 
