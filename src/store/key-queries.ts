@@ -41,7 +41,7 @@ export class KeyQueries implements Queries {
     return bytes[start] === Query.page ? this.order() : null
   }
 
-  answer(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
+  evaluate(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
     const table = this.#table
     result.u8(Outcome.done)
     if (bytes[start] === Query.page) this.#page(bytes, start, end, result)

@@ -5,7 +5,7 @@ import type {
   ChangeListener,
   IncrementalRestore,
   IncrementalSnapshot,
-  MachineDeadlines,
+  MachineExpiries,
   StateMachine,
 } from '../consensus/execution/machine.ts'
 import type { ResultBuffer } from '../consensus/execution/result-buffer.ts'
@@ -45,7 +45,7 @@ const WALK_WORK = 4
 /** A store of keys and values in bytes. commands.ts describes its commands, command-results.ts its results. */
 export class KeyValueMachine implements StateMachine {
   readonly queries: KeyQueries
-  readonly deadlines: MachineDeadlines
+  readonly expiries: MachineExpiries
   readonly users: Users = new Users()
   readonly texts: ScriptTexts = new ScriptTexts()
   readonly #scripts: ScriptRunner | null
@@ -71,7 +71,7 @@ export class KeyValueMachine implements StateMachine {
     this.#table.annex = this.#pages
     this.#seeds = new Seeds(random() * 2 ** 32, random() * 2 ** 32)
     this.queries = new KeyQueries(this.#table)
-    this.deadlines = new KeyDeadlines(this.#table, this.#reserved, this.#pages)
+    this.expiries = new KeyDeadlines(this.#table, this.#reserved, this.#pages)
   }
 
   get [IS_KEY_VALUE_STORE](): boolean {
@@ -187,7 +187,7 @@ export class KeyValueMachine implements StateMachine {
     }
   }
 
-  loadAhead(bytes: Uint8Array, ranges: Int32Array, count: number): void {
+  prefetch(bytes: Uint8Array, ranges: Int32Array, count: number): void {
     const { announced } = this.#table
     announced.begin(bytes, count)
     for (let i = 0; i < count; i++) {
@@ -319,7 +319,7 @@ function endFields(key: Uint8Array, timeMs: number, ...options: readonly string[
 }
 
 /** Makes the commands by which keys expire. */
-class KeyDeadlines implements MachineDeadlines {
+class KeyDeadlines implements MachineExpiries {
   readonly #table: Table
   readonly #reserved: Table
   readonly #pages: Pages
@@ -371,7 +371,7 @@ class KeyDeadlines implements MachineDeadlines {
     }
   }
 
-  ends(bytes: Uint8Array, start: number): boolean {
+  isExpireCommand(bytes: Uint8Array, start: number): boolean {
     if (bytes[start] !== Code.collection) return bytes[start] === Code.lapse
     return hasName(bytes, start + ITEM_HEADER_BYTES + readU16(bytes, start + 2), END)
   }

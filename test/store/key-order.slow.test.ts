@@ -38,7 +38,7 @@ function ask(store: KeyValueMachine, query: Uint8Array, steps = Number.POSITIVE_
   if (work !== null) for (const _ of work) if (--left < 0) return null
   const result = new ResultBuffer()
   result.begin()
-  store.queries.answer(query, 0, query.length, result)
+  store.queries.evaluate(query, 0, query.length, result)
   return result.copy()
 }
 

@@ -351,7 +351,7 @@ test('commands that are loaded ahead, in windows, are applied as those that are 
     })
     const hash = ahead.stateHash()
     const batch = new Uint8Array(Buffer.concat(commands))
-    ahead.loadAhead(batch, ranges, commands.length)
+    ahead.prefetch(batch, ranges, commands.length)
     assert.is(ahead.stateHash(), hash)
     for (const [i, command] of commands.entries()) {
       // Some are left out, and others come between, also at the same place of their array.

@@ -101,9 +101,9 @@ test('reserved keys expire, also after a clear', () => {
   store.stamp(put, 0, put.length, () => 1000)
   apply(store, put)
   apply(store, clearCommand())
-  assert.is(store.deadlines.nextMs, 1500)
-  const due = [...store.deadlines.due(1500, () => true)] as Uint8Array[]
-  assert.equal(store.deadlines.before(put, 0, put.length, 1500), due)
+  assert.is(store.expiries.nextMs, 1500)
+  const due = [...store.expiries.due(1500, () => true)] as Uint8Array[]
+  assert.equal(store.expiries.before(put, 0, put.length, 1500), due)
   apply(store, due[0] as Uint8Array)
   assert.is(store.size, 0)
 })

@@ -119,8 +119,8 @@ test('its keys that are overdue expire before it', () => {
   machine.stamp(put, 0, put.length, () => 1000)
   apply(machine, put)
   const command = script('a b', 'a b', '1')
-  assert.equal(machine.deadlines.before(command, 0, command.length, 3000), [lapseCommand('b', 2000)])
-  assert.equal(machine.deadlines.before(command, 0, command.length, 1500), [])
+  assert.equal(machine.expiries.before(command, 0, command.length, 3000), [lapseCommand('b', 2000)])
+  assert.equal(machine.expiries.before(command, 0, command.length, 1500), [])
 })
 
 test('what is no script is refused, and changes nothing where a faulty replica let it pass', () => {

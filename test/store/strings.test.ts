@@ -194,9 +194,9 @@ test('a late command that gives a time, or no lifetime, does just that', () => {
   const machine = new KeyValueMachine()
   applyAt(machine, setCommand('k', 'v', { ttl: { inMs: 800 } }), 5000)
   applyAt(machine, expireCommand('k', { atMs: 5100 }), 1500)
-  assert.is(machine.deadlines.nextMs, 5100)
+  assert.is(machine.expiries.nextMs, 5100)
   applyAt(machine, expireCommand('k', { atMs: 4000 }), 1500)
-  assert.is(machine.deadlines.nextMs, 4000, 'it expires as soon as somebody looks')
+  assert.is(machine.expiries.nextMs, 4000, 'it expires as soon as somebody looks')
   applyAt(machine, expireCommand('k', { inMs: 0 }), 1500)
   assert.is(machine.size, 0)
 })
@@ -308,7 +308,7 @@ test('all keys are cleared at once also behind other changes of a sequence, whic
   ]
   const large = [putCommand('large', 'x'.repeat(MAX_VALUE_BYTES)), ...new Array(5).fill(getCommand('large'))]
   assert.is(readResult(apply(store, sequenceCommand([...steps, ...large]))).outcome, Outcome.tooLarge)
-  assert.equal([store.stateHash(), store.size, store.deadlines.nextMs], [before, 3, 5001])
+  assert.equal([store.stateHash(), store.size, store.expiries.nextMs], [before, 3, 5001])
   const told: string[] = []
   store.changed = (bytes, start, end, value, from, to) =>
     void told.push(`${latin1(bytes, start, end)} ${value ? latin1(value, from, to) : 'gone'}`)
@@ -321,7 +321,7 @@ test('all keys are cleared at once also behind other changes of a sequence, whic
     ['d', 'gone'],
     ['e', '2'],
   ])
-  assert.equal([store.size, store.deadlines.nextMs, table.looks], [1, Number.POSITIVE_INFINITY, 0])
+  assert.equal([store.size, store.expiries.nextMs, table.looks], [1, Number.POSITIVE_INFINITY, 0])
   const same = new KeyValueMachine()
   apply(same, putCommand('e', '2'))
   assert.is(store.stateHash(), same.stateHash())
@@ -351,7 +351,7 @@ test('keys that were announced before all are cleared are looked up anew', () =>
   const bytes = Buffer.concat(commands)
   const ends = commands.map((_, i) => Buffer.concat(commands.slice(0, i + 1)).length)
   const ranges = commands.map((command, i) => [(ends[i] as number) - command.length, ends[i] as number] as const)
-  store.loadAhead(bytes, Int32Array.from(ranges.flat()), commands.length)
+  store.prefetch(bytes, Int32Array.from(ranges.flat()), commands.length)
   const results = ranges.map(([start, end]) => readResult(applyPart(store, bytes, start, end) as Uint8Array))
   assert.equal(
     results.map(({ outcome }) => outcome),

@@ -27,7 +27,7 @@ export function applyPart(
   const result = new ResultBuffer()
   result.begin(room)
   machine.apply(bytes, start, end, result)
-  return result.whole ? result.copy() : null
+  return result.fits ? result.copy() : null
 }
 
 /** Adds the footprint of a command to `keys`. */

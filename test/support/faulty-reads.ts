@@ -32,7 +32,7 @@ export function faultyReads(): StateMachine {
         if (letter === 'p') fail()
         return letter === 'l' ? { [Symbol.iterator]: fail } : null
       },
-      answer: fail,
+      evaluate: fail,
       order: () => null,
       each: fail,
     },

@@ -74,7 +74,7 @@ export interface Engine {
    * blocks it, or if the search would visit more than `maxWork` committed instances and keys (default:
    * {@link BLOCKER_WORK}).
    */
-  blocker(row: number, slot: number, most?: number): InstanceId | null
+  blocker(row: number, slot: number, maxWork?: number): InstanceId | null
 
   /** The number of instances that are committed but not yet executed. */
   readonly pending: number

@@ -158,7 +158,7 @@ export class ReferenceEngine implements Engine {
     )
   }
 
-  blocker(row: number, slot: number, most = BLOCKER_WORK): InstanceId | null {
+  blocker(row: number, slot: number, maxWork = BLOCKER_WORK): InstanceId | null {
     checkInstance(this.replicas, row, slot)
     const start = this.#row(row).instances.get(slot)
     if (start === undefined || !this.#pending.has(start)) return null
@@ -167,7 +167,7 @@ export class ReferenceEngine implements Engine {
     let work = 0
     for (const instance of reached) {
       work += 1 + keysOf(instance)
-      if (work > most) return null
+      if (work > maxWork) return null
       const { edges, missing, uncommitted } = this.#edges(instance)
       blockers.push(...missing, ...uncommitted)
       for (const other of edges) reached.add(other)

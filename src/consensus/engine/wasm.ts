@@ -19,7 +19,7 @@ export interface EngineExports {
   commit(row: number, slot: number): number
   commitNoop(row: number, slot: number): void
   execute(): number
-  blockedSlot(row: number, slot: number, most: number): number
+  blockedSlot(row: number, slot: number, maxWork: number): number
   blockedRow(): number
   pending(): number
   truncate(): number
@@ -150,9 +150,9 @@ export class WasmEngine implements Engine {
     return this.#order
   }
 
-  blocker(row: number, slot: number, most = BLOCKER_WORK): InstanceId | null {
+  blocker(row: number, slot: number, maxWork = BLOCKER_WORK): InstanceId | null {
     checkInstance(this.replicas, row, slot)
-    const blocked = this.#wasm.blockedSlot(row, slot, most)
+    const blocked = this.#wasm.blockedSlot(row, slot, maxWork)
     return blocked === 0 ? null : { row: this.#wasm.blockedRow(), slot: blocked }
   }
 

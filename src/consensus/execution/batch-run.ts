@@ -280,7 +280,7 @@ export class Ahead {
   /** @param bytes groups that have all been validated */
   begin(bytes: Uint8Array): void {
     this.#bytes = bytes
-    this.#left = this.#machine.loadAhead === undefined ? Number.POSITIVE_INFINITY : 0
+    this.#left = this.#machine.prefetch === undefined ? Number.POSITIVE_INFINITY : 0
     if (bytes.length > 0) this.#group.reopen(bytes, 0)
   }
 
@@ -298,6 +298,6 @@ export class Ahead {
       count = group.collect(this.#ranges, count, WINDOW)
     }
     this.#left = count
-    if (count > 1) this.#machine.loadAhead?.(this.#bytes, this.#ranges, count)
+    if (count > 1) this.#machine.prefetch?.(this.#bytes, this.#ranges, count)
   }
 }

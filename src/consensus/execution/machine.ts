@@ -61,7 +61,7 @@ export interface StateMachine {
    * `count`. A machine with a large state can load their data into the CPU cache together, instead of taking one cache
    * miss after another. Must not modify the state, and must not throw.
    */
-  loadAhead?(bytes: Uint8Array, ranges: Int32Array, count: number): void
+  prefetch?(bytes: Uint8Array, ranges: Int32Array, count: number): void
   /** Returns the entire state in chunks. Equal states must yield equal bytes. */
   snapshot(): Iterable<Uint8Array>
   /**
@@ -100,14 +100,14 @@ export interface StateMachine {
   /** Queries over any number of keys. Without this property, the machine supports only individual commands. */
   readonly queries?: Queries
   /** The expiry times in the state. Without this property, nothing in the state expires. */
-  readonly deadlines?: MachineDeadlines
+  readonly expiries?: MachineExpiries
 }
 
 /**
  * The expiry times in a state, in ms since 1970. `apply` has no clock, so nothing expires by itself: the replicas
  * propose an expire command when an entry is due. Such a command may be applied late, and more than once.
  */
-export interface MachineDeadlines {
+export interface MachineExpiries {
   /** The earliest expiry time, or infinity if there is none. It is read very often. */
   readonly nextMs: number
   /**
@@ -115,9 +115,9 @@ export interface MachineDeadlines {
    * `isWanted` rejects the entry. Commands may be applied between two steps, and an iteration may miss entries. The
    * `hash` of an entry is the same on all replicas.
    */
-  due(timeMs: number, isWanted: (hash: number, deadlineMs: number) => boolean): Iterable<Uint8Array | null>
+  due(timeMs: number, isWanted: (hash: number, expiresAt: number) => boolean): Iterable<Uint8Array | null>
   /** Whether the command at `bytes[start]` is an expire command, as returned by {@link due} or {@link before}. */
-  ends(bytes: Uint8Array, start: number): boolean
+  isExpireCommand(bytes: Uint8Array, start: number): boolean
   /**
    * Returns the expire commands for the due entries that the command `bytes[start, end)` accesses; they are applied
    * before it. The command has not been validated yet: return nothing for a malformed one.
@@ -138,7 +138,7 @@ export interface Queries {
    */
   prepare(bytes: Uint8Array, start: number, end: number): Iterable<unknown> | null
   /** Writes the result of the query. Called only when there is nothing left to prepare. */
-  answer(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void
+  evaluate(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void
   /** Like {@link prepare}, for the work that must be done before {@link each}. */
   order(): Iterable<unknown> | null
   /**

@@ -25,7 +25,7 @@ export class ResultBuffer {
   #dropped = 0
 
   /** The bytes that may still be written; {@link NOT_WANTED} if no client waits for the result or it was dropped. */
-  get room(): number {
+  get budget(): number {
     return this.#limit < 0 ? NOT_WANTED : this.#limit - this.#end
   }
 
@@ -111,13 +111,13 @@ export class ResultBuffer {
   isCostly = false
 
   /** Starts a result of at most `budget` bytes, after the results that were written since {@link clear}. */
-  begin(room = Number.POSITIVE_INFINITY): void {
+  begin(budget = Number.POSITIVE_INFINITY): void {
     this.#start = this.#end
-    this.#limit = this.#firstLimit = room < 0 ? -1 : this.#end + room
+    this.#limit = this.#firstLimit = budget < 0 ? -1 : this.#end + budget
     this.#dropped = 0
   }
 
-  get whole(): boolean {
+  get fits(): boolean {
     return this.#limit >= 0
   }
 
@@ -155,8 +155,8 @@ export class ResultBuffer {
     return true
   }
 
-  #grow(least: number): void {
-    const larger = new Uint8Array(Math.max(2 * this.#bytes.length, least))
+  #grow(minSize: number): void {
+    const larger = new Uint8Array(Math.max(2 * this.#bytes.length, minSize))
     larger.set(this.#bytes.subarray(0, this.#end))
     this.#bytes = larger
   }

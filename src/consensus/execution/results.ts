@@ -78,21 +78,21 @@ export class ResultWriter {
   /** Returns the buffer for the next result, limited to the remaining budget. Call {@link end} afterwards. */
   begin(): ResultBuffer {
     const out = this.#out
-    const { room } = this
+    const { budget } = this
     this.#resultStart = out.end
     out.begin()
     out.skip(RESULT_HEADER_BYTES)
-    out.begin(room)
+    out.begin(budget)
     return out
   }
 
   /** Finishes the result. Returns its length, or 0 if it did not fit and is reported as `omitted` or `crowded`. */
   end(status: Status): number {
     const out = this.#out
-    const { length, whole } = out
-    if (!whole) {
+    const { length, fits } = out
+    if (!fits) {
       out.clear(this.#resultStart)
-      this.#add(this.#groupRoom <= this.#instanceRoom ? Status.omitted : Status.crowded, NOTHING)
+      this.#add(this.#groupBudget <= this.#instanceBudget ? Status.omitted : Status.crowded, NOTHING)
       return 0
     }
     out.all[this.#resultStart] = status
@@ -108,14 +108,14 @@ export class ResultWriter {
    */
   read(machine: Pick<StateMachine, 'apply'>, bytes: Uint8Array, start: number, end: number): number {
     const out = this.begin()
-    const { room } = out
+    const { budget } = out
     out.work = 0
     out.isHalted = false
     let work = 0
     try {
       machine.apply(bytes, start, end, out)
       // The cost includes dropped bytes, up to the budget.
-      work = Math.min(out.written, room) + out.work
+      work = Math.min(out.written, budget) + out.work
       if (!out.isHalted) this.end(Status.applied)
       else {
         out.clear(this.#resultStart)
@@ -138,8 +138,8 @@ export class ResultWriter {
   /** Adds an existing result. */
   add(status: Status, result: Uint8Array): void {
     const { length } = result
-    if (length <= this.room) this.#add(status, result)
-    else this.#add(length > this.#groupRoom ? Status.omitted : Status.crowded, NOTHING)
+    if (length <= this.budget) this.#add(status, result)
+    else this.#add(length > this.#groupBudget ? Status.omitted : Status.crowded, NOTHING)
   }
 
   endGroup(): void {
@@ -158,17 +158,17 @@ export class ResultWriter {
   }
 
   /** The size of the largest result that still fits. */
-  get room(): number {
+  get budget(): number {
     const { end } = this.#out
     const inGroup = MAX_GROUP_RESULT_BYTES - (end - this.#groupStart)
     return Math.max(Math.min(inGroup, MAX_INSTANCE_RESULT_BYTES - end), SMALL_RESULT_BYTES)
   }
 
-  get #groupRoom(): number {
+  get #groupBudget(): number {
     return MAX_GROUP_RESULT_BYTES - (this.#out.end - this.#groupStart)
   }
 
-  get #instanceRoom(): number {
+  get #instanceBudget(): number {
     return MAX_INSTANCE_RESULT_BYTES - this.#out.end
   }
 

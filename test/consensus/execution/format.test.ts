@@ -155,7 +155,7 @@ function digestAt(level: Level): string {
   }
   for (let i = 0, ticks = 0; i < 2000; i++) {
     drawn.nowMs += random.below(20)
-    const due = [...machine.deadlines.due(drawn.nowMs, () => true)].slice(0, 3) as Uint8Array[]
+    const due = [...machine.expiries.due(drawn.nowMs, () => true)].slice(0, 3) as Uint8Array[]
     if (due.length > 0) propose(encodeGroup(due))
     const made = Array.from({ length: 1 + random.below(3) }, () => drawn.next())
     const session = `s${random.below(30)}`

@@ -29,12 +29,12 @@ test('results stand one behind the other as they were written, or not at all whe
       const bytes = Uint8Array.from({ length: random.below(random.chance(0.1) ? 900 : 20) }, () => random.below(256))
       const room = random.chance(0.5) ? Number.POSITIVE_INFINITY : random.below(24) - 1
       buffer.begin(room)
-      assert.is(buffer.room, room)
+      assert.is(buffer.budget, room)
       write(buffer, bytes, random)
       const fits = room >= 0 && bytes.length <= room
-      assert.is(buffer.whole, fits, `seed ${seed}, round ${round}`)
+      assert.is(buffer.fits, fits, `seed ${seed}, round ${round}`)
       assert.is(buffer.length, fits ? bytes.length : 0)
-      assert.is(buffer.room, fits ? room - bytes.length : NOT_WANTED)
+      assert.is(buffer.budget, fits ? room - bytes.length : NOT_WANTED)
       assert.equal(buffer.copy(), fits ? bytes : NOTHING)
       if (fits) expected.push(...bytes)
       else dropped++
@@ -52,7 +52,7 @@ test('after a piece that does not fit nothing is taken, however small', () => {
   buffer.text('12345')
   buffer.u8(2)
   buffer.patchU32(0, 7)
-  assert.not.ok(buffer.whole)
+  assert.not.ok(buffer.fits)
   assert.is(buffer.end, 0)
   buffer.begin()
   buffer.text('ß')

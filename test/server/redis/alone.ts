@@ -55,7 +55,7 @@ export class Alone {
         this.#finish(plan)
         break
       }
-      for (const end of this.store.deadlines.before(command, 0, command.length, this.nowMs)) this.#apply(end)
+      for (const end of this.store.expiries.before(command, 0, command.length, this.nowMs)) this.#apply(end)
       const next: Plan | null = write(plan, this.#apply(command), this.#out)
       if (next === null) this.#finish(plan)
       plan = next
@@ -82,7 +82,7 @@ export class Alone {
     result.begin()
     if (store.queries.has(bytes, 0)) {
       for (const _ of store.queries.prepare(bytes, 0, bytes.length) ?? []);
-      store.queries.answer(bytes, 0, bytes.length, result)
+      store.queries.evaluate(bytes, 0, bytes.length, result)
     } else {
       store.stamp(bytes, 0, bytes.length, () => (this.knowsTime ? this.nowMs : null))
       store.apply(bytes, 0, bytes.length, result)

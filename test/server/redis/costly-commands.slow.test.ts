@@ -141,9 +141,9 @@ test('fields that are due together end in several commands', () => {
   alone.nowMs += 10
   const { store } = alone
   const areLeft = [1, 2].map(() => {
-    const [expiry] = store.deadlines.due(alone.nowMs, () => true)
+    const [expiry] = store.expiries.due(alone.nowMs, () => true)
     apply(store, expiry as Uint8Array)
-    return store.deadlines.nextMs <= alone.nowMs
+    return store.expiries.nextMs <= alone.nowMs
   })
   assert.equal(areLeft, [true, false])
 })

@@ -22,7 +22,7 @@ function fill(client: Alone, key: string, count: number, atMs: number): void {
 
 /** The commands that the replicas would propose in the background, with null for each pause. */
 function due({ store, nowMs }: Alone): (Uint8Array | null)[] {
-  return [...store.deadlines.due(nowMs, () => true)]
+  return [...store.expiries.due(nowMs, () => true)]
 }
 
 function expireInBackground(client: Alone): void {
@@ -108,7 +108,7 @@ test('a field expires before a command also if the time that has certainly passe
   const client = new Alone()
   client.say('hsetex h PX 100 FIELDS 1 f v')
   const read = collectionCommand('hget', ['h'], ['f'])
-  for (const expiry of client.store.deadlines.before(read, 0, read.length, START + 100.5)) apply(client.store, expiry)
+  for (const expiry of client.store.expiries.before(read, 0, read.length, START + 100.5)) apply(client.store, expiry)
   assert.is(client.store.size, 0)
 })
 
@@ -172,7 +172,7 @@ test('a counter that starts again in an expired field stays when the other expir
   const copy = restored(client)
   copy.nowMs = START + 200
   for (let round = 0; round < 3; round++) expireInBackground(copy)
-  assert.is(copy.store.deadlines.nextMs, Number.POSITIVE_INFINITY)
+  assert.is(copy.store.expiries.nextMs, Number.POSITIVE_INFINITY)
   assert.is(copy.say('hmget h last live late'), '*3 $1 1 $1 1 $-1')
   assert.is(copy.say('hlen h'), ':2')
 })

@@ -1,6 +1,6 @@
 import { EpaxosError } from '../../errors.ts'
 import { encodeGroup, GroupReader } from '../../execution/groups.ts'
-import type { MachineDeadlines } from '../../execution/machine.ts'
+import type { MachineExpiries } from '../../execution/machine.ts'
 import type { Core } from '../../protocol/core.ts'
 import type { Clock } from '../clock.ts'
 import type { PartOptions, TurnPart } from '../turn-part.ts'
@@ -30,15 +30,15 @@ const REST = 0.8
 const LOOK_MS = 10
 
 /** Those of a machine that knows no time. */
-export const NO_DEADLINES: MachineDeadlines = {
+export const NO_DEADLINES: MachineExpiries = {
   nextMs: Number.POSITIVE_INFINITY,
   due: () => [],
-  ends: () => false,
+  isExpireCommand: () => false,
   before: () => [],
 }
 
 export interface ExpiriesOptions extends Pick<PartOptions, 'notReady' | 'arm'> {
-  readonly deadlines: MachineDeadlines
+  readonly deadlines: MachineExpiries
   readonly time: Pick<AgreedTime, 'now' | 'passed'>
   readonly clock: Pick<Clock, 'now'>
   readonly core: Pick<Core, 'id'> & { readonly peers: Pick<Core['peers'], 'alive' | 'farthestMs'> }
@@ -145,7 +145,7 @@ export class Expiries implements TurnPart {
     if (!this.#isDue || commands.length === 0) return
     const group = this.#group
     group.reopen(commands, 0)
-    if (!group.next() || !this.#options.deadlines.ends(commands, group.commandStart)) return
+    if (!group.next() || !this.#options.deadlines.isExpireCommand(commands, group.commandStart)) return
     this.#endedMs[row] = this.#options.clock.now()
   }
 

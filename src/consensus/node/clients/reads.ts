@@ -75,7 +75,7 @@ export class Reads implements TurnPart {
   readonly #answering = new GroupReader()
   readonly #answers = new ResultWriter()
   readonly #answerer: Pick<StateMachine, 'apply'> = {
-    apply: (bytes, start, end, result) => this.#machineQueries.answer(bytes, start, end, result),
+    apply: (bytes, start, end, result) => this.#machineQueries.evaluate(bytes, start, end, result),
   }
   /** A group waits: turns call this part. */
   hasWork = false

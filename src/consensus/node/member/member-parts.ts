@@ -234,7 +234,7 @@ export abstract class MemberParts {
           })
     this.expiries = new Expiries({
       ...parts,
-      deadlines: machine.deadlines ?? NO_DEADLINES,
+      deadlines: machine.expiries ?? NO_DEADLINES,
       time: this.time,
       members: members.members.length,
       proposals: this.proposals,
