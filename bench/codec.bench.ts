@@ -5,7 +5,7 @@
 import { decodeFromClient, decodeFromServer, encodeDone, encodeRequest } from '../src/consensus/codec/client.ts'
 import { decodeFrame, decodeRecords, encodeMessage, encodeRecords } from '../src/consensus/codec/core.ts'
 import { frame } from '../src/consensus/codec/frame.ts'
-import { OWN_LEVEL } from '../src/consensus/protocol/level.ts'
+import { OWN_CLUSTER_VERSION } from '../src/consensus/protocol/cluster-version.ts'
 import { type AnyMessage, Command, MessageType } from '../src/consensus/protocol/messages.ts'
 import { type JournalRecord, RecordType } from '../src/consensus/protocol/records.ts'
 import { members } from '../test/support/members.ts'
@@ -69,8 +69,8 @@ for (const [name, message] of Object.entries(messages)) {
 }
 for (const [name, record] of Object.entries(records)) {
   const turn = repeated(record)
-  const value = encodeRecords(turn, OWN_LEVEL)
-  tasks[`encode ${name}`] = () => keep({ type: encodeRecords(turn, OWN_LEVEL).length })
+  const value = encodeRecords(turn, OWN_CLUSTER_VERSION)
+  tasks[`encode ${name}`] = () => keep({ type: encodeRecords(turn, OWN_CLUSTER_VERSION).length })
   tasks[`decode ${name}`] = () => decodeRecords(value, members(3), keep)
 }
 const group = new Uint8Array(24)

@@ -3,7 +3,7 @@ import { decodeRecords } from '../consensus/codec/core.ts'
 import { isReadable, READABLE } from '../consensus/codec/limits.ts'
 import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
 import { epochStartOf } from '../consensus/node/checkpoints/epoch-start.ts'
-import { levelOf } from '../consensus/protocol/level.ts'
+import { clusterVersionOf } from '../consensus/protocol/cluster-version.ts'
 import { foundingMembers, type Membership } from '../consensus/protocol/membership.ts'
 import { type JournalRecord, RecordType } from '../consensus/protocol/records.ts'
 import { BackupFile } from '../consensus/storage/backup-file.ts'
@@ -133,10 +133,10 @@ class Reading {
 
   constructor(directory: InspectedDirectory) {
     this.#directory = directory
-    const { replicas, level = levelOf(directory.identity) } = directory.identity
+    const { replicas, level = clusterVersionOf(directory.identity) } = directory.identity
     // A joiner that was never a member has nothing of any.
     const addresses = Array.from({ length: Math.max(1, replicas) }, (_, id) => `replica-${id}:1`)
-    this.#founders = foundingMembers(addresses, { level })
+    this.#founders = foundingMembers(addresses, { clusterVersion: level })
   }
 
   get peers() {
@@ -152,8 +152,8 @@ class Reading {
       const start = epochStartOf(reader)
       if (start !== null) {
         // Earlier formats did not name theirs: all of such a directory has the same.
-        const { level } = start.members.level.format > 0 ? start.members : this.#founders
-        this.members = { ...start.members, level }
+        const { clusterVersion: level } = start.members.clusterVersion.format > 0 ? start.members : this.#founders
+        this.members = { ...start.members, clusterVersion: level }
         this.#earlier = header.journal
       }
       const sections = reader.sections.map(({ name, bytes }) => ({ name, bytes }))

@@ -1,5 +1,5 @@
 import type { Members } from '../consensus/node/requests.ts'
-import { levelText } from '../consensus/protocol/level.ts'
+import { clusterVersionText } from '../consensus/protocol/cluster-version.ts'
 import { askAndPrint, askingFlags, whileItLives } from './http.ts'
 import { type Given, toggle } from './settings.ts'
 
@@ -26,6 +26,6 @@ export const upgrade = {
 export function runUpgrade(given: Given<typeof upgradeFlags>): Promise<number> {
   const body = JSON.stringify({ upgrade: true, ...(given.settings.force && { force: true }) })
   const tell = ({ epoch, clusterVersion: level }: Members) =>
-    `The cluster has ${levelText(level)}, in epoch ${epoch}.\n`
+    `The cluster has ${clusterVersionText(level)}, in epoch ${epoch}.\n`
   return askAndPrint('upgrade', given, ['POST', '/members', body, whileItLives], tell)
 }

@@ -6,7 +6,7 @@ import * as assert from 'uvu/assert'
 import { encodeRecords } from '../../src/consensus/codec/core.ts'
 import { FORMAT_VERSION } from '../../src/consensus/codec/limits.ts'
 import { readSurvivor } from '../../src/consensus/node/checkpoints/survivor.ts'
-import { OWN_LEVEL } from '../../src/consensus/protocol/level.ts'
+import { OWN_CLUSTER_VERSION } from '../../src/consensus/protocol/cluster-version.ts'
 import { type MemberRecord, RecordType } from '../../src/consensus/protocol/records.ts'
 import { DataDirectory, JOINER } from '../../src/consensus/storage/directory.ts'
 import { DEFAULT_JOURNAL, JOURNAL_KINDS, type Journal, type JournalKind } from '../../src/consensus/storage/journal.ts'
@@ -34,14 +34,14 @@ async function makeDirectory(path: string, kind = DEFAULT_JOURNAL): Promise<void
   const directory = await DataDirectory.open(path, OWNER, kind)
   const journal = await directory.openJournal()
   const peer = { type: RecordType.peer, id: 2, incarnation: new Uint8Array(16).fill(7), heard: 0 } as const
-  for (let number = 1; number <= 4; number++) journal.append(encodeRecords([start(number)], OWN_LEVEL))
+  for (let number = 1; number <= 4; number++) journal.append(encodeRecords([start(number)], OWN_CLUSTER_VERSION))
   const store = await openCheckpoints(directory.checkpointsPath)
   const writer = store.begin({
     ...{ formatVersion: FORMAT_VERSION, cluster: 'local', id: 1, epoch: 0, journal: 3 },
     ...{ executed: [5, 0, 2], beyond: [[], [], []] },
   })
   const known = { ...peer, start: { number: 9, nonce: new Uint8Array(16).fill(1) } }
-  await writer.append('members', encodeRecords([start(1), known, { type: RecordType.met, id: 2 }], OWN_LEVEL))
+  await writer.append('members', encodeRecords([start(1), known, { type: RecordType.met, id: 2 }], OWN_CLUSTER_VERSION))
   await writer.append('machine', new Uint8Array(200_000).fill(0xab))
   await writer.finish()
   await trimmed(journal)
@@ -155,13 +155,13 @@ test('damage is found by its place, and ends with 1', () =>
     const cases: [name: string, act: (path: string) => void, found: RegExp, kind?: JournalKind][] = [
       [
         'a journal in files',
-        (path) => flip(join(path, 'journal/1'), encodeRecords([start(4)], OWN_LEVEL), 30),
+        (path) => flip(join(path, 'journal/1'), encodeRecords([start(4)], OWN_CLUSTER_VERSION), 30),
         /journal\/1 is damaged: the write at \d+, which others follow, has changed/,
         'file',
       ],
       [
         'a record',
-        (path) => flip(join(path, 'journal/data.mdb'), encodeRecords([start(4)], OWN_LEVEL), 30),
+        (path) => flip(join(path, 'journal/data.mdb'), encodeRecords([start(4)], OWN_CLUSTER_VERSION), 30),
         /value 4 of the journal: .*checksum/,
       ],
       [
@@ -186,7 +186,7 @@ test('a journal that does not go on where the checkpoint ends is damage', () =>
   withFolder(async (folder) => {
     const directory = await DataDirectory.open(folder, OWNER)
     const journal = await directory.openJournal()
-    for (let number = 1; number <= 4; number++) journal.append(encodeRecords([start(number)], OWN_LEVEL))
+    for (let number = 1; number <= 4; number++) journal.append(encodeRecords([start(number)], OWN_CLUSTER_VERSION))
     await trimmed(journal)
     await journal.close()
     await directory.close()

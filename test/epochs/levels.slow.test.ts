@@ -9,7 +9,7 @@ const test = suite('levels')
 
 const RISE = { kind: 'upgrade' } as const
 
-const levelOf = ({ runner }: Replica) => runner?.members?.level
+const levelOf = ({ runner }: Replica) => runner?.members?.clusterVersion
 
 /** Restarts a replica with this program, and waits until it takes part. */
 async function restart(world: World, replica: Replica, program = LATER): Promise<void> {

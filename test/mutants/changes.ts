@@ -121,8 +121,8 @@ export const CHANGES: readonly Mutant[] = [
     patches: [
       {
         file: ENTERING,
-        from: 'level: start.members.level, members, core, state }',
-        to: 'level: start.members.level, members, core, state, journal: 0 }',
+        from: 'level: start.members.clusterVersion, members, core, state }',
+        to: 'level: start.members.clusterVersion, members, core, state, journal: 0 }',
       },
     ],
     hunter: { by: 'simulator', variant: 'changes' },

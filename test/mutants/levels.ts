@@ -9,8 +9,8 @@ function followsProgram(name: string, from: string): Mutant {
   const patches = [
     {
       file: 'consensus/node/member/member-parts.ts',
-      from: 'machine.useLevel?.(members.level)',
-      to: 'machine.useLevel?.(members.level)\n    machine.isLaterProgram = identity.known?.machine > 0',
+      from: 'machine.useVersion?.(members.clusterVersion)',
+      to: 'machine.useVersion?.(members.clusterVersion)\n    machine.isLaterProgram = identity.known?.machine > 0',
     },
     { file: LIST_MACHINE, from, to: from.replace('#isLater', 'isLaterProgram') },
   ]
@@ -24,8 +24,8 @@ export const LEVELS: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/node/member/member-parts.ts',
-        from: 'machine.useLevel?.(members.level)',
-        to: 'machine.useLevel?.(identity.known ?? members.level)',
+        from: 'machine.useVersion?.(members.clusterVersion)',
+        to: 'machine.useVersion?.(identity.known ?? members.clusterVersion)',
       },
     ],
     hunter: TWO_PROGRAMS,
@@ -38,7 +38,7 @@ export const LEVELS: readonly Mutant[] = [
       {
         file: 'consensus/node/member/member-parts.ts',
         from: 'new JournalWriter({ ...parts, members, journal })',
-        to: 'new JournalWriter({ ...parts, members: { ...members, level: identity.known ?? members.level }, journal })',
+        to: 'new JournalWriter({ ...parts, members: { ...members, level: identity.known ?? members.clusterVersion }, journal })',
       },
     ],
     hunter: TWO_PROGRAMS,
@@ -48,7 +48,7 @@ export const LEVELS: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/node/epochs/upgrade.ts',
-        from: '.filter(({ id }) => !knows(this.#neededBy(id), highest))',
+        from: '.filter(({ id }) => !supports(this.#neededBy(id), highest))',
         to: '.filter(() => false)',
       },
     ],

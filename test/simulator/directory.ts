@@ -1,6 +1,6 @@
 import { decodeRecords } from '../../src/consensus/codec/core.ts'
 import { epochStartOf, newestEpochStart } from '../../src/consensus/node/checkpoints/epoch-start.ts'
-import { LOWEST_LEVEL } from '../../src/consensus/protocol/level.ts'
+import { MIN_CLUSTER_VERSION } from '../../src/consensus/protocol/cluster-version.ts'
 import type { Membership } from '../../src/consensus/protocol/membership.ts'
 import { type JournalRecord, type PeerRecord, RecordType } from '../../src/consensus/protocol/records.ts'
 import type { CheckpointStore } from '../../src/consensus/storage/checkpoints.ts'
@@ -33,7 +33,7 @@ export class Directory implements DirectoryEpochs {
   undo: () => void = () => {}
   readonly space: DiskSpace
   /** What a program must know to open it. */
-  level = LOWEST_LEVEL
+  level = MIN_CLUSTER_VERSION
   /** The process that uses it. */
   life: Life | null = null
   /** Recorded starts. */

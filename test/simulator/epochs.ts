@@ -1,6 +1,6 @@
 import { memberWith } from '../../src/consensus/node/checkpoints/epoch-start.ts'
 import type { ChangeRequest } from '../../src/consensus/node/requests.ts'
-import { isSameLevel } from '../../src/consensus/protocol/level.ts'
+import { isSameClusterVersion } from '../../src/consensus/protocol/cluster-version.ts'
 import { haveSameMembers, isSameMembership, type Membership, rowOf } from '../../src/consensus/protocol/membership.ts'
 import { type AnyMessage, MessageType } from '../../src/consensus/protocol/messages.ts'
 import type { Claim } from '../../src/consensus/transport/transport.ts'
@@ -113,7 +113,7 @@ export class Epochs {
     if (known === undefined) {
       const before = this.#memberships.get(members.epoch - 1)
       this.#memberships.set(members.epoch, members)
-      if (before === undefined || isSameLevel(before.level, members.level)) return
+      if (before === undefined || isSameClusterVersion(before.clusterVersion, members.clusterVersion)) return
       this.counters.add(RISEN)
       this.risen(before)
     } else if (known !== members && !isSameMembership(known, members))
@@ -137,7 +137,7 @@ export class Epochs {
     const [members, earlier] = [this.#memberships.get(epoch), this.#memberships.get(epoch - 1)]
     if (before === undefined || this.hasLifetimes || members?.isReadOnly !== true) return
     // Another level may have other hashes.
-    if (earlier !== undefined && !isSameLevel(earlier.level, members.level)) return
+    if (earlier !== undefined && !isSameClusterVersion(earlier.clusterVersion, members.clusterVersion)) return
     if (dataOf(state) !== dataOf(before))
       this.#fail(`read-only: epoch ${epoch} ends with ${state}, and began with ${before}`)
   }

@@ -4,8 +4,8 @@ import { FORMAT_VERSION } from '../../src/consensus/codec/limits.ts'
 import { SessionTable } from '../../src/consensus/execution/sessions.ts'
 import { captureExecution } from '../../src/consensus/execution/snapshot.ts'
 import { EPOCH_SECTION, encodeEpochStart } from '../../src/consensus/node/checkpoints/epoch-start.ts'
+import { OWN_CLUSTER_VERSION } from '../../src/consensus/protocol/cluster-version.ts'
 import { imageOfNothing, nothingExecuted } from '../../src/consensus/protocol/image.ts'
-import { OWN_LEVEL } from '../../src/consensus/protocol/level.ts'
 import { membership } from '../../src/consensus/protocol/membership.ts'
 import { type MemberRecord, RecordType } from '../../src/consensus/protocol/records.ts'
 import { MemoryCheckpoints } from '../support/memory-checkpoints.ts'
@@ -30,7 +30,7 @@ export function foreignDirectory(world: World, row: number, number: number): Dir
   }
   return new Directory({ incarnation: bytesOf(random), founder: { id: row, members: founders } }, (directory) => {
     const disk = new MemoryDisk({ schedule: scheduleOf(world, directory) })
-    disk.open().append(encodeRecords(records, OWN_LEVEL))
+    disk.open().append(encodeRecords(records, OWN_CLUSTER_VERSION))
     disk.sync()
     disk.crash()
     return { disk, checkpoints: new MemoryCheckpoints({ schedule: scheduleOf(world, directory) }) }
@@ -71,9 +71,9 @@ export async function laterForeignDirectory(world: World, number: number, addres
   await writer.append(EPOCH_SECTION, encodeEpochStart({ clusterId: 'f0'.repeat(16), members: present, previous }))
   await writer.append(
     'members',
-    encodeRecords([{ type: RecordType.start, number: 1, nonce: bytesOf(random) }], OWN_LEVEL),
+    encodeRecords([{ type: RecordType.start, number: 1, nonce: bytesOf(random) }], OWN_CLUSTER_VERSION),
   )
-  for (const chunk of encodeImage(imageOfNothing(nothing), OWN_LEVEL)) await writer.append('core', chunk)
+  for (const chunk of encodeImage(imageOfNothing(nothing), OWN_CLUSTER_VERSION)) await writer.append('core', chunk)
   for (const { name, chunks } of captureExecution(world.workload.machine(), new SessionTable().capture()).sections) {
     for (const chunk of chunks) await writer.append(name, chunk)
   }

@@ -6,7 +6,7 @@ import type { RequiredVersion } from '../../src/consensus/node/epochs/upgrade.ts
 import { asMember, firstOf } from '../../src/consensus/node/identity/bootstrap-guard.ts'
 import { SILENT } from '../../src/consensus/node/logger.ts'
 import type { Backup, Consistency, Respond } from '../../src/consensus/node/requests.ts'
-import { knows, type Level } from '../../src/consensus/protocol/level.ts'
+import { type ClusterVersion, supports } from '../../src/consensus/protocol/cluster-version.ts'
 import type { Message } from '../../src/consensus/protocol/messages.ts'
 import type { CheckpointStore } from '../../src/consensus/storage/checkpoints.ts'
 import type { Journal } from '../../src/consensus/storage/journal.ts'
@@ -55,7 +55,7 @@ export interface Boot {
   /** The id in the command line of a replica that has lost its disk; null for any other one. */
   readonly line: number | null
   /** The highest level that its program knows. */
-  readonly program: Level
+  readonly program: ClusterVersion
   /** Its journal is damaged, and must not be believed. */
   readonly damage: Damage | null
 }
@@ -198,7 +198,7 @@ export class Life {
       raise: (level, joins = false) =>
         new Promise((resolve) => {
           this.#world.time.after(this.#world.options.disk.mostMs, () => {
-            if (joins || !knows(directory.level, level)) directory.level = level
+            if (joins || !supports(directory.level, level)) directory.level = level
             this.process.run(resolve)
           })
         }),

@@ -3,7 +3,7 @@ import { EpaxosError } from '../../src/consensus/errors.ts'
 import { ChunkReader, ChunkWriter, lanesOf } from '../../src/consensus/execution/chunks.ts'
 import type { StateMachine } from '../../src/consensus/execution/machine.ts'
 import type { ResultBuffer } from '../../src/consensus/execution/result-buffer.ts'
-import type { Level } from '../../src/consensus/protocol/level.ts'
+import type { ClusterVersion } from '../../src/consensus/protocol/cluster-version.ts'
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()
@@ -22,7 +22,7 @@ export class ListMachine implements StateMachine {
   #isLater = false
   #sum = 0
 
-  useLevel({ machine }: Level): void {
+  useVersion({ machine }: ClusterVersion): void {
     this.#isLater = machine > 0
   }
 

@@ -2,7 +2,7 @@ import { EpaxosError, ErrorCode } from '../../src/consensus/errors.ts'
 import { memberWith } from '../../src/consensus/node/checkpoints/epoch-start.ts'
 import type { EpochRunner } from '../../src/consensus/node/epochs/epoch-runner.ts'
 import type { ChangeRequest, Respond } from '../../src/consensus/node/requests.ts'
-import { knows } from '../../src/consensus/protocol/level.ts'
+import { supports } from '../../src/consensus/protocol/cluster-version.ts'
 import type { Membership } from '../../src/consensus/protocol/membership.ts'
 import { MessageType } from '../../src/consensus/protocol/messages.ts'
 import { memberAddress } from '../support/members.ts'
@@ -156,7 +156,7 @@ export class SimulatedReplica {
 
   /** Whether the earlier program opens its directory. */
   get mayGoBack(): boolean {
-    return knows(EARLIER, this.directory.level)
+    return supports(EARLIER, this.directory.level)
   }
 
   /** Whether a process runs on a copy that must not be believed, will be started on it again, or runs beside one. */
@@ -194,7 +194,7 @@ export class SimulatedReplica {
     if (number > 1) this.#world.counters.add('restarts')
     const opened = this.#open(directory)
     if (opened === null) return
-    if (!knows(this.program, directory.level)) this.program = LATER
+    if (!supports(this.program, directory.level)) this.program = LATER
     const life: Life = new Life(
       this.#world,
       {

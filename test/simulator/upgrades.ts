@@ -1,4 +1,4 @@
-import { knows, type Level, OWN_LEVEL } from '../../src/consensus/protocol/level.ts'
+import { type ClusterVersion, OWN_CLUSTER_VERSION, supports } from '../../src/consensus/protocol/cluster-version.ts'
 import type { Membership } from '../../src/consensus/protocol/membership.ts'
 import { stream } from './options.ts'
 import type { SimulatedReplica } from './simulated-replica.ts'
@@ -18,8 +18,8 @@ export interface UpgradeOptions {
 }
 
 /** What two programs know. Records, footprints and hashes differ between these levels (list-machine.ts). */
-export const EARLIER = OWN_LEVEL
-export const LATER: Level = { format: OWN_LEVEL.format + 1, machine: 1 }
+export const EARLIER = OWN_CLUSTER_VERSION
+export const LATER: ClusterVersion = { format: OWN_CLUSTER_VERSION.format + 1, machine: 1 }
 
 /** Whoever founds, follows or joins comes first. */
 const RISEN_MS = 60_000
@@ -104,7 +104,7 @@ export class Upgrades {
     }
   }
 
-  #restart(replica: SimulatedReplica, program: Level): void {
+  #restart(replica: SimulatedReplica, program: ClusterVersion): void {
     // Its directory may need the later one by now.
     if (program === EARLIER && !replica.mayGoBack) return this.#world.counters.add('programs that cannot go back')
     replica.crash()
@@ -146,7 +146,7 @@ export class Upgrades {
   /** No member of the epoch before the rise can go back; by force f of them can. */
   #risen(before: Membership): void {
     const { counters, replicas } = this.#world
-    const free = replicas.filter((one) => one.isIn(before) && one.kept.every(({ level }) => knows(EARLIER, level)))
+    const free = replicas.filter((one) => one.isIn(before) && one.kept.every(({ level }) => supports(EARLIER, level)))
     if (free.length <= (counters.get(FORCED) > 0 ? before.quorums.crashes : 0)) return
     this.#world.fail(new Violation('Epochs', `the level has risen, and ${free.map(({ id }) => id)} can still go back`))
   }

@@ -1,7 +1,7 @@
 import type { CheckpointLimits } from '../../src/consensus/node/checkpoints/write-checkpoint.ts'
 import type { Answering } from '../../src/consensus/node/clients/client-requests.ts'
 import { GUEST_EPOCH } from '../../src/consensus/node/epochs/other-epoch-links.ts'
-import { knows } from '../../src/consensus/protocol/level.ts'
+import { supports } from '../../src/consensus/protocol/cluster-version.ts'
 import type { Membership } from '../../src/consensus/protocol/membership.ts'
 import type { Message } from '../../src/consensus/protocol/messages.ts'
 import type { EngineMaker } from '../support/engine-makers.ts'
@@ -142,8 +142,8 @@ export class World {
     // One that was never a member waits until it is taken in.
     if (replica.life === null || replica.directory.durableEpoch < 0 || this.members.includes(replica)) return false
     // One whose program is too old is refused, until it gets the later one.
-    const { level } = this.epochs.membersOf(this.epochs.latest) as Membership
-    if (!knows(replica.program, level) || !this.#mayHear(replica, new Set([replica]))) return false
+    const { clusterVersion: level } = this.epochs.membersOf(this.epochs.latest) as Membership
+    if (!supports(replica.program, level) || !this.#mayHear(replica, new Set([replica]))) return false
     // One that was removed before it had recorded the bootstrap is refused like a stranger.
     return replica.directory.refresh().founded
   }

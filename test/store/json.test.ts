@@ -5,7 +5,7 @@ import { FootprintBuilder } from '../../src/consensus/engine/footprint.ts'
 import { CommandError } from '../../src/consensus/errors.ts'
 import { ResultBuffer } from '../../src/consensus/execution/result-buffer.ts'
 import { Session, SessionTotals } from '../../src/consensus/execution/session.ts'
-import { LOWEST_LEVEL } from '../../src/consensus/protocol/level.ts'
+import { MIN_CLUSTER_VERSION } from '../../src/consensus/protocol/cluster-version.ts'
 import { MAX_VALUE_BYTES } from '../../src/store/commands.ts'
 import { jsonCall } from '../../src/store/json/call.ts'
 import { type JsonMachine, jsonMachine } from '../../src/store/json/machine.ts'
@@ -273,10 +273,10 @@ test('a command of a later version waits until the cluster has that', () => {
     addTwo: { since: 3, keys: () => ['n'], run: ([n = 0]) => ({ values: [n + 2], answer: n + 2 }) },
   })
   assert.equal([machine.version, machine.names], [3, { add: 0, addTwo: 3 }])
-  machine.useLevel({ ...LOWEST_LEVEL, machine: 2 })
+  machine.useVersion({ ...MIN_CLUSTER_VERSION, machine: 2 })
   assert.is(call(machine, 'add'), 1)
   throws(() => call(machine, 'addTwo'), ['bad_command', /addTwo needs version 3 .* the cluster has 2: epaxos upgrade/])
-  machine.useLevel({ ...LOWEST_LEVEL, machine: 3 })
+  machine.useVersion({ ...MIN_CLUSTER_VERSION, machine: 3 })
   assert.is(call(machine, 'addTwo'), 3)
 })
 

@@ -15,7 +15,7 @@ import type {
   Status,
 } from '../../src/consensus/node/requests.ts'
 import { Security } from '../../src/consensus/node/security.ts'
-import { OWN_LEVEL } from '../../src/consensus/protocol/level.ts'
+import { OWN_CLUSTER_VERSION } from '../../src/consensus/protocol/cluster-version.ts'
 import type { StoreRequests } from '../../src/store/requests.ts'
 import { Users } from '../../src/store/users.ts'
 
@@ -65,7 +65,7 @@ export class FakeRequests implements StoreRequests {
 
   members(): Members {
     const { epoch, nextId, present: members, leaving } = this
-    return { epoch, nextId, members, leaving, readOnly: false, clusterVersion: OWN_LEVEL }
+    return { epoch, nextId, members, leaving, readOnly: false, clusterVersion: OWN_CLUSTER_VERSION }
   }
 
   /** Those that are up, and this one only if it is ready. */
@@ -128,7 +128,7 @@ export class FakeRequests implements StoreRequests {
   quickStatus(): QuickStatus {
     return {
       ...{ id: this.id, cluster: 'local', clusterId: this.clusterId },
-      ...{ version: this.version, format: this.format, clusterVersion: OWN_LEVEL },
+      ...{ version: this.version, format: this.format, clusterVersion: OWN_CLUSTER_VERSION },
       ...{ ready: this.notReady === null, reason: this.notReady ?? '' },
       replicas: this.present.map(({ id, client, up }) => ({ id, client, up })),
       ...statusOf(this.metrics()),

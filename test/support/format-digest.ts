@@ -1,6 +1,10 @@
 import * as assert from 'uvu/assert'
 import { CLIENT_VERSION } from '../../src/consensus/codec/limits.ts'
-import { FORMAT_VERSION, type Level, OLDEST_MEMBER_FORMAT } from '../../src/consensus/protocol/level.ts'
+import {
+  type ClusterVersion,
+  FORMAT_VERSION,
+  OLDEST_MEMBER_FORMAT,
+} from '../../src/consensus/protocol/cluster-version.ts'
 
 /**
  * Fails if what a test has replicas do or write is not what all programs have in common at the same level: at each one
@@ -11,7 +15,7 @@ import { FORMAT_VERSION, type Level, OLDEST_MEMBER_FORMAT } from '../../src/cons
  * @param changed what is not as before, if the digest is another one
  */
 export function assertSameInFormat(
-  found: (level: Level) => string,
+  found: (level: ClusterVersion) => string,
   known: Readonly<Record<number, string>>,
   changed: string,
 ): void {

@@ -1,11 +1,11 @@
 import { decodeImage, encodeImage } from '../../src/consensus/codec/image.ts'
 import type { Engine, Vector } from '../../src/consensus/engine/engine.ts'
 import { hashed, hashKey } from '../../src/consensus/engine/footprint.ts'
+import { OWN_CLUSTER_VERSION } from '../../src/consensus/protocol/cluster-version.ts'
 import { Core } from '../../src/consensus/protocol/core.ts'
 import { contains, executedOf } from '../../src/consensus/protocol/executed.ts'
 import { type ImageHead, type Installed, nothingExecuted } from '../../src/consensus/protocol/image.ts'
 import type { Instance } from '../../src/consensus/protocol/instance.ts'
-import { OWN_LEVEL } from '../../src/consensus/protocol/level.ts'
 import { type Batch, Command, type Message } from '../../src/consensus/protocol/messages.ts'
 import type { Read } from '../../src/consensus/protocol/open-reads.ts'
 import type { InstanceRecord, JournalRecord } from '../../src/consensus/protocol/records.ts'
@@ -121,7 +121,12 @@ export class TestReplica {
     const [number, executed] = [this.#journal.length, [...this.executed]]
     return {
       write: () =>
-        this.#checkpoints.unshift({ number, executed, head: image.head, image: [...encodeImage(image, OWN_LEVEL)] }),
+        this.#checkpoints.unshift({
+          number,
+          executed,
+          head: image.head,
+          image: [...encodeImage(image, OWN_CLUSTER_VERSION)],
+        }),
     }
   }
 
@@ -137,14 +142,16 @@ export class TestReplica {
       },
     }
     this.#journal = []
-    this.#checkpoints = [{ number: 0, executed: [], head: part.head, image: [...encodeImage(image, OWN_LEVEL)] }]
+    this.#checkpoints = [
+      { number: 0, executed: [], head: part.head, image: [...encodeImage(image, OWN_CLUSTER_VERSION)] },
+    ]
     this.start()
   }
 
   /** What a peer gets of it: a checkpoint as of now. */
   image(): PeerImage {
     const image = this.core.image()
-    return { head: image.head, executed: [...this.executed], chunks: [...encodeImage(image, OWN_LEVEL)] }
+    return { head: image.head, executed: [...this.executed], chunks: [...encodeImage(image, OWN_CLUSTER_VERSION)] }
   }
 
   /** Whether it contains what has executed here. */

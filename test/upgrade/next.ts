@@ -1,4 +1,4 @@
-import { FORMAT_VERSION } from '../../src/consensus/protocol/level.ts'
+import { FORMAT_VERSION } from '../../src/consensus/protocol/cluster-version.ts'
 import type { Patch } from '../mutants/mutant.ts'
 
 export const NEXT_FORMAT = FORMAT_VERSION + 1
@@ -12,7 +12,7 @@ const ATTACH = 25
  */
 export const NEXT: readonly Patch[] = [
   {
-    file: 'consensus/protocol/level.ts',
+    file: 'consensus/protocol/cluster-version.ts',
     from: `export const FORMAT_VERSION = ${FORMAT_VERSION}\n`,
     to: `export const FORMAT_VERSION = ${NEXT_FORMAT}\nexport const present = { isNext: false }\n`,
   },

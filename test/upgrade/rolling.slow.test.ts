@@ -6,7 +6,11 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Client, connect, type Watch } from '../../src/client/index.ts'
 import { encodeRecords } from '../../src/consensus/codec/core.ts'
-import { FORMAT_VERSION, OLDEST_MEMBER_FORMAT, OWN_LEVEL } from '../../src/consensus/protocol/level.ts'
+import {
+  FORMAT_VERSION,
+  OLDEST_MEMBER_FORMAT,
+  OWN_CLUSTER_VERSION,
+} from '../../src/consensus/protocol/cluster-version.ts'
 import { RecordType } from '../../src/consensus/protocol/records.ts'
 import { DataDirectory } from '../../src/consensus/storage/directory.ts'
 import { Clients } from '../chaos/clients.ts'
@@ -44,7 +48,7 @@ const LATER = await programOf(folder)
  */
 const LONGEST_MS = Number(process.env.EPAXOS_UPGRADE_MS ?? 5000)
 
-const CONSTANTS = 'consensus/protocol/level.ts'
+const CONSTANTS = 'consensus/protocol/cluster-version.ts'
 
 /** Somebody who counts by HTTP, at the next replica if one does not answer, and somebody who watches the number. */
 class Counting {
@@ -219,9 +223,11 @@ test('a program that is two formats ahead names the version to run first', () =>
     // The members have written the next format down, and the cluster has not risen to it.
     const between = await DataDirectory.open(join(data, 'between'), owner)
     const journal = await between.openJournal()
-    journal.append(encodeRecords([{ type: RecordType.start, number: 1, nonce: new Uint8Array(16) }], OWN_LEVEL))
+    journal.append(
+      encodeRecords([{ type: RecordType.start, number: 1, nonce: new Uint8Array(16) }], OWN_CLUSTER_VERSION),
+    )
     await journal.close()
-    await between.raise({ ...OWN_LEVEL, format: NEXT_FORMAT })
+    await between.raise({ ...OWN_CLUSTER_VERSION, format: NEXT_FORMAT })
     await between.close()
     const ahead = copyWith([
       { file: CONSTANTS, from: `FORMAT_VERSION = ${FORMAT_VERSION}\n`, to: `FORMAT_VERSION = ${NEXT_FORMAT + 1}\n` },

@@ -1,5 +1,5 @@
 import { EpaxosError } from '../errors.ts'
-import type { Level } from '../protocol/level.ts'
+import type { ClusterVersion } from '../protocol/cluster-version.ts'
 import type { Membership } from '../protocol/membership.ts'
 import { type Accept, type AnyMessage, Command, MessageType, Phase, type RecoverOk } from '../protocol/messages.ts'
 import { type JournalRecord, RecordType } from '../protocol/records.ts'
@@ -87,7 +87,7 @@ const RECORD_HEADER_WORDS = 2
 const IDENTIFIER = 0x4a58_5045
 
 /** The records as one value of an epoch of this level; the caller owns its bytes. Throws `too_large` beyond a limit. */
-export function encodeRecords(records: readonly JournalRecord[], { format }: Level): Uint8Array {
+export function encodeRecords(records: readonly JournalRecord[], { format }: ClusterVersion): Uint8Array {
   if (records.length > MAX_RECORDS) throw tooLarge('records', records.length, MAX_RECORDS)
   writer.open(IDENTIFIER, format, records.length)
   for (const record of records) {
@@ -131,7 +131,7 @@ export function decodeRecord(value: Uint8Array, index: number, members: Membersh
   return decode(reader, at, recordEnd(reader, at, index), index)
 }
 
-function recordCount({ view }: Reader, { level }: Membership): number {
+function recordCount({ view }: Reader, { clusterVersion: level }: Membership): number {
   if (view.byteLength < HEADER_BYTES || view.getUint32(0, true) !== IDENTIFIER) throw damaged(0, 'not a journal value')
   const version = view.getUint32(4, true)
   if (version !== level.format) throw damaged(0, `format version ${version} instead of ${level.format}`)

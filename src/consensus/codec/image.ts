@@ -2,8 +2,8 @@ import type { Vector } from '../engine/engine.ts'
 import { type Footprint, isFootprint } from '../engine/footprint.ts'
 import { EpaxosError, ErrorCode } from '../errors.ts'
 import { ChunkReader, ChunkWriter } from '../execution/chunks.ts'
+import type { ClusterVersion } from '../protocol/cluster-version.ts'
 import type { ExecutedPart, Image, ImageHead, ImagePart } from '../protocol/image.ts'
-import type { Level } from '../protocol/level.ts'
 import type { Membership } from '../protocol/membership.ts'
 import type { InstanceRecord } from '../protocol/records.ts'
 import { decodeRecords, encodeRecords } from './core.ts'
@@ -32,7 +32,10 @@ const WHOLE = 4
 const BALLOTED = 8
 
 /** Reads the image to its end and releases it; the chunks may be taken over many turns. `level`: of its epoch. */
-export function* encodeImage(image: Pick<Image, 'head' | 'parts' | 'release'>, level: Level): Generator<Uint8Array> {
+export function* encodeImage(
+  image: Pick<Image, 'head' | 'parts' | 'release'>,
+  level: ClusterVersion,
+): Generator<Uint8Array> {
   const writer = new ChunkWriter()
   writer.u32(IDENTIFIER)
   writer.u32(level.format)
@@ -49,7 +52,7 @@ export function* encodeImage(image: Pick<Image, 'head' | 'parts' | 'release'>, l
   yield writer.take()
 }
 
-function writePart(writer: ChunkWriter, part: ImagePart, level: Level): void {
+function writePart(writer: ChunkWriter, part: ImagePart, level: ClusterVersion): void {
   writer.u8(Kind[part.kind])
   switch (part.kind) {
     case 'head':
@@ -108,7 +111,7 @@ export function* decodeImage(chunks: Iterable<Uint8Array>, members: Membership):
   const { replicas } = members.quorums
   const reader = new ChunkReader(chunks)
   check(reader.u32() === IDENTIFIER, 'it is none')
-  check(reader.u32() === members.level.format, 'another format version')
+  check(reader.u32() === members.clusterVersion.format, 'another format version')
   check(reader.u32() === replicas, 'another number of replicas')
   for (let kind = reader.u8(); kind !== Kind.end; kind = reader.u8()) yield readPart(reader, kind, members)
   reader.end()

@@ -1,7 +1,7 @@
 import { MAX_FOOTPRINT_KEYS } from '../engine/footprint.ts'
 import { EpaxosError } from '../errors.ts'
 import { MAX_GROUP_BYTES } from '../execution/groups.ts'
-import { FORMAT_VERSION } from '../protocol/level.ts'
+import { FORMAT_VERSION } from '../protocol/cluster-version.ts'
 import { INCARNATION_BYTES } from '../protocol/membership.ts'
 import { MAX_PROBE_KEYS } from '../protocol/messages.ts'
 import { MAX_REPLICAS } from '../protocol/quorums.ts'

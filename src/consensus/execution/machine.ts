@@ -1,6 +1,6 @@
 import type { FootprintBuilder } from '../engine/footprint.ts'
 import { EpaxosError, ErrorCode } from '../errors.ts'
-import type { Level } from '../protocol/level.ts'
+import type { ClusterVersion } from '../protocol/cluster-version.ts'
 import type { ResultBuffer } from './result-buffer.ts'
 
 /**
@@ -29,7 +29,7 @@ export interface StateMachine {
    * snapshots, hashes or results differ between versions, choose their form by this value, so that all replicas agree
    * during a rolling upgrade.
    */
-  useLevel?(level: Level): void
+  useVersion?(clusterVersion: ClusterVersion): void
   /**
    * Adds to `keys` every key that `apply` may read or write for this command, in any state. Commands whose footprints
    * do not interfere may be applied in different orders on different replicas. Called on the replica that received the

@@ -57,7 +57,7 @@ export async function assemble<Made>(options: ReplicaOptions, construct: (parts:
     const newest = newestEpochStart(disk.checkpoints)
     const { owner, foundingLevel } = disk.directory
     const self = disk.isNew ? asked : selfByDirectory(resolved, owner, newest, foundingLevel)
-    if (self.members !== null) disk.directory.assertReads(self.members.level)
+    if (self.members !== null) disk.directory.assertReads(self.members.clusterVersion)
     if (self.differs) logger.info(logFieldsOf(self), 'the data directory says who this replica is, not its options')
     assertSecretIfExposed(self.listen, secret)
     const security = await securityOf(resolved, self)

@@ -3,7 +3,7 @@ import { assertNames } from '../execution/given.ts'
 import type { StateMachine } from '../execution/machine.ts'
 import { snapshotChunks } from '../execution/snapshot.ts'
 import { instantiate } from '../execution/traits.ts'
-import { FORMAT_VERSION, type Level } from '../protocol/level.ts'
+import { type ClusterVersion, FORMAT_VERSION } from '../protocol/cluster-version.ts'
 import { MAX_REPLICAS } from '../protocol/quorums.ts'
 import { DEFAULT_JOURNAL, JOURNAL_KINDS, type JournalKind } from '../storage/journal.ts'
 import type { TlsFiles } from '../tls/credentials.ts'
@@ -120,7 +120,7 @@ export interface ResolvedOptions
   /** Empty if nothing is advertised. */
   readonly clientUrl: string
   /** The highest level that this program knows, with its machine. */
-  readonly known: Level
+  readonly known: ClusterVersion
 }
 
 /** A timer that is set for longer fires at once. */

@@ -3,7 +3,7 @@ import { FORMAT_VERSION } from '../codec/limits.ts'
 import { EpaxosError, ErrorCode } from '../errors.ts'
 import { Watch, type WatchOptions } from '../execution/watch.ts'
 import { type Numbers, statusOf } from '../metrics/numbers.ts'
-import { isSameLevel, LOWEST_LEVEL, levelText } from '../protocol/level.ts'
+import { clusterVersionText, isSameClusterVersion, MIN_CLUSTER_VERSION } from '../protocol/cluster-version.ts'
 import type { ChosenServer } from '../transport/server.ts'
 import { VERSION } from '../version.ts'
 import { assemble, createRunner, type ReplicaParts } from './assemble.ts'
@@ -120,7 +120,7 @@ export class Replica extends LocalCalls implements Requests {
    * sent, and none of a later one. 0 while the replica belongs to no cluster.
    */
   get machineVersion(): number {
-    return this.#runner.members?.level.machine ?? 0
+    return this.#runner.members?.clusterVersion.machine ?? 0
   }
 
   /** Null if the replica answers clients; otherwise why it does not. */
@@ -241,7 +241,13 @@ export class Replica extends LocalCalls implements Requests {
   }
 
   members(): Members {
-    const { epoch = 0, nextId = 0, isReadOnly = false, level = LOWEST_LEVEL, members = [] } = this.#runner.members ?? {}
+    const {
+      epoch = 0,
+      nextId = 0,
+      isReadOnly = false,
+      clusterVersion: level = MIN_CLUSTER_VERSION,
+      members = [],
+    } = this.#runner.members ?? {}
     return {
       epoch,
       nextId,
@@ -330,13 +336,16 @@ export class Replica extends LocalCalls implements Requests {
   get #upgradeWarnings(): string[] {
     const { members, upgrade } = this.#runner
     // Before it is founded, no cluster rises.
-    if (members === null || this.clusterId === null || isSameLevel(upgrade.highest, members.level)) return []
+    if (members === null || this.clusterId === null || isSameClusterVersion(upgrade.highest, members.clusterVersion))
+      return []
     const lacking = upgrade.lacking.map(({ id, address }) => `replica ${id} (${address})`)
     const todo =
       lacking.length === 0
         ? 'epaxos upgrade, or a day, ends that'
         : `first the new version is needed at ${lacking.join(', ')}`
-    return [`the cluster has ${levelText(members.level)}, and could have ${levelText(upgrade.highest)}: ${todo}`]
+    return [
+      `the cluster has ${clusterVersionText(members.clusterVersion)}, and could have ${clusterVersionText(upgrade.highest)}: ${todo}`,
+    ]
   }
 
   metrics(): Numbers {

@@ -2,7 +2,7 @@ import type { Consistency } from '../codec/client-messages.ts'
 import type { InstanceId } from '../engine/engine.ts'
 import { EpaxosError, type ErrorCode, type Outcome } from '../errors.ts'
 import type { Numbers, StatusNumbers } from '../metrics/numbers.ts'
-import type { Level } from '../protocol/level.ts'
+import type { ClusterVersion } from '../protocol/cluster-version.ts'
 import type { Account, InstanceEvent, KeyReach } from '../trace/events.ts'
 import type { ServerKind } from '../transport/server.ts'
 import type { Security } from './security.ts'
@@ -98,7 +98,7 @@ export interface Members {
   /** Whether writes of clients are refused, at every replica, since a final backup. */
   readonly readOnly: boolean
   /** What all members write and execute, whichever programs they run. */
-  readonly clusterVersion: Level
+  readonly clusterVersion: ClusterVersion
 }
 
 /** One change of the members. Addresses are where a replica listens for the members, `HOST:PORT`. */
@@ -126,7 +126,7 @@ export interface Status extends StatusNumbers {
   readonly version: string
   readonly format: number
   /** See {@link Members.clusterVersion}. */
-  readonly clusterVersion: Level
+  readonly clusterVersion: ClusterVersion
   readonly ready: boolean
   /** Why it is not ready; empty if it is ready. */
   readonly reason: string

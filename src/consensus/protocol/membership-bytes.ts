@@ -35,16 +35,16 @@ const readText = new TextDecoder('utf-8', { fatal: true })
  * Throws an `EpaxosError` with code `too_large` for an address of more than {@link MAX_ADDRESS_BYTES}. The sizes of the
  * quorums follow from the number of members.
  */
-export function encodeMembership({ epoch, nextId, isReadOnly, level, members }: Membership): Uint8Array {
+export function encodeMembership({ epoch, nextId, isReadOnly, clusterVersion, members }: Membership): Uint8Array {
   const addresses = members.map(({ address }) => addressBytes(address))
   const size = addresses.reduce((sum, address) => sum + MEMBER_BYTES + address.length, HEADER_BYTES)
-  const words = [level.machine, ...(isReadOnly ? [READ_ONLY] : [])]
+  const words = [clusterVersion.machine, ...(isReadOnly ? [READ_ONLY] : [])]
   const bytes = new Uint8Array(size + WORD_BYTES * words.length)
   const view = new DataView(bytes.buffer)
   view.setUint32(0, epoch, true)
   view.setUint32(4, nextId, true)
   view.setUint16(8, members.length, true)
-  view.setUint16(10, level.format, true)
+  view.setUint16(10, clusterVersion.format, true)
   view.setUint32(12, words.length, true)
   for (const [i, word] of words.entries()) view.setUint32(size + WORD_BYTES * i, word, true)
   let at = HEADER_BYTES
@@ -84,9 +84,9 @@ export function decodeMembership(bytes: Uint8Array): Membership {
   const format = view.getUint16(10, true)
   const isNamed = format >= FIRST_NAMED_FORMAT
   need(isNamed ? at < bytes.length : format === 0, 'its level')
-  const level = { format, machine: isNamed ? view.getUint32(at, true) : 0 }
+  const clusterVersion = { format, machine: isNamed ? view.getUint32(at, true) : 0 }
   try {
-    return membership(view.getUint32(0, true), members, { nextId: view.getUint32(4, true), isReadOnly, level })
+    return membership(view.getUint32(0, true), members, { nextId: view.getUint32(4, true), isReadOnly, clusterVersion })
   } catch (cause) {
     throw malformed((cause as Error).message, cause)
   }

@@ -1,6 +1,6 @@
 import { EpaxosError, ErrorCode } from '../errors.ts'
 import { assert } from './assert.ts'
-import { isSameLevel, knows, type Level, OWN_LEVEL } from './level.ts'
+import { type ClusterVersion, isSameClusterVersion, OWN_CLUSTER_VERSION, supports } from './cluster-version.ts'
 import { MAX_REPLICAS, type Quorums, quorums } from './quorums.ts'
 
 /** The incarnation of a member: random, so that nobody guesses it and no two are equal. */
@@ -38,7 +38,7 @@ export interface Membership {
   /** No client changes anything in this epoch, so a backup of it lacks nothing (protocol.md §11, Read-only epochs). */
   readonly isReadOnly: boolean
   /** Never lower than that of the epoch before. */
-  readonly level: Level
+  readonly clusterVersion: ClusterVersion
   readonly quorums: Quorums
 }
 
@@ -47,8 +47,8 @@ interface MembershipOptions {
   readonly nextId?: number
   /** False where absent. */
   readonly isReadOnly?: boolean
-  /** {@link OWN_LEVEL} where absent. */
-  readonly level?: Level
+  /** {@link OWN_CLUSTER_VERSION} where absent. */
+  readonly clusterVersion?: ClusterVersion
   /** See {@link quorums}. */
   readonly fastCrashes?: number | undefined
 }
@@ -58,7 +58,11 @@ interface MembershipOptions {
  * occur once, ids are below `nextId`, and incarnations are absent in epoch 0 and known in every other one.
  */
 export function membership(epoch: number, members: readonly MemberInfo[], options: MembershipOptions = {}): Membership {
-  const { nextId = Math.max(...members.map(({ id }) => id)) + 1, isReadOnly = false, level = OWN_LEVEL } = options
+  const {
+    nextId = Math.max(...members.map(({ id }) => id)) + 1,
+    isReadOnly = false,
+    clusterVersion = OWN_CLUSTER_VERSION,
+  } = options
   check(isUint32(epoch), `epoch ${epoch}`)
   const sizes = quorums(members.length, options.fastCrashes)
   check(isUint32(nextId), `next id ${nextId}`)
@@ -72,7 +76,14 @@ export function membership(epoch: number, members: readonly MemberInfo[], option
   check(isDistinct(members.map(({ address }) => address)), 'an address occurs twice')
   const incarnations = members.flatMap(({ incarnation }) => (incarnation === null ? [] : [incarnation.join()]))
   check(isDistinct(incarnations), 'an incarnation occurs twice')
-  return Object.freeze({ epoch, members: Object.freeze([...members]), nextId, isReadOnly, level, quorums: sizes })
+  return Object.freeze({
+    epoch,
+    members: Object.freeze([...members]),
+    nextId,
+    isReadOnly,
+    level: clusterVersion,
+    quorums: sizes,
+  })
 }
 
 /** The members that found a cluster: epoch 0, where ids are positions. Throws as {@link membership} does. */
@@ -101,7 +112,7 @@ export function isSameMembership(a: Membership, b: Membership): boolean {
     a.epoch === b.epoch &&
     a.nextId === b.nextId &&
     a.isReadOnly === b.isReadOnly &&
-    isSameLevel(a.level, b.level) &&
+    isSameClusterVersion(a.clusterVersion, b.clusterVersion) &&
     a.quorums.fastCrashes === b.quorums.fastCrashes &&
     a.members.length === b.members.length &&
     a.members.every((member, row) => isSameMember(member, b.members[row] as MemberInfo))
@@ -149,7 +160,7 @@ export type Change =
   /** The same members take no writes of clients any more, or take them again. */
   | { readonly kind: 'writes'; readonly isReadOnly: boolean }
   /** The same members write and execute what this level has. */
-  | { readonly kind: 'upgrade'; readonly level: Level }
+  | { readonly kind: 'upgrade'; readonly clusterVersion: ClusterVersion }
 
 /** Names the directory of a member: in epoch 0 its membership does not. */
 export type IncarnationOf = (member: MemberInfo) => Uint8Array
@@ -168,13 +179,13 @@ export function changed(
   incarnationOf: IncarnationOf = ({ incarnation }) => incarnation as Uint8Array,
 ): Membership {
   if (change.kind === 'writes' || change.kind === 'upgrade') return renewed(current, incarnationOf, change)
-  const { isReadOnly, level } = current
+  const { isReadOnly, clusterVersion } = current
   const leaver = change.kind === 'add' ? -1 : leaverOf(current, change.id)
   const members = membersOf(current, incarnationOf)
   if (change.kind === 'remove') {
     if (members.length === 1) throw refused(`replica ${change.id} is the last member: a cluster has at least one`)
     members.splice(leaver, 1)
-    return membership(current.epoch + 1, members, { nextId: current.nextId, isReadOnly, level })
+    return membership(current.epoch + 1, members, { nextId: current.nextId, isReadOnly, clusterVersion })
   }
   const { address, incarnation } = change.joiner
   const same = members.find((member) => isSameDirectory(member, incarnation))
@@ -185,7 +196,7 @@ export function changed(
   if (change.kind === 'replace') members[leaver] = joined
   else if (members.length === MAX_REPLICAS) throw refused(`a cluster has at most ${MAX_REPLICAS} members`)
   else members.push(joined)
-  return membership(current.epoch + 1, members, { nextId: current.nextId + 1, isReadOnly, level })
+  return membership(current.epoch + 1, members, { nextId: current.nextId + 1, isReadOnly, clusterVersion })
 }
 
 /**
@@ -195,10 +206,13 @@ export function changed(
 export function renewed(
   current: Membership,
   incarnationOf: IncarnationOf,
-  { isReadOnly = current.isReadOnly, level = current.level }: Partial<Pick<Membership, 'isReadOnly' | 'level'>> = {},
+  {
+    isReadOnly = current.isReadOnly,
+    clusterVersion = current.clusterVersion,
+  }: Partial<Pick<Membership, 'isReadOnly' | 'level'>> = {},
 ): Membership {
   const { epoch, nextId } = current
-  return membership(epoch + 1, membersOf(current, incarnationOf), { nextId, isReadOnly, level })
+  return membership(epoch + 1, membersOf(current, incarnationOf), { nextId, isReadOnly, clusterVersion })
 }
 
 /**
@@ -209,7 +223,8 @@ export function renewed(
 export function mayFollow(current: Membership, next: Membership): boolean {
   // One id at most is used by a change, so nobody can use them all up.
   const isNextId = next.nextId === current.nextId || next.nextId === current.nextId + 1
-  if (next.epoch !== current.epoch + 1 || !isNextId || !knows(next.level, current.level)) return false
+  if (next.epoch !== current.epoch + 1 || !isNextId || !supports(next.clusterVersion, current.clusterVersion))
+    return false
   return next.members.every(({ id, incarnation }) => {
     const isIts = (member: MemberInfo) => isSameDirectory(member, incarnation)
     const known = current.members[rowOf(current, id)]

@@ -60,7 +60,7 @@ export const MessageType = {
   logEntry: 22,
   logEnd: 23,
   notice: 24,
-  levelNeeded: 25,
+  versionRequired: 25,
 } as const
 export type MessageType = (typeof MessageType)[keyof typeof MessageType]
 
@@ -346,8 +346,8 @@ export interface Notice {
  * Between members, in a frame between epochs: from now on only a program that knows this level opens the data directory
  * of the sender (protocol.md §11, Levels).
  */
-export interface LevelNeeded {
-  readonly type: typeof MessageType.levelNeeded
+export interface VersionRequired {
+  readonly type: typeof MessageType.versionRequired
   readonly epoch: number
   readonly format: number
   readonly machine: number
@@ -373,7 +373,7 @@ export type InstanceMessage =
 export type Message = InstanceMessage | Heartbeat | Probe | ProbeOk
 
 /** All that replicas say to each other. */
-export type AnyMessage = Message | CheckpointMessage | LogMessage | Notice | LevelNeeded
+export type AnyMessage = Message | CheckpointMessage | LogMessage | Notice | VersionRequired
 
 export function isCoreMessage(message: AnyMessage): message is Message {
   return message.type < MessageType.checkpointAsk

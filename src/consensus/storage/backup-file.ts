@@ -4,7 +4,7 @@ import { type FileHandle, open } from 'node:fs/promises'
 import { isReadable, READABLE } from '../codec/limits.ts'
 import { EpaxosError, ErrorCode } from '../errors.ts'
 import { readU32, writeU32 } from '../execution/bytes.ts'
-import type { Versions } from '../protocol/level.ts'
+import type { StoredVersions } from '../protocol/cluster-version.ts'
 import { SealedReader } from './checkpoint.ts'
 import { decodeChunk, decodeJson, encodeChunk, encodeJson, SEAL_KEY, type Seal } from './checkpoint-format.ts'
 import type { CheckpointHeader, CheckpointReader, CheckpointSection } from './checkpoints.ts'
@@ -39,7 +39,7 @@ export const DIGEST_BYTES = 32
 export const BACKUP_NUMBER = 1
 
 /** Where a backup comes from. Its seal has a header as well (checkpoints.ts). */
-export interface About extends Versions {
+export interface About extends StoredVersions {
   readonly cluster: string
   /** Of the cluster; null if it was never founded. */
   readonly clusterId: string | null

@@ -1,5 +1,5 @@
 import type { Vector } from '../engine/engine.ts'
-import type { Versions } from '../protocol/level.ts'
+import type { StoredVersions } from '../protocol/cluster-version.ts'
 
 /**
  * Checkpoints: whole images of a replica, kept beside the journal so that the journal before them can go.
@@ -12,7 +12,7 @@ import type { Versions } from '../protocol/level.ts'
  */
 
 /** What an image is of. */
-export interface CheckpointHeader extends Versions {
+export interface CheckpointHeader extends StoredVersions {
   readonly cluster: string
   /** The replica that took it. */
   readonly id: number

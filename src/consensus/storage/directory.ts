@@ -4,18 +4,18 @@ import { readdir, readFile, rename, rm, stat } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { EpaxosError, ErrorCode } from '../errors.ts'
 import {
-  highestLevel,
-  isSameLevel,
-  knows,
-  type Level,
-  LOWEST_LEVEL,
-  levelOf,
-  levelText,
+  type ClusterVersion,
+  clusterVersionOf,
+  clusterVersionText,
+  isSameClusterVersion,
+  MIN_CLUSTER_VERSION,
+  maxClusterVersion,
   OLDEST_MEMBER_FORMAT,
   RELEASES,
-  type Versions,
+  type StoredVersions,
+  supports,
   versionsOf,
-} from '../protocol/level.ts'
+} from '../protocol/cluster-version.ts'
 import { type DiskJournal, FileJournal } from './file-journal.ts'
 import { makeDirectory, syncDirectory, UNFINISHED, writeAtomically } from './files.ts'
 import { DEFAULT_JOURNAL, type JournalKind } from './journal.ts'
@@ -39,7 +39,7 @@ const RESTORING = 'restoring'
 const REMOVE = { recursive: true, force: true } as const
 
 /** The owner of the data in a directory, with what a program must know to open it. */
-export interface Owner extends Versions {
+export interface Owner extends StoredVersions {
   /** The cluster's name. */
   readonly cluster: string
   /** The replica, counted from 0; negative for one that was started to join. */
@@ -58,7 +58,7 @@ export interface IdentityFile extends Owner {
   /** The digest of the backup that the directory was made from, hexadecimal; absent if it began empty. */
   readonly origin?: string
   /** Of epoch 0, if the directory needs a later program by now. */
-  readonly level?: Level
+  readonly level?: ClusterVersion
 }
 
 /**
@@ -163,24 +163,24 @@ export class DataDirectory {
     const { id, replicas, addresses = [] } = owner
     const { id: before, replicas: size, addresses: known = [] } = this.owner
     const level = isNew ? firstLevel(owner) : this.level
-    const isSame = id === before && replicas === size && isSameLevel(level, this.level)
+    const isSame = id === before && replicas === size && isSameClusterVersion(level, this.level)
     if (isSame && addresses.join() === known.join()) return
     await this.#write({ ...this.owner, id, replicas, addresses, ...versionsOf(level) })
   }
 
   /** Throws an `EpaxosError`, `foreign_directory`, if this program takes no part in epochs of the level any more. */
-  assertReads({ format }: Level): void {
+  assertReads({ format }: ClusterVersion): void {
     refuseOld(this.path, format)
   }
 
   /** Of epoch 0. */
-  get foundingLevel(): Level {
+  get foundingLevel(): ClusterVersion {
     return this.owner.level ?? this.level
   }
 
   /** What a program must know. */
-  get level(): Level {
-    return levelOf(this.owner)
+  get level(): ClusterVersion {
+    return clusterVersionOf(this.owner)
   }
 
   /**
@@ -189,9 +189,9 @@ export class DataDirectory {
    *
    * @param joins it becomes that of a member: what it needed to found a cluster does not count any more
    */
-  async raise(level: Level, joins = false): Promise<void> {
-    const needed = joins ? level : highestLevel([this.level, level])
-    if (isSameLevel(needed, this.level)) return
+  async raise(level: ClusterVersion, joins = false): Promise<void> {
+    const needed = joins ? level : maxClusterVersion([this.level, level])
+    if (isSameClusterVersion(needed, this.level)) return
     await this.#write({ ...this.owner, ...versionsOf(needed), level: this.foundingLevel })
   }
 
@@ -276,7 +276,7 @@ function isIdentity(value: Partial<Record<keyof IdentityFile, unknown>> | null):
 }
 
 function isLevel(value: unknown): boolean {
-  const { format, machine } = (value ?? {}) as Partial<Level>
+  const { format, machine } = (value ?? {}) as Partial<ClusterVersion>
   return Number.isSafeInteger(format) && Number.isSafeInteger(machine)
 }
 
@@ -312,8 +312,8 @@ async function create(path: string, owner: Owner, kind: JournalKind, origin?: st
 }
 
 /** A joiner takes the level of the cluster, which may be an older one. */
-function firstLevel(owner: Owner): Level {
-  return owner.id === JOINER ? LOWEST_LEVEL : levelOf(owner)
+function firstLevel(owner: Owner): ClusterVersion {
+  return owner.id === JOINER ? MIN_CLUSTER_VERSION : clusterVersionOf(owner)
 }
 
 async function writeIdentity(path: string, identity: IdentityFile): Promise<void> {
@@ -332,11 +332,11 @@ async function finishCreation(path: string): Promise<void> {
 }
 
 function compare(path: string, identity: IdentityFile, owner: Owner): void {
-  const [needed, known] = [levelOf(identity), levelOf(owner)]
-  if (!knows(known, needed)) {
+  const [needed, known] = [clusterVersionOf(identity), clusterVersionOf(owner)]
+  if (!supports(known, needed)) {
     throw foreign(
       path,
-      `needs a newer version: one that knows ${levelText(needed)}, and this one has ${levelText(known)}`,
+      `needs a newer version: one that knows ${clusterVersionText(needed)}, and this one has ${clusterVersionText(known)}`,
     )
   }
   refuseOld(path, identity.formatVersion)

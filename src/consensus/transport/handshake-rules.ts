@@ -1,5 +1,5 @@
 import { EpaxosError, ErrorCode } from '../errors.ts'
-import { isSameLevel, knows, LOWEST_LEVEL } from '../protocol/level.ts'
+import { isSameClusterVersion, MIN_CLUSTER_VERSION, supports } from '../protocol/cluster-version.ts'
 import { type Membership, rowOf } from '../protocol/membership.ts'
 import { type Claim, type Identity, knownTo, type Refusal, type Standing } from './transport.ts'
 
@@ -12,10 +12,10 @@ import { type Claim, type Identity, knownTo, type Refusal, type Standing } from 
 export function claimOf({ members, ...own }: Identity, standing: Standing, as: number): Claim {
   const identity = { durable: true, risesByItself: true, ...own, known: knownTo({ members, ...own }) }
   if (members === null) {
-    const nothing = { epoch: 0, replicas: 0, level: LOWEST_LEVEL, clusterId: null, founded: false }
+    const nothing = { epoch: 0, replicas: 0, level: MIN_CLUSTER_VERSION, clusterId: null, founded: false }
     return { ...identity, ...standing, ...nothing, id: as }
   }
-  const { epoch, level, quorums } = members
+  const { epoch, clusterVersion: level, quorums } = members
   return { ...identity, epoch, level, replicas: quorums.replicas, ...standing }
 }
 
@@ -79,8 +79,9 @@ function mismatch(own: Identity, theirs: Claim, rowMatches: boolean): Refusal | 
   if (theirs.cluster !== own.cluster) return 'cluster'
   const members = sharedMembers(own, theirs)
   // Whoever lacks the level of the other can neither take part nor follow. Founders begin at the same one.
-  const isKnown = knows(knownTo(own), theirs.level) && knows(theirs.known, own.members?.level ?? LOWEST_LEVEL)
-  if (!isKnown || (members !== null && !isSameLevel(members.level, theirs.level))) return 'version'
+  const isKnown =
+    supports(knownTo(own), theirs.level) && supports(theirs.known, own.members?.clusterVersion ?? MIN_CLUSTER_VERSION)
+  if (!isKnown || (members !== null && !isSameClusterVersion(members.clusterVersion, theirs.level))) return 'version'
   if (otherCommands(own, theirs) !== '') return 'commands'
   if (members !== null && theirs.replicas !== members.quorums.replicas) return 'replicas'
   if (!rowMatches) return 'row'

@@ -10,7 +10,7 @@ import {
   START_NONCE_BYTES,
 } from '../codec/limits.ts'
 import { EpaxosError } from '../errors.ts'
-import { FORMAT_VERSION, type Level, OLDEST_MEMBER_FORMAT } from '../protocol/level.ts'
+import { type ClusterVersion, FORMAT_VERSION, OLDEST_MEMBER_FORMAT } from '../protocol/cluster-version.ts'
 import { MAX_ADDRESS_BYTES } from '../protocol/membership-bytes.ts'
 import { isJoiner } from './handshake-rules.ts'
 import { peerUrl } from './links.ts'
@@ -291,7 +291,7 @@ function readProof(fields: Fields): Proved {
   return { said, proof: fields.proof === null ? null : hexadecimal(fields, 'proof', PROOF_BYTES) }
 }
 
-function readLevel(fields: Fields, format: string, machine: string): Level {
+function readLevel(fields: Fields, format: string, machine: string): ClusterVersion {
   return { format: wholeNumber(fields, format), machine: wholeNumber(fields, machine) }
 }
 

@@ -1,4 +1,4 @@
-import { type Level, OWN_LEVEL } from '../protocol/level.ts'
+import { type ClusterVersion, OWN_CLUSTER_VERSION } from '../protocol/cluster-version.ts'
 import type { Membership } from '../protocol/membership.ts'
 import type { Start } from '../protocol/records.ts'
 
@@ -25,8 +25,8 @@ export interface Identity {
    * clients.
    */
   readonly clientUrl: string
-  /** The highest level that its program knows; {@link OWN_LEVEL} where absent. */
-  readonly known?: Level
+  /** The highest level that its program knows; {@link OWN_CLUSTER_VERSION} where absent. */
+  readonly known?: ClusterVersion
   /** The commands of its state machine: see `StateMachine.names`. */
   readonly names?: Readonly<Record<string, number>>
   /** False if its cluster rises to a higher level only when an operator says so. True where absent. */
@@ -40,7 +40,7 @@ export interface Identity {
   readonly origin?: string
 }
 
-export function knownTo({ known = OWN_LEVEL }: Identity): Level {
+export function knownTo({ known = OWN_CLUSTER_VERSION }: Identity): ClusterVersion {
   return known
 }
 
@@ -50,13 +50,13 @@ export interface MemberIdentity extends Identity {
 
 /** An {@link Identity} as others learn it: of the members only their number. A joiner says the id that it was given. */
 export interface Announcement extends Omit<Identity, 'members'> {
-  readonly known: Level
+  readonly known: ClusterVersion
   /** 0 for a joiner. */
   readonly epoch: number
   /** Members of the epoch; 0 for a joiner. */
   readonly replicas: number
   /** Of the epoch; for a joiner the lowest one that its program takes part in. */
-  readonly level: Level
+  readonly level: ClusterVersion
 }
 
 /** What a replica says about itself in a handshake besides its {@link Identity}: what may change while it runs. */

@@ -9,7 +9,7 @@ import type {
 } from '../../consensus/execution/machine.ts'
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
 import { NEW_INSTANCE } from '../../consensus/execution/traits.ts'
-import type { Level } from '../../consensus/protocol/level.ts'
+import type { ClusterVersion } from '../../consensus/protocol/cluster-version.ts'
 import { KeyQueries } from '../key-queries.ts'
 import { Table } from '../table.ts'
 import { readTable, writeTable } from '../table-snapshot.ts'
@@ -82,7 +82,7 @@ export class JsonMachine<Commands extends JsonCommands = JsonCommands> implement
     this.#table.changed = listener
   }
 
-  useLevel({ machine }: Level): void {
+  useVersion({ machine }: ClusterVersion): void {
     this.#version = machine
   }
 

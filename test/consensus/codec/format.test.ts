@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
 import { suite } from 'uvu'
 import { encodeMessage, encodeRecords } from '../../../src/consensus/codec/core.ts'
-import type { Level } from '../../../src/consensus/protocol/level.ts'
+import type { ClusterVersion } from '../../../src/consensus/protocol/cluster-version.ts'
 import { foundingMembers, INCARNATION_BYTES, membership } from '../../../src/consensus/protocol/membership.ts'
 import { encodeMembership } from '../../../src/consensus/protocol/membership-bytes.ts'
 import { assertSameForClients, assertSameInFormat } from '../../support/format-digest.ts'
@@ -37,7 +37,7 @@ test('of messages between replicas are the same in all programs with this format
 })
 
 test('of records in the journal are the same in all programs with this format version', () => {
-  const found = (level: Level) =>
+  const found = (level: ClusterVersion) =>
     digestOf(recordTypes, (random, type) => encodeRecords([record(random, type, 3)], level))
   assertSameInFormat(found, KNOWN_RECORDS, 'Records have other bytes than before')
 })
@@ -45,13 +45,13 @@ test('of records in the journal are the same in all programs with this format ve
 test('of a membership are the same in all programs with this format version', () => {
   const incarnation = new Uint8Array(INCARNATION_BYTES).fill(7)
   const later = [{ id: 3, address: 'zürich:7100', incarnation }]
-  const found = ({ format }: Level) => {
+  const found = ({ format }: ClusterVersion) => {
     const digest = createHash('sha256')
     for (const isReadOnly of [false, true]) {
       const options = { nextId: 9, isReadOnly, level: { format, machine: 5 } }
       digest.update(encodeMembership(membership(2, later, options)))
     }
-    digest.update(encodeMembership(foundingMembers(['a:1', 'b:2'], { level: { format, machine: 0 } })))
+    digest.update(encodeMembership(foundingMembers(['a:1', 'b:2'], { clusterVersion: { format, machine: 0 } })))
     return digest.digest('hex').slice(0, 32)
   }
   assertSameInFormat(found, KNOWN_MEMBERSHIPS, 'Memberships have other bytes than before')

@@ -5,7 +5,7 @@ import { CONSISTENCIES, decodeFromClient, decodeFromServer } from '../../../src/
 import { decodeFrame, decodeRecords, encodeMessage, encodeRecords } from '../../../src/consensus/codec/core.ts'
 import { crc32 } from '../../../src/consensus/codec/frame.ts'
 import { EpaxosError } from '../../../src/consensus/errors.ts'
-import { OWN_LEVEL } from '../../../src/consensus/protocol/level.ts'
+import { OWN_CLUSTER_VERSION } from '../../../src/consensus/protocol/cluster-version.ts'
 import type { AnyMessage } from '../../../src/consensus/protocol/messages.ts'
 import type { JournalRecord } from '../../../src/consensus/protocol/records.ts'
 import { type Accessors, accessorsOf, type Unpacked } from '../../support/accessors.ts'
@@ -45,7 +45,7 @@ function sized(random: Random, flatbuffer: Uint8Array): Uint8Array {
 
 function recordValue(random: Random, flatbuffer: Uint8Array): Uint8Array {
   const bytes = new Uint8Array(20 + flatbuffer.length)
-  bytes.set(encodeRecords([], OWN_LEVEL))
+  bytes.set(encodeRecords([], OWN_CLUSTER_VERSION))
   bytes.set(flatbuffer, 20)
   const view = new DataView(bytes.buffer)
   view.setUint32(8, random.chance(0.98) ? 1 : random.below(2 ** 32), true)
@@ -138,7 +138,7 @@ for (const [name, type] of messageTypes) {
 }
 
 for (const [name, type] of recordTypes) {
-  const encode = (sample: JournalRecord) => encodeRecords([sample], OWN_LEVEL).slice(20)
+  const encode = (sample: JournalRecord) => encodeRecords([sample], OWN_CLUSTER_VERSION).slice(20)
   fuzz<JournalRecord>(`${name} record`, {
     codes: ['corrupt'],
     sample: (random) => inEitherLayout(random, journal, encode(record(random, type, REPLICAS))),

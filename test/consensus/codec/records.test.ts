@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { decodeRecord, decodeRecords, encodeRecords } from '../../../src/consensus/codec/core.ts'
 import { crc32 } from '../../../src/consensus/codec/frame.ts'
 import { FORMAT_VERSION, MAX_BATCH_BYTES } from '../../../src/consensus/codec/limits.ts'
-import { OWN_LEVEL } from '../../../src/consensus/protocol/level.ts'
+import { OWN_CLUSTER_VERSION } from '../../../src/consensus/protocol/cluster-version.ts'
 import { type JournalRecord, RecordType } from '../../../src/consensus/protocol/records.ts'
 import { accessorsOf } from '../../support/accessors.ts'
 import { members } from '../../support/members.ts'
@@ -30,7 +30,7 @@ const damagedAt = (index: number) => ['corrupt', new RegExp(`record ${index} `)]
 
 /** A value that holds one finished flatbuffer. */
 function valueWith(flatbuffer: Uint8Array): Uint8Array {
-  const value = encodeRecords([], OWN_LEVEL)
+  const value = encodeRecords([], OWN_CLUSTER_VERSION)
   const longer = new Uint8Array(value.length + 8 + flatbuffer.length)
   longer.set(value)
   const view = new DataView(longer.buffer)
@@ -50,7 +50,7 @@ for (const [name, type] of recordTypes) {
         record(random, random.pick(recordTypes)[1], replicas),
       )
       const records = [...others, record(random, type, replicas), ...others]
-      const value = encodeRecords(records, OWN_LEVEL)
+      const value = encodeRecords(records, OWN_CLUSTER_VERSION)
       const moved = Buffer.alloc(value.length + 3).subarray(round % 4, (round % 4) + value.length)
       moved.set(value)
       assert.equal(decoded(moved, replicas), records, `EPAXOS_SEED=${seed}, round ${round}`)
@@ -66,7 +66,7 @@ const accessors = await accessorsOf('journal', 'JournalEntry')
 
 /** A value with the record as flatc's builders write it. */
 function foreign(record: JournalRecord): Uint8Array {
-  return valueWith(accessors.pack(accessors.unpack(encodeRecords([record], OWN_LEVEL).subarray(FIRST + 8))))
+  return valueWith(accessors.pack(accessors.unpack(encodeRecords([record], OWN_CLUSTER_VERSION).subarray(FIRST + 8))))
 }
 
 test('records are read in the layout of a builder, too', () => {
@@ -82,7 +82,7 @@ test('records are read in the layout of a builder, too', () => {
 test('each changed byte is noticed, and the record named', () => {
   const random = new Random(seed)
   const records = recordTypes.map(([, type]) => record(random, type, 3))
-  const value = encodeRecords(records, OWN_LEVEL)
+  const value = encodeRecords(records, OWN_CLUSTER_VERSION)
   for (let at = 0; at < value.length; at++) {
     const bad = value.slice()
     bad[at] = (bad[at] as number) ^ (1 << random.below(8))
@@ -99,7 +99,7 @@ test('a value that was cut anywhere is damaged', () => {
   const random = new Random(seed)
   const value = encodeRecords(
     recordTypes.map(([, type]) => record(random, type, 3)),
-    OWN_LEVEL,
+    OWN_CLUSTER_VERSION,
   )
   for (let length = 0; length < value.length; length++) {
     throws(() => decoded(value.slice(0, length), 3), 'corrupt')
@@ -110,7 +110,7 @@ test('a value that was cut anywhere is damaged', () => {
 })
 
 test('a record that was not asked for, another version and another file are refused', () => {
-  const value = encodeRecords([], OWN_LEVEL)
+  const value = encodeRecords([], OWN_CLUSTER_VERSION)
   assert.equal(decoded(value, 3), [])
   throws(() => decodeRecord(value, 0, members(3)), damagedAt(0))
   const newer = value.slice()
@@ -138,7 +138,10 @@ test('a well-formed record that breaks a rule is damaged, in either layout', () 
     { ...record(random, RecordType.val, 3), initDeps: [1, 2, 3, 4] } as JournalRecord,
   ]
   for (const each of bad) {
-    throws(() => decoded(encodeRecords([record(random, RecordType.bal, 3), each], OWN_LEVEL), 3), damagedAt(1))
+    throws(
+      () => decoded(encodeRecords([record(random, RecordType.bal, 3), each], OWN_CLUSTER_VERSION), 3),
+      damagedAt(1),
+    )
     throws(() => decoded(foreign(each), 3), damagedAt(0))
   }
 })
@@ -146,10 +149,10 @@ test('a well-formed record that breaks a rule is damaged, in either layout', () 
 test('the same records give the same bytes, whatever was written before', () => {
   const random = new Random(seed)
   const records = recordTypes.map(([, type]) => record(random, type, 3))
-  const value = encodeRecords(records, OWN_LEVEL)
+  const value = encodeRecords(records, OWN_CLUSTER_VERSION)
   const ones = { footprint: new Uint32Array(2001).fill(0xffffffff), commands: new Uint8Array(8000).fill(0xff) }
-  encodeRecords([{ ...record(random, RecordType.pre, 3), batch: ones } as JournalRecord], OWN_LEVEL)
-  assert.equal(encodeRecords(records, OWN_LEVEL), value, `EPAXOS_SEED=${seed}`)
+  encodeRecords([{ ...record(random, RecordType.pre, 3), batch: ones } as JournalRecord], OWN_CLUSTER_VERSION)
+  assert.equal(encodeRecords(records, OWN_CLUSTER_VERSION), value, `EPAXOS_SEED=${seed}`)
 })
 
 test('large values are whole, and their bytes are the caller’s', () => {
@@ -158,14 +161,14 @@ test('large values are whole, and their bytes are the caller’s', () => {
   const records = Array.from({ length: 3 }, () => {
     return { ...record(random, RecordType.pre, 3), batch: large } as JournalRecord
   })
-  const value = encodeRecords(records, OWN_LEVEL)
+  const value = encodeRecords(records, OWN_CLUSTER_VERSION)
   const small = record(random, RecordType.com, 3)
-  assert.equal(decoded(encodeRecords([small], OWN_LEVEL), 3), [small])
+  assert.equal(decoded(encodeRecords([small], OWN_CLUSTER_VERSION), 3), [small])
   assert.equal(decoded(value, 3), records)
   const tooLarge = { ...large, commands: new Uint8Array(MAX_BATCH_BYTES + 1) }
   const bad = { ...record(random, RecordType.pre, 3), batch: tooLarge } as JournalRecord
-  throws(() => encodeRecords([small, bad], OWN_LEVEL), 'too_large')
-  assert.equal(decoded(encodeRecords([small], OWN_LEVEL), 3), [small])
+  throws(() => encodeRecords([small, bad], OWN_CLUSTER_VERSION), 'too_large')
+  assert.equal(decoded(encodeRecords([small], OWN_CLUSTER_VERSION), 3), [small])
 })
 
 test.run()

@@ -155,7 +155,7 @@ export function message(random: Random, type: MessageType, replicas: number): An
       const [start, members] = [bytes(random, random.below(300)), bytes(random, random.below(300))]
       return { type, ...logPlace(random, id), start, members }
     }
-    case MessageType.levelNeeded:
+    case MessageType.versionRequired:
       return { type, epoch: id.epoch, format: random.below(2 ** 16), machine: random.below(2 ** 32) }
     case MessageType.notice:
       return { type, epoch: id.epoch, bytes: bytes(random, random.below(300)) }

@@ -10,7 +10,7 @@ import {
   prepareGroup,
 } from '../../../src/consensus/execution/groups.ts'
 import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
-import type { Level } from '../../../src/consensus/protocol/level.ts'
+import type { ClusterVersion } from '../../../src/consensus/protocol/cluster-version.ts'
 import * as commands from '../../../src/store/commands.ts'
 import { Code } from '../../../src/store/commands.ts'
 import { KeyValueMachine } from '../../../src/store/key-value.ts'
@@ -135,11 +135,11 @@ class Commands {
 
 test('is the same in all programs with this format version', () => assertSameInFormat(digestAt, KNOWN, CHANGED))
 
-function digestAt(level: Level): string {
+function digestAt(level: ClusterVersion): string {
   const random = new Random(1)
   const drawn = new Commands(random)
   const machine: StateMachine & KeyValueMachine = new KeyValueMachine()
-  machine.useLevel?.(level)
+  machine.useVersion?.(level)
   const replica = new Replica(machine, 0, LIMITS)
   const digest = createHash('sha256').update(JSON.stringify(Code))
   const keys = new FootprintBuilder()

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { encodeRecords } from '../../../src/consensus/codec/core.ts'
-import { OWN_LEVEL } from '../../../src/consensus/protocol/level.ts'
+import { OWN_CLUSTER_VERSION } from '../../../src/consensus/protocol/cluster-version.ts'
 import { Command } from '../../../src/consensus/protocol/messages.ts'
 import { type ComRecord, RecordType } from '../../../src/consensus/protocol/records.ts'
 import { LmdbJournal } from '../../../src/consensus/storage/lmdb.ts'
@@ -60,7 +60,7 @@ async function fillJournal(path: string): Promise<void> {
   const journal = await LmdbJournal.open(path)
   for (let value = 0; value < 200; value++) {
     const records = Array.from({ length: 500 }, (_, i) => noopCommitted(value * 500 + i + 1))
-    journal.append(encodeRecords(records, OWN_LEVEL))
+    journal.append(encodeRecords(records, OWN_CLUSTER_VERSION))
   }
   await journal.close()
 }

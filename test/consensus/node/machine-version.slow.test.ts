@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { Level } from '../../../src/consensus/protocol/level.ts'
+import type { ClusterVersion } from '../../../src/consensus/protocol/cluster-version.ts'
 import { Replica } from '../../../src/store/replica.ts'
 import { until } from '../../live/cluster.ts'
 import { ListMachine } from '../../simulator/list-machine.ts'
@@ -22,8 +22,8 @@ class Lists extends ListMachine {
     this.version = version
   }
 
-  override useLevel(level: Level): void {
-    super.useLevel(level)
+  override useVersion(level: ClusterVersion): void {
+    super.useVersion(level)
     this.told.push(level.machine)
   }
 }

@@ -8,7 +8,7 @@ import { replayJournal, StateOnly } from '../../../src/consensus/node/checkpoint
 import { realClock } from '../../../src/consensus/node/clock.ts'
 import { EpochRunner } from '../../../src/consensus/node/epochs/epoch-runner.ts'
 import { SILENT } from '../../../src/consensus/node/logger.ts'
-import { OWN_LEVEL } from '../../../src/consensus/protocol/level.ts'
+import { OWN_CLUSTER_VERSION } from '../../../src/consensus/protocol/cluster-version.ts'
 import { Command, MessageType } from '../../../src/consensus/protocol/messages.ts'
 import { RecordType } from '../../../src/consensus/protocol/records.ts'
 import type { Journal } from '../../../src/consensus/storage/journal.ts'
@@ -82,8 +82,8 @@ const put = (value: string, ...keys: string[]) => ({
 test('is that of the journal for what does not know of each other (seed 1210003417)', async () => {
   const disk = newDisk()
   const journal = disk.open()
-  journal.append(encodeRecords([{ ...COM, row: 1, deps: [0, 0, 0], batch: put('before', 'a') }], OWN_LEVEL))
-  journal.append(encodeRecords([{ ...COM, row: 0, deps: [0, 0, 0], batch: put('after', 'a') }], OWN_LEVEL))
+  journal.append(encodeRecords([{ ...COM, row: 1, deps: [0, 0, 0], batch: put('before', 'a') }], OWN_CLUSTER_VERSION))
+  journal.append(encodeRecords([{ ...COM, row: 0, deps: [0, 0, 0], batch: put('after', 'a') }], OWN_CLUSTER_VERSION))
   assert.is(await valueAfterRestart(disk, 0, 3, 'a'), 'after')
 })
 
@@ -112,8 +112,10 @@ test('executes what a payload has made executable before the next value', async 
   assert.equal([one.core.executed.has(1, 1), one.core.executed.has(2, 1)], [true, false])
   const disk = newDisk()
   const journal = disk.open()
-  for (const records of one.journal) journal.append(encodeRecords(records, OWN_LEVEL))
-  journal.append(encodeRecords([{ ...COM, row: 0, deps: [0, 0, 0, 0, 0], batch: put('after', 'a') }], OWN_LEVEL))
+  for (const records of one.journal) journal.append(encodeRecords(records, OWN_CLUSTER_VERSION))
+  journal.append(
+    encodeRecords([{ ...COM, row: 0, deps: [0, 0, 0, 0, 0], batch: put('after', 'a') }], OWN_CLUSTER_VERSION),
+  )
   assert.is(await valueAfterRestart(disk, 1, 5, 'a'), 'after')
 })
 
@@ -131,11 +133,13 @@ test('executes what a checkpoint holds as committed before the journal behind it
   cluster.deliverAll(({ message }) => message.type === MessageType.preAcceptOk)
   assert.equal(one.executed, [])
   const number = one.journal.length
-  const chunks = [...encodeImage(one.core.image(), OWN_LEVEL)]
+  const chunks = [...encodeImage(one.core.image(), OWN_CLUSTER_VERSION)]
   const disk = newDisk()
   const journal = disk.open()
-  for (const records of one.journal) journal.append(encodeRecords(records, OWN_LEVEL))
-  journal.append(encodeRecords([{ ...COM, row: 0, deps: [0, 0, 0, 0, 0], batch: put('after', 'a') }], OWN_LEVEL))
+  for (const records of one.journal) journal.append(encodeRecords(records, OWN_CLUSTER_VERSION))
+  journal.append(
+    encodeRecords([{ ...COM, row: 0, deps: [0, 0, 0, 0, 0], batch: put('after', 'a') }], OWN_CLUSTER_VERSION),
+  )
   disk.sync()
   const machine = await stateAfter(journal, number, 5, chunks)
   assert.is(valueIn(machine, 'a'), 'after')
@@ -144,8 +148,12 @@ test('executes what a checkpoint holds as committed before the journal behind it
 test('begins with the first value behind the checkpoint', async () => {
   const disk = newDisk()
   const journal = disk.open()
-  journal.append(encodeRecords([{ ...COM, row: 0, deps: [0, 0, 0], batch: put('in the checkpoint', 'a') }], OWN_LEVEL))
-  journal.append(encodeRecords([{ ...COM, row: 1, deps: [0, 0, 0], batch: put('behind it', 'b') }], OWN_LEVEL))
+  journal.append(
+    encodeRecords([{ ...COM, row: 0, deps: [0, 0, 0], batch: put('in the checkpoint', 'a') }], OWN_CLUSTER_VERSION),
+  )
+  journal.append(
+    encodeRecords([{ ...COM, row: 1, deps: [0, 0, 0], batch: put('behind it', 'b') }], OWN_CLUSTER_VERSION),
+  )
   disk.sync()
   const machine = await stateAfter(journal, 1, 3)
   assert.equal([valueIn(machine, 'a'), valueIn(machine, 'b')], ['', 'behind it'])

@@ -11,7 +11,7 @@ import { encodeGroup, encodeOpen, prepareGroup } from '../../../src/consensus/ex
 import { onlyResult } from '../../../src/consensus/execution/results.ts'
 import { restoreBackup } from '../../../src/consensus/node/checkpoints/restore-backup.ts'
 import { readSurvivor } from '../../../src/consensus/node/checkpoints/survivor.ts'
-import { OWN_LEVEL } from '../../../src/consensus/protocol/level.ts'
+import { OWN_CLUSTER_VERSION } from '../../../src/consensus/protocol/cluster-version.ts'
 import { type Batch, Command, Mode } from '../../../src/consensus/protocol/messages.ts'
 import { RecordType } from '../../../src/consensus/protocol/records.ts'
 import { DataDirectory, journalIn } from '../../../src/consensus/storage/directory.ts'
@@ -271,10 +271,14 @@ test('what a survivor knows without knowing that it is committed, and what waits
     const at = (row: number, slot: number) => ({ epoch: 0, row, slot })
     const none = [0, 0, 0]
     const pre = { type: RecordType.pre, mode: Mode.all, ok: true, initDeps: none, deps: none } as const
-    journal.append(encodeRecords([{ ...com, ...at(1, 1), deps: none, batch: batchOf('k', 'executed') }], OWN_LEVEL))
-    journal.append(encodeRecords([{ ...com, ...at(1, 2), deps: [0, 1, 3], batch: batchOf('k', 'waits') }], OWN_LEVEL))
-    journal.append(encodeRecords([{ ...pre, ...at(0, 1), batch: batchOf('other', 'proposed') }], OWN_LEVEL))
-    journal.append(encodeRecords([{ type: RecordType.bal, ...at(2, 2), ballot: 3 }], OWN_LEVEL))
+    journal.append(
+      encodeRecords([{ ...com, ...at(1, 1), deps: none, batch: batchOf('k', 'executed') }], OWN_CLUSTER_VERSION),
+    )
+    journal.append(
+      encodeRecords([{ ...com, ...at(1, 2), deps: [0, 1, 3], batch: batchOf('k', 'waits') }], OWN_CLUSTER_VERSION),
+    )
+    journal.append(encodeRecords([{ ...pre, ...at(0, 1), batch: batchOf('other', 'proposed') }], OWN_CLUSTER_VERSION))
+    journal.append(encodeRecords([{ type: RecordType.bal, ...at(2, 2), ballot: 3 }], OWN_CLUSTER_VERSION))
     await journal.close()
     await directory.close()
     const { mayBeLost, header, pieces, about } = await readSurvivor(path, new KeyValueMachine(), '')

@@ -1,9 +1,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { decodeImage, encodeImage } from '../../../src/consensus/codec/image.ts'
+import { OWN_CLUSTER_VERSION } from '../../../src/consensus/protocol/cluster-version.ts'
 import { Core } from '../../../src/consensus/protocol/core.ts'
 import { Instance } from '../../../src/consensus/protocol/instance.ts'
-import { OWN_LEVEL } from '../../../src/consensus/protocol/level.ts'
 import { Command, MessageType } from '../../../src/consensus/protocol/messages.ts'
 import type { InstanceRecord, JournalRecord } from '../../../src/consensus/protocol/records.ts'
 import { DEFAULT_TIMING } from '../../../src/consensus/protocol/timing.ts'
@@ -71,7 +71,7 @@ function someRun(seed: number, { make }: EngineMaker): { cluster: Cluster; taken
     else if (choice < 0.3) {
       const image = replica.core.image()
       const number = replica.journal.length
-      reading.push(() => taken.push({ id: replica.id, number, chunks: [...encodeImage(image, OWN_LEVEL)] }))
+      reading.push(() => taken.push({ id: replica.id, number, chunks: [...encodeImage(image, OWN_CLUSTER_VERSION)] }))
     } else if (choice < 0.35) reading.shift()?.()
     else if (choice < 0.45) nudge(random, cluster, replica)
     else if (cluster.messages.length > 0) {
@@ -201,7 +201,7 @@ test('a batch that was accepted once, and then as a no-op, stays in the index', 
   const about = { type: MessageType.accept, epoch: 0, row: 0, slot: 1, deps: none } as const
   replica.receive(2, { ...about, ballot: 3, command: Command.batch, batch: batch('γ', 'a') })
   replica.receive(3, { ...about, ballot: 4, command: Command.noop, batch: null })
-  const chunks = [...encodeImage(replica.core.image(), OWN_LEVEL)]
+  const chunks = [...encodeImage(replica.core.image(), OWN_CLUSTER_VERSION)]
   const { core, engine } = comeBack(1, 5, chunks, [], maker as EngineMaker)
   assert.is(describe(core, 0, 1), describe(replica.core, 0, 1))
   assert.equal(engine.conflicts(1, 1, batch('δ', 'a').footprint, none), [{ row: 0, slot: 1 }])

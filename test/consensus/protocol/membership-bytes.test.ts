@@ -33,7 +33,7 @@ function drawn(random: Random): Membership {
     {
       nextId: first + 3 * count + random.below(9),
       isReadOnly: random.chance(0.5),
-      level: { format: 11 + random.below(2 ** 16 - 11), machine: random.below(2 ** 32 - 1) },
+      clusterVersion: { format: 11 + random.below(2 ** 16 - 11), machine: random.below(2 ** 32 - 1) },
     },
   )
 }

@@ -3,8 +3,8 @@ import * as assert from 'uvu/assert'
 import { decodeImage, encodeImage } from '../../../src/consensus/codec/image.ts'
 import type { EpaxosError } from '../../../src/consensus/errors.ts'
 import { ChangeSums } from '../../../src/consensus/protocol/change-sums.ts'
+import { OWN_CLUSTER_VERSION } from '../../../src/consensus/protocol/cluster-version.ts'
 import { Core } from '../../../src/consensus/protocol/core.ts'
-import { OWN_LEVEL } from '../../../src/consensus/protocol/level.ts'
 import { Command, MessageType } from '../../../src/consensus/protocol/messages.ts'
 import { DEFAULT_TIMING } from '../../../src/consensus/protocol/timing.ts'
 import { batch } from '../../support/batches.ts'
@@ -164,7 +164,7 @@ test('a checkpoint holds the sums, and the changes of slots behind a gap', () =>
   const { core } = coreOf(2)
   for (const slot of [1, 3]) execute(core, slot)
   const installing = coreOf(2).core
-  installing.install(decodeImage(encodeImage(core.image(), OWN_LEVEL), members(2)))
+  installing.install(decodeImage(encodeImage(core.image(), OWN_CLUSTER_VERSION), members(2)))
   for (const one of [core, installing]) execute(one, 2)
   assert.is(installing.row(1).sums.upTo(3), core.row(1).sums.upTo(3) ?? 'no sum')
 })

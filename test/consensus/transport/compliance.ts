@@ -1,7 +1,7 @@
 import { suite, type Test } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { EpaxosError } from '../../../src/consensus/errors.ts'
-import { LOWEST_LEVEL, OWN_LEVEL } from '../../../src/consensus/protocol/level.ts'
+import { MIN_CLUSTER_VERSION, OWN_CLUSTER_VERSION } from '../../../src/consensus/protocol/cluster-version.ts'
 import { type Claim, MAX_FRAME_BYTES, type Refusal } from '../../../src/consensus/transport/transport.ts'
 import { volume } from '../../support/volumes.ts'
 import { becomeTests, dialTests } from './become.ts'
@@ -35,7 +35,7 @@ function linkTests(test: Test, newFabric: () => Promise<Fabric>): void {
         for (let peer = 0; peer < 3; peer++) {
           if (peer === id) continue
           const { members: _members, ...own } = identityOf(peer, 3)
-          const announced = { ...own, epoch: peer, replicas: 3, level: OWN_LEVEL, known: OWN_LEVEL }
+          const announced = { ...own, epoch: peer, replicas: 3, level: OWN_CLUSTER_VERSION, known: OWN_CLUSTER_VERSION }
           assert.equal(seen.identities.get(peer), announced)
           assert.is(seen.ups.filter((up) => up === peer).length, 1)
         }
@@ -186,7 +186,7 @@ function refusalTests(test: Test, newFabric: () => Promise<Fabric>): void {
     }))
 
   const knowing = (id: number, names: Record<string, number>, machine = 0) => ({
-    identity: identityOf(id, 2, { names, known: { ...LOWEST_LEVEL, machine } }),
+    identity: identityOf(id, 2, { names, known: { ...MIN_CLUSTER_VERSION, machine } }),
   })
   const [add, both, later] = [{ add: 0 }, { add: 0, swap: 0 }, { add: 0, swap: 1 }]
   refusal('a replica whose machine lacks a command is refused', 'commands', knowing(1, add), knowing(0, both))

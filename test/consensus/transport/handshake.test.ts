@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { FORMAT_VERSION, MAX_URL_BYTES } from '../../../src/consensus/codec/limits.ts'
 import { EpaxosError } from '../../../src/consensus/errors.ts'
-import { LOWEST_LEVEL } from '../../../src/consensus/protocol/level.ts'
+import { MIN_CLUSTER_VERSION } from '../../../src/consensus/protocol/cluster-version.ts'
 import { MAX_ADDRESS_BYTES } from '../../../src/consensus/protocol/membership-bytes.ts'
 import {
   challengeText,
@@ -283,14 +283,14 @@ const CLAIMS: readonly Claim[] = [
     founded: true,
   },
   {
-    ...{ level: LOWEST_LEVEL, known: LOWEST_LEVEL },
+    ...{ level: MIN_CLUSTER_VERSION, known: MIN_CLUSTER_VERSION },
     ...{ cluster: 'local', id: 0, epoch: 0, replicas: 1, incarnation: new Uint8Array(16).fill(1) },
     ...{ address: '[::1]:7100', clientUrl: '', durable: false, origin: 'ab'.repeat(32), clusterId: null },
     ...{ start: { number: 1, nonce: new Uint8Array(16).fill(2) }, earlier: new Uint8Array(0), journal: 0 },
     founded: false,
   },
   {
-    ...{ level: LOWEST_LEVEL, known: LOWEST_LEVEL },
+    ...{ level: MIN_CLUSTER_VERSION, known: MIN_CLUSTER_VERSION },
     ...{ cluster: 'local', id: 9, epoch: 0, replicas: 0, incarnation: new Uint8Array(16).fill(3) },
     ...{ address: '10.0.0.1:1', clientUrl: '', clusterId: null, founded: false },
     ...{ start: { number: 2, nonce: new Uint8Array(16).fill(4) }, earlier: new Uint8Array(0), journal: 3 },

@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { CommandError, EpaxosError } from '../../../src/consensus/errors.ts'
 import type { Members } from '../../../src/consensus/node/requests.ts'
-import { OWN_LEVEL } from '../../../src/consensus/protocol/level.ts'
+import { OWN_CLUSTER_VERSION } from '../../../src/consensus/protocol/cluster-version.ts'
 import { type ClientServer, serveClients } from '../../../src/server/http/server.ts'
 import { FakeRequests, fakeMember } from '../../support/fake-requests.ts'
 import { Replicas } from '../../support/replicas.ts'
@@ -42,7 +42,7 @@ test('GET says who they are, also at a replica that is not ready; HEAD has no bo
     ],
     leaving: false,
     readOnly: false,
-    clusterVersion: OWN_LEVEL,
+    clusterVersion: OWN_CLUSTER_VERSION,
   })
   const head = await ask(url, 'HEAD', '/members')
   assert.equal([head.status, head.text], [200, ''])

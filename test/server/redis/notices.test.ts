@@ -2,7 +2,7 @@ import { mock } from 'node:test'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { BroadcastListener } from '../../../src/consensus/node/requests.ts'
-import { OWN_LEVEL } from '../../../src/consensus/protocol/level.ts'
+import { OWN_CLUSTER_VERSION } from '../../../src/consensus/protocol/cluster-version.ts'
 import { Channels } from '../../../src/server/redis/channels.ts'
 import { Notices } from '../../../src/server/redis/notices.ts'
 import type { StoreRequests } from '../../../src/store/requests.ts'
@@ -16,7 +16,7 @@ function open(up: Set<number>, hosts = '127.0.0.') {
   const replica: Partial<StoreRequests> = {
     id: 0,
     members: () => ({
-      ...{ epoch: 0, nextId: 3, leaving: false, readOnly: false, clusterVersion: OWN_LEVEL },
+      ...{ epoch: 0, nextId: 3, leaving: false, readOnly: false, clusterVersion: OWN_CLUSTER_VERSION },
       members: [0, 1, 2].map((id) => ({ id, address: `${hosts}${id}:7100`, client: '', up: up.has(id) })),
     }),
     broadcast: (notice) => told.push(Buffer.from(notice).toString('latin1').replaceAll('\r\n', ' ')),

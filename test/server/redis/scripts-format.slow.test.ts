@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
 import { ResultBuffer } from '../../../src/consensus/execution/result-buffer.ts'
-import type { Level } from '../../../src/consensus/protocol/level.ts'
+import type { ClusterVersion } from '../../../src/consensus/protocol/cluster-version.ts'
 import { TABLE } from '../../../src/server/redis/commands/index.ts'
 import { KeyValueStore } from '../../../src/server/redis/store.ts'
 import { luaWasm } from '../../../src/store/lua/generated/lua-wasm.ts'
@@ -49,9 +49,9 @@ function* scripts(random: Random): Iterable<readonly [text: string, args: readon
 
 test('is the same in all programs with this format version', () => assertSameInFormat(digestAt, KNOWN, CHANGED))
 
-function digestAt(level: Level): string {
+function digestAt(level: ClusterVersion): string {
   const store: StateMachine & KeyValueStore = new KeyValueStore()
-  store.useLevel?.(level)
+  store.useVersion?.(level)
   const digest = createHash('sha256').update(luaWasm).update(PRELUDE).update(String(SCRIPT_STEPS))
   const result = new ResultBuffer()
   let nowMs = 1_700_000_000_000

@@ -2,7 +2,7 @@ import { Duplex } from 'node:stream'
 import { ClientUrls } from '../../../src/consensus/node/client-urls.ts'
 import { type Logger, SILENT } from '../../../src/consensus/node/logger.ts'
 import { Security } from '../../../src/consensus/node/security.ts'
-import { LOWEST_LEVEL } from '../../../src/consensus/protocol/level.ts'
+import { MIN_CLUSTER_VERSION } from '../../../src/consensus/protocol/cluster-version.ts'
 import { Accounts } from '../../../src/server/auth/accounts.ts'
 import { ClientLinks } from '../../../src/server/http/client-links.ts'
 import { RedisPort } from '../../../src/server/redis/server.ts'
@@ -153,7 +153,13 @@ function requestsOf({ runner, process, machine, boot }: Life): StoreRequests {
     submit: (group, respond) => process.run(() => runner.requests.submit(group, respond)),
     read: (...request) => process.run(() => runner.requests.read(...request)),
     members() {
-      const { epoch = 0, nextId = 0, isReadOnly = false, level = LOWEST_LEVEL, members = [] } = runner.members ?? {}
+      const {
+        epoch = 0,
+        nextId = 0,
+        isReadOnly = false,
+        clusterVersion: level = MIN_CLUSTER_VERSION,
+        members = [],
+      } = runner.members ?? {}
       const isUp = (id: number) => id === runner.id || runner.isUp(id)
       const listed = members.map(({ id, address }) => ({ id, address, client: urls.of(id), up: isUp(id) }))
       return { epoch, nextId, leaving: runner.isLeaving, readOnly: isReadOnly, clusterVersion: level, members: listed }

@@ -724,7 +724,7 @@ function writeNotice(to: Writer, value: types.Notice): void {
   to.ubytes(value.bytes, limits.MAX_NOTICE_BYTES, 'bytes')
 }
 
-function readLevelNeeded(from: Reader): types.LevelNeeded {
+function readLevelNeeded(from: Reader): types.VersionRequired {
   from.enter('LevelNeeded', 3)
   return {
     type: 25,
@@ -736,7 +736,7 @@ function readLevelNeeded(from: Reader): types.LevelNeeded {
 
 const LEVEL_NEEDED = shape(0x50585045, 25, 16, [4, 8, 12])
 
-function writeLevelNeeded(to: Writer, value: types.LevelNeeded): void {
+function writeLevelNeeded(to: Writer, value: types.VersionRequired): void {
   to.begin(LEVEL_NEEDED)
   to.uint32(value.epoch)
   to.uint32(value.format)

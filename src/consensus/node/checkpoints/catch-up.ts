@@ -2,8 +2,8 @@ import { decodeImage } from '../../codec/image.ts'
 import { MAX_RUNS } from '../../codec/limits.ts'
 import { EpaxosError, ErrorCode } from '../../errors.ts'
 import type { IncrementalRestore } from '../../execution/machine.ts'
+import { clusterVersionOf, isSameClusterVersion } from '../../protocol/cluster-version.ts'
 import { coarse, contains, type Executed, plus } from '../../protocol/executed.ts'
-import { isSameLevel, levelOf } from '../../protocol/level.ts'
 import type { MemberInfo } from '../../protocol/membership.ts'
 import { type CheckpointAsk, type CheckpointMessage, MessageType } from '../../protocol/messages.ts'
 import type { CheckpointReader, CheckpointReceiver, CheckpointStore } from '../../storage/checkpoints.ts'
@@ -239,7 +239,9 @@ export class CatchUp implements TurnPart {
 
 function checkHeader({ header }: CheckpointReader, { cluster, members }: MemberIdentity): void {
   const isOurs =
-    isSameLevel(levelOf(header), members.level) && header.cluster === cluster && header.epoch === members.epoch
+    isSameClusterVersion(clusterVersionOf(header), members.clusterVersion) &&
+    header.cluster === cluster &&
+    header.epoch === members.epoch
   if (!isOurs)
     throw new EpaxosError(ErrorCode.malformed, 'a peer gave a checkpoint of another cluster, epoch or format')
 }

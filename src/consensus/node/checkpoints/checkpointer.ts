@@ -341,7 +341,7 @@ export class Checkpointer implements TurnPart {
   #begin(nowMs: number): void {
     const { core, executor, incarnations, identity, epochStart: start, journal, journalWriter } = this.#options
     const { store, limits, clock } = this.#options
-    const { level } = identity.members
+    const { clusterVersion: level } = identity.members
     const image = core.image()
     let writer: CheckpointWriter
     try {

@@ -2,7 +2,7 @@ import { loadEngine } from '../../engine/index.ts'
 import { EpaxosError, ErrorCode } from '../../errors.ts'
 import { assertNames } from '../../execution/given.ts'
 import type { StateMachine } from '../../execution/machine.ts'
-import { knows, type Level, levelOf, levelText } from '../../protocol/level.ts'
+import { type ClusterVersion, clusterVersionOf, clusterVersionText, supports } from '../../protocol/cluster-version.ts'
 import { foundingMembers } from '../../protocol/membership.ts'
 import { MAX_REPLICAS } from '../../protocol/quorums.ts'
 import { type About, BackupFile, type Progress } from '../../storage/backup-file.ts'
@@ -68,22 +68,22 @@ export async function restoreBackup(options: RestoreBackupOptions): Promise<Rest
     const { about, digest, bytes, reader } = backup
     // Any addresses: they may change with each start.
     const addresses = Array.from({ length: replicas }, (_, row) => `replica-${row}:1`)
-    const [written, level] = [levelOf(reader.header), knownWith(machine)]
-    if (!knows(level, written)) {
+    const [written, level] = [clusterVersionOf(reader.header), knownWith(machine)]
+    if (!supports(level, written)) {
       throw new EpaxosError(
         ErrorCode.wrongFormat,
-        `the backup has ${levelText(written)}, and this program ${levelText(level)}`,
+        `the backup has ${clusterVersionText(written)}, and this program ${clusterVersionText(level)}`,
       )
     }
-    const members = foundingMembers(addresses, { level })
+    const members = foundingMembers(addresses, { clusterVersion: level })
     const state = new StateOnly({ members, row: id, engine: await loadEngine({ replicas }), machine, readBatch: null })
     state.end(0)
-    machine.useLevel?.(written)
+    machine.useVersion?.(written)
     state.executor.restore((section) => reader.chunks(section))
-    machine.useLevel?.(level)
+    machine.useVersion?.(level)
     state.executor.sessions.forgetClaims()
     const owner = { cluster, id, replicas, ...machineIn(machine) }
-    const fill = (path: string) => writeOnly(path, cluster, id, members.level, state)
+    const fill = (path: string) => writeOnly(path, cluster, id, members.clusterVersion, state)
     await DataDirectory.restore(data, owner, digest, bytes + SPARE_BYTES, fill, journal)
     return { about, header: reader.header, digest, bytes }
   } finally {
@@ -96,7 +96,7 @@ async function writeOnly(
   path: string,
   cluster: string,
   id: number,
-  level: Level,
+  level: ClusterVersion,
   { core, executor }: StateOnly,
 ): Promise<void> {
   const store = await openCheckpoints(path)

@@ -5,8 +5,14 @@ import { EpaxosError, ErrorCode } from '../../errors.ts'
 import { Executor } from '../../execution/executor.ts'
 import type { IncrementalRestore, StateMachine } from '../../execution/machine.ts'
 import type { SessionTable } from '../../execution/sessions.ts'
+import {
+  clusterVersionOf,
+  clusterVersionText,
+  OLDEST_MEMBER_FORMAT,
+  RELEASES,
+  supports,
+} from '../../protocol/cluster-version.ts'
 import { Core } from '../../protocol/core.ts'
-import { knows, levelOf, levelText, OLDEST_MEMBER_FORMAT, RELEASES } from '../../protocol/level.ts'
 import { type Membership, mayFollow, rowOf } from '../../protocol/membership.ts'
 import { membershipIn } from '../../protocol/membership-bytes.ts'
 import { type Batch, Command } from '../../protocol/messages.ts'
@@ -96,7 +102,7 @@ async function restoreStateBefore(options: RestoreOptions, reader: CheckpointRea
   const { store, machine, executor, makeEngine, journal, identity, clock, logger } = options
   const { header, number } = reader
   const { previous: members } = epochStartOf(reader) as EpochStart
-  if (members.level.format < OLDEST_MEMBER_FORMAT) {
+  if (members.clusterVersion.format < OLDEST_MEMBER_FORMAT) {
     const todo = `run version ${RELEASES[OLDEST_MEMBER_FORMAT]} first, until it has written a checkpoint`
     throw new EpaxosError(ErrorCode.foreignDirectory, `the state is still that of an older format: ${todo}`)
   }
@@ -119,7 +125,7 @@ async function restoreStateBefore(options: RestoreOptions, reader: CheckpointRea
   if (!state.executor.closed) {
     throw damagedDirectory([`the journal up to value ${header.journal} does not end epoch ${members.epoch}`])
   }
-  machine.useLevel?.(identity.members.level)
+  machine.useVersion?.(identity.members.clusterVersion)
   logger.info({ epoch: members.epoch }, 'restored the state with which an epoch has ended')
 }
 
@@ -167,9 +173,9 @@ async function readUndamaged(
 
 function checkHeader({ header }: CheckpointReader, identity: MemberIdentity): void {
   const { cluster, id } = identity
-  const [known, level] = [knownTo(identity), levelOf(header)]
-  if (!knows(known, level)) {
-    const levels = `it has ${levelText(level)}, and this program knows ${levelText(known)}`
+  const [known, level] = [knownTo(identity), clusterVersionOf(header)]
+  if (!supports(known, level)) {
+    const levels = `it has ${clusterVersionText(level)}, and this program knows ${clusterVersionText(known)}`
     throw new EpaxosError(ErrorCode.outdated, `the checkpoint needs a newer version: ${levels}`)
   }
   if (header.cluster === cluster && header.id === id) return
@@ -254,7 +260,7 @@ export class StateOnly {
   readonly executor: Executor
 
   constructor({ members, row, engine, machine, sessions, readBatch }: StateOnlyOptions) {
-    machine.useLevel?.(members.level)
+    machine.useVersion?.(members.clusterVersion)
     this.core = new Core({ id: row, members, engine, random: Math.random, timing: DEFAULT_TIMING, start: 1, readBatch })
     this.executor = new Executor({
       ...{ engine, machine, executed: this.core.executed, ownRow: row },

@@ -4,8 +4,8 @@ import { gathered } from '../../execution/chunks.ts'
 import { assertNames } from '../../execution/given.ts'
 import type { StateMachine } from '../../execution/machine.ts'
 import { instantiate } from '../../execution/traits.ts'
+import { versionsOf } from '../../protocol/cluster-version.ts'
 import type { ImagePart } from '../../protocol/image.ts'
-import { versionsOf } from '../../protocol/level.ts'
 import { foundingMembers, type Membership, rowOf } from '../../protocol/membership.ts'
 import { RecordType } from '../../protocol/records.ts'
 import { type About, BackupEncoder } from '../../storage/backup-file.ts'
@@ -94,7 +94,7 @@ export async function readSurvivor(path: string, machine: StateMachine, takenAt:
     journal = await directory.openJournal()
     store = await openCheckpoints(directory.checkpointsPath)
     const { state, members, clusterId, id } = await readState(directory, machine, journal, store)
-    const versions = versionsOf(members.level)
+    const versions = versionsOf(members.clusterVersion)
     const about = { ...versions, cluster, clusterId, replicas: members.quorums.replicas, takenAt }
     return survivorOf(state, about, id, journal.last)
   } finally {
@@ -113,10 +113,10 @@ async function readState(directory: DataDirectory, machine: StateMachine, journa
   const founders = () =>
     foundingMembers(
       Array.from({ length: replicas }, (_, row) => `replica-${row}:1`),
-      { level: directory.foundingLevel },
+      { clusterVersion: directory.foundingLevel },
     )
   const members = newest?.start.members ?? founders()
-  directory.assertReads(members.level)
+  directory.assertReads(members.clusterVersion)
   const id = newest?.id ?? founder
   const engine = await loadEngine({ replicas: members.quorums.replicas })
   // A replica that was removed has a state, too.

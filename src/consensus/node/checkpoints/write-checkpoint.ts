@@ -1,8 +1,8 @@
 import { encodeRecords } from '../../codec/core.ts'
 import { encodeImage } from '../../codec/image.ts'
 import type { ExecutionSnapshot } from '../../execution/snapshot.ts'
+import { type ClusterVersion, versionsOf } from '../../protocol/cluster-version.ts'
 import { type Image, type ImageHead, imageOfNothing, nothingExecuted } from '../../protocol/image.ts'
-import { type Level, versionsOf } from '../../protocol/level.ts'
 import type { MemberRecord } from '../../protocol/records.ts'
 import type { CheckpointHeader, CheckpointStore } from '../../storage/checkpoints.ts'
 import type { Clock } from '../clock.ts'
@@ -17,7 +17,7 @@ const SLICE_MS = 5
 /** What a checkpoint holds: its sections, in this order. */
 export interface Contents {
   /** Of the epoch. */
-  readonly level: Level
+  readonly level: ClusterVersion
   /** How the epoch began; null for epoch 0. */
   readonly start: EpochStart | null
   /** What is known of the starts of all members; null if this section comes last. */
@@ -130,7 +130,7 @@ export interface FirstCheckpointOptions extends Omit<WriteOptions, keyof Content
 
 /** Writes the checkpoint with which an epoch begins at a replica that has its first state (protocol.md §11). */
 export async function writeFirstCheckpoint({ execution, ...options }: FirstCheckpointOptions): Promise<void> {
-  const { epoch, level, quorums } = options.start.members
+  const { epoch, clusterVersion: level, quorums } = options.start.members
   const core = imageOfNothing(nothingExecuted(epoch, quorums.replicas))
   try {
     await writeCheckpoint({ ...options, level, members: null, core, state: execution?.sections ?? null, journal: 0 })

@@ -29,7 +29,7 @@ export async function enterEpoch({ reader, records, ...options }: EnterEpochOpti
   const members = knownOfMembers(given, reader.header.id, start.members, id, records)
   const core = executedOnly(decodeImage(reader.chunks('core'), start.members), start.members, id)
   const state = STATE_SECTIONS.map((name) => ({ name, chunks: reader.chunks(name) }))
-  await writeCheckpoint({ ...options, level: start.members.level, members, core, state })
+  await writeCheckpoint({ ...options, level: start.members.clusterVersion, members, core, state })
 }
 
 /**

@@ -1,11 +1,11 @@
-import type { Level } from '../../protocol/level.ts'
+import type { ClusterVersion } from '../../protocol/cluster-version.ts'
 import { meetingOf, rowOf } from '../../protocol/membership.ts'
 import {
   type CheckpointMessage,
-  type LevelNeeded,
   type LogMessage,
   MessageType,
   Refuses,
+  type VersionRequired,
 } from '../../protocol/messages.ts'
 import { isJoiner, isOtherCluster } from '../../transport/handshake-rules.ts'
 import type {
@@ -123,7 +123,7 @@ export class EpochLinks {
   }
 
   /** The highest level that the program of the peer knows; null if this replica has not dialled it. */
-  knownBy(id: number): Level | null {
+  knownBy(id: number): ClusterVersion | null {
     return this.#claims.get(id)?.known ?? null
   }
 
@@ -267,10 +267,10 @@ export class EpochLinks {
   }
 
   /** Something between epochs that may be about what executes: `OtherEpochLinksOptions.heard`. */
-  heard(from: number, message: CheckpointMessage | LogMessage | LevelNeeded): void {
+  heard(from: number, message: CheckpointMessage | LogMessage | VersionRequired): void {
     const { identity, reconfiguration, upgrade, joining } = this.#options.current
     const { type, epoch } = message
-    if (type === MessageType.levelNeeded)
+    if (type === MessageType.versionRequired)
       return upgrade.onVersionNeeded(from, { format: message.format, machine: message.machine })
     if (type === MessageType.logAsk || type === MessageType.checkpointAsk) reconfiguration.cluster(from, message)
     else if (type === MessageType.notYet && epoch === identity.members?.epoch) reconfiguration.postpone()

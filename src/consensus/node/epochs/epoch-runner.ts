@@ -3,7 +3,7 @@ import { loadEngine } from '../../engine/index.ts'
 import { EpaxosError, ErrorCode } from '../../errors.ts'
 import type { SessionTable } from '../../execution/sessions.ts'
 import type { Numbers } from '../../metrics/numbers.ts'
-import { isSameLevel } from '../../protocol/level.ts'
+import { isSameClusterVersion } from '../../protocol/cluster-version.ts'
 import { addressesOf, Epochs, haveSameMembers, type Membership, rowOf } from '../../protocol/membership.ts'
 import { Refuses } from '../../protocol/messages.ts'
 import type { CheckpointReader, CheckpointStore } from '../../storage/checkpoints.ts'
@@ -155,7 +155,7 @@ export class EpochRunner {
     try {
       assertOwnDirectory(this.#current.identity, journal, checkpoints)
       // The last end may have come between the first checkpoint of an epoch and this.
-      if (this.members !== null) await needs?.raise(this.members.level)
+      if (this.members !== null) await needs?.raise(this.members.clusterVersion)
       if (this.#current.member !== null) await this.#current.member.start()
       else if (this.isLeaving) await this.#leave(this.#options.startNonce)
       this.#current.otherEpochs = makeOtherEpochLinks(this.#context)
@@ -310,8 +310,10 @@ export class EpochRunner {
   async #begin(start: EpochStart, sessions: SessionTable | null): Promise<void> {
     const { transport, logger } = this.#options
     const { members, previous } = start
-    await this.#options.needs?.raise(members.level, this.#epochs === null)
-    const isRollover = members.isReadOnly === previous.isReadOnly && isSameLevel(members.level, previous.level)
+    await this.#options.needs?.raise(members.clusterVersion, this.#epochs === null)
+    const isRollover =
+      members.isReadOnly === previous.isReadOnly &&
+      isSameClusterVersion(members.clusterVersion, previous.clusterVersion)
     if (isRollover && haveSameMembers(members, previous)) this.#rollovers++
     this.#bootstrapGuard?.stop()
     const { identity } = this.#current

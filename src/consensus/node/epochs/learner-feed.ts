@@ -143,7 +143,7 @@ export class LearnerFeed implements ExecutionListener {
     }
     // It may be the change of another member, which the joiner has come nearer to.
     if (!this.#isCaughtUp) this.#refuse(superseded())
-    this.#end = { start: encodeEpochStart(next), members: encodeRecords(members, next.members.level) }
+    this.#end = { start: encodeEpochStart(next), members: encodeRecords(members, next.members.clusterVersion) }
     this.#progressMs = this.#options.clock.now()
     this.#sendEntries()
   }

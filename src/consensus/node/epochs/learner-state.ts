@@ -2,7 +2,7 @@ import type { Budget } from '../../execution/batch-run.ts'
 import { Follower } from '../../execution/executor.ts'
 import type { StateMachine } from '../../execution/machine.ts'
 import type { Limits } from '../../execution/sweep.ts'
-import { levelOf } from '../../protocol/level.ts'
+import { clusterVersionOf } from '../../protocol/cluster-version.ts'
 import { type LogAsk, type LogEnd, type LogEntry, MessageType, type NotYet } from '../../protocol/messages.ts'
 import type { CheckpointReader } from '../../storage/checkpoints.ts'
 import { inSlices, turnBudget } from '../checkpoints/slices.ts'
@@ -72,7 +72,7 @@ export class LearnerState {
   static async load(reader: CheckpointReader, options: LearnerStateOptions): Promise<LearnerState> {
     const { machine, sessionLimits, clock, goesOn } = options
     const replicas = reader.header.executed.length
-    machine.useLevel?.(levelOf(reader.header))
+    machine.useVersion?.(clusterVersionOf(reader.header))
     const follower = new Follower({ machine, replicas, ...(sessionLimits === undefined ? {} : { sessionLimits }) })
     const { steps, finish } = follower.beginRestore((section) => reader.chunks(section))
     await inSlices(steps, clock, goesOn)

@@ -7,9 +7,9 @@ import {
   type CheckpointMessage,
   isCoreMessage,
   isLogMessage,
-  type LevelNeeded,
   type LogMessage,
   MessageType,
+  type VersionRequired,
 } from '../../protocol/messages.ts'
 import type { CheckpointHeader, CheckpointReader, CheckpointStore } from '../../storage/checkpoints.ts'
 import type { Claim, Transport } from '../../transport/transport.ts'
@@ -51,7 +51,7 @@ export interface OtherEpochLinksOptions {
   /** Enters the epoch of the checkpoint. Rejects with `corrupt` or `malformed` if it is of no use. */
   readonly enter: (reader: CheckpointReader, clusterId: string) => Promise<void>
   /** Anything that came between epochs; checkpoints are taken care of. */
-  readonly heard: (from: number, message: CheckpointMessage | LogMessage | LevelNeeded) => void
+  readonly heard: (from: number, message: CheckpointMessage | LogMessage | VersionRequired) => void
   /**
    * A peer needs a checkpoint of this epoch, and there is none with a state yet. Returns how much of it is written, in
    * percent.
@@ -152,7 +152,7 @@ export class OtherEpochLinks {
     decodeFrame(frame.content, PLACEHOLDER_MEMBERS, (message) => {
       if (isCoreMessage(message) || message.type === MessageType.notice) return
       this.#options.heard(from, message)
-      if (isLogMessage(message) || message.type === MessageType.levelNeeded) return
+      if (isLogMessage(message) || message.type === MessageType.versionRequired) return
       if (message.type !== MessageType.checkpointAsk) return this.#later?.fetcher.receive(from, message)
       this.#sender.receive(from, message, NOTHING, this.#options.clock.now())
       this.#startPolling()
@@ -171,7 +171,7 @@ export class OtherEpochLinks {
     this.#sender.stop()
   }
 
-  send(peer: number, message: CheckpointMessage | LogMessage | LevelNeeded): void {
+  send(peer: number, message: CheckpointMessage | LogMessage | VersionRequired): void {
     for (const frame of sealedFrames([encodeMessage(message)], GUEST_EPOCH)) this.#options.transport.send(peer, frame)
   }
 

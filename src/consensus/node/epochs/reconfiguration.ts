@@ -1,5 +1,5 @@
 import { CommandError, EpaxosError, ErrorCode } from '../../errors.ts'
-import { knows } from '../../protocol/level.ts'
+import { supports } from '../../protocol/cluster-version.ts'
 import { haveSameMembers, type MemberInfo, type Membership, rowOf } from '../../protocol/membership.ts'
 import { type CheckpointAsk, type LogAsk, type LogMessage, MessageType, type NotYet } from '../../protocol/messages.ts'
 import type { CheckpointReader, CheckpointStore } from '../../storage/checkpoints.ts'
@@ -327,8 +327,8 @@ export class Reconfiguration {
 }
 
 /** Another replica may have been asked for the same. */
-function isMade(request: PlannedChange, { isReadOnly, level }: Membership): boolean {
+function isMade(request: PlannedChange, { isReadOnly, clusterVersion: level }: Membership): boolean {
   return request.kind === 'writes'
     ? request.isReadOnly === isReadOnly
-    : request.kind === 'upgrade' && knows(level, request.level)
+    : request.kind === 'upgrade' && supports(level, request.clusterVersion)
 }

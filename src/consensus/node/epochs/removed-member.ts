@@ -105,7 +105,7 @@ export class RemovedMember {
 
   #write(records: readonly MemberRecord[]): Promise<number> {
     const { journal, start } = this.#options
-    const number = journal.append(encodeRecords(records, start.members.level))
+    const number = journal.append(encodeRecords(records, start.members.clusterVersion))
     return new Promise((resolve, reject) => this.#writing.set(number, { resolve: () => resolve(number), reject }))
   }
 }

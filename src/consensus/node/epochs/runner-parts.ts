@@ -96,9 +96,9 @@ export function makeUpgrade(context: RunnerContext): Upgrade {
     notReady: () => runner.notReady,
     notify: (id, { format, machine }) => {
       const { epoch } = current().identity.members as Membership
-      current().otherEpochs?.send(id, { type: MessageType.levelNeeded, epoch, format, machine })
+      current().otherEpochs?.send(id, { type: MessageType.versionRequired, epoch, format, machine })
     },
-    upgradeTo: (level) => current().reconfiguration.change({ kind: 'upgrade', level }, false),
+    upgradeTo: (level) => current().reconfiguration.change({ kind: 'upgrade', clusterVersion: level }, false),
   })
 }
 

@@ -1,5 +1,11 @@
 import { EpaxosError, ErrorCode } from '../../errors.ts'
-import { highestLevel, isSameLevel, knows, type Level, levelText } from '../../protocol/level.ts'
+import {
+  type ClusterVersion,
+  clusterVersionText,
+  isSameClusterVersion,
+  maxClusterVersion,
+  supports,
+} from '../../protocol/cluster-version.ts'
 import type { MemberInfo, Membership } from '../../protocol/membership.ts'
 import type { Clock } from '../clock.ts'
 import type { Logger } from '../logger.ts'
@@ -7,21 +13,21 @@ import { isSuperseded } from '../member/epoch-end.ts'
 
 /** What a program must know to open the data directory of this replica. */
 export interface RequiredVersion {
-  readonly level: Level
+  readonly level: ClusterVersion
   /**
    * From now on, also after a crash, it must know this level, too; and only this one if the replica `joins`, whatever
    * it needed to found a cluster. Rejects with an `EpaxosError`.
    */
-  raise(version: Level, joins?: boolean): Promise<void>
+  raise(version: ClusterVersion, joins?: boolean): Promise<void>
 }
 
 export interface UpgradeOptions {
   readonly members: () => Membership
   /** The id of this replica, and the highest level that its program knows. */
   readonly id: () => number
-  readonly known: Level
+  readonly known: ClusterVersion
   /** The highest level that the program of another member knows; null for one that this replica has not met. */
-  readonly knownBy: (id: number) => Level | null
+  readonly knownBy: (id: number) => ClusterVersion | null
   /** Whether a member lets the cluster rise without an operator. */
   readonly autoUpgrades: (id: number) => boolean
   readonly isUp: (id: number) => boolean
@@ -29,11 +35,11 @@ export interface UpgradeOptions {
   readonly notReady: () => string | null
   readonly needs: RequiredVersion
   /** Tells a member what the directory of this replica needs. */
-  readonly notify: (id: number, version: Level) => void
+  readonly notify: (id: number, version: ClusterVersion) => void
   /** All members run the same new program for so long before the cluster rises by itself. */
   readonly afterMs: number
   /** Begins the next epoch, with the same members at this level. */
-  readonly upgradeTo: (version: Level) => Promise<void>
+  readonly upgradeTo: (version: ClusterVersion) => Promise<void>
   readonly clock: Clock
   readonly logger: Logger
 }
@@ -55,7 +61,7 @@ const RETRY_MS = 60_000
 export class Upgrade {
   readonly #options: UpgradeOptions
   /** What the directories of other members need, as far as they have said it. It never falls. */
-  readonly #needed = new Map<number, Level>()
+  readonly #needed = new Map<number, ClusterVersion>()
   /** Since when all members know a higher level, in ms; null if they do not. */
   #knownSinceMs: number | null = null
   #retryMs = 0
@@ -74,9 +80,9 @@ export class Upgrade {
   }
 
   /** The highest level that a member which is up knows. */
-  get highest(): Level {
+  get highest(): ClusterVersion {
     const { members, known } = this.#options
-    return highestLevel([known, ...members().members.flatMap(({ id }) => this.#knownBy(id) ?? [])])
+    return maxClusterVersion([known, ...members().members.flatMap(({ id }) => this.#knownBy(id) ?? [])])
   }
 
   /**
@@ -91,20 +97,20 @@ export class Upgrade {
     const reason = notReady()
     if (reason !== null) throw new EpaxosError(ErrorCode.notReady, reason)
     const { highest, lacking } = this
-    const { level: version, quorums } = members()
-    if (isSameLevel(highest, version)) return
-    const mayLack = force && knows(known, highest) ? quorums.crashes : 0
+    const { clusterVersion: version, quorums } = members()
+    if (isSameClusterVersion(highest, version)) return
+    const mayLack = force && supports(known, highest) ? quorums.crashes : 0
     if (lacking.length > mayLack)
-      throw incomplete(lacking, `must be up, with a program that knows ${levelText(highest)}`)
+      throw incomplete(lacking, `must be up, with a program that knows ${clusterVersionText(highest)}`)
     await this.#need(highest)
     const endMs = clock.now() + CONFIRM_TIMEOUT_MS
     // The members may change meanwhile.
-    const silent = () => members().members.filter(({ id }) => !knows(this.#neededBy(id), highest))
+    const silent = () => members().members.filter(({ id }) => !supports(this.#neededBy(id), highest))
     const isConfirmed = () => silent().length <= Math.min(lacking.length, members().quorums.crashes)
     while (!isConfirmed() && clock.now() < endMs) {
       await new Promise<void>((resolve) => clock.after(CONFIRM_POLL_MS, resolve))
     }
-    if (!isConfirmed()) throw incomplete(silent(), `did not confirm ${levelText(highest)}`)
+    if (!isConfirmed()) throw incomplete(silent(), `did not confirm ${clusterVersionText(highest)}`)
     await upgradeTo(highest)
   }
 
@@ -113,7 +119,7 @@ export class Upgrade {
     const { highest } = this
     const lacks = ({ id }: MemberInfo) => {
       const known = this.#knownBy(id)
-      return known === null || !knows(known, highest)
+      return known === null || !supports(known, highest)
     }
     return this.#options.members().members.filter(lacks)
   }
@@ -122,17 +128,17 @@ export class Upgrade {
    * The directory of a member needs this level. Whoever knows it follows: the others wait for that. A joiner is told
    * again when it is a member.
    */
-  onVersionNeeded(id: number, version: Level): void {
+  onVersionNeeded(id: number, version: ClusterVersion): void {
     const { id: own, known, needs, logger } = this.#options
     if (own() < 0) return
     this.#needed.set(id, version)
-    if (knows(needs.level, version) || !knows(known, version)) return
+    if (supports(needs.level, version) || !supports(known, version)) return
     this.#need(version).catch((error) =>
       logger.error({ error: (error as Error).message }, 'the level is not written down'),
     )
   }
 
-  async #need(version: Level): Promise<void> {
+  async #need(version: ClusterVersion): Promise<void> {
     const { needs, logger } = this.#options
     await needs.raise(version)
     logger.info(version, 'the data directory needs a program of this level from now on')
@@ -144,25 +150,25 @@ export class Upgrade {
     for (const { id } of members().members) if (id !== own()) notify(id, needs.level)
   }
 
-  #knownBy(id: number): Level | null {
+  #knownBy(id: number): ClusterVersion | null {
     const { id: own, known, knownBy, isUp } = this.#options
     if (id === own()) return known
     return isUp(id) ? knownBy(id) : null
   }
 
-  #neededBy(id: number): Level {
+  #neededBy(id: number): ClusterVersion {
     const { id: own, needs, members } = this.#options
-    return id === own() ? needs.level : (this.#needed.get(id) ?? members().level)
+    return id === own() ? needs.level : (this.#needed.get(id) ?? members().clusterVersion)
   }
 
   #poll(): void {
     const { members, needs, notReady, autoUpgrades, afterMs, clock, logger } = this.#options
     if (notReady() !== null) return
-    const { level: version, members: all } = members()
-    if (!isSameLevel(needs.level, version)) this.#notify()
+    const { clusterVersion: version, members: all } = members()
+    if (!isSameClusterVersion(needs.level, version)) this.#notify()
     const nowMs = clock.now()
     const { highest } = this
-    const isHigher = !isSameLevel(highest, version)
+    const isHigher = !isSameClusterVersion(highest, version)
     const isUnanimous = this.lacking.length === 0 && all.every(({ id }) => autoUpgrades(id))
     if (!isHigher || !isUnanimous) this.#knownSinceMs = null
     else this.#knownSinceMs ??= nowMs

@@ -1,7 +1,7 @@
 import { EpaxosError, ErrorCode } from '../../errors.ts'
 import type { StateMachine } from '../../execution/machine.ts'
 import { isKeyValueStore } from '../../execution/traits.ts'
-import { FORMAT_VERSION, type Level, type Versions, versionsOf } from '../../protocol/level.ts'
+import { type ClusterVersion, FORMAT_VERSION, type StoredVersions, versionsOf } from '../../protocol/cluster-version.ts'
 import { rowOf } from '../../protocol/membership.ts'
 import type { CheckpointStore } from '../../storage/checkpoints.ts'
 import type { Owner } from '../../storage/directory.ts'
@@ -29,11 +29,11 @@ export function assertOwnDirectory(
 }
 
 /** What a directory says of the machine whose state it holds. */
-export function machineIn(machine: StateMachine): Required<Versions> & Pick<Owner, 'otherMachine'> {
+export function machineIn(machine: StateMachine): Required<StoredVersions> & Pick<Owner, 'otherMachine'> {
   return { ...versionsOf(knownWith(machine)), otherMachine: !isKeyValueStore(machine) }
 }
 
 /** The highest level that this program knows, with the machine. */
-export function knownWith({ version = 0 }: StateMachine): Level {
+export function knownWith({ version = 0 }: StateMachine): ClusterVersion {
   return { format: FORMAT_VERSION, machine: version }
 }

@@ -1,7 +1,7 @@
 import { CommandError, EpaxosError, ErrorCode } from '../../errors.ts'
 import { encodeReconfigure } from '../../execution/groups.ts'
 import { onlyStatus, Status } from '../../execution/results.ts'
-import { knows, levelText } from '../../protocol/level.ts'
+import { clusterVersionText, supports } from '../../protocol/cluster-version.ts'
 import { type Membership, rowOf } from '../../protocol/membership.ts'
 import { encodeMembership, membershipIn } from '../../protocol/membership-bytes.ts'
 import type { MemberRecord } from '../../protocol/records.ts'
@@ -70,8 +70,8 @@ export class EpochEnd {
     const next = membershipIn(bytes)
     if (next === null || !epochs.executed(next)) return false
     const known = knownTo(identity)
-    if (!knows(known, next.level)) {
-      const which = `the cluster rises to ${levelText(next.level)}, and this program knows ${levelText(known)}`
+    if (!supports(known, next.clusterVersion)) {
+      const which = `the cluster rises to ${clusterVersionText(next.clusterVersion)}, and this program knows ${clusterVersionText(known)}`
       throw new EpaxosError(ErrorCode.outdated, `${which}: start a newer version`)
     }
     const members = next.members.map(({ id }) => id)

@@ -82,7 +82,7 @@ export abstract class MemberParts {
     const { identity, epochStart, engine, machine, sessions, journal, transport, clock, random, logger } = options
     const { id, members } = identity
     const row = rowOf(members, id)
-    machine.useLevel?.(members.level)
+    machine.useVersion?.(members.clusterVersion)
     this.time = options.time ?? new AgreedTime({ clock, logger, members: members.members.length })
     const readBatch = journal === null ? null : batchReader(journal, members)
     this.recorder = new Recorder(this)

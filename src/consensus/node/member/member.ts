@@ -1,7 +1,7 @@
 import { EpaxosError, ErrorCode } from '../../errors.ts'
 import { equalBytes } from '../../execution/bytes.ts'
 import type { SessionTable } from '../../execution/sessions.ts'
-import { versionsOf } from '../../protocol/level.ts'
+import { versionsOf } from '../../protocol/cluster-version.ts'
 import { type MemberInfo, type Membership, rowOf } from '../../protocol/membership.ts'
 import { type AnyMessage, isCoreMessage, isLogMessage, MessageType, type Notice } from '../../protocol/messages.ts'
 import type { MemberRecord } from '../../protocol/records.ts'
@@ -45,7 +45,7 @@ export class StateCopies {
     const { options, handshakes } = this.#member
     const { cluster, members } = options.identity
     const { replicas } = members.quorums
-    const about = { ...versionsOf(members.level), cluster, clusterId: handshakes.clusterId, replicas, takenAt }
+    const about = { ...versionsOf(members.clusterVersion), cluster, clusterId: handshakes.clusterId, replicas, takenAt }
     return backupOf(await checkpointer.takeCut(), about)
   }
 
@@ -376,7 +376,7 @@ export class Member extends MemberParts implements Answering {
     // What clients are told of it is sent at the end of a turn.
     this.#turns.arm()
     if (message.type === MessageType.notice) this.#onNotice(row, message)
-    else if (isLogMessage(message) || message.type === MessageType.levelNeeded) {
+    else if (isLogMessage(message) || message.type === MessageType.versionRequired) {
       drops.add('malformed', 'a message between epochs, within one')
     } else if (catchUp === null) drops.add('malformed', 'a part of a checkpoint, and none are kept here')
     else catchUp.receive(row, message)

@@ -25,8 +25,8 @@ export function metricsOf(
   return {
     ...own,
     epoch: identity.members.epoch,
-    format: identity.members.level.format,
-    machineVersion: identity.members.level.machine,
+    format: identity.members.clusterVersion.format,
+    machineVersion: identity.members.clusterVersion.machine,
     up: Object.fromEntries(up.filter(([id]) => id !== identity.id)),
     roundTripMs: Object.fromEntries(
       members.flatMap(({ id }, row) => (id === identity.id ? [] : [[id, tenths(core.peers.of(row).roundTripMs)]])),

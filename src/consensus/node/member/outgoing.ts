@@ -39,7 +39,7 @@ export class JournalWriter {
     if (records.length === 0) return
     const { core, journal, members } = this.#options
     if (journal === null) return core.durable(number)
-    const value = encodeRecords(records, members.level)
+    const value = encodeRecords(records, members.clusterVersion)
     this.bytes += value.length
     const appended = journal.append(value)
     if (appended !== number) throw new EpaxosError(ErrorCode.storage, `journal value ${appended} instead of ${number}`)

@@ -15,7 +15,7 @@ export const RELEASES: Readonly<Record<number, string>> = { 11: '0.2.0' }
  * What the members of an epoch write, and which commands they execute: the same at all of them, however new their
  * programs are. Only a change of the members raises it (protocol.md §11, Levels).
  */
-export interface Level {
+export interface ClusterVersion {
   /** See {@link FORMAT_VERSION}. */
   readonly format: number
   /** See `StateMachine.version`. */
@@ -23,44 +23,44 @@ export interface Level {
 }
 
 /** Of a cluster whose programs are all of this version, with a machine that declares none. */
-export const OWN_LEVEL: Level = { format: FORMAT_VERSION, machine: 0 }
+export const OWN_CLUSTER_VERSION: ClusterVersion = { format: FORMAT_VERSION, machine: 0 }
 
 /** Of whoever has nothing to take part in yet. */
-export const LOWEST_LEVEL: Level = { format: OLDEST_MEMBER_FORMAT, machine: 0 }
+export const MIN_CLUSTER_VERSION: ClusterVersion = { format: OLDEST_MEMBER_FORMAT, machine: 0 }
 
 /** Whether who knows `known` can take part in an epoch of the level. */
-export function knows(known: Level, level: Level): boolean {
-  return known.format >= level.format && known.machine >= level.machine
+export function supports(supported: ClusterVersion, clusterVersion: ClusterVersion): boolean {
+  return supported.format >= clusterVersion.format && supported.machine >= clusterVersion.machine
 }
 
-export function isSameLevel(a: Level, b: Level): boolean {
+export function isSameClusterVersion(a: ClusterVersion, b: ClusterVersion): boolean {
   return a.format === b.format && a.machine === b.machine
 }
 
 /** The lowest level that includes all of these. */
-export function highestLevel(levels: readonly Level[]): Level {
+export function maxClusterVersion(versions: readonly ClusterVersion[]): ClusterVersion {
   return {
-    format: Math.max(...levels.map(({ format }) => format)),
-    machine: Math.max(...levels.map(({ machine }) => machine)),
+    format: Math.max(...versions.map(({ format }) => format)),
+    machine: Math.max(...versions.map(({ machine }) => machine)),
   }
 }
 
 /** A level in files, where one with a version of the machine is younger than one without. */
-export interface Versions {
+export interface StoredVersions {
   readonly formatVersion: number
   /** 0 where absent. */
   readonly machineVersion?: number
 }
 
-export function versionsOf({ format, machine }: Level): Required<Versions> {
+export function versionsOf({ format, machine }: ClusterVersion): Required<StoredVersions> {
   return { formatVersion: format, machineVersion: machine }
 }
 
-export function levelOf({ formatVersion, machineVersion = 0 }: Versions): Level {
+export function clusterVersionOf({ formatVersion, machineVersion = 0 }: StoredVersions): ClusterVersion {
   return { format: formatVersion, machine: machineVersion }
 }
 
 /** For people. */
-export function levelText({ format, machine }: Level): string {
+export function clusterVersionText({ format, machine }: ClusterVersion): string {
   return machine === 0 ? `format ${format}` : `format ${format}, version ${machine} of the state machine`
 }
