@@ -1,17 +1,17 @@
 import type { Core } from '../../src/consensus/protocol/core.ts'
 import { contains, type Executed, executedOf } from '../../src/consensus/protocol/executed.ts'
-import type { ImageHead, ImagePart } from '../../src/consensus/protocol/image.ts'
+import type { SnapshotHead, SnapshotPart } from '../../src/consensus/protocol/snapshot.ts'
 
 /** A checkpoint of one replica. */
 export interface Checkpoint {
-  readonly head: ImageHead
-  readonly parts: readonly ImagePart[]
+  readonly head: SnapshotHead
+  readonly parts: readonly SnapshotPart[]
   /** What it holds of the machine here: the commands that had executed, in order. */
   readonly executed: readonly string[]
 }
 
 export function checkpointOf(core: Core, executed: readonly string[]): Checkpoint {
-  const image = core.image()
+  const image = core.snapshot()
   const parts = [...image.parts()]
   image.release()
   return { head: image.head, parts, executed: [...executed] }

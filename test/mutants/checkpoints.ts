@@ -111,7 +111,7 @@ export const CHECKPOINTS: readonly Mutant[] = [
     name: 'a checkpoint forgets open instances: votes and promises',
     patches: [
       {
-        file: 'consensus/protocol/image.ts',
+        file: 'consensus/protocol/snapshot.ts',
         from: "    for (const record of this.#open) yield { kind: 'open', record }\n",
         to: '',
       },
@@ -122,7 +122,7 @@ export const CHECKPOINTS: readonly Mutant[] = [
     name: 'a checkpoint forgets the index of what has executed',
     patches: [
       {
-        file: 'consensus/protocol/image.ts',
+        file: 'consensus/protocol/snapshot.ts',
         from: '  context.engine.enterExecuted(row, slot, footprint)\n',
         to: '  context.engine.enterExecuted(row, slot, isNoop ? footprint : null)\n',
       },

@@ -1,7 +1,7 @@
 import type { Mutant } from './mutant.ts'
 
 const SUMS = 'consensus/protocol/change-sums.ts'
-const IMAGE = 'consensus/protocol/image.ts'
+const IMAGE = 'consensus/protocol/snapshot.ts'
 
 /** Defects in the detection of divergence (protocol.md §9). Those that the simulator finds raise false alarms. */
 export const DIVERGENCE: readonly Mutant[] = [

@@ -61,7 +61,7 @@ export const DURABILITY: readonly Mutant[] = [
     name: 'a promise is not restored after a restart',
     patches: [
       {
-        file: 'consensus/protocol/image.ts',
+        file: 'consensus/protocol/snapshot.ts',
         from: '  transition(instance, record)\n',
         to: '  if (record.type !== RecordType.bal) transition(instance, record)\n',
       },
@@ -72,7 +72,7 @@ export const DURABILITY: readonly Mutant[] = [
     name: 'the vote ballot is not restored after a restart',
     patches: [
       {
-        file: 'consensus/protocol/image.ts',
+        file: 'consensus/protocol/snapshot.ts',
         from: '  transition(instance, record)\n',
         to: '  transition(instance, record)\n  if (record.type === RecordType.acc) instance.voteBallot = 0\n',
       },

@@ -135,7 +135,7 @@ export const FORGETTING: readonly Mutant[] = [
   },
   {
     name: 'instances are forgotten while an image is read',
-    patches: [{ file: 'consensus/protocol/floor.ts', from: '  if (context.images > 0) return\n', to: '' }],
+    patches: [{ file: 'consensus/protocol/floor.ts', from: '  if (context.openSnapshots > 0) return\n', to: '' }],
     hunter: { by: 'simulator' },
   },
 ]

@@ -1,6 +1,6 @@
 import type { Mutant } from './mutant.ts'
 
-const INSTALL = 'consensus/protocol/image.ts'
+const INSTALL = 'consensus/protocol/snapshot.ts'
 const bySimulator = { by: 'simulator', variant: 'absences' } as const
 const byTest = { by: 'test', file: 'consensus/protocol/install.slow.test.ts' } as const
 const byRelay = { by: 'simulator', variant: 'relay' } as const

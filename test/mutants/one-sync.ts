@@ -67,7 +67,7 @@ export const ONE_SYNC: readonly Mutant[] = [
     name: 'a promise proves that nothing was committed before it',
     patches: [
       {
-        file: 'consensus/protocol/image.ts',
+        file: 'consensus/protocol/snapshot.ts',
         from: 'instance.mayHaveCommitted = instance.phase',
         to: 'instance.mayHaveCommitted = instance.ballot === 0 && instance.phase',
       },
@@ -81,7 +81,7 @@ export const ONE_SYNC: readonly Mutant[] = [
     name: 'ballot 0 goes on after a restart',
     patches: [
       {
-        file: 'consensus/protocol/image.ts',
+        file: 'consensus/protocol/snapshot.ts',
         from: '    instance.mayHaveCommitted = ',
         to:
           '    if (instance.phase === Phase.preAccepted && instance.ballot === 0) {\n' +
@@ -94,7 +94,7 @@ export const ONE_SYNC: readonly Mutant[] = [
           '    instance.mayHaveCommitted = false && ',
       },
       {
-        file: 'consensus/protocol/image.ts',
+        file: 'consensus/protocol/snapshot.ts',
         from: "import type { Context } from './context.ts'\n",
         to: "import type { Vector } from '../engine/engine.ts'\nimport type { Context } from './context.ts'\n",
       },
@@ -122,8 +122,8 @@ export const ONE_SYNC: readonly Mutant[] = [
   {
     name: 'no row floor',
     patches: [
-      { file: 'consensus/protocol/image.ts', from: '  ownSlots.floor = ownSlots.limit\n', to: '' },
-      { file: 'consensus/protocol/image.ts', from: 'slot <= ownSlots.floor', to: 'slot <= ownSlots.limit' },
+      { file: 'consensus/protocol/snapshot.ts', from: '  ownSlots.floor = ownSlots.limit\n', to: '' },
+      { file: 'consensus/protocol/snapshot.ts', from: 'slot <= ownSlots.floor', to: 'slot <= ownSlots.limit' },
       { file: 'consensus/protocol/liveness.ts', from: 'slot <= ownSlots.floor', to: 'slot <= ownSlots.limit' },
     ],
     hunter: STORIES,
@@ -189,7 +189,7 @@ export const ONE_SYNC: readonly Mutant[] = [
     name: 'a checkpoint holds the highest own slot in use, not the last one that is reserved',
     patches: [
       {
-        file: 'consensus/protocol/image.ts',
+        file: 'consensus/protocol/snapshot.ts',
         from: 'slot: Math.max(context.slot, context.ownSlots.limit)',
         to: 'slot: context.slot',
       },

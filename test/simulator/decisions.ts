@@ -1,11 +1,11 @@
 import type { Vector } from '../../src/consensus/engine/engine.ts'
 import { EVERYTHING, type Footprint } from '../../src/consensus/engine/footprint.ts'
 import { equal, includes } from '../../src/consensus/protocol/executed.ts'
-import type { ImageHead } from '../../src/consensus/protocol/image.ts'
+import type { SnapshotHead } from '../../src/consensus/protocol/snapshot.ts'
 import { Violation } from './violation.ts'
 
 /** What has executed, as checkpoints say it. */
-type Executed = Pick<ImageHead, 'executed' | 'beyond'>
+type Executed = Pick<SnapshotHead, 'executed' | 'beyond'>
 
 interface Decision {
   readonly row: number

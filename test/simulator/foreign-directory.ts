@@ -5,9 +5,9 @@ import { SessionTable } from '../../src/consensus/execution/sessions.ts'
 import { captureExecution } from '../../src/consensus/execution/snapshot.ts'
 import { EPOCH_SECTION, encodeEpochStart } from '../../src/consensus/node/checkpoints/epoch-start.ts'
 import { OWN_CLUSTER_VERSION } from '../../src/consensus/protocol/cluster-version.ts'
-import { imageOfNothing, nothingExecuted } from '../../src/consensus/protocol/image.ts'
 import { membership } from '../../src/consensus/protocol/membership.ts'
 import { type MemberRecord, RecordType } from '../../src/consensus/protocol/records.ts'
+import { emptySnapshot, emptySnapshotHead } from '../../src/consensus/protocol/snapshot.ts'
 import { MemoryCheckpoints } from '../support/memory-checkpoints.ts'
 import { MemoryDisk } from '../support/memory-disk.ts'
 import { Directory } from './directory.ts'
@@ -61,7 +61,7 @@ export async function laterForeignDirectory(world: World, number: number, addres
   const others = addresses.map((at, i) => ({ id: i, address: at, incarnation: bytesOf(random) }))
   const members = [...others, { id, address, incarnation }]
   const present = membership(FOREIGN_EPOCH, members)
-  const nothing = nothingExecuted(FOREIGN_EPOCH, members.length)
+  const nothing = emptySnapshotHead(FOREIGN_EPOCH, members.length)
   const { executed, beyond } = nothing
   const checkpoints = new MemoryCheckpoints()
   const store = checkpoints.open()
@@ -73,7 +73,7 @@ export async function laterForeignDirectory(world: World, number: number, addres
     'members',
     encodeRecords([{ type: RecordType.start, number: 1, nonce: bytesOf(random) }], OWN_CLUSTER_VERSION),
   )
-  for (const chunk of encodeImage(imageOfNothing(nothing), OWN_CLUSTER_VERSION)) await writer.append('core', chunk)
+  for (const chunk of encodeImage(emptySnapshot(nothing), OWN_CLUSTER_VERSION)) await writer.append('core', chunk)
   for (const { name, chunks } of captureExecution(world.workload.machine(), new SessionTable().capture()).sections) {
     for (const chunk of chunks) await writer.append(name, chunk)
   }

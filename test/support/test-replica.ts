@@ -4,11 +4,11 @@ import { hashed, hashKey } from '../../src/consensus/engine/footprint.ts'
 import { OWN_CLUSTER_VERSION } from '../../src/consensus/protocol/cluster-version.ts'
 import { Core } from '../../src/consensus/protocol/core.ts'
 import { contains, executedOf } from '../../src/consensus/protocol/executed.ts'
-import { type ImageHead, type Installed, nothingExecuted } from '../../src/consensus/protocol/image.ts'
 import type { Instance } from '../../src/consensus/protocol/instance.ts'
 import { type Batch, Command, type Message } from '../../src/consensus/protocol/messages.ts'
 import type { Read } from '../../src/consensus/protocol/open-reads.ts'
 import type { InstanceRecord, JournalRecord } from '../../src/consensus/protocol/records.ts'
+import { emptySnapshotHead, type InstallResult, type SnapshotHead } from '../../src/consensus/protocol/snapshot.ts'
 import { DEFAULT_TIMING } from '../../src/consensus/protocol/timing.ts'
 import { batch, nameOf } from './batches.ts'
 import type { Cluster } from './cluster.ts'
@@ -117,7 +117,7 @@ export class TestReplica {
 
   /** Takes a checkpoint, as of now. It is written later, in slices, when {@link write} is called. */
   checkpoint(): { write(): void } {
-    const image = this.core.image()
+    const image = this.core.snapshot()
     const [number, executed] = [this.#journal.length, [...this.executed]]
     return {
       write: () =>
@@ -133,7 +133,7 @@ export class TestReplica {
   /** Begins anew, from a checkpoint of somebody who has forgotten all that had executed. */
   beginAfter(executed: Vector): void {
     const head = { epoch: 0, slot: executed[this.id] as number, floor: executed, dropped: executed, executed }
-    const part = { kind: 'head', head: { ...nothingExecuted(0, executed.length), ...head } } as const
+    const part = { kind: 'head', head: { ...emptySnapshotHead(0, executed.length), ...head } } as const
     const image = {
       head: part.head,
       release: () => {},
@@ -150,7 +150,7 @@ export class TestReplica {
 
   /** What a peer gets of it: a checkpoint as of now. */
   image(): PeerImage {
-    const image = this.core.image()
+    const image = this.core.snapshot()
     return { head: image.head, executed: [...this.executed], chunks: [...encodeImage(image, OWN_CLUSTER_VERSION)] }
   }
 
@@ -164,12 +164,12 @@ export class TestReplica {
     return contains(executedOf(head.executed, head.beyond), here)
   }
 
-  install(giver: TestReplica): Installed {
+  install(giver: TestReplica): InstallResult {
     return this.installImage(giver.image())
   }
 
   /** Replaces what it has executed, as the driver does with the state. */
-  installImage({ chunks, executed }: PeerImage): Installed {
+  installImage({ chunks, executed }: PeerImage): InstallResult {
     const installed = this.core.install(decodeImage(chunks, members(this.cluster.options.replicas)))
     this.executed = [...executed]
     this.flush()
@@ -314,13 +314,13 @@ export class TestReplica {
 
 /** What a peer gets of a replica. */
 export interface PeerImage {
-  readonly head: ImageHead
+  readonly head: SnapshotHead
   readonly executed: readonly string[]
   readonly chunks: readonly Uint8Array[]
 }
 
 interface Checkpoint {
-  readonly head: ImageHead
+  readonly head: SnapshotHead
   /** It contains the journal up to this value. */
   readonly number: number
   readonly image: readonly Uint8Array[]

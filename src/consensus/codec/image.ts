@@ -3,9 +3,9 @@ import { type Footprint, isFootprint } from '../engine/footprint.ts'
 import { EpaxosError, ErrorCode } from '../errors.ts'
 import { ChunkReader, ChunkWriter } from '../execution/chunks.ts'
 import type { ClusterVersion } from '../protocol/cluster-version.ts'
-import type { ExecutedPart, Image, ImageHead, ImagePart } from '../protocol/image.ts'
 import type { Membership } from '../protocol/membership.ts'
 import type { InstanceRecord } from '../protocol/records.ts'
+import type { CoreSnapshot, ExecutedPart, SnapshotHead, SnapshotPart } from '../protocol/snapshot.ts'
 import { decodeRecords, encodeRecords } from './core.ts'
 import { MAX_BATCH_BYTES, MAX_FOOTPRINT_WORDS, MAX_FRAME_BYTES } from './limits.ts'
 
@@ -33,7 +33,7 @@ const BALLOTED = 8
 
 /** Reads the image to its end and releases it; the chunks may be taken over many turns. `level`: of its epoch. */
 export function* encodeImage(
-  image: Pick<Image, 'head' | 'parts' | 'release'>,
+  image: Pick<CoreSnapshot, 'head' | 'parts' | 'release'>,
   level: ClusterVersion,
 ): Generator<Uint8Array> {
   const writer = new ChunkWriter()
@@ -52,7 +52,7 @@ export function* encodeImage(
   yield writer.take()
 }
 
-function writePart(writer: ChunkWriter, part: ImagePart, level: ClusterVersion): void {
+function writePart(writer: ChunkWriter, part: SnapshotPart, level: ClusterVersion): void {
   writer.u8(Kind[part.kind])
   switch (part.kind) {
     case 'head':
@@ -67,7 +67,7 @@ function writePart(writer: ChunkWriter, part: ImagePart, level: ClusterVersion):
   }
 }
 
-function writeHead(writer: ChunkWriter, head: ImageHead): void {
+function writeHead(writer: ChunkWriter, head: SnapshotHead): void {
   const { epoch, slot, floor, dropped, executed, beyond, sums, changes } = head
   writer.u32(epoch)
   writer.u64(slot)
@@ -107,7 +107,7 @@ function writeVector(writer: ChunkWriter, vector: Vector): void {
 }
 
 /** The parts of an image, wherever its chunks were cut. Throws an `EpaxosError` with code `corrupt`. */
-export function* decodeImage(chunks: Iterable<Uint8Array>, members: Membership): Generator<ImagePart> {
+export function* decodeImage(chunks: Iterable<Uint8Array>, members: Membership): Generator<SnapshotPart> {
   const { replicas } = members.quorums
   const reader = new ChunkReader(chunks)
   check(reader.u32() === IDENTIFIER, 'it is none')
@@ -117,7 +117,7 @@ export function* decodeImage(chunks: Iterable<Uint8Array>, members: Membership):
   reader.end()
 }
 
-function readPart(reader: ChunkReader, kind: number, members: Membership): ImagePart {
+function readPart(reader: ChunkReader, kind: number, members: Membership): SnapshotPart {
   switch (kind) {
     case Kind.head:
       return { kind: 'head', head: readHead(reader, members.quorums.replicas) }
@@ -129,7 +129,7 @@ function readPart(reader: ChunkReader, kind: number, members: Membership): Image
   throw damaged(`a part of kind ${kind}`)
 }
 
-function readHead(reader: ChunkReader, replicas: number): ImageHead {
+function readHead(reader: ChunkReader, replicas: number): SnapshotHead {
   const epoch = reader.u32()
   const slot = reader.u64()
   const floor = readVector(reader, replicas)

@@ -120,7 +120,7 @@ export class Context {
   /** What the next heartbeat says of it: what every proposal names that has not left yet. */
   saidFloor: Vector
   /** Images that are being read: nothing is forgotten meanwhile. */
-  images = 0
+  openSnapshots = 0
   /** What had executed, durably or not, at the last heartbeat. */
   lastExecuted: readonly number[] = []
   /** The last time at which a peer began to differ from this replica after the same instances, in ms. */

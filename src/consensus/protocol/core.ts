@@ -7,16 +7,6 @@ import { Context, type CoreOptions } from './context.ts'
 import { union } from './executed.ts'
 import { forget, type HeldInstances, type Lag } from './floor.ts'
 import { isIdle, onHeartbeat, sendHeartbeats, suspect } from './heartbeat.ts'
-import {
-  closeOwnSlots,
-  Image,
-  type ImageHead,
-  type ImagePart,
-  type Installed,
-  install,
-  replay,
-  restore,
-} from './image.ts'
 import { type Instance, type Outcome, outcomeBytes } from './instance.ts'
 import { hurry, lookAfter, onAsk, onNack, onTryRecover, tryAnew } from './liveness.ts'
 import { type Batch, Command, type InstanceMessage, type Message, MessageType, Refuses } from './messages.ts'
@@ -36,6 +26,16 @@ import {
 } from './reads.ts'
 import type { InstanceRecord, RowRecord } from './records.ts'
 import { onRecover, onRecoverOk } from './recover.ts'
+import {
+  CoreSnapshot,
+  closeOwnSlots,
+  type InstallResult,
+  install,
+  replay,
+  restore,
+  type SnapshotHead,
+  type SnapshotPart,
+} from './snapshot.ts'
 import { onValidate, onValidateOk, onWaiting, reconsiderWaits } from './validate.ts'
 
 type Handler<Kind> = (context: Context, from: number, message: Kind) => void
@@ -165,12 +165,12 @@ export class Core extends Context {
   }
 
   /**
-   * The core's part in a checkpoint, as of now (protocol.md §10); {@link Image.release} it. It contains the journal up
+   * The core's part in a checkpoint, as of now (protocol.md §10); {@link CoreSnapshot.release} it. It contains the journal up
    * to the last value that {@link take} returned: the checkpoint counts once the journal is durable up to there.
    */
-  image(): Image {
+  snapshot(): CoreSnapshot {
     assert(this.#started, 'an image is made after the start')
-    return new Image(this)
+    return new CoreSnapshot(this)
   }
 
   /**
@@ -189,7 +189,7 @@ export class Core extends Context {
   }
 
   /** Takes over a part of an image, in order, before the first {@link replay} of what the journal holds behind it. */
-  restore(part: ImagePart): void {
+  restore(part: SnapshotPart): void {
     assert(!this.#started, 'a checkpoint is taken over before the start')
     restore(this, part)
   }
@@ -198,13 +198,13 @@ export class Core extends Context {
    * Takes over what has executed at a peer, from its image (protocol.md §10); the execution takes over its state in the
    * same moment, between two components. Nothing of it is announced before {@link settled}.
    */
-  install(parts: Iterable<ImagePart>): Installed {
+  install(parts: Iterable<SnapshotPart>): InstallResult {
     assert(this.#started, 'a checkpoint is installed after the start')
     return install(this, parts)
   }
 
   /** A checkpoint that was begun after the install, and holds this, is whole and synced. */
-  settled({ executed, beyond }: Pick<ImageHead, 'executed' | 'beyond'>): void {
+  settled({ executed, beyond }: Pick<SnapshotHead, 'executed' | 'beyond'>): void {
     this.durably.settle(executed, beyond)
   }
 

@@ -195,7 +195,7 @@ export class DurablyExecuted {
   /** What comes behind this place rests on an image that is not durable yet; -1 if there is none. */
   #held = -1
   /** What that image holds. */
-  #image: Executed | null = null
+  #snapshot: Executed | null = null
 
   constructor(rows: number) {
     this.set = new ExecutedSet(rows)
@@ -225,9 +225,9 @@ export class DurablyExecuted {
   }
 
   /** The state was replaced by that of an image: what executes from now on is not durable before the image is. */
-  hold(image: Executed): void {
+  hold(snapshot: Executed): void {
     if (this.#held < 0) this.#held = this.#waiting.length
-    this.#image = image
+    this.#snapshot = snapshot
   }
 
   /** Whether there is an image that is not durable yet. */
@@ -237,8 +237,8 @@ export class DurablyExecuted {
 
   /** A checkpoint is whole and synced. One that was begun before the image was installed changes nothing. */
   settle(executed: Vector, beyond: readonly (readonly number[])[]): void {
-    if (this.#image === null || !contains(executedOf(executed, beyond), this.#image)) return
-    this.#image = null
+    if (this.#snapshot === null || !contains(executedOf(executed, beyond), this.#snapshot)) return
+    this.#snapshot = null
     this.set.restore(executed, beyond)
     // What the checkpoint holds need not wait for its COM.
     const rest = this.#waiting.slice(Math.max(this.#held, 0))

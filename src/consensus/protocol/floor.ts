@@ -43,7 +43,7 @@ export interface Lag {
  * forgotten would lose the fast path, so first every peer that is up announces that it knows.
  */
 export function forget(context: Context): void {
-  if (context.images > 0) return
+  if (context.openSnapshots > 0) return
   let left = DROPS
   for (const row of context.rows) {
     const upTo = Math.min(mayForget(context, row.row), row.dropped + left)

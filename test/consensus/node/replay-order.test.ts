@@ -133,7 +133,7 @@ test('executes what a checkpoint holds as committed before the journal behind it
   cluster.deliverAll(({ message }) => message.type === MessageType.preAcceptOk)
   assert.equal(one.executed, [])
   const number = one.journal.length
-  const chunks = [...encodeImage(one.core.image(), OWN_CLUSTER_VERSION)]
+  const chunks = [...encodeImage(one.core.snapshot(), OWN_CLUSTER_VERSION)]
   const disk = newDisk()
   const journal = disk.open()
   for (const records of one.journal) journal.append(encodeRecords(records, OWN_CLUSTER_VERSION))

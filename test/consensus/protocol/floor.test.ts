@@ -263,7 +263,7 @@ each('nothing is forgotten while an image is read', (maker) => {
   const cluster = clusterOf(3, maker)
   cluster.replica(0).propose(batch('γ', 'a'))
   cluster.deliverAll()
-  const image = cluster.replica(1).core.image()
+  const image = cluster.replica(1).core.snapshot()
   pass(cluster)
   assert.equal(cluster.replica(0).core.dropped, [1, 0, 0])
   assert.equal(cluster.replica(1).core.dropped, [0, 0, 0])

@@ -104,7 +104,7 @@ each('a checkpoint that was begun before a second install does not make that dur
   without2(cluster, ['p', 'q'])
   replica.install(giver)
   const first = replica.checkpoint()
-  const image = replica.core.image()
+  const image = replica.core.snapshot()
   image.release()
   first.write()
   without2(cluster, ['r', 's'])

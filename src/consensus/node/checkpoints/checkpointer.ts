@@ -2,8 +2,8 @@ import type { Engine } from '../../engine/engine.ts'
 import { EpaxosError, ErrorCode } from '../../errors.ts'
 import type { ExecutionSnapshot } from '../../execution/snapshot.ts'
 import type { Numbers } from '../../metrics/numbers.ts'
-import type { Image } from '../../protocol/image.ts'
 import type { Membership } from '../../protocol/membership.ts'
+import type { CoreSnapshot } from '../../protocol/snapshot.ts'
 import type { CheckpointReader, CheckpointStore, CheckpointWriter } from '../../storage/checkpoints.ts'
 import type { Journal } from '../../storage/journal.ts'
 import type { Incarnations } from '../identity/incarnations.ts'
@@ -51,7 +51,7 @@ interface Writing {
   readonly writer: CheckpointWriter
   /** It holds the effects of the journal's values up to this number. */
   readonly number: number
-  readonly image: Image
+  readonly image: CoreSnapshot
   readonly execution: ExecutionSnapshot
   readonly slices: Iterator<Piece, undefined>
   readonly sinceMs: number
@@ -342,7 +342,7 @@ export class Checkpointer implements TurnPart {
     const { core, executor, incarnations, identity, epochStart: start, journal, journalWriter } = this.#options
     const { store, limits, clock } = this.#options
     const { clusterVersion: level } = identity.members
-    const image = core.image()
+    const image = core.snapshot()
     let writer: CheckpointWriter
     try {
       writer = store.begin(headerOf({ ...identity, level }, journal.last, image.head))

@@ -101,7 +101,7 @@ async function writeOnly(
 ): Promise<void> {
   const store = await openCheckpoints(path)
   try {
-    const contents = { level, start: null, members: [], core: core.image(), state: executor.capture().sections }
+    const contents = { level, start: null, members: [], core: core.snapshot(), state: executor.capture().sections }
     await writeCheckpoint({ ...contents, store, cluster, id, journal: 0, clock: realClock, goesOn: () => {} })
   } finally {
     await store.close()

@@ -5,9 +5,9 @@ import { assertNames } from '../../execution/given.ts'
 import type { StateMachine } from '../../execution/machine.ts'
 import { instantiate } from '../../execution/traits.ts'
 import { versionsOf } from '../../protocol/cluster-version.ts'
-import type { ImagePart } from '../../protocol/image.ts'
 import { foundingMembers, type Membership, rowOf } from '../../protocol/membership.ts'
 import { RecordType } from '../../protocol/records.ts'
+import type { SnapshotPart } from '../../protocol/snapshot.ts'
 import { type About, BackupEncoder } from '../../storage/backup-file.ts'
 import type { CheckpointHeader, CheckpointStore } from '../../storage/checkpoints.ts'
 import { DataDirectory, readIdentity } from '../../storage/directory.ts'
@@ -151,7 +151,7 @@ async function readState(directory: DataDirectory, machine: StateMachine, journa
 }
 
 function survivorOf({ core, executor }: StateOnly, about: About, id: number, journal: number): Survivor {
-  const image = core.image()
+  const image = core.snapshot()
   const { epoch, executed, beyond } = image.head
   const { formatVersion, machineVersion = 0, cluster } = about
   const header = { formatVersion, machineVersion, cluster, id, epoch, journal, executed, beyond }
@@ -169,7 +169,7 @@ function survivorOf({ core, executor }: StateOnly, about: About, id: number, jou
   return { about, header, mayBeLost, pieces: pieces() }
 }
 
-function lostOf(parts: Iterable<ImagePart>): MayBeLost {
+function lostOf(parts: Iterable<SnapshotPart>): MayBeLost {
   const committed = new Set<string>()
   const undecided = new Set<string>()
   for (const part of parts) {

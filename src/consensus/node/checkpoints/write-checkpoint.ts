@@ -2,8 +2,8 @@ import { encodeRecords } from '../../codec/core.ts'
 import { encodeImage } from '../../codec/image.ts'
 import type { ExecutionSnapshot } from '../../execution/snapshot.ts'
 import { type ClusterVersion, versionsOf } from '../../protocol/cluster-version.ts'
-import { type Image, type ImageHead, imageOfNothing, nothingExecuted } from '../../protocol/image.ts'
 import type { MemberRecord } from '../../protocol/records.ts'
+import { type CoreSnapshot, emptySnapshot, emptySnapshotHead, type SnapshotHead } from '../../protocol/snapshot.ts'
 import type { CheckpointHeader, CheckpointStore } from '../../storage/checkpoints.ts'
 import type { Clock } from '../clock.ts'
 import { EPOCH_SECTION, type EpochStart, encodeEpochStart } from './epoch-start.ts'
@@ -22,7 +22,7 @@ export interface Contents {
   readonly start: EpochStart | null
   /** What is known of the starts of all members; null if this section comes last. */
   readonly members: readonly MemberRecord[] | null
-  readonly core: Pick<Image, 'head' | 'parts' | 'release'>
+  readonly core: Pick<CoreSnapshot, 'head' | 'parts' | 'release'>
   /**
    * The {@link STATE_SECTIONS}. Null if the checkpoint before this one and the journal have them: then this one is
    * small, however large the state is.
@@ -69,7 +69,7 @@ export function* slicesOf(contents: Contents, limits: CheckpointLimits, clock: C
 export function headerOf(
   { cluster, id, level }: Pick<WriteOptions, 'cluster' | 'id' | 'level'>,
   journal: number,
-  { epoch, executed, beyond }: ImageHead,
+  { epoch, executed, beyond }: SnapshotHead,
 ): CheckpointHeader {
   return { ...versionsOf(level), cluster, id, epoch, journal, executed, beyond }
 }
@@ -131,7 +131,7 @@ export interface FirstCheckpointOptions extends Omit<WriteOptions, keyof Content
 /** Writes the checkpoint with which an epoch begins at a replica that has its first state (protocol.md §11). */
 export async function writeFirstCheckpoint({ execution, ...options }: FirstCheckpointOptions): Promise<void> {
   const { epoch, clusterVersion: level, quorums } = options.start.members
-  const core = imageOfNothing(nothingExecuted(epoch, quorums.replicas))
+  const core = emptySnapshot(emptySnapshotHead(epoch, quorums.replicas))
   try {
     await writeCheckpoint({ ...options, level, members: null, core, state: execution?.sections ?? null, journal: 0 })
   } finally {

@@ -1,8 +1,8 @@
 import { decodeRecords } from '../../codec/core.ts'
 import { decodeImage } from '../../codec/image.ts'
-import type { ImageHead, ImagePart } from '../../protocol/image.ts'
 import type { Membership } from '../../protocol/membership.ts'
 import { type MemberRecord, type PeerRecord, RecordType, type StartRecord } from '../../protocol/records.ts'
+import type { SnapshotHead, SnapshotPart } from '../../protocol/snapshot.ts'
 import type { CheckpointReader } from '../../storage/checkpoints.ts'
 import type { EpochStart } from '../checkpoints/epoch-start.ts'
 import { STATE_SECTIONS, type WriteOptions, writeCheckpoint } from '../checkpoints/write-checkpoint.ts'
@@ -73,14 +73,14 @@ export function knownOfMembers(
 }
 
 /** The image without what is the giver's own: its slot, its open instances, and places in its journal. */
-function executedOnly(parts: Iterator<ImagePart>, { members }: Membership, id: number) {
-  const first = parts.next().value as Extract<ImagePart, { kind: 'head' }>
+function executedOnly(parts: Iterator<SnapshotPart>, { members }: Membership, id: number) {
+  const first = parts.next().value as Extract<SnapshotPart, { kind: 'head' }>
   const row = members.findIndex((member) => member.id === id)
   const { head } = first
   // A replica that was removed has no row, and will have no slots.
   const own = row < 0 ? 0 : Math.max(head.executed[row] as number, ...(head.beyond[row] as readonly number[]))
-  const ownHead: ImageHead = { ...head, slot: own }
-  function* kept(): Generator<ImagePart> {
+  const ownHead: SnapshotHead = { ...head, slot: own }
+  function* kept(): Generator<SnapshotPart> {
     yield { kind: 'head', head: ownHead }
     for (let next = parts.next(); !next.done; next = parts.next()) {
       if (next.value.kind !== 'executed') continue

@@ -10,7 +10,7 @@ import { wakeReads } from './reads.ts'
 import { type InstanceRecord, RecordType, type RowRecord } from './records.ts'
 
 /** What has executed, and what is forgotten. */
-export interface ImageHead {
+export interface SnapshotHead {
   readonly epoch: number
   /** Own slots up to here may be in use: the limit, not only the highest that is (protocol.md §9). */
   readonly slot: number
@@ -45,8 +45,8 @@ export interface ExecutedPart {
 }
 
 /** An image consists of its head, the executed instances, and what is known of the others, in this order. */
-export type ImagePart =
-  | { readonly kind: 'head'; readonly head: ImageHead }
+export type SnapshotPart =
+  | { readonly kind: 'head'; readonly head: SnapshotHead }
   | { readonly kind: 'executed'; readonly executed: ExecutedPart }
   | { readonly kind: 'open'; readonly record: InstanceRecord }
 
@@ -54,12 +54,12 @@ export type ImagePart =
  * The core's part in a checkpoint (protocol.md §10), as of the call that made it, although it is read later: what has
  * executed does not change, and nothing is forgotten until {@link release}.
  */
-export class Image {
-  readonly head: ImageHead
+export class CoreSnapshot {
+  readonly head: SnapshotHead
   readonly #context: Context
   readonly #number: number
   readonly #open: readonly InstanceRecord[]
-  #held = true
+  #isOpen = true
 
   constructor(context: Context) {
     const { executed, rows } = context
@@ -77,11 +77,11 @@ export class Image {
       changes: rows.map(({ row, sums }) => (beyond[row] as number[]).map((slot) => sums.earlyChange(slot))),
     }
     this.#open = context.rows.flatMap((row) => [...row.open].flatMap((instance) => recordsOf(context, instance)))
-    context.images++
+    context.openSnapshots++
   }
 
-  *parts(): Generator<ImagePart> {
-    assert(this.#held, 'an image is read before it is released')
+  *parts(): Generator<SnapshotPart> {
+    assert(this.#isOpen, 'an image is read before it is released')
     yield { kind: 'head', head: this.head }
     const { dropped, executed, beyond } = this.head
     for (const [row, last] of executed.entries()) {
@@ -93,11 +93,11 @@ export class Image {
 
   /** It was read, or will not be: the replica may forget again. */
   release(): void {
-    if (this.#held) this.#context.images--
-    this.#held = false
+    if (this.#isOpen) this.#context.openSnapshots--
+    this.#isOpen = false
   }
 
-  #executed(row: number, slot: number): ImagePart {
+  #executed(row: number, slot: number): SnapshotPart {
     const instance = this.#context.find(row, slot)
     assert(instance?.kept === true, 'an instance is kept while an image is read', row, slot)
     const { command, voteBallot, batchNumber, batchIndex, batch } = instance
@@ -151,7 +151,7 @@ function recordsOf({ epoch }: Context, instance: Instance): InstanceRecord[] {
 }
 
 /** Takes over one part of an image, in order, before the replay of what the journal holds behind it. */
-export function restore(context: Context, part: ImagePart): void {
+export function restore(context: Context, part: SnapshotPart): void {
   switch (part.kind) {
     case 'head':
       return restoreHead(context, part.head)
@@ -162,7 +162,7 @@ export function restore(context: Context, part: ImagePart): void {
   }
 }
 
-function restoreHead(context: Context, head: ImageHead): void {
+function restoreHead(context: Context, head: SnapshotHead): void {
   const { slot, floor, dropped, executed, beyond } = head
   context.ownSlots.restore(slot)
   context.floor = floor
@@ -173,7 +173,7 @@ function restoreHead(context: Context, head: ImageHead): void {
   context.engine.restart(dropped)
 }
 
-function restoreSums({ rows }: Context, { executed, beyond, sums, changes }: ImageHead): void {
+function restoreSums({ rows }: Context, { executed, beyond, sums, changes }: SnapshotHead): void {
   for (const [at, row] of rows.entries()) {
     row.sums.restore(executed[at] as number, sums[at] as number, beyond[at] ?? [], changes[at] ?? [])
   }
@@ -188,22 +188,22 @@ function restoreExecuted(context: Context, part: ExecutedPart): void {
 }
 
 /** The head of the image with which an epoch begins. */
-export function nothingExecuted(epoch: number, replicas: number): ImageHead {
+export function emptySnapshotHead(epoch: number, replicas: number): SnapshotHead {
   const zeros = new Array<number>(replicas).fill(0)
   const beyond = zeros.map(() => [])
   return { epoch, slot: 0, floor: zeros, dropped: zeros, executed: zeros, beyond, sums: zeros, changes: beyond }
 }
 
 /** An image that consists of its head. */
-export function imageOfNothing(head: ImageHead): Pick<Image, 'head' | 'parts' | 'release'> {
-  function* parts(): Generator<ImagePart> {
+export function emptySnapshot(head: SnapshotHead): Pick<CoreSnapshot, 'head' | 'parts' | 'release'> {
+  function* parts(): Generator<SnapshotPart> {
     yield { kind: 'head', head }
   }
   return { head, parts, release: () => {} }
 }
 
 /** What this replica's clients are told after an install. */
-export interface Installed {
+export interface InstallResult {
   /** Own slots whose batches have executed elsewhere: their results are not known here. */
   readonly executedElsewhere: readonly number[]
 }
@@ -223,9 +223,9 @@ interface Indexed {
  *
  * Nothing of it is durable, and nothing of it is announced, before {@link DurablyExecuted.settle}.
  */
-export function install(context: Context, parts: Iterable<ImagePart>): Installed {
+export function install(context: Context, parts: Iterable<SnapshotPart>): InstallResult {
   const iterator = parts[Symbol.iterator]()
-  const first = iterator.next().value as ImagePart | undefined
+  const first = iterator.next().value as SnapshotPart | undefined
   assert(first?.kind === 'head', 'an image begins with its head')
   const { head } = first
   checkHead(context, head)
@@ -238,7 +238,7 @@ export function install(context: Context, parts: Iterable<ImagePart>): Installed
     const { row, slot, isNoop } = part.executed
     // The index is about payloads: a no-op's, too, which the giver may never have seen.
     const footprint = part.executed.footprint ?? context.find(row, slot)?.batch?.footprint ?? null
-    takeOver(context, part.executed)
+    installExecuted(context, part.executed)
     indexed.push({ row, slot, footprint })
     if (row === context.id && !isNoop) executedElsewhere.push(slot)
   }
@@ -257,11 +257,11 @@ export function install(context: Context, parts: Iterable<ImagePart>): Installed
   return { executedElsewhere }
 }
 
-function checkHead(context: Context, head: ImageHead): void {
+function checkHead(context: Context, head: SnapshotHead): void {
   assert(head.epoch === context.epoch, 'an image of this epoch is installed')
   const { executed } = context
-  const isWhole = contains(executedOf(head.executed, head.beyond), executed.runs)
-  assert(isWhole, 'an image contains what has executed here')
+  const containsAll = contains(executedOf(head.executed, head.beyond), executed.runs)
+  assert(containsAll, 'an image contains what has executed here')
   // What is forgotten there has executed, durably, at every member.
   const isKnown = head.dropped.every((slot, row) => slot <= executed.prefix(row))
   if (!isKnown) throw contradiction('a peer has forgotten what this replica never said to have executed')
@@ -279,7 +279,7 @@ function indexOf({ rows, executed, engine }: Context): Indexed[] {
 }
 
 /** The instance has executed elsewhere: what is kept of it is what the image says, and where its batch is here. */
-function takeOver(context: Context, part: ExecutedPart): void {
+function installExecuted(context: Context, part: ExecutedPart): void {
   const { row, slot, isNoop, deps, footprint } = part
   const command = isNoop ? Command.noop : Command.batch
   const known = context.find(row, slot)

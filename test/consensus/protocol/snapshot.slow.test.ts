@@ -69,7 +69,7 @@ function someRun(seed: number, { make }: EngineMaker): { cluster: Cluster; taken
       replica.tick()
     } else if (choice < 0.25) replica.sync()
     else if (choice < 0.3) {
-      const image = replica.core.image()
+      const image = replica.core.snapshot()
       const number = replica.journal.length
       reading.push(() => taken.push({ id: replica.id, number, chunks: [...encodeImage(image, OWN_CLUSTER_VERSION)] }))
     } else if (choice < 0.35) reading.shift()?.()
@@ -201,7 +201,7 @@ test('a batch that was accepted once, and then as a no-op, stays in the index', 
   const about = { type: MessageType.accept, epoch: 0, row: 0, slot: 1, deps: none } as const
   replica.receive(2, { ...about, ballot: 3, command: Command.batch, batch: batch('γ', 'a') })
   replica.receive(3, { ...about, ballot: 4, command: Command.noop, batch: null })
-  const chunks = [...encodeImage(replica.core.image(), OWN_CLUSTER_VERSION)]
+  const chunks = [...encodeImage(replica.core.snapshot(), OWN_CLUSTER_VERSION)]
   const { core, engine } = comeBack(1, 5, chunks, [], maker as EngineMaker)
   assert.is(describe(core, 0, 1), describe(replica.core, 0, 1))
   assert.equal(engine.conflicts(1, 1, batch('δ', 'a').footprint, none), [{ row: 0, slot: 1 }])
