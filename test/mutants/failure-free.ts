@@ -61,7 +61,7 @@ export const FAILURE_FREE: readonly Mutant[] = [
       {
         file: 'consensus/protocol/preaccept.ts',
         from: 'equals = countVotes(attempt.equal)',
-        to: 'equals = countVotes(attempt.answered)',
+        to: 'equals = countVotes(attempt.responded)',
       },
     ],
     hunter: { by: 'model-check', bounds: '--instances 2 --recoveries 0' },

@@ -43,7 +43,7 @@ export const ONE_SYNC: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/protocol/preaccept.ts',
-        from: '  if (!hasVote(attempt.answered, context.id)) return\n  if (attempt.quorum',
+        from: '  if (!hasVote(attempt.responded, context.id)) return\n  if (attempt.quorum',
         to: '  if (attempt.quorum',
       },
     ],
@@ -57,8 +57,8 @@ export const ONE_SYNC: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/protocol/recover.ts',
-        from: 'answers.filter((a) => a.phase === Phase.preAccepted)',
-        to: 'answers.filter((a) => a.phase === Phase.preAccepted && !a.maybeCommitted)',
+        from: 'responses.filter((a) => a.phase === Phase.preAccepted)',
+        to: 'responses.filter((a) => a.phase === Phase.preAccepted && !a.maybeCommitted)',
       },
     ],
     hunter: { by: 'model-check', bounds: FORGOTTEN },
@@ -115,7 +115,7 @@ export const ONE_SYNC: readonly Mutant[] = [
   {
     name: 'a coordinator that comes late, and may have committed, ends the recovery',
     patches: [
-      { file: 'consensus/protocol/validate.ts', from: '    if (!answer.maybeCommitted) return', to: '    return' },
+      { file: 'consensus/protocol/validate.ts', from: '    if (!response.maybeCommitted) return', to: '    return' },
     ],
     hunter: STORIES,
   },

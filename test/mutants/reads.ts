@@ -9,8 +9,8 @@ export const READ_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: READS,
-        from: '  return countVotes(answered) >= context.quorums.slow\n',
-        to: '  return countVotes(answered) >= context.quorums.slow - 1\n',
+        from: '  return countVotes(responded) >= context.quorums.slow\n',
+        to: '  return countVotes(responded) >= context.quorums.slow - 1\n',
       },
     ],
     hunter: { by: 'model-check', bounds: '--instances 1 --proposers 0 --recoveries 0 --reads 1' },

@@ -70,7 +70,7 @@ export const RECOVERY: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/protocol/recover.ts',
-        from: 'attempt, context.id, answer(context, instance))',
+        from: 'attempt, context.id, recoverOkOf(context, instance))',
         to: 'attempt, context.id, { ...answer(context, instance), phase: Phase.none })',
       },
     ],

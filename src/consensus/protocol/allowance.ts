@@ -9,18 +9,18 @@ export function renewAllowances(context: Context): void {
 }
 
 /** Whether the peer may get one more answer. The last answer may exceed the bytes. */
-export function mayAnswer(context: Context, peer: number): boolean {
-  const { bytes, answers } = context.peers.of(peer).allowance
-  return isLeft(context, bytes > 0 && answers > 0)
+export function mayRespond(context: Context, peer: number): boolean {
+  const { bytes, responses } = context.peers.of(peer).allowance
+  return isLeft(context, bytes > 0 && responses > 0)
 }
 
 /**
- * Like {@link mayAnswer}, for an answer to an Ask. Asks may use half of the bytes and of the answers, so that a peer
+ * Like {@link mayRespond}, for an answer to an Ask. Asks may use half of the bytes and of the answers, so that a peer
  * that catches up can still take part in recoveries.
  */
-export function mayAnswerAsk(context: Context, peer: number): boolean {
-  const { bytes, answers, slots } = context.peers.of(peer).allowance
-  return isLeft(context, bytes > ALLOWANCE.bytes / 2 && answers > ALLOWANCE.answers / 2 && slots > 0)
+export function mayRespondToAsk(context: Context, peer: number): boolean {
+  const { bytes, responses, slots } = context.peers.of(peer).allowance
+  return isLeft(context, bytes > ALLOWANCE.bytes / 2 && responses > ALLOWANCE.responses / 2 && slots > 0)
 }
 
 /**
@@ -38,7 +38,7 @@ export function mayRepeat({ peers, nowMs }: Context, id: number): boolean {
 const PROBE_KEYS = 16
 
 /** Charges the peer for a Probe of so many keys; returns whether it may be answered. */
-export function mayAnswerProbe(context: Context, peer: number, keys: number): boolean {
+export function mayRespondToProbe(context: Context, peer: number, keys: number): boolean {
   const { allowance } = context.peers.of(peer)
   const may = isLeft(context, allowance.keys > 0)
   if (may) allowance.keys -= keys + PROBE_KEYS
@@ -54,19 +54,19 @@ function isLeft(context: Context, left: boolean): boolean {
   return left
 }
 
-export function chargeAnswer(context: Context, peer: number, bytes: number): void {
+export function chargeResponse(context: Context, peer: number, bytes: number): void {
   const { allowance } = context.peers.of(peer)
   allowance.bytes -= bytes
-  allowance.answers--
+  allowance.responses--
 }
 
 /**
  * Answers a request about an instance that has executed here, and of which too little is left to answer: never a vote
  * (protocol.md §10). The asker needs a checkpoint.
  */
-export function answerTruncated(context: Context, to: number, row: number, slot: number): void {
+export function respondTruncated(context: Context, to: number, row: number, slot: number): void {
   context.counts.truncated++
-  chargeAnswer(context, to, 0)
+  chargeResponse(context, to, 0)
   const executed = context.durably.set.vector
   context.sendFreely(to, { type: MessageType.truncated, epoch: context.epoch, row, slot, executed })
 }

@@ -22,7 +22,7 @@ export interface PreAccepting extends Common {
   readonly quorum: Votes
   /** The others were asked as well, because one of the chosen members does not answer. */
   isOpen: boolean
-  answered: Votes
+  responded: Votes
   /**
    * Those of `answered` that the fast path may count: their dependencies equal the initial ones, or, in a thrifty
    * instance, those of the other members.
@@ -48,8 +48,8 @@ export interface Accepting extends Common {
 /** Recover was sent; gathers the answers of Q (protocol.md §4). */
 export interface Recovering extends Common {
   readonly kind: 'recovering'
-  readonly answers: (RecoverOk | undefined)[]
-  answered: Votes
+  readonly responses: (RecoverOk | undefined)[]
+  responded: Votes
   /** Once a quorum has answered: until when the recoverer waits for stragglers, in ms; 0 before. */
   patienceMs: number
 }
@@ -67,13 +67,13 @@ interface Validated extends Common {
   readonly initDeps: Vector
   readonly mode: Mode
   /** RecoverOks of this ballot that came from outside Q, after the decision on it. */
-  readonly late: { readonly from: number; readonly answer: RecoverOk }[]
+  readonly late: { readonly from: number; readonly response: RecoverOk }[]
 }
 
 /** Validate was sent to Q; gathers what invalidates the command. */
 export interface Validating extends Validated {
   readonly kind: 'validating'
-  answered: Votes
+  responded: Votes
   /** I, by instance. */
   readonly conflicts: Map<string, Conflict>
 }

@@ -1,5 +1,5 @@
 import type { Vector } from '../engine/engine.ts'
-import { answerTruncated, chargeAnswer, lackingFrom, mayAnswer } from './allowance.ts'
+import { chargeResponse, lackingFrom, mayRespond, respondTruncated } from './allowance.ts'
 import { assert, contradiction } from './assert.ts'
 import type { Context } from './context.ts'
 import type { Path } from './effects.ts'
@@ -16,12 +16,12 @@ import { type ComRecord, RecordType } from './records.ts'
  */
 export function requested(context: Context, from: number, row: number, slot: number): Instance | null {
   if (context.isForgotten(row, slot)) {
-    if (mayAnswer(context, from)) answerTruncated(context, from, row, slot)
+    if (mayRespond(context, from)) respondTruncated(context, from, row, slot)
     return null
   }
   const instance = context.open(row, slot)
   if (!instance.committed) return instance
-  answerCommit(context, instance, from)
+  respondWithCommit(context, instance, from)
   return null
 }
 
@@ -90,9 +90,9 @@ export const SHORT_BYTES = 16 << 10
  * Any request about an instance that is committed here is answered with its Commit, including the batch unless that is
  * long.
  */
-function answerCommit(context: Context, instance: Instance, to: number): void {
-  if (!mayAnswer(context, to)) return
-  const gone = () => answerTruncated(context, to, instance.row, instance.slot)
+function respondWithCommit(context: Context, instance: Instance, to: number): void {
+  if (!mayRespond(context, to)) return
+  const gone = () => respondTruncated(context, to, instance.row, instance.slot)
   sendCommit(context, instance, to, gone, SHORT_BYTES)
 }
 
@@ -115,7 +115,7 @@ export function sendCommit(
   const size = message.batch === null ? 0 : batchBytes(message.batch)
   const isLong = size > mostBytes
   const bytes = isLong ? 0 : size
-  chargeAnswer(context, to, bytes)
+  chargeResponse(context, to, bytes)
   context.send(to, instance, isLong ? { ...message, batch: null } : message)
   return bytes
 }

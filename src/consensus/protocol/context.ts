@@ -151,7 +151,7 @@ export class Context {
   #messages: Envelope[] = []
   #commits: Instance[] = []
   #rejected: Instance[] = []
-  #answered: Read[] = []
+  #readyReads: Read[] = []
   /** What waits for the journal, by the number of the journal value. */
   readonly #waiting = new Map<number, (() => void)[]>()
 
@@ -359,8 +359,8 @@ export class Context {
   }
 
   /** The state may be read for this read. */
-  answer(read: Read): void {
-    this.#answered.push(read)
+  markReadReady(read: Read): void {
+    this.#readyReads.push(read)
   }
 
   /**
@@ -410,7 +410,7 @@ export class Context {
       messages: this.#messages.length > 0 && this.isDiskHung ? NO_MESSAGES : this.#messages,
       commits: this.#commits,
       rejected: this.#rejected,
-      reads: this.#answered,
+      reads: this.#readyReads,
     }
     if (due) {
       this.#records = []
@@ -420,13 +420,13 @@ export class Context {
     this.#messages = []
     this.#commits = []
     this.#rejected = []
-    this.#answered = []
+    this.#readyReads = []
     return effects
   }
 
   /** Whether {@link take} returns anything. */
   get hasEffects(): boolean {
-    if (this.#messages.length + this.#commits.length + this.#rejected.length + this.#answered.length > 0) return true
+    if (this.#messages.length + this.#commits.length + this.#rejected.length + this.#readyReads.length > 0) return true
     return this.#records.length > 0 && this.#areRecordsDue
   }
 

@@ -1,11 +1,11 @@
 import { resendAccept } from './accept.ts'
 import {
-  answerTruncated,
-  chargeAnswer,
-  mayAnswerAsk,
+  chargeResponse,
   mayBeginRecovery,
   mayRepeat,
+  mayRespondToAsk,
   renewAllowances,
+  respondTruncated,
 } from './allowance.ts'
 import { requested, sendCommit } from './commit.ts'
 import type { Context } from './context.ts'
@@ -25,7 +25,7 @@ export const OPEN_PER_ROW = 256
 const ASK_COUNT = 256
 
 /** Bytes of batches in the answer to one Ask; the next Ask continues where it ended. */
-const ANSWER_BYTES = 1 << 20
+const ASK_RESPONSE_BYTES = 1 << 20
 
 /** Tries in one way before another way: a nudged replica recovers, or an attempt starts again with a higher ballot. */
 const TRIES = 3
@@ -243,10 +243,10 @@ export function onAsk(context: Context, from: number, message: Ask): void {
   let isTold = false
   // One for the whole range: the asker needs a checkpoint, whatever else it lacks.
   const gone = (slot: number) => {
-    if (!isTold) answerTruncated(context, from, message.row, slot)
+    if (!isTold) respondTruncated(context, from, message.row, slot)
     isTold = true
   }
-  for (let slot = message.slot; slot < end && bytes < ANSWER_BYTES && mayAnswerAsk(context, from); slot++) {
+  for (let slot = message.slot; slot < end && bytes < ASK_RESPONSE_BYTES && mayRespondToAsk(context, from); slot++) {
     context.peers.of(from).allowance.slots--
     const instance = row.find(slot)
     if (instance === undefined) {
@@ -257,7 +257,7 @@ export function onAsk(context: Context, from: number, message: Ask): void {
       instance.attempt.holders &= ~addVote(0, from)
       resend(context, instance, addVote(0, from))
       const sent = instance.batch === null ? 0 : batchBytes(instance.batch)
-      chargeAnswer(context, from, sent)
+      chargeResponse(context, from, sent)
       bytes += sent
     }
   }

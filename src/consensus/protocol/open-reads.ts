@@ -20,7 +20,7 @@ export interface OpenProbe {
   readonly reads: readonly Read[]
   readonly writers: Writer[]
   floor: Vector
-  answered: Votes
+  responded: Votes
   sentMs: number
 }
 

@@ -54,7 +54,7 @@ interface Allowance {
   /** Bytes of batches, in all answers. */
   bytes: number
   /** Commits and promises. */
-  answers: number
+  responses: number
   /** Slots looked up for Asks. */
   slots: number
   /** Recoveries begun because of a TryRecover. */
@@ -65,7 +65,7 @@ interface Allowance {
 
 export const ALLOWANCE: Readonly<Allowance> = {
   bytes: 1 << 20,
-  answers: 1024,
+  responses: 1024,
   slots: 8192,
   recoveries: 256,
   keys: 1 << 16,
@@ -82,7 +82,7 @@ export interface Peer {
   /** Round trip, smoothed, in ms; 0 before it was measured. */
   roundTripMs: number
   /** How long it takes to answer a PreAccept, with its disk, smoothed, in ms; 0 before it has. */
-  answerMs: number
+  responseMs: number
   /** Fast commits wait for it in vain: it takes longer than a record does. */
   isLate: boolean
   /** From its newest heartbeat; `sentMs` is 0 until the first one since the link to it came up. */
@@ -131,7 +131,7 @@ export class Peers {
       heardMs: 0,
       alive: id === self,
       roundTripMs: 0,
-      answerMs: 0,
+      responseMs: 0,
       isLate: false,
       sentMs: 0,
       heartbeatMs: 0,

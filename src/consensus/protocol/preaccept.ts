@@ -49,7 +49,7 @@ export function propose(context: Context, batch: Batch): Instance {
     quorum,
     isOpen: false,
     holders: addVote(0, context.id),
-    answered: 0,
+    responded: 0,
     equal: 0,
     refused: 0,
     agreed: null,
@@ -100,7 +100,7 @@ export function resendPreAccept(context: Context, instance: Instance, attempt: P
   const isLong = batchBytes(batch) > SHORT_BYTES
   context.afterDurable(context.ownSlots.reservedBy(slot), () => {
     for (const { id } of context.peers.others) {
-      if (!hasVote(to & ~attempt.answered, id)) continue
+      if (!hasVote(to & ~attempt.responded, id)) continue
       const asks = attempt.quorum === 0 || hasVote(attempt.quorum, id) ? message : outside
       if (asks === null) continue
       context.sendFreely(id, asks)
@@ -158,16 +158,16 @@ function countPreAccept(
   instance: Instance,
   attempt: PreAccepting,
   from: number,
-  answer: Pick<PreAcceptOk, 'ok' | 'deps'>,
+  response: Pick<PreAcceptOk, 'ok' | 'deps'>,
 ): void {
-  if (hasVote(attempt.answered, from)) return
-  attempt.answered = addVote(attempt.answered, from)
+  if (hasVote(attempt.responded, from)) return
+  attempt.responded = addVote(attempt.responded, from)
   attempt.holders = addVote(attempt.holders, from)
   const peer = context.peers.of(from)
   const tookMs = context.nowMs - attempt.sentMs
-  peer.answerMs = peer.answerMs === 0 ? tookMs : peer.answerMs + (tookMs - peer.answerMs) / 8
-  if (agrees(context, instance, attempt, from, answer)) attempt.equal = addVote(attempt.equal, from)
-  if (!equal(answer.deps, attempt.union)) attempt.union = union(attempt.union, answer.deps)
+  peer.responseMs = peer.responseMs === 0 ? tookMs : peer.responseMs + (tookMs - peer.responseMs) / 8
+  if (agrees(context, instance, attempt, from, response)) attempt.equal = addVote(attempt.equal, from)
+  if (!equal(response.deps, attempt.union)) attempt.union = union(attempt.union, response.deps)
   decidePreAccept(context, instance, attempt)
 }
 
@@ -192,7 +192,7 @@ function agrees(
  */
 export function decidePreAccept(context: Context, instance: Instance, attempt: PreAccepting): void {
   const { fast, slow, wide } = context.quorums
-  if (!hasVote(attempt.answered, context.id)) return
+  if (!hasVote(attempt.responded, context.id)) return
   if (attempt.quorum !== 0) return decideThrifty(context, instance, attempt)
   const equals = countVotes(attempt.equal)
   if (equals >= fast) {
@@ -201,7 +201,7 @@ export function decidePreAccept(context: Context, instance: Instance, attempt: P
     if (!isProved && awaitsWide(context, instance, attempt)) return
     return commitFast(context, instance, attempt, instance.initDeps as Vector, isProved)
   }
-  if (countVotes(attempt.answered) < slow) return
+  if (countVotes(attempt.responded) < slow) return
   const outstanding = context.peers.others.filter((peer) => awaited(attempt, peer)).length
   if (equals + outstanding >= fast) {
     if (attempt.patienceMs === 0) {
@@ -244,12 +244,12 @@ function noteConflicts(context: Context, instance: Instance, attempt: PreAccepti
  * the others are asked as well.
  */
 function decideThrifty(context: Context, instance: Instance, attempt: PreAccepting): void {
-  const { quorum, equal, answered } = attempt
+  const { quorum, equal, responded } = attempt
   if (equal === quorum) {
     return commitFast(context, instance, attempt, attempt.agreed as Vector, !context.isJournaled)
   }
-  const silent = context.peers.others.filter(({ id }) => hasVote(quorum & ~answered, id))
-  const isPossible = (answered & quorum & ~equal) === 0 && silent.every((peer) => awaited(attempt, peer))
+  const silent = context.peers.others.filter(({ id }) => hasVote(quorum & ~responded, id))
+  const isPossible = (responded & quorum & ~equal) === 0 && silent.every((peer) => awaited(attempt, peer))
   if (isPossible && !attempt.isOpen) {
     if (attempt.patienceMs === 0) {
       const farthest = Math.max(...silent.map(({ roundTripMs }) => roundTripMs))
@@ -259,7 +259,7 @@ function decideThrifty(context: Context, instance: Instance, attempt: PreAccepti
     if (context.nowMs < attempt.patienceMs) return
   }
   context.impatient.delete(instance)
-  if (countVotes(answered) >= context.quorums.slow) return goSlow(context, instance, attempt)
+  if (countVotes(responded) >= context.quorums.slow) return goSlow(context, instance, attempt)
   if (attempt.isOpen) return
   attempt.isOpen = true
   context.thriftyFromMs = context.nowMs + PAUSE_MS
@@ -285,8 +285,8 @@ function awaitsWide(context: Context, instance: Instance, attempt: PreAccepting)
   return true
 }
 
-function awaited({ answered, refused }: PreAccepting, { id, alive }: Peer): boolean {
-  return alive && !hasVote(answered | refused, id)
+function awaited({ responded, refused }: PreAccepting, { id, alive }: Peer): boolean {
+  return alive && !hasVote(responded | refused, id)
 }
 
 /** How much longer the nearest peer that has not answered may take: its measured round trip, and half as much again. */
@@ -313,7 +313,7 @@ function chooseQuorum({ id, quorums, peers, conflictRate, thriftyFromMs, options
   if (!(options.isThrifty?.(isFrequent) ?? isFrequent)) return 0
   const up = peers.others.filter(({ alive }) => alive)
   if (up.length < fast - 1) return 0
-  const distance = ({ answerMs, roundTripMs }: Peer): number => Math.round((answerMs || roundTripMs) / NEAR_MS)
+  const distance = ({ responseMs, roundTripMs }: Peer): number => Math.round((responseMs || roundTripMs) / NEAR_MS)
   // Of those that are equally near, the next ones: so each replica serves as many others.
   const next = (peer: Peer): number => (peer.id - id + replicas) % replicas
   up.sort((a, b) => distance(a) - distance(b) || next(a) - next(b))

@@ -46,7 +46,7 @@ function areFieldsInRange(context: Context, from: number, message: InstanceMessa
     case MessageType.recover:
       return message.ballot > 0 && isOf(context, from, message)
     case MessageType.recoverOk:
-      return message.ballot > 0 && isOf(context, context.id, message) && isAnswer(context, from, message)
+      return message.ballot > 0 && isOf(context, context.id, message) && isValidRecoverOk(context, from, message)
     case MessageType.validate:
       return message.ballot > 0 && isOf(context, from, message) && areComputed(context, message)
     case MessageType.validateOk:
@@ -109,7 +109,7 @@ function isDecision(
   return command === Command.noop ? deps.every((last) => last === 0) : isComputed(context, deps, row, slot)
 }
 
-function isAnswer(context: Context, from: number, message: RecoverOk): boolean {
+function isValidRecoverOk(context: Context, from: number, message: RecoverOk): boolean {
   const { row, slot, ballot, voteBallot, phase, command, mode, ok, initDeps, deps, batch } = message
   if (mode === Mode.outside || (mode === Mode.all && !ok)) return false
   if (voteBallot >= ballot || (voteBallot > 0 && phase !== Phase.accepted)) return false

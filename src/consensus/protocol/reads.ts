@@ -1,6 +1,6 @@
 import type { Vector } from '../engine/engine.ts'
 import { EVERYTHING, type Footprint } from '../engine/footprint.ts'
-import { mayAnswerProbe } from './allowance.ts'
+import { mayRespondToProbe } from './allowance.ts'
 import type { Context } from './context.ts'
 import { union, zeros } from './executed.ts'
 import { Command, MAX_PROBE_KEYS, MessageType, type Probe, type ProbeOk, type Writer } from './messages.ts'
@@ -34,10 +34,10 @@ function beginProbe(context: Context, reads: readonly Read[]): void {
     reads,
     writers: writersBeyond(context, keys, executed),
     floor: context.dropped,
-    answered: addVote(0, context.id),
+    responded: addVote(0, context.id),
     sentMs: context.nowMs,
   }
-  if (isAnswered(context, open)) return finishProbe(context, open)
+  if (hasQuorum(context, open)) return finishProbe(context, open)
   context.reads.probes.set(number, open)
   for (const { id } of context.peers.others) context.sendFreely(id, probe)
 }
@@ -79,7 +79,7 @@ export function onProbe(context: Context, from: number, message: Probe): void {
     context.counts.drops.epoch++
     return
   }
-  if (!mayAnswerProbe(context, from, keys.length >>> 1)) return
+  if (!mayRespondToProbe(context, from, keys.length >>> 1)) return
   const writers = writersBeyond(context, keys, executed)
   context.sendFreely(from, { type: MessageType.probeOk, epoch, start, number, floor: context.dropped, writers })
 }
@@ -91,17 +91,17 @@ export function onProbeOk(context: Context, from: number, message: ProbeOk): voi
     return
   }
   const open = message.start === context.options.start ? context.reads.probes.get(message.number) : undefined
-  if (open === undefined || hasVote(open.answered, from)) return
+  if (open === undefined || hasVote(open.responded, from)) return
   const keys = open.reads.length
   const most = keys * context.quorums.replicas
   if (message.writers.length > most || message.writers.some(({ key }) => key >= keys)) {
     context.counts.drops.field++
     return
   }
-  open.answered = addVote(open.answered, from)
+  open.responded = addVote(open.responded, from)
   open.floor = union(open.floor, message.floor)
   for (const writer of message.writers) open.writers.push(writer)
-  if (!isAnswered(context, open)) return
+  if (!hasQuorum(context, open)) return
   context.reads.probes.delete(message.number)
   finishProbe(context, open)
 }
@@ -115,8 +115,8 @@ function isProbeOkInRange(context: Context, { epoch, floor, writers }: ProbeOk):
 }
 
 /** Any two sets of n − f replicas meet. */
-function isAnswered(context: Context, { answered }: OpenProbe): boolean {
-  return countVotes(answered) >= context.quorums.slow
+function hasQuorum(context: Context, { responded }: OpenProbe): boolean {
+  return countVotes(responded) >= context.quorums.slow
 }
 
 function finishProbe(context: Context, { reads, writers, floor }: OpenProbe): void {
@@ -138,7 +138,7 @@ function finishProbe(context: Context, { reads, writers, floor }: OpenProbe): vo
     if (vector !== undefined || !isCovered) settle(context, read, vector ?? floor)
     else {
       context.counts.reads++
-      context.answer(read)
+      context.markReadReady(read)
     }
   }
 }
@@ -164,7 +164,7 @@ function goOn(context: Context, waiting: WaitingRead): boolean {
     else others.push(waiting)
     return false
   }
-  context.answer(read)
+  context.markReadReady(read)
   return true
 }
 
@@ -250,6 +250,6 @@ export function probePeer(context: Context, to: number): void {
   for (const open of context.reads.probes.values()) probeAgain(context, open, to)
 }
 
-function probeAgain(context: Context, { probe, answered }: OpenProbe, to: number): void {
-  if (!hasVote(answered | context.peers.behind, to)) context.sendFreely(to, probe)
+function probeAgain(context: Context, { probe, responded }: OpenProbe, to: number): void {
+  if (!hasVote(responded | context.peers.behind, to)) context.sendFreely(to, probe)
 }

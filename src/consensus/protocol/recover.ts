@@ -1,5 +1,5 @@
 import type { Vector } from '../engine/engine.ts'
-import { chargeAnswer, mayAnswer, mayRepeat } from './allowance.ts'
+import { chargeResponse, mayRepeat, mayRespond } from './allowance.ts'
 import { assert } from './assert.ts'
 import type { Recovering } from './attempt.ts'
 import { requested, SHORT_BYTES } from './commit.ts'
@@ -28,20 +28,20 @@ export function recover(context: Context, instance: Instance): void {
     ballot,
     holders: instance.known ? addVote(0, context.id) : 0,
     sentMs: context.nowMs,
-    answers: [],
-    answered: 0,
+    responses: [],
+    responded: 0,
     patienceMs: 0,
   }
   instance.attempt = attempt
   resendRecover(context, instance, attempt, ~0)
-  countAnswer(context, instance, attempt, context.id, answer(context, instance))
+  countRecoverOk(context, instance, attempt, context.id, recoverOkOf(context, instance))
 }
 
 /** Sends Recover to those of `to` that have not answered. */
 export function resendRecover(context: Context, instance: Instance, attempt: Recovering, to: Votes): void {
   const { row, slot } = instance
   const message: Recover = { type: MessageType.recover, epoch: context.epoch, row, slot, ballot: attempt.ballot }
-  context.sendTo(to & ~attempt.answered, instance, message)
+  context.sendTo(to & ~attempt.responded, instance, message)
 }
 
 /** Promises the ballot: every attempt here in a lower ballot is over, including ballot 0. */
@@ -52,7 +52,7 @@ function promise(context: Context, instance: Instance, ballot: number): void {
   context.progress?.(instance, 'recovering', null)
 }
 
-function answer({ epoch }: Context, instance: Instance): RecoverOk {
+function recoverOkOf({ epoch }: Context, instance: Instance): RecoverOk {
   const { row, slot, ballot, voteBallot, phase, command, mode, ok, initDeps, deps, batch } = instance
   const maybeCommitted = instance.mayHaveCommitted && phase === Phase.preAccepted
   const vote = { ballot, voteBallot, phase, command, mode, ok, initDeps, deps, batch, maybeCommitted }
@@ -61,7 +61,7 @@ function answer({ epoch }: Context, instance: Instance): RecoverOk {
 
 export function onRecover(context: Context, from: number, message: Recover): void {
   const { row, slot, ballot } = message
-  if (!mayAnswer(context, from)) return
+  if (!mayRespond(context, from)) return
   const instance = requested(context, from, row, slot)
   if (instance === null) return
   if (jumps(context, instance, ballot)) return
@@ -75,8 +75,8 @@ export function onRecover(context: Context, from: number, message: Recover): voi
   const bytes = instance.batch === null ? 0 : batchBytes(instance.batch)
   // A long answer may still be on its way. A short one never waits: a link may be full for as long as clients write.
   if (bytes > SHORT_BYTES && !mayRepeat(context, from)) return
-  chargeAnswer(context, from, bytes)
-  context.send(from, instance, answer(context, instance))
+  chargeResponse(context, from, bytes)
+  context.send(from, instance, recoverOkOf(context, instance))
 }
 
 export function onRecoverOk(context: Context, from: number, message: RecoverOk): void {
@@ -84,22 +84,22 @@ export function onRecoverOk(context: Context, from: number, message: RecoverOk):
   const attempt = instance?.attempt
   if (instance === undefined || !attempt || attempt.ballot !== message.ballot) return
   if (message.batch !== null) attempt.holders = addVote(attempt.holders, from)
-  if (attempt.kind === 'recovering') countAnswer(context, instance, attempt, from, message)
+  if (attempt.kind === 'recovering') countRecoverOk(context, instance, attempt, from, message)
   else if (attempt.kind === 'validating' || attempt.kind === 'waiting') {
     onLateRecoverOk(context, from, instance, attempt, message)
   }
 }
 
-function countAnswer(
+function countRecoverOk(
   context: Context,
   instance: Instance,
   attempt: Recovering,
   from: number,
   message: RecoverOk,
 ): void {
-  if (hasVote(attempt.answered, from)) return
-  attempt.answered = addVote(attempt.answered, from)
-  attempt.answers[from] = message
+  if (hasVote(attempt.responded, from)) return
+  attempt.responded = addVote(attempt.responded, from)
+  attempt.responses[from] = message
   decideRecover(context, instance, attempt)
 }
 
@@ -109,11 +109,11 @@ function countAnswer(
  * its Commit.)
  */
 export function decideRecover(context: Context, instance: Instance, attempt: Recovering): void {
-  if (countVotes(attempt.answered) < context.quorums.recovery) return
-  const answers = attempt.answers.filter((a) => a !== undefined)
-  const highest = Math.max(...answers.map((a) => a.voteBallot))
-  const accepted = answers.find((a) => a.voteBallot === highest && a.phase === Phase.accepted)
-  const lacks = context.peers.others.some(({ id, alive }) => alive && !hasVote(attempt.answered, id))
+  if (countVotes(attempt.responded) < context.quorums.recovery) return
+  const responses = attempt.responses.filter((a) => a !== undefined)
+  const highest = Math.max(...responses.map((a) => a.voteBallot))
+  const accepted = responses.find((a) => a.voteBallot === highest && a.phase === Phase.accepted)
+  const lacks = context.peers.others.some(({ id, alive }) => alive && !hasVote(attempt.responded, id))
   if (accepted === undefined && lacks) {
     if (attempt.patienceMs === 0) {
       attempt.patienceMs = context.nowMs + straggle(context)
@@ -122,7 +122,7 @@ export function decideRecover(context: Context, instance: Instance, attempt: Rec
     if (context.nowMs < attempt.patienceMs) return
   }
   context.impatient.delete(instance)
-  choose(context, instance, attempt, answers, accepted)
+  choose(context, instance, attempt, responses, accepted)
 }
 
 /** Up to one round trip to the farthest peer that is up. */
@@ -135,18 +135,18 @@ function choose(
   context: Context,
   instance: Instance,
   attempt: Recovering,
-  answers: readonly RecoverOk[],
+  responses: readonly RecoverOk[],
   accepted: RecoverOk | undefined,
 ): void {
   if (accepted !== undefined) return adopt(context, instance, accepted)
-  const coordinator = attempt.answers[instance.row]
+  const coordinator = attempt.responses[instance.row]
   const mayHaveCommitted = coordinator?.maybeCommitted === true
   // It has promised this ballot, so it will never fast-commit; and it has not.
   if (coordinator !== undefined && !mayHaveCommitted) return acceptNoop(context, instance)
-  const voted = answers.filter((a) => a.phase === Phase.preAccepted)
+  const voted = responses.filter((a) => a.phase === Phase.preAccepted)
   const isThrifty = voted.some((a) => a.mode === Mode.thrifty)
   const agreeing = voted.filter((a) => (isThrifty ? a.ok : equal(a.deps as Vector, a.initDeps as Vector)))
-  const size = answers.length
+  const size = responses.length
   // A fast commit would show more.
   if (agreeing.length < size - mayLack(context.quorums, mayHaveCommitted)) return acceptNoop(context, instance)
   const [first] = agreeing

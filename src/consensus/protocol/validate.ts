@@ -31,10 +31,10 @@ export function startValidate(context: Context, instance: Instance, recovery: Re
     ballot: recovery.ballot,
     holders: recovery.holders,
     sentMs: context.nowMs,
-    quorum: recovery.answered,
+    quorum: recovery.responded,
     ...found,
     late: [],
-    answered: 0,
+    responded: 0,
     conflicts: new Map(),
   }
   instance.attempt = attempt
@@ -49,7 +49,7 @@ export function resendValidate(context: Context, instance: Instance, attempt: Va
   const { row, slot } = instance
   const { ballot, deps, initDeps, batch } = attempt
   const message: Validate = { type: MessageType.validate, epoch, row, slot, ballot, deps, initDeps, batch }
-  context.sendTo(to & attempt.quorum & ~attempt.answered, instance, message)
+  context.sendTo(to & attempt.quorum & ~attempt.responded, instance, message)
 }
 
 export function onValidate(context: Context, from: number, message: Validate): void {
@@ -103,7 +103,7 @@ export function onValidateOk(context: Context, from: number, message: ValidateOk
   const instance = context.find(message.row, message.slot)
   const attempt = instance?.attempt
   if (instance === undefined || attempt?.kind !== 'validating' || attempt.ballot !== message.ballot) return
-  if (!hasVote(attempt.quorum, from) || hasVote(attempt.answered, from)) return
+  if (!hasVote(attempt.quorum, from) || hasVote(attempt.responded, from)) return
   attempt.holders = addVote(attempt.holders, from)
   countValidateOk(context, instance, attempt, from, message.conflicts)
 }
@@ -115,13 +115,13 @@ function countValidateOk(
   from: number,
   conflicts: readonly Conflict[],
 ): void {
-  attempt.answered = addVote(attempt.answered, from)
+  attempt.responded = addVote(attempt.responded, from)
   for (const conflict of conflicts) {
     const key = `${conflict.row}.${conflict.slot}`
     if (attempt.conflicts.get(key)?.phase !== Phase.committed) attempt.conflicts.set(key, conflict)
     context.row(conflict.row).mention(conflict.slot)
   }
-  if (attempt.answered === attempt.quorum) decideValidate(context, instance, attempt)
+  if (attempt.responded === attempt.quorum) decideValidate(context, instance, attempt)
 }
 
 function decideValidate(context: Context, instance: Instance, attempt: Validating): void {
@@ -199,7 +199,7 @@ export function onLateRecoverOk(
   message: RecoverOk,
 ): void {
   if (hasVote(attempt.quorum, from) || attempt.late.some((late) => late.from === from)) return
-  attempt.late.push({ from, answer: message })
+  attempt.late.push({ from, response: message })
   if (attempt.kind === 'waiting') decideWait(context, instance, attempt)
 }
 
@@ -230,11 +230,11 @@ function decideWait(context: Context, instance: Instance, attempt: Waiting): voi
   if (open.length === 0) {
     return startAccept(context, instance, attempt.ballot, Command.batch, attempt.deps, attempt.holders, true)
   }
-  for (const { from, answer } of attempt.late) {
-    if (answer.phase === Phase.accepted) return adopt(context, instance, answer)
-    if (contradicts(attempt, answer)) return acceptNoop(context, instance)
+  for (const { from, response } of attempt.late) {
+    if (response.phase === Phase.accepted) return adopt(context, instance, response)
+    if (contradicts(attempt, response)) return acceptNoop(context, instance)
     if (from !== instance.row || hasVote(attempt.quorum, from)) continue
-    if (!answer.maybeCommitted) return acceptNoop(context, instance)
+    if (!response.maybeCommitted) return acceptNoop(context, instance)
     joinQuorum(attempt, from)
     if (attempt.count < countVotes(attempt.quorum) - mayLack(context.quorums, true))
       return acceptNoop(context, instance)

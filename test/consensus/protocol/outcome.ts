@@ -85,16 +85,16 @@ function attemptText(attempt: Attempt): string {
   switch (kind) {
     case 'preAccepting':
       return (
-        `${kind}(answered ${members(attempt.answered)} equal ${members(attempt.equal)} ` +
+        `${kind}(answered ${members(attempt.responded)} equal ${members(attempt.equal)} ` +
         `refused ${members(attempt.refused)})`
       )
     case 'accepting':
       return `${kind}(${ballot} votes ${members(attempt.votes)})`
     case 'recovering':
-      return `${kind}(${ballot} answered ${members(attempt.answered)})`
+      return `${kind}(${ballot} answered ${members(attempt.responded)})`
     case 'validating':
       return (
-        `${kind}(${ballot} Q ${members(attempt.quorum)} answered ${members(attempt.answered)} ` +
+        `${kind}(${ballot} Q ${members(attempt.quorum)} answered ${members(attempt.responded)} ` +
         `I ${attempt.conflicts.size} late ${attempt.late.length})`
       )
     case 'waiting':

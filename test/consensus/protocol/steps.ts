@@ -126,8 +126,8 @@ function endsOf(attempt: Attempt, after: Instance): End[] {
   if (attempt.kind === 'recovering') {
     if (went === 'validating') return ['e: validated']
     if (!accepts) return ['a: committed']
-    if (attempt.answers.some((answer) => answer?.phase === Phase.accepted)) return ['b: accepted']
-    return [hasVote(attempt.answered, after.row) ? 'c: no-op, the coordinator is in Q' : 'd: no-op, too few agree']
+    if (attempt.responses.some((answer) => answer?.phase === Phase.accepted)) return ['b: accepted']
+    return [hasVote(attempt.responded, after.row) ? 'c: no-op, the coordinator is in Q' : 'd: no-op, too few agree']
   }
   if (attempt.kind === 'validating') {
     if (went === 'waiting') return ['validated: waits']
