@@ -56,8 +56,8 @@ export const FORGETTING: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/protocol/floor.ts',
-        from: '    peers.others.reduce((least,',
-        to: '    peers.others.filter(({ alive }) => alive).reduce((least,',
+        from: '    peers.others.reduce((min,',
+        to: '    peers.others.filter(({ alive }) => alive).reduce((min,',
       },
     ],
     hunter: { by: 'simulator' },
@@ -106,8 +106,8 @@ export const FORGETTING: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/protocol/commit.ts',
-        from: '  if (context.isForgotten(row, slot)) {\n',
-        to: '  if (context.isForgotten(row, slot) && slot < 0) {\n',
+        from: '  if (context.isTruncated(row, slot)) {\n',
+        to: '  if (context.isTruncated(row, slot) && slot < 0) {\n',
       },
       {
         file: 'consensus/protocol/instance.ts',
@@ -122,7 +122,7 @@ export const FORGETTING: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/protocol/commit.ts',
-        from: '  if (context.isForgotten(message.row, message.slot)) return\n',
+        from: '  if (context.isTruncated(message.row, message.slot)) return\n',
         to: '',
       },
       {

@@ -67,9 +67,9 @@ export const INSTALLS: readonly Mutant[] = [
     patches: [
       {
         file: INSTALL,
-        from: '  context.durably.hold(executedOf(head.executed, head.beyond))\n',
+        from: '  context.durably.blockUntilDurable(executedOf(head.executed, head.beyond))\n',
         to:
-          '  context.durably.hold(executedOf(head.executed, head.beyond))\n' +
+          '  context.durably.blockUntilDurable(executedOf(head.executed, head.beyond))\n' +
           '  context.durably.settle(head.executed, head.beyond)\n',
       },
     ],

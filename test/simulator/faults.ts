@@ -212,7 +212,7 @@ export class Faults {
   #whenGivenAway(fault: Fault & { kind: 'givenAway' }): void {
     const hasTaken = (id: number): boolean => {
       const runner = this.#world.replicas[id]?.life?.runner
-      return runner !== undefined && runner.metrics.checkpointsInstalled > 0 && !runner.member.core.durably.held
+      return runner !== undefined && runner.metrics.checkpointsInstalled > 0 && !runner.member.core.durably.isBlocked
     }
     if (!fault.takers.every(hasTaken)) return this.#later(1, () => this.#whenGivenAway(fault))
     for (const id of fault.givers) this.#crash(this.#world.replicas[id] as SimulatedReplica, fault.forMs)

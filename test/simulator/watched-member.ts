@@ -123,7 +123,7 @@ export class WatchedMember {
     counters.add('reads that waited', core.counts.readsWaited)
     counters.add('reads that waited for an unknown payload', core.counts.readsBlocked)
     for (const [what, count] of Object.entries(reads.counts)) counters.add(`reads: ${what}`, count)
-    counters.add('instances forgotten', core.counts.forgotten)
+    counters.add('instances forgotten', core.counts.truncatedInstances)
     const { dropped: outOfRange } = core.counts
     if (outOfRange > 0 && options.slotsAhead === MAX_SLOTS_AHEAD) {
       // The life may end after the simulation, when nobody catches the error.

@@ -65,7 +65,7 @@ export function chargeResponse(context: Context, peer: number, bytes: number): v
  * (protocol.md §10). The asker needs a checkpoint.
  */
 export function respondTruncated(context: Context, to: number, row: number, slot: number): void {
-  context.counts.truncated++
+  context.counts.truncatedResponses++
   chargeResponse(context, to, 0)
   const executed = context.durably.set.vector
   context.sendFreely(to, { type: MessageType.truncated, epoch: context.epoch, row, slot, executed })
@@ -84,5 +84,5 @@ export function lackingFrom(context: Context, id: number): InstanceId | null {
 }
 
 function isOpen(context: Context, row: number, slot: number): boolean {
-  return !context.isForgotten(row, slot) && !context.row(row).isCommitted(slot)
+  return !context.isTruncated(row, slot) && !context.row(row).isCommitted(slot)
 }

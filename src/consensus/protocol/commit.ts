@@ -15,7 +15,7 @@ import { type ComRecord, RecordType } from './records.ts'
  * gets its Commit, or Truncated if that is forgotten, whatever it asked.
  */
 export function requested(context: Context, from: number, row: number, slot: number): Instance | null {
-  if (context.isForgotten(row, slot)) {
+  if (context.isTruncated(row, slot)) {
     if (mayRespond(context, from)) respondTruncated(context, from, row, slot)
     return null
   }
@@ -165,7 +165,7 @@ export function enterCommitted(context: Context, instance: Instance): void {
 
 /** Decisions are final: a Commit counts whatever the own ballot is. */
 export function onCommit(context: Context, from: number, message: Commit): void {
-  if (context.isForgotten(message.row, message.slot)) return
+  if (context.isTruncated(message.row, message.slot)) return
   const instance = context.open(message.row, message.slot)
   if (instance.committed) {
     if (contradicts(context, instance, message)) {

@@ -67,7 +67,7 @@ export interface CoreOptions {
  * other one soon after, and a disk that is slow all the time is soon distinguished.
  */
 const HUNG_FACTOR = 4
-const FORGETTING = 0.98
+const WRITE_TIME_DECAY = 0.98
 
 const NO_RECORDS: readonly JournalRecord[] = []
 const NO_MESSAGES: readonly Envelope[] = []
@@ -191,7 +191,7 @@ export class Context {
     return dropped
   }
 
-  isForgotten(row: number, slot: number): boolean {
+  isTruncated(row: number, slot: number): boolean {
     return slot <= (this.rows[row] as Row).dropped
   }
 
@@ -292,7 +292,7 @@ export class Context {
   }
 
   /** When the records that nothing waits for are written at the latest, in ms; infinity if there are none. */
-  get heldMs(): number {
+  get lazyFlushMs(): number {
     return this.#records.length > 0 ? this.lazyMs : Number.POSITIVE_INFINITY
   }
 
@@ -383,7 +383,7 @@ export class Context {
     const tookMs = this.nowMs - this.#writingMs
     this.writeMs += (tookMs - this.writeMs) / 8
     const countedMs = Math.min(tookMs, (2 * this.#hungAfterMs) / HUNG_FACTOR)
-    this.#longestWriteMs = Math.max(countedMs, this.#longestWriteMs * FORGETTING)
+    this.#longestWriteMs = Math.max(countedMs, this.#longestWriteMs * WRITE_TIME_DECAY)
     this.#hungAfterMs = Math.max(this.timing.suspectMs, HUNG_FACTOR * this.#longestWriteMs)
     this.#writingMs = this.nowMs
     this.durableNumber = number

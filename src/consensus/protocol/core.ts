@@ -5,7 +5,7 @@ import { assert } from './assert.ts'
 import { onCommit } from './commit.ts'
 import { Context, type CoreOptions } from './context.ts'
 import { union } from './executed.ts'
-import { forget, type HeldInstances, type Lag } from './floor.ts'
+import { type Backlog, type Lag, truncate } from './floor.ts'
 import { isIdle, onHeartbeat, sendHeartbeats, suspect } from './heartbeat.ts'
 import { type Instance, type Outcome, outcomeBytes } from './instance.ts'
 import { hurry, lookAfter, onAsk, onNack, onTryRecover, tryAnew } from './liveness.ts'
@@ -107,7 +107,7 @@ export class Core extends Context {
     return this.rows.map((row) => row.committedPrefix)
   }
 
-  get held(): HeldInstances {
+  get backlog(): Backlog {
     const instances = this.rows.reduce((sum, row) => sum + row.committedPrefix - row.dropped, 0)
     const batchBytes = this.rows.reduce((sum, row) => sum + row.batchBytes, 0)
     return { instances, bytes: instances * outcomeBytes(this.quorums.replicas) + batchBytes }
@@ -315,7 +315,7 @@ export class Core extends Context {
     if (!this.founded) return
     sendHeartbeats(this)
     followRows(this)
-    forget(this)
+    truncate(this)
     // Without a disk nothing can be finished.
     if (this.isDiskHung) return
     lookAfter(this)
@@ -333,7 +333,7 @@ export class Core extends Context {
    */
   get dueMs(): number {
     if (!this.founded || !isIdle(this)) return 0
-    let earliest = Math.min(this.heartbeatMs, this.heldMs)
+    let earliest = Math.min(this.heartbeatMs, this.lazyFlushMs)
     for (const { alive, heardMs, patience } of this.peers.others) {
       if (alive) earliest = Math.min(earliest, heardMs + patience.ms)
     }

@@ -72,9 +72,9 @@ export class Counts {
   readsWaited = 0
   readsBlocked = 0
   /** Instances that were forgotten because every member has executed them. */
-  forgotten = 0
+  truncatedInstances = 0
   /** Requests that were answered with Truncated. */
-  truncated = 0
+  truncatedResponses = 0
 
   /** Messages that no correct peer sends, or that name slots beyond their row's reach. */
   get dropped(): number {

@@ -193,7 +193,7 @@ export class DurablyExecuted {
   #entered = 0
   #durable = 0
   /** What comes behind this place rests on an image that is not durable yet; -1 if there is none. */
-  #held = -1
+  #isBlocked = -1
   /** What that image holds. */
   #snapshot: Executed | null = null
 
@@ -203,7 +203,7 @@ export class DurablyExecuted {
 
   /** The instance has executed; `number`: the journal value with its COM, and with all that its execution rests on. */
   executed(row: number, slot: number, number: number): void {
-    if (number <= this.#durable && this.#waiting.length === 0 && this.#held < 0) this.set.add(row, slot)
+    if (number <= this.#durable && this.#waiting.length === 0 && this.#isBlocked < 0) this.set.add(row, slot)
     else this.#waiting.push(row, slot, number)
   }
 
@@ -211,7 +211,7 @@ export class DurablyExecuted {
   durable(number: number): void {
     this.#durable = number
     const waiting = this.#waiting
-    const end = this.#held < 0 ? waiting.length : this.#held
+    const end = this.#isBlocked < 0 ? waiting.length : this.#isBlocked
     let at = this.#entered
     for (; at < end && (waiting[at + 2] as number) <= number; at += 3) {
       this.set.add(waiting[at] as number, waiting[at + 1] as number)
@@ -221,18 +221,18 @@ export class DurablyExecuted {
     if (at === 0 || 2 * at < waiting.length) return
     this.#waiting = waiting.slice(at)
     this.#entered = 0
-    if (this.#held >= 0) this.#held -= at
+    if (this.#isBlocked >= 0) this.#isBlocked -= at
   }
 
   /** The state was replaced by that of an image: what executes from now on is not durable before the image is. */
-  hold(snapshot: Executed): void {
-    if (this.#held < 0) this.#held = this.#waiting.length
+  blockUntilDurable(snapshot: Executed): void {
+    if (this.#isBlocked < 0) this.#isBlocked = this.#waiting.length
     this.#snapshot = snapshot
   }
 
   /** Whether there is an image that is not durable yet. */
-  get held(): boolean {
-    return this.#held >= 0
+  get isBlocked(): boolean {
+    return this.#isBlocked >= 0
   }
 
   /** A checkpoint is whole and synced. One that was begun before the image was installed changes nothing. */
@@ -241,8 +241,8 @@ export class DurablyExecuted {
     this.#snapshot = null
     this.set.restore(executed, beyond)
     // What the checkpoint holds need not wait for its COM.
-    const rest = this.#waiting.slice(Math.max(this.#held, 0))
-    this.#held = -1
+    const rest = this.#waiting.slice(Math.max(this.#isBlocked, 0))
+    this.#isBlocked = -1
     this.#waiting = []
     this.#entered = 0
     for (let at = 0; at < rest.length; at += 3) {

@@ -3,7 +3,7 @@ import type { Context } from './context.ts'
 import { union } from './executed.ts'
 
 /** Instances forgotten in one step: a turn stays short, however many a member held back. */
-const DROPS = 2048
+const MAX_TRUNCATED_PER_TURN = 2048
 
 /**
  * A of protocol.md §10: what every member has executed durably, as far as this replica and its peers know. It never
@@ -12,7 +12,7 @@ const DROPS = 2048
 export function raiseFloor(context: Context, known: Vector): void {
   const { peers, durably } = context
   const everywhere = durably.set.vector.map((own, row) =>
-    peers.others.reduce((least, { executed }) => Math.min(least, executed[row] as number), own),
+    peers.others.reduce((min, { executed }) => Math.min(min, executed[row] as number), own),
   )
   context.floor = union(context.floor, union(everywhere, known))
 }
@@ -23,7 +23,7 @@ export function floorToSay(context: Context): Vector {
 }
 
 /** What is kept of committed instances because some member has not executed them. */
-export interface HeldInstances {
+export interface Backlog {
   readonly instances: number
   /** Of memory, besides the index: outcomes, and the batches that no journal holds. */
   readonly bytes: number
@@ -42,21 +42,21 @@ export interface Lag {
  * Forgets what every member has executed durably. It lags: a replica whose proposals do not name what others have
  * forgotten would lose the fast path, so first every peer that is up announces that it knows.
  */
-export function forget(context: Context): void {
+export function truncate(context: Context): void {
   if (context.openSnapshots > 0) return
-  let left = DROPS
+  let left = MAX_TRUNCATED_PER_TURN
   for (const row of context.rows) {
-    const upTo = Math.min(mayForget(context, row.row), row.dropped + left)
+    const upTo = Math.min(truncationLimit(context, row.row), row.dropped + left)
     if (upTo <= row.dropped) continue
     left -= upTo - row.dropped
-    context.counts.forgotten += upTo - row.dropped
+    context.counts.truncatedInstances += upTo - row.dropped
     row.drop(upTo)
   }
-  if (left < DROPS) context.engine.truncate(context.dropped)
+  if (left < MAX_TRUNCATED_PER_TURN) context.engine.truncate(context.dropped)
 }
 
-function mayForget({ floor, durably, peers }: Context, row: number): number {
+function truncationLimit({ floor, durably, peers }: Context, row: number): number {
   const own = Math.min(floor[row] as number, durably.set.prefix(row))
-  const told = peers.others.filter(({ alive }) => alive).map((peer) => peer.floor[row] as number)
-  return Math.min(own, ...told)
+  const announced = peers.others.filter(({ alive }) => alive).map((peer) => peer.floor[row] as number)
+  return Math.min(own, ...announced)
 }

@@ -97,7 +97,7 @@ export function onHeartbeat(context: Context, from: number, message: Heartbeat):
     const { sentMs, wallMs } = message
     context.options.wallClocks?.heard(from, wallMs + measured / 2, sentMs + measured / 2, measured)
   }
-  peer.patience.forget()
+  peer.patience.decay()
   believeClaims(context)
   joinIn(context)
 }

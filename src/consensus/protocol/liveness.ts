@@ -250,7 +250,7 @@ export function onAsk(context: Context, from: number, message: Ask): void {
     context.peers.of(from).allowance.slots--
     const instance = row.find(slot)
     if (instance === undefined) {
-      if (context.isForgotten(message.row, slot)) gone(slot)
+      if (context.isTruncated(message.row, slot)) gone(slot)
     } else if (instance.committed) bytes += sendCommit(context, instance, from, () => gone(slot))
     else if (instance.attempt !== null) {
       // The asker lacks the batch.

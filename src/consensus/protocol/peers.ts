@@ -36,7 +36,7 @@ class Patience {
   }
 
   /** With each heartbeat of the peer. */
-  forget(): void {
+  decay(): void {
     this.ms = this.#leastMs + (this.ms - this.#leastMs) * KEPT
   }
 

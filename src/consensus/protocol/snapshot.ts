@@ -243,7 +243,7 @@ export function install(context: Context, parts: Iterable<SnapshotPart>): Instal
     if (row === context.id && !isNoop) executedElsewhere.push(slot)
   }
   context.executed.restore(head.executed, head.beyond)
-  context.durably.hold(executedOf(head.executed, head.beyond))
+  context.durably.blockUntilDurable(executedOf(head.executed, head.beyond))
   context.floor = union(context.floor, head.floor)
   restoreSums(context, head)
   for (const row of context.rows) {

@@ -148,7 +148,7 @@ function startWait(context: Context, instance: Instance, validated: Validating, 
   const attempt: Waiting = { ...validated, kind: 'waiting', sentMs: context.nowMs, conflicts }
   instance.attempt = attempt
   hearWaiting(instance, { count: countToSay(attempt), deps: attempt.deps })
-  for (const x of conflicts) if (!context.isForgotten(x.row, x.slot)) context.open(x.row, x.slot)
+  for (const x of conflicts) if (!context.isTruncated(x.row, x.slot)) context.open(x.row, x.slot)
   context.waits.add(instance)
   resendWaiting(context, instance, attempt, ~0)
   decideWait(context, instance, attempt)
@@ -220,7 +220,7 @@ function askAnew(context: Context, instance: Instance): void {
 function decideWait(context: Context, instance: Instance, attempt: Waiting): void {
   const open: Conflict[] = []
   for (const x of attempt.conflicts) {
-    if (context.isForgotten(x.row, x.slot)) return askAnew(context, instance)
+    if (context.isTruncated(x.row, x.slot)) return askAnew(context, instance)
     const other = context.open(x.row, x.slot)
     if (other.committed) {
       if (invalidates(other, instance.row, instance.slot)) return acceptNoop(context, instance)

@@ -110,7 +110,7 @@ each('a checkpoint that was begun before a second install does not make that dur
   without2(cluster, ['r', 's'])
   replica.install(giver)
   replica.core.settled(image.head)
-  assert.ok(replica.core.durably.held)
+  assert.ok(replica.core.durably.isBlocked)
   cluster.replica(1).propose(batch('z', 'a'))
   pass(cluster, 2000)
   // What it announced it has again after a crash, and installs what it had not.

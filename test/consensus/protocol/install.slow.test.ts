@@ -100,9 +100,9 @@ each('it announces what it has installed when its own checkpoint of that is whol
   cluster.deliverAll()
   assert.equal(announced(), before)
   checkpoint.write()
-  assert.ok(replica.core.durably.held)
+  assert.ok(replica.core.durably.isBlocked)
   replica.settle()
-  assert.not.ok(replica.core.durably.held)
+  assert.not.ok(replica.core.durably.isBlocked)
   assert.equal(announced(), replica.core.executed.vector)
   cluster.check()
 })
@@ -273,7 +273,7 @@ function someRun(random: Random, maker: EngineMaker): number {
       if (from === replica.id || !replica.mayInstall(image)) continue
       replica.installImage(image)
       installs++
-    } else if (choice < 0.48 && replica.core.durably.held) {
+    } else if (choice < 0.48 && replica.core.durably.isBlocked) {
       replica.checkpoint().write()
       replica.settle()
     } else if (choice < 0.5 && down < 0) {

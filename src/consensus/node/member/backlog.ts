@@ -25,7 +25,7 @@ export interface Lag {
  * of the journal that nothing else needs.
  */
 export function backlogBytes(core: Core, engine: Engine, checkpointer: Pick<Checkpointer, 'owedBytes'> | null): number {
-  return engine.bytes + core.held.bytes + (checkpointer?.owedBytes ?? 0)
+  return engine.bytes + core.backlog.bytes + (checkpointer?.owedBytes ?? 0)
 }
 
 /** Whether a member lacks so much that more and more is kept for it. */

@@ -153,7 +153,7 @@ export class EpochEnd {
     const { core, options } = this.#member
     const { identity } = options
     // What was installed is in no checkpoint of this replica yet, and never in its journal.
-    if (core.durably.held) return false
+    if (core.durably.isBlocked) return false
     if (rowOf(members, identity.id) < 0) return false
     return store.whole.length > 0 || identity.members.epoch === 0
   }
