@@ -4,7 +4,7 @@ import { isReadable, READABLE } from '../consensus/codec/limits.ts'
 import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
 import { epochStartOf } from '../consensus/node/checkpoints/epoch-start.ts'
 import { clusterVersionOf } from '../consensus/protocol/cluster-version.ts'
-import { foundingMembers, type Membership } from '../consensus/protocol/membership.ts'
+import { initialMembership, type Membership } from '../consensus/protocol/membership.ts'
 import { type JournalRecord, RecordType } from '../consensus/protocol/records.ts'
 import { BackupFile } from '../consensus/storage/backup-file.ts'
 import { InspectedDirectory } from '../consensus/storage/inspected.ts'
@@ -136,7 +136,7 @@ class Reading {
     const { replicas, level = clusterVersionOf(directory.identity) } = directory.identity
     // A joiner that was never a member has nothing of any.
     const addresses = Array.from({ length: Math.max(1, replicas) }, (_, id) => `replica-${id}:1`)
-    this.#founders = foundingMembers(addresses, { clusterVersion: level })
+    this.#founders = initialMembership(addresses, { clusterVersion: level })
   }
 
   get peers() {

@@ -4,7 +4,7 @@ import { EpaxosError } from '../../src/consensus/errors.ts'
 import { EPOCH_SECTION, encodeEpochStart } from '../../src/consensus/node/checkpoints/epoch-start.ts'
 import type { NodeView } from '../../src/consensus/node/epochs/epoch-links.ts'
 import { follow } from '../../src/consensus/node/epochs/follow-epoch.ts'
-import { foundingMembers, membership } from '../../src/consensus/protocol/membership.ts'
+import { initialMembership, membership } from '../../src/consensus/protocol/membership.ts'
 import type { CheckpointReader, CheckpointStore } from '../../src/consensus/storage/checkpoints.ts'
 
 /** A replica follows its cluster into a later epoch, by the checkpoint of a peer (protocol.md §11). */
@@ -13,7 +13,7 @@ const test = suite('following')
 const CLUSTER_ID = 'ab'.repeat(16)
 
 test('a replica that still writes down the level of an epoch that has just begun gives way for no other', async () => {
-  const previous = foundingMembers(['a:1', 'b:2', 'c:3'])
+  const previous = initialMembership(['a:1', 'b:2', 'c:3'])
   const started = previous.members.map((member) => ({ ...member, incarnation: new Uint8Array(16).fill(1 + member.id) }))
   const members = membership(1, started)
   const start = encodeEpochStart({ clusterId: CLUSTER_ID, members, previous })

@@ -9,7 +9,7 @@ import type { EpochRunner } from '../../src/consensus/node/epochs/epoch-runner.t
 import { JoinProcess } from '../../src/consensus/node/epochs/join-process.ts'
 import { SILENT } from '../../src/consensus/node/logger.ts'
 import { isSuperseded } from '../../src/consensus/node/member/epoch-end.ts'
-import { foundingMembers, type Membership } from '../../src/consensus/protocol/membership.ts'
+import { initialMembership, type Membership } from '../../src/consensus/protocol/membership.ts'
 import type { CheckpointReader, CheckpointStore } from '../../src/consensus/storage/checkpoints.ts'
 import type { Life } from '../simulator/life.ts'
 import { ListMachine } from '../simulator/list-machine.ts'
@@ -263,7 +263,11 @@ test('a fetched checkpoint that a later epoch has made needless leaves no unfini
   const chunks = () => {
     throw new Error('it is gone')
   }
-  const start = { clusterId: '00'.repeat(16), members: foundingMembers(['a:1']), previous: foundingMembers(['a:1']) }
+  const start = {
+    clusterId: '00'.repeat(16),
+    members: initialMembership(['a:1']),
+    previous: initialMembership(['a:1']),
+  }
   const entered = enterEpoch({
     ...{ reader: { header, number: 1, chunks } as unknown as CheckpointReader, start, store, cluster: '', id: 0 },
     ...{ records: [], journal: 0, clock: realClock, goesOn: () => {} },

@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { decodeFrame } from '../../src/consensus/codec/core.ts'
 import { type Unsealed, unsealed } from '../../src/consensus/codec/frame.ts'
-import { foundingMembers } from '../../src/consensus/protocol/membership.ts'
+import { initialMembership } from '../../src/consensus/protocol/membership.ts'
 import { ask, founded, type Replica } from './steps.ts'
 
 const test = suite('replicas on slow links')
@@ -13,7 +13,7 @@ const BYTES_PER_MS = 125
 const LONG_BYTES = 20_000
 
 test('decide values that take seconds, and send each of them about once', async () => {
-  const members = foundingMembers(['a:1', 'b:1', 'c:1'])
+  const members = initialMembership(['a:1', 'b:1', 'c:1'])
   let copies = 0
   const fate = (_from: number, _to: number, frame: Uint8Array) => {
     if (frame.length > LONG_BYTES) {

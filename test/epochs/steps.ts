@@ -4,7 +4,7 @@ import { type Unsealed, unsealed } from '../../src/consensus/codec/frame.ts'
 import { encodeGroup } from '../../src/consensus/execution/groups.ts'
 import { ResultReader } from '../../src/consensus/execution/results.ts'
 import { OtherEpochLinks } from '../../src/consensus/node/epochs/other-epoch-links.ts'
-import { foundingMembers } from '../../src/consensus/protocol/membership.ts'
+import { initialMembership } from '../../src/consensus/protocol/membership.ts'
 import { SimulatedClient } from '../simulator/client.ts'
 import { laterForeignDirectory, startStranger } from '../simulator/foreign-directory.ts'
 import { judge } from '../simulator/judge.ts'
@@ -132,7 +132,7 @@ export function idsOf({ runner }: Replica): number[] {
 export function holds(frame: Uint8Array, type: number): boolean {
   if (!OtherEpochLinks.isFor(frame)) return false
   let found = false
-  decodeFrame((unsealed(frame) as Unsealed).content, foundingMembers(['a:1']), (message) => {
+  decodeFrame((unsealed(frame) as Unsealed).content, initialMembership(['a:1']), (message) => {
     found ||= message.type === type
   })
   return found

@@ -3,7 +3,7 @@ import { decodeFrame } from '../../src/consensus/codec/core.ts'
 import { epochOf, type Unsealed, unsealed } from '../../src/consensus/codec/frame.ts'
 import { encodeGroup } from '../../src/consensus/execution/groups.ts'
 import type { Backup } from '../../src/consensus/node/requests.ts'
-import { foundingMembers } from '../../src/consensus/protocol/membership.ts'
+import { initialMembership } from '../../src/consensus/protocol/membership.ts'
 import { MessageType } from '../../src/consensus/protocol/messages.ts'
 import type { World } from '../simulator/world.ts'
 import { LARGE_STATES } from './large-states.ts'
@@ -57,7 +57,7 @@ interface Unaware {
  * pre-accepted the change, and know no more.
  */
 async function unawareOf(ms: number, readMs = 0): Promise<Unaware> {
-  const members = foundingMembers(['a:1', 'b:1', 'c:1'])
+  const members = initialMembership(['a:1', 'b:1', 'c:1'])
   let keeps = false
   const isKept = (from: number, to: number, frame: Uint8Array): boolean => {
     if (!keeps || from > 2 || to > 2 || epochOf(frame) !== 0) return false

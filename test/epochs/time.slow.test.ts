@@ -6,7 +6,7 @@ import { onlyResult, ResultReader } from '../../src/consensus/execution/results.
 import { MAX_HOLD_MS, REFUSAL_MS } from '../../src/consensus/node/clients/time-hold.ts'
 import type { EpochRunner } from '../../src/consensus/node/epochs/epoch-runner.ts'
 import type { Consistency, GroupResponse } from '../../src/consensus/node/requests.ts'
-import { renewed } from '../../src/consensus/protocol/membership.ts'
+import { rolledOver } from '../../src/consensus/protocol/membership.ts'
 import { done } from '../../src/store/calls.ts'
 import { collectionCommand } from '../../src/store/collection-command.ts'
 import { readResult, remainingMs } from '../../src/store/command-results.ts'
@@ -69,7 +69,7 @@ const knowsTime = ({ runner }: Replica) => runner?.member.time.now() !== null
 function rollOver({ runner }: Replica): Promise<void> {
   const { member } = runner as EpochRunner
   return member.reconfigure(
-    renewed(member.options.identity.members, ({ id }) => member.incarnationOf(id) as Uint8Array),
+    rolledOver(member.options.identity.members, ({ id }) => member.incarnationOf(id) as Uint8Array),
   )
 }
 

@@ -9,7 +9,7 @@ import { encodeGroup } from '../../src/consensus/execution/groups.ts'
 import { onlyResult } from '../../src/consensus/execution/results.ts'
 import { realClock } from '../../src/consensus/node/clock.ts'
 import { EpochRunner } from '../../src/consensus/node/epochs/epoch-runner.ts'
-import { foundingMembers } from '../../src/consensus/protocol/membership.ts'
+import { initialMembership } from '../../src/consensus/protocol/membership.ts'
 import { MAX_REPLICAS } from '../../src/consensus/protocol/quorums.ts'
 import { helloText, readAnswer, readHello, type Welcome, welcomeText } from '../../src/consensus/transport/handshake.ts'
 import { claimOf, refusalOfDialled, refusalOfDialler } from '../../src/consensus/transport/handshake-rules.ts'
@@ -108,7 +108,7 @@ class MaelstromNode {
     const replicas = nodes.length
     const engine = this.#settings.engine === 'wasm' ? await loadEngine({ replicas }) : new ReferenceEngine(replicas)
     const incarnation = randomBytes(INCARNATION_BYTES)
-    const members = foundingMembers(nodes)
+    const members = initialMembership(nodes)
     const identity = { cluster: 'maelstrom', members, id, incarnation, address: '', clientUrl: '' }
     const transport = new MaelstromTransport({ nodes, identity, say: (dest, body) => this.#say(dest, body) })
     const member = new EpochRunner({

@@ -1,11 +1,11 @@
 import type { Instance } from '../../src/consensus/protocol/instance.ts'
 import {
-  type Change,
-  changed,
+  applyChange,
   Epochs,
+  epochRelation,
   INCARNATION_BYTES,
   type Membership,
-  meetingOf,
+  type MembershipChange,
   rowOf,
 } from '../../src/consensus/protocol/membership.ts'
 import type { Message } from '../../src/consensus/protocol/messages.ts'
@@ -94,7 +94,7 @@ export class EpochReplica {
   text(): string {
     if (this.crashed) return this.#left ? 'left' : 'crashed'
     const own = `${this.epoch} ${this.#epochs.next?.epoch} ${[...this.#open]} ${this.#checkpoint.executed}`
-    const holders = this.#epochs.row < 0 ? ` ${this.#epochs.without}` : ''
+    const holders = this.#epochs.row < 0 ? ` ${this.#epochs.membersWithoutCheckpoint}` : ''
     const flags = `${this.#doomed ? 'd' : ''}${this.#mortal ? 'm' : ''}`
     return [own, flags, holders, ...[...this.#eras].map(([epoch, era]) => `${epoch}: ${era.text()}`)].join('\n')
   }
@@ -150,7 +150,7 @@ export class EpochReplica {
   }
 
   #onMessage(from: number, message: Message, input: Input): readonly Output[] {
-    switch (meetingOf(this.epoch, message.epoch)) {
+    switch (epochRelation(this.epoch, message.epoch)) {
       case 'past':
         return [{ to: from, message: this.#closedMessage(message.epoch) }]
       case 'present': {
@@ -280,8 +280,9 @@ export class EpochReplica {
     const { nextId, quorums } = this.#founders
     const id = (changer + 2) % quorums.replicas
     const joiner = { address: memberAddress(nextId), incarnation: incarnationOf(nextId) }
-    const change: Change = this.#setup.joins === true ? { kind: 'replace', id, joiner } : { kind: 'remove', id }
-    return changed(this.#founders, change, (member) => incarnationOf(member.id))
+    const change: MembershipChange =
+      this.#setup.joins === true ? { kind: 'replace', id, learner: joiner } : { kind: 'remove', id }
+    return applyChange(this.#founders, change, (member) => incarnationOf(member.id))
   }
 
   #send(epoch: number, outputs: readonly Output[]): readonly Output[] {

@@ -261,7 +261,7 @@ export class Replica {
       readBatch: (number, index) => this.#disk.readBatch(number, index),
     })
     this.#disk.replay(this.#core)
-    this.#core.found()
+    this.#core.markBootstrapped()
     this.#core.start(this.#disk.values, NOW_MS)
     for (let peer = 0; peer < this.#replicas; peer++) if (peer !== this.id) this.#core.linkUp(peer)
     this.#finishTurn()

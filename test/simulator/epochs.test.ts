@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { foundingMembers, type Membership, membership } from '../../src/consensus/protocol/membership.ts'
+import { initialMembership, type Membership, membership } from '../../src/consensus/protocol/membership.ts'
 import { type AnyMessage, MessageType } from '../../src/consensus/protocol/messages.ts'
 import type { Claim } from '../../src/consensus/transport/transport.ts'
 import { type DirectoryEpochs, Epochs } from './epochs.ts'
@@ -23,7 +23,7 @@ class Case {
 
   constructor() {
     for (const directory of this.directories) this.watch.add(directory)
-    this.watch.members('zero', foundingMembers(['a:1', 'b:1', 'c:1']))
+    this.watch.members('zero', initialMembership(['a:1', 'b:1', 'c:1']))
   }
 
   directory(id: number): DirectoryEpochs {

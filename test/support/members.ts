@@ -1,4 +1,4 @@
-import { foundingMembers, type Membership } from '../../src/consensus/protocol/membership.ts'
+import { initialMembership, type Membership } from '../../src/consensus/protocol/membership.ts'
 
 const made = new Map<string, Membership>()
 
@@ -13,7 +13,7 @@ export function members(count: number, fastCrashes?: number): Membership {
   let value = made.get(key)
   if (value === undefined) {
     const addresses = Array.from({ length: count }, (_, id) => memberAddress(id))
-    value = foundingMembers(addresses, { fastCrashes })
+    value = initialMembership(addresses, { fastCrashes })
     made.set(key, value)
   }
   return value

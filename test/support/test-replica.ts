@@ -97,7 +97,7 @@ export class TestReplica {
       })
       this.#executeReplayed()
     })
-    this.core.found()
+    this.core.markBootstrapped()
     this.core.start(this.#journal.length, this.cluster.nowMs)
   }
 

@@ -1,7 +1,7 @@
 import { createServer } from 'node:net'
 import { EpaxosError, ErrorCode } from '../errors.ts'
 import type { ClusterVersion } from '../protocol/cluster-version.ts'
-import { addressesOf, foundingMembers, type MemberInfo, type Membership } from '../protocol/membership.ts'
+import { addressesOf, initialMembership, type MemberInfo, type Membership } from '../protocol/membership.ts'
 import { JOINER, type Owner } from '../storage/directory.ts'
 import { type Address, listen, parseAddress } from '../transport/links.ts'
 import { type EpochStart, peersIn } from './checkpoints/epoch-start.ts'
@@ -28,7 +28,7 @@ export interface LocalNode {
 /** As the options say: the directory belongs to nobody yet. `level`: at which it founds. */
 export function selfByOptions({ id, peers, listen }: Placement, level: ClusterVersion): LocalNode {
   if (id === null) return { members: null, id: JOINER, listen, peers: new Map(), differs: false }
-  const members = foundingMembers(peers.map(formatAddress), { clusterVersion: level })
+  const members = initialMembership(peers.map(formatAddress), { clusterVersion: level })
   return { members, id, listen, peers: addressesOf(members), differs: false }
 }
 
@@ -57,7 +57,7 @@ export function selfByDirectory(
     const whose = `The data directory belongs to replica ${id} of ${replicas}, and does not know their addresses`
     throw new EpaxosError(ErrorCode.foreignDirectory, `${whose}: start it with --id ${id} and all of them in --peers`)
   }
-  const members = foundingMembers(addresses, { clusterVersion: level })
+  const members = initialMembership(addresses, { clusterVersion: level })
   const listen = parseAddress(addresses[id] as string)
   return { members, id, listen, peers: addressesOf(members), differs: !isSameSize || options.id !== id }
 }

@@ -110,7 +110,7 @@ export class Context {
   readonly reads: OpenReads
 
   /** All members know each other durably; until then this replica takes no part (protocol.md §9). */
-  founded = false
+  bootstrapped = false
   nowMs = 0
   tickedMs = 0
   /** When the next heartbeat is due. */

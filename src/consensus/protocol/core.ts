@@ -88,7 +88,7 @@ export class Core extends Context {
 
   /** Whether enough members are up to commit anything. */
   get hasQuorum(): boolean {
-    return this.founded && this.peers.live >= this.quorums.slow
+    return this.bootstrapped && this.peers.live >= this.quorums.slow
   }
 
   alive(peer: number): boolean {
@@ -223,8 +223,8 @@ export class Core extends Context {
    * (protocol.md §9). Until then this replica proposes, promises, votes and recovers nothing, and is silent, so that
    * nobody waits for it.
    */
-  found(): void {
-    this.founded = true
+  markBootstrapped(): void {
+    this.bootstrapped = true
   }
 
   /** Per key and row the last instance that writes the key, if it has not executed here; see `Engine.writersBeyond`. */
@@ -237,7 +237,7 @@ export class Core extends Context {
    */
   propose(batch: Batch): Instance {
     assert(this.#started, 'nothing is proposed before the start')
-    assert(this.founded, 'nothing is proposed before the founding')
+    assert(this.bootstrapped, 'nothing is proposed before the founding')
     return propose(this, batch)
   }
 
@@ -266,7 +266,7 @@ export class Core extends Context {
 
   #mayRead(): void {
     assert(this.#started, 'nothing is read before the journal is replayed')
-    assert(this.founded, 'nothing is read before the founding')
+    assert(this.bootstrapped, 'nothing is read before the founding')
   }
 
   receive(from: number, message: Message): void {
@@ -281,7 +281,7 @@ export class Core extends Context {
     peer.heardMs = this.nowMs
     if (message.type === MessageType.heartbeat) return onHeartbeat(this, from, message)
     // From a founded peer that does not know yet that this replica is not founded: it sends again.
-    if (!this.founded) return
+    if (!this.bootstrapped) return
     if (message.type === MessageType.probe) return onProbe(this, from, message)
     if (message.type === MessageType.probeOk) return onProbeOk(this, from, message)
     const outOfRange = whyOutOfRange(this, from, message)
@@ -312,7 +312,7 @@ export class Core extends Context {
     }
     if (this.impatient.size === 0 && this.nowMs < Math.min(this.lookMs, this.heartbeatMs)) return
     for (const { id } of suspect(this)) hurry(this, id)
-    if (!this.founded) return
+    if (!this.bootstrapped) return
     sendHeartbeats(this)
     followRows(this)
     truncate(this)
@@ -332,7 +332,7 @@ export class Core extends Context {
    * ticks every few ms.
    */
   get dueMs(): number {
-    if (!this.founded || !isIdle(this)) return 0
+    if (!this.bootstrapped || !isIdle(this)) return 0
     let earliest = Math.min(this.heartbeatMs, this.lazyFlushMs)
     for (const { alive, heardMs, patience } of this.peers.others) {
       if (alive) earliest = Math.min(earliest, heardMs + patience.ms)

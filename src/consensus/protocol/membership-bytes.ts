@@ -9,7 +9,7 @@ const WORD_BYTES = 4
 const MEMBER_BYTES = 4 + INCARNATION_BYTES + 2
 
 /** In the place of an incarnation that is not known: no directory has it. */
-const NOBODY = new Uint8Array(INCARNATION_BYTES)
+const NO_INCARNATION = new Uint8Array(INCARNATION_BYTES)
 
 /** The last word of a read-only epoch. No member has this id, and no machine this version. */
 const READ_ONLY = MAX_MEMBER_ID + 1
@@ -51,7 +51,7 @@ export function encodeMembership({ epoch, nextId, isReadOnly, clusterVersion, me
   for (const [row, { id, incarnation }] of members.entries()) {
     const address = addresses[row] as Uint8Array
     view.setUint32(at, id, true)
-    bytes.set(incarnation ?? NOBODY, at + 4)
+    bytes.set(incarnation ?? NO_INCARNATION, at + 4)
     view.setUint16(at + 4 + INCARNATION_BYTES, address.length, true)
     bytes.set(address, at + MEMBER_BYTES)
     at += MEMBER_BYTES + address.length
@@ -115,7 +115,7 @@ function malformed(what: string, cause?: unknown): EpaxosError {
 }
 
 /** Like {@link decodeMembership}; null for bytes that it refuses. */
-export function membershipIn(bytes: Uint8Array): Membership | null {
+export function tryDecodeMembership(bytes: Uint8Array): Membership | null {
   try {
     return decodeMembership(bytes)
   } catch (error) {

@@ -87,7 +87,7 @@ export function membership(epoch: number, members: readonly MemberInfo[], option
 }
 
 /** The members that found a cluster: epoch 0, where ids are positions. Throws as {@link membership} does. */
-export function foundingMembers(
+export function initialMembership(
   addresses: readonly string[],
   options: Pick<MembershipOptions, 'level' | 'fastCrashes'> = {},
 ): Membership {
@@ -146,17 +146,17 @@ function check(condition: boolean, what: string): asserts condition {
 }
 
 /** A replica that is to become a member, as it was found at its address. */
-export interface Joiner {
+export interface Learner {
   readonly address: string
   /** 16 random bytes, made with its data directory. */
   readonly incarnation: Uint8Array
 }
 
 /** Replacing is one step: the cluster is never smaller in between (protocol.md §11). */
-export type Change =
-  | { readonly kind: 'add'; readonly joiner: Joiner }
+export type MembershipChange =
+  | { readonly kind: 'add'; readonly learner: Learner }
   | { readonly kind: 'remove'; readonly id: number }
-  | { readonly kind: 'replace'; readonly id: number; readonly joiner: Joiner }
+  | { readonly kind: 'replace'; readonly id: number; readonly learner: Learner }
   /** The same members take no writes of clients any more, or take them again. */
   | { readonly kind: 'writes'; readonly isReadOnly: boolean }
   /** The same members write and execute what this level has. */
@@ -173,27 +173,27 @@ export type IncarnationOf = (member: MemberInfo) => Uint8Array
  * removal of the last one, more members than there may be, or a joiner that is a member already, or at the address of
  * one that stays.
  */
-export function changed(
+export function applyChange(
   current: Membership,
-  change: Change,
+  change: MembershipChange,
   incarnationOf: IncarnationOf = ({ incarnation }) => incarnation as Uint8Array,
 ): Membership {
-  if (change.kind === 'writes' || change.kind === 'upgrade') return renewed(current, incarnationOf, change)
+  if (change.kind === 'writes' || change.kind === 'upgrade') return rolledOver(current, incarnationOf, change)
   const { isReadOnly, clusterVersion } = current
-  const leaver = change.kind === 'add' ? -1 : leaverOf(current, change.id)
+  const removedRow = change.kind === 'add' ? -1 : requireRow(current, change.id)
   const members = membersOf(current, incarnationOf)
   if (change.kind === 'remove') {
     if (members.length === 1) throw refused(`replica ${change.id} is the last member: a cluster has at least one`)
-    members.splice(leaver, 1)
+    members.splice(removedRow, 1)
     return membership(current.epoch + 1, members, { nextId: current.nextId, isReadOnly, clusterVersion })
   }
-  const { address, incarnation } = change.joiner
+  const { address, incarnation } = change.learner
   const same = members.find((member) => isSameDirectory(member, incarnation))
   if (same !== undefined) throw refused(`the replica at ${address} is a member already: replica ${same.id}`)
-  const neighbour = members.find((member, row) => row !== leaver && member.address === address)
+  const neighbour = members.find((member, row) => row !== removedRow && member.address === address)
   if (neighbour !== undefined) throw refused(`${address} is the address of replica ${neighbour.id}, which stays`)
   const joined = { id: current.nextId, address, incarnation }
-  if (change.kind === 'replace') members[leaver] = joined
+  if (change.kind === 'replace') members[removedRow] = joined
   else if (members.length === MAX_REPLICAS) throw refused(`a cluster has at most ${MAX_REPLICAS} members`)
   else members.push(joined)
   return membership(current.epoch + 1, members, { nextId: current.nextId + 1, isReadOnly, clusterVersion })
@@ -203,7 +203,7 @@ export function changed(
  * The same members in the next epoch: what the present one has kept goes with it, and nobody loses the seat
  * (protocol.md §11, Renewal).
  */
-export function renewed(
+export function rolledOver(
   current: Membership,
   incarnationOf: IncarnationOf,
   {
@@ -245,7 +245,7 @@ function membersOf({ members }: Membership, incarnationOf: IncarnationOf): Membe
   return members.map((member) => ({ ...member, incarnation: incarnationOf(member) }))
 }
 
-function leaverOf(current: Membership, id: number): number {
+function requireRow(current: Membership, id: number): number {
   const row = rowOf(current, id)
   if (row >= 0) return row
   const ids = current.members.map((member) => member.id).join(', ')
@@ -261,7 +261,7 @@ function refused(why: string): EpaxosError {
 }
 
 /** How the epoch of a peer compares with that of a replica. */
-type Meeting =
+type EpochRelation =
   /** Both are in the same epoch: what the peer says counts. */
   | 'present'
   /** The peer has not left its epoch yet: it gets a checkpoint, and counts in no quorum. */
@@ -270,7 +270,7 @@ type Meeting =
   | 'future'
 
 /** @param present the epoch of the replica that meets the peer */
-export function meetingOf(present: number, epoch: number): Meeting {
+export function epochRelation(present: number, epoch: number): EpochRelation {
   if (epoch === present) return 'present'
   return epoch < present ? 'past' : 'future'
 }
@@ -355,13 +355,13 @@ export class Epochs {
   }
 
   /** Members of the present epoch that do not hold a checkpoint of it yet, as far as this replica knows. */
-  get without(): number[] {
+  get membersWithoutCheckpoint(): number[] {
     return this.#members.members.map(({ id }) => id).filter((id) => !this.#holders.has(id))
   }
 
   /** Whether this replica was removed, and is not needed any more. */
   get mayLeave(): boolean {
     const { members, quorums } = this.#members
-    return this.row < 0 && (this.#isPast || members.length - this.without.length >= quorums.slow)
+    return this.row < 0 && (this.#isPast || members.length - this.membersWithoutCheckpoint.length >= quorums.slow)
   }
 }

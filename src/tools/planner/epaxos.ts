@@ -1,7 +1,7 @@
 import type { Engine } from '../../consensus/engine/engine.ts'
 import { Core } from '../../consensus/protocol/core.ts'
 import type { Effects } from '../../consensus/protocol/effects.ts'
-import { foundingMembers, type Membership } from '../../consensus/protocol/membership.ts'
+import { initialMembership, type Membership } from '../../consensus/protocol/membership.ts'
 import { Command, type Message } from '../../consensus/protocol/messages.ts'
 import { DEFAULT_TIMING, type Timing } from '../../consensus/protocol/timing.ts'
 import type { Protocol, World, Write } from './world.ts'
@@ -26,7 +26,7 @@ export class Epaxos implements Protocol {
   /** An engine for each site, which begins anew. */
   constructor(world: World, engines: readonly Engine[], options: EpaxosOptions = {}) {
     const { down = null } = options
-    const members = foundingMembers(engines.map((_, site) => `site-${site}:7100`))
+    const members = initialMembership(engines.map((_, site) => `site-${site}:7100`))
     const send = (from: number, to: number, message: Message) => {
       if (to !== down) world.send(from, to, () => this.#replicas[to]?.receive(from, message))
     }
@@ -66,7 +66,7 @@ class Replica {
   }
 
   start(peers: readonly number[]): void {
-    this.#core.found()
+    this.#core.markBootstrapped()
     this.#core.start(0, this.#options.world.nowMs)
     for (const peer of peers) this.#core.linkUp(peer)
     this.#tick()

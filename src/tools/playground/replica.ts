@@ -131,7 +131,7 @@ export class Replica {
     }
     this.#tell()
     this.#isReplaying = false
-    this.core.found()
+    this.core.markBootstrapped()
     this.core.start(this.journal.length, time.nowMs)
     this.#turn()
   }

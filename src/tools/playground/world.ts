@@ -1,6 +1,6 @@
 import type { Engine } from '../../consensus/engine/engine.ts'
 import type { Core } from '../../consensus/protocol/core.ts'
-import { foundingMembers } from '../../consensus/protocol/membership.ts'
+import { initialMembership } from '../../consensus/protocol/membership.ts'
 import { type Message, MessageType } from '../../consensus/protocol/messages.ts'
 import type { InstanceEvent } from '../../consensus/trace/events.ts'
 import { VirtualTime } from '../planner/world.ts'
@@ -37,7 +37,7 @@ export class World {
   /** @param engines one for each replica; they begin anew */
   constructor({ engines, CoreOfRule }: { engines: readonly Engine[]; CoreOfRule: typeof Core }) {
     this.#time.nowMs = WARM_UP_MS
-    const members = foundingMembers(engines.map((_, id) => `replica-${id}:7100`))
+    const members = initialMembership(engines.map((_, id) => `replica-${id}:7100`))
     this.replicas = engines.map(
       (engine, id) =>
         new Replica({

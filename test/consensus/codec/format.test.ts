@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto'
 import { suite } from 'uvu'
 import { encodeMessage, encodeRecords } from '../../../src/consensus/codec/core.ts'
 import type { ClusterVersion } from '../../../src/consensus/protocol/cluster-version.ts'
-import { foundingMembers, INCARNATION_BYTES, membership } from '../../../src/consensus/protocol/membership.ts'
+import { INCARNATION_BYTES, initialMembership, membership } from '../../../src/consensus/protocol/membership.ts'
 import { encodeMembership } from '../../../src/consensus/protocol/membership-bytes.ts'
 import { assertSameForClients, assertSameInFormat } from '../../support/format-digest.ts'
 import { Random } from '../../support/random.ts'
@@ -51,7 +51,7 @@ test('of a membership are the same in all programs with this format version', ()
       const options = { nextId: 9, isReadOnly, level: { format, machine: 5 } }
       digest.update(encodeMembership(membership(2, later, options)))
     }
-    digest.update(encodeMembership(foundingMembers(['a:1', 'b:2'], { clusterVersion: { format, machine: 0 } })))
+    digest.update(encodeMembership(initialMembership(['a:1', 'b:2'], { clusterVersion: { format, machine: 0 } })))
     return digest.digest('hex').slice(0, 32)
   }
   assertSameInFormat(found, KNOWN_MEMBERSHIPS, 'Memberships have other bytes than before')

@@ -31,7 +31,7 @@ class Client {
   readonly proposals = new Proposals({
     core: {
       id: 2,
-      founded: true,
+      bootstrapped: true,
       unexecutedWriters: (keys) => this.#writersOf(keys),
       propose: (batch: Batch) => {
         this.#words.push(batch.footprint.length)

@@ -5,7 +5,7 @@ import { restoreCheckpoint, StateOnly } from '../../../src/consensus/node/checkp
 import { writeFirstCheckpoint } from '../../../src/consensus/node/checkpoints/write-checkpoint.ts'
 import { realClock } from '../../../src/consensus/node/clock.ts'
 import { SILENT } from '../../../src/consensus/node/logger.ts'
-import { foundingMembers, renewed } from '../../../src/consensus/protocol/membership.ts'
+import { initialMembership, rolledOver } from '../../../src/consensus/protocol/membership.ts'
 import { ListMachine } from '../../simulator/list-machine.ts'
 import { MemoryCheckpoints } from '../../support/memory-checkpoints.ts'
 import { MemoryDisk } from '../../support/memory-disk.ts'
@@ -14,8 +14,8 @@ const test = suite('the level of a state that is restored')
 
 test('is one that the program serves, also where the state is that of the epoch before', async () => {
   const incarnation = new Uint8Array(16).fill(1)
-  const founders = foundingMembers(['a:1'])
-  const members = renewed(founders, () => incarnation)
+  const founders = initialMembership(['a:1'])
+  const members = rolledOver(founders, () => incarnation)
   // Formats before the first that was named.
   const previous = { ...founders, level: { format: 0, machine: 0 } }
   const store = new MemoryCheckpoints().open()

@@ -1,16 +1,16 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import {
-  type Change,
-  changed,
+  applyChange,
   hasQuorumUp,
   INCARNATION_BYTES,
   isSameMembership,
   type MemberInfo,
   type Membership,
+  type MembershipChange,
   mayFollow,
   membership,
-  renewed,
+  rolledOver,
 } from '../../../src/consensus/protocol/membership.ts'
 import { MAX_REPLICAS } from '../../../src/consensus/protocol/quorums.ts'
 import { members } from '../../support/members.ts'
@@ -40,18 +40,18 @@ function ids({ members }: Membership): number[] {
   return members.map(({ id }) => id)
 }
 
-function refused(current: Membership, change: Change, why: RegExp): void {
-  throws(() => changed(current, change, ofFounder), ['bad_change', why], String(why))
+function refused(current: Membership, change: MembershipChange, why: RegExp): void {
+  throws(() => applyChange(current, change, ofFounder), ['bad_change', why], String(why))
 }
 
 test('a replica that is added comes last, with an id that nobody had', () => {
-  const next = changed(later(3), { kind: 'add', joiner: joiner(50) })
+  const next = applyChange(later(3), { kind: 'add', learner: joiner(50) })
   assert.equal([next.epoch, ids(next), next.nextId, next.quorums.replicas], [2, [0, 1, 2, 3], 4, 4])
   assert.equal(next.members[3], { id: 3, ...joiner(50) })
 })
 
 test('the first change names the directories of the founders', () => {
-  const next = changed(members(3), { kind: 'add', joiner: joiner(50) }, ofFounder)
+  const next = applyChange(members(3), { kind: 'add', learner: joiner(50) }, ofFounder)
   assert.is(next.epoch, 1)
   assert.equal(
     next.members.map(({ incarnation }) => incarnation),
@@ -61,89 +61,93 @@ test('the first change names the directories of the founders', () => {
 })
 
 test('after a removal the others move up in the rows and keep their ids', () => {
-  const next = changed(later(3), { kind: 'remove', id: 1 })
+  const next = applyChange(later(3), { kind: 'remove', id: 1 })
   assert.equal([ids(next), next.nextId, next.quorums.replicas], [[0, 2], 3, 2])
 })
 
 test('the id of a removed member is not used again', () => {
-  const two = changed(later(3), { kind: 'remove', id: 2 })
-  const three = changed(two, { kind: 'add', joiner: joiner(50) })
+  const two = applyChange(later(3), { kind: 'remove', id: 2 })
+  const three = applyChange(two, { kind: 'add', learner: joiner(50) })
   assert.equal([ids(three), three.nextId], [[0, 1, 3], 4])
 })
 
 test('a renewal has the same members in the same rows, and names their directories', () => {
   const founders = members(3)
-  const next = renewed(founders, ofFounder)
+  const next = rolledOver(founders, ofFounder)
   assert.equal([next.epoch, ids(next), next.nextId], [1, [0, 1, 2], 3])
   assert.ok(mayFollow(founders, next))
-  const again = renewed(next, ({ incarnation }) => incarnation as Uint8Array)
+  const again = rolledOver(next, ({ incarnation }) => incarnation as Uint8Array)
   assert.equal(again.members, next.members)
   assert.ok(mayFollow(next, again))
   assert.not.ok(mayFollow(founders, again))
 })
 
 test('a replacement takes the row of whom it replaces, in one step, also at the same address', () => {
-  const next = changed(later(3), { kind: 'replace', id: 1, joiner: joiner(50) })
+  const next = applyChange(later(3), { kind: 'replace', id: 1, learner: joiner(50) })
   assert.equal([ids(next), next.nextId, next.quorums.replicas], [[0, 3, 2], 4, 3])
   const address = later(3).members[1]!.address
-  const sameMachine = changed(later(3), { kind: 'replace', id: 1, joiner: { address, incarnation: directory(50) } })
+  const sameMachine = applyChange(later(3), {
+    kind: 'replace',
+    id: 1,
+    learner: { address, incarnation: directory(50) },
+  })
   assert.equal(sameMachine.members[1], { id: 3, address, incarnation: directory(50) })
 })
 
 test('the last member stays', () => {
   refused(later(1), { kind: 'remove', id: 0 }, /last member/)
-  assert.equal(ids(changed(later(1), { kind: 'replace', id: 0, joiner: joiner(50) })), [1])
+  assert.equal(ids(applyChange(later(1), { kind: 'replace', id: 0, learner: joiner(50) })), [1])
 })
 
 test('a member that is not there can be neither removed nor replaced', () => {
   refused(later(3), { kind: 'remove', id: 3 }, /no member has the id 3: the members are 0, 1, 2/)
-  refused(later(3), { kind: 'replace', id: 7, joiner: joiner(50) }, /no member has the id 7/)
-  const without = changed(later(3), { kind: 'remove', id: 1 })
+  refused(later(3), { kind: 'replace', id: 7, learner: joiner(50) }, /no member has the id 7/)
+  const without = applyChange(later(3), { kind: 'remove', id: 1 })
   refused(without, { kind: 'remove', id: 1 }, /the members are 0, 2/)
 })
 
 test('a member joins once', () => {
   const again = { address: 'elsewhere:7100', incarnation: directory(2) }
-  refused(later(3), { kind: 'add', joiner: again }, /member already: replica 1/)
-  refused(later(3), { kind: 'replace', id: 1, joiner: again }, /member already: replica 1/)
-  refused(members(3), { kind: 'add', joiner: again }, /member already: replica 1/)
+  refused(later(3), { kind: 'add', learner: again }, /member already: replica 1/)
+  refused(later(3), { kind: 'replace', id: 1, learner: again }, /member already: replica 1/)
+  refused(members(3), { kind: 'add', learner: again }, /member already: replica 1/)
 })
 
 test('the address of a member that stays is taken', () => {
   const taken = { address: later(3).members[1]!.address, incarnation: directory(50) }
-  refused(later(3), { kind: 'add', joiner: taken }, /is the address of replica 1, which stays/)
-  refused(later(3), { kind: 'replace', id: 0, joiner: taken }, /is the address of replica 1, which stays/)
+  refused(later(3), { kind: 'add', learner: taken }, /is the address of replica 1, which stays/)
+  refused(later(3), { kind: 'replace', id: 0, learner: taken }, /is the address of replica 1, which stays/)
 })
 
 test('a full cluster takes nobody, but replaces', () => {
-  refused(later(MAX_REPLICAS), { kind: 'add', joiner: joiner(50) }, /at most 16/)
-  const next = changed(later(MAX_REPLICAS), { kind: 'replace', id: 15, joiner: joiner(50) })
+  refused(later(MAX_REPLICAS), { kind: 'add', learner: joiner(50) }, /at most 16/)
+  const next = applyChange(later(MAX_REPLICAS), { kind: 'replace', id: 15, learner: joiner(50) })
   assert.is(next.quorums.replicas, MAX_REPLICAS)
 })
 
 test('an epoch without writes goes on through other changes, until writes are taken again', () => {
-  const ended = changed(later(3), { kind: 'writes', isReadOnly: true })
+  const ended = applyChange(later(3), { kind: 'writes', isReadOnly: true })
   assert.equal([ended.epoch, ids(ended), ended.isReadOnly], [2, [0, 1, 2], true])
-  assert.not(isSameMembership(ended, renewed(later(3), ofFounder)), 'an epoch of its own')
+  assert.not(isSameMembership(ended, rolledOver(later(3), ofFounder)), 'an epoch of its own')
   const others = [
-    renewed(ended, ofFounder),
+    rolledOver(ended, ofFounder),
     ...(
       [
         { kind: 'add', joiner: joiner(50) },
         { kind: 'remove', id: 1 },
       ] as const
-    ).map((one) => changed(ended, one)),
-    changed(ended, { kind: 'replace', id: 1, joiner: joiner(50) }),
+    ).map((one) => applyChange(ended, one)),
+    applyChange(ended, { kind: 'replace', id: 1, learner: joiner(50) }),
   ]
   for (const other of others) assert.ok(other.isReadOnly && mayFollow(ended, other))
-  const resumed = changed(ended, { kind: 'writes', isReadOnly: false })
+  const resumed = applyChange(ended, { kind: 'writes', isReadOnly: false })
   assert.ok(!resumed.isReadOnly && mayFollow(ended, resumed))
 })
 
 test('a change leaves the membership as it was', () => {
   const before = later(3)
-  changed(before, { kind: 'remove', id: 1 })
-  changed(before, { kind: 'add', joiner: joiner(50) })
+  applyChange(before, { kind: 'remove', id: 1 })
+  applyChange(before, { kind: 'add', learner: joiner(50) })
   assert.ok(isSameMembership(before, later(3)))
 })
 
@@ -157,12 +161,12 @@ test('every change may follow its membership, and no other one: from 1 member to
     const { replicas } = current.quorums
     const grows = replicas === 1 || (replicas < 9 && random.chance(0.5))
     const id = random.pick(ids(current))
-    const change: Change = grows
-      ? { kind: 'add', joiner: joiner(joined) }
+    const change: MembershipChange = grows
+      ? { kind: 'add', learner: joiner(joined) }
       : random.chance(0.3)
-        ? { kind: 'replace', id, joiner: joiner(joined) }
+        ? { kind: 'replace', id, learner: joiner(joined) }
         : { kind: 'remove', id }
-    const next = changed(current, change)
+    const next = applyChange(current, change)
     for (const [epoch, earlier] of epochs.entries()) {
       assert.is(mayFollow(earlier, next), epoch === epochs.length - 1, `EPAXOS_SEED=${seed}, joined ${joined}`)
     }
@@ -176,8 +180,8 @@ test('every change may follow its membership, and no other one: from 1 member to
 
 test('of two changes at once the second one does not follow any more', () => {
   const current = later(3)
-  const first = changed(current, { kind: 'add', joiner: joiner(50) })
-  const second = changed(current, { kind: 'remove', id: 1 })
+  const first = applyChange(current, { kind: 'add', learner: joiner(50) })
+  const second = applyChange(current, { kind: 'remove', id: 1 })
   assert.ok(mayFollow(current, first) && mayFollow(current, second))
   assert.not(mayFollow(first, second))
   assert.not(mayFollow(second, first))
@@ -194,7 +198,7 @@ test('nobody comes back under an old id, with another directory, or as somebody 
   for (const [what, list, nextId] of impossible) {
     assert.not(mayFollow(current, membership(2, list, { nextId })), what)
   }
-  const shrunk = changed(changed(current, { kind: 'remove', id: 2 }), { kind: 'add', joiner: joiner(50) })
+  const shrunk = applyChange(applyChange(current, { kind: 'remove', id: 2 }), { kind: 'add', learner: joiner(50) })
   assert.equal(ids(shrunk), [0, 1, 3])
   assert.not(mayFollow(shrunk, membership(4, [...shrunk.members, c], { nextId: 4 })), 'the id of a removed member')
   assert.not(mayFollow(shrunk, membership(4, shrunk.members.slice(0, 2), { nextId: 3 })), 'a next id that falls')
@@ -202,10 +206,10 @@ test('nobody comes back under an old id, with another directory, or as somebody 
 })
 
 test('the new members have a quorum up, or not', () => {
-  const next = changed(later(3), { kind: 'add', joiner: joiner(50) })
+  const next = applyChange(later(3), { kind: 'add', learner: joiner(50) })
   const up = (...those: number[]) => hasQuorumUp(next, ({ id }) => those.includes(id))
   assert.equal([up(0, 1, 2), up(0, 1, 3), up(0, 3), up()], [true, true, false, false])
-  const pair = changed(later(1), { kind: 'add', joiner: joiner(50) })
+  const pair = applyChange(later(1), { kind: 'add', learner: joiner(50) })
   assert.not(
     hasQuorumUp(pair, ({ id }) => id === 0),
     'two members need both',

@@ -1,13 +1,13 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import {
-  type Change,
-  changed,
+  applyChange,
   Epochs,
+  epochRelation,
   INCARNATION_BYTES,
   type MemberInfo,
   type Membership,
-  meetingOf,
+  type MembershipChange,
   membership,
 } from '../../../src/consensus/protocol/membership.ts'
 import { members } from '../../support/members.ts'
@@ -21,13 +21,13 @@ function directory(of: number): Uint8Array {
   return new Uint8Array(INCARNATION_BYTES).fill(of)
 }
 
-function after(current: Membership, change: Change): Membership {
-  return changed(current, change, ({ id }: MemberInfo) => directory(id + 1))
+function after(current: Membership, change: MembershipChange): Membership {
+  return applyChange(current, change, ({ id }: MemberInfo) => directory(id + 1))
 }
 
 const joiner = { address: 'joiner:7100', incarnation: directory(50) }
 const without2 = after(FOUNDERS, { kind: 'remove', id: 2 })
-const with3 = after(FOUNDERS, { kind: 'add', joiner })
+const with3 = after(FOUNDERS, { kind: 'add', learner: joiner })
 
 test('the first Reconfigure closes the epoch, and nothing of it executes afterwards', () => {
   const epochs = new Epochs(FOUNDERS, 0)
@@ -45,7 +45,7 @@ test('a second Reconfigure in an epoch is void, whatever it says', () => {
 
 test('a Reconfigure of another epoch is void, and closes nothing', () => {
   const epochs = new Epochs(FOUNDERS, 0)
-  const ofLater = changed(without2, { kind: 'remove', id: 1 })
+  const ofLater = applyChange(without2, { kind: 'remove', id: 1 })
   assert.not(epochs.executed(ofLater))
   assert.ok(epochs.isOpen)
   epochs.executed(without2)
@@ -75,7 +75,7 @@ test('a checkpoint of the present epoch, or of an earlier one, begins no epoch',
 
 test('a replica that is behind enters a later epoch with the checkpoint of a peer, over several epochs at once', () => {
   const epochs = new Epochs(FOUNDERS, 1)
-  const later = changed(changed(without2, { kind: 'add', joiner }), { kind: 'remove', id: 0 })
+  const later = applyChange(applyChange(without2, { kind: 'add', learner: joiner }), { kind: 'remove', id: 0 })
   assert.ok(epochs.holds(later))
   assert.equal([epochs.members, epochs.row, epochs.isOpen], [later, 0, true])
 })
@@ -98,12 +98,12 @@ test('another membership for the same epoch is a contradiction', () => {
 
 test('a removed replica stays until a quorum of the next epoch holds the checkpoint durably', () => {
   const epochs = new Epochs(FOUNDERS, 2)
-  const replaced = after(FOUNDERS, { kind: 'replace', id: 2, joiner })
+  const replaced = after(FOUNDERS, { kind: 'replace', id: 2, learner: joiner })
   epochs.executed(replaced)
   for (const id of [0, 1, 3]) epochs.heard(id, 1)
   assert.not(epochs.mayLeave, 'it is still a member')
   epochs.holds(replaced)
-  assert.equal([epochs.row, epochs.mayLeave, epochs.without], [-1, false, [0, 1, 3]])
+  assert.equal([epochs.row, epochs.mayLeave, epochs.membersWithoutCheckpoint], [-1, false, [0, 1, 3]])
   epochs.heard(0, 1)
   epochs.heard(0, 1)
   assert.not(epochs.mayLeave, 'one member, heard twice')
@@ -114,23 +114,23 @@ test('a removed replica stays until a quorum of the next epoch holds the checkpo
   assert.not(epochs.mayLeave, 'a member that is still in the old epoch')
   epochs.heard(1, 5)
   assert.ok(epochs.mayLeave, 'a member of a later epoch holds even more')
-  assert.equal(epochs.without, [3])
+  assert.equal(epochs.membersWithoutCheckpoint, [3])
 })
 
 test('a member never leaves, however many hold the checkpoint', () => {
   const epochs = new Epochs(FOUNDERS, 0)
   epochs.holds(without2)
   epochs.heard(1, 1)
-  assert.equal([epochs.without, epochs.mayLeave], [[], false])
+  assert.equal([epochs.membersWithoutCheckpoint, epochs.mayLeave], [[], false])
 })
 
 test('who holds a checkpoint is counted anew in each epoch', () => {
   const epochs = new Epochs(FOUNDERS, 2)
   epochs.holds(with3)
   for (const id of [0, 1, 3]) epochs.heard(id, 1)
-  const removed = changed(with3, { kind: 'remove', id: 2 })
+  const removed = applyChange(with3, { kind: 'remove', id: 2 })
   epochs.holds(removed)
-  assert.equal([epochs.mayLeave, epochs.without], [false, [0, 1, 3]])
+  assert.equal([epochs.mayLeave, epochs.membersWithoutCheckpoint], [false, [0, 1, 3]])
 })
 
 test('two members of a pair both hold it before the third may go', () => {
@@ -149,7 +149,7 @@ test('a replica that comes back begins in the epoch of its durable checkpoint', 
 
 test('what a peer says counts in the same epoch only', () => {
   assert.equal(
-    [3, 4, 5].map((epoch) => meetingOf(4, epoch)),
+    [3, 4, 5].map((epoch) => epochRelation(4, epoch)),
     ['past', 'present', 'future'],
   )
 })

@@ -1,8 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import {
-  foundingMembers,
   INCARNATION_BYTES,
+  initialMembership,
   isSameMembership,
   type MemberInfo,
   membership,
@@ -25,7 +25,7 @@ function member(id: number, changes: Partial<MemberInfo> = {}): MemberInfo {
 }
 
 test('at the founding ids are rows, and nobody has an incarnation', () => {
-  const founders = foundingMembers(ADDRESSES)
+  const founders = initialMembership(ADDRESSES)
   assert.is(founders.epoch, 0)
   assert.equal(
     founders.members,
@@ -45,7 +45,7 @@ test('sizes up to the limit are allowed, in epoch 0 and later', () => {
     )
     assert.equal(later.quorums, founders.quorums)
   }
-  throws(() => foundingMembers([]), RangeError)
+  throws(() => initialMembership([]), RangeError)
   throws(() => members(MAX_REPLICAS + 1), RangeError)
 })
 
@@ -69,7 +69,7 @@ test('an id, an address and an incarnation occur once', () => {
   throws(() => membership(1, [member(1), member(2), member(1, { address: 'x:1', incarnation: directory(9) })]), /id/)
   throws(() => membership(1, [member(1), member(2, { address: member(1).address })]), /address/)
   throws(() => membership(1, [member(1), member(2, { incarnation: directory(2) })]), /incarnation/)
-  throws(() => foundingMembers(['one:1', 'one:1']), /address/)
+  throws(() => initialMembership(['one:1', 'one:1']), /address/)
 })
 
 test('epochs and ids are unsigned 32-bit numbers', () => {
@@ -102,7 +102,7 @@ test('a member has an address, and after epoch 0 an incarnation', () => {
 test('equal memberships are equal, however they were made', () => {
   const made = () => membership(2, [member(4), member(0), member(17)])
   assert.ok(isSameMembership(made(), made()))
-  assert.ok(isSameMembership(members(3), foundingMembers(members(3).members.map(({ address }) => address))))
+  assert.ok(isSameMembership(members(3), initialMembership(members(3).members.map(({ address }) => address))))
 })
 
 test('every difference counts: epoch, rows, ids, addresses, incarnations, number, the next id', () => {

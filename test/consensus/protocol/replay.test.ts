@@ -67,7 +67,7 @@ function restart(id: number, replicas: number, journal: Journal, { make }: Engin
       core.replay(record as InstanceRecord, i + 1, index)
     })
   })
-  core.found()
+  core.markBootstrapped()
   core.start(journal.length, 1000)
   const { commits, messages, records } = core.take()
   assert.equal(

@@ -33,7 +33,7 @@ function comeBack(id: number, replicas: number, image: Uint8Array[] | null, jour
   journal.forEach((records, i) => {
     for (const [index, record] of records.entries()) core.replay(record as InstanceRecord, i + 1, index)
   })
-  core.found()
+  core.markBootstrapped()
   core.start(journal.length, 1000)
   const { commits } = core.take()
   return { core, engine, commits: commits.map(String) }

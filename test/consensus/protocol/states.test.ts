@@ -22,7 +22,7 @@ function coreOf(
     ...{ id: 0, members: members(replicas), engine: referenceEngine.make(replicas), timing: DEFAULT_TIMING },
     ...{ random: () => 0.5, start: 1, readBatch: null, stateHash: () => 7, differs },
   })
-  core.found()
+  core.markBootstrapped()
   core.start(0, 1000)
   let nowMs = 1000
   const executed = new Array(replicas).fill(0)

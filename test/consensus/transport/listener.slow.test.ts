@@ -396,11 +396,11 @@ test('a second process on the port is refused with a clear error', () =>
     const script = `
       const { WebSocketTransport } = await import('${module}')
       const { chooseServer } = await import('${servers}')
-      const { foundingMembers } = await import('${membership}')
+      const { initialMembership } = await import('${membership}')
       const server = await chooseServer('${test.server().kind}')
       const listen = { host: '127.0.0.1', port: ${port} }
       const incarnation = new Uint8Array(16)
-      const members = foundingMembers(['127.0.0.1:${port}'])
+      const members = initialMembership(['127.0.0.1:${port}'])
       const identity = { cluster: 'local', members, id: 0, incarnation, address: '', clientUrl: '' }
       const transport = new WebSocketTransport({ identity, listen, peers: new Map(), secret: null, server })
       const failed = (error) => console.log(error.code + ' ' + error.message)

@@ -3,7 +3,7 @@ import { EpaxosError, ErrorCode } from '../../errors.ts'
 import { assertNames } from '../../execution/given.ts'
 import type { StateMachine } from '../../execution/machine.ts'
 import { type ClusterVersion, clusterVersionOf, clusterVersionText, supports } from '../../protocol/cluster-version.ts'
-import { foundingMembers } from '../../protocol/membership.ts'
+import { initialMembership } from '../../protocol/membership.ts'
 import { MAX_REPLICAS } from '../../protocol/quorums.ts'
 import { type About, BackupFile, type Progress } from '../../storage/backup-file.ts'
 import type { CheckpointHeader } from '../../storage/checkpoints.ts'
@@ -75,7 +75,7 @@ export async function restoreBackup(options: RestoreBackupOptions): Promise<Rest
         `the backup has ${clusterVersionText(written)}, and this program ${clusterVersionText(level)}`,
       )
     }
-    const members = foundingMembers(addresses, { clusterVersion: level })
+    const members = initialMembership(addresses, { clusterVersion: level })
     const state = new StateOnly({ members, row: id, engine: await loadEngine({ replicas }), machine, readBatch: null })
     state.end(0)
     machine.useVersion?.(written)

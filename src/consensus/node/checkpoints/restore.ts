@@ -14,7 +14,7 @@ import {
 } from '../../protocol/cluster-version.ts'
 import { Core } from '../../protocol/core.ts'
 import { type Membership, mayFollow, rowOf } from '../../protocol/membership.ts'
-import { membershipIn } from '../../protocol/membership-bytes.ts'
+import { tryDecodeMembership } from '../../protocol/membership-bytes.ts'
 import { type Batch, Command } from '../../protocol/messages.ts'
 import { DEFAULT_TIMING } from '../../protocol/timing.ts'
 import type { CheckpointReader, CheckpointStore } from '../../storage/checkpoints.ts'
@@ -269,7 +269,7 @@ export class StateOnly {
       onExecuted: (row, slot, _, change) => this.core.markExecuted(row, slot, change),
       // What comes after a change is void (protocol.md §11).
       reconfigure: (bytes) => {
-        const next = membershipIn(bytes)
+        const next = tryDecodeMembership(bytes)
         return next !== null && mayFollow(members, next)
       },
     })
@@ -286,7 +286,7 @@ export class StateOnly {
    * was open.
    */
   #decide(): void {
-    this.core.found()
+    this.core.markBootstrapped()
     for (let nowMs = 1; (this.core.committed[0] as number) < this.core.slot; nowMs++) {
       this.core.tick(nowMs)
       this.execute()

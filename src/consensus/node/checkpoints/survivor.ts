@@ -5,7 +5,7 @@ import { assertNames } from '../../execution/given.ts'
 import type { StateMachine } from '../../execution/machine.ts'
 import { instantiate } from '../../execution/traits.ts'
 import { versionsOf } from '../../protocol/cluster-version.ts'
-import { foundingMembers, type Membership, rowOf } from '../../protocol/membership.ts'
+import { initialMembership, type Membership, rowOf } from '../../protocol/membership.ts'
 import { RecordType } from '../../protocol/records.ts'
 import type { SnapshotPart } from '../../protocol/snapshot.ts'
 import { type About, BackupEncoder } from '../../storage/backup-file.ts'
@@ -111,7 +111,7 @@ async function readState(directory: DataDirectory, machine: StateMachine, journa
     throw new EpaxosError(ErrorCode.foreignDirectory, 'the directory is of a replica that was never a member')
   }
   const founders = () =>
-    foundingMembers(
+    initialMembership(
       Array.from({ length: replicas }, (_, row) => `replica-${row}:1`),
       { clusterVersion: directory.foundingLevel },
     )

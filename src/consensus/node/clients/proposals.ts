@@ -178,7 +178,7 @@ export class Proposals implements TurnPart {
 
   turn(nowMs: number): void {
     const { core } = this.#options
-    if (!core.founded) return
+    if (!core.bootstrapped) return
     this.#shed(nowMs)
     for (; this.#mayPropose; this.#shed(nowMs)) {
       if (this.#queue.length === 0) this.#close()

@@ -62,7 +62,7 @@ export class Freshness implements TurnPart {
 
   turn(nowMs: number): void {
     if (this.#running !== null || nowMs < this.#begunMs + (this.#asked ? ASKED_MS : IDLE_MS)) return
-    if (!this.#core.founded) return
+    if (!this.#core.bootstrapped) return
     this.#begunMs = nowMs
     this.#asked = false
     const check = new ReadOfAll(() => {
@@ -138,7 +138,7 @@ export class Readiness implements TurnPart {
   /** Starts whatever is missing. */
   poll(): void {
     const { core, suspended, arm } = this.#options
-    if (this.#stage !== 'begins' || suspended() || !core.founded) return
+    if (this.#stage !== 'begins' || suspended() || !core.bootstrapped) return
     if (core.isDiskHung || !core.hasQuorum || !this.#decided) return
     this.#stage = 'reads'
     this.#read = new ReadOfAll(() => this.#write())

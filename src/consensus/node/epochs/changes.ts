@@ -1,12 +1,12 @@
 import { EpaxosError, ErrorCode } from '../../errors.ts'
 import {
-  type Change,
-  changed,
+  applyChange,
   hasQuorumUp,
   type IncarnationOf,
-  type Joiner,
+  type Learner,
   type Membership,
-  renewed,
+  type MembershipChange,
+  rolledOver,
   rowOf,
 } from '../../protocol/membership.ts'
 import { parseAddress } from '../../transport/links.ts'
@@ -17,7 +17,7 @@ import type { ChangeRequest } from '../requests.ts'
 const GIVE_WAY_MS = 500
 
 /** A change with all that this replica can know of it before it asks others. */
-export type PlannedChange = Exclude<ChangeRequest, { kind: 'upgrade' }> | Extract<Change, { kind: 'upgrade' }>
+export type PlannedChange = Exclude<ChangeRequest, { kind: 'upgrade' }> | Extract<MembershipChange, { kind: 'upgrade' }>
 
 /** What a change is judged by. */
 export interface ClusterView {
@@ -46,14 +46,14 @@ export async function changeOf(
   const incarnationOf = directoriesOf(members, cluster)
   const joins = request.kind === 'add' || request.kind === 'replace'
   const change = joins ? { ...request, joiner: await learnerOf(members, request, cluster) } : request
-  const next = changed(members, change, incarnationOf)
+  const next = applyChange(members, change, incarnationOf)
   if (!force) checkQuorum(members, next, cluster)
   return next
 }
 
 /** The same members in the next epoch. Throws as {@link changeOf} rejects. */
 export function rolloverOf(members: Membership, cluster: ClusterView): Membership {
-  return renewed(members, directoriesOf(members, cluster))
+  return rolledOver(members, directoriesOf(members, cluster))
 }
 
 /** The directories of the members: what each change names. Throws an `EpaxosError` if this cluster cannot change. */
@@ -108,7 +108,7 @@ async function learnerOf(
   { members }: Membership,
   request: Extract<ChangeRequest, { kind: 'add' | 'replace' }>,
   cluster: ClusterView,
-): Promise<Joiner> {
+): Promise<Learner> {
   // A new directory may take the place of a lost one.
   const replaced = request.kind === 'replace' ? request.id : -1
   const address = request.address ?? members.find(({ id }) => id === replaced)?.address

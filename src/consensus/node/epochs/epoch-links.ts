@@ -1,5 +1,5 @@
 import type { ClusterVersion } from '../../protocol/cluster-version.ts'
-import { meetingOf, rowOf } from '../../protocol/membership.ts'
+import { epochRelation, rowOf } from '../../protocol/membership.ts'
 import {
   type CheckpointMessage,
   type LogMessage,
@@ -233,7 +233,7 @@ export class EpochLinks {
   /** Whether both are members of this epoch, and it is the present one. */
   #isMember(peer: number, epoch: number): boolean {
     const { members, id } = this.#options.current.identity
-    if (members === null || meetingOf(members.epoch, epoch) !== 'present') return false
+    if (members === null || epochRelation(members.epoch, epoch) !== 'present') return false
     return rowOf(members, id) >= 0 && rowOf(members, peer) >= 0
   }
 

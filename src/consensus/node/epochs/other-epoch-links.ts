@@ -2,7 +2,7 @@ import { decodeFrame, encodeMessage } from '../../codec/core.ts'
 import { epochOf, sealedFrames, unsealed } from '../../codec/frame.ts'
 import { EpaxosError, ErrorCode } from '../../errors.ts'
 import type { Executed } from '../../protocol/executed.ts'
-import { foundingMembers } from '../../protocol/membership.ts'
+import { initialMembership } from '../../protocol/membership.ts'
 import {
   type CheckpointMessage,
   isCoreMessage,
@@ -30,7 +30,7 @@ const AHEAD_MS = 500
 const LOST_MS = 5000
 
 /** Nobody's votes are counted by it: it only bounds what is read of a checkpoint message. */
-const PLACEHOLDER_MEMBERS = foundingMembers(['anybody:1'])
+const PLACEHOLDER_MEMBERS = initialMembership(['anybody:1'])
 
 export interface OtherEpochLinksOptions {
   readonly store: CheckpointStore

@@ -3,7 +3,7 @@ import { encodeReconfigure } from '../../execution/groups.ts'
 import { onlyStatus, Status } from '../../execution/results.ts'
 import { clusterVersionText, supports } from '../../protocol/cluster-version.ts'
 import { type Membership, rowOf } from '../../protocol/membership.ts'
-import { encodeMembership, membershipIn } from '../../protocol/membership-bytes.ts'
+import { encodeMembership, tryDecodeMembership } from '../../protocol/membership-bytes.ts'
 import type { MemberRecord } from '../../protocol/records.ts'
 import type { CheckpointStore } from '../../storage/checkpoints.ts'
 import type { Journal } from '../../storage/journal.ts'
@@ -67,7 +67,7 @@ export class EpochEnd {
    */
   executed(bytes: Uint8Array): boolean {
     const { epochs, identity, logger } = this.#member.options
-    const next = membershipIn(bytes)
+    const next = tryDecodeMembership(bytes)
     if (next === null || !epochs.executed(next)) return false
     const known = knownTo(identity)
     if (!supports(known, next.clusterVersion)) {

@@ -160,7 +160,7 @@ export abstract class MemberParts {
       write: (records) => this.journal.write(records),
       heard: (peer) => this.core.peers.of(rowOf(members, peer)).journal,
       superseded: (peer) => transport.drop(peer),
-      bootstrapped: () => this.core.found(),
+      bootstrapped: () => this.core.markBootstrapped(),
     })
     const mayWait = options.bootstrapGuard !== undefined
     this.handshakes = new Handshakes({ ...parts, members, incarnations: this.incarnations, mayWait })
