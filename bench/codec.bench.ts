@@ -6,7 +6,7 @@ import { decodeFromClient, decodeFromServer, encodeDone, encodeRequest } from '.
 import { decodeFrame, decodeRecords, encodeMessage, encodeRecords } from '../src/consensus/codec/core.ts'
 import { frame } from '../src/consensus/codec/frame.ts'
 import { OWN_CLUSTER_VERSION } from '../src/consensus/protocol/cluster-version.ts'
-import { type AnyMessage, Command, MessageType } from '../src/consensus/protocol/messages.ts'
+import { type AnyMessage, CommandKind, MessageType } from '../src/consensus/protocol/messages.ts'
 import { type JournalRecord, RecordType } from '../src/consensus/protocol/records.ts'
 import { members } from '../test/support/members.ts'
 import { meanMs } from './mean.ts'
@@ -32,9 +32,9 @@ const messages: Readonly<Record<string, AnyMessage>> = {
   'PreAccept, 1 command': { type: MessageType.preAccept, ...about, mode: 0, initDeps: deps, batch: batchOf(1) },
   'PreAccept, 100 commands': { type: MessageType.preAccept, ...about, mode: 0, initDeps: deps, batch: batchOf(100) },
   PreAcceptOk: { type: MessageType.preAcceptOk, ...about, ok: true, deps },
-  Accept: { type: MessageType.accept, ...about, ballot: 0, command: Command.batch, deps, batch: null },
+  Accept: { type: MessageType.accept, ...about, ballot: 0, command: CommandKind.batch, deps, batch: null },
   AcceptOk: { type: MessageType.acceptOk, ...about, ballot: 0 },
-  Commit: { type: MessageType.commit, ...about, ballot: 0, command: Command.batch, deps, batch: null },
+  Commit: { type: MessageType.commit, ...about, ballot: 0, command: CommandKind.batch, deps, batch: null },
   Heartbeat: {
     ...{ type: MessageType.heartbeat, epoch: 0, sentMs: 1e6, echoMs: 1e6, sums: deps },
     ...{ committed: deps, executed: deps, floor: deps, journal: 7e6, state: 0, rowFloor: 0, wallMs: 0, refuses: 0 },
@@ -49,7 +49,7 @@ const messages: Readonly<Record<string, AnyMessage>> = {
 
 const records: Readonly<Record<string, JournalRecord>> = {
   'PRE, 1 command': { type: RecordType.pre, ...about, mode: 0, ok: true, initDeps: deps, deps, batch: batchOf(1) },
-  'COM, bare': { type: RecordType.com, ...about, ballot: 0, command: Command.batch, deps, batch: null },
+  'COM, bare': { type: RecordType.com, ...about, ballot: 0, command: CommandKind.batch, deps, batch: null },
 }
 
 let sink = 0

@@ -51,7 +51,7 @@ for (const [proposers, conflicts] of [
         `${load}, seed ${seed}: ${victim} killed after ${before}, ` +
           `median ${usual.toFixed(1)} ms, then ${median.toFixed(1)} ms, longest ${longest.toFixed(0)} ms`,
       )
-      assert.ok(median < usual + DEFAULT_TIMING.patienceMs, `seed ${seed}: most wait for a timeout: ${median} ms`)
+      assert.ok(median < usual + DEFAULT_TIMING.quorumTimeoutMs, `seed ${seed}: most wait for a timeout: ${median} ms`)
       assert.ok(longest < LONGEST_CALL_MS, `seed ${seed}: somebody waited for ${longest} ms`)
       volume('commands of live proposers', total)
     }))

@@ -1,7 +1,7 @@
 import type { Vector } from '../../src/consensus/engine/engine.ts'
 import { equal } from '../../src/consensus/protocol/executed.ts'
 import type { Instance } from '../../src/consensus/protocol/instance.ts'
-import { Command, Phase } from '../../src/consensus/protocol/messages.ts'
+import { CommandKind, Phase } from '../../src/consensus/protocol/messages.ts'
 
 /** The state of one instance at one replica, before a step. */
 export interface Snapshot {
@@ -24,7 +24,7 @@ export function checkState(instance: Instance): void {
   demand(voteBallot === 0 || voted, `${instance} has a vote ballot without a vote`)
   demand(voteBallot <= ballot, `${instance} voted above its promise`)
   const knows = initDeps !== null || phase !== Phase.none
-  demand(!knows || command !== Command.unknown, `${instance} has forgotten its command`)
+  demand(!knows || command !== CommandKind.unknown, `${instance} has forgotten its command`)
   demand(attempt === null || attempt.ballot === ballot, `${instance} is coordinated in a ballot that it has left`)
 }
 

@@ -3,7 +3,7 @@ import { ReferenceEngine } from '../../src/consensus/engine/reference.ts'
 import { Core } from '../../src/consensus/protocol/core.ts'
 import type { Instance } from '../../src/consensus/protocol/instance.ts'
 import type { Membership } from '../../src/consensus/protocol/membership.ts'
-import { Command, type Message, MessageType } from '../../src/consensus/protocol/messages.ts'
+import { CommandKind, type Message, MessageType } from '../../src/consensus/protocol/messages.ts'
 import { DEFAULT_TIMING, type Timing } from '../../src/consensus/protocol/timing.ts'
 import { batch, nameOf } from '../support/batches.ts'
 import { members } from '../support/members.ts'
@@ -62,7 +62,7 @@ const TIMING: Timing = {
   heartbeatMs: NEVER_MS,
   idleHeartbeatMs: NEVER_MS,
   suspectMs: NEVER_MS,
-  lookMs: 0,
+  checkIntervalMs: 0,
   retryMs: 0,
   recoverMs: 0,
   maxRetryMs: 0,
@@ -192,7 +192,7 @@ export class Replica {
   /** The instances that wait for more answers than they need. */
   impatient(): Instance[] {
     return this.#instances().filter(
-      ({ attempt }) => attempt !== null && 'patienceMs' in attempt && attempt.patienceMs > 0,
+      ({ attempt }) => attempt !== null && 'patienceMs' in attempt && attempt.deadlineMs > 0,
     )
   }
 
@@ -391,7 +391,7 @@ export class Replica {
   }
 
   #commit(instance: Instance): void {
-    const noop = instance.command === Command.noop
+    const noop = instance.command === CommandKind.noop
     const decision = noop ? 'noop' : `[${instance.deps}]`
     const known = this.decisions.get(`${instance}`)
     if (known !== undefined && known !== decision)

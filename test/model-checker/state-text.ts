@@ -1,6 +1,6 @@
 import type { Engine } from '../../src/consensus/engine/engine.ts'
 import { Instance } from '../../src/consensus/protocol/instance.ts'
-import { Command } from '../../src/consensus/protocol/messages.ts'
+import { CommandKind } from '../../src/consensus/protocol/messages.ts'
 import { nameOf } from '../support/batches.ts'
 
 /**
@@ -44,7 +44,7 @@ export function stateText(instances: readonly Instance[], durable: number, engin
  * the journal has the batch, which it lacks after an install.
  */
 function keptText({ row, slot, command, batchNumber }: Instance, engine: Engine): string {
-  if (command === Command.noop) return engine.footprint(row, slot) === null ? ' unseen' : ''
+  if (command === CommandKind.noop) return engine.footprint(row, slot) === null ? ' unseen' : ''
   return batchNumber === 0 ? ' unwritten' : ''
 }
 

@@ -242,8 +242,8 @@ export const CHANGES: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/node/epochs/learner-state.ts',
-        from: '    if (message.place > next) {',
-        to: '    if (message.place > next && message.type !== MessageType.logEnd) {',
+        from: '    if (message.index > next) {',
+        to: '    if (message.index > next && message.type !== MessageType.logEnd) {',
       },
     ],
     hunter: { by: 'simulator', variant: 'changes' },

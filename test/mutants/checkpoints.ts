@@ -50,7 +50,7 @@ export const CHECKPOINTS: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/protocol/commit.ts',
-        from: 'instance.batchNumber > context.leftToCheckpoints || context.peers.of(to).unhelped > 1',
+        from: 'instance.batchNumber > context.leftToCheckpoints || context.peers.of(to).checkpointRefusals > 1',
         to: 'instance.batchNumber > context.leftToCheckpoints',
       },
     ],

@@ -78,7 +78,7 @@ export const EXECUTION: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/protocol/core.ts',
-        from: '    if (instance.command === Command.noop) return null\n',
+        from: '    if (instance.command === CommandKind.noop) return null\n',
         to: '    if (instance.batch === null) return null\n',
       },
     ],

@@ -82,8 +82,8 @@ export const FAILURE_FREE: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/protocol/preaccept.ts',
-        from: 'Command.batch, attempt.union, attempt.holders, false)',
-        to: 'Command.batch, instance.initDeps as Vector, attempt.holders, false)',
+        from: 'CommandKind.batch, attempt.union, attempt.holders, false)',
+        to: 'CommandKind.batch, instance.initDeps as Vector, attempt.holders, false)',
       },
     ],
     hunter: { by: 'simulator' },

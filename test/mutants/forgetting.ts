@@ -81,8 +81,8 @@ export const FORGETTING: readonly Mutant[] = [
         from: '    vote(context, instance, ballot, command, message.deps)\n',
         to:
           '    const raised = message.deps.map((slot, r) =>\n' +
-          '      command === Command.noop || r === row ? slot : Math.max(slot, context.floor[r] as number),\n    )\n' +
-          '    vote(context, instance, ballot, command, raised)\n',
+          '      command === CommandKind.noop || r === row ? slot : Math.max(slot, context.floor[r] as number),\n' +
+          '    )\n    vote(context, instance, ballot, command, raised)\n',
       },
     ],
     hunter: { by: 'simulator' },

@@ -157,8 +157,8 @@ export const ONE_SYNC: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/protocol/accept.ts',
-        from: '    if (ballot === 0) context.sendFreely(id, message)\n    else context.send(id, instance, message)\n',
-        to: '    context.sendFreely(id, message)\n',
+        from: '    if (ballot === 0) context.sendNow(id, message)\n    else context.send(id, instance, message)\n',
+        to: '    context.sendNow(id, message)\n',
       },
     ],
     hunter: STORIES,

@@ -80,7 +80,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: READS,
-        from: '  if (instance.committed && instance.command === Command.noop) return true\n  if (!instance.known',
+        from: '  if (instance.committed && instance.command === CommandKind.noop) return true\n  if (!instance.known',
         to: '  if (instance.committed) return true\n  if (!instance.known',
       },
     ],
@@ -102,10 +102,10 @@ export const READ_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: READS,
-        from: '  const writers = writersBeyond(context, keys, executed)\n  context.sendFreely',
+        from: '  const writers = writersBeyond(context, keys, executed)\n  context.sendNow',
         to:
           '  const writers = writersBeyond(context, keys, union(context.executed.vector, executed))\n' +
-          '  context.sendFreely',
+          '  context.sendNow',
       },
     ],
     hunter: { by: 'model-check', bounds: '--instances 1 --proposers 0 --recoveries 0 --reads 1' },

@@ -115,7 +115,7 @@ export const RECOVERY: readonly Mutant[] = [
       { file: 'consensus/protocol/validate.ts', from: '  learnBatch(context, instance, batch)\n', to: '' },
       {
         file: 'consensus/protocol/instance.ts',
-        from: 'val:\n      instance.command = Command.batch\n      instance.initDeps = record.initDeps\n',
+        from: 'val:\n      instance.command = CommandKind.batch\n      instance.initDeps = record.initDeps\n',
         to: 'val:\n',
       },
       {
@@ -174,7 +174,7 @@ export const RECOVERY: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/protocol/validate.ts',
-        from: 'return committed.command !== Command.noop && !includes(',
+        from: 'return committed.command !== CommandKind.noop && !includes(',
         to: 'return !includes(',
       },
     ],
@@ -186,14 +186,14 @@ export const RECOVERY: readonly Mutant[] = [
   {
     name: 'one of I outside Q ends a recovery, however many agree',
     patches: [
-      { file: 'consensus/protocol/validate.ts', from: '(least && !hasVote', to: '(least !== null && !hasVote' },
+      { file: 'consensus/protocol/validate.ts', from: '(isMinimal && !hasVote', to: '(isMinimal !== null && !hasVote' },
     ],
     hunter: STORIES,
   },
   {
     name: 'one of I outside Q never ends a recovery',
     patches: [
-      { file: 'consensus/protocol/validate.ts', from: ' || (least && !hasVote(attempt.quorum, x.row))', to: '' },
+      { file: 'consensus/protocol/validate.ts', from: ' || (isMinimal && !hasVote(attempt.quorum, x.row))', to: '' },
     ],
     hunter: STORIES,
   },
@@ -214,7 +214,7 @@ export const RECOVERY: readonly Mutant[] = [
       {
         file: 'consensus/protocol/validate.ts',
         from: '  startWait(context, instance, attempt, conflicts)\n',
-        to: '  startAccept(context, instance, attempt.ballot, Command.batch, attempt.deps, attempt.holders, true)\n',
+        to: '  startAccept(context, instance, attempt.ballot, CommandKind.batch, attempt.deps, attempt.holders, true)\n',
       },
     ],
     hunter: STORIES,

@@ -373,13 +373,13 @@ function drawTiming(random: Random, duel: boolean, roundMs: number): Timing {
     idleHeartbeatMs: 2 * heartbeatMs,
     lazyMs: random.pick([0, 50]),
     recordMs: DEFAULT_TIMING.recordMs,
-    lookMs: random.pick([1, 10]),
+    checkIntervalMs: random.pick([1, 10]),
     // A replica that is silent between two heartbeats is not gone.
     suspectMs: Math.max(random.pick([60, 450]), 2 * roundMs, 3 * heartbeatMs),
     retryMs: random.pick([5, 50, 300]),
     recoverMs: random.pick([1, 10, 60]),
     maxRetryMs: Math.max(random.pick([400, 2000]), 6 * roundMs),
-    patienceMs: random.pick([1, 20, 250]),
+    quorumTimeoutMs: random.pick([1, 20, 250]),
     askMs: random.pick([10, 100]),
   }
 }

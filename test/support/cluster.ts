@@ -3,7 +3,7 @@ import type { Footprint } from '../../src/consensus/engine/footprint.ts'
 import type { Progress } from '../../src/consensus/protocol/effects.ts'
 import { equal, includes } from '../../src/consensus/protocol/executed.ts'
 import type { Instance } from '../../src/consensus/protocol/instance.ts'
-import { Command, type Message, Phase } from '../../src/consensus/protocol/messages.ts'
+import { CommandKind, type Message, Phase } from '../../src/consensus/protocol/messages.ts'
 import type { JournalRecord } from '../../src/consensus/protocol/records.ts'
 import type { Timing } from '../../src/consensus/protocol/timing.ts'
 import { nameOf } from './batches.ts'
@@ -55,7 +55,7 @@ interface Decision {
 
 /** `noop`, or the dependencies. */
 export function outcomeOf({ command, deps }: { readonly command: Command; readonly deps: Vector | null }): string {
-  return command === Command.noop ? 'noop' : `[${deps}]`
+  return command === CommandKind.noop ? 'noop' : `[${deps}]`
 }
 
 /**
@@ -191,7 +191,7 @@ export class Cluster {
   }
 
   checkVisibility(): void {
-    const committed = [...this.decisions].filter(([, d]) => d.command === Command.batch)
+    const committed = [...this.decisions].filter(([, d]) => d.command === CommandKind.batch)
     for (const [a, x] of committed) {
       for (const [b, y] of committed) {
         if (a >= b || !interferes(x.footprint as Footprint, y.footprint as Footprint)) continue

@@ -5,7 +5,7 @@ import { OWN_CLUSTER_VERSION } from '../../src/consensus/protocol/cluster-versio
 import { Core } from '../../src/consensus/protocol/core.ts'
 import { contains, executedOf } from '../../src/consensus/protocol/executed.ts'
 import type { Instance } from '../../src/consensus/protocol/instance.ts'
-import { type Batch, Command, type Message } from '../../src/consensus/protocol/messages.ts'
+import { type Batch, CommandKind, type Message } from '../../src/consensus/protocol/messages.ts'
 import type { Read } from '../../src/consensus/protocol/open-reads.ts'
 import type { InstanceRecord, JournalRecord } from '../../src/consensus/protocol/records.ts'
 import { emptySnapshotHead, type InstallResult, type SnapshotHead } from '../../src/consensus/protocol/snapshot.ts'
@@ -270,7 +270,7 @@ export class TestReplica {
     this.engine.commit(
       instance.row,
       instance.slot,
-      instance.command === Command.noop ? null : (instance.deps as Vector),
+      instance.command === CommandKind.noop ? null : (instance.deps as Vector),
     )
   }
 

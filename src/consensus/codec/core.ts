@@ -1,7 +1,7 @@
 import { EpaxosError } from '../errors.ts'
 import type { ClusterVersion } from '../protocol/cluster-version.ts'
 import type { Membership } from '../protocol/membership.ts'
-import { type Accept, type AnyMessage, Command, MessageType, Phase, type RecoverOk } from '../protocol/messages.ts'
+import { type Accept, type AnyMessage, CommandKind, MessageType, Phase, type RecoverOk } from '../protocol/messages.ts'
 import { type JournalRecord, RecordType } from '../protocol/records.ts'
 import { crc32, eachMessage } from './frame.ts'
 import { read as readRecord, write as writeRecord } from './generated/journal.ts'
@@ -59,14 +59,14 @@ function checkMessage(message: AnyMessage): void {
 
 /** Of a message or of a record. */
 function checkDecision({ command, batch }: Pick<Accept, 'command' | 'batch'>): void {
-  if (command === Command.unknown) throw malformed('a decision on an unknown command')
-  if (command === Command.noop && batch !== null) throw malformed('a no-op with a batch')
+  if (command === CommandKind.unknown) throw malformed('a decision on an unknown command')
+  if (command === CommandKind.noop && batch !== null) throw malformed('a no-op with a batch')
 }
 
 function checkRecoverOk({ phase, command, initDeps, deps, batch }: RecoverOk): void {
-  if (phase !== Phase.none && (command === Command.unknown || deps === null))
+  if (phase !== Phase.none && (command === CommandKind.unknown || deps === null))
     throw malformed('a phase without a command')
-  if (phase === Phase.preAccepted && (command !== Command.batch || initDeps === null || batch === null))
+  if (phase === Phase.preAccepted && (command !== CommandKind.batch || initDeps === null || batch === null))
     throw malformed('pre-accepted without its batch')
 }
 

@@ -1,7 +1,7 @@
 import type { Vector } from '../engine/engine.ts'
 import { EpaxosError, ErrorCode } from '../errors.ts'
 import { hexOf } from '../execution/bytes.ts'
-import type { Executed, Run } from '../protocol/executed.ts'
+import type { Executed, SlotRange } from '../protocol/executed.ts'
 
 /**
  * A token names what had executed at a replica: everything that the replica had answered, and everything that its
@@ -108,7 +108,7 @@ export function decodeWatchToken(token: string, { clusterId, epoch }: Place, row
   return { seen, log, position: Number(position), after: key === undefined ? null : bytesOf(key.slice(1)) }
 }
 
-function runOf(text: string): Run {
+function runOf(text: string): SlotRange {
   const [row, first, count] = text.split(/[:+]/).map(Number) as [number, number, number]
   return { row, first, count }
 }

@@ -4,9 +4,9 @@ import type { Accepting } from './attempt.ts'
 import { askFor, decide, learnBatch, requested } from './commit.ts'
 import type { Context } from './context.ts'
 import type { Instance } from './instance.ts'
-import { type Accept, type AcceptOk, Command, MessageType, Phase } from './messages.ts'
+import { type Accept, type AcceptOk, CommandKind, MessageType, Phase } from './messages.ts'
 import { addVote, countVotes, hasVote, type Votes } from './quorums.ts'
-import { jumps } from './ranges.ts'
+import { rejectsBallotJump } from './ranges.ts'
 import { RecordType } from './records.ts'
 
 /**
@@ -46,18 +46,18 @@ export function resendAccept(context: Context, instance: Instance, attempt: Acce
   const { ballot, votes, holders } = attempt
   const deps = instance.deps as Vector
   const bare: Accept = { type: MessageType.accept, epoch: context.epoch, row, slot, ballot, command, deps, batch: null }
-  const whole = command === Command.batch ? { ...bare, batch: instance.batch } : bare
+  const whole = command === CommandKind.batch ? { ...bare, batch: instance.batch } : bare
   for (const { id } of context.peers.others) {
     if (!hasVote(to & ~votes, id)) continue
     const message = hasVote(holders, id) ? bare : whole
-    if (ballot === 0) context.sendFreely(id, message)
+    if (ballot === 0) context.sendNow(id, message)
     else context.send(id, instance, message)
   }
 }
 
 function vote(context: Context, instance: Instance, ballot: number, command: Command, deps: Vector): void {
   const { row, slot } = instance
-  const batch = command === Command.batch ? context.batchToRecord(instance) : null
+  const batch = command === CommandKind.batch ? context.batchToRecord(instance) : null
   context.record(instance, { type: RecordType.acc, epoch: context.epoch, row, slot, ballot, command, deps, batch })
   context.progress?.(instance, 'accepted', null)
   context.mention(deps)
@@ -67,11 +67,11 @@ export function onAccept(context: Context, from: number, message: Accept): void 
   const { row, slot, ballot, command } = message
   const instance = requested(context, from, row, slot)
   if (instance === null) return
-  if (jumps(context, instance, ballot)) return
+  if (rejectsBallotJump(context, instance, ballot)) return
   if (ballot < instance.ballot) return context.refuse(from, instance)
   // An instance has one batch for ever: if one is known here, it is the right one.
-  if (command === Command.batch && message.batch !== null) learnBatch(context, instance, message.batch)
-  if (command === Command.batch && !instance.known) return askFor(context, instance, from)
+  if (command === CommandKind.batch && message.batch !== null) learnBatch(context, instance, message.batch)
+  if (command === CommandKind.batch && !instance.known) return askFor(context, instance, from)
   const voted = instance.phase === Phase.accepted && instance.voteBallot === ballot
   if (!voted) {
     instance.attempt = null

@@ -68,7 +68,7 @@ export function respondTruncated(context: Context, to: number, row: number, slot
   context.counts.truncatedResponses++
   chargeResponse(context, to, 0)
   const executed = context.durably.set.vector
-  context.sendFreely(to, { type: MessageType.truncated, epoch: context.epoch, row, slot, executed })
+  context.sendNow(to, { type: MessageType.truncated, epoch: context.epoch, row, slot, executed })
 }
 
 /** The peer cannot tell the outcome of an instance any more. If it is still open here, only a checkpoint can. */

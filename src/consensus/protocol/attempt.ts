@@ -35,7 +35,7 @@ export interface PreAccepting extends Common {
   /** The union of the dependencies of `answered`. */
   union: Vector
   /** Once a quorum has answered: until when the coordinator waits for a better one, in ms; 0 before. */
-  patienceMs: number
+  deadlineMs: number
 }
 
 /** Accept was sent; counts the votes. */
@@ -51,7 +51,7 @@ export interface Recovering extends Common {
   readonly responses: (RecoverOk | undefined)[]
   responded: Votes
   /** Once a quorum has answered: until when the recoverer waits for stragglers, in ms; 0 before. */
-  patienceMs: number
+  deadlineMs: number
 }
 
 interface Validated extends Common {

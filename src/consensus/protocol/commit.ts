@@ -2,10 +2,10 @@ import type { Vector } from '../engine/engine.ts'
 import { chargeResponse, lackingFrom, mayRespond, respondTruncated } from './allowance.ts'
 import { assert, contradiction } from './assert.ts'
 import type { Context } from './context.ts'
-import type { Path } from './effects.ts'
+import type { CommitPath } from './effects.ts'
 import { equal, zeros } from './executed.ts'
 import type { Instance } from './instance.ts'
-import { type Batch, batchBytes, Command, type Commit, MessageType, Mode } from './messages.ts'
+import { type Batch, batchBytes, CommandKind, type Commit, MessageType, Mode } from './messages.ts'
 import { addVote, hasVote, type Votes } from './quorums.ts'
 import { wakeReads } from './reads.ts'
 import { type ComRecord, RecordType } from './records.ts'
@@ -43,7 +43,7 @@ export function decide(
   how: Decision,
 ): void {
   commit(context, instance, ballot, command, deps, how)
-  tell(context, instance, how.holders)
+  broadcastCommit(context, instance, how.holders)
 }
 
 interface Decision {
@@ -54,13 +54,13 @@ interface Decision {
    * for the record, or for a wide quorum (protocol.md §9). Null if the votes of others prove the decision.
    */
   readonly unproved: Votes | null
-  readonly path: Path
+  readonly path: CommitPath
 }
 
 /** Another replica has decided. */
 const LEARNED = { unproved: null, path: null }
 
-function tell(context: Context, instance: Instance, holders: Votes): void {
+function broadcastCommit(context: Context, instance: Instance, holders: Votes): void {
   const bare = commitMessage(context, instance, false)
   // In ballot 0 the batch is already on its way to all that were asked; a replica that missed it asks.
   const whole = instance.voteBallot === 0 && instance.mode === Mode.all ? bare : commitMessage(context, instance, true)
@@ -70,7 +70,7 @@ function tell(context: Context, instance: Instance, holders: Votes): void {
 function commitMessage(context: Context, instance: Instance, whole: boolean): Commit {
   const { row, slot, voteBallot: ballot, command } = instance
   const deps = instance.deps as Vector
-  const batch = whole && command === Command.batch ? batchOf(context, instance) : null
+  const batch = whole && command === CommandKind.batch ? batchOf(context, instance) : null
   return { type: MessageType.commit, epoch: context.epoch, row, slot, ballot, command, deps, batch }
 }
 
@@ -105,15 +105,15 @@ export function sendCommit(
   instance: Instance,
   to: number,
   gone: () => void,
-  mostBytes = Number.POSITIVE_INFINITY,
+  maxBytes = Number.POSITIVE_INFINITY,
 ): number {
   // A peer that has executed what has not executed here can take no checkpoint of this replica, and perhaps of nobody:
   // it gets every batch (protocol.md §10).
-  const isOwed = instance.batchNumber > context.leftToCheckpoints || context.peers.of(to).unhelped > 1
+  const isOwed = instance.batchNumber > context.leftToCheckpoints || context.peers.of(to).checkpointRefusals > 1
   const message = commitMessage(context, instance, instance.batch !== null || isOwed)
-  if (message.command === Command.batch && message.batch === null) gone()
+  if (message.command === CommandKind.batch && message.batch === null) gone()
   const size = message.batch === null ? 0 : batchBytes(message.batch)
-  const isLong = size > mostBytes
+  const isLong = size > maxBytes
   const bytes = isLong ? 0 : size
   chargeResponse(context, to, bytes)
   context.send(to, instance, isLong ? { ...message, batch: null } : message)
@@ -129,9 +129,9 @@ function commit(
   { unproved, path }: Omit<Decision, 'holders'> | typeof LEARNED,
 ): void {
   assert(!instance.committed, 'an instance is committed once', instance)
-  assert(command === Command.noop || instance.known, 'an instance is committed with a known batch', instance)
+  assert(command === CommandKind.noop || instance.known, 'an instance is committed with a known batch', instance)
   context.endAttempt(instance)
-  const isNoop = command === Command.noop
+  const isNoop = command === CommandKind.noop
   const record: ComRecord = {
     type: RecordType.com,
     epoch: context.epoch,
@@ -158,7 +158,7 @@ function commit(
 
 /** The consequences of a commit, at run time and in a replay. */
 export function enterCommitted(context: Context, instance: Instance): void {
-  if (instance.command === Command.noop) context.counts.noop++
+  if (instance.command === CommandKind.noop) context.counts.noop++
   context.mention(instance.deps as Vector)
   context.row(instance.row).advanceCommitted()
 }
@@ -173,12 +173,12 @@ export function onCommit(context: Context, from: number, message: Commit): void 
     }
     return
   }
-  if (message.command === Command.batch && message.batch !== null) learnBatch(context, instance, message.batch)
-  if (message.command === Command.batch && !instance.known) return askFor(context, instance, from)
+  if (message.command === CommandKind.batch && message.batch !== null) learnBatch(context, instance, message.batch)
+  if (message.command === CommandKind.batch && !instance.known) return askFor(context, instance, from)
   const attempt = instance.attempt
   commit(context, instance, message.ballot, message.command, message.deps, LEARNED)
   // A coordinator passes it on.
-  if (attempt !== null) tell(context, instance, addVote(attempt.holders, from))
+  if (attempt !== null) broadcastCommit(context, instance, addVote(attempt.holders, from))
 }
 
 /**
@@ -187,7 +187,7 @@ export function onCommit(context: Context, from: number, message: Commit): void 
  */
 function contradicts(context: Context, instance: Instance, { command, deps, batch }: Commit): boolean {
   if (instance.command !== command) return true
-  if (command === Command.noop) return false
+  if (command === CommandKind.noop) return false
   if (!equal(instance.deps as Vector, deps)) return true
   const own = batch === null ? null : batchOf(context, instance)
   return batch !== null && own !== null && !sameBytes(own.commands, batch.commands)
@@ -203,5 +203,5 @@ export function askFor(context: Context, instance: Instance, from: number): void
   if (lackingFrom(context, from) !== null) return
   instance.askedMs = Math.max(1, context.nowMs)
   const { row, slot } = instance
-  context.sendFreely(from, { type: MessageType.ask, epoch: context.epoch, row, slot, count: 1 })
+  context.sendNow(from, { type: MessageType.ask, epoch: context.epoch, row, slot, count: 1 })
 }

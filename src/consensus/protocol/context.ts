@@ -1,7 +1,7 @@
 import type { Engine, Vector } from '../engine/engine.ts'
-import { Counts, type Effects, type Envelope, type Path, type Progress } from './effects.ts'
+import { type CommitPath, type Effects, type Envelope, type Progress, ProtocolCounts } from './effects.ts'
 import { DurablyExecuted, ExecutedSet, zeros } from './executed.ts'
-import { type Instance, MOST_RESERVED, OwnSlots, Row, transition } from './instance.ts'
+import { type Instance, MAX_RESERVED, OwnSlots, Row, transition } from './instance.ts'
 import type { Membership } from './membership.ts'
 import { type Batch, type InstanceMessage, type Message, MessageType } from './messages.ts'
 import { OpenReads, type Read } from './open-reads.ts'
@@ -57,7 +57,7 @@ export interface CoreOptions {
   /** The core knows no wall clock: it only carries what the clocks of the members say. */
   readonly wallClocks?: WallClocks
   readonly progress?: Progress | undefined
-  /** Own slots that one record reserves at most; {@link MOST_RESERVED} by default. Smaller in tests. */
+  /** Own slots that one record reserves at most; {@link MAX_RESERVED} by default. Smaller in tests. */
   readonly slotsReserved?: number | undefined
 }
 
@@ -98,12 +98,12 @@ export class Context {
    * much takes one instead, which costs it less. 0 if the journal is short.
    */
   leftToCheckpoints = 0
-  readonly counts = new Counts()
+  readonly counts = new ProtocolCounts()
   /** Instances of which this replica coordinates the Waiting of a recovery. */
   readonly waits = new Set<Instance>()
   /** Instances with an own attempt that has a deadline (patience). */
-  readonly impatient = new Set<Instance>()
-  /** When the first of {@link impatient} was or is due that waits only briefly, in ms; 0 for none so far. */
+  readonly timedAttempts = new Set<Instance>()
+  /** When the first of {@link timedAttempts} was or is due that waits only briefly, in ms; 0 for none so far. */
   firstBriefMs = 0
   /** Called after each commit while there are {@link waits}. */
   onCommitted: (context: Context) => void = () => {}
@@ -118,7 +118,7 @@ export class Context {
   /** A: what every member has executed durably, as far as this replica knows (protocol.md §10). */
   floor: Vector
   /** What the next heartbeat says of it: what every proposal names that has not left yet. */
-  saidFloor: Vector
+  announcedFloor: Vector
   /** Images that are being read: nothing is forgotten meanwhile. */
   openSnapshots = 0
   /** What had executed, durably or not, at the last heartbeat. */
@@ -126,7 +126,7 @@ export class Context {
   /** The last time at which a peer began to differ from this replica after the same instances, in ms. */
   differentSinceMs = 0
   /** When the open instances are checked again. */
-  lookMs = 0
+  nextCheckMs = 0
   /** When the reaches of the rows are updated to their highest slots. */
   followMs = 0
   /** The highest own slot in use. */
@@ -171,13 +171,13 @@ export class Context {
     this.executed = new ExecutedSet(replicas)
     this.durably = new DurablyExecuted(replicas)
     this.floor = zeros(replicas)
-    this.saidFloor = zeros(replicas)
+    this.announcedFloor = zeros(replicas)
     this.rows = Array.from({ length: replicas }, (_, row) => new Row(row))
     this.peers = new Peers(options.id, replicas, options.timing.suspectMs)
     this.reads = new OpenReads(replicas)
     // After a restart the row goes on behind them, within the reach that peers allow it.
-    const most = Math.min(MOST_RESERVED, Math.floor((options.slotsAhead ?? Number.POSITIVE_INFINITY) / 4))
-    this.ownSlots = new OwnSlots(options.slotsReserved ?? most)
+    const max = Math.min(MAX_RESERVED, Math.floor((options.slotsAhead ?? Number.POSITIVE_INFINITY) / 4))
+    this.ownSlots = new OwnSlots(options.slotsReserved ?? max)
   }
 
   row(row: number): Row {
@@ -264,7 +264,7 @@ export class Context {
     this.#records.push(record)
   }
 
-  writeDown(records: readonly MemberRecord[]): number {
+  journalMemberRecords(records: readonly MemberRecord[]): number {
     this.#records.push(...records)
     this.#urgent = true
     return this.nextNumber
@@ -319,7 +319,7 @@ export class Context {
   }
 
   /** Sends a message that rests on no record. */
-  sendFreely(to: number, message: Message): void {
+  sendNow(to: number, message: Message): void {
     this.#messages.push({ to, message })
   }
 
@@ -327,7 +327,7 @@ export class Context {
    * Hands a commit to the execution, as soon as it is one.
    * @param path how it was decided, null if another replica did that; left out if it was committed before
    */
-  execute(instance: Instance, path?: Path | null): void {
+  execute(instance: Instance, path?: CommitPath | null): void {
     this.#afterRecords(instance, () => {
       this.#commits.push(instance)
       if (path !== undefined) this.progress?.(instance, 'committed', path)
@@ -350,7 +350,7 @@ export class Context {
   /** What this replica coordinates for the instance is over. */
   endAttempt(instance: Instance): void {
     instance.attempt = null
-    this.impatient.delete(instance)
+    this.timedAttempts.delete(instance)
     this.waits.delete(instance)
   }
 
@@ -372,7 +372,7 @@ export class Context {
   }
 
   /** This replica was stopped, not its disk: the time of the current write begins anew. */
-  excuseDisk(): void {
+  resetWriteTimer(): void {
     this.#writingMs = this.nowMs
   }
 
@@ -435,7 +435,7 @@ export class Context {
   }
 
   /** Records held back are written with the next {@link take}. */
-  hasten(): void {
+  flushLazyRecords(): void {
     this.#urgent = this.#records.length > 0
   }
 }

@@ -7,17 +7,17 @@ import { Context, type CoreOptions } from './context.ts'
 import { union } from './executed.ts'
 import { type Backlog, type Lag, truncate } from './floor.ts'
 import { isIdle, onHeartbeat, sendHeartbeats, suspect } from './heartbeat.ts'
-import { type Instance, type Outcome, outcomeBytes } from './instance.ts'
-import { hurry, lookAfter, onAsk, onNack, onTryRecover, tryAnew } from './liveness.ts'
-import { type Batch, Command, type InstanceMessage, type Message, MessageType, Refuses } from './messages.ts'
+import { type Instance, type InstanceOutcome, outcomeBytes } from './instance.ts'
+import { checkOpenInstances, onAsk, onNack, onPeerDown, onTryRecover, retryAfterReconnect } from './liveness.ts'
+import { type Batch, CommandKind, type InstanceMessage, type Message, MessageType, Refuses } from './messages.ts'
 import type { Read } from './open-reads.ts'
 import { onPreAccept, onPreAcceptOk, propose } from './preaccept.ts'
 import type { Votes } from './quorums.ts'
 import { followRows, whyOutOfRange } from './ranges.ts'
 import {
   beginReads,
+  checkOpenReads,
   countUnwritten,
-  lookAfterReads,
   onProbe,
   onProbeOk,
   probePeer,
@@ -136,7 +136,7 @@ export class Core extends Context {
    */
   refusedCheckpoint(peer: number, isAhead: boolean): void {
     const p = this.peers.of(peer)
-    p.unhelped = isAhead ? p.unhelped + 1 : 0
+    p.checkpointRefusals = isAhead ? p.checkpointRefusals + 1 : 0
   }
 
   /** What one of {@link peersWithCheckpoint} has forgotten and is still open here; null for another peer. */
@@ -215,7 +215,7 @@ export class Core extends Context {
     closeOwnSlots(this)
     this.tick(nowMs)
     // Who is alone waits for no link.
-    if (this.quorums.recovery === 1) tryAnew(this)
+    if (this.quorums.recovery === 1) retryAfterReconnect(this)
   }
 
   /**
@@ -275,10 +275,10 @@ export class Core extends Context {
     if (!peer.alive && peer.linked) {
       peer.alive = true
       this.counts.falseSuspicions++
-      peer.patience.suspectedInVain(this.nowMs - peer.heardMs)
-      tryAnew(this)
+      peer.suspicionTimeout.onFalseSuspicion(this.nowMs - peer.lastReceivedMs)
+      retryAfterReconnect(this)
     }
-    peer.heardMs = this.nowMs
+    peer.lastReceivedMs = this.nowMs
     if (message.type === MessageType.heartbeat) return onHeartbeat(this, from, message)
     // From a founded peer that does not know yet that this replica is not founded: it sends again.
     if (!this.bootstrapped) return
@@ -307,24 +307,24 @@ export class Core extends Context {
     this.tickedMs = this.nowMs
     // This replica was stopped; its peers were not silent: their messages are still to be read.
     if (pausedMs > this.timing.suspectMs) {
-      this.peers.excuse(this.nowMs)
-      this.excuseDisk()
+      this.peers.resetSilence(this.nowMs)
+      this.resetWriteTimer()
     }
-    if (this.impatient.size === 0 && this.nowMs < Math.min(this.lookMs, this.heartbeatMs)) return
-    for (const { id } of suspect(this)) hurry(this, id)
+    if (this.timedAttempts.size === 0 && this.nowMs < Math.min(this.nextCheckMs, this.heartbeatMs)) return
+    for (const { id } of suspect(this)) onPeerDown(this, id)
     if (!this.bootstrapped) return
     sendHeartbeats(this)
     followRows(this)
     truncate(this)
     // Without a disk nothing can be finished.
     if (this.isDiskHung) return
-    lookAfter(this)
-    lookAfterReads(this)
+    checkOpenInstances(this)
+    checkOpenReads(this)
   }
 
   /** Whether a {@link tick} now sends heartbeats, or looks at the peers and at what is open. */
-  isLookDue(nowMs: number): boolean {
-    return nowMs >= this.lookMs || nowMs >= this.heartbeatMs
+  isCheckDue(nowMs: number): boolean {
+    return nowMs >= this.nextCheckMs || nowMs >= this.heartbeatMs
   }
 
   /**
@@ -334,8 +334,8 @@ export class Core extends Context {
   get dueMs(): number {
     if (!this.bootstrapped || !isIdle(this)) return 0
     let earliest = Math.min(this.heartbeatMs, this.lazyFlushMs)
-    for (const { alive, heardMs, patience } of this.peers.others) {
-      if (alive) earliest = Math.min(earliest, heardMs + patience.ms)
+    for (const { alive, lastReceivedMs, suspicionTimeout: patience } of this.peers.others) {
+      if (alive) earliest = Math.min(earliest, lastReceivedMs + patience.ms)
     }
     return earliest
   }
@@ -345,7 +345,7 @@ export class Core extends Context {
    * the rest of a wide quorum.
    */
   get briefMs(): number {
-    return this.impatient.size > 0 ? this.firstBriefMs : 0
+    return this.timedAttempts.size > 0 ? this.firstBriefMs : 0
   }
 
   linkUp(peer: number): void {
@@ -354,10 +354,10 @@ export class Core extends Context {
     if (!p.linked) p.linkedMs = this.nowMs
     p.linked = true
     p.alive = true
-    p.heardMs = this.nowMs
+    p.lastReceivedMs = this.nowMs
     p.sentMs = 0
-    p.unhelped = 0
-    if (isBack) tryAnew(this)
+    p.checkpointRefusals = 0
+    if (isBack) retryAfterReconnect(this)
     // How far this replica is comes first: it tells the peer what to believe of everything that follows (ranges.ts).
     this.heartbeatMs = Math.min(this.heartbeatMs, this.nowMs)
     probePeer(this, peer)
@@ -366,10 +366,10 @@ export class Core extends Context {
   linkDown(peer: number): void {
     const p = this.peers.of(peer)
     p.linked = false
-    p.patience.reset()
+    p.suspicionTimeout.reset()
     if (!p.alive) return
     p.alive = false
-    hurry(this, peer)
+    onPeerDown(this, peer)
   }
 
   /** Peers to which much of what was sent is still on its way: that is not sent to them again. */
@@ -382,7 +382,7 @@ export class Core extends Context {
     const instance = this.find(row, slot)
     const isDue = instance?.committed === true && !this.executed.has(row, slot)
     assert(isDue, 'an instance is committed and not executed', row, slot)
-    if (instance.command === Command.noop) return null
+    if (instance.command === CommandKind.noop) return null
     assert(instance.batch !== null, 'a batch is in memory until it executes', instance)
     return instance.batch
   }
@@ -394,7 +394,7 @@ export class Core extends Context {
   markExecuted(row: number, slot: number, change = 0): void {
     const instance = this.find(row, slot)
     assert(instance?.committed === true, 'an instance is executed after its commit', row, slot)
-    const batch = instance.command === Command.batch ? instance.batch : null
+    const batch = instance.command === CommandKind.batch ? instance.batch : null
     this.executed.add(row, slot)
     this.row(row).sums.add(slot, change, this.executed.prefix(row))
     this.progress?.(instance, 'executed', null)
@@ -402,7 +402,7 @@ export class Core extends Context {
     this.durably.executed(row, slot, Math.max(instance.comNumber, this.lastNumber))
     // The journal before a checkpoint is gone, and with it the batches of what was open then.
     const isInJournal = this.readBatch !== null && instance.batchNumber > 0
-    this.row(row).keep(slot, instance as Outcome, isInJournal ? null : batch)
+    this.row(row).keep(slot, instance as InstanceOutcome, isInJournal ? null : batch)
     wakeReads(this, row, slot)
   }
 }

@@ -20,7 +20,7 @@ const RECOVERY =
  * under load hashes would cost time, and nobody could compare them. It must be the state after what the heartbeat
  * names as executed, all of which is durable.
  */
-export function stateToSay(context: Context): number {
+export function stateHashToReport(context: Context): number {
   const executed = context.executed.vector
   const stands = equal(executed, context.lastExecuted) && equal(executed, context.durably.set.vector)
   context.lastExecuted = executed
@@ -28,7 +28,7 @@ export function stateToSay(context: Context): number {
 }
 
 /** Returns `Heartbeat.sums` for a heartbeat that names `executed`. */
-export function sumsToSay(context: Context, executed: Vector): Vector {
+export function sumsToReport(context: Context, executed: Vector): Vector {
   return executed.map((slot, row) => reportedSum(context, row, slot))
 }
 

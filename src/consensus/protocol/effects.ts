@@ -32,10 +32,10 @@ export interface Effects {
  * How far an instance has come at one replica. `recovering`: the replica has promised a ballot above 0 to a member that
  * recovers the instance; the phase that it had before still stands, and may be none.
  */
-export type Step = 'preaccepted' | 'accepted' | 'recovering' | 'committed' | 'executed'
+export type InstanceStep = 'preaccepted' | 'accepted' | 'recovering' | 'committed' | 'executed'
 
 /** One round trip, two, or decided by a replica that recovered the instance. */
-export type Path = 'fast' | 'slow' | 'recovered'
+export type CommitPath = 'fast' | 'slow' | 'recovered'
 
 /**
  * Called for each step of each instance, for those who watch the protocol. It must change nothing, and must not throw.
@@ -43,7 +43,7 @@ export type Path = 'fast' | 'slow' | 'recovered'
  *
  * @param path said with `committed` by the replica that decided, and null otherwise
  */
-export type Progress = (instance: Instance, step: Step, path: Path | null) => void
+export type Progress = (instance: Instance, step: InstanceStep, path: CommitPath | null) => void
 
 /**
  * Why a message is dropped: it is of another epoch, its slot is beyond the reach of its row, another field is out of
@@ -51,7 +51,7 @@ export type Progress = (instance: Instance, step: Step, path: Path | null) => vo
  */
 export type DropReason = 'epoch' | 'slot' | 'field' | 'heartbeat' | 'ballot'
 
-export class Counts {
+export class ProtocolCounts {
   /** Own instances committed in one round trip. */
   fast = 0
   /** Own instances that needed Accept in ballot 0. */

@@ -23,7 +23,7 @@ export function includes(deps: Vector, row: number, slot: number): boolean {
 }
 
 /** Slots that follow each other. */
-export interface Run {
+export interface SlotRange {
   readonly row: number
   readonly first: number
   readonly count: number
@@ -33,7 +33,7 @@ export interface Run {
 export interface Executed {
   readonly prefix: Vector
   /** By row, then ascending; between two of them slots are missing. */
-  readonly runs: readonly Run[]
+  readonly runs: readonly SlotRange[]
 }
 
 /** @param beyond per row the executed slots after the first gap, ascending */
@@ -42,7 +42,7 @@ export function executedOf(prefix: Vector, beyond: readonly (readonly number[])[
 }
 
 /** The runs of these slots, ascending, of a row. */
-export function runsOf(row: number, slots: readonly number[]): Run[] {
+export function runsOf(row: number, slots: readonly number[]): SlotRange[] {
   const runs: { row: number; first: number; count: number }[] = []
   for (const slot of slots) {
     const last = runs.at(-1)
@@ -64,18 +64,18 @@ export function has({ prefix, runs }: Executed, row: number, slot: number): bool
 }
 
 export function united(a: Executed, b: Executed): Executed {
-  const runs: Run[] = []
+  const runs: SlotRange[] = []
   const prefix = a.prefix.map((last, row) => {
-    let open: Run = { row, first: 1, count: Math.max(last, b.prefix[row] as number) }
+    let open: SlotRange = { row, first: 1, count: Math.max(last, b.prefix[row] as number) }
     const merged = [open]
     const ofRow = [...a.runs, ...b.runs].filter((run) => run.row === row).sort((one, other) => one.first - other.first)
     for (const run of ofRow) {
       const end = open.first + open.count
       if (run.first > end) merged.push(run)
       else merged[merged.length - 1] = { ...open, count: Math.max(end, run.first + run.count) - open.first }
-      open = merged.at(-1) as Run
+      open = merged.at(-1) as SlotRange
     }
-    const [first, ...others] = merged as [Run, ...Run[]]
+    const [first, ...others] = merged as [SlotRange, ...SlotRange[]]
     runs.push(...others)
     return first.count
   })
@@ -90,9 +90,9 @@ export function plus({ prefix, runs }: Executed, { row, slot }: InstanceId): Exe
  * The same, or more: if there are more than `most` runs, each row has one, without its gaps. Whatever contains that
  * contains `executed`.
  */
-export function coarse(executed: Executed, most: number): Executed {
-  if (executed.runs.length <= most) return executed
-  const byRow = new Map<number, Run>()
+export function coarse(executed: Executed, max: number): Executed {
+  if (executed.runs.length <= max) return executed
+  const byRow = new Map<number, SlotRange>()
   for (const run of executed.runs) {
     const first = byRow.get(run.row)?.first ?? run.first
     byRow.set(run.row, { row: run.row, first, count: run.first + run.count - first })
@@ -100,7 +100,7 @@ export function coarse(executed: Executed, most: number): Executed {
   return { prefix: executed.prefix, runs: [...byRow.values()] }
 }
 
-function covers({ prefix, runs }: Executed, { row, first, count }: Run): boolean {
+function covers({ prefix, runs }: Executed, { row, first, count }: SlotRange): boolean {
   const end = first + count
   const next = Math.max(first, (prefix[row] as number) + 1)
   return next >= end || runs.some((run) => run.row === row && run.first <= next && end <= run.first + run.count)

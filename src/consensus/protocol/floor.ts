@@ -18,7 +18,7 @@ export function raiseFloor(context: Context, known: Vector): void {
 }
 
 /** The floor as far as this replica has executed durably: it announces no more. */
-export function floorToSay(context: Context): Vector {
+export function floorToAnnounce(context: Context): Vector {
   return context.durably.set.vector.map((own, row) => Math.min(own, context.floor[row] as number))
 }
 

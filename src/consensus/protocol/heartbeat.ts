@@ -1,12 +1,12 @@
 import type { Context } from './context.ts'
-import { compareStates, stateToSay, sumsToSay, truncateSums } from './divergence.ts'
+import { compareStates, stateHashToReport, sumsToReport, truncateSums } from './divergence.ts'
 import { union } from './executed.ts'
-import { floorToSay, raiseFloor } from './floor.ts'
+import { floorToAnnounce, raiseFloor } from './floor.ts'
 import type { Row } from './instance.ts'
 import { askForLost } from './liveness.ts'
 import { type Heartbeat, MessageType, Refuses } from './messages.ts'
 import type { Peer } from './peers.ts'
-import { believeClaims, isHeartbeatInRange, reachOf } from './ranges.ts'
+import { applyClaims, isHeartbeatInRange, reachOf } from './ranges.ts'
 import { probePeer } from './reads.ts'
 
 /** Weight of a new round-trip measurement in the smoothed one. */
@@ -20,19 +20,19 @@ export function sendHeartbeats(context: Context): void {
   const committed = context.rows.map((row) => row.committedPrefix)
   const executed = context.durably.set.vector
   const journal = context.durableNumber
-  const state = stateToSay(context)
+  const state = stateHashToReport(context)
   truncateSums(context)
-  const sums = sumsToSay(context, executed)
-  const floor = context.saidFloor
+  const sums = sumsToReport(context, executed)
+  const floor = context.announcedFloor
   // A proposal that was made until now may not name it, and leaves when its journal value is durable: it goes first.
-  const next = floorToSay(context)
+  const next = floorToAnnounce(context)
   context.afterDurable(context.lastNumber, () => {
-    context.saidFloor = next
+    context.announcedFloor = next
   })
   for (const peer of context.peers.others) {
     const echoMs = peer.sentMs === 0 ? 0 : peer.sentMs + (context.nowMs - peer.heartbeatMs)
     const { epoch, nowMs } = context
-    context.sendFreely(peer.id, {
+    context.sendNow(peer.id, {
       type: MessageType.heartbeat,
       epoch,
       sentMs: nowMs,
@@ -43,7 +43,7 @@ export function sendHeartbeats(context: Context): void {
       journal,
       state,
       sums,
-      rowFloor: rowFloorToSay(context),
+      rowFloor: rowFloorToAnnounce(context),
       wallMs: context.options.wallClocks?.now() ?? 0,
       refuses: context.options.refuses?.() ?? Refuses.nothing,
     })
@@ -52,7 +52,7 @@ export function sendHeartbeats(context: Context): void {
 
 /** Nothing is open, as far as is known here; there may be records that nothing waits for. */
 export function isIdle(context: Context): boolean {
-  if (context.isWriting || context.impatient.size + context.reads.probes.size > 0) return false
+  if (context.isWriting || context.timedAttempts.size + context.reads.probes.size > 0) return false
   return !context.rows.some((row) => isOpen(context, row))
 }
 
@@ -63,7 +63,7 @@ function isOpen({ peers }: Context, row: Row): boolean {
 }
 
 /** What is still open there would hold up whoever names it. */
-function rowFloorToSay({ ownSlots, id, rows }: Context): number {
+function rowFloorToAnnounce({ ownSlots, id, rows }: Context): number {
   const { floor } = ownSlots
   return (rows[id] as Row).committedPrefix >= floor ? floor : 0
 }
@@ -97,16 +97,16 @@ export function onHeartbeat(context: Context, from: number, message: Heartbeat):
     const { sentMs, wallMs } = message
     context.options.wallClocks?.heard(from, wallMs + measured / 2, sentMs + measured / 2, measured)
   }
-  peer.patience.decay()
-  believeClaims(context)
-  joinIn(context)
+  peer.suspicionTimeout.decay()
+  applyClaims(context)
+  alignHeartbeat(context)
 }
 
 /**
  * Heartbeats that leave together wake idle replicas less often: one that is due before long leaves with that of a peer.
  * The pause of a busy replica is always between two, or replicas would answer each other without end.
  */
-function joinIn(context: Context): void {
+function alignHeartbeat(context: Context): void {
   const { heartbeatMs, idleHeartbeatMs } = context.timing
   const dueMs = context.heartbeatMs - context.nowMs
   if (isIdle(context) && dueMs < idleHeartbeatMs - heartbeatMs) context.heartbeatMs = context.nowMs
@@ -115,7 +115,7 @@ function joinIn(context: Context): void {
 /** Peers that have just become silent for too long. */
 export function suspect(context: Context): Peer[] {
   const silent = context.peers.others.filter(
-    ({ alive, heardMs, patience }) => alive && context.nowMs - heardMs > patience.ms,
+    ({ alive, lastReceivedMs, suspicionTimeout: patience }) => alive && context.nowMs - lastReceivedMs > patience.ms,
   )
   for (const peer of silent) peer.alive = false
   return silent

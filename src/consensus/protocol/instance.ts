@@ -3,7 +3,7 @@ import { assert } from './assert.ts'
 import type { Attempt } from './attempt.ts'
 import { ChangeSums } from './change-sums.ts'
 import { zeros } from './executed.ts'
-import { type Batch, batchBytes, Command, Mode, Phase, type Waiting } from './messages.ts'
+import { type Batch, batchBytes, CommandKind, Mode, Phase, type Waiting } from './messages.ts'
 import type { Votes } from './quorums.ts'
 import { type InstanceRecord, RecordType } from './records.ts'
 
@@ -16,7 +16,7 @@ interface WritingCommit {
 }
 
 /** So many replicas agree on these dependencies. */
-export type WaitingHeard = Pick<Waiting, 'count' | 'deps'>
+export type ReceivedWaiting = Pick<Waiting, 'count' | 'deps'>
 
 /** What one replica knows about one instance: the table of protocol.md §2, and where its batch is in the journal. */
 export class Instance {
@@ -27,7 +27,7 @@ export class Instance {
   ballot = 0
   /** The ballot of the last vote, or of the commit; a promise never changes it. */
   voteBallot = 0
-  command: Command = Command.unknown
+  command: Command = CommandKind.unknown
   /** Set exactly if the initial command is known: only PreAccept and Validate set them. */
   initDeps: Vector | null = null
   deps: Vector | null = null
@@ -57,7 +57,7 @@ export class Instance {
   /** The highest ballot heard of, promised or not: the next own ballot is higher. */
   seenBallot = 0
   /** What was heard in Waitings for this instance (protocol.md §4). */
-  waitings: readonly WaitingHeard[] = []
+  waitings: readonly ReceivedWaiting[] = []
 
   /** When something is done about it if it is still uncommitted, in ms; 0 if nothing is scheduled. */
   dueMs = 0
@@ -95,7 +95,7 @@ export function transition(instance: Instance, record: InstanceRecord): void {
     case RecordType.pre:
       instance.mode = record.mode
       instance.ok = record.ok
-      instance.command = Command.batch
+      instance.command = CommandKind.batch
       instance.initDeps = record.initDeps
       instance.deps = record.deps
       instance.phase = Phase.preAccepted
@@ -111,7 +111,7 @@ export function transition(instance: Instance, record: InstanceRecord): void {
       instance.phase = Phase.accepted
       return
     case RecordType.val:
-      instance.command = Command.batch
+      instance.command = CommandKind.batch
       instance.initDeps = record.initDeps
       return
     case RecordType.com:
@@ -124,7 +124,7 @@ export function transition(instance: Instance, record: InstanceRecord): void {
 }
 
 /** What remains of an instance that has executed, until every member has executed it (protocol.md §10). */
-export interface Outcome {
+export interface InstanceOutcome {
   /** `batch` or `noop`. */
   readonly command: Command
   readonly deps: Vector
@@ -167,12 +167,12 @@ class Block {
     this.low = new Uint32Array(SLOTS * replicas)
   }
 
-  set(at: number, { command, deps, ballot, voteBallot, batchNumber, batchIndex }: Outcome): void {
+  set(at: number, { command, deps, ballot, voteBallot, batchNumber, batchIndex }: InstanceOutcome): void {
     this.count++
     if (ballot > 0) this.ballots.set(at, [ballot, voteBallot])
-    this.state[at] = command === Command.noop ? NOOP : BATCH
-    this.setPlace(at, batchNumber, batchIndex)
-    if (command === Command.noop) return
+    this.state[at] = command === CommandKind.noop ? NOOP : BATCH
+    this.setBatchLocation(at, batchNumber, batchIndex)
+    if (command === CommandKind.noop) return
     this.#high ??= deps.map((slot) => slot - (slot >>> 0))
     for (let r = 0; r < deps.length; r++) {
       const slot = deps[r] as number
@@ -196,7 +196,7 @@ class Block {
     return deps
   }
 
-  setPlace(at: number, number: number, index: number): void {
+  setBatchLocation(at: number, number: number, index: number): void {
     this.numbers[at] = number
     this.indexes[at] = index
     if (this.state[at] === BATCH && number > 0) this.lowestValue = Math.min(this.lowestValue, number)
@@ -253,7 +253,7 @@ export class Row {
   asks = 0
   /** How far the row was committed when it asked, and at the last check. */
   askedPrefix = 0
-  lookedPrefix = 0
+  checkedPrefix = 0
   askDueMs = 0
 
   constructor(row: number) {
@@ -275,8 +275,8 @@ export class Row {
     const instance = new Instance(this.row, slot)
     instance.kept = true
     instance.phase = Phase.committed
-    instance.command = block.state[at] === NOOP ? Command.noop : Command.batch
-    instance.known = instance.command === Command.batch
+    instance.command = block.state[at] === NOOP ? CommandKind.noop : CommandKind.batch
+    instance.known = instance.command === CommandKind.batch
     instance.deps = block.deps(at)
     instance.ballot = block.ballots.get(at)?.[0] ?? 0
     instance.voteBallot = block.ballots.get(at)?.[1] ?? 0
@@ -301,7 +301,7 @@ export class Row {
   }
 
   /** The instance has executed, here or elsewhere: little of it is kept. `batch` where no journal holds it. */
-  keep(slot: number, outcome: Outcome, batch: Batch | null): void {
+  keep(slot: number, outcome: InstanceOutcome, batch: Batch | null): void {
     this.#instances.delete(slot)
     this.mention(slot)
     const number = blockOf(slot)
@@ -317,9 +317,9 @@ export class Row {
   }
 
   /** The journal value and the record in it that hold the batch of an executed instance. */
-  setPlace(slot: number, number: number, index: number): void {
+  setBatchLocation(slot: number, number: number, index: number): void {
     const block = this.#kept.get(blockOf(slot))
-    if (block?.state[slot % SLOTS] === BATCH) block.setPlace(slot % SLOTS, number, index)
+    if (block?.state[slot % SLOTS] === BATCH) block.setBatchLocation(slot % SLOTS, number, index)
   }
 
   /** The lowest journal value that holds a batch of an executed slot above `slot`; Infinity if none does. */
@@ -365,7 +365,7 @@ export class Row {
 
 /** Slots that one record reserves: at first, and at most (protocol.md §9). */
 const FIRST_RESERVED = 8
-export const MOST_RESERVED = 64
+export const MAX_RESERVED = 64
 
 /**
  * The own row of an epoch. A PreAccept leaves before its own record is durable, so after a restart nothing else may say
@@ -378,7 +378,7 @@ export class OwnSlots {
    * it computes names them.
    */
   floor = 0
-  readonly #most: number
+  readonly #max: number
   /** How many slots the last record has reserved. */
   #size = 0
   /** Every own slot up to here is reserved, durably or not. */
@@ -387,8 +387,8 @@ export class OwnSlots {
   #earlierLimit = 0
   #earlierNumber = 0
 
-  constructor(most: number) {
-    this.#most = most
+  constructor(max: number) {
+    this.#max = max
   }
 
   /** From the journal or a checkpoint. */
@@ -408,7 +408,7 @@ export class OwnSlots {
     if (left > 0 && 2 * left >= this.#size) return null
     this.#earlierLimit = this.limit
     this.#earlierNumber = this.#number
-    this.#size = Math.min(Math.max(FIRST_RESERVED, 2 * this.#size), this.#most)
+    this.#size = Math.min(Math.max(FIRST_RESERVED, 2 * this.#size), this.#max)
     this.limit = slot + this.#size
     this.#number = number
     return this.limit

@@ -14,7 +14,7 @@ import { type Ask, batchBytes, MessageType, type Nack, type TryRecover } from '.
 import type { Peer } from './peers.ts'
 import { decidePreAccept, resendPreAccept } from './preaccept.ts'
 import { addVote, type Votes } from './quorums.ts'
-import { jumps } from './ranges.ts'
+import { rejectsBallotJump } from './ranges.ts'
 import { decideRecover, postpone, recover, resendRecover } from './recover.ts'
 import { resendValidate, resendWaiting } from './validate.ts'
 
@@ -33,10 +33,10 @@ const TRIES = 3
 /**
  * Takes care of what is open: deadlines at once; missing commits, and instances that nobody finishes, at an interval.
  */
-export function lookAfter(context: Context): void {
-  if (context.impatient.size > 0) expirePatience(context)
-  if (context.nowMs < context.lookMs) return
-  context.lookMs = context.nowMs + context.timing.lookMs
+export function checkOpenInstances(context: Context): void {
+  if (context.timedAttempts.size > 0) expireTimeouts(context)
+  if (context.nowMs < context.nextCheckMs) return
+  context.nextCheckMs = context.nowMs + context.timing.checkIntervalMs
   renewAllowances(context)
   for (const row of context.rows) {
     askForMissing(context, row)
@@ -67,8 +67,8 @@ function isClosed(context: Context, { row, slot, attempt }: Instance): boolean {
 }
 
 /** A peer went down: what it coordinates is due soon, and nobody waits for its answers any more. */
-export function hurry(context: Context, peer: number): void {
-  for (const instance of [...context.impatient]) reconsider(context, instance)
+export function onPeerDown(context: Context, peer: number): void {
+  for (const instance of [...context.timedAttempts]) reconsider(context, instance)
   for (const instance of openIn(context.row(peer))) dueSoon(context, instance)
   for (let slot = context.row(context.id).committedPrefix + 1; slot <= context.slot; slot++) {
     const own = context.find(context.id, slot)
@@ -80,7 +80,7 @@ export function hurry(context: Context, peer: number): void {
  * A peer is back: what this replica tried in vain without it is tried anew, with the pauses of a first try. Own slots
  * that were closed in a restart are recovered at once.
  */
-export function tryAnew(context: Context): void {
+export function retryAfterReconnect(context: Context): void {
   for (const row of context.rows) {
     const isMine = context.peers.responsible(row.row) === context.id
     for (const instance of openIn(row)) {
@@ -107,14 +107,14 @@ function dueSoon(context: Context, instance: Instance): void {
   instance.dueMs = instance.dueMs === 0 ? soon : Math.min(instance.dueMs, soon)
 }
 
-function expirePatience(context: Context): void {
+function expireTimeouts(context: Context): void {
   const { nowMs, timing } = context
   let briefMs = Number.POSITIVE_INFINITY
-  for (const instance of [...context.impatient]) {
+  for (const instance of [...context.timedAttempts]) {
     const { attempt } = instance
     const patient = attempt?.kind === 'preAccepting' || attempt?.kind === 'recovering'
-    if (!patient || nowMs >= attempt.patienceMs) reconsider(context, instance)
-    else if (attempt.patienceMs <= nowMs + timing.recordMs) briefMs = Math.min(briefMs, attempt.patienceMs)
+    if (!patient || nowMs >= attempt.deadlineMs) reconsider(context, instance)
+    else if (attempt.deadlineMs <= nowMs + timing.recordMs) briefMs = Math.min(briefMs, attempt.deadlineMs)
   }
   // The deadline that has passed was the first one: now it is the next one's turn.
   if (context.firstBriefMs <= nowMs && briefMs < Number.POSITIVE_INFINITY) context.firstBriefMs = briefMs
@@ -125,7 +125,7 @@ function reconsider(context: Context, instance: Instance): void {
   const { attempt } = instance
   if (attempt?.kind === 'preAccepting') decidePreAccept(context, instance, attempt)
   else if (attempt?.kind === 'recovering') decideRecover(context, instance, attempt)
-  else context.impatient.delete(instance)
+  else context.timedAttempts.delete(instance)
 }
 
 function act(context: Context, instance: Instance): void {
@@ -139,7 +139,7 @@ function act(context: Context, instance: Instance): void {
   }
   const responsible = context.peers.responsible(row)
   if (responsible === context.id || instance.tries > TRIES) recover(context, instance)
-  else context.sendFreely(responsible, { type: MessageType.tryRecover, epoch: context.epoch, row, slot })
+  else context.sendNow(responsible, { type: MessageType.tryRecover, epoch: context.epoch, row, slot })
 }
 
 /** Sends again what the attempt waits for, to those of `whom` that owe an answer and do not have it in flight. */
@@ -196,8 +196,8 @@ export function askForLost(context: Context, committed: readonly number[]): void
 function askForMissing(context: Context, row: Row): void {
   const due = row.askDueMs > 0 && context.nowMs >= row.askDueMs
   // An answer ends at its limit; when the row stands still, the whole answer has arrived.
-  const stands = row.committedPrefix === row.lookedPrefix && row.committedPrefix > row.askedPrefix
-  row.lookedPrefix = row.committedPrefix
+  const stands = row.committedPrefix === row.checkedPrefix && row.committedPrefix > row.askedPrefix
+  row.checkedPrefix = row.committedPrefix
   const progressed = row.askedTo > 0 && (row.committedPrefix >= row.askedTo || stands)
   const silent = due && row.askedTo > 0 && row.committedPrefix === row.askedPrefix ? row.askedPeer : -1
   const peer = furthest(context, row, silent)
@@ -208,7 +208,7 @@ function askForMissing(context: Context, row: Row): void {
   }
   const committed = context.peers.of(peer).committed[row.row] as number
   if (row.askDueMs === 0) row.askDueMs = context.nowMs + context.timing.askMs
-  else if (progressed || due) askOn(context, row, peer, committed)
+  else if (progressed || due) askForNext(context, row, peer, committed)
 }
 
 /** The peer that is up and claims most of the row; `silent`, which did not answer, only if no other peer is further. */
@@ -221,7 +221,7 @@ function furthest(context: Context, row: Row, silent: number): number {
   return best?.id ?? context.id
 }
 
-function askOn(context: Context, row: Row, peer: number, committed: number): void {
+function askForNext(context: Context, row: Row, peer: number, committed: number): void {
   const slot = row.committedPrefix + 1
   const count = Math.min(ASK_COUNT, committed - row.committedPrefix)
   row.askedTo = slot + count - 1
@@ -232,7 +232,7 @@ function askOn(context: Context, row: Row, peer: number, committed: number): voi
   const { askMs, maxRetryMs } = context.timing
   const pauseMs = Math.min(askMs * 3 * 2 ** Math.min(row.asks, 16), maxRetryMs)
   row.askDueMs = context.nowMs + pauseMs + Math.min(context.peers.of(peer).roundTripMs, maxRetryMs)
-  context.sendFreely(peer, { type: MessageType.ask, epoch: context.epoch, row: row.row, slot, count })
+  context.sendNow(peer, { type: MessageType.ask, epoch: context.epoch, row: row.row, slot, count })
 }
 
 export function onAsk(context: Context, from: number, message: Ask): void {
@@ -240,11 +240,11 @@ export function onAsk(context: Context, from: number, message: Ask): void {
   const row = context.row(message.row)
   const end = message.slot + Math.min(message.count, ASK_COUNT)
   let bytes = 0
-  let isTold = false
+  let isReported = false
   // One for the whole range: the asker needs a checkpoint, whatever else it lacks.
   const gone = (slot: number) => {
-    if (!isTold) respondTruncated(context, from, message.row, slot)
-    isTold = true
+    if (!isReported) respondTruncated(context, from, message.row, slot)
+    isReported = true
   }
   for (let slot = message.slot; slot < end && bytes < ASK_RESPONSE_BYTES && mayRespondToAsk(context, from); slot++) {
     context.peers.of(from).allowance.slots--
@@ -266,7 +266,7 @@ export function onAsk(context: Context, from: number, message: Ask): void {
 export function onNack(context: Context, from: number, message: Nack): void {
   const instance = context.find(message.row, message.slot)
   if (instance === undefined || instance.committed) return
-  if (jumps(context, instance, message.ballot)) return
+  if (rejectsBallotJump(context, instance, message.ballot)) return
   instance.seenBallot = Math.max(instance.seenBallot, message.ballot)
   const { attempt } = instance
   if (attempt === null || attempt.ballot >= message.ballot) return

@@ -25,8 +25,8 @@ export const Phase = { none: 0, preAccepted: 1, accepted: 2, committed: 3 } as c
 export type Phase = (typeof Phase)[keyof typeof Phase]
 
 /** Which command an instance carries. An instance has one batch for ever, so its outcome is that batch or a no-op. */
-export const Command = { unknown: 0, batch: 1, noop: 2 } as const
-export type Command = (typeof Command)[keyof typeof Command]
+export const CommandKind = { unknown: 0, batch: 1, noop: 2 } as const
+export type Command = (typeof CommandKind)[keyof typeof CommandKind]
 
 /**
  * Whom the fast path needs: enough of `all` (protocol.md §3), or exactly those that were chosen, `thrifty` (§12). With
@@ -304,7 +304,7 @@ export interface LogAsk {
   /** The number of the checkpoint. */
   readonly checkpoint: number
   /** Counts the batches since the checkpoint, in the order in which the receiver has executed them, from 0. */
-  readonly place: number
+  readonly index: number
   /** A later one has come: the one at `place` is lost, or was overtaken. */
   readonly gap: boolean
 }
@@ -314,7 +314,7 @@ export interface LogEntry {
   readonly type: typeof MessageType.logEntry
   readonly epoch: number
   readonly checkpoint: number
-  readonly place: number
+  readonly index: number
   /** Of the replica that proposed it. */
   readonly row: number
   readonly commands: Uint8Array
@@ -325,7 +325,7 @@ export interface LogEnd {
   readonly type: typeof MessageType.logEnd
   readonly epoch: number
   readonly checkpoint: number
-  readonly place: number
+  readonly index: number
   /** How the next epoch begins, and what is known of its members: two sections of its first checkpoint. */
   readonly start: Uint8Array
   readonly members: Uint8Array

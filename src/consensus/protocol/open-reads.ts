@@ -42,7 +42,7 @@ export class OpenReads {
   /** The number of the last probe. */
   number = 0
   /** When unanswered probes are sent again, and unwanted reads forgotten. */
-  lookMs = 0
+  nextCheckMs = 0
 
   constructor(replicas: number) {
     this.waiting = Array.from({ length: replicas }, () => new Map())

@@ -21,28 +21,28 @@ const KEPT = 0.998
  * is heard again on the same link. Otherwise a replica with long turns would be recovered in each of them, and a
  * recovery turns what its live coordinator works on into no-ops.
  */
-class Patience {
-  readonly #leastMs: number
+class SuspicionTimeout {
+  readonly #minMs: number
   ms: number
 
   constructor(suspectMs: number) {
-    this.#leastMs = suspectMs
+    this.#minMs = suspectMs
     this.ms = suspectMs
   }
 
   /** The peer was silent for this long, but is alive. */
-  suspectedInVain(silentMs: number): void {
+  onFalseSuspicion(silentMs: number): void {
     if (silentMs <= LONGEST_MS) this.ms = Math.max(this.ms, Math.min(MARGIN * silentMs, LONGEST_MS))
   }
 
   /** With each heartbeat of the peer. */
   decay(): void {
-    this.ms = this.#leastMs + (this.ms - this.#leastMs) * KEPT
+    this.ms = this.#minMs + (this.ms - this.#minMs) * KEPT
   }
 
   /** The link is closed: what follows may be another process. */
   reset(): void {
-    this.ms = this.#leastMs
+    this.ms = this.#minMs
   }
 }
 
@@ -76,7 +76,7 @@ export interface Peer {
   linked: boolean
   /** Since when, in ms: what was sent before is not on its way. */
   linkedMs: number
-  heardMs: number
+  lastReceivedMs: number
   /** Its link is up and it was heard recently: the core waits for it. */
   alive: boolean
   /** Round trip, smoothed, in ms; 0 before it was measured. */
@@ -99,11 +99,11 @@ export interface Peer {
   rowFloor: number
   /** An instance that is open here and forgotten there; null for none. */
   lacking: { readonly row: number; readonly slot: number } | null
-  readonly patience: Patience
+  readonly suspicionTimeout: SuspicionTimeout
   /** The rest of what its requests may make this replica do. */
   readonly allowance: Allowance
   /** How often in a row it asked for a checkpoint, on this link, and none of this replica could help it. */
-  unhelped: number
+  checkpointRefusals: number
   /** The highest number of a durable journal value that it has reported. */
   journal: number
   /** What it refuses its clients: one of `Refuses`. */
@@ -128,7 +128,7 @@ export class Peers {
       id,
       linked: id === self,
       linkedMs: 0,
-      heardMs: 0,
+      lastReceivedMs: 0,
       alive: id === self,
       roundTripMs: 0,
       responseMs: 0,
@@ -141,9 +141,9 @@ export class Peers {
       floor: zeros(replicas),
       rowFloor: 0,
       lacking: null,
-      patience: new Patience(suspectMs),
+      suspicionTimeout: new SuspicionTimeout(suspectMs),
       allowance: { ...ALLOWANCE },
-      unhelped: 0,
+      checkpointRefusals: 0,
       journal: 0,
       refuses: Refuses.nothing,
       differences: new Set(),
@@ -161,8 +161,8 @@ export class Peers {
   }
 
   /** Does not count any silence up to now as a failure. */
-  excuse(nowMs: number): void {
-    for (const peer of this.others) peer.heardMs = nowMs
+  resetSilence(nowMs: number): void {
+    for (const peer of this.others) peer.lastReceivedMs = nowMs
   }
 
   /** The peers to which what was sent at that time is probably on its way. */

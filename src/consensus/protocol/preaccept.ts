@@ -9,7 +9,7 @@ import type { Instance } from './instance.ts'
 import {
   type Batch,
   batchBytes,
-  Command,
+  CommandKind,
   MessageType,
   Mode,
   Phase,
@@ -55,7 +55,7 @@ export function propose(context: Context, batch: Batch): Instance {
     agreed: null,
     union: deps,
     sentMs: context.nowMs,
-    patienceMs: 0,
+    deadlineMs: 0,
   }
   instance.attempt = attempt
   resendPreAccept(context, instance, attempt, ~0)
@@ -103,7 +103,7 @@ export function resendPreAccept(context: Context, instance: Instance, attempt: P
       if (!hasVote(to & ~attempt.responded, id)) continue
       const asks = attempt.quorum === 0 || hasVote(attempt.quorum, id) ? message : outside
       if (asks === null) continue
-      context.sendFreely(id, asks)
+      context.sendNow(id, asks)
       // It is on its way: a replica that missed it asks.
       if (isLong) attempt.holders = addVote(attempt.holders, id)
     }
@@ -204,11 +204,11 @@ export function decidePreAccept(context: Context, instance: Instance, attempt: P
   if (countVotes(attempt.responded) < slow) return
   const outstanding = context.peers.others.filter((peer) => awaited(attempt, peer)).length
   if (equals + outstanding >= fast) {
-    if (attempt.patienceMs === 0) {
-      attempt.patienceMs = context.nowMs + patience(context, attempt)
-      context.impatient.add(instance)
+    if (attempt.deadlineMs === 0) {
+      attempt.deadlineMs = context.nowMs + fastQuorumTimeoutMs(context, attempt)
+      context.timedAttempts.add(instance)
     }
-    if (context.nowMs < attempt.patienceMs) return
+    if (context.nowMs < attempt.deadlineMs) return
   }
   goSlow(context, instance, attempt)
 }
@@ -223,13 +223,13 @@ function commitFast(
   context.counts.fast++
   noteConflicts(context, instance, attempt)
   const { holders, equal } = attempt
-  decide(context, instance, 0, Command.batch, deps, { holders, unproved: isProved ? null : equal, path: 'fast' })
+  decide(context, instance, 0, CommandKind.batch, deps, { holders, unproved: isProved ? null : equal, path: 'fast' })
 }
 
 function goSlow(context: Context, instance: Instance, attempt: PreAccepting): void {
   context.counts.slow++
   noteConflicts(context, instance, attempt)
-  startAccept(context, instance, 0, Command.batch, attempt.union, attempt.holders, false)
+  startAccept(context, instance, 0, CommandKind.batch, attempt.union, attempt.holders, false)
 }
 
 /** Whether others have named what the proposal has not, as a rate over the last ones. */
@@ -251,14 +251,14 @@ function decideThrifty(context: Context, instance: Instance, attempt: PreAccepti
   const silent = context.peers.others.filter(({ id }) => hasVote(quorum & ~responded, id))
   const isPossible = (responded & quorum & ~equal) === 0 && silent.every((peer) => awaited(attempt, peer))
   if (isPossible && !attempt.isOpen) {
-    if (attempt.patienceMs === 0) {
+    if (attempt.deadlineMs === 0) {
       const farthest = Math.max(...silent.map(({ roundTripMs }) => roundTripMs))
-      attempt.patienceMs = context.nowMs + Math.min(context.timing.patienceMs, Math.max(2 * farthest, THRIFTY_MS))
-      context.impatient.add(instance)
+      attempt.deadlineMs = context.nowMs + Math.min(context.timing.quorumTimeoutMs, Math.max(2 * farthest, THRIFTY_MS))
+      context.timedAttempts.add(instance)
     }
-    if (context.nowMs < attempt.patienceMs) return
+    if (context.nowMs < attempt.deadlineMs) return
   }
-  context.impatient.delete(instance)
+  context.timedAttempts.delete(instance)
   if (countVotes(responded) >= context.quorums.slow) return goSlow(context, instance, attempt)
   if (attempt.isOpen) return
   attempt.isOpen = true
@@ -275,13 +275,13 @@ function awaitsWide(context: Context, instance: Instance, attempt: PreAccepting)
   )
   if (countVotes(attempt.equal) + near.length < context.quorums.wide) return false
   const latestMs = context.nowMs + recordMs
-  attempt.patienceMs = attempt.patienceMs === 0 ? latestMs : Math.min(attempt.patienceMs, latestMs)
-  if (context.nowMs >= attempt.patienceMs) {
+  attempt.deadlineMs = attempt.deadlineMs === 0 ? latestMs : Math.min(attempt.deadlineMs, latestMs)
+  if (context.nowMs >= attempt.deadlineMs) {
     for (const peer of near) peer.isLate = true
     return false
   }
-  context.impatient.add(instance)
-  if (context.firstBriefMs <= context.nowMs) context.firstBriefMs = attempt.patienceMs
+  context.timedAttempts.add(instance)
+  if (context.firstBriefMs <= context.nowMs) context.firstBriefMs = attempt.deadlineMs
   return true
 }
 
@@ -290,8 +290,8 @@ function awaited({ responded, refused }: PreAccepting, { id, alive }: Peer): boo
 }
 
 /** How much longer the nearest peer that has not answered may take: its measured round trip, and half as much again. */
-function patience(context: Context, attempt: PreAccepting): number {
-  let nearest = context.timing.patienceMs
+function fastQuorumTimeoutMs(context: Context, attempt: PreAccepting): number {
+  let nearest = context.timing.quorumTimeoutMs
   for (const peer of context.peers.others) {
     if (awaited(attempt, peer) && peer.roundTripMs > 0) nearest = Math.min(nearest, peer.roundTripMs * 1.5)
   }

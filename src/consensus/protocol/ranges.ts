@@ -5,7 +5,7 @@ import { equal, union } from './executed.ts'
 import type { Instance, Row } from './instance.ts'
 import {
   type Accept,
-  Command,
+  CommandKind,
   type Commit,
   type Heartbeat,
   type InstanceMessage,
@@ -38,19 +38,19 @@ function areFieldsInRange(context: Context, from: number, message: InstanceMessa
     case MessageType.preAcceptOk:
       return row === context.id && isComputed(context, message.deps, row, slot)
     case MessageType.accept:
-      return isOf(context, from, message) && isDecision(context, message)
+      return isBallotOf(context, from, message) && isDecision(context, message)
     case MessageType.acceptOk:
-      return isOf(context, context.id, message)
+      return isBallotOf(context, context.id, message)
     case MessageType.commit:
       return message.ballot <= MAX_BALLOT && isDecision(context, message)
     case MessageType.recover:
-      return message.ballot > 0 && isOf(context, from, message)
+      return message.ballot > 0 && isBallotOf(context, from, message)
     case MessageType.recoverOk:
-      return message.ballot > 0 && isOf(context, context.id, message) && isValidRecoverOk(context, from, message)
+      return message.ballot > 0 && isBallotOf(context, context.id, message) && isValidRecoverOk(context, from, message)
     case MessageType.validate:
-      return message.ballot > 0 && isOf(context, from, message) && areComputed(context, message)
+      return message.ballot > 0 && isBallotOf(context, from, message) && areComputed(context, message)
     case MessageType.validateOk:
-      return message.ballot > 0 && isOf(context, context.id, message) && areConflicts(context, message)
+      return message.ballot > 0 && isBallotOf(context, context.id, message) && areConflicts(context, message)
     case MessageType.waiting:
       return (
         message.count >= 1 && message.count <= context.quorums.replicas && isComputed(context, message.deps, row, slot)
@@ -79,7 +79,7 @@ export function isHeartbeatInRange(context: Context, { epoch, committed, execute
 type Balloted = InstanceMessage & { readonly ballot: number }
 
 /** Whether the ballot belongs to the replica, and leaves room for higher ones. */
-function isOf(context: Context, replica: number, message: Balloted): boolean {
+function isBallotOf(context: Context, replica: number, message: Balloted): boolean {
   return (
     coordinatorOf(message.row, message.ballot, context.quorums.replicas) === replica && message.ballot <= MAX_BALLOT
   )
@@ -106,7 +106,7 @@ function isDecision(
   context: Context,
   { row, slot, command, deps }: Pick<Accept | Commit, 'row' | 'slot' | 'command' | 'deps'>,
 ): boolean {
-  return command === Command.noop ? deps.every((last) => last === 0) : isComputed(context, deps, row, slot)
+  return command === CommandKind.noop ? deps.every((last) => last === 0) : isComputed(context, deps, row, slot)
 }
 
 function isValidRecoverOk(context: Context, from: number, message: RecoverOk): boolean {
@@ -122,7 +122,7 @@ function isValidRecoverOk(context: Context, from: number, message: RecoverOk): b
       return isComputed(context, deps as Vector, row, slot)
     case Phase.accepted:
       return (
-        (command === Command.noop || batch !== null) &&
+        (command === CommandKind.noop || batch !== null) &&
         isDecision(context, { row, slot, command, deps: deps as Vector })
       )
     case Phase.committed:
@@ -135,7 +135,7 @@ function isValidRecoverOk(context: Context, from: number, message: RecoverOk): b
  * Whether a request names a ballot from too far above. It is dropped and counted, and the instance comes closer to it.
  * A correct sender repeats it and is heard in the end, but no single message uses the ballots up.
  */
-export function jumps(context: Context, instance: Instance, ballot: number): boolean {
+export function rejectsBallotJump(context: Context, instance: Instance, ballot: number): boolean {
   const near = Math.max(instance.ballot, instance.seenBallot) + MAX_BALLOT_JUMP
   if (ballot <= near) return false
   instance.seenBallot = near
@@ -181,7 +181,7 @@ export function reachOf(context: Context, row: number): number {
 /**
  * Applies what the members that are up claim, after a heartbeat. A claim never outlives the time in which they make it.
  */
-export function believeClaims(context: Context): void {
+export function applyClaims(context: Context): void {
   const { peers, quorums } = context
   const alive = peers.others.filter((peer) => peer.alive)
   if (alive.length === 0) return

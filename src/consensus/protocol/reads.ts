@@ -3,7 +3,7 @@ import { EVERYTHING, type Footprint } from '../engine/footprint.ts'
 import { mayRespondToProbe } from './allowance.ts'
 import type { Context } from './context.ts'
 import { union, zeros } from './executed.ts'
-import { Command, MAX_PROBE_KEYS, MessageType, type Probe, type ProbeOk, type Writer } from './messages.ts'
+import { CommandKind, MAX_PROBE_KEYS, MessageType, type Probe, type ProbeOk, type Writer } from './messages.ts'
 import type { OpenProbe, Read, WaitingRead } from './open-reads.ts'
 import { addVote, countVotes, hasVote } from './quorums.ts'
 import { reachOf } from './ranges.ts'
@@ -39,7 +39,7 @@ function beginProbe(context: Context, reads: readonly Read[]): void {
   }
   if (hasQuorum(context, open)) return finishProbe(context, open)
   context.reads.probes.set(number, open)
-  for (const { id } of context.peers.others) context.sendFreely(id, probe)
+  for (const { id } of context.peers.others) context.sendNow(id, probe)
 }
 
 const NO_KEYS = new Uint32Array(0)
@@ -81,7 +81,7 @@ export function onProbe(context: Context, from: number, message: Probe): void {
   }
   if (!mayRespondToProbe(context, from, keys.length >>> 1)) return
   const writers = writersBeyond(context, keys, executed)
-  context.sendFreely(from, { type: MessageType.probeOk, epoch, start, number, floor: context.dropped, writers })
+  context.sendNow(from, { type: MessageType.probeOk, epoch, start, number, floor: context.dropped, writers })
 }
 
 /** Answers to a probe that is not open come too late, or were given to an earlier start. */
@@ -93,8 +93,8 @@ export function onProbeOk(context: Context, from: number, message: ProbeOk): voi
   const open = message.start === context.options.start ? context.reads.probes.get(message.number) : undefined
   if (open === undefined || hasVote(open.responded, from)) return
   const keys = open.reads.length
-  const most = keys * context.quorums.replicas
-  if (message.writers.length > most || message.writers.some(({ key }) => key >= keys)) {
+  const max = keys * context.quorums.replicas
+  if (message.writers.length > max || message.writers.some(({ key }) => key >= keys)) {
     context.counts.drops.field++
     return
   }
@@ -147,14 +147,14 @@ function finishProbe(context: Context, { reads, writers, floor }: OpenProbe): vo
 export function settle(context: Context, read: Read, upTo: Vector): void {
   context.counts.reads++
   const waiting = { read, upTo, row: 0, slot: 0 }
-  if (goOn(context, waiting)) return
+  if (resumeRead(context, waiting)) return
   context.counts.readsWaited++
   const { row, slot } = waiting
   if (context.find(row, slot)?.known !== true) context.counts.readsBlocked++
 }
 
 /** Finishes the read if nothing is in its way, otherwise lets it wait for the first instance that is. */
-function goOn(context: Context, waiting: WaitingRead): boolean {
+function resumeRead(context: Context, waiting: WaitingRead): boolean {
   const { read } = waiting
   if (!seesAll(context, waiting)) {
     const { row, slot } = waiting
@@ -193,7 +193,7 @@ function isSettled(context: Context, { read, row, slot }: WaitingRead, beyond: b
   if (context.executed.has(row, slot)) return true
   const instance = context.find(row, slot)
   if (instance === undefined) return false
-  if (instance.committed && instance.command === Command.noop) return true
+  if (instance.committed && instance.command === CommandKind.noop) return true
   if (!instance.known || read.everything) return false
   return beyond || !writes(instance.batch?.footprint as Footprint, read)
 }
@@ -222,13 +222,13 @@ export function wakeReads(context: Context, row: number, slot: number): void {
   const waiting = readers.get(slot)
   if (waiting === undefined) return
   readers.delete(slot)
-  for (const each of waiting) if (each.read.wanted) goOn(context, each)
+  for (const each of waiting) if (each.read.wanted) resumeRead(context, each)
 }
 
 /** At an interval: sends unanswered probes again, under their old numbers, and forgets what nobody wants any more. */
-export function lookAfterReads(context: Context): void {
-  if (context.nowMs < context.reads.lookMs) return
-  context.reads.lookMs = context.nowMs + context.timing.retryMs
+export function checkOpenReads(context: Context): void {
+  if (context.nowMs < context.reads.nextCheckMs) return
+  context.reads.nextCheckMs = context.nowMs + context.timing.retryMs
   for (const [number, open] of context.reads.probes) {
     if (!open.reads.some(({ wanted }) => wanted)) context.reads.probes.delete(number)
     else if (context.nowMs >= open.sentMs + context.timing.retryMs) {
@@ -251,5 +251,5 @@ export function probePeer(context: Context, to: number): void {
 }
 
 function probeAgain(context: Context, { probe, responded }: OpenProbe, to: number): void {
-  if (!hasVote(responded | context.peers.behind, to)) context.sendFreely(to, probe)
+  if (!hasVote(responded | context.peers.behind, to)) context.sendNow(to, probe)
 }

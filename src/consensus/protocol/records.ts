@@ -1,5 +1,5 @@
 import type { Vector } from '../engine/engine.ts'
-import type { Batch, Command, Mode } from './messages.ts'
+import type { Batch, CommandKind, Mode } from './messages.ts'
 
 /**
  * What a replica writes before it sends (protocol.md §9). A batch is once in the journal of a replica, in the first

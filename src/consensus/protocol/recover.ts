@@ -8,9 +8,9 @@ import { equal } from './executed.ts'
 import type { Instance } from './instance.ts'
 import { batchBytes, MessageType, Mode, Phase, type Recover, type RecoverOk } from './messages.ts'
 import { addVote, countVotes, hasVote, MAX_BALLOT, mayLack, nextBallot, type Votes } from './quorums.ts'
-import { jumps } from './ranges.ts'
+import { rejectsBallotJump } from './ranges.ts'
 import { RecordType } from './records.ts'
-import { acceptNoop, adopt, type Found, onLateRecoverOk, startValidate } from './validate.ts'
+import { acceptNoop, adopt, onLateRecoverOk, type RecoveredProposal, startValidate } from './validate.ts'
 
 /**
  * Begins a recovery of the instance, in a ballot of this replica above every ballot that it has heard of (protocol.md
@@ -30,7 +30,7 @@ export function recover(context: Context, instance: Instance): void {
     sentMs: context.nowMs,
     responses: [],
     responded: 0,
-    patienceMs: 0,
+    deadlineMs: 0,
   }
   instance.attempt = attempt
   resendRecover(context, instance, attempt, ~0)
@@ -64,7 +64,7 @@ export function onRecover(context: Context, from: number, message: Recover): voi
   if (!mayRespond(context, from)) return
   const instance = requested(context, from, row, slot)
   if (instance === null) return
-  if (jumps(context, instance, ballot)) return
+  if (rejectsBallotJump(context, instance, ballot)) return
   if (ballot < instance.ballot) return context.refuse(from, instance)
   if (ballot > instance.ballot) {
     promise(context, instance, ballot)
@@ -115,19 +115,19 @@ export function decideRecover(context: Context, instance: Instance, attempt: Rec
   const accepted = responses.find((a) => a.voteBallot === highest && a.phase === Phase.accepted)
   const lacks = context.peers.others.some(({ id, alive }) => alive && !hasVote(attempt.responded, id))
   if (accepted === undefined && lacks) {
-    if (attempt.patienceMs === 0) {
-      attempt.patienceMs = context.nowMs + straggle(context)
-      context.impatient.add(instance)
+    if (attempt.deadlineMs === 0) {
+      attempt.deadlineMs = context.nowMs + stragglerTimeoutMs(context)
+      context.timedAttempts.add(instance)
     }
-    if (context.nowMs < attempt.patienceMs) return
+    if (context.nowMs < attempt.deadlineMs) return
   }
-  context.impatient.delete(instance)
+  context.timedAttempts.delete(instance)
   choose(context, instance, attempt, responses, accepted)
 }
 
 /** Up to one round trip to the farthest peer that is up. */
-function straggle(context: Context): number {
-  return Math.min(Math.max(1, context.peers.farthestMs), context.timing.patienceMs)
+function stragglerTimeoutMs(context: Context): number {
+  return Math.min(Math.max(1, context.peers.farthestMs), context.timing.quorumTimeoutMs)
 }
 
 /** Cases b to e of protocol.md §4. */
@@ -152,7 +152,7 @@ function choose(
   const [first] = agreeing
   // n − f > e, so R has a member here.
   assert(first !== undefined, 'R is not empty')
-  const { batch, deps, initDeps, mode } = first as RecoverOk & Found
+  const { batch, deps, initDeps, mode } = first as RecoverOk & RecoveredProposal
   const isOne = agreeing.every((a) => equal(a.deps as Vector, deps))
   // A fast commit of a thrifty instance needs that its members agree.
   if (!isOne && isThrifty) return acceptNoop(context, instance)
@@ -171,17 +171,17 @@ export function postpone(context: Context, instance: Instance): void {
   const coordinated = instance.row === context.id ? instance.attempt !== null : context.peers.alive(instance.row)
   const base = coordinated ? retryMs : recoverMs
   const pause = Math.min(base * 2 ** Math.min(instance.tries, 16), maxRetryMs)
-  const wayMs = instance.tries === 0 ? 0 : ways(context)
-  instance.dueMs = context.nowMs + wayMs + pause * (1 + context.random())
+  const networkMs = instance.tries === 0 ? 0 : twoRoundTripsMs(context)
+  instance.dueMs = context.nowMs + networkMs + pause * (1 + context.random())
 }
 
 /** Another replica works on the instance: gives it time to finish. */
 export function yieldTo(context: Context, instance: Instance): void {
-  const pause = context.timing.retryMs * (1 + context.random()) + ways(context)
+  const pause = context.timing.retryMs * (1 + context.random()) + twoRoundTripsMs(context)
   instance.dueMs = Math.max(instance.dueMs, context.nowMs + pause)
 }
 
 /** Whoever tries again before the answers can be here begins a race that nobody wins, and fills slow links. */
-function ways({ peers, timing }: Context): number {
+function twoRoundTripsMs({ peers, timing }: Context): number {
   return Math.min(2 * peers.farthestMs, 2 * timing.maxRetryMs)
 }

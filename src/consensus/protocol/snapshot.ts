@@ -5,7 +5,7 @@ import { enterCommitted, learnBatch } from './commit.ts'
 import type { Context } from './context.ts'
 import { contains, equal, executedOf, union } from './executed.ts'
 import { type Instance, transition } from './instance.ts'
-import { type Batch, Command, Mode, Phase } from './messages.ts'
+import { type Batch, CommandKind, Mode, Phase } from './messages.ts'
 import { wakeReads } from './reads.ts'
 import { type InstanceRecord, RecordType, type RowRecord } from './records.ts'
 
@@ -108,7 +108,7 @@ export class CoreSnapshot {
       executed: {
         row,
         slot,
-        isNoop: command === Command.noop,
+        isNoop: command === CommandKind.noop,
         deps: instance.deps as Vector,
         voteBallot,
         footprint: this.#context.engine.footprint(row, slot),
@@ -137,13 +137,20 @@ function recordsOf({ epoch }: Context, instance: Instance): InstanceRecord[] {
     const batch = carry() as Batch
     records.push({ type: RecordType.pre, ...about, mode, ok, initDeps: initDeps as Vector, deps, batch })
   } else if (initDeps !== null) records.push({ type: RecordType.val, ...about, initDeps, batch: carry() })
-  else if (command === Command.noop && carried !== null) {
+  else if (command === CommandKind.noop && carried !== null) {
     // It was accepted as its batch once, and as a no-op later.
-    records.push({ type: RecordType.acc, ...about, ballot: voteBallot, command: Command.batch, deps, batch: carry() })
+    records.push({
+      type: RecordType.acc,
+      ...about,
+      ballot: voteBallot,
+      command: CommandKind.batch,
+      deps,
+      batch: carry(),
+    })
   }
   if (phase === Phase.accepted || phase === Phase.committed) {
     const type = phase === Phase.accepted ? RecordType.acc : RecordType.com
-    const batch = command === Command.batch ? carry() : null
+    const batch = command === CommandKind.batch ? carry() : null
     records.push({ type, ...about, ballot: voteBallot, command, deps, batch })
   }
   if (ballot > (records.length > 0 ? voteBallot : 0)) records.push({ type: RecordType.bal, ...about, ballot })
@@ -181,7 +188,7 @@ function restoreSums({ rows }: Context, { executed, beyond, sums, changes }: Sna
 
 function restoreExecuted(context: Context, part: ExecutedPart): void {
   const { row, slot, isNoop, deps, voteBallot, footprint, batchNumber, batchIndex, batch } = part
-  const command = isNoop ? Command.noop : Command.batch
+  const command = isNoop ? CommandKind.noop : CommandKind.batch
   const outcome = { command, deps, ballot: voteBallot, voteBallot, batchNumber, batchIndex }
   context.row(row).keep(slot, outcome, batch)
   context.engine.enterExecuted(row, slot, footprint)
@@ -281,7 +288,7 @@ function indexOf({ rows, executed, engine }: Context): Indexed[] {
 /** The instance has executed elsewhere: what is kept of it is what the image says, and where its batch is here. */
 function installExecuted(context: Context, part: ExecutedPart): void {
   const { row, slot, isNoop, deps, footprint } = part
-  const command = isNoop ? Command.noop : Command.batch
+  const command = isNoop ? CommandKind.noop : CommandKind.batch
   const known = context.find(row, slot)
   if (known?.committed) {
     const isSame = known.command === command && (isNoop || equal(known.deps ?? [], deps))
@@ -356,5 +363,5 @@ export function closeOwnSlots(context: Context): void {
 
 function replayExecuted(context: Context, record: InstanceRecord, number: number, index: number): void {
   const hasBatch = 'batch' in record && record.batch !== null
-  if (hasBatch) context.row(record.row).setPlace(record.slot, number, index)
+  if (hasBatch) context.row(record.row).setBatchLocation(record.slot, number, index)
 }

@@ -9,7 +9,7 @@ export interface Timing {
   /** For so long a fast commit waits for a wide quorum, before it waits for its record to be written. */
   readonly recordMs: number
   /** The interval between checks of what is open. */
-  readonly lookMs: number
+  readonly checkIntervalMs: number
   /** The core does not wait for a peer that is silent for longer. */
   readonly suspectMs: number
   /** An uncommitted instance whose coordinator is up is nudged after this time; doubled for each further try. */
@@ -18,7 +18,7 @@ export interface Timing {
   readonly recoverMs: number
   readonly maxRetryMs: number
   /** The longest wait for a fast quorum, or for a straggler in a recovery, after the first quorum of answers. */
-  readonly patienceMs: number
+  readonly quorumTimeoutMs: number
   /** If a row's commits are behind those of a peer for this long, the replica asks for them; on a new link at once. */
   readonly askMs: number
 }
@@ -28,11 +28,11 @@ export const DEFAULT_TIMING: Timing = {
   idleHeartbeatMs: 200,
   lazyMs: 200,
   recordMs: 1,
-  lookMs: 10,
+  checkIntervalMs: 10,
   suspectMs: 450,
   retryMs: 300,
   recoverMs: 60,
   maxRetryMs: 2000,
-  patienceMs: 250,
+  quorumTimeoutMs: 250,
   askMs: 100,
 }

@@ -5,10 +5,10 @@ import type { Recovering, Validating, Waiting } from './attempt.ts'
 import { learnBatch, requested } from './commit.ts'
 import type { Context } from './context.ts'
 import { equal, includes, zeros } from './executed.ts'
-import type { Instance, WaitingHeard } from './instance.ts'
+import type { Instance, ReceivedWaiting } from './instance.ts'
 import {
   type Batch,
-  Command,
+  CommandKind,
   type Conflict,
   MessageType,
   Mode,
@@ -22,10 +22,15 @@ import { addVote, countVotes, hasVote, mayLack, type Votes } from './quorums.ts'
 import { RecordType } from './records.ts'
 
 /** What R may have committed. */
-export type Found = Pick<Validating, 'count' | 'mayHaveCommitted' | 'mode' | 'batch' | 'deps' | 'initDeps'>
+export type RecoveredProposal = Pick<Validating, 'count' | 'mayHaveCommitted' | 'mode' | 'batch' | 'deps' | 'initDeps'>
 
 /** Case e of a recovery: asks all of Q what would invalidate the command, with its own answer first. */
-export function startValidate(context: Context, instance: Instance, recovery: Recovering, found: Found): void {
+export function startValidate(
+  context: Context,
+  instance: Instance,
+  recovery: Recovering,
+  found: RecoveredProposal,
+): void {
   const attempt: Validating = {
     kind: 'validating',
     ballot: recovery.ballot,
@@ -68,7 +73,7 @@ export function onValidate(context: Context, from: number, message: Validate): v
 function validate(
   context: Context,
   instance: Instance,
-  { batch, deps, initDeps }: Pick<Found, 'batch' | 'deps' | 'initDeps'>,
+  { batch, deps, initDeps }: Pick<RecoveredProposal, 'batch' | 'deps' | 'initDeps'>,
 ): Conflict[] {
   assert(
     instance.phase === Phase.none || instance.phase === Phase.preAccepted,
@@ -132,10 +137,12 @@ function decideValidate(context: Context, instance: Instance, attempt: Validatin
     else if (invalidates(known, instance.row, instance.slot)) conflicts.push({ ...conflict, phase: Phase.committed })
   }
   if (conflicts.length === 0) {
-    return startAccept(context, instance, attempt.ballot, Command.batch, attempt.deps, attempt.holders, true)
+    return startAccept(context, instance, attempt.ballot, CommandKind.batch, attempt.deps, attempt.holders, true)
   }
-  const least = attempt.count === countVotes(attempt.quorum) - mayLack(context.quorums, attempt.mayHaveCommitted)
-  const impossible = conflicts.some((x) => x.phase === Phase.committed || (least && !hasVote(attempt.quorum, x.row)))
+  const isMinimal = attempt.count === countVotes(attempt.quorum) - mayLack(context.quorums, attempt.mayHaveCommitted)
+  const impossible = conflicts.some(
+    (x) => x.phase === Phase.committed || (isMinimal && !hasVote(attempt.quorum, x.row)),
+  )
   if (impossible) return acceptNoop(context, instance)
   startWait(context, instance, attempt, conflicts)
 }
@@ -147,7 +154,7 @@ function decideValidate(context: Context, instance: Instance, attempt: Validatin
 function startWait(context: Context, instance: Instance, validated: Validating, conflicts: readonly Conflict[]): void {
   const attempt: Waiting = { ...validated, kind: 'waiting', sentMs: context.nowMs, conflicts }
   instance.attempt = attempt
-  hearWaiting(instance, { count: countToSay(attempt), deps: attempt.deps })
+  recordWaiting(instance, { count: countToReport(attempt), deps: attempt.deps })
   for (const x of conflicts) if (!context.isTruncated(x.row, x.slot)) context.open(x.row, x.slot)
   context.waits.add(instance)
   resendWaiting(context, instance, attempt, ~0)
@@ -157,25 +164,25 @@ function startWait(context: Context, instance: Instance, validated: Validating, 
 }
 
 /** Never counts the initial coordinator: what it has forgotten proves nothing to others (protocol.md §4). */
-function countToSay({ count, mayHaveCommitted }: Waiting): number {
+function countToReport({ count, mayHaveCommitted }: Waiting): number {
   return mayHaveCommitted ? count - 1 : count
 }
 
 /** Repeated while the wait lasts: liveness needs it. */
 export function resendWaiting(context: Context, instance: Instance, attempt: Waiting, to: Votes): void {
   const about = { epoch: context.epoch, row: instance.row, slot: instance.slot }
-  const said = { count: countToSay(attempt), deps: attempt.deps }
-  context.sendTo(to, instance, { type: MessageType.waiting, ...about, ...said })
+  const report = { count: countToReport(attempt), deps: attempt.deps }
+  context.sendTo(to, instance, { type: MessageType.waiting, ...about, ...report })
 }
 
 export function onWaiting(context: Context, from: number, message: WaitingMessage): void {
   const instance = requested(context, from, message.row, message.slot)
   if (instance === null) return
-  if (hearWaiting(instance, message)) reconsiderWaits(context)
+  if (recordWaiting(instance, message)) reconsiderWaits(context)
 }
 
 /** Returns whether it says more than those before it. */
-function hearWaiting(instance: Instance, { count, deps }: WaitingHeard): boolean {
+function recordWaiting(instance: Instance, { count, deps }: ReceivedWaiting): boolean {
   const { waitings } = instance
   if (waitings.some((heard) => heard.count >= count && equal(heard.deps, deps))) return false
   instance.waitings = [...waitings, { count, deps }]
@@ -187,7 +194,7 @@ function hearWaiting(instance: Instance, { count, deps }: WaitingHeard): boolean
  * committed.
  */
 function invalidates(committed: Instance, row: number, slot: number): boolean {
-  return committed.command !== Command.noop && !includes(committed.deps as Vector, row, slot)
+  return committed.command !== CommandKind.noop && !includes(committed.deps as Vector, row, slot)
 }
 
 /** A RecoverOk of the running ballot from outside Q: it counts from the decision on Q on. */
@@ -211,7 +218,7 @@ export function reconsiderWaits(context: Context): void {
 }
 
 /** The outcome of one of I is not known here any more: a new recovery gets a new I. */
-function askAnew(context: Context, instance: Instance): void {
+function restartRecovery(context: Context, instance: Instance): void {
   instance.attempt = null
   context.waits.delete(instance)
   instance.dueMs = context.nowMs
@@ -220,7 +227,7 @@ function askAnew(context: Context, instance: Instance): void {
 function decideWait(context: Context, instance: Instance, attempt: Waiting): void {
   const open: Conflict[] = []
   for (const x of attempt.conflicts) {
-    if (context.isTruncated(x.row, x.slot)) return askAnew(context, instance)
+    if (context.isTruncated(x.row, x.slot)) return restartRecovery(context, instance)
     const other = context.open(x.row, x.slot)
     if (other.committed) {
       if (invalidates(other, instance.row, instance.slot)) return acceptNoop(context, instance)
@@ -228,7 +235,7 @@ function decideWait(context: Context, instance: Instance, attempt: Waiting): voi
   }
   attempt.conflicts = open
   if (open.length === 0) {
-    return startAccept(context, instance, attempt.ballot, Command.batch, attempt.deps, attempt.holders, true)
+    return startAccept(context, instance, attempt.ballot, CommandKind.batch, attempt.deps, attempt.holders, true)
   }
   for (const { from, response } of attempt.late) {
     if (response.phase === Phase.accepted) return adopt(context, instance, response)
@@ -241,7 +248,7 @@ function decideWait(context: Context, instance: Instance, attempt: Waiting): voi
   }
   const { waiting, wideCrashes } = context.quorums
   const proving = attempt.mayHaveCommitted ? wideCrashes : waiting + 1
-  const isProof = ({ count, deps }: WaitingHeard) => count >= proving && !includes(deps, instance.row, instance.slot)
+  const isProof = ({ count, deps }: ReceivedWaiting) => count >= proving && !includes(deps, instance.row, instance.slot)
   if (open.some((x) => context.open(x.row, x.slot).waitings.some(isProof))) return acceptNoop(context, instance)
 }
 
@@ -264,7 +271,7 @@ export function adopt(context: Context, instance: Instance, accepted: RecoverOk)
   const attempt = instance.attempt
   assert(attempt !== null, 'an instance is being recovered here', instance)
   const { command, deps, batch } = accepted
-  if (command === Command.batch && batch !== null) learnBatch(context, instance, batch)
+  if (command === CommandKind.batch && batch !== null) learnBatch(context, instance, batch)
   startAccept(context, instance, attempt.ballot, command, deps as Vector, attempt.holders, true)
 }
 
@@ -272,5 +279,5 @@ export function acceptNoop(context: Context, instance: Instance): void {
   const attempt = instance.attempt
   assert(attempt !== null, 'an instance is being recovered here', instance)
   const none = zeros(context.quorums.replicas)
-  startAccept(context, instance, attempt.ballot, Command.noop, none, attempt.holders, true)
+  startAccept(context, instance, attempt.ballot, CommandKind.noop, none, attempt.holders, true)
 }

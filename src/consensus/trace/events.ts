@@ -1,10 +1,10 @@
-import type { Path, Step } from '../protocol/effects.ts'
+import type { CommitPath, InstanceStep } from '../protocol/effects.ts'
 import type { Instance } from '../protocol/instance.ts'
-import { Command } from '../protocol/messages.ts'
+import { CommandKind } from '../protocol/messages.ts'
 
-export type { Path, Step as Phase }
+export type { CommitPath, InstanceStep as Phase }
 
-export const PHASES: readonly Step[] = ['preaccepted', 'accepted', 'recovering', 'committed', 'executed']
+export const PHASES: readonly InstanceStep[] = ['preaccepted', 'accepted', 'recovering', 'committed', 'executed']
 
 /** What one replica has learned about one instance. */
 export interface InstanceEvent {
@@ -14,7 +14,7 @@ export interface InstanceEvent {
   readonly replica: number
   readonly row: number
   readonly slot: number
-  readonly phase: Step
+  readonly phase: InstanceStep
   /** 0 is that of its proposer. */
   readonly ballot: number
   /**
@@ -23,7 +23,7 @@ export interface InstanceEvent {
    */
   readonly deps: readonly number[]
   /** Said with `committed` by the replica that decided, and null otherwise. */
-  readonly path: Path | null
+  readonly path: CommitPath | null
   /** Said with `executed`: the instances that executed as one component share a number; 0 for one that was alone. */
   readonly component: number
   /** In its batch; 0 for a no-op, and while its batch is unknown. */
@@ -36,9 +36,9 @@ export interface InstanceEvent {
 export type Seen = Pick<InstanceEvent, 'atMs' | 'replica' | 'component' | 'commands' | 'keys'>
 
 /** The event for a call of `CoreOptions.progress`. */
-export function eventOf(instance: Instance, phase: Step, path: Path | null, seen: Seen): InstanceEvent {
+export function eventOf(instance: Instance, phase: InstanceStep, path: CommitPath | null, seen: Seen): InstanceEvent {
   const { row, slot, ballot, command, deps } = instance
-  return { ...seen, row, slot, phase, ballot, deps: command === Command.noop ? [] : (deps ?? []), path }
+  return { ...seen, row, slot, phase, ballot, deps: command === CommandKind.noop ? [] : (deps ?? []), path }
 }
 
 /** What one replica can say of one instance when it is asked. */

@@ -1,4 +1,4 @@
-import type { InstanceEvent, Path, Phase } from '../../consensus/trace/events.ts'
+import type { CommitPath, InstanceEvent, Phase } from '../../consensus/trace/events.ts'
 
 /** An instance as it is drawn. */
 export interface Shown {
@@ -11,7 +11,7 @@ export interface Shown {
   /** When it reached that phase, in ms. */
   changedMs: number
   isRecovering: boolean
-  path: Path | null
+  path: CommitPath | null
   commands: number
   keys: readonly string[]
   deps: readonly number[]

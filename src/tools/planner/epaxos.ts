@@ -2,7 +2,7 @@ import type { Engine } from '../../consensus/engine/engine.ts'
 import { Core } from '../../consensus/protocol/core.ts'
 import type { Effects } from '../../consensus/protocol/effects.ts'
 import { initialMembership, type Membership } from '../../consensus/protocol/membership.ts'
-import { Command, type Message } from '../../consensus/protocol/messages.ts'
+import { CommandKind, type Message } from '../../consensus/protocol/messages.ts'
 import { DEFAULT_TIMING, type Timing } from '../../consensus/protocol/timing.ts'
 import type { Protocol, World, Write } from './world.ts'
 
@@ -111,8 +111,8 @@ class Replica {
     for (const { to, message } of messages) send(site, to, message)
     for (const { slot } of rejected) this.#proposeAgain(slot)
     for (const { row, slot, command, deps } of commits) {
-      this.#options.engine.commit(row, slot, command === Command.noop ? null : deps)
-      if (row === site && command !== Command.noop) this.#writes.get(slot)?.committed()
+      this.#options.engine.commit(row, slot, command === CommandKind.noop ? null : deps)
+      if (row === site && command !== CommandKind.noop) this.#writes.get(slot)?.committed()
     }
     return records.length + commits.length + rejected.length + this.#execute() > 0
   }

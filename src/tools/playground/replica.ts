@@ -4,10 +4,10 @@ import type { Core } from '../../consensus/protocol/core.ts'
 import type { Effects } from '../../consensus/protocol/effects.ts'
 import type { Instance } from '../../consensus/protocol/instance.ts'
 import type { Membership } from '../../consensus/protocol/membership.ts'
-import { type Batch, type Message, Command as Outcome } from '../../consensus/protocol/messages.ts'
+import { type Batch, type Message, CommandKind as Outcome } from '../../consensus/protocol/messages.ts'
 import { type InstanceRecord, type JournalRecord, RecordType } from '../../consensus/protocol/records.ts'
 import { DEFAULT_TIMING } from '../../consensus/protocol/timing.ts'
-import { eventOf, type InstanceEvent, type Path, type Phase } from '../../consensus/trace/events.ts'
+import { type CommitPath, eventOf, type InstanceEvent, type Phase } from '../../consensus/trace/events.ts'
 import { KeyValueMachine } from '../../store/key-value.ts'
 import type { VirtualTime } from '../planner/world.ts'
 import { answerOf, batchOf, type Command } from './command.ts'
@@ -209,7 +209,7 @@ export class Replica {
     }
   }
 
-  #note(instance: Instance, phase: Phase, path: Path | null): void {
+  #note(instance: Instance, phase: Phase, path: CommitPath | null): void {
     const component = phase === 'executed' ? this.#executor.cycle : 0
     const commands = instance.command === Outcome.noop ? 0 : 1
     this.#steps.push(eventOf(instance, phase, path, { atMs: 0, replica: this.id, component, commands, keys: [] }))

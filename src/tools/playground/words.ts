@@ -1,4 +1,4 @@
-import { type InstanceMessage, MessageType, Command as Outcome, Phase } from '../../consensus/protocol/messages.ts'
+import { type InstanceMessage, MessageType, CommandKind as Outcome, Phase } from '../../consensus/protocol/messages.ts'
 import { type JournalRecord, RecordType } from '../../consensus/protocol/records.ts'
 import { grouped } from '../dashboard/model.ts'
 import { conflict, textOf } from './command.ts'

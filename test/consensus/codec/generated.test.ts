@@ -6,7 +6,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { decodeFrame, decodeRecords, encodeMessage, encodeRecords } from '../../../src/consensus/codec/core.ts'
 import { OWN_CLUSTER_VERSION } from '../../../src/consensus/protocol/cluster-version.ts'
-import { type AnyMessage, Command, MessageType, Mode, Phase } from '../../../src/consensus/protocol/messages.ts'
+import { type AnyMessage, CommandKind, MessageType, Mode, Phase } from '../../../src/consensus/protocol/messages.ts'
 import { type JournalRecord, RecordType } from '../../../src/consensus/protocol/records.ts'
 import { members } from '../../support/members.ts'
 
@@ -30,7 +30,7 @@ test('what an enum or a union of the schemas lists has the number that the proto
     ['peer', 'union PeerBody', MessageType],
     ['journal', 'union JournalBody', RecordType],
     ['common', 'enum Phase: ubyte', Phase],
-    ['common', 'enum Command: ubyte', Command],
+    ['common', 'enum Command: ubyte', CommandKind],
     ['common', 'enum Mode: ubyte', Mode],
   ] as const
   for (const [name, head, values] of lists) {
@@ -63,12 +63,12 @@ const messages: readonly [AnyMessage, string, object][] = [
     { about: aboutJson, deps: wholes(5, 0, 7), ok: true },
   ],
   [
-    { type: MessageType.accept, ...about, ballot: 4, command: Command.batch, deps: [5, 0, 7], batch },
+    { type: MessageType.accept, ...about, ballot: 4, command: CommandKind.batch, deps: [5, 0, 7], batch },
     'Accept',
     { about: aboutJson, ballot: { lo: 4, hi: 0 }, deps: wholes(5, 0, 7), command: 'Batch', ...batchJson },
   ],
   [
-    { type: MessageType.commit, ...about, ballot: 4, command: Command.noop, deps: [0, 0, 0], batch: null },
+    { type: MessageType.commit, ...about, ballot: 4, command: CommandKind.noop, deps: [0, 0, 0], batch: null },
     'Commit',
     { about: aboutJson, ballot: { lo: 4, hi: 0 }, deps: wholes(0, 0, 0), command: 'Noop' },
   ],
@@ -138,12 +138,12 @@ const records: readonly [JournalRecord, string, object][] = [
     { about: aboutJson, init_deps: wholes(5, 0, 7), deps: wholes(6, 0, 8), ...batchJson, mode: 'All', ok: true },
   ],
   [
-    { type: RecordType.acc, ...about, ballot: 4, command: Command.batch, deps: [5, 0, 7], batch: null },
+    { type: RecordType.acc, ...about, ballot: 4, command: CommandKind.batch, deps: [5, 0, 7], batch: null },
     'Acc',
     { about: aboutJson, ballot: { lo: 4, hi: 0 }, deps: wholes(5, 0, 7), command: 'Batch' },
   ],
   [
-    { type: RecordType.com, ...about, ballot: 4, command: Command.batch, deps: [5, 0, 7], batch },
+    { type: RecordType.com, ...about, ballot: 4, command: CommandKind.batch, deps: [5, 0, 7], batch },
     'Com',
     { about: aboutJson, ballot: { lo: 4, hi: 0 }, deps: wholes(5, 0, 7), command: 'Batch', ...batchJson },
   ],

@@ -11,7 +11,7 @@ import {
 } from '../../../src/consensus/codec/limits.ts'
 import {
   type AnyMessage,
-  Command,
+  CommandKind,
   MessageType,
   Phase,
   type PreAccept,
@@ -225,7 +225,7 @@ function withWriter(random: Random, writer: Writer): AnyMessage {
 function recoverOk(random: Random): RecoverOk {
   for (;;) {
     const sample = message(random, MessageType.recoverOk, 3) as RecoverOk
-    if (sample.phase === Phase.preAccepted && sample.command === Command.batch) return sample
+    if (sample.phase === Phase.preAccepted && sample.command === CommandKind.batch) return sample
   }
 }
 

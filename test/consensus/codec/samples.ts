@@ -4,7 +4,7 @@ import { EVERYTHING } from '../../../src/consensus/engine/footprint.ts'
 import {
   type AnyMessage,
   type Batch,
-  Command,
+  CommandKind,
   MessageType,
   Mode,
   Phase,
@@ -50,13 +50,13 @@ function about(random: Random, replicas: number) {
 }
 
 function decision(random: Random, replicas: number) {
-  const command = random.pick([Command.batch, Command.batch, Command.noop])
+  const command = random.pick([CommandKind.batch, CommandKind.batch, CommandKind.noop])
   return {
     ...about(random, replicas),
     ballot: whole(random),
     command,
     deps: vector(random, replicas),
-    batch: command === Command.batch && random.chance(0.6) ? batch(random) : null,
+    batch: command === CommandKind.batch && random.chance(0.6) ? batch(random) : null,
   }
 }
 
@@ -181,14 +181,14 @@ function probeName(random: Random) {
 function recoverOk(random: Random, replicas: number): AnyMessage {
   const phase = random.pick(Object.values(Phase))
   const validated = phase === Phase.preAccepted || random.chance(0.5)
-  const command = phase === Phase.preAccepted ? Command.batch : random.pick([Command.batch, Command.noop])
+  const command = phase === Phase.preAccepted ? CommandKind.batch : random.pick([CommandKind.batch, CommandKind.noop])
   return {
     type: MessageType.recoverOk,
     ...about(random, replicas),
     ballot: whole(random),
     voteBallot: whole(random),
     phase,
-    command: phase === Phase.none && !validated ? Command.unknown : command,
+    command: phase === Phase.none && !validated ? CommandKind.unknown : command,
     mode: random.pick([Mode.all, Mode.thrifty]),
     ok: random.chance(0.5),
     initDeps: validated ? vector(random, replicas) : null,

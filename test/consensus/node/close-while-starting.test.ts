@@ -5,7 +5,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { encodeRecords } from '../../../src/consensus/codec/core.ts'
 import { OWN_CLUSTER_VERSION } from '../../../src/consensus/protocol/cluster-version.ts'
-import { Command } from '../../../src/consensus/protocol/messages.ts'
+import { CommandKind } from '../../../src/consensus/protocol/messages.ts'
 import { type ComRecord, RecordType } from '../../../src/consensus/protocol/records.ts'
 import { LmdbJournal } from '../../../src/consensus/storage/lmdb.ts'
 import { KeyValueMachine } from '../../../src/store/key-value.ts'
@@ -67,7 +67,7 @@ async function fillJournal(path: string): Promise<void> {
 
 function noopCommitted(slot: number): ComRecord {
   const about = { epoch: 0, row: 0, slot }
-  return { type: RecordType.com, ...about, ballot: 1, command: Command.noop, deps: [0], batch: null }
+  return { type: RecordType.com, ...about, ballot: 1, command: CommandKind.noop, deps: [0], batch: null }
 }
 
 test.run()

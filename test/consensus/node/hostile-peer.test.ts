@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { encodeMessage } from '../../../src/consensus/codec/core.ts'
 import { sealedFrames } from '../../../src/consensus/codec/frame.ts'
-import { Command, type Commit, type Message, MessageType } from '../../../src/consensus/protocol/messages.ts'
+import { CommandKind, type Commit, type Message, MessageType } from '../../../src/consensus/protocol/messages.ts'
 import { MAX_FRAME_BYTES } from '../../../src/consensus/transport/transport.ts'
 import { incrementCommand, putCommand } from '../../../src/store/commands.ts'
 import { KeyValueMachine } from '../../../src/store/key-value.ts'
@@ -24,7 +24,7 @@ const NOOP: Commit = {
   row: 1,
   slot: 50,
   ballot: 0,
-  command: Command.noop,
+  command: CommandKind.noop,
   deps: [0, 0, 0],
   batch: null,
 }

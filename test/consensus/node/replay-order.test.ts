@@ -9,7 +9,7 @@ import { realClock } from '../../../src/consensus/node/clock.ts'
 import { EpochRunner } from '../../../src/consensus/node/epochs/epoch-runner.ts'
 import { SILENT } from '../../../src/consensus/node/logger.ts'
 import { OWN_CLUSTER_VERSION } from '../../../src/consensus/protocol/cluster-version.ts'
-import { Command, MessageType } from '../../../src/consensus/protocol/messages.ts'
+import { CommandKind, MessageType } from '../../../src/consensus/protocol/messages.ts'
 import { RecordType } from '../../../src/consensus/protocol/records.ts'
 import type { Journal } from '../../../src/consensus/storage/journal.ts'
 import { readResult } from '../../../src/store/command-results.ts'
@@ -25,7 +25,7 @@ import { MemoryNetwork, MemoryTransport } from '../../support/memory-links.ts'
 
 const test = suite('the order of a replay')
 
-const COM = { type: RecordType.com, epoch: 0, slot: 1, ballot: 0, command: Command.batch } as const
+const COM = { type: RecordType.com, epoch: 0, slot: 1, ballot: 0, command: CommandKind.batch } as const
 
 /** A restart of replica `id` of so many on what the disk holds: what its state says for the key. */
 async function valueAfterRestart(disk: MemoryDisk, id: number, replicas: number, key: string): Promise<string> {

@@ -6,7 +6,7 @@ import { realClock } from '../../../src/consensus/node/clock.ts'
 import { EpochRunner } from '../../../src/consensus/node/epochs/epoch-runner.ts'
 import { SILENT } from '../../../src/consensus/node/logger.ts'
 import { OWN_CLUSTER_VERSION } from '../../../src/consensus/protocol/cluster-version.ts'
-import { Command } from '../../../src/consensus/protocol/messages.ts'
+import { CommandKind } from '../../../src/consensus/protocol/messages.ts'
 import { RecordType } from '../../../src/consensus/protocol/records.ts'
 import { KeyValueMachine } from '../../../src/store/key-value.ts'
 import { batch } from '../../support/batches.ts'
@@ -26,7 +26,15 @@ function longJournal(disk: MemoryDisk): void {
   const deps = [0, 0, 0]
   const pre = { type: RecordType.pre, epoch: 0, row: 1, slot: 1, mode: 0, ok: true, initDeps: deps, deps } as const
   journal.append(encodeRecords([{ ...pre, batch: batch('open', 'a') }], OWN_CLUSTER_VERSION))
-  const com = { type: RecordType.com, epoch: 0, row: 2, ballot: 3, command: Command.noop, deps, batch: null } as const
+  const com = {
+    type: RecordType.com,
+    epoch: 0,
+    row: 2,
+    ballot: 3,
+    command: CommandKind.noop,
+    deps,
+    batch: null,
+  } as const
   for (let slot = 1; slot <= NOOPS; slot++) journal.append(encodeRecords([{ ...com, slot }], OWN_CLUSTER_VERSION))
   disk.sync()
   disk.crash()

@@ -12,7 +12,7 @@ import { onlyResult } from '../../../src/consensus/execution/results.ts'
 import { restoreBackup } from '../../../src/consensus/node/checkpoints/restore-backup.ts'
 import { readSurvivor } from '../../../src/consensus/node/checkpoints/survivor.ts'
 import { OWN_CLUSTER_VERSION } from '../../../src/consensus/protocol/cluster-version.ts'
-import { type Batch, Command, Mode } from '../../../src/consensus/protocol/messages.ts'
+import { type Batch, CommandKind, Mode } from '../../../src/consensus/protocol/messages.ts'
 import { RecordType } from '../../../src/consensus/protocol/records.ts'
 import { DataDirectory, journalIn } from '../../../src/consensus/storage/directory.ts'
 import { DEFAULT_JOURNAL, JOURNAL_KINDS, type JournalKind } from '../../../src/consensus/storage/journal.ts'
@@ -267,7 +267,7 @@ test('what a survivor knows without knowing that it is committed, and what waits
     const owner = { cluster: 'local', id: 0, replicas: 3, formatVersion: FORMAT_VERSION }
     const directory = await DataDirectory.open(path, owner)
     const journal = await directory.openJournal()
-    const com = { type: RecordType.com, ballot: 0, command: Command.batch } as const
+    const com = { type: RecordType.com, ballot: 0, command: CommandKind.batch } as const
     const at = (row: number, slot: number) => ({ epoch: 0, row, slot })
     const none = [0, 0, 0]
     const pre = { type: RecordType.pre, mode: Mode.all, ok: true, initDeps: none, deps: none } as const

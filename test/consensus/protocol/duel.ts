@@ -64,12 +64,12 @@ export function duel(seed: number, makeEngine: (replicas: number) => Engine): Du
     timing: {
       heartbeatMs: 1e9,
       idleHeartbeatMs: 1e9,
-      lookMs: 1,
+      checkIntervalMs: 1,
       suspectMs: 1e9,
       retryMs: 1,
       recoverMs: 1,
       maxRetryMs: 4,
-      patienceMs: 1,
+      quorumTimeoutMs: 1,
     },
   })
   const observer = new Observer(cluster)

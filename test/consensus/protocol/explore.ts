@@ -1,6 +1,6 @@
 import type { Engine } from '../../../src/consensus/engine/engine.ts'
-import type { Counts } from '../../../src/consensus/protocol/effects.ts'
-import { Command, MessageType } from '../../../src/consensus/protocol/messages.ts'
+import type { ProtocolCounts } from '../../../src/consensus/protocol/effects.ts'
+import { CommandKind, MessageType } from '../../../src/consensus/protocol/messages.ts'
 import { batch } from '../../support/batches.ts'
 import { Cluster } from '../../support/cluster.ts'
 import { Random } from '../../support/random.ts'
@@ -86,7 +86,7 @@ export function explore(seed: number, makeEngine: (replicas: number) => Engine):
     const same = [...replica.executed].sort().join() === [...(first as typeof replica).executed].sort().join()
     if (!same) throw new Error(`replica ${replica.id} executed other commands`)
   }
-  const sum = (of: Exclude<keyof Counts, 'drops'>): number =>
+  const sum = (of: Exclude<keyof ProtocolCounts, 'drops'>): number =>
     cluster.replicas.reduce((n, r) => n + r.core.counts[of], 0)
   return {
     fast: sum('fast'),
@@ -122,7 +122,7 @@ function heal(cluster: Cluster): void {
   }
   cluster.run(done, 60_000, 20)
   for (const [id, decision] of cluster.decisions) {
-    if (decision.command === Command.batch && decision.footprint === null) throw new Error(`${id} has no batch`)
+    if (decision.command === CommandKind.batch && decision.footprint === null) throw new Error(`${id} has no batch`)
   }
 }
 

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { Command, type Message, MessageType, Phase } from '../../../src/consensus/protocol/messages.ts'
+import { CommandKind, type Message, MessageType, Phase } from '../../../src/consensus/protocol/messages.ts'
 import { batch } from '../../support/batches.ts'
 import { Cluster, type ClusterOptions } from '../../support/cluster.ts'
 import { type EngineMaker, engineMakers } from '../../support/engine-makers.ts'
@@ -90,7 +90,7 @@ each('3: a PreAccept from before, of a coordinator that did not know, gets what 
   cluster.nowMs += 1000
   cluster.replica(0).tick()
   cluster.deliverAll(({ message }) => message.type !== MessageType.heartbeat)
-  assert.is(cluster.decisions.get('1.1')?.command, Command.noop)
+  assert.is(cluster.decisions.get('1.1')?.command, CommandKind.noop)
 })
 
 each('a proposal names everything that others may have forgotten, and stays on the fast path', (maker) => {
@@ -130,12 +130,12 @@ each('vectors that are adopted are never raised', (maker) => {
   forgotten(cluster, 'a', 3)
   const about = { epoch: 0, row: 2, slot: 1, ballot: 3, deps: [0, 0, 0], batch: batch('δ', 'a') }
   const { core } = cluster.replica(1)
-  cluster.replica(1).receive(2, { type: accept, ...about, command: Command.batch })
+  cluster.replica(1).receive(2, { type: accept, ...about, command: CommandKind.batch })
   assert.equal(core.instance(2, 1)?.deps, [0, 0, 0])
   cluster.replica(1).receive(2, { type: recover, ...about, row: 0, slot: 4 })
   cluster.replica(1).receive(2, { type: validate, ...about, row: 0, slot: 4, deps: [3, 0, 0], initDeps: [3, 0, 0] })
   assert.equal(core.instance(0, 4)?.initDeps, [3, 0, 0])
-  cluster.replica(1).receive(2, { type: commit, ...about, command: Command.batch })
+  cluster.replica(1).receive(2, { type: commit, ...about, command: CommandKind.batch })
   assert.equal(cluster.decisions.get('2.1')?.deps, [0, 0, 0])
 })
 
@@ -167,7 +167,7 @@ each('a request about what is forgotten is answered with Truncated, never with a
   forgotten(cluster, 'a')
   const requests: Message[] = [
     { type: preAccept, ...GONE, mode: 0, initDeps: [0, 0, 0], batch: batch('γ', 'a') },
-    { type: accept, ...GONE, ballot: 0, command: Command.batch, deps: [0, 0, 0], batch: null },
+    { type: accept, ...GONE, ballot: 0, command: CommandKind.batch, deps: [0, 0, 0], batch: null },
     { type: recover, ...GONE, ballot: 4 },
     { type: validate, ...GONE, ballot: 4, deps: [0, 0, 0], initDeps: [0, 0, 0], batch: batch('γ', 'a') },
     { type: waiting, ...GONE, count: 1, deps: [0, 0, 0] },
@@ -189,7 +189,7 @@ each('Commits and answers about what is forgotten are ignored', (maker) => {
   const cluster = clusterOf(3, maker)
   forgotten(cluster, 'a')
   const replies: Message[] = [
-    { type: commit, ...GONE, ballot: 0, command: Command.batch, deps: [0, 0, 0], batch: batch('γ', 'a') },
+    { type: commit, ...GONE, ballot: 0, command: CommandKind.batch, deps: [0, 0, 0], batch: batch('γ', 'a') },
     { type: preAcceptOk, ...GONE, ok: true, deps: [0, 0, 0] },
     { type: MessageType.acceptOk, ...GONE, ballot: 1 },
     { type: validateOk, ...GONE, ballot: 1, conflicts: [] },
@@ -298,7 +298,7 @@ each('Validate reports what has executed as committed, if it is no no-op and not
   // 3.1 has executed as a no-op, 4.1 as its batch; neither knows of 0.1.
   const decided = { epoch: 0, slot: 1, ballot: 0, deps: [0, 0, 0, 0, 0] }
   replica.receive(3, { type: preAccept, ...decided, row: 3, mode: 0, initDeps: decided.deps, batch: batch('3.1', 'a') })
-  replica.receive(3, { type: commit, ...decided, row: 3, command: Command.noop, batch: null })
+  replica.receive(3, { type: commit, ...decided, row: 3, command: CommandKind.noop, batch: null })
   const validation = {
     ...decided,
     type: validate,
@@ -315,7 +315,7 @@ each('Validate reports what has executed as committed, if it is no no-op and not
   }
   replica.receive(2, { type: recover, epoch: 0, row: 0, slot: 1, ballot: 3 })
   assert.equal(answer(), [])
-  replica.receive(4, { type: commit, ...decided, row: 4, command: Command.batch, batch: batch('4.1', 'a') })
+  replica.receive(4, { type: commit, ...decided, row: 4, command: CommandKind.batch, batch: batch('4.1', 'a') })
   assert.ok(replica.core.executed.has(3, 1) && replica.core.executed.has(4, 1))
   assert.equal(answer(), [{ row: 4, slot: 1, phase: Phase.committed }])
 })
@@ -364,7 +364,7 @@ each('a peer that has forgotten what is open here is one to take a checkpoint fr
   assert.equal(replica.core.peersWithCheckpoint, [])
   replica.receive(1, { type: truncated, ...GONE, executed: [1, 0, 0] })
   assert.equal(replica.core.peersWithCheckpoint, [1])
-  replica.receive(0, { type: commit, ...GONE, ballot: 0, command: Command.noop, deps: [0, 0, 0], batch: null })
+  replica.receive(0, { type: commit, ...GONE, ballot: 0, command: CommandKind.noop, deps: [0, 0, 0], batch: null })
   assert.equal(replica.core.peersWithCheckpoint, [])
 })
 

@@ -1,6 +1,12 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { Command, type Message, MessageType, Phase, type RecoverOk } from '../../../src/consensus/protocol/messages.ts'
+import {
+  CommandKind,
+  type Message,
+  MessageType,
+  Phase,
+  type RecoverOk,
+} from '../../../src/consensus/protocol/messages.ts'
 import { batch } from '../../support/batches.ts'
 import { Cluster, type ClusterOptions } from '../../support/cluster.ts'
 import { type EngineMaker, engineMakers } from '../../support/engine-makers.ts'
@@ -129,7 +135,16 @@ each('a checkpoint with another outcome than the one known here stops the replic
   const cluster = behind(maker)
   const image = cluster.replica(0).image()
   const replica = cluster.replica(2)
-  const wrong = { type: commit, epoch: 0, row: 0, slot: 2, ballot: 4, command: Command.noop, deps: NONE, batch: null }
+  const wrong = {
+    type: commit,
+    epoch: 0,
+    row: 0,
+    slot: 2,
+    ballot: 4,
+    command: CommandKind.noop,
+    deps: NONE,
+    batch: null,
+  }
   replica.core.receive(1, wrong)
   throws(() => replica.installImage(image), /another outcome/)
 })
@@ -162,7 +177,7 @@ each('promises and votes stay its own, and those of the giver are not taken', (m
   const cluster = behind(maker)
   const [giver, replica] = [cluster.replica(0), cluster.replica(2)]
   // 2 has voted for 1.1 in ballot 3, the giver in ballot 5; 0.9 is promised here only, 0.8 there only.
-  const about = { epoch: 0, row: 1, slot: 1, command: Command.batch, deps: [5, 0, 1], batch: batch('η', 'a') }
+  const about = { epoch: 0, row: 1, slot: 1, command: CommandKind.batch, deps: [5, 0, 1], batch: batch('η', 'a') }
   replica.receive(2, { type: accept, ...about, ballot: 3 })
   giver.receive(1, { type: accept, ...about, ballot: 5 })
   replica.receive(1, { type: recover, epoch: 0, row: 0, slot: 6, ballot: 5 })
@@ -203,7 +218,7 @@ each('own instances that executed elsewhere are told, and no-ops are proposed ag
   // 0 and 1 decide both without 2, and a third one that 2 never used.
   cluster.messages = cluster.messages.filter(({ from, to }) => from !== 2 && to !== 2)
   for (const slot of [1, 2, 3]) {
-    const command = slot === 1 ? Command.batch : Command.noop
+    const command = slot === 1 ? CommandKind.batch : CommandKind.noop
     const deps = NONE
     const decided = slot === 1 ? batch('executed elsewhere', 'a') : null
     for (const id of [0, 1]) {

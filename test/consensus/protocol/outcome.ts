@@ -1,7 +1,7 @@
 import type { Attempt } from '../../../src/consensus/protocol/attempt.ts'
 import type { Effects } from '../../../src/consensus/protocol/effects.ts'
 import type { Instance } from '../../../src/consensus/protocol/instance.ts'
-import { Command, type Message, MessageType, Phase } from '../../../src/consensus/protocol/messages.ts'
+import { CommandKind, type Message, MessageType, Phase } from '../../../src/consensus/protocol/messages.ts'
 import { hasVote, type Votes } from '../../../src/consensus/protocol/quorums.ts'
 import { RecordType } from '../../../src/consensus/protocol/records.ts'
 import type { EngineMaker } from '../../support/engine-makers.ts'
@@ -66,7 +66,7 @@ function fieldsOf(instance: Instance | undefined): Map<string, string> {
   fields.set('phase', PHASES[instance?.phase ?? Phase.none] as string)
   fields.set('ballot', `${instance?.ballot ?? 0}`)
   fields.set('voteBallot', `${instance?.voteBallot ?? 0}`)
-  fields.set('command', COMMANDS[instance?.command ?? Command.unknown] as string)
+  fields.set('command', COMMANDS[instance?.command ?? CommandKind.unknown] as string)
   fields.set('initDeps', vectorText(instance?.initDeps))
   fields.set('deps', vectorText(instance?.deps))
   fields.set('batch', instance?.known ? 'known' : 'unknown')
@@ -115,7 +115,7 @@ function recordText(record: Effects['records'][number]): string {
   const type = nameIn(RecordType, record.type).toUpperCase()
   const parts: string[] = []
   if ('ballot' in record) parts.push(`${record.ballot}`)
-  if ('command' in record && record.command === Command.noop) parts.push('noop')
+  if ('command' in record && record.command === CommandKind.noop) parts.push('noop')
   if ('batch' in record && record.batch !== null) parts.push('batch')
   return parts.length === 0 ? type : `${type}(${parts.join(' ')})`
 }

@@ -3,7 +3,7 @@ import type { Footprint } from '../../../src/consensus/engine/footprint.ts'
 import type { Core } from '../../../src/consensus/protocol/core.ts'
 import { equal, includes } from '../../../src/consensus/protocol/executed.ts'
 import type { Instance } from '../../../src/consensus/protocol/instance.ts'
-import { Command, type Commit, MessageType, Phase } from '../../../src/consensus/protocol/messages.ts'
+import { CommandKind, type Commit, MessageType, Phase } from '../../../src/consensus/protocol/messages.ts'
 import { addVote, countVotes } from '../../../src/consensus/protocol/quorums.ts'
 import type { Sent } from '../../support/cluster.ts'
 import { interferes } from '../../support/interference.ts'
@@ -230,5 +230,5 @@ function idOf({ row, slot }: { readonly row: number; readonly slot: number }): s
 }
 
 function same(a: Value, b: Value): boolean {
-  return a.command === b.command && (a.command === Command.noop || equal(a.deps, b.deps))
+  return a.command === b.command && (a.command === CommandKind.noop || equal(a.deps, b.deps))
 }

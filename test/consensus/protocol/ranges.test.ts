@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import {
   type Batch,
-  Command,
+  CommandKind,
   type Message,
   type MessageType as MessageKind,
   MessageType,
@@ -29,9 +29,9 @@ type Fields = Record<string, unknown>
 const VALID: { readonly [name: string]: Fields } = {
   preAccept: { row: 2, slot: 1, mode: Mode.all, initDeps: [0, 0, 0], batch: BATCH },
   preAcceptOk: { row: 1, slot: 1, ok: true, deps: [0, 0, 0] },
-  accept: { row: 0, slot: 1, ballot: 3, command: Command.batch, deps: [0, 0, 0], batch: BATCH },
+  accept: { row: 0, slot: 1, ballot: 3, command: CommandKind.batch, deps: [0, 0, 0], batch: BATCH },
   acceptOk: { row: 0, slot: 1, ballot: 5 },
-  commit: { row: 0, slot: 1, ballot: 3, command: Command.batch, deps: [0, 0, 0], batch: BATCH },
+  commit: { row: 0, slot: 1, ballot: 3, command: CommandKind.batch, deps: [0, 0, 0], batch: BATCH },
   recover: { row: 0, slot: 1, ballot: 3 },
   recoverOk: {
     row: 0,
@@ -39,7 +39,7 @@ const VALID: { readonly [name: string]: Fields } = {
     ballot: 5,
     voteBallot: 3,
     phase: Phase.accepted,
-    command: Command.batch,
+    command: CommandKind.batch,
     mode: Mode.all,
     ok: true,
     initDeps: null,
@@ -84,7 +84,7 @@ function* wrongs(name: string): Generator<readonly [string, Message, number]> {
     if (!Array.isArray(valid[field])) continue
     for (const vector of farVectors(valid.row as number)) yield change({ [field]: vector })
     yield change({ slot: 3, [field]: [0, 0, 0].map((_, r) => (r === valid.row ? 1 : 0)) })
-    if ('command' in valid) yield change({ command: Command.noop, batch: null, [field]: [0, 0, 1] })
+    if ('command' in valid) yield change({ command: CommandKind.noop, batch: null, [field]: [0, 0, 1] })
   }
   if (!('ballot' in valid)) return
   for (const ballot of [MAX_BALLOT + 1, 2 ** 53 - 3]) {

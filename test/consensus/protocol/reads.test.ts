@@ -276,19 +276,19 @@ test('a probe that is lost is sent again to those that have not answered, at an 
   answer(story, 0, 1)
   story.lose()
   const resent = (): number[] => cluster.find({ type: probe, from: 0 }).map(({ to }) => to)
-  cluster.nowMs += DEFAULT_TIMING.lookMs
+  cluster.nowMs += DEFAULT_TIMING.checkIntervalMs
   story.at(0).core.linkUp(3)
   story.at(0).tick()
   assert.equal(resent(), [3, 2, 3, 4])
   story.lose()
   story.at(0).core.linksBehind(1 << 4)
-  cluster.nowMs += DEFAULT_TIMING.lookMs
+  cluster.nowMs += DEFAULT_TIMING.checkIntervalMs
   story.at(0).tick()
   assert.equal(resent(), [2, 3])
   answer(story, 0, 2)
   assert.is(read?.done, true)
   story.lose()
-  cluster.nowMs += DEFAULT_TIMING.lookMs
+  cluster.nowMs += DEFAULT_TIMING.checkIntervalMs
   story.at(0).tick()
   assert.equal(resent(), [])
 })

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { Command, MessageType, Phase } from '../../../src/consensus/protocol/messages.ts'
+import { CommandKind, MessageType, Phase } from '../../../src/consensus/protocol/messages.ts'
 import { type EngineMaker, engineMakers } from '../../support/engine-makers.ts'
 import { Story } from './story.ts'
 
@@ -106,7 +106,7 @@ for (const replicas of [5, 7]) {
     // 3 hears of both values.
     const others = [0, ...Array.from({ length: slow - 2 }, (_, i) => i + 4)].slice(0, slow - 1)
     story.recover(0, 3, others)
-    assert.is(story.at(3).core.instance(0, 1)?.command, Command.noop)
+    assert.is(story.at(3).core.instance(0, 1)?.command, CommandKind.noop)
     story.settle()
     assert.is(story.outcome('0.1'), 'noop')
   })
@@ -228,7 +228,7 @@ each('what the recoverer knows as harmless does not end a recovery, although its
     row: 1,
     slot: 1,
     ballot: 3,
-    command: Command.noop,
+    command: CommandKind.noop,
     deps: [0, 0, 0, 0, 0],
     batch: null,
   } as const
@@ -236,7 +236,7 @@ each('what the recoverer knows as harmless does not end a recovery, although its
   story.recover(0, 2, [3, 4])
   story.validate(0, 2, [3, 4])
   const { attempt, command } = story.at(2).core.instance(0, 1) ?? {}
-  assert.equal([attempt?.kind, command], ['accepting', Command.batch])
+  assert.equal([attempt?.kind, command], ['accepting', CommandKind.batch])
 })
 
 each('an answer of the initial coordinator ends a recovery in a no-op, although the others agree', (maker) => {
@@ -245,7 +245,7 @@ each('an answer of the initial coordinator ends a recovery in a no-op, although 
   story.preAccept(0, [1])
   story.recover(0, 1, [0])
   const { attempt, command } = story.at(1).core.instance(0, 1) ?? {}
-  assert.equal([attempt?.kind, command], ['accepting', Command.noop])
+  assert.equal([attempt?.kind, command], ['accepting', CommandKind.noop])
   story.settle()
   assert.is(story.outcome('0.1'), 'noop')
 })
@@ -257,7 +257,7 @@ each('fewer that agree than a fast commit would leave end in a no-op', (maker) =
   story.lose()
   story.recover(0, 1, [2, 3])
   const { attempt, command } = story.at(1).core.instance(0, 1) ?? {}
-  assert.equal([attempt?.kind, command], ['accepting', Command.noop])
+  assert.equal([attempt?.kind, command], ['accepting', CommandKind.noop])
 })
 
 each(
@@ -275,7 +275,7 @@ each(
     // 4 is outside Q and may have committed 4.1 without 0.1: then 1 was in the fast quorum of 4.1, and not in that of
     // 0.1.
     const { attempt, command } = story.at(2).core.instance(0, 1) ?? {}
-    assert.equal([attempt?.kind, command], ['accepting', Command.noop])
+    assert.equal([attempt?.kind, command], ['accepting', CommandKind.noop])
   },
 )
 

@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Core } from '../../../src/consensus/protocol/core.ts'
 import { Instance } from '../../../src/consensus/protocol/instance.ts'
-import { Command, type Message, Phase } from '../../../src/consensus/protocol/messages.ts'
+import { CommandKind, type Message, Phase } from '../../../src/consensus/protocol/messages.ts'
 import { type InstanceRecord, type JournalRecord, RecordType } from '../../../src/consensus/protocol/records.ts'
 import { DEFAULT_TIMING } from '../../../src/consensus/protocol/timing.ts'
 import { batch } from '../../support/batches.ts'
@@ -112,7 +112,7 @@ function checkKept(core: Core, journal: Journal): void {
     }
     if (record.type === RecordType.pre || record.type === RecordType.val) {
       assert.equal(instance.initDeps, record.initDeps)
-      assert.is.not(instance.command, Command.unknown)
+      assert.is.not(instance.command, CommandKind.unknown)
     }
     if (record.row === core.id) assert.ok(core.slot >= record.slot, 'the row goes on above every own slot found')
   }

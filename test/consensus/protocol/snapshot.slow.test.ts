@@ -4,7 +4,7 @@ import { decodeImage, encodeImage } from '../../../src/consensus/codec/image.ts'
 import { OWN_CLUSTER_VERSION } from '../../../src/consensus/protocol/cluster-version.ts'
 import { Core } from '../../../src/consensus/protocol/core.ts'
 import { Instance } from '../../../src/consensus/protocol/instance.ts'
-import { Command, MessageType } from '../../../src/consensus/protocol/messages.ts'
+import { CommandKind, MessageType } from '../../../src/consensus/protocol/messages.ts'
 import type { InstanceRecord, JournalRecord } from '../../../src/consensus/protocol/records.ts'
 import { DEFAULT_TIMING } from '../../../src/consensus/protocol/timing.ts'
 import { batch } from '../../support/batches.ts'
@@ -177,10 +177,10 @@ for (const maker of engineMakers) {
     }
     // Open in the first checkpoint, because 0.1 is missing, and executed in the second one.
     const commit = { type: MessageType.commit, epoch: 0, row: 0, ballot: 0 } as const
-    const [command, deps] = [Command.batch, [1, 0, 0]]
+    const [command, deps] = [CommandKind.batch, [1, 0, 0]]
     replica.receive(0, { ...commit, slot: 2, command, deps, batch: batch('γ', 'a') })
     restart()
-    replica.receive(0, { ...commit, slot: 1, command: Command.noop, deps: [0, 0, 0], batch: null })
+    replica.receive(0, { ...commit, slot: 1, command: CommandKind.noop, deps: [0, 0, 0], batch: null })
     assert.equal(replica.executed, ['γ'])
     for (let i = 0; i < 2; i++) {
       restart()
@@ -199,8 +199,8 @@ test('a batch that was accepted once, and then as a no-op, stays in the index', 
   const replica = cluster.replica(1)
   const none = [0, 0, 0, 0, 0]
   const about = { type: MessageType.accept, epoch: 0, row: 0, slot: 1, deps: none } as const
-  replica.receive(2, { ...about, ballot: 3, command: Command.batch, batch: batch('γ', 'a') })
-  replica.receive(3, { ...about, ballot: 4, command: Command.noop, batch: null })
+  replica.receive(2, { ...about, ballot: 3, command: CommandKind.batch, batch: batch('γ', 'a') })
+  replica.receive(3, { ...about, ballot: 4, command: CommandKind.noop, batch: null })
   const chunks = [...encodeImage(replica.core.snapshot(), OWN_CLUSTER_VERSION)]
   const { core, engine } = comeBack(1, 5, chunks, [], maker as EngineMaker)
   assert.is(describe(core, 0, 1), describe(replica.core, 0, 1))

@@ -5,7 +5,7 @@ import type { EpaxosError } from '../../../src/consensus/errors.ts'
 import { ChangeSums } from '../../../src/consensus/protocol/change-sums.ts'
 import { OWN_CLUSTER_VERSION } from '../../../src/consensus/protocol/cluster-version.ts'
 import { Core } from '../../../src/consensus/protocol/core.ts'
-import { Command, MessageType } from '../../../src/consensus/protocol/messages.ts'
+import { CommandKind, MessageType } from '../../../src/consensus/protocol/messages.ts'
 import { DEFAULT_TIMING } from '../../../src/consensus/protocol/timing.ts'
 import { batch } from '../../support/batches.ts'
 import { referenceEngine } from '../../support/engine-makers.ts'
@@ -141,7 +141,7 @@ function lagBehind(changeAtPeer: number): void {
       refuses: 0,
     })
     if (slot <= 3) continue
-    const about = { epoch: 0, row: 1, slot: slot - 3, ballot: 0, command: Command.batch }
+    const about = { epoch: 0, row: 1, slot: slot - 3, ballot: 0, command: CommandKind.batch }
     core.receive(1, { type: MessageType.commit, ...about, deps: [0, slot - 4], batch: batch('one', 'a') })
     core.markExecuted(1, slot - 3, 1)
   }
@@ -157,7 +157,7 @@ test('a replica that always lags compares the sums when it gets there', () => {
 
 test('a checkpoint holds the sums, and the changes of slots behind a gap', () => {
   const execute = (core: Core, slot: number) => {
-    const about = { epoch: 0, row: 1, slot, ballot: 0, command: Command.batch }
+    const about = { epoch: 0, row: 1, slot, ballot: 0, command: CommandKind.batch }
     core.receive(1, { type: MessageType.commit, ...about, deps: [0, slot - 1], batch: batch('one', `key ${slot}`) })
     core.markExecuted(1, slot, -slot)
   }
@@ -171,11 +171,11 @@ test('a checkpoint holds the sums, and the changes of slots behind a gap', () =>
 
 test('a Commit with another outcome, or another payload, than what is committed stops the replica', () => {
   const about = { epoch: 0, row: 1, slot: 1, ballot: 0 }
-  const commit = { type: MessageType.commit, ...about, command: Command.batch, deps: [0, 0, 0] } as const
+  const commit = { type: MessageType.commit, ...about, command: CommandKind.batch, deps: [0, 0, 0] } as const
   for (const other of [
     { ...commit, batch: batch('other', 'a') },
     { ...commit, deps: [1, 0, 0], batch: batch('one', 'a') },
-    { type: MessageType.commit, ...about, ballot: 2, command: Command.noop, deps: [0, 0, 0], batch: null } as const,
+    { type: MessageType.commit, ...about, ballot: 2, command: CommandKind.noop, deps: [0, 0, 0], batch: null } as const,
   ]) {
     const { core, hear } = coreOf(3)
     hear(1, 0, 0)

@@ -1,7 +1,7 @@
 import { Core } from '../../../src/consensus/protocol/core.ts'
 import {
   type Batch,
-  Command,
+  CommandKind,
   type Message,
   MessageType,
   Mode,
@@ -103,8 +103,8 @@ const accept = (ballot: number, command: Command): Message => ({
   ...about,
   ballot,
   command,
-  deps: command === Command.noop ? NONE : DEPS,
-  batch: command === Command.noop ? null : BATCH,
+  deps: command === CommandKind.noop ? NONE : DEPS,
+  batch: command === CommandKind.noop ? null : BATCH,
 })
 const commit = (command: Command): Message => ({ ...accept(0, command), type: MessageType.commit }) as Message
 const validate: Message = { type: MessageType.validate, ...about, ballot: 8, deps: NONE, initDeps: NONE, batch: BATCH }
@@ -115,7 +115,7 @@ const recoverOk = (ballot: number, phase: Phase): Message => ({
   ballot,
   voteBallot: 0,
   phase,
-  command: phase === Phase.none ? Command.unknown : Command.batch,
+  command: phase === Phase.none ? CommandKind.unknown : CommandKind.batch,
   mode: Mode.all,
   ok: true,
   initDeps: phase === Phase.none ? null : NONE,
@@ -160,7 +160,7 @@ function waiting(subject: Subject): void {
 
 function executed(subject: Subject): void {
   subject.hear(0, preAccept)
-  subject.hear(0, commit(Command.batch))
+  subject.hear(0, commit(CommandKind.batch))
   subject.core.markExecuted(0, 1)
 }
 
@@ -179,15 +179,15 @@ export const STATES: readonly State[] = [
   on('promised 8', [2, recover(8)]),
   { name: 'preAccepted', ...about, enter: preAcceptedWithMore },
   on('preAccepted promised 8', [0, preAccept], [2, recover(8)]),
-  on('accepted 0', [0, preAccept], [0, accept(0, Command.batch)]),
-  on('accepted 0 promised 8', [0, accept(0, Command.batch)], [2, recover(8)]),
-  on('accepted 8', [2, accept(8, Command.batch)]),
-  on('accepted noop 8', [2, accept(8, Command.noop)]),
-  on('preAccepted accepted noop 3 promised 8', [0, preAccept], [2, accept(3, Command.noop)], [2, recover(8)]),
+  on('accepted 0', [0, preAccept], [0, accept(0, CommandKind.batch)]),
+  on('accepted 0 promised 8', [0, accept(0, CommandKind.batch)], [2, recover(8)]),
+  on('accepted 8', [2, accept(8, CommandKind.batch)]),
+  on('accepted noop 8', [2, accept(8, CommandKind.noop)]),
+  on('preAccepted accepted noop 3 promised 8', [0, preAccept], [2, accept(3, CommandKind.noop)], [2, recover(8)]),
   on('validated 8', [2, recover(8)], [2, validate]),
   on('preAccepted validated 8', [0, preAccept], [2, recover(8)], [2, validate]),
-  on('committed', [0, preAccept], [0, commit(Command.batch)]),
-  on('committed noop', [0, commit(Command.noop)]),
+  on('committed', [0, preAccept], [0, commit(CommandKind.batch)]),
+  on('committed noop', [0, commit(CommandKind.noop)]),
   { name: 'executed', ...about, enter: executed },
   { name: 'preAccepted restarted', ...about, enter: (s) => s.hear(0, preAccept), restarted: true },
   { name: 'recovering 2', ...about, enter: (s) => s.hear(3, tryRecover(about)) },

@@ -2,7 +2,7 @@ import type { Vector } from '../../../src/consensus/engine/engine.ts'
 import type { Attempt } from '../../../src/consensus/protocol/attempt.ts'
 import { equal } from '../../../src/consensus/protocol/executed.ts'
 import type { Instance } from '../../../src/consensus/protocol/instance.ts'
-import { Command, Phase } from '../../../src/consensus/protocol/messages.ts'
+import { CommandKind, Phase } from '../../../src/consensus/protocol/messages.ts'
 import { hasVote } from '../../../src/consensus/protocol/quorums.ts'
 
 /** How recoveries ended: cases a to e of protocol.md §4, how Validate ended, and how the wait ended. */
@@ -90,7 +90,7 @@ function checkState(id: string, instance: Instance): void {
   if (voteBallot > 0 && phase < Phase.accepted) throw new Error(`${id} has a vote ballot without a vote`)
   if (voteBallot > ballot) throw new Error(`${id} voted above its promise`)
   const knows = initDeps !== null || phase !== Phase.none
-  if (knows && command === Command.unknown) throw new Error(`${id} has forgotten its command`)
+  if (knows && command === CommandKind.unknown) throw new Error(`${id} has forgotten its command`)
   if (attempt !== null && attempt.ballot !== ballot) {
     throw new Error(`${id} is coordinated in ballot ${attempt.ballot}, but is in ${ballot}`)
   }
@@ -122,7 +122,7 @@ function endsOf(attempt: Attempt, after: Instance): End[] {
     return attempt.kind === 'recovering' ? ['a: committed'] : []
   }
   const accepts = after.attempt?.kind === 'accepting' || (after.committed && after.voteBallot === attempt.ballot)
-  const noop = after.command === Command.noop
+  const noop = after.command === CommandKind.noop
   if (attempt.kind === 'recovering') {
     if (went === 'validating') return ['e: validated']
     if (!accepts) return ['a: committed']

@@ -1,5 +1,5 @@
 import type { Vector } from '../../../src/consensus/engine/engine.ts'
-import { Command, type Message, MessageType, Mode, Phase } from '../../../src/consensus/protocol/messages.ts'
+import { CommandKind, type Message, MessageType, Mode, Phase } from '../../../src/consensus/protocol/messages.ts'
 import { BATCH, DEPS, NONE, RECEIVER, RECOVERER, type State } from './states.ts'
 
 /** One form of a message: the `when` of a cell. */
@@ -42,24 +42,24 @@ const decided =
     ...about,
     ballot,
     command,
-    deps: command === Command.noop ? NONE : more(about),
-    batch: command === Command.batch && withBatch ? BATCH : null,
+    deps: command === CommandKind.noop ? NONE : more(about),
+    batch: command === CommandKind.batch && withBatch ? BATCH : null,
   })
 
 const recoverOk =
-  (ballot: number, phase: Phase, command: Command = Command.batch, maybeCommitted = false) =>
+  (ballot: number, phase: Phase, command: Command = CommandKind.batch, maybeCommitted = false) =>
   (about: About): Message => ({
     type: MessageType.recoverOk,
     ...about,
     ballot,
     voteBallot: 0,
     phase,
-    command: phase === Phase.none ? Command.unknown : command,
+    command: phase === Phase.none ? CommandKind.unknown : command,
     mode: Mode.all,
     ok: true,
     initDeps: phase === Phase.preAccepted ? before(about) : null,
-    deps: phase === Phase.none ? null : command === Command.noop ? NONE : before(about),
-    batch: phase === Phase.none || command === Command.noop ? null : BATCH,
+    deps: phase === Phase.none ? null : command === CommandKind.noop ? NONE : before(about),
+    batch: phase === Phase.none || command === CommandKind.noop ? null : BATCH,
     maybeCommitted,
   })
 
@@ -75,7 +75,7 @@ const validateOk =
   (about: About): Message => ({ type: MessageType.validateOk, ...about, ballot, conflicts })
 
 const { accept, commit } = MessageType
-const { batch, noop } = Command
+const { batch, noop } = CommandKind
 const preAcceptOk =
   (deps: Vector) =>
   (about: About): Message => ({ type: MessageType.preAcceptOk, ...about, ok: true, deps })
@@ -136,7 +136,7 @@ export const VARIANTS: Readonly<Record<string, readonly Variant[]>> = {
     variant(
       'RecoverOk(2), pre-accepted and maybe committed, from the coordinator',
       coordinator,
-      recoverOk(2, Phase.preAccepted, Command.batch, true),
+      recoverOk(2, Phase.preAccepted, CommandKind.batch, true),
     ),
     variant('RecoverOk(2), committed, which no replica says', RECOVERER, recoverOk(2, Phase.committed)),
     variant('RecoverOk(12), accepted', RECOVERER, recoverOk(12, Phase.accepted)),

@@ -646,7 +646,7 @@ function readLogAsk(from: Reader): types.LogAsk {
     type: 21,
     epoch: from.uint32(0, 'epoch'),
     checkpoint: from.uint53(1, 'checkpoint'),
-    place: from.uint53(2, 'place'),
+    index: from.uint53(2, 'place'),
     gap: from.flag(3, 'gap'),
   }
 }
@@ -657,7 +657,7 @@ function writeLogAsk(to: Writer, value: types.LogAsk): void {
   to.begin(LOG_ASK)
   to.uint32(value.epoch)
   to.uint53(value.checkpoint)
-  to.uint53(value.place)
+  to.uint53(value.index)
   to.uint32((value.gap ? 1 : 0))
 }
 
@@ -667,7 +667,7 @@ function readLogEntry(from: Reader): types.LogEntry {
     type: 22,
     epoch: from.uint32(0, 'epoch'),
     checkpoint: from.uint53(1, 'checkpoint'),
-    place: from.uint53(2, 'place'),
+    index: from.uint53(2, 'place'),
     row: from.within(from.uint32(3, 'row'), 0, limits.MAX_REPLICAS - 1, 'row'),
     commands: from.ubytes(4, limits.MAX_BATCH_BYTES, 'commands'),
   }
@@ -679,7 +679,7 @@ function writeLogEntry(to: Writer, value: types.LogEntry): void {
   to.begin(LOG_ENTRY)
   to.uint32(value.epoch)
   to.uint53(value.checkpoint)
-  to.uint53(value.place)
+  to.uint53(value.index)
   to.uint32(value.row)
   to.ubytes(value.commands, limits.MAX_BATCH_BYTES, 'commands')
 }
@@ -690,7 +690,7 @@ function readLogEnd(from: Reader): types.LogEnd {
     type: 23,
     epoch: from.uint32(0, 'epoch'),
     checkpoint: from.uint53(1, 'checkpoint'),
-    place: from.uint53(2, 'place'),
+    index: from.uint53(2, 'place'),
     start: from.ubytes(3, limits.MAX_EPOCH_START_BYTES, 'start'),
     members: from.ubytes(4, limits.MAX_EPOCH_START_BYTES, 'members'),
   }
@@ -702,7 +702,7 @@ function writeLogEnd(to: Writer, value: types.LogEnd): void {
   to.begin(LOG_END)
   to.uint32(value.epoch)
   to.uint53(value.checkpoint)
-  to.uint53(value.place)
+  to.uint53(value.index)
   to.ubytes(value.start, limits.MAX_EPOCH_START_BYTES, 'start')
   to.ubytes(value.members, limits.MAX_EPOCH_START_BYTES, 'members')
 }

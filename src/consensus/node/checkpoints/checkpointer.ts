@@ -212,7 +212,7 @@ export class Checkpointer implements TurnPart {
     this.#flushed = this.#isDue(nowMs)
     this.hasWork = this.#flushed || this.busy || this.#cuts.waits
     // Then the image and the journal meet in one point: a replay never repeats what the image holds.
-    if (this.#flushed) this.#options.core.hasten()
+    if (this.#flushed) this.#options.core.flushLazyRecords()
     else this.#options.executor.atPoint = false
   }
 

@@ -15,7 +15,7 @@ import {
 import { Core } from '../../protocol/core.ts'
 import { type Membership, mayFollow, rowOf } from '../../protocol/membership.ts'
 import { tryDecodeMembership } from '../../protocol/membership-bytes.ts'
-import { type Batch, Command } from '../../protocol/messages.ts'
+import { type Batch, CommandKind } from '../../protocol/messages.ts'
 import { DEFAULT_TIMING } from '../../protocol/timing.ts'
 import type { CheckpointReader, CheckpointStore } from '../../storage/checkpoints.ts'
 import type { Journal } from '../../storage/journal.ts'
@@ -299,7 +299,7 @@ export class StateOnly {
     const { number, commits } = this.core.take()
     this.core.durable(number)
     for (const { row, slot, command, deps } of commits) {
-      this.executor.commit(row, slot, command === Command.noop ? null : deps)
+      this.executor.commit(row, slot, command === CommandKind.noop ? null : deps)
     }
     this.executor.look()
     while (this.executor.pending) this.executor.run()

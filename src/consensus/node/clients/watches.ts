@@ -8,7 +8,7 @@ import { ResultWriter, Status } from '../../execution/results.ts'
 import { ChangeType, decodeWatch, FROM_NOW, FROM_PRESENT } from '../../execution/watch.ts'
 import { ProtocolError } from '../../protocol/assert.ts'
 import type { Core } from '../../protocol/core.ts'
-import { contains, type Executed, has, type Run, united } from '../../protocol/executed.ts'
+import { contains, type Executed, has, type SlotRange, united } from '../../protocol/executed.ts'
 import type { Respond } from '../requests.ts'
 import type { PartOptions, TurnPart } from '../turn-part.ts'
 import { ChangeLog, copyChanges } from './change-log.ts'
@@ -286,7 +286,7 @@ export class Watches implements TurnPart {
   #readOn(prefix: Uint8Array, place: WatchPlace, log: ChangeLog): WatchPlace {
     if (place.position === log.end) return place
     const { seen } = place
-    const read: Run[] = []
+    const read: SlotRange[] = []
     let { position } = place
     let left = LOOK_BYTES
     for (; position < log.end && left > 0 && this.#out.length < ANSWER_BYTES; position++) {

@@ -203,7 +203,7 @@ export class LearnerFeed implements ExecutionListener {
   }
 
   /** Returns whether the joiner can go on from there. */
-  #follow(peer: number, { epoch, checkpoint, place, gap }: LogAsk): boolean {
+  #follow(peer: number, { epoch, checkpoint, index: place, gap }: LogAsk): boolean {
     if (epoch !== this.#options.epoch) return false
     const before = this.#progress
     const isSame = before?.peer === peer && before.checkpoint === checkpoint
@@ -260,10 +260,10 @@ export class LearnerFeed implements ExecutionListener {
     for (; progress.sent < end && unsentBytes(peer) <= LINK_BYTES; progress.sent++) {
       const { row, commands } = this.#entries[progress.sent] as Entry
       const place = progress.sent - first
-      send(peer, { type: MessageType.logEntry, epoch, checkpoint, place, row, commands })
+      send(peer, { type: MessageType.logEntry, epoch, checkpoint, index: place, row, commands })
     }
     if (this.#end === null || progress.sent !== this.#entries.length) return
-    send(peer, { type: MessageType.logEnd, epoch, checkpoint, place: progress.sent - first, ...this.#end })
+    send(peer, { type: MessageType.logEnd, epoch, checkpoint, index: progress.sent - first, ...this.#end })
     progress.sent++
   }
 }

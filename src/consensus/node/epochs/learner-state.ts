@@ -89,13 +89,13 @@ export class LearnerState {
     if (from !== this.#feed || message.epoch !== this.epoch || this.#stopped) return
     if (message.type === MessageType.notYet) return this.#lose()
     const next = this.#applied + this.#queue.length
-    if (message.checkpoint !== this.#checkpoint || message.place < next) return
-    if (message.place > next) {
-      if (message.place <= next + WINDOW_BATCHES) this.#early.set(message.place, message)
+    if (message.checkpoint !== this.#checkpoint || message.index < next) return
+    if (message.index > next) {
+      if (message.index <= next + WINDOW_BATCHES) this.#early.set(message.index, message)
       return this.#requestGap()
     }
-    for (let one: typeof message | undefined = message; one !== undefined; one = this.#early.get(one.place + 1)) {
-      this.#early.delete(one.place)
+    for (let one: typeof message | undefined = message; one !== undefined; one = this.#early.get(one.index + 1)) {
+      this.#early.delete(one.index)
       this.#queue.push(one)
     }
     this.#scheduleApply()
@@ -128,7 +128,7 @@ export class LearnerState {
     const { epoch } = this
     this.#requestedMs = this.#options.clock.now()
     const place = this.#applied
-    this.#options.send(this.#feed, { type: MessageType.logAsk, epoch, checkpoint: this.#checkpoint, place, gap })
+    this.#options.send(this.#feed, { type: MessageType.logAsk, epoch, checkpoint: this.#checkpoint, index: place, gap })
   }
 
   #lose(): void {

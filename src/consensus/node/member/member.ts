@@ -187,7 +187,7 @@ export class Member extends MemberParts implements Answering {
       await new Promise<void>((resolve) => clock.after(CLOSE_POLL_MS, resolve))
     }
     // One last turn leaves nothing unwritten.
-    this.core.hasten()
+    this.core.flushLazyRecords()
     this.#turns.turn()
     this.#halt()
   }
@@ -250,7 +250,7 @@ export class Member extends MemberParts implements Answering {
       // What has executed must be in the journal, also where the disk has become full: there is room for that.
       const suspended = this.suspended
       this.suspended = false
-      this.core.hasten()
+      this.core.flushLazyRecords()
       this.#turns.turn()
       this.suspended = suspended
     }

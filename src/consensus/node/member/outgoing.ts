@@ -49,7 +49,7 @@ export class JournalWriter {
   write(records: readonly MemberRecord[]): Promise<number> {
     if (this.#closed) return Promise.reject(CLOSED)
     const { core, arm } = this.#options
-    const number = core.writeDown(records)
+    const number = core.journalMemberRecords(records)
     arm()
     return new Promise((resolve, reject) => {
       this.#waiting.add(reject)

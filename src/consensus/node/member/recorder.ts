@@ -6,14 +6,14 @@ import type { Executor } from '../../execution/executor.ts'
 import { GROUP_HEADER_BYTES, groupSize } from '../../execution/groups.ts'
 import type { Core } from '../../protocol/core.ts'
 import type { Instance } from '../../protocol/instance.ts'
-import { type Batch, Command } from '../../protocol/messages.ts'
+import { type Batch, CommandKind } from '../../protocol/messages.ts'
 import { type BatchText, batchText } from '../../trace/batch-text.ts'
 import {
   type Account,
+  type CommitPath,
   eventOf,
   type InstanceEvent,
   type KeyReach,
-  type Path,
   PHASES,
   type Phase,
 } from '../../trace/events.ts'
@@ -27,7 +27,7 @@ const ENTRIES = 1 << 14
 /** The table begins with this many, and grows before it forgets one: many members never need more. */
 const FIRST_ENTRIES = 1 << 8
 
-const PATHS: readonly (Path | null)[] = [null, 'fast', 'slow', 'recovered']
+const PATHS: readonly (CommitPath | null)[] = [null, 'fast', 'slow', 'recovered']
 
 /** The numbers of an entry; the dependencies follow, one for each row. Times are in ms of the monotonic clock. */
 const At = {
@@ -91,7 +91,7 @@ export class Recorder {
   }
 
   /** See `CoreOptions.progress`. */
-  readonly step = (instance: Instance, phase: Phase, path: Path | null): void => {
+  readonly step = (instance: Instance, phase: Phase, path: CommitPath | null): void => {
     const { executor, options } = this.#member
     const nowMs = options.clock.now()
     const at = this.#entryOf(instance, nowMs)
@@ -108,7 +108,7 @@ export class Recorder {
       entries[at + At.value] = instance.batchNumber
       entries[at + At.record] = instance.batchIndex
     }
-    const isNoop = instance.command === Command.noop
+    const isNoop = instance.command === CommandKind.noop
     const deps = isNoop ? null : instance.deps
     entries[at + At.noop] = Number(isNoop)
     for (let row = 0; row < options.engine.replicas; row++) entries[at + At.deps + row] = deps?.[row] ?? 0
@@ -155,7 +155,7 @@ export class Recorder {
     this.#entries[at + At.trail] = UNKNOWN
   }
 
-  #event(instance: Instance, phase: Phase, path: Path | null, nowMs: number): InstanceEvent {
+  #event(instance: Instance, phase: Phase, path: CommitPath | null, nowMs: number): InstanceEvent {
     const { core, executor, options } = this.#member
     const { batch } = instance
     const isFirst = phase === 'preaccepted' || phase === 'accepted'

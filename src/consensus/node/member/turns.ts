@@ -2,7 +2,7 @@ import { ErrorCode } from '../../errors.ts'
 import type { Budget } from '../../execution/batch-run.ts'
 import type { Core } from '../../protocol/core.ts'
 import type { Effects } from '../../protocol/effects.ts'
-import { Command } from '../../protocol/messages.ts'
+import { CommandKind } from '../../protocol/messages.ts'
 import { turnBudget } from '../checkpoints/slices.ts'
 import type { OwnedRead } from '../clients/read-groups.ts'
 import type { Clock } from '../clock.ts'
@@ -113,7 +113,7 @@ export class Turns {
   /** Something has reached the core: schedules a turn if it has effects, or if something is due anyway. */
   react(nowMs: number): void {
     const { core } = this.#member
-    if (core.hasEffects || core.isLookDue(nowMs)) this.arm()
+    if (core.hasEffects || core.isCheckDue(nowMs)) this.arm()
     else this.#armForBrief(nowMs)
   }
 
@@ -162,7 +162,7 @@ export class Turns {
   /** The member sends and executes; otherwise it only answers its clients. */
   #takePart(nowMs: number): void {
     const { core, executor, frames, reads } = this.#member
-    if (core.isLookDue(nowMs)) core.linksBehind(frames.behind)
+    if (core.isCheckDue(nowMs)) core.linksBehind(frames.behind)
     core.tick(nowMs)
     // Without a disk to wait for, journaling releases effects at once: then there is more to take.
     do
@@ -202,7 +202,7 @@ export class Turns {
   #execute({ commits }: Effects): number {
     const { executor, proposals } = this.#member
     for (const { row, slot, command, deps } of commits) {
-      executor.commit(row, slot, command === Command.noop ? null : deps)
+      executor.commit(row, slot, command === CommandKind.noop ? null : deps)
     }
     executor.look()
     let instances = 0
