@@ -1,5 +1,5 @@
 import { CommandError, ErrorCode } from '../consensus/errors.ts'
-import { assertBytes, assertNames, built } from '../consensus/execution/given.ts'
+import { assertBytes, assertNames, built } from '../consensus/execution/arguments.ts'
 import type { Watch, WatchOptions } from '../consensus/execution/watch.ts'
 import * as calls from '../store/calls.ts'
 import { done, type PutOptions, type TransactionAnswer, utf8 } from '../store/calls.ts'

@@ -1,5 +1,5 @@
 import { CommandError, EpaxosError, ErrorCode } from '../consensus/errors.ts'
-import { built } from '../consensus/execution/given.ts'
+import { built } from '../consensus/execution/arguments.ts'
 import { done, utf8 } from '../store/calls.ts'
 import { collectionCommand } from '../store/collection-command.ts'
 import type { Bytes } from '../store/commands.ts'

@@ -1,5 +1,5 @@
 import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
-import { assertNames } from '../consensus/execution/given.ts'
+import { assertNames } from '../consensus/execution/arguments.ts'
 import { MAX_SESSION_ID_BYTES } from '../consensus/execution/groups.ts'
 import { Client } from './client.ts'
 import { CONNECTION_OPTIONS, type ConnectionOptions } from './connection.ts'

@@ -11,7 +11,7 @@ import {
 import { frames } from '../consensus/codec/frame.ts'
 import { ORDERED_SINCE_VERSION } from '../consensus/codec/limits.ts'
 import { EpaxosError, ErrorCode, type Outcome, reasonOf } from '../consensus/errors.ts'
-import { assertNames } from '../consensus/execution/given.ts'
+import { assertNames } from '../consensus/execution/arguments.ts'
 import { encodeGroup } from '../consensus/execution/groups.ts'
 import type { Runtime, Timer } from '../consensus/runtime.ts'
 import { Greeting } from './greeting.ts'

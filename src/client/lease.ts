@@ -1,7 +1,7 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 
 import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
-import { built } from '../consensus/execution/given.ts'
+import { built } from '../consensus/execution/arguments.ts'
 import type { Watch } from '../consensus/execution/watch.ts'
 import type { Runtime, Timer } from '../consensus/runtime.ts'
 import type { TransactionAnswer } from '../store/calls.ts'

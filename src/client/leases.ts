@@ -1,7 +1,7 @@
 import { CommandError, ErrorCode } from '../consensus/errors.ts'
+import { assertNames, built } from '../consensus/execution/arguments.ts'
 import { hexOf } from '../consensus/execution/bytes.ts'
-import { assertNames, built } from '../consensus/execution/given.ts'
-import { endingWith, type Watch } from '../consensus/execution/watch.ts'
+import { closingOnReturn, type Watch } from '../consensus/execution/watch.ts'
 import { utf8 } from '../store/calls.ts'
 import { type Claim, Lease, type LeaseKeys, type LeaseStore, leaseKeys } from './lease.ts'
 import { type Platform, systemPlatform } from './platform.ts'
@@ -86,7 +86,7 @@ export class Leases {
   leaders(name: string, signal?: AbortSignal): AsyncGenerator<Leader | null, void, undefined> {
     const keys = leaseKeys('leaders', name)
     const watch = this.#store.watch(keys.holder)
-    return endingWith(watch, this.#leaders(keys, watch, signal))
+    return closingOnReturn(watch, this.#leaders(keys, watch, signal))
   }
 
   async *#leaders(

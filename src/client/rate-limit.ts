@@ -1,5 +1,5 @@
 import { CommandError, ErrorCode } from '../consensus/errors.ts'
-import { assertNames, built } from '../consensus/execution/given.ts'
+import { assertNames, built } from '../consensus/execution/arguments.ts'
 import type { TransactionAnswer } from '../store/calls.ts'
 import type { Transaction } from '../store/commands.ts'
 import { keyOf } from './lease.ts'

@@ -1,7 +1,7 @@
 import { CONSISTENCIES } from '../consensus/codec/client-messages.ts'
 import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
+import { assertNames } from '../consensus/execution/arguments.ts'
 import { isBytes } from '../consensus/execution/bytes.ts'
-import { assertNames } from '../consensus/execution/given.ts'
 import type { Bytes } from '../store/commands.ts'
 import { assertPrefix, type Entry, type Range } from '../store/queries.ts'
 

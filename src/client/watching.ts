@@ -1,6 +1,6 @@
 import { CommandError, ErrorCode } from '../consensus/errors.ts'
 import { onlyResult } from '../consensus/execution/results.ts'
-import { type Ask, Watch, type WatchOptions } from '../consensus/execution/watch.ts'
+import { Watch, type WatchOptions, type WatchPoll } from '../consensus/execution/watch.ts'
 import type { Bytes } from '../store/commands.ts'
 import type { Connection, GroupAnswer } from './connection.ts'
 import { Links, type LinksOptions } from './links.ts'
@@ -38,7 +38,7 @@ export class Watching {
   }
 
   watch(prefix: Bytes, options: WatchOptions): Watch {
-    const ask: Ask = (group, isOpen) => this.#ask(group, isOpen)
+    const ask: WatchPoll = (group, isOpen) => this.#ask(group, isOpen)
     const watch: Watch = new Watch(prefix, options, ask, () => this.#ended(watch))
     if (this.#closed) watch.close()
     else this.#open.add(watch)

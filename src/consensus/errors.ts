@@ -115,7 +115,7 @@ const OUT_OF_MEMORY: ReadonlySet<string> = new Set([
  * Returns whether the error, from any realm, reports a stack overflow or a failed allocation. Other replicas may not
  * have that error, so it must stop a replica that executes a write: as a result it would make the replicas diverge.
  */
-export function isLackOfMemory(error: unknown): boolean {
+export function isOutOfMemory(error: unknown): boolean {
   if (Object.prototype.toString.call(error) !== '[object Error]') return false
   const { message, code } = error as Error & { readonly code?: unknown }
   const className = Object.getPrototypeOf(error)?.constructor?.name

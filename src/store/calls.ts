@@ -1,5 +1,5 @@
 import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
-import { assertNames } from '../consensus/execution/given.ts'
+import { assertNames } from '../consensus/execution/arguments.ts'
 import {
   type CommandResult,
   failureOf,

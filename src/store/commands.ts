@@ -1,6 +1,6 @@
 import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
+import { assertNames } from '../consensus/execution/arguments.ts'
 import { writeU16, writeU32, writeU64 } from '../consensus/execution/bytes.ts'
-import { assertNames } from '../consensus/execution/given.ts'
 
 /**
  * The commands of the key-value store in bytes, little-endian. Everything consists of items: `u8 code, u8 0, u16 length

@@ -1,5 +1,5 @@
 import { CommandError, ErrorCode } from '../consensus/errors.ts'
-import { built } from '../consensus/execution/given.ts'
+import { built } from '../consensus/execution/arguments.ts'
 import { encodeGroup } from '../consensus/execution/groups.ts'
 import type { StateMachine } from '../consensus/execution/machine.ts'
 import type { ReplicaParts } from '../consensus/node/assemble.ts'

@@ -1,6 +1,6 @@
 import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
+import { assertNames } from '../consensus/execution/arguments.ts'
 import { writeU32, writeU64 } from '../consensus/execution/bytes.ts'
-import { assertNames } from '../consensus/execution/given.ts'
 import {
   type Bytes,
   Code,

@@ -133,7 +133,7 @@ export const EXECUTION: readonly Mutant[] = [
     name: 'a session lets go of results that were not acknowledged',
     patches: [
       {
-        file: 'consensus/execution/batch-run.ts',
+        file: 'consensus/execution/batch-execution.ts',
         from: '    session.trim(group.acknowledged)\n    session.enter(',
         to: '    session.trim(group.first + group.index - 1)\n    session.enter(',
       },
@@ -145,7 +145,7 @@ export const EXECUTION: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/execution/sessions.ts',
-        from: '    if (!isOpenedName(id)) this.#bury(id, this.generation)\n',
+        from: '    if (!isOpenedName(id)) this.#addTombstone(id, this.generation)\n',
         to: '',
       },
     ],
@@ -155,7 +155,7 @@ export const EXECUTION: readonly Mutant[] = [
     name: 'the rest of a batch is forgotten when its slice ends',
     patches: [
       {
-        file: 'consensus/execution/batch-run.ts',
+        file: 'consensus/execution/batch-execution.ts',
         from: '    return this.#bytes.length === 0\n',
         to: '    return true\n',
       },
@@ -166,7 +166,7 @@ export const EXECUTION: readonly Mutant[] = [
     name: 'the next slice of a batch executes its group from the beginning',
     patches: [
       {
-        file: 'consensus/execution/batch-run.ts',
+        file: 'consensus/execution/batch-execution.ts',
         from: '    while (this.#bytes.length > 0 && !budget',
         to: '    if (this.done === 2) this.#open(0)\n    while (this.#bytes.length > 0 && !budget',
       },
@@ -188,7 +188,7 @@ export const EXECUTION: readonly Mutant[] = [
     name: 'what a session keeps is built only where it is answered',
     patches: [
       {
-        file: 'consensus/execution/batch-run.ts',
+        file: 'consensus/execution/batch-execution.ts',
         from: '    made.begin()\n',
         to: '    made.begin(this.#results === null ? -1 : Number.POSITIVE_INFINITY)\n',
       },
@@ -211,7 +211,7 @@ export const EXECUTION: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/execution/groups.ts',
-        from: 'reader.kind !== GroupKind.commands)) writeSessionKey',
+        from: 'reader.kind !== GroupKind.commands))\n      writeSessionKey',
         to: 'reader.kind === GroupKind.expire)) writeSessionKey',
       },
     ],
@@ -250,8 +250,8 @@ export const EXECUTION: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/node/clients/sweeper.ts',
-        from: 'lifetimeMs / LIFETIME_TICKS',
-        to: 'lifetimeMs / LIFETIME_TICKS / 2',
+        from: 'lifetimeMs / TTL_TICKS',
+        to: 'lifetimeMs / TTL_TICKS / 2',
       },
     ],
     hunter: { by: 'simulator' },
@@ -261,7 +261,7 @@ export const EXECUTION: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/execution/age.ts',
-        from: 'this.#begins.length > LIFETIME_TICKS ? (this.#begins[0] as number)',
+        from: 'this.#begins.length > TTL_TICKS ? (this.#begins[0] as number)',
         to: 'this.#begins.length > 2 ? (this.#begins[2] as number)',
       },
     ],
@@ -282,7 +282,7 @@ export const EXECUTION: readonly Mutant[] = [
     name: 'results are kept where they were answered, and nowhere else',
     patches: [
       {
-        file: 'consensus/execution/batch-run.ts',
+        file: 'consensus/execution/batch-execution.ts',
         from: 'group.index, result)\n',
         to: 'group.index, this.#results === null ? NOTHING : result)\n',
       },

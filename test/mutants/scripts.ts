@@ -43,7 +43,7 @@ export const SCRIPTS: readonly Mutant[] = [
     name: 'what stands behind a script that must run again overtakes it',
     patches: [
       {
-        file: 'consensus/execution/batch-run.ts',
+        file: 'consensus/execution/batch-execution.ts',
         from: '    this.#isHalted = true\n',
         to: '',
       },

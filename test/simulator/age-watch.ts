@@ -1,5 +1,5 @@
-import { LIFETIME_TICKS } from '../../src/consensus/execution/age.ts'
-import type { Aged } from '../../src/consensus/execution/sessions.ts'
+import { TTL_TICKS } from '../../src/consensus/execution/age.ts'
+import type { ExpiredSessions } from '../../src/consensus/execution/sessions.ts'
 import type { Counters } from './counters.ts'
 import type { Options } from './options.ts'
 import type { VirtualTime } from './time.ts'
@@ -18,7 +18,7 @@ export class AgeWatch {
   /** The minimum length of a tick in virtual time; 0 if clocks of a majority jump. */
   readonly #leastMs: number
   /** What the end of each tick did where it was first executed, and when that was. */
-  readonly #ends: { readonly aged: Aged; readonly atMs: number }[] = []
+  readonly #ends: { readonly aged: ExpiredSessions; readonly atMs: number }[] = []
   /** When each request was first executed anywhere, and by session the last of these times. */
   readonly #first = new Set<string>()
   readonly #usedMs = new Map<string, number>()
@@ -39,7 +39,7 @@ export class AgeWatch {
     const fastestFirst = rates.sort((a, b) => b - a)
     // The slowest of the fastest majority ends a tick; where the members change, that may be any one.
     const slowest = changes === undefined ? Math.floor(replicas / 2) : 0
-    this.#leastMs = sessionTtlMs / LIFETIME_TICKS / (fastestFirst[slowest] as number)
+    this.#leastMs = sessionTtlMs / TTL_TICKS / (fastestFirst[slowest] as number)
   }
 
   /** `session#number` was applied. */
@@ -49,10 +49,11 @@ export class AgeWatch {
     this.#usedMs.set(request.slice(0, request.lastIndexOf('#')), this.#time.now)
   }
 
-  ended(tick: number, aged: Aged): void {
+  ended(tick: number, aged: ExpiredSessions): void {
     const first = this.#ends[tick]
     if (first !== undefined) {
-      const names = ({ sessions, tombstones }: Aged) => JSON.stringify([[...sessions].sort(), [...tombstones].sort()])
+      const names = ({ sessions, tombstones }: ExpiredSessions) =>
+        JSON.stringify([[...sessions].sort(), [...tombstones].sort()])
       if (names(first.aged) === names(aged)) return
       throw new Violation('Sweeps', `the end of tick ${tick} removed ${names(first.aged)}, then ${names(aged)}`)
     }
@@ -69,7 +70,7 @@ export class AgeWatch {
 
   #checkAge(session: string, atMs: number): void {
     const usedMs = this.#usedMs.get(session)
-    if (usedMs === undefined || atMs - usedMs >= LIFETIME_TICKS * this.#leastMs - ROUNDING_MS) return
+    if (usedMs === undefined || atMs - usedMs >= TTL_TICKS * this.#leastMs - ROUNDING_MS) return
     throw new Violation('Exactly once', `${session} is forgotten ${atMs - usedMs} ms after its last use`)
   }
 }

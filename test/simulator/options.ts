@@ -1,5 +1,5 @@
-import { COMMAND_WORK } from '../../src/consensus/execution/batch-run.ts'
-import { type Limits, SESSION_LIMITS } from '../../src/consensus/execution/sweep.ts'
+import { COMMAND_WORK } from '../../src/consensus/execution/batch-execution.ts'
+import { SESSION_LIMITS, type SessionLimits } from '../../src/consensus/execution/sweep.ts'
 import type { CheckpointLimits } from '../../src/consensus/node/checkpoints/write-checkpoint.ts'
 import { SESSION_TTL_MS } from '../../src/consensus/node/requests.ts'
 import { quorums } from '../../src/consensus/protocol/quorums.ts'
@@ -128,7 +128,7 @@ export interface Options {
   readonly thrifty: number | null
   readonly clients: ClientOptions
   /** The limits of what sessions keep: small, so that they are reached. */
-  readonly sessions: Limits
+  readonly sessions: SessionLimits
   /** How long sessions are remembered; far longer than a run, except where each name occurs once. */
   readonly sessionTtlMs: number
   readonly keys: KeyOptions
@@ -347,7 +347,7 @@ function drawClients(random: Random, durationMs: number, duel: boolean): Omit<Cl
   }
 }
 
-function drawSessions(random: Random): Limits {
+function drawSessions(random: Random): SessionLimits {
   if (random.chance(0.4)) return SESSION_LIMITS
   return {
     bytes: random.pick([SESSION_LIMITS.bytes, 1000, 4000]),

@@ -86,9 +86,9 @@ function forgetfulSessions({ executor }: Pick<Member, 'executor'>): void {
   sessions.open = (id) => {
     const session = open(id)
     if (session === null || Object.hasOwn(session, 'judge')) return session
-    const judge = session.judge.bind(session)
+    const judge = session.classify.bind(session)
     let highest = 0
-    session.judge = (number, acknowledged) => {
+    session.classify = (number, acknowledged) => {
       const status = judge(number, acknowledged)
       if (status === Status.applied && number < highest) return Status.expired
       highest = Math.max(highest, number)

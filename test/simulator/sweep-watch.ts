@@ -1,7 +1,7 @@
 import { Status } from '../../src/consensus/execution/results.ts'
 import type { Session } from '../../src/consensus/execution/session.ts'
 import type { SessionTable } from '../../src/consensus/execution/sessions.ts'
-import type { Swept } from '../../src/consensus/execution/sweep.ts'
+import type { SweepResult } from '../../src/consensus/execution/sweep.ts'
 import type { AgeWatch } from './age-watch.ts'
 import type { Counters } from './counters.ts'
 import type { Record } from './record.ts'
@@ -16,7 +16,7 @@ export class SweepWatch {
   readonly #record: Record
   readonly #ages: AgeWatch
   /** What the sweep of each generation did where it was first executed. */
-  readonly #swept: Swept[] = []
+  readonly #swept: SweepResult[] = []
   /** Sessions that ever lost something, by what they lost. */
   readonly #lost = { forgotten: new Set<string>(), cut: new Set<string>(), expired: new Set<string>() }
 
@@ -27,7 +27,7 @@ export class SweepWatch {
   }
 
   /** Whether a sweep took this from the session. */
-  has(kind: keyof Swept, session: string): boolean {
+  has(kind: keyof SweepResult, session: string): boolean {
     return this.#lost[kind].has(session)
   }
 
@@ -50,7 +50,7 @@ export class SweepWatch {
     this.#watchRequests(table, isBelieved)
   }
 
-  #onSwept(generation: number, swept: Swept): void {
+  #onSwept(generation: number, swept: SweepResult): void {
     const first = this.#swept[generation]
     if (first === undefined) {
       this.#swept[generation] = swept
@@ -72,8 +72,8 @@ export class SweepWatch {
       const session = open(id)
       if (session === null || watched.has(session)) return session
       watched.add(session)
-      const judge = session.judge.bind(session)
-      session.judge = (number, acknowledged) => {
+      const judge = session.classify.bind(session)
+      session.classify = (number, acknowledged) => {
         const status = judge(number, acknowledged)
         if (status === Status.applied && isBelieved()) this.#onApplied(`${id}#${number}`, applied)
         return status

@@ -84,22 +84,22 @@ export class WasmEngine implements Engine {
 
   dependencies(row: number, slot: number, footprint: Footprint): Vector {
     checkInstance(this.replicas, row, slot)
-    this.#layFootprint(footprint)
+    this.#writeFootprint(footprint)
     this.#wasm.dependencies(row, slot, footprint.length)
     return this.#readVector()
   }
 
   enter(row: number, slot: number, footprint: Footprint): void {
     checkInstance(this.replicas, row, slot)
-    this.#layFootprint(footprint)
+    this.#writeFootprint(footprint)
     this.#wasm.enter(row, slot, footprint.length)
   }
 
   conflicts(row: number, slot: number, footprint: Footprint, beyond: Vector): InstanceId[] {
     checkInstance(this.replicas, row, slot)
     checkVector(this.replicas, beyond)
-    this.#layFootprint(footprint)
-    this.#layVector(beyond)
+    this.#writeFootprint(footprint)
+    this.#writeVector(beyond)
     const count = this.#wasm.conflicts(footprint.length)
     this.#refresh()
     const found: InstanceId[] = []
@@ -120,8 +120,8 @@ export class WasmEngine implements Engine {
   writersBeyond(keys: Uint32Array, beyond: Vector): Float64Array {
     checkKeys(keys)
     checkVector(this.replicas, beyond)
-    this.#layWords(keys)
-    this.#layVector(beyond)
+    this.#writeWords(keys)
+    this.#writeVector(beyond)
     const triples = this.#wasm.writersBeyond(keys.length >>> 1)
     if (triples === 0) return NOTHING
     return new Float64Array(this.#wasm.memory.buffer, this.#wasm.outputAddress() >>> 0, 3 * triples)
@@ -134,7 +134,7 @@ export class WasmEngine implements Engine {
       return
     }
     checkVector(this.replicas, deps)
-    this.#layVector(deps)
+    this.#writeVector(deps)
     if (!this.#wasm.commit(row, slot))
       throw new RangeError(`${row}.${slot} is committed before its payload was entered`)
   }
@@ -162,20 +162,20 @@ export class WasmEngine implements Engine {
 
   truncate(floor: Vector): void {
     checkVector(this.replicas, floor)
-    this.#layVector(floor)
+    this.#writeVector(floor)
     if (!this.#wasm.truncate()) throw new RangeError(`not all up to ${floor} has executed`)
   }
 
   restart(floor: Vector): void {
     checkVector(this.replicas, floor)
     this.#open()
-    this.#layVector(floor)
+    this.#writeVector(floor)
     this.#wasm.begin()
   }
 
   enterExecuted(row: number, slot: number, footprint: Footprint | null): void {
     checkInstance(this.replicas, row, slot)
-    if (footprint !== null) this.#layFootprint(footprint)
+    if (footprint !== null) this.#writeFootprint(footprint)
     if (!this.#wasm.enterExecuted(row, slot, footprint?.length ?? 0)) throw new RangeError(`${row}.${slot} is known`)
   }
 
@@ -191,12 +191,12 @@ export class WasmEngine implements Engine {
     return this.#wasm.liveBytes.value
   }
 
-  #layFootprint(footprint: Footprint): void {
+  #writeFootprint(footprint: Footprint): void {
     checkFootprint(footprint)
-    this.#layWords(footprint)
+    this.#writeWords(footprint)
   }
 
-  #layWords(words: Uint32Array): void {
+  #writeWords(words: Uint32Array): void {
     const at = this.#areaOf(words.length)
     const memory = this.#words
     if (words.length > FEW_WORDS) memory.set(words, at)
@@ -213,7 +213,7 @@ export class WasmEngine implements Engine {
     return this.#inputAt
   }
 
-  #layVector(vector: Vector): void {
+  #writeVector(vector: Vector): void {
     this.#refresh()
     for (let row = 0; row < this.replicas; row++) this.#numbers[this.#vectorAt + row] = vector[row] as number
   }

@@ -1,10 +1,10 @@
 import { mix } from './session.ts'
 
 /** The session TTL, in ticks of the replicated clock. It is part of the format. */
-export const LIFETIME_TICKS = 24
+export const TTL_TICKS = 24
 
 /** The state of the clock, as stored in a snapshot. */
-export interface Reading {
+export interface AgeClockState {
   readonly ticks: number
   /** The epoch of `claims`, which has a bit for each row that has claimed that the current tick has ended. */
   readonly epoch: number
@@ -32,7 +32,7 @@ export class AgeClock {
 
   /** Sessions that were last used before this generation are older than the TTL. */
   get oldest(): number {
-    return this.#begins.length > LIFETIME_TICKS ? (this.#begins[0] as number) : 0
+    return this.#begins.length > TTL_TICKS ? (this.#begins[0] as number) : 0
   }
 
   hasClaimed(row: number, epoch: number): boolean {
@@ -52,15 +52,15 @@ export class AgeClock {
     this.ticks++
     this.#claims = 0
     this.#begins.push(generation)
-    if (this.#begins.length > LIFETIME_TICKS + 1) this.#begins.shift()
+    if (this.#begins.length > TTL_TICKS + 1) this.#begins.shift()
     return true
   }
 
-  get reading(): Reading {
+  get state(): AgeClockState {
     return { ticks: this.ticks, epoch: this.#epoch, claims: this.#claims, begins: [...this.#begins] }
   }
 
-  set reading({ ticks, epoch, claims, begins }: Reading) {
+  set state({ ticks, epoch, claims, begins }: AgeClockState) {
     this.ticks = ticks
     this.#epoch = epoch
     this.#claims = claims

@@ -70,7 +70,7 @@ export function* inChunks<T>(
 }
 
 /** Copies chunks of any size into full-sized chunks. */
-export function gathered(chunks: Iterable<Uint8Array>): Iterable<Uint8Array> {
+export function coalesced(chunks: Iterable<Uint8Array>): Iterable<Uint8Array> {
   return inChunks(chunks, (chunk, out) => out.bytes(chunk))
 }
 
@@ -128,14 +128,14 @@ export class ChunkReader {
   /** Reads piece by piece, so that a corrupt length cannot allocate more memory than the input has. */
   #across(size: number): Uint8Array {
     const pieces: Uint8Array[] = []
-    let gathered = 0
-    while (gathered < size) {
+    let coalesced = 0
+    while (coalesced < size) {
       if (this.#at === this.#chunk.length && !this.#next()) {
         throw new EpaxosError(ErrorCode.corrupt, 'a snapshot ends too early')
       }
-      const piece = this.#chunk.subarray(this.#at, Math.min(this.#chunk.length, this.#at + size - gathered))
+      const piece = this.#chunk.subarray(this.#at, Math.min(this.#chunk.length, this.#at + size - coalesced))
       this.#at += piece.length
-      gathered += piece.length
+      coalesced += piece.length
       pieces.push(piece)
     }
     const joined = new Uint8Array(size)

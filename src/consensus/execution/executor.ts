@@ -2,7 +2,7 @@ import type { Engine, Vector } from '../engine/engine.ts'
 import { assert } from '../protocol/assert.ts'
 import type { ExecutedSet } from '../protocol/executed.ts'
 import type { Batch } from '../protocol/messages.ts'
-import { BatchRun, type Budget, UNLIMITED } from './batch-run.ts'
+import { BatchExecution, type Budget, UNLIMITED } from './batch-execution.ts'
 import { hashChunks } from './chunks.ts'
 import { areGroups, GroupReader } from './groups.ts'
 import type { IncrementalRestore, StateMachine } from './machine.ts'
@@ -15,7 +15,7 @@ import {
   type ExecutionSnapshot,
   snapshotChunks,
 } from './snapshot.ts'
-import type { Limits } from './sweep.ts'
+import type { SessionLimits } from './sweep.ts'
 
 interface ExecutorOptions {
   readonly engine: Engine
@@ -25,7 +25,7 @@ interface ExecutorOptions {
   /** The row of this replica. Results are built only for the instances of this row. */
   readonly ownRow: number
   /** The limits on what sessions keep. They must be the same on all replicas. */
-  readonly sessionLimits?: Limits
+  readonly sessionLimits?: SessionLimits
   /** The sessions that belong to the machine's current state. Default: none. */
   readonly sessions?: SessionTable
   /** Returns the batch of a committed instance, or null for a no-op. Called once, when the instance executes. */
@@ -45,7 +45,7 @@ interface ExecutorOptions {
    */
   reconfigure?(membership: Uint8Array): boolean
   /** Called at most once, if the machine's `snapshot` throws while it is called only to compare states. */
-  noSnapshot?(error: Error): void
+  onSnapshotError?(error: Error): void
 }
 
 /** Counters since the executor was created. */
@@ -63,7 +63,7 @@ interface ExecutionCounts {
 }
 
 /** The instance that is executing. */
-interface Present {
+interface CurrentInstance {
   readonly row: number
   readonly slot: number
   /** Null for a no-op. */
@@ -81,7 +81,7 @@ interface Present {
  */
 export class Executor {
   /** While true, no new component starts; a partly executed one still finishes. */
-  held = false
+  paused = false
   /** Like {@link paused}, for a checkpoint that must start right after the current component. */
   atPoint = false
   readonly sessions: SessionTable
@@ -90,7 +90,7 @@ export class Executor {
   readonly #options: ExecutorOptions
   readonly #counts = { instances: 0, noops: 0, cycles: 0, voidBatches: 0 }
   readonly #group = new GroupReader()
-  readonly #batch: BatchRun
+  readonly #batch: BatchExecution
   readonly #snapshotHash: SnapshotHash
   readonly #results = new ResultWriter()
   /** The number of the current or last executed component among those with several instances; 0 if it has only one. */
@@ -101,7 +101,7 @@ export class Executor {
   #at = 0
   /** Members of the current component that have not executed. */
   #members = 0
-  #present: Present | null = null
+  #current: CurrentInstance | null = null
   /** Whether anything was committed since the engine last returned an order. */
   #fresh = false
   #running = false
@@ -109,9 +109,11 @@ export class Executor {
   constructor(options: ExecutorOptions) {
     this.#options = options
     this.sessions = options.sessions ?? new SessionTable(options.sessionLimits)
-    this.#snapshotHash = new SnapshotHash(options.machine, (error) => options.noSnapshot?.(error))
+    this.#snapshotHash = new SnapshotHash(options.machine, (error) => options.onSnapshotError?.(error))
     const majority = Math.floor(options.engine.replicas / 2) + 1
-    this.#batch = new BatchRun(options.machine, this.sessions, majority, (membership) => this.#reconfigure(membership))
+    this.#batch = new BatchExecution(options.machine, this.sessions, majority, (membership) =>
+      this.#reconfigure(membership),
+    )
   }
 
   get executed(): ExecutedSet {
@@ -124,13 +126,13 @@ export class Executor {
 
   /** The partly executed instance, or null if there is none. */
   get unfinished(): { readonly row: number; readonly slot: number } | null {
-    return this.#present
+    return this.#current
   }
 
   /** Whether {@link run} may have work to do. */
   get pending(): boolean {
     if (this.#members > 0) return true
-    return (this.#fresh || this.#at < this.#words) && !this.held && !this.atPoint && !this.closed
+    return (this.#fresh || this.#at < this.#words) && !this.paused && !this.atPoint && !this.closed
   }
 
   /**
@@ -149,7 +151,7 @@ export class Executor {
   }
 
   /** Call this when a payload may have become known: that can unblock instances without a commit (protocol.md §6). */
-  look(): void {
+  recheck(): void {
     if (this.#options.engine.pending > 0) this.#fresh = true
   }
 
@@ -159,7 +161,7 @@ export class Executor {
     this.#running = true
     if (this.#members === 0 && this.#at === this.#words) this.#takeOrder()
     let instances = 0
-    while ((this.#present !== null || this.#begin(budget)) && this.#goOn(budget)) instances++
+    while ((this.#current !== null || this.#begin(budget)) && this.#resume(budget)) instances++
     this.#running = false
     return instances
   }
@@ -175,8 +177,8 @@ export class Executor {
 
   #withSessions(state: string): string {
     const hash = `${state}-${this.sessions.hash()}`
-    const present = this.#present
-    return present === null ? hash : `${hash}+${present.row}.${present.slot}:${this.#batch.done}`
+    const current = this.#current
+    return current === null ? hash : `${hash}+${current.row}.${current.slot}:${this.#batch.done}`
   }
 
   /**
@@ -184,7 +186,7 @@ export class Executor {
    * the executed set has gaps, or if the state is large and the machine has no `stateHash`.
    */
   quickHash(): number {
-    if (this.#present !== null || !this.executed.isPrefix) return 0
+    if (this.#current !== null || !this.executed.isPrefix) return 0
     const state = this.#options.machine.stateHash?.() ?? this.#snapshotHash.after(this.executed.vector)
     if (state === null) return 0
     let [lo, hi] = [0x811c9dc5, 0x9e3779b1]
@@ -246,7 +248,7 @@ export class Executor {
   #begin(budget: Budget): boolean {
     if (this.#at === this.#words || budget.spent) return false
     // Nothing executes after the current component.
-    if (this.#members === 0 && (this.held || this.atPoint || this.closed)) return false
+    if (this.#members === 0 && (this.paused || this.atPoint || this.closed)) return false
     budget.spend(0)
     if (this.#members === 0) {
       this.#members = this.#order[this.#at++] as number
@@ -257,7 +259,7 @@ export class Executor {
     const { batchOf, ownRow, isChecked } = this.#options
     const batch = batchOf(row, slot)
     const results = row === ownRow ? this.#results : null
-    this.#present = { row, slot, batch, results, sumBefore: this.#options.machine.stateSum?.() ?? 0 }
+    this.#current = { row, slot, batch, results, sumBefore: this.#options.machine.stateSum?.() ?? 0 }
     if (batch === null) this.#counts.noops++
     else if ((row === ownRow && isChecked?.(slot, batch) === true) || areGroups(batch.commands, this.#group)) {
       this.#batch.begin(batch.commands, results, row)
@@ -266,11 +268,11 @@ export class Executor {
   }
 
   /** Returns whether the instance has ended. */
-  #goOn(budget: Budget): boolean {
-    if (!this.#batch.goOn(budget)) return false
-    const { row, slot, batch, results, sumBefore } = this.#present as Present
+  #resume(budget: Budget): boolean {
+    if (!this.#batch.resume(budget)) return false
+    const { row, slot, batch, results, sumBefore } = this.#current as CurrentInstance
     const change = ((this.#options.machine.stateSum?.() ?? 0) - sumBefore) | 0
-    this.#present = null
+    this.#current = null
     this.#members--
     this.#counts.instances++
     this.#options.onExecuted(row, slot, batch === null || results === null ? null : results.take(), change)
@@ -285,14 +287,14 @@ export class Executor {
 }
 
 /** Taking and hashing a snapshot of this size takes a few ms, and happens each time the replica becomes idle. */
-const MOST_BYTES = 1 << 18
+const MAX_HASHED_SNAPSHOT_BYTES = 1 << 18
 
 /** The state hash of a machine without `stateHash`: the hash of its snapshot, as long as that is small. */
 export class SnapshotHash {
   readonly #machine: StateMachine
   readonly #failed: (error: Error) => void
   /** Set permanently once the state is too large, or the machine has thrown an error. */
-  #isOver: boolean
+  #isDisabled: boolean
   #hash = ''
   /** The executed vector for which `#hash` was computed. */
   #executed = ''
@@ -304,22 +306,22 @@ export class SnapshotHash {
     this.#machine = machine
     this.#failed = failed
     // A machine that implements `capture` is assumed to have a large state.
-    this.#isOver = machine.capture !== undefined
+    this.#isDisabled = machine.capture !== undefined
   }
 
   /** Returns the hash of the state after `executed`, or null if hashing is disabled. */
   after(executed: Vector): string | null {
-    if (this.#isOver) return null
+    if (this.#isDisabled) return null
     const now = executed.join()
     if (now === this.#executed) return this.#hash
     try {
       this.#hash = hashChunks(this.#beginning())
     } catch (error) {
-      this.#isOver = true
+      this.#isDisabled = true
       this.#failed(error as Error)
     }
     this.#executed = now
-    return this.#isOver ? null : this.#hash
+    return this.#isDisabled ? null : this.#hash
   }
 
   /** Yields the snapshot until it exceeds the size limit: the rest would cost too much time and memory. */
@@ -327,8 +329,8 @@ export class SnapshotHash {
     let bytes = 0
     for (const chunk of snapshotChunks(this.#machine)) {
       bytes += chunk.length
-      this.#isOver = bytes > MOST_BYTES
-      if (this.#isOver) return
+      this.#isDisabled = bytes > MAX_HASHED_SNAPSHOT_BYTES
+      if (this.#isDisabled) return
       yield chunk
     }
   }
@@ -339,7 +341,7 @@ export interface FollowerOptions {
   /** The number of members in the epoch whose batches are applied. */
   readonly replicas: number
   /** See `ExecutorOptions.sessionLimits`. */
-  readonly sessionLimits?: Limits
+  readonly sessionLimits?: SessionLimits
 }
 
 /**
@@ -349,14 +351,14 @@ export interface FollowerOptions {
 export class Follower {
   readonly sessions: SessionTable
   readonly #machine: StateMachine
-  readonly #batch: BatchRun
+  readonly #batch: BatchExecution
   readonly #group = new GroupReader()
 
   constructor({ machine, replicas, sessionLimits }: FollowerOptions) {
     this.#machine = machine
     this.sessions = new SessionTable(sessionLimits)
     // The member that sends the order decides whether a membership change takes effect.
-    this.#batch = new BatchRun(machine, this.sessions, Math.floor(replicas / 2) + 1, () => false)
+    this.#batch = new BatchExecution(machine, this.sessions, Math.floor(replicas / 2) + 1, () => false)
   }
 
   /** See `Executor.beginRestore`. */
@@ -370,8 +372,8 @@ export class Follower {
   }
 
   /** Continues until the batch ends or the budget is spent; returns whether it has ended. */
-  goOn(budget: Budget): boolean {
-    return this.#batch.goOn(budget)
+  resume(budget: Budget): boolean {
+    return this.#batch.resume(budget)
   }
 
   /** See `Executor.capture`. Called between two batches. */

@@ -107,7 +107,7 @@ export function encodeOpen(): Uint8Array {
 }
 
 /** Writes the name into a group that opens a session, in place. Any other group stays as it is. */
-export function giveName(group: Uint8Array, { row, slot, count, epoch, tail }: NameParts): void {
+export function assignSessionName(group: Uint8Array, { row, slot, count, epoch, tail }: NameParts): void {
   if (group.length !== GROUP_HEADER_BYTES + OPENED_NAME_BYTES) return
   group[GROUP_HEADER_BYTES] = OPENED_MARK
   group[GROUP_HEADER_BYTES + 1] = row
@@ -150,12 +150,13 @@ function encodeHeader(
   { session, first = 0, acknowledged = 0 }: Partial<GroupOptions> = {},
 ): Uint8Array {
   const id = session === undefined ? new Uint8Array(0) : sessionBytes(session)
-  const whole = GROUP_HEADER_BYTES + id.length + size
-  if (whole > MAX_GROUP_BYTES) throw new EpaxosError(ErrorCode.tooLarge, `a group of ${whole} bytes is too large`)
+  const totalBytes = GROUP_HEADER_BYTES + id.length + size
+  if (totalBytes > MAX_GROUP_BYTES)
+    throw new EpaxosError(ErrorCode.tooLarge, `a group of ${totalBytes} bytes is too large`)
   if (!Number.isSafeInteger(first) || !Number.isSafeInteger(acknowledged) || first < 0 || acknowledged < 0) {
     throw new EpaxosError(ErrorCode.badCommand, `request numbers are whole, below 2⁵³: not ${first}, ${acknowledged}`)
   }
-  const group = new Uint8Array(whole)
+  const group = new Uint8Array(totalBytes)
   writeU32(group, 0, group.length)
   group[4] = kind
   group[5] = id.length
@@ -243,9 +244,9 @@ export class GroupReader {
    * Advances over the next commands and stores their start and end offsets in `ranges`, from entry `count` on, up to
    * `max` entries in total. Returns the new number of entries.
    */
-  collect(ranges: Int32Array, count: number, most: number): number {
+  collect(ranges: Int32Array, count: number, max: number): number {
     const bytes = this.#bytes
-    const last = Math.min(most, count + this.count - this.index - 1)
+    const last = Math.min(max, count + this.count - this.index - 1)
     let end = this.commandEnd
     for (let i = count; i < last; i++) {
       const start = end + 4
@@ -276,8 +277,8 @@ export class GroupReader {
       if (this.hasSession || count !== 0 || acknowledged !== 0 || !Number.isSafeInteger(first))
         throw malformed('a sweep')
     } else if (this.kind === GroupKind.tick) {
-      const areWhole = Number.isSafeInteger(first) && Number.isSafeInteger(acknowledged)
-      if (this.hasSession || count !== 0 || !areWhole) throw malformed('a tick')
+      const areIntegers = Number.isSafeInteger(first) && Number.isSafeInteger(acknowledged)
+      if (this.hasSession || count !== 0 || !areIntegers) throw malformed('a tick')
     } else if (this.kind === GroupKind.reconfigure) {
       if (this.hasSession || count !== 1 || first !== 0 || acknowledged !== 0)
         throw malformed('a change of the members')
@@ -342,7 +343,7 @@ export interface PreparedGroup {
   readonly kind: GroupKind
   readonly count: number
   /** How many of the commands may write. */
-  readonly updates: number
+  readonly writeCommands: number
   /** How many of those may modify the state. A read-only script counts as a write, but only for ordering. */
   readonly changes: number
   /** The session id, one character per byte; empty for none. */
@@ -378,10 +379,18 @@ export function prepareGroup(
     reader.open(group, 0)
     if (reader.end !== group.length) throw malformed('its size')
     if (!CLIENT_KINDS.has(reader.kind)) throw malformed('its kind')
-    const [updates, changes] = prepareCommands(group, reader, machine, keys, now)
-    if (reader.hasSession && (updates > 0 || reader.kind !== GroupKind.commands)) writeSessionKey(group, reader, keys)
+    const [writeCommands, changes] = prepareCommands(group, reader, machine, keys, now)
+    if (reader.hasSession && (writeCommands > 0 || reader.kind !== GroupKind.commands))
+      writeSessionKey(group, reader, keys)
     if (keys.keys > MAX_FOOTPRINT_KEYS) throw new EpaxosError(ErrorCode.tooLarge, 'a group names too many keys')
-    return { kind: reader.kind, count: reader.count, updates, changes, session: reader.session(), first: reader.first }
+    return {
+      kind: reader.kind,
+      count: reader.count,
+      writeCommands,
+      changes,
+      session: reader.session(),
+      first: reader.first,
+    }
   } catch (error) {
     keys.rewind(mark)
     throw refusalOf(error)
@@ -395,18 +404,18 @@ function prepareCommands(
   keys: FootprintBuilder,
   now: (() => number | null) | null,
 ): readonly [updates: number, changes: number] {
-  let [updates, changes] = [0, 0]
+  let [writeCommands, changes] = [0, 0]
   while (reader.next()) {
     const { commandStart, commandEnd } = reader
     const { writes, unchanging } = keys
     machine.footprint(group, commandStart, commandEnd, keys)
     if (now !== null) machine.stamp?.(group, commandStart, commandEnd, now)
     const onlyReads = keys.writes === writes
-    if (!onlyReads) updates++
+    if (!onlyReads) writeCommands++
     if (keys.writes - writes > keys.unchanging - unchanging) changes++
     writeU32(group, commandStart - 4, commandEnd - commandStart + (onlyReads ? ONLY_READS : 0))
   }
-  return [updates, changes]
+  return [writeCommands, changes]
 }
 
 const SESSION_KEY_PREFIX = new TextEncoder().encode('session:')

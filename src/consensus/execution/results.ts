@@ -55,7 +55,7 @@ const SMALL_RESULT_BYTES = 64
 export const NO_HALT = 'only a command that writes may halt its group'
 
 /** The maximum length of the reason for a failed read, in characters. */
-const MOST_REASON = 200
+const MAX_REASON_LENGTH = 200
 
 const GROUP_HEADER_BYTES = 8
 const RESULT_HEADER_BYTES = 5
@@ -132,7 +132,7 @@ export class ResultWriter {
   fail(error: unknown): void {
     if (error instanceof ProtocolError) throw error
     const why = error instanceof Error ? error.message : String(error)
-    this.add(Status.failed, new TextEncoder().encode(why.slice(0, MOST_REASON)))
+    this.add(Status.failed, new TextEncoder().encode(why.slice(0, MAX_REASON_LENGTH)))
   }
 
   /** Adds an existing result. */

@@ -1,4 +1,4 @@
-import type { Reading } from './age.ts'
+import type { AgeClockState } from './age.ts'
 import { fromLatin1 } from './bytes.ts'
 import { ChunkWriter } from './chunks.ts'
 import { GONE, type Session } from './session.ts'
@@ -18,7 +18,7 @@ export interface SessionTableTotals {
   /** The hash of the table, two lanes. */
   readonly lo: number
   readonly hi: number
-  readonly age: Reading
+  readonly age: AgeClockState
 }
 
 /** A session as it was, or the generation of a tombstone. Results never change, so they are not copied. */
@@ -77,9 +77,9 @@ export class SessionSnapshot {
   }
 
   /** Call this when the oldest tombstone of the table is removed. */
-  forgotten(id: string, generation: number): void {
-    const place = this.#gone++
-    if (place < this.#written || place >= this.#tombstones) return
+  tombstoneRemoved(id: string, generation: number): void {
+    const index = this.#gone++
+    if (index < this.#written || index >= this.#tombstones) return
     this.#copies.push({ id, session: generation })
     this.#written++
   }

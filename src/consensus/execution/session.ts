@@ -101,7 +101,7 @@ export class Session {
    * Decides what to do with request `number`, sent by a client that had acknowledged everything up to `acknowledged`:
    * `applied` (apply it, then call {@link enter}), `kept`, `gone`, `expired` or `refused`.
    */
-  judge(number: number, acknowledged: number): Status {
+  classify(number: number, acknowledged: number): Status {
     if (number <= this.acknowledged) return Status.expired
     const found = this.#find(number)
     if (found === GONE) return Status.gone
@@ -115,7 +115,7 @@ export class Session {
   }
 
   /** Whether request `number` will never be applied again, because it was applied or acknowledged. */
-  isOver(number: number): boolean {
+  isFinal(number: number): boolean {
     return number <= this.acknowledged || this.#find(number) !== undefined
   }
 
@@ -133,7 +133,7 @@ export class Session {
     if (offset < 0) return
     this.#addedUpTo = 0
     if (offset >= this.#ring.length && offset < 4 * (this.size + FIRST_CAPACITY)) this.#grow(offset + 1)
-    if (offset < this.#ring.length) this.#ring[this.#place(offset)] = result
+    if (offset < this.#ring.length) this.#ring[this.#ringIndex(offset)] = result
     else {
       this.#far ??= new Map()
       this.#far.set(number, result)
@@ -163,12 +163,12 @@ export class Session {
   }
 
   /** Drops the results, but remembers that their requests were executed. */
-  forgetResults(): void {
+  dropResults(): void {
     this.#addedUpTo = 0
     for (let i = 0; i < this.#ring.length; i++) {
-      const result = this.#ring[this.#place(i)] as Uint8Array | null
+      const result = this.#ring[this.#ringIndex(i)] as Uint8Array | null
       if (result === null || result === GONE) continue
-      this.#ring[this.#place(i)] = GONE
+      this.#ring[this.#ringIndex(i)] = GONE
       this.#exchange(this.acknowledged + 1 + i, result)
     }
     for (const [number, result] of this.#far ?? []) {
@@ -200,7 +200,7 @@ export class Session {
     for (let i = 0; i < this.#ring.length; i++) {
       const number = this.acknowledged + 1 + i
       while (next < far.length && far[next]![0] < number) yield far[next++]!
-      const result = this.#ring[this.#place(i)] as Uint8Array | null
+      const result = this.#ring[this.#ringIndex(i)] as Uint8Array | null
       if (result !== null) yield [number, result]
     }
     yield* far.slice(next)
@@ -221,7 +221,7 @@ export class Session {
 
   #find(number: number): Uint8Array | undefined {
     const offset = number - this.acknowledged - 1
-    const near = offset < this.#ring.length ? this.#ring[this.#place(offset)] : null
+    const near = offset < this.#ring.length ? this.#ring[this.#ringIndex(offset)] : null
     return near ?? this.#far?.get(number)
   }
 
@@ -234,7 +234,7 @@ export class Session {
     if (acknowledged === this.#addedUpTo) return this.#addedBytes
     let bytes = 0
     const near = Math.min(acknowledged - this.acknowledged, this.#ring.length)
-    for (let offset = 0; offset < near; offset++) bytes += this.#ring[this.#place(offset)]?.length ?? 0
+    for (let offset = 0; offset < near; offset++) bytes += this.#ring[this.#ringIndex(offset)]?.length ?? 0
     for (const [number, { length }] of this.#far ?? []) if (number <= acknowledged) bytes += length
     this.#addedUpTo = acknowledged
     this.#addedBytes = bytes
@@ -271,16 +271,16 @@ export class Session {
     this.#totals.addHash(lo, hi)
   }
 
-  #place(offset: number): number {
+  #ringIndex(offset: number): number {
     return (this.#head + offset) & (this.#ring.length - 1)
   }
 
-  #grow(least: number): void {
+  #grow(minCapacity: number): void {
     const old = this.#ring
     let capacity = old.length
-    while (capacity < least) capacity *= 2
+    while (capacity < minCapacity) capacity *= 2
     const ring: (Uint8Array | null)[] = new Array(capacity).fill(null)
-    for (let i = 0; i < old.length; i++) ring[i] = old[this.#place(i)] as Uint8Array | null
+    for (let i = 0; i < old.length; i++) ring[i] = old[this.#ringIndex(i)] as Uint8Array | null
     this.#ring = ring
     this.#head = 0
   }

@@ -1,16 +1,23 @@
 import { EpaxosError, ErrorCode } from '../errors.ts'
 import { assert } from '../protocol/assert.ts'
-import { AgeClock, LIFETIME_TICKS, type Reading } from './age.ts'
+import { AgeClock, type AgeClockState, TTL_TICKS } from './age.ts'
 import { fromLatin1, latin1 } from './bytes.ts'
 import { ChunkReader, hex, type Lanes, lanesOf } from './chunks.ts'
 import type { IncrementalRestore } from './machine.ts'
 import { shared } from './result-buffer.ts'
 import { GONE, mix, Session, SessionTotals } from './session.ts'
 import { GONE_LENGTH, SessionSnapshot, type SessionTableTotals } from './session-snapshot.ts'
-import { kindOf, type Limits, SESSION_LIMITS, type SessionKind, type Swept, sweepSessions } from './sweep.ts'
+import {
+  kindOf,
+  SESSION_LIMITS,
+  type SessionKind,
+  type SessionLimits,
+  type SweepResult,
+  sweepSessions,
+} from './sweep.ts'
 
 /** The names that were removed at the end of a tick, because they were unused for the session TTL. */
-export interface Aged {
+export interface ExpiredSessions {
   readonly sessions: readonly string[]
   readonly tombstones: readonly string[]
 }
@@ -34,7 +41,7 @@ const SESSIONS_PER_STEP = 64
  * Sweeps divide the log into generations.
  */
 export class SessionTable {
-  readonly limits: Limits
+  readonly limits: SessionLimits
   #sessions = new Map<string, Session>()
   /** The names of closed sessions, with the generation in which each was closed; the oldest come first. */
   #tombstones = new Map<string, number>()
@@ -47,7 +54,7 @@ export class SessionTable {
   #snapshotNumber = 0
 
   /** @param limits the same at all replicas */
-  constructor(limits: Limits = SESSION_LIMITS) {
+  constructor(limits: SessionLimits = SESSION_LIMITS) {
     this.limits = limits
   }
 
@@ -57,14 +64,14 @@ export class SessionTable {
   }
 
   /** The current usage: the bytes of results, and the counts of request numbers, open sessions and tombstones. */
-  get kept(): Limits {
+  get kept(): SessionLimits {
     const { opened, chosen } = this.#totals
     const [bytes, numbers] = [opened.bytes + chosen.bytes, opened.numbers + chosen.numbers]
     return { bytes, numbers, sessions: this.#sessions.size, tombstones: this.#tombstones.size }
   }
 
   /** Like {@link kept}, for one kind of session. */
-  keptBy(kind: SessionKind): Limits {
+  keptBy(kind: SessionKind): SessionLimits {
     const { bytes, numbers, sessions } = this.#totals[kind]
     return { bytes, numbers, sessions, tombstones: kind === 'chosen' ? this.#tombstones.size : 0 }
   }
@@ -87,10 +94,10 @@ export class SessionTable {
   /**
    * Whether none of the `count` requests from `first` on can still be applied: they were, or the session has expired.
    */
-  areOver(id: string, first: number, count: number): boolean {
+  areFinal(id: string, first: number, count: number): boolean {
     const session = this.#sessions.get(id)
     if (session === undefined) return isOpenedName(id) || this.#tombstones.has(id)
-    for (let number = first; number < first + count; number++) if (!session.isOver(number)) return false
+    for (let number = first; number < first + count; number++) if (!session.isFinal(number)) return false
     return true
   }
 
@@ -121,14 +128,14 @@ export class SessionTable {
     if (this.#tombstones.has(id)) return
     const session = this.#sessions.get(id)
     if (session !== undefined) this.#remove(id, session)
-    if (!isOpenedName(id)) this.#bury(id, this.generation)
+    if (!isOpenedName(id)) this.#addTombstone(id, this.generation)
   }
 
   /**
    * Ends `generation`, and frees space if usage is high (sweep.ts). Returns null if another sweep has already ended it.
    * Every replica must call this between the same writes.
    */
-  sweep(generation: number): Swept | null {
+  sweep(generation: number): SweepResult | null {
     if (generation !== this.generation) return null
     this.generation++
     return sweepSessions(this, this.#sessions)
@@ -139,7 +146,7 @@ export class SessionTable {
    * majority, removes and returns everything that was unused for the session TTL; otherwise returns null. Every replica
    * must call this between the same writes.
    */
-  tick(tick: number, row: number, epoch: number, majority: number): Aged | null {
+  tick(tick: number, row: number, epoch: number, majority: number): ExpiredSessions | null {
     if (!this.#age.claim(tick, row, epoch, majority, this.generation + 1)) return null
     this.generation++
     const aged = { sessions: [] as string[], tombstones: [] as string[] }
@@ -152,7 +159,7 @@ export class SessionTable {
     for (const [id, generation] of this.#tombstones) {
       if (generation >= oldest) break
       this.#tombstones.delete(id)
-      this.#snapshot?.forgotten(id, generation)
+      this.#snapshot?.tombstoneRemoved(id, generation)
       this.#addTombstoneHash(id, generation, -1)
       aged.tombstones.push(id)
     }
@@ -160,8 +167,8 @@ export class SessionTable {
   }
 
   /** Discards the claims for the current tick, because they were made by the members of another cluster. */
-  forgetClaims(): void {
-    this.#age.reading = { ...this.#age.reading, epoch: 0, claims: 0 }
+  resetClaims(): void {
+    this.#age.state = { ...this.#age.state, epoch: 0, claims: 0 }
   }
 
   /** A hash of the whole table, equal for equal tables. It is kept up to date with every change. */
@@ -205,7 +212,7 @@ export class SessionTable {
     const size = source.u32()
     const lo = source.u32() | 0
     const hi = source.u32() | 0
-    this.#age.reading = readReading(source)
+    this.#age.state = readClockState(source)
     const tombstones: [id: string, generation: number][] = []
     for (let left = size; left > 0; left--) {
       const id = latin1(source.bytes(source.u8()))
@@ -215,7 +222,7 @@ export class SessionTable {
       if (left % SESSIONS_PER_STEP === 0) yield
     }
     source.end()
-    for (const [id, generation] of tombstones.sort(([, a], [, b]) => a - b)) this.#bury(id, generation)
+    for (const [id, generation] of tombstones.sort(([, a], [, b]) => a - b)) this.#addTombstone(id, generation)
     const hash = this.#totalHash
     if (this.size !== size || hash.lo !== lo || hash.hi !== hi) {
       throw new EpaxosError(ErrorCode.corrupt, 'a snapshot of the sessions is not what the table was')
@@ -245,7 +252,7 @@ export class SessionTable {
       tombstones: this.#tombstones.size,
       lo,
       hi,
-      age: this.#age.reading,
+      age: this.#age.state,
     }
   }
 
@@ -255,7 +262,7 @@ export class SessionTable {
     this.#sessions.delete(id)
   }
 
-  #bury(id: string, generation: number): void {
+  #addTombstone(id: string, generation: number): void {
     this.#tombstones.set(id, generation)
     this.#addTombstoneHash(id, generation, 1)
   }
@@ -276,10 +283,10 @@ function saltOf(id: string): Lanes {
 }
 
 /** Throws an `EpaxosError` with code `corrupt`. */
-function readReading(source: ChunkReader): Reading {
+function readClockState(source: ChunkReader): AgeClockState {
   const [ticks, epoch, claims] = [source.u64(), source.u64(), source.u32()]
   const count = source.u8()
-  if (count < 1 || count > LIFETIME_TICKS + 1) {
+  if (count < 1 || count > TTL_TICKS + 1) {
     throw new EpaxosError(ErrorCode.corrupt, 'a snapshot of the sessions has no such number of ticks')
   }
   return { ticks, epoch, claims, begins: Array.from({ length: count }, () => source.u64()) }

@@ -1,6 +1,6 @@
 import { EpaxosError, ErrorCode } from '../errors.ts'
 import { isBytes } from './bytes.ts'
-import { gathered } from './chunks.ts'
+import { coalesced } from './chunks.ts'
 import type { IncrementalRestore, IncrementalSnapshot, StateMachine } from './machine.ts'
 import type { SessionSnapshot } from './session-snapshot.ts'
 import type { SessionTable } from './sessions.ts'
@@ -87,7 +87,7 @@ function noChunk(given: unknown): EpaxosError {
 
 /** The fallback for a machine without `capture`: copies its entire state at once. */
 function captureAtOnce(machine: StateMachine): IncrementalSnapshot {
-  let chunks = [...gathered(snapshotChunks(machine))]
+  let chunks = [...coalesced(snapshotChunks(machine))]
   function* take(): Iterable<Uint8Array> {
     for (let chunk = chunks.shift(); chunk !== undefined; chunk = chunks.shift()) yield chunk
   }

@@ -13,7 +13,7 @@ export function kindOf(id: string): SessionKind {
 }
 
 /** The limits on the combined usage of all sessions of one kind. */
-export interface Limits {
+export interface SessionLimits {
   /** The bytes of results, including the fixed cost of each. */
   readonly bytes: number
   /** Request numbers that were executed and are not acknowledged. */
@@ -27,7 +27,12 @@ export interface Limits {
 /**
  * Results: 128 MiB. Numbers: up to 100 MiB if they lie far apart. Sessions: up to 100 MiB. Tombstones: up to 150 MiB.
  */
-export const SESSION_LIMITS: Limits = { bytes: 128 << 20, numbers: 1 << 21, sessions: 1 << 17, tombstones: 1 << 20 }
+export const SESSION_LIMITS: SessionLimits = {
+  bytes: 128 << 20,
+  numbers: 1 << 21,
+  sessions: 1 << 17,
+  tombstones: 1 << 20,
+}
 
 /**
  * A sweep frees space when usage exceeds `FULL` of a limit, down to `LEFT` of it. The headroom is for the writes that
@@ -40,9 +45,9 @@ const LEFT = 1 / 2
 const GENERATION = 1 / 8
 
 /** Names of sessions that a sweep changed, in the order of the changes. */
-export interface Swept {
+export interface SweepResult {
   /** Their results were dropped: a retry gets the status `gone`. */
-  readonly forgotten: readonly string[]
+  readonly resultsDropped: readonly string[]
   /** Their unacknowledged requests were discarded up to their highest number: a retry gets the status `expired`. */
   readonly cut: readonly string[]
   /** They are closed. */
@@ -51,46 +56,46 @@ export interface Swept {
 
 /** What a sweep sees of the table of sessions. */
 interface Table {
-  readonly limits: Limits
-  keptBy(kind: SessionKind): Limits
+  readonly limits: SessionLimits
+  keptBy(kind: SessionKind): SessionLimits
   expire(id: string): void
   beforeChange(id: string, session: Session): void
 }
 
 /** Whether a sweep would free space for a kind of session with this usage. */
-export function isFull(kept: Limits, limits: Limits): boolean {
+export function isFull(kept: SessionLimits, limits: SessionLimits): boolean {
   return exceeds(mayClose(kept, limits) ? kept : { ...kept, sessions: 0 }, limits, FULL)
 }
 
 /** Tombstones guarantee exactly-once execution and are removed only by age, so at their limit no session is closed. */
-function mayClose(kept: Limits, limits: Limits): boolean {
+function mayClose(kept: SessionLimits, limits: SessionLimits): boolean {
   return kept.tombstones < limits.tombstones
 }
 
 /** Whether usage exceeds the limits, so that writes in these sessions are refused. */
-export function isOverfull(kept: Contents, limits: Limits): boolean {
+export function isOverfull(kept: SessionUsage, limits: SessionLimits): boolean {
   return kept.bytes > limits.bytes || kept.numbers > limits.numbers
 }
 
 /** Whether there are more names than allowed, so that new sessions are refused. */
-export function isCrowded(kept: Limits, limits: Limits): boolean {
+export function isCrowded(kept: SessionLimits, limits: SessionLimits): boolean {
   return kept.sessions > limits.sessions || kept.tombstones > limits.tombstones
 }
 
 /** Whether so much was added since `before` that a new generation is due. */
-export function isGenerationDue(kept: Contents, limits: Limits, before: Contents): boolean {
-  const come = {
+export function isGenerationDue(kept: SessionUsage, limits: SessionLimits, before: SessionUsage): boolean {
+  const added = {
     bytes: kept.bytes - before.bytes,
     numbers: kept.numbers - before.numbers,
     sessions: kept.sessions - before.sessions,
   }
-  return exceeds(come, limits, GENERATION)
+  return exceeds(added, limits, GENERATION)
 }
 
 /** The kinds of usage that a sweep can reduce. */
-export type Contents = Omit<Limits, 'tombstones'>
+export type SessionUsage = Omit<SessionLimits, 'tombstones'>
 
-function exceeds(kept: Contents, limits: Limits, share: number): boolean {
+function exceeds(kept: SessionUsage, limits: SessionLimits, share: number): boolean {
   const { bytes, numbers, sessions } = kept
   return bytes > share * limits.bytes || numbers > share * limits.numbers || sessions > share * limits.sessions
 }
@@ -100,8 +105,8 @@ function exceeds(kept: Contents, limits: Limits, share: number): boolean {
  * closes sessions. It starts with the least recently used sessions, and among those with the largest. The outcome
  * depends only on the contents of the table, not on the order in which sessions were added.
  */
-export function sweepSessions(table: Table, open: Iterable<readonly [string, Session]>): Swept {
-  const swept = { forgotten: [], cut: [], expired: [] }
+export function sweepSessions(table: Table, open: Iterable<readonly [string, Session]>): SweepResult {
+  const swept = { resultsDropped: [], cut: [], expired: [] }
   for (const kind of SESSION_KINDS) sweepKind(kind, table, open, swept)
   return swept
 }
@@ -110,12 +115,12 @@ function sweepKind(
   own: SessionKind,
   table: Table,
   open: Iterable<readonly [string, Session]>,
-  swept: Record<keyof Swept, string[]>,
+  swept: Record<keyof SweepResult, string[]>,
 ): void {
   const { limits } = table
   let sessions: (readonly [string, Session])[] | null = null
   const each = (
-    kind: keyof Contents,
+    kind: keyof SessionUsage,
     weight: (session: Session) => number,
     act: (id: string, session: Session) => void,
   ) => {
@@ -131,7 +136,7 @@ function sweepKind(
     (session) => session.cost,
     (id, session) => {
       table.beforeChange(id, session)
-      session.forgetResults()
+      session.dropResults()
       swept.forgotten.push(id)
     },
   )

@@ -1,6 +1,6 @@
 import { EpaxosError, ErrorCode } from '../errors.ts'
+import { assertNames } from './arguments.ts'
 import { isBytes, latin1, readU32, writeU32 } from './bytes.ts'
-import { assertNames } from './given.ts'
 import { encodeGroup, GROUP_KIND_AT, GroupKind, GroupReader } from './groups.ts'
 
 /**
@@ -153,10 +153,10 @@ function textOf(bytes: Uint8Array): string {
  * Sends a watch request to a replica, failing over to others until one responds. Resolves with a copy of the result, or
  * with null if polling should stop, which is the case once `isOpen` returns false.
  */
-export type Ask = (group: Uint8Array, isOpen: () => boolean) => Promise<Uint8Array | null>
+export type WatchPoll = (group: Uint8Array, isOpen: () => boolean) => Promise<Uint8Array | null>
 
 /** The changes of one response. The token covers them and all earlier changes. */
-export interface Batch {
+export interface ChangeBatch {
   readonly changes: readonly Change[]
   readonly token: string
 }
@@ -165,7 +165,7 @@ export interface Batch {
  * Makes `return` and `throw` of the generator close the watch immediately, as `Readable.from(watch)` requires. A plain
  * generator would end only after the change that it is waiting for has arrived.
  */
-export function endingWith<T>(watch: Watch, changes: AsyncGenerator<T, void, undefined>): typeof changes {
+export function closingOnReturn<T>(watch: Watch, changes: AsyncGenerator<T, void, undefined>): typeof changes {
   const [end, fail] = [changes.return.bind(changes), changes.throw.bind(changes)]
   changes.return = (value) => {
     watch.close()
@@ -185,14 +185,14 @@ export function endingWith<T>(watch: Watch, changes: AsyncGenerator<T, void, und
  */
 export class Watch implements AsyncIterable<Change> {
   readonly #prefix: Uint8Array
-  readonly #ask: Ask
+  readonly #poll: WatchPoll
   readonly #ended: () => void
   #token: string
   #closed = false
   #wake: () => void = () => {}
 
   /** @param ended called once, when the watch is closed */
-  constructor(prefix: string | Uint8Array, options: WatchOptions, ask: Ask, ended = () => {}) {
+  constructor(prefix: string | Uint8Array, options: WatchOptions, poll: WatchPoll, ended = () => {}) {
     assertNames('a watch', options, ['token', 'present'])
     const bytes = typeof prefix === 'string' ? new TextEncoder().encode(prefix) : prefix
     if (!isBytes(bytes))
@@ -200,7 +200,7 @@ export class Watch implements AsyncIterable<Change> {
     const { token, present = false } = options
     this.#prefix = bytes.slice()
     this.#token = token ?? (present ? FROM_PRESENT : FROM_NOW)
-    this.#ask = ask
+    this.#poll = poll
     this.#ended = ended
   }
 
@@ -218,7 +218,7 @@ export class Watch implements AsyncIterable<Change> {
   }
 
   [Symbol.asyncIterator](): AsyncGenerator<Change, void, undefined> {
-    return endingWith(this, this.#single())
+    return closingOnReturn(this, this.#single())
   }
 
   async *#single(): AsyncGenerator<Change, void, undefined> {
@@ -226,7 +226,7 @@ export class Watch implements AsyncIterable<Change> {
   }
 
   /** Iterates over the changes in the batches in which a replica sends them. */
-  async *batches(): AsyncGenerator<Batch, void, undefined> {
+  async *batches(): AsyncGenerator<ChangeBatch, void, undefined> {
     try {
       while (!this.#closed) {
         const result = await this.#next()
@@ -244,7 +244,7 @@ export class Watch implements AsyncIterable<Change> {
   #next(): Promise<Uint8Array | null> {
     return new Promise((resolve, reject) => {
       this.#wake = () => resolve(null)
-      this.#ask(encodeWatch(this.#prefix, this.#token), () => !this.#closed).then(resolve, reject)
+      this.#poll(encodeWatch(this.#prefix, this.#token), () => !this.#closed).then(resolve, reject)
     })
   }
 }

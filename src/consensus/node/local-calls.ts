@@ -1,9 +1,9 @@
 import { setTimeout as pause } from 'node:timers/promises'
 import { CommandError, ErrorCode } from '../errors.ts'
-import { assertBytes, built } from '../execution/given.ts'
+import { assertBytes, built } from '../execution/arguments.ts'
 import { encodeGroup, type GroupOptions } from '../execution/groups.ts'
 import { onlyResult } from '../execution/results.ts'
-import type { Ask } from '../execution/watch.ts'
+import type { WatchPoll } from '../execution/watch.ts'
 import type { Consistency, GroupResponse, Requests } from './requests.ts'
 
 /** The commands of a program that has a replica in its own process: each call is one command, and gives its result. */
@@ -70,7 +70,7 @@ export abstract class LocalCalls {
 const RETRY_MS = 100
 
 /** Lets a watch ask one replica. While that is not ready, the watch waits. */
-export function askReplica(replica: Pick<Requests, 'read'>): Ask {
+export function askReplica(replica: Pick<Requests, 'read'>): WatchPoll {
   return async (group, isOpen) => {
     while (isOpen()) {
       const response = await new Promise<Uint8Array | Exclude<GroupResponse, { outcome: 'done' }>>((resolve) => {

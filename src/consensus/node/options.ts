@@ -1,5 +1,5 @@
 import { EpaxosError, ErrorCode } from '../errors.ts'
-import { assertNames } from '../execution/given.ts'
+import { assertNames } from '../execution/arguments.ts'
 import type { StateMachine } from '../execution/machine.ts'
 import { snapshotChunks } from '../execution/snapshot.ts'
 import { instantiate } from '../execution/traits.ts'

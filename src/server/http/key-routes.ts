@@ -2,7 +2,7 @@ import { union } from '../../consensus/codec/token.ts'
 import { CommandError, EpaxosError, ErrorCode } from '../../consensus/errors.ts'
 import { encodeGroup, type GroupOptions } from '../../consensus/execution/groups.ts'
 import { onlyResult } from '../../consensus/execution/results.ts'
-import { type Batch, Watch } from '../../consensus/execution/watch.ts'
+import { type ChangeBatch, Watch } from '../../consensus/execution/watch.ts'
 import { askReplica } from '../../consensus/node/local-calls.ts'
 import type { Consistency, GroupResponse, Respond } from '../../consensus/node/requests.ts'
 import { jitteredDelayMs, type Subscribers } from '../../consensus/node/subscribers.ts'
@@ -318,12 +318,12 @@ function notBusy(error: EpaxosError): IteratorReturnResult<void> {
   return { done: true, value: undefined }
 }
 
-async function* texts(batches: AsyncIterable<Batch>): AsyncIterable<string> {
+async function* texts(batches: AsyncIterable<ChangeBatch>): AsyncIterable<string> {
   for await (const batch of batches) yield eventsOf(batch)
 }
 
 /** The id belongs to the last event: whoever has that one has them all. */
-function eventsOf({ changes, token }: Batch): string {
+function eventsOf({ changes, token }: ChangeBatch): string {
   const events = changes.map((change) => `data: ${JSON.stringify(changeJson(change))}\n`)
   return `${events.join('\n')}id: ${token}\n\n`
 }

@@ -2,7 +2,7 @@ import { createServer, type IncomingMessage, type Server, type ServerOptions, ty
 import { createServer as createTlsServer, type Server as TlsServer } from 'node:https'
 import type { Socket } from 'node:net'
 import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
-import { assertNames } from '../../consensus/execution/given.ts'
+import { assertNames } from '../../consensus/execution/arguments.ts'
 import type { PortNumbers } from '../../consensus/metrics/numbers.ts'
 import { isLoopback } from '../../consensus/node/identity/addresses.ts'
 import type { Logger } from '../../consensus/node/logger.ts'

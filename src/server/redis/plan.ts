@@ -1,4 +1,4 @@
-import { isLackOfMemory } from '../../consensus/errors.ts'
+import { isOutOfMemory } from '../../consensus/errors.ts'
 import { GROUP_HEADER_BYTES, MAX_GROUP_BYTES } from '../../consensus/execution/groups.ts'
 import { type CommandResult, Outcome } from '../../store/command-results.ts'
 import { type Condition, sequenceCommand } from '../../store/commands.ts'
@@ -124,7 +124,7 @@ export function replyOf(plan: Plan, results: readonly CommandResult[], out: Repl
     if (isWrong) out.error(failed(Outcome.wrongType))
     else plan.reply(out, results, result)
   } catch (error) {
-    if (out.isReplicated && isLackOfMemory(error)) throw error
+    if (out.isReplicated && isOutOfMemory(error)) throw error
     out.rewind(length)
     out.error(error instanceof Refusal ? error.message : `ERR ${(error as Error).message}`)
   }

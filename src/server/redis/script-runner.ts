@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import { EpaxosError, isLackOfMemory } from '../../consensus/errors.ts'
+import { EpaxosError, isOutOfMemory } from '../../consensus/errors.ts'
 import { MAX_VALUE_BYTES } from '../../store/commands.ts'
 import { shownKey } from '../../store/databases.ts'
 import type { Called } from '../../store/lua/host.ts'
@@ -120,7 +120,7 @@ class ScriptCommands {
     } catch (error) {
       if (error instanceof Failure) throw error.cause
       // As an error of the script, it would give the replicas different replies.
-      if (isLackOfMemory(error)) throw error
+      if (isOutOfMemory(error)) throw error
       replyOf(refusalOf(error), [], out)
     }
     const reply = out.take()

@@ -1,4 +1,4 @@
-import { CommandError, EpaxosError, ErrorCode, isLackOfMemory } from '../../consensus/errors.ts'
+import { CommandError, EpaxosError, ErrorCode, isOutOfMemory } from '../../consensus/errors.ts'
 import { readU64, writeU64 } from '../../consensus/execution/bytes.ts'
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
 import type { Call } from '../calls.ts'
@@ -48,7 +48,7 @@ export function readCall(bytes: Uint8Array, start: number, end: number): { name:
     const [name, args] = JSON.parse(strictDecoder.decode(bytes.subarray(start + TEXT_AT, end)))
     if (bytes[start] === 0 && typeof name === 'string' && Array.isArray(args)) return { name, args }
   } catch (error) {
-    if (isLackOfMemory(error)) throw error
+    if (isOutOfMemory(error)) throw error
   }
   throw new EpaxosError(ErrorCode.badCommand, 'this is no call of a jsonMachine: its clients use call(name, …)')
 }

@@ -1,5 +1,5 @@
 import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
-import { assertNames } from '../../consensus/execution/given.ts'
+import { assertNames } from '../../consensus/execution/arguments.ts'
 import type { JsonCommands } from './types.ts'
 
 /** Throws an `EpaxosError` with code `configuration` for what are no commands: callers may have no compiler. */

@@ -1,6 +1,6 @@
-import { isLackOfMemory } from '../../consensus/errors.ts'
+import { isOutOfMemory } from '../../consensus/errors.ts'
 
-/** The classes of the errors that `isLackOfMemory` accepts. */
+/** The classes of the errors that `isOutOfMemory` accepts. */
 const CLASSES = ['Error', 'RangeError'] as const
 
 /**
@@ -25,7 +25,7 @@ export function imitatesLackOfMemory(run: () => unknown): boolean {
     run()
     return false
   } catch (error) {
-    return constructed.has(error) && isLackOfMemory(error)
+    return constructed.has(error) && isOutOfMemory(error)
   } finally {
     for (const [name, original] of originals) Reflect.set(globalThis, name, original)
   }

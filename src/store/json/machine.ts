@@ -1,5 +1,5 @@
 import type { FootprintBuilder } from '../../consensus/engine/footprint.ts'
-import { EpaxosError, ErrorCode, isLackOfMemory } from '../../consensus/errors.ts'
+import { EpaxosError, ErrorCode, isOutOfMemory } from '../../consensus/errors.ts'
 import { ChunkReader } from '../../consensus/execution/chunks.ts'
 import type {
   ChangeListener,
@@ -130,7 +130,7 @@ export class JsonMachine<Commands extends JsonCommands = JsonCommands> implement
       ending = run(args)
     } catch (error) {
       // Other replicas may have enough memory, so a real lack of it must not become a result.
-      if (isLackOfMemory(error) && !imitatesLackOfMemory(() => run(readCall(bytes, start, end).args))) throw error
+      if (isOutOfMemory(error) && !imitatesLackOfMemory(() => run(readCall(bytes, start, end).args))) throw error
       writeReason(error, result)
     }
     for (const [key, value] of ending?.changes ?? []) {

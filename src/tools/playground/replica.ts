@@ -255,7 +255,7 @@ export class Replica {
     for (const { row, slot, command, deps } of commits) {
       this.#executor.commit(row, slot, command === Outcome.noop ? null : deps)
     }
-    this.#executor.look()
+    this.#executor.recheck()
     return this.#executor.run()
   }
 

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { FootprintBuilder } from '../../../src/consensus/engine/footprint.ts'
-import { AgeClock, LIFETIME_TICKS } from '../../../src/consensus/execution/age.ts'
+import { AgeClock, TTL_TICKS } from '../../../src/consensus/execution/age.ts'
 import {
   encodeTick,
   GroupKind,
@@ -10,7 +10,7 @@ import {
   prepareGroup,
 } from '../../../src/consensus/execution/groups.ts'
 import { Status } from '../../../src/consensus/execution/results.ts'
-import { type Aged, SessionTable } from '../../../src/consensus/execution/sessions.ts'
+import { type ExpiredSessions, SessionTable } from '../../../src/consensus/execution/sessions.ts'
 import { isCrowded, SESSION_LIMITS } from '../../../src/consensus/execution/sweep.ts'
 import { Sweeper } from '../../../src/consensus/node/clients/sweeper.ts'
 import { UpdateLimits } from '../../../src/consensus/node/clients/update-limits.ts'
@@ -24,15 +24,15 @@ const test = suite('the age of sessions')
 /** What becomes of request `number` of a session: executed here if it is applied. */
 function request(table: SessionTable, id: string, number: number): Status {
   const session = table.open(id)
-  const status = session?.judge(number, 0) ?? Status.expired
+  const status = session?.classify(number, 0) ?? Status.expired
   if (status === Status.applied) session?.enter(number, Uint8Array.of(number))
   return status
 }
 
 /** Two of three members say that the present tick is over. */
-function tick(table: SessionTable): Aged {
+function tick(table: SessionTable): ExpiredSessions {
   table.tick(table.ticks, 0, 0, 2)
-  return table.tick(table.ticks, 1, 0, 2) as Aged
+  return table.tick(table.ticks, 1, 0, 2) as ExpiredSessions
 }
 
 test('a majority ends a tick; fewer members do not, however often they say so', () => {
@@ -63,7 +63,7 @@ test('a duplicate is never applied within the lifetime after the last use, and t
   table.expire('closed')
   table.openNew(`${String.fromCharCode(OPENED_MARK)}opened`)
   // The rest of the present tick does not count.
-  for (let i = 0; i < LIFETIME_TICKS; i++) {
+  for (let i = 0; i < TTL_TICKS; i++) {
     assert.equal(tick(table), { sessions: [], tombstones: [] }, `tick ${i}`)
     // Judging is no use: only `open` is.
     assert.ok(table.has('open') && table.has('closed'))
@@ -83,7 +83,7 @@ test('a duplicate is never applied within the lifetime after the last use, and t
 
 test('a session that is used goes on for ever', () => {
   const table = new SessionTable()
-  for (let number = 1; number <= 3 * LIFETIME_TICKS; number++) {
+  for (let number = 1; number <= 3 * TTL_TICKS; number++) {
     assert.is(request(table, 's', number), Status.applied)
     assert.equal(tick(table).sessions, [])
   }
@@ -143,7 +143,7 @@ test('with as many tombstones as allowed no session with a chosen name is closed
   for (let i = 0; i < 3; i++) request(table, `more ${i}`, 1)
   assert.ok(isCrowded(table.keptBy('chosen'), limits))
   assert.equal(table.sweep(1)?.expired, [])
-  for (let i = 0; i <= LIFETIME_TICKS; i++) tick(table)
+  for (let i = 0; i <= TTL_TICKS; i++) tick(table)
   assert.is(table.size, 0)
 })
 
@@ -202,7 +202,7 @@ test('no minority of wrong clocks makes a tick shorter, nor keeps it from ending
     [0, 1, 1000, 1, 1],
     [1, 1, 9, 9, 0],
   ]) {
-    const members = new Members(rates, LIFETIME_TICKS * lengthMs)
+    const members = new Members(rates, TTL_TICKS * lengthMs)
     members.run(2000)
     const { begins } = members
     const lengths = begins.slice(1).map((begin, i) => begin - (begins[i] as number))
@@ -213,14 +213,14 @@ test('no minority of wrong clocks makes a tick shorter, nor keeps it from ending
 })
 
 test('a majority of wrong clocks does: that is the bound', () => {
-  const members = new Members([1, 1000, 1000], LIFETIME_TICKS * 100)
+  const members = new Members([1, 1000, 1000], TTL_TICKS * 100)
   members.run(100)
-  assert.ok(members.begins.length > LIFETIME_TICKS)
+  assert.ok(members.begins.length > TTL_TICKS)
   assert.is(members.tables[0]?.size, 0)
 })
 
 test('nothing is proposed while there are no sessions', () => {
-  const members = new Members([1], LIFETIME_TICKS)
+  const members = new Members([1], TTL_TICKS)
   restore(members.tables[0] as SessionTable, new SessionTable().capture().chunks)
   members.run(1000)
   assert.is(members.proposed, 0)

@@ -102,7 +102,7 @@ test('preparing marks what only reads, whatever the client marked', () => {
 })
 
 function marks(group: Uint8Array) {
-  const { updates } = prepareGroup(group, machine, new FootprintBuilder())
+  const { writeCommands: updates } = prepareGroup(group, machine, new FootprintBuilder())
   const reader = new GroupReader()
   reader.open(group, 0)
   const prepared: boolean[] = []
@@ -117,7 +117,7 @@ test('a command that interferes with everything writes, also behind another such
     snapshot: () => [],
     restore: () => {},
   }
-  assert.is(prepareGroup(encodeGroup([put, put, put]), barrier, new FootprintBuilder()).updates, 3)
+  assert.is(prepareGroup(encodeGroup([put, put, put]), barrier, new FootprintBuilder()).writeCommands, 3)
 })
 
 test('updates of one session interfere with each other and with its expiry, reads and other sessions do not', () => {

@@ -29,7 +29,7 @@ function change(table: SessionTable, random: Random, sessions: number): void {
     if (session === null) return
     const number = session.acknowledged + 1 + random.below(random.chance(0.1) ? 500 : 8)
     const acknowledged = session.acknowledged + (random.chance(0.3) ? random.below(5) : 0)
-    if (session.judge(number, acknowledged) !== Status.applied) return
+    if (session.classify(number, acknowledged) !== Status.applied) return
     session.trim(acknowledged)
     session.enter(number, new Uint8Array(random.below(random.chance(0.02) ? 9000 : 30)).fill(random.below(256)))
   }

@@ -30,7 +30,7 @@ class Model {
 }
 
 function execute(session: Session, number: number, acknowledged: number): Status {
-  const status = session.judge(number, acknowledged)
+  const status = session.classify(number, acknowledged)
   if (status === Status.applied) {
     session.trim(acknowledged)
     session.enter(number, result(number))
@@ -62,7 +62,7 @@ test('random requests in a window, with gaps and retries, are judged as by a pla
       const acknowledged = Math.max(0, random.chance(0.3) ? number - 1 - random.below(20) : 0)
       assert.is(execute(session, number, acknowledged), model.execute(number, acknowledged), what)
       if (model.executed.has(number)) {
-        assert.is(session.judge(number, 0), Status.kept, what)
+        assert.is(session.classify(number, 0), Status.kept, what)
         assert.equal(session.kept, result(number), what)
       }
       if (i % 50 === 0) assertEqual(session, model, what)
@@ -76,9 +76,9 @@ test('a request far beyond the others costs no memory for the gap, one beyond th
   const session = new Session()
   assert.is(execute(session, MAX_REQUEST_WINDOW, 0), Status.applied)
   assert.is(execute(session, 1, 0), Status.applied)
-  assert.is(session.judge(MAX_REQUEST_WINDOW, 0), Status.kept)
-  assert.is(session.judge(MAX_REQUEST_WINDOW + 1, 0), Status.refused)
-  assert.is(session.judge(MAX_REQUEST_WINDOW + 1, 1), Status.applied)
+  assert.is(session.classify(MAX_REQUEST_WINDOW, 0), Status.kept)
+  assert.is(session.classify(MAX_REQUEST_WINDOW + 1, 0), Status.refused)
+  assert.is(session.classify(MAX_REQUEST_WINDOW + 1, 1), Status.applied)
   const before = process.memoryUsage().heapUsed
   const sessions = Array.from({ length: 2000 }, () => {
     const sparse = new Session()
@@ -93,9 +93,9 @@ test('numbers near 2⁵³ are distinguished', () => {
   const session = new Session()
   const last = Number.MAX_SAFE_INTEGER - 1
   assert.is(execute(session, last, last - 2), Status.applied)
-  assert.is(session.judge(last, 0), Status.kept)
-  assert.is(session.judge(last - 1, 0), Status.applied)
-  assert.is(session.judge(last - 2, 0), Status.expired)
+  assert.is(session.classify(last, 0), Status.kept)
+  assert.is(session.classify(last - 1, 0), Status.applied)
+  assert.is(session.classify(last - 2, 0), Status.expired)
 })
 
 test('a large window is given back when it was acknowledged', () => {
@@ -125,7 +125,7 @@ test('equal tables have equal hashes and snapshots whatever the order of their s
   restore(restored, [imageOf(one)])
   assert.is(restored.hash(), one.hash())
   assert.is(restored.open('gone'), null)
-  assert.is(restored.open('a')?.judge(900_000, 0), Status.kept)
+  assert.is(restored.open('a')?.classify(900_000, 0), Status.kept)
 
   const changed: ((table: SessionTable) => void)[] = [
     (table) => table.open('new'),
@@ -177,7 +177,7 @@ test('a session that was opened by a command leaves nothing behind, and its name
   const empty = table.hash()
   assert.is(table.open(opened), null, 'before its opening')
   execute(table.openNew(opened), 1, 0)
-  assert.is(table.openNew(opened).judge(1, 0), Status.kept, 'an opening that comes again changes nothing')
+  assert.is(table.openNew(opened).classify(1, 0), Status.kept, 'an opening that comes again changes nothing')
   const restored = new SessionTable()
   restore(restored, table.capture().chunks)
   assert.is(restored.hash(), table.hash())
@@ -205,16 +205,16 @@ test('a client that acknowledges nothing is refused when its kept results have f
   const session = new Session()
   const large = new Uint8Array(MAX_KEPT_BYTES / 4)
   for (let number = 1; number <= 4; number++) {
-    assert.is(session.judge(number, 0), Status.applied)
+    assert.is(session.classify(number, 0), Status.applied)
     session.enter(number, large)
   }
-  assert.is(session.judge(5, 0), Status.refused)
-  assert.is(session.judge(4, 0), Status.kept)
+  assert.is(session.classify(5, 0), Status.refused)
+  assert.is(session.classify(4, 0), Status.kept)
   // A request makes room for itself by what it acknowledges.
-  assert.is(session.judge(5, 2), Status.applied)
+  assert.is(session.classify(5, 2), Status.applied)
   session.trim(2)
   session.enter(5, large)
-  assert.is(session.judge(6, 2), Status.applied)
+  assert.is(session.classify(6, 2), Status.applied)
 })
 
 test.run()

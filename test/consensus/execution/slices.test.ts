@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { Budget, COMMAND_WORK } from '../../../src/consensus/execution/batch-run.ts'
+import { Budget, COMMAND_WORK } from '../../../src/consensus/execution/batch-execution.ts'
 import { Executor } from '../../../src/consensus/execution/executor.ts'
 import type { ResultBuffer } from '../../../src/consensus/execution/result-buffer.ts'
 import { MAX_GROUP_RESULT_BYTES, MAX_INSTANCE_RESULT_BYTES } from '../../../src/consensus/execution/results.ts'

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { Budget, COMMAND_WORK } from '../../../src/consensus/execution/batch-run.ts'
+import { Budget, COMMAND_WORK } from '../../../src/consensus/execution/batch-execution.ts'
 import { Executor } from '../../../src/consensus/execution/executor.ts'
 import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
 import type { ExecutionSnapshot } from '../../../src/consensus/execution/snapshot.ts'

@@ -5,7 +5,7 @@ import type { GroupOptions } from '../../../src/consensus/execution/groups.ts'
 import { encodeExpire, encodeGroup, prepareGroup } from '../../../src/consensus/execution/groups.ts'
 import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
 import { groupEnd, ResultReader, Status } from '../../../src/consensus/execution/results.ts'
-import { type Limits, SESSION_LIMITS } from '../../../src/consensus/execution/sweep.ts'
+import { SESSION_LIMITS, type SessionLimits } from '../../../src/consensus/execution/sweep.ts'
 import { ExecutedSet } from '../../../src/consensus/protocol/executed.ts'
 import type { Batch } from '../../../src/consensus/protocol/messages.ts'
 
@@ -80,7 +80,11 @@ export class Replica {
   readonly #next = [1, 1]
   #results: Uint8Array | null = null
 
-  constructor(machine: StateMachine = checkedKeyValueStore(), ownRow = 0, sessionLimits: Limits = SESSION_LIMITS) {
+  constructor(
+    machine: StateMachine = checkedKeyValueStore(),
+    ownRow = 0,
+    sessionLimits: SessionLimits = SESSION_LIMITS,
+  ) {
     this.machine = machine
     const executed = new ExecutedSet(2)
     this.executor = new Executor({

@@ -11,7 +11,7 @@ import {
 import { Status } from '../../../src/consensus/execution/results.ts'
 import { RESULT_COST_BYTES, type Session } from '../../../src/consensus/execution/session.ts'
 import { SessionTable } from '../../../src/consensus/execution/sessions.ts'
-import type { Limits } from '../../../src/consensus/execution/sweep.ts'
+import type { SessionLimits } from '../../../src/consensus/execution/sweep.ts'
 import { Sweeper } from '../../../src/consensus/node/clients/sweeper.ts'
 import { UpdateLimits } from '../../../src/consensus/node/clients/update-limits.ts'
 import { KeyValueMachine } from '../../../src/store/key-value.ts'
@@ -23,19 +23,19 @@ import { quickestMs } from '../../support/waits.ts'
 
 const test = suite('sweeps of sessions')
 
-const LIMITS: Limits = { bytes: 1 << 20, numbers: 1 << 20, sessions: 1 << 20, tombstones: 1 << 20 }
+const LIMITS: SessionLimits = { bytes: 1 << 20, numbers: 1 << 20, sessions: 1 << 20, tombstones: 1 << 20 }
 
 /** Executes request `number` of a session, whose result has so many bytes. */
 function execute(table: SessionTable, id: string, number: number, size: number): Status {
   const session = table.open(id)
   if (session === null) return Status.expired
-  const status = session.judge(number, 0)
+  const status = session.classify(number, 0)
   if (status === Status.applied) session.enter(number, new Uint8Array(size))
   return status
 }
 
 function judge(table: SessionTable, id: string, number: number): Status {
-  return table.open(id)?.judge(number, 0) ?? Status.expired
+  return table.open(id)?.classify(number, 0) ?? Status.expired
 }
 
 test('what is swept does not depend on the order in which sessions came, and the tables stay equal', () => {
@@ -74,7 +74,7 @@ test('what is swept does not depend on the order in which sessions came, and the
       assert.equal(result, other.sweep(generation), what)
       assert.is(one.hash(), other.hash(), what)
       assert.equal(partsOf(imageOf(one)), partsOf(imageOf(other)), what)
-      const { forgotten = [], cut = [], expired = [] } = result ?? {}
+      const { resultsDropped: forgotten = [], cut = [], expired = [] } = result ?? {}
       swept += forgotten.length + cut.length + expired.length
     }
   }
@@ -109,9 +109,9 @@ test('sessions that were not used for long are swept first, then those that keep
     ['small', 100],
   ]
   for (const [id, size] of sizes) execute(table, id, 1, size)
-  assert.equal(table.sweep(0)?.forgotten, ['large'], 'of one generation the largest')
+  assert.equal(table.sweep(0)?.resultsDropped, ['large'], 'of one generation the largest')
   for (const id of ['large', 'middle', 'small']) execute(table, id, 2, id === 'large' ? 500_000 : 10)
-  assert.equal(table.sweep(1)?.forgotten, ['idle', 'large'])
+  assert.equal(table.sweep(1)?.resultsDropped, ['idle', 'large'])
   assert.is(table.sweep(1), null, 'another sweep has ended it')
   assert.is(table.generation, 2)
 })
@@ -164,7 +164,7 @@ for (const [crowd, other] of [
 }
 
 test('while there are too many chosen names, only those are refused', () => {
-  const limits = new UpdateLimits({ has: (session) => session === 'known', areOver: () => false }, false)
+  const limits = new UpdateLimits({ has: (session) => session === 'known', areFinal: () => false }, false)
   const group = { kind: GroupKind.commands, count: 1, updates: 1, changes: 1, session: '', first: 1 }
   const opening = { ...group, kind: GroupKind.open, count: 0, updates: 0, session: openedName('x') }
   limits.areCrowded.chosen = true

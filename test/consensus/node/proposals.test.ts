@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { hashed, hashKey } from '../../../src/consensus/engine/footprint.ts'
-import { Budget, UNLIMITED } from '../../../src/consensus/execution/batch-run.ts'
+import { Budget, UNLIMITED } from '../../../src/consensus/execution/batch-execution.ts'
 import { fromLatin1 } from '../../../src/consensus/execution/bytes.ts'
 import { encodeGroup, encodeOpen, type GroupOptions, GroupReader } from '../../../src/consensus/execution/groups.ts'
 import { ResultWriter, Status } from '../../../src/consensus/execution/results.ts'
@@ -27,7 +27,7 @@ class Client {
   last: Batch | null = null
   /** Words of the footprints of what was proposed. */
   #words: number[] = []
-  readonly limits = new UpdateLimits({ has: () => true, areOver: () => false }, false)
+  readonly limits = new UpdateLimits({ has: () => true, areFinal: () => false }, false)
   readonly proposals = new Proposals({
     core: {
       id: 2,

@@ -1,8 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { BatchRun, UNLIMITED } from '../../../src/consensus/execution/batch-run.ts'
+import { BatchExecution, UNLIMITED } from '../../../src/consensus/execution/batch-execution.ts'
 import { latin1 } from '../../../src/consensus/execution/bytes.ts'
-import { encodeGroup, GROUP_KIND_AT, GroupKind, giveName } from '../../../src/consensus/execution/groups.ts'
+import { assignSessionName, encodeGroup, GROUP_KIND_AT, GroupKind } from '../../../src/consensus/execution/groups.ts'
 import { onlyResult, ResultWriter } from '../../../src/consensus/execution/results.ts'
 import { SessionTable } from '../../../src/consensus/execution/sessions.ts'
 import { SILENT } from '../../../src/consensus/node/logger.ts'
@@ -26,7 +26,7 @@ class Cluster {
   readonly warnings: unknown[] = []
   readonly putBacks: PutBacks
   readonly #sessions = new SessionTable()
-  readonly #run = new BatchRun(new KeyValueMachine(), this.#sessions, 1, () => false)
+  readonly #run = new BatchExecution(new KeyValueMachine(), this.#sessions, 1, () => false)
   readonly #due: (() => void)[] = []
   #opened = 0
   #session = ''
@@ -65,7 +65,7 @@ class Cluster {
 
   #submit(group: Uint8Array, respond: Respond): void {
     if (group[GROUP_KIND_AT] === GroupKind.open) {
-      giveName(group, { row: 0, slot: 0, count: this.#opened++, epoch: 0, tail: new Uint8Array(8) })
+      assignSessionName(group, { row: 0, slot: 0, count: this.#opened++, epoch: 0, tail: new Uint8Array(8) })
       const results = this.#execute(group)
       this.#session = latin1(onlyResult(results))
       return respond({ outcome: 'done', results })
@@ -81,7 +81,7 @@ class Cluster {
   #execute(group: Uint8Array): Uint8Array {
     const results = new ResultWriter()
     this.#run.begin(group, results, 0)
-    this.#run.goOn(UNLIMITED)
+    this.#run.resume(UNLIMITED)
     return results.take()
   }
 }

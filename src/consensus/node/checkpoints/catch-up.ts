@@ -92,7 +92,7 @@ export class CatchUp implements TurnPart {
   }
 
   get dueMs(): number {
-    return this.#giver.busy || this.#options.executor.held ? 0 : Number.POSITIVE_INFINITY
+    return this.#giver.busy || this.#options.executor.paused ? 0 : Number.POSITIVE_INFINITY
   }
 
   get numbers() {
@@ -134,7 +134,7 @@ export class CatchUp implements TurnPart {
     const isBehind = this.#isBehind
     if (isBehind) this.#hold(true)
     // What has executed is part of what is asked for, so a component that has begun comes to its end first.
-    if (!executor.held || !executor.betweenComponents) return
+    if (!executor.paused || !executor.betweenComponents) return
     this.#fetcher.poll(nowMs, isBehind)
     if (!this.#fetcher.active) this.#hold(false)
   }
@@ -142,8 +142,8 @@ export class CatchUp implements TurnPart {
   /** Nothing is executed from now on, or it goes on. */
   #hold(held: boolean): void {
     const { executor, readiness, listener, arm } = this.#options
-    if (executor.held === held) return
-    executor.held = held
+    if (executor.paused === held) return
+    executor.paused = held
     if (!held) return arm()
     readiness.restart()
     listener.jumps()

@@ -1,6 +1,6 @@
 import { loadEngine } from '../../engine/index.ts'
 import { EpaxosError, ErrorCode } from '../../errors.ts'
-import { assertNames } from '../../execution/given.ts'
+import { assertNames } from '../../execution/arguments.ts'
 import type { StateMachine } from '../../execution/machine.ts'
 import { type ClusterVersion, clusterVersionOf, clusterVersionText, supports } from '../../protocol/cluster-version.ts'
 import { initialMembership } from '../../protocol/membership.ts'
@@ -81,7 +81,7 @@ export async function restoreBackup(options: RestoreBackupOptions): Promise<Rest
     machine.useVersion?.(written)
     state.executor.restore((section) => reader.chunks(section))
     machine.useVersion?.(level)
-    state.executor.sessions.forgetClaims()
+    state.executor.sessions.resetClaims()
     const owner = { cluster, id, replicas, ...machineIn(machine) }
     const fill = (path: string) => writeOnly(path, cluster, id, members.clusterVersion, state)
     await DataDirectory.restore(data, owner, digest, bytes + SPARE_BYTES, fill, journal)

@@ -301,7 +301,7 @@ export class StateOnly {
     for (const { row, slot, command, deps } of commits) {
       this.executor.commit(row, slot, command === CommandKind.noop ? null : deps)
     }
-    this.executor.look()
+    this.executor.recheck()
     while (this.executor.pending) this.executor.run()
     return true
   }

@@ -1,4 +1,4 @@
-import { Budget } from '../../execution/batch-run.ts'
+import { Budget } from '../../execution/batch-execution.ts'
 import type { Clock } from '../clock.ts'
 
 /** About 10 ms for a machine as fast as the key-value store. */

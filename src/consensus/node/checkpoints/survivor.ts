@@ -1,7 +1,7 @@
 import { loadEngine } from '../../engine/index.ts'
 import { EpaxosError, ErrorCode } from '../../errors.ts'
-import { gathered } from '../../execution/chunks.ts'
-import { assertNames } from '../../execution/given.ts'
+import { assertNames } from '../../execution/arguments.ts'
+import { coalesced } from '../../execution/chunks.ts'
 import type { StateMachine } from '../../execution/machine.ts'
 import { instantiate } from '../../execution/traits.ts'
 import { versionsOf } from '../../protocol/cluster-version.ts'
@@ -162,7 +162,7 @@ function survivorOf({ core, executor }: StateOnly, about: About, id: number, jou
     const encoder = new BackupEncoder()
     yield encoder.begin(about)
     for (const { name, chunks } of execution.sections) {
-      for (const chunk of pieced(gathered(chunks))) yield encoder.chunk(name, chunk)
+      for (const chunk of pieced(coalesced(chunks))) yield encoder.chunk(name, chunk)
     }
     yield encoder.end(header)
   }

@@ -1,9 +1,9 @@
 import { EVERYTHING, type Footprint, FootprintBuilder, MAX_FOOTPRINT_KEYS } from '../../engine/footprint.ts'
-import { COMMAND_WORK } from '../../execution/batch-run.ts'
+import { COMMAND_WORK } from '../../execution/batch-execution.ts'
 import {
+  assignSessionName,
   GROUP_KIND_AT,
   GroupKind,
-  giveName,
   type NameParts,
   type PreparedGroup,
   prepareGroup,
@@ -61,7 +61,7 @@ export class Gathering {
     this.#mark = this.#keys.mark()
     const { machine, place, time } = this.#options
     const copy = this.#commands.subarray(this.length, end)
-    if (copy[GROUP_KIND_AT] === GroupKind.open) giveName(copy, place(this.#opened++ % 2 ** 32))
+    if (copy[GROUP_KIND_AT] === GroupKind.open) assignSessionName(copy, place(this.#opened++ % 2 ** 32))
     return prepareGroup(copy, machine, this.#keys, isStamped ? null : time)
   }
 

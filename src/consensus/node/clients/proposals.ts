@@ -1,6 +1,6 @@
 import { EVERYTHING } from '../../engine/footprint.ts'
 import { EpaxosError, ErrorCode } from '../../errors.ts'
-import { type Budget, UNLIMITED } from '../../execution/batch-run.ts'
+import { type Budget, UNLIMITED } from '../../execution/batch-execution.ts'
 import { GROUP_HEADER_BYTES, GroupKind, GroupReader, groupSize, type PreparedGroup } from '../../execution/groups.ts'
 import { groupEnd } from '../../execution/results.ts'
 import type { Numbers } from '../../metrics/numbers.ts'
@@ -452,6 +452,6 @@ const BUSY = 'too many commands are waiting'
 const CLOSED = { outcome: 'refused', code: ErrorCode.notReady, message: 'the members have changed' } as const
 
 /** Reads may run any number of times; only updates of a session are looked up. */
-function keyOf({ kind, session, first, count, updates }: PreparedGroup): string | null {
+function keyOf({ kind, session, first, count, writeCommands: updates }: PreparedGroup): string | null {
   return kind === GroupKind.commands && updates > 0 && session !== '' ? `${session}:${first}:${count}` : null
 }

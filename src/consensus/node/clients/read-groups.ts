@@ -1,6 +1,6 @@
 import type { Vector } from '../../engine/engine.ts'
 import { EpaxosError, ErrorCode } from '../../errors.ts'
-import { Ahead } from '../../execution/batch-run.ts'
+import { Prefetcher } from '../../execution/batch-execution.ts'
 import { GroupKind, GroupReader } from '../../execution/groups.ts'
 import type { StateMachine } from '../../execution/machine.ts'
 import { NOTHING, ResultWriter, Status } from '../../execution/results.ts'
@@ -135,12 +135,12 @@ export class AppliedReads {
   work = 0
   readonly #machine: StateMachine
   readonly #reader = new GroupReader()
-  readonly #ahead: Ahead
+  readonly #ahead: Prefetcher
   readonly #results = new ResultWriter()
 
   constructor(machine: StateMachine) {
     this.#machine = machine
-    this.#ahead = new Ahead(machine)
+    this.#ahead = new Prefetcher(machine)
   }
 
   /**

@@ -1,7 +1,7 @@
 import type { Vector } from '../../engine/engine.ts'
 import { FootprintBuilder, hashed } from '../../engine/footprint.ts'
 import { EpaxosError, ErrorCode } from '../../errors.ts'
-import { type Budget, COMMAND_WORK } from '../../execution/batch-run.ts'
+import { type Budget, COMMAND_WORK } from '../../execution/batch-execution.ts'
 import { GROUP_HEADER_BYTES, GroupReader } from '../../execution/groups.ts'
 import { addFootprint, addTime, type Queries, refusalOf, type StateMachine } from '../../execution/machine.ts'
 import { ResultWriter } from '../../execution/results.ts'

@@ -1,6 +1,6 @@
 import { FootprintBuilder } from '../../engine/footprint.ts'
 import { CommandError, EpaxosError, ErrorCode } from '../../errors.ts'
-import type { Budget } from '../../execution/batch-run.ts'
+import type { Budget } from '../../execution/batch-execution.ts'
 import { GroupReader } from '../../execution/groups.ts'
 import { addFootprint, addTime } from '../../execution/machine.ts'
 import { ResultBuffer } from '../../execution/result-buffer.ts'

@@ -1,14 +1,14 @@
-import { LIFETIME_TICKS } from '../../execution/age.ts'
+import { TTL_TICKS } from '../../execution/age.ts'
 import { encodeSweep, encodeTick } from '../../execution/groups.ts'
 import type { SessionTable } from '../../execution/sessions.ts'
 import {
-  type Contents,
   isCrowded,
   isFull,
   isGenerationDue,
   isOverfull,
-  type Limits,
   SESSION_KINDS,
+  type SessionLimits,
+  type SessionUsage,
 } from '../../execution/sweep.ts'
 import type { PartOptions, TurnPart } from '../turn-part.ts'
 import type { Proposals } from './proposals.ts'
@@ -31,20 +31,20 @@ const GENERATION_MS = 5000
 /** Whether the sessions of one kind need a sweep. */
 class Need {
   /** The minimum that was kept since the last sweep. */
-  #least: Contents = { bytes: 0, numbers: 0, sessions: 0 }
+  #least: SessionUsage = { bytes: 0, numbers: 0, sessions: 0 }
   /** They were full after the last sweep, and after the one before, too: sweeps make no room. */
   #stayedFull = false
   #inVain = false
 
   /** @param wasFull what executed behind the sweep may have filled it again */
-  swept(kept: Contents, wasFull: boolean): void {
+  swept(kept: SessionUsage, wasFull: boolean): void {
     this.#inVain = wasFull && this.#stayedFull
     this.#stayedFull = wasFull
     this.#least = kept
   }
 
   /** @param isLate the last sweep was some time ago */
-  isDue(kept: Limits, limits: Limits, isLate: boolean): boolean {
+  isDue(kept: SessionLimits, limits: SessionLimits, isLate: boolean): boolean {
     this.#least = {
       bytes: Math.min(this.#least.bytes, kept.bytes),
       numbers: Math.min(this.#least.numbers, kept.numbers),
@@ -123,7 +123,7 @@ export class Sweeper implements TurnPart {
       this.#ticks = ticks
       this.#tickMs = nowMs
     }
-    if (this.#claiming || nowMs - this.#tickMs < lifetimeMs / LIFETIME_TICKS) return
+    if (this.#claiming || nowMs - this.#tickMs < lifetimeMs / TTL_TICKS) return
     // Without sessions nothing has an age.
     if (sessions.size === 0 || sessions.hasClaimed(core.id, epoch)) return
     this.#claiming = true

@@ -21,11 +21,11 @@ export class UpdateLimits {
   readonly areFull = { opened: false, chosen: false }
   /** While there are too many names of sessions of a kind, nothing is accepted that adds one. */
   readonly areCrowded = { opened: false, chosen: false }
-  readonly #sessions: Pick<SessionTable, 'has' | 'areOver'>
+  readonly #sessions: Pick<SessionTable, 'has' | 'areFinal'>
   readonly #isReadOnly: boolean
 
   /** @param isReadOnly whether the epoch takes no writes */
-  constructor(sessions: Pick<SessionTable, 'has' | 'areOver'>, isReadOnly: boolean) {
+  constructor(sessions: Pick<SessionTable, 'has' | 'areFinal'>, isReadOnly: boolean) {
     this.#sessions = sessions
     this.#isReadOnly = isReadOnly
   }
@@ -37,7 +37,7 @@ export class UpdateLimits {
    */
   check(group: PreparedGroup, bytes: number, isDue = false): void {
     const isForCommands = group.kind === GroupKind.commands
-    if (isForCommands && group.updates === 0) return
+    if (isForCommands && group.writeCommands === 0) return
     if (!isForCommands || group.changes > 0) {
       if (this.#isReadOnly && !isDue) {
         if (this.#repeatsOnly(group)) return
@@ -62,7 +62,7 @@ export class UpdateLimits {
 
   /** Whether all that the group would do was done before, and it asks for the results. */
   #repeatsOnly({ kind, session, first, count }: PreparedGroup): boolean {
-    return kind === GroupKind.commands && session !== '' && this.#sessions.areOver(session, first, count)
+    return kind === GroupKind.commands && session !== '' && this.#sessions.areFinal(session, first, count)
   }
 }
 

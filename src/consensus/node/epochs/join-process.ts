@@ -1,7 +1,7 @@
 import { EpaxosError, ErrorCode } from '../../errors.ts'
 import type { StateMachine } from '../../execution/machine.ts'
 import type { SessionTable } from '../../execution/sessions.ts'
-import type { Limits } from '../../execution/sweep.ts'
+import type { SessionLimits } from '../../execution/sweep.ts'
 import type { LogAsk, LogEnd, LogEntry, NotYet } from '../../protocol/messages.ts'
 import type { CheckpointReader, CheckpointStore } from '../../storage/checkpoints.ts'
 import type { Journal } from '../../storage/journal.ts'
@@ -16,7 +16,7 @@ export interface JoinProcessOptions {
   readonly cluster: string
   readonly incarnation: Uint8Array
   readonly machine: StateMachine
-  readonly sessionLimits?: Limits
+  readonly sessionLimits?: SessionLimits
   readonly store: CheckpointStore
   /** All of it is durable, and says at most whom the replica met in a founding that came to nothing. */
   readonly journal: Pick<Journal, 'last'> | null

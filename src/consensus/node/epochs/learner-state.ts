@@ -1,7 +1,7 @@
-import type { Budget } from '../../execution/batch-run.ts'
+import type { Budget } from '../../execution/batch-execution.ts'
 import { Follower } from '../../execution/executor.ts'
 import type { StateMachine } from '../../execution/machine.ts'
-import type { Limits } from '../../execution/sweep.ts'
+import type { SessionLimits } from '../../execution/sweep.ts'
 import { clusterVersionOf } from '../../protocol/cluster-version.ts'
 import { type LogAsk, type LogEnd, type LogEntry, MessageType, type NotYet } from '../../protocol/messages.ts'
 import type { CheckpointReader } from '../../storage/checkpoints.ts'
@@ -16,7 +16,7 @@ const GONE_MS = 10_000
 
 export interface LearnerStateOptions {
   readonly machine: StateMachine
-  readonly sessionLimits?: Limits
+  readonly sessionLimits?: SessionLimits
   readonly send: (peer: number, message: LogAsk) => void
   readonly clock: Clock
   /** The epoch has ended, and this replica has the state with which it did. */
@@ -161,7 +161,7 @@ export class LearnerState {
         return this.#options.ended(next)
       }
       if (!this.#isInBatch) this.follower.begin(next.row, next.commands)
-      this.#isInBatch = !this.follower.goOn(this.#budget)
+      this.#isInBatch = !this.follower.resume(this.#budget)
       if (this.#isInBatch) break
       this.#queue.shift()
       this.#applied++

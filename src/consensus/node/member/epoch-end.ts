@@ -189,7 +189,7 @@ export class EpochEnd {
     const { isRunning, options, catchUp, executor } = this.#member
     if (!isRunning || !options.epochs.isOpen) return false
     catchUp?.overtake()
-    return !executor.held
+    return !executor.paused
   }
 
   /**

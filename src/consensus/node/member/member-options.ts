@@ -1,7 +1,7 @@
 import type { Engine } from '../../engine/engine.ts'
 import type { StateMachine } from '../../execution/machine.ts'
 import type { SessionTable } from '../../execution/sessions.ts'
-import type { Limits } from '../../execution/sweep.ts'
+import type { SessionLimits } from '../../execution/sweep.ts'
 import type { CoreOptions } from '../../protocol/context.ts'
 import { OPEN_PER_ROW } from '../../protocol/liveness.ts'
 import type { Epochs, Membership } from '../../protocol/membership.ts'
@@ -70,7 +70,7 @@ export interface MemberOptions {
   /** How much is executed in one turn of the event loop, in the work of `Budget`; {@link WORK_PER_TURN} by default. */
   readonly workPerTurn?: number
   /** The limits of what sessions keep; the same at all replicas. */
-  readonly sessionLimits?: Limits
+  readonly sessionLimits?: SessionLimits
   /** How long a session is remembered after its last use, at least; {@link SESSION_TTL_MS} by default. */
   readonly sessionTtlMs?: number
   /** How much may be kept for members that are away, in bytes; {@link BACKLOG_LIMIT_BYTES} by default, 0 for no limit. */

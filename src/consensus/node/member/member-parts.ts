@@ -128,7 +128,7 @@ export abstract class MemberParts {
         if (results !== null) this.proposals.executed(slot, results, clock.now())
       },
       reconfigure: (membership) => this.closesEpoch(membership),
-      noSnapshot: ({ message }) => {
+      onSnapshotError: ({ message }) => {
         warn(logger, `snapshot() of the state machine fails, which ends the replica once it is needed: ${message}`)
       },
     })
@@ -191,7 +191,7 @@ export abstract class MemberParts {
     this.readiness = new Readiness({
       ...parts,
       proposals: this.proposals,
-      suspended: () => this.suspended || this.executor.held,
+      suspended: () => this.suspended || this.executor.paused,
     })
     this.sweeper = new Sweeper({
       ...parts,

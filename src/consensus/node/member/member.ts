@@ -121,7 +121,7 @@ export class Member extends MemberParts implements Answering {
     if (this.#turns.stalledMs > STALL_MS) return 'the process was stopped'
     if (!this.options.epochs.isOpen) return CHANGING
     const { handshakes, readiness, executor, catchUp } = this
-    const reason = handshakes.notBootstrapped ?? (executor.held ? catchUp?.reason : null) ?? readiness.reason
+    const reason = handshakes.notBootstrapped ?? (executor.paused ? catchUp?.reason : null) ?? readiness.reason
     if (reason === null) return null
     const { refusals } = handshakes
     return refusals === '' ? reason : `${reason}; ${refusals}`

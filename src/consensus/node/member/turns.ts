@@ -1,5 +1,5 @@
 import { ErrorCode } from '../../errors.ts'
-import type { Budget } from '../../execution/batch-run.ts'
+import type { Budget } from '../../execution/batch-execution.ts'
 import type { Core } from '../../protocol/core.ts'
 import type { Effects } from '../../protocol/effects.ts'
 import { CommandKind } from '../../protocol/messages.ts'
@@ -204,7 +204,7 @@ export class Turns {
     for (const { row, slot, command, deps } of commits) {
       executor.commit(row, slot, command === CommandKind.noop ? null : deps)
     }
-    executor.look()
+    executor.recheck()
     let instances = 0
     while (executor.pending && !this.#budget.spent) {
       instances += executor.run(this.#budget)

@@ -9,7 +9,7 @@ import type { SessionTable } from './sessions.ts'
 export const COMMAND_WORK = 1024
 
 /** The work between two checks of the clock. */
-const LOOK_EVERY = 32 * COMMAND_WORK
+const CLOCK_CHECK_WORK = 32 * COMMAND_WORK
 
 export interface BudgetLimits {
   /**
@@ -54,7 +54,7 @@ export class Budget {
     const work = COMMAND_WORK + bytes
     this.#left -= work
     this.#unseen += work
-    if (this.#unseen < LOOK_EVERY) return
+    if (this.#unseen < CLOCK_CHECK_WORK) return
     this.#unseen = 0
     if (this.#limits.now() >= this.#endMs) this.#left = 0
   }
@@ -68,10 +68,10 @@ export const UNLIMITED = new Budget({
 })
 
 /** The scratch buffer for results that sessions keep is shrunk again when it has grown beyond this size. */
-const MADE_BYTES = 64 << 10
+const MAX_SCRATCH_BYTES = 64 << 10
 
 /** Applies a batch to the machine, group by group and command by command, in as many slices as needed. */
-export class BatchRun {
+export class BatchExecution {
   /** The commands of all batches, including duplicates that were not applied again. */
   commands = 0
   /** The commands from clients of this replica that halted their groups. */
@@ -80,7 +80,7 @@ export class BatchRun {
   readonly #sessions: SessionTable
   readonly #majority: number
   readonly #reconfigure: (membership: Uint8Array) => boolean
-  readonly #ahead: Ahead
+  readonly #prefetcher: Prefetcher
   readonly #group = new GroupReader()
   #bytes: Uint8Array = NOTHING
   /** Whether the batch has only one command, so that there is nothing to prefetch. */
@@ -99,7 +99,7 @@ export class BatchRun {
   /** Whether the rest of the group is refused. */
   #isHalted = false
   /** Receives results that no client is waiting for. */
-  readonly #nowhere = new ResultBuffer()
+  readonly #discardedResult = new ResultBuffer()
   /** Receives results that sessions keep. */
   readonly #made = new ResultBuffer()
 
@@ -117,7 +117,7 @@ export class BatchRun {
     this.#sessions = sessions
     this.#majority = majority
     this.#reconfigure = reconfigure
-    this.#ahead = new Ahead(machine)
+    this.#prefetcher = new Prefetcher(machine)
   }
 
   /**
@@ -133,14 +133,14 @@ export class BatchRun {
     if (bytes.length === 0) return
     this.#open(0)
     this.#isLone = this.#group.count < 2 && this.#group.end === bytes.length
-    if (!this.#isLone) this.#ahead.begin(bytes)
+    if (!this.#isLone) this.#prefetcher.begin(bytes)
   }
 
   /** Continues until the batch ends or the budget is spent; returns whether the batch has ended. */
-  goOn(budget: Budget): boolean {
+  resume(budget: Budget): boolean {
     while (this.#bytes.length > 0 && !budget.spent) {
       if (this.#group.next()) {
-        if (!this.#isLone) this.#ahead.step()
+        if (!this.#isLone) this.#prefetcher.step()
         this.done++
         const { commandStart, commandEnd } = this.#group
         this.#work = commandEnd - commandStart
@@ -205,7 +205,7 @@ export class BatchRun {
   /** Applies a write without a session. Its result is kept only if a client is waiting for it. */
   #apply(): number {
     const results = this.#results
-    this.#applyTo(results === null ? this.#nowhere : results.begin())
+    this.#applyTo(results === null ? this.#discardedResult : results.begin())
     return results === null ? 0 : results.end(Status.applied)
   }
 
@@ -214,7 +214,7 @@ export class BatchRun {
     const group = this.#group
     if (this.#session === undefined) this.#session = this.#sessions.open(group.session())
     const session = this.#session
-    const status = session === null ? Status.expired : this.#judge(session)
+    const status = session === null ? Status.expired : this.#classify(session)
     if (session === null || status !== Status.applied) {
       const kept = status === Status.kept && session !== null ? session.kept : NOTHING
       this.#results?.add(status, kept)
@@ -234,15 +234,15 @@ export class BatchRun {
    * Every replica must build the results that sessions keep, so the amount per batch is limited: even a small batch can
    * produce very large results.
    */
-  #judge(session: Session): Status {
+  #classify(session: Session): Status {
     const { first, index, acknowledged } = this.#group
-    const status = session.judge(first + index, acknowledged)
+    const status = session.classify(first + index, acknowledged)
     return status === Status.applied && this.#keptBytes >= MAX_INSTANCE_RESULT_BYTES ? Status.refused : status
   }
 
   #make(): Uint8Array {
     const made = this.#made
-    made.clear(0, MADE_BYTES)
+    made.clear(0, MAX_SCRATCH_BYTES)
     made.begin()
     this.#applyTo(made)
     return made.copy()
@@ -265,7 +265,7 @@ const WINDOW = 128
 /**
  * Runs ahead of the execution of a batch, and lets the machine prefetch for the next commands, one window at a time.
  */
-export class Ahead {
+export class Prefetcher {
   readonly #machine: StateMachine
   readonly #ranges = new Int32Array(2 * WINDOW)
   readonly #group = new GroupReader()
