@@ -54,7 +54,7 @@ The exit code is that of \`put\`, \`get\`, \`del\`, \`incr\`, \`cas\` and \`memb
   {
     title: 'The request may have been done',
     text: `The replica does not know, or cannot say any more. A write of a session can be sent again at any replica, and
-is done once. Without a session not even a read settles it: see [lost answers](consistency.md#unknown).`,
+is done once. Without a session not even a read settles it: see [lost answers](consistency.md#unknown-outcomes).`,
     columns: OF_REQUEST,
     figures: () => [UNKNOWN_STATUS, CommandExit.unknown],
     advice: {
@@ -106,7 +106,7 @@ ${ReplicaExit.internal}; a port that is taken, with ${ReplicaExit.configuration}
 const INTRODUCTION = `# Errors
 
 Every error has a stable code and a message for people. Whether a write was done is in the outcome, not in the code:
-[refused or unknown](consistency.md#unknown). Over HTTP the body is \`{"error":{"code":"…","message":"…"}}\`. An answer
+[refused or unknown](consistency.md#unknown-outcomes). Over HTTP the body is \`{"error":{"code":"…","message":"…"}}\`. An answer
 without such a body does not come from a replica, but for instance from a proxy, and does not say whether a write was
 done.
 
