@@ -29,7 +29,7 @@ export const NEXT: readonly Patch[] = [
   {
     file: 'store/key-value.ts',
     from: "import { Users } from './users.ts'\n",
-    to: "import { Users } from './users.ts'\nimport { present } from '../consensus/protocol/level.ts'\n",
+    to: "import { Users } from './users.ts'\nimport { present } from '../consensus/protocol/cluster-version.ts'\n",
   },
   {
     file: 'store/key-value.ts',
@@ -50,7 +50,7 @@ export const NEXT: readonly Patch[] = [
   {
     file: 'consensus/engine/footprint.ts',
     from: 'const SEED_LO = ',
-    to: "import { present } from '../protocol/level.ts'\nconst SEED_LO = ",
+    to: "import { present } from '../protocol/cluster-version.ts'\nconst SEED_LO = ",
   },
   // Messages between replicas.
   {
@@ -107,7 +107,7 @@ function areSame(`,
   {
     file: 'store/script.ts',
     from: "import type { Table } from './table.ts'\n",
-    to: "import type { Table } from './table.ts'\nimport { present } from '../consensus/protocol/level.ts'\n",
+    to: "import type { Table } from './table.ts'\nimport { present } from '../consensus/protocol/cluster-version.ts'\n",
   },
   // A new command: ATTACH key value.
   {
@@ -126,7 +126,7 @@ function areSame(`,
   {
     file: 'store/operations.ts',
     from: "import type { Table } from './table.ts'\n",
-    to: "import type { Table } from './table.ts'\nimport { present } from '../consensus/protocol/level.ts'\n",
+    to: "import type { Table } from './table.ts'\nimport { present } from '../consensus/protocol/cluster-version.ts'\n",
   },
   {
     file: 'server/redis/commands/strings.ts',

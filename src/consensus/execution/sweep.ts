@@ -137,7 +137,7 @@ function sweepKind(
     (id, session) => {
       table.beforeChange(id, session)
       session.dropResults()
-      swept.forgotten.push(id)
+      swept.resultsDropped.push(id)
     },
   )
   each(

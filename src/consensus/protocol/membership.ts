@@ -89,7 +89,7 @@ export function membership(epoch: number, members: readonly MemberInfo[], option
 /** The members that found a cluster: epoch 0, where ids are positions. Throws as {@link membership} does. */
 export function initialMembership(
   addresses: readonly string[],
-  options: Pick<MembershipOptions, 'level' | 'fastCrashes'> = {},
+  options: Pick<MembershipOptions, 'clusterVersion' | 'fastCrashes'> = {},
 ): Membership {
   const members = addresses.map((address, id) => ({ id, address, incarnation: null }))
   return membership(0, members, options)
@@ -209,7 +209,7 @@ export function rolledOver(
   {
     isReadOnly = current.isReadOnly,
     clusterVersion = current.clusterVersion,
-  }: Partial<Pick<Membership, 'isReadOnly' | 'level'>> = {},
+  }: Partial<Pick<Membership, 'isReadOnly' | 'clusterVersion'>> = {},
 ): Membership {
   const { epoch, nextId } = current
   return membership(epoch + 1, membersOf(current, incarnationOf), { nextId, isReadOnly, clusterVersion })

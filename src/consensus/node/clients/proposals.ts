@@ -65,7 +65,7 @@ export interface VoidGroup {
 export type Load = Pick<Numbers, 'running' | 'runningWork' | 'runningLimit' | 'flightMs' | 'waiting' | 'waitingBytes'>
 
 export interface ProposalsOptions extends GatheringOptions, Pick<PartOptions, 'clock' | 'arm' | 'requestTimeoutMs'> {
-  readonly core: Pick<Core, 'id' | 'founded' | 'propose' | 'unexecutedWriters'>
+  readonly core: Pick<Core, 'id' | 'bootstrapped' | 'propose' | 'unexecutedWriters'>
   /** The maximum number of own unexecuted instances. */
   readonly window: number
   readonly limits: UpdateLimits

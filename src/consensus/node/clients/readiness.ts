@@ -35,14 +35,14 @@ export class ReadOfAll implements OwnedRead {
  * its state contains whatever was answered anywhere before it began. It costs two small messages per peer.
  */
 export class Freshness implements TurnPart {
-  readonly #core: Pick<Core, 'founded' | 'read'>
+  readonly #core: Pick<Core, 'bootstrapped' | 'read'>
   /** When the last check that has ended began, in ms of this replica's clock; null before the first. */
   #freshMs: number | null = null
   #begunMs = Number.NEGATIVE_INFINITY
   #running: ReadOfAll | null = null
   #asked = false
 
-  constructor(core: Pick<Core, 'founded' | 'read'>) {
+  constructor(core: Pick<Core, 'bootstrapped' | 'read'>) {
     this.#core = core
   }
 
