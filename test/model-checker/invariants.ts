@@ -8,7 +8,7 @@ export interface Snapshot {
   readonly phase: Phase
   readonly ballot: number
   readonly voteBallot: number
-  readonly command: Command
+  readonly command: CommandKind
   readonly initDeps: Vector | null
   readonly deps: Vector | null
 }

@@ -192,7 +192,7 @@ export class Replica {
   /** The instances that wait for more answers than they need. */
   impatient(): Instance[] {
     return this.#instances().filter(
-      ({ attempt }) => attempt !== null && 'patienceMs' in attempt && attempt.deadlineMs > 0,
+      ({ attempt }) => attempt !== null && 'deadlineMs' in attempt && attempt.deadlineMs > 0,
     )
   }
 
@@ -318,7 +318,7 @@ export class Replica {
       const union = (name: keyof Said) => said[name].map((slot, row) => Math.max(slot, before[name][row] as number))
       this.#heard[peer] = { committed: said.committed, executed: union('executed'), floor: union('floor') }
     }
-    for (const { attempt } of this.impatient()) (attempt as { patienceMs: number }).patienceMs = NEVER_MS
+    for (const { attempt } of this.impatient()) (attempt as { deadlineMs: number }).deadlineMs = NEVER_MS
     for (const other of this.#instances()) other.dueMs = 0
     this.#core.tick(NOW_MS)
     this.said = null
@@ -355,8 +355,8 @@ export class Replica {
   #expire(row: number, slot: number): void {
     for (const instance of this.impatient()) {
       instance.dueMs = 0
-      const attempt = instance.attempt as { patienceMs: number }
-      attempt.patienceMs = instance.row === row && instance.slot === slot ? NOW_MS : NEVER_MS
+      const attempt = instance.attempt as { deadlineMs: number }
+      attempt.deadlineMs = instance.row === row && instance.slot === slot ? NOW_MS : NEVER_MS
     }
     for (const other of this.#instances()) other.dueMs = 0
     this.#core.tick(NOW_MS)

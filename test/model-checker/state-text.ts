@@ -54,7 +54,7 @@ function fieldsText(fields: object, durable: number, over = false): string {
     if (IGNORED.has(key) || (over && OVER.has(key))) continue
     // Whether the messages of the instance wait for the disk.
     if (key === 'gate') text += value > durable ? ' gated' : ''
-    else if (key === 'patienceMs') text += value > 0 ? ' hopes' : ''
+    else if (key === 'deadlineMs') text += value > 0 ? ' hopes' : ''
     else if (key === 'batch') text += value === null ? '' : ` batch=${nameOf(value.commands)}`
     else text += ` ${key}=${valueText(value, durable)}`
   }

@@ -376,7 +376,7 @@ export class SimulatedClient {
    */
   #repeated({ input, onlyReads, output }: Recorded, session: ClientSession, { status, result }: ResultReader): void {
     const isAsEver = status === (onlyReads ? Status.applied : Status.expired)
-    const isGone = !onlyReads && status === Status.gone && this.#world.sweeps.has('forgotten', session.name)
+    const isGone = !onlyReads && status === Status.gone && this.#world.sweeps.has('resultsDropped', session.name)
     const isJoined = !onlyReads && status === Status.kept && this.#world.workload.output(input, result) === output
     if (!isAsEver && !isGone && !isJoined) throw new Violation('Sessions', `status ${status} after its end`)
   }
@@ -421,7 +421,7 @@ export class SimulatedClient {
   /** A sweep removed the result of what was done, or the record of whether it was done. */
   #isSwept(operation: Recorded, { name }: ClientSession, status: Status): boolean {
     const { sweeps, counters } = this.#world
-    if (status === Status.gone && sweeps.has('forgotten', name)) {
+    if (status === Status.gone && sweeps.has('resultsDropped', name)) {
       counters.add('answered without the result')
       this.#world.record.gone(operation)
       return true

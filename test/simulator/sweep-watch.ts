@@ -18,7 +18,7 @@ export class SweepWatch {
   /** What the sweep of each generation did where it was first executed. */
   readonly #swept: SweepResult[] = []
   /** Sessions that ever lost something, by what they lost. */
-  readonly #lost = { forgotten: new Set<string>(), cut: new Set<string>(), expired: new Set<string>() }
+  readonly #lost = { resultsDropped: new Set<string>(), cut: new Set<string>(), expired: new Set<string>() }
 
   constructor(counters: Counters, record: Record, ages: AgeWatch) {
     this.#ages = ages
@@ -54,7 +54,7 @@ export class SweepWatch {
     const first = this.#swept[generation]
     if (first === undefined) {
       this.#swept[generation] = swept
-      for (const kind of ['forgotten', 'cut', 'expired'] as const) {
+      for (const kind of ['resultsDropped', 'cut', 'expired'] as const) {
         this.#counters.add(`sessions ${kind} by a sweep`, swept[kind].length)
         for (const session of swept[kind]) this.#lost[kind].add(session)
       }

@@ -47,14 +47,14 @@ export interface Watch {
 }
 
 interface Decision {
-  readonly command: Command
+  readonly command: CommandKind
   readonly deps: Vector
   readonly footprint: Footprint | null
   readonly name: string
 }
 
 /** `noop`, or the dependencies. */
-export function outcomeOf({ command, deps }: { readonly command: Command; readonly deps: Vector | null }): string {
+export function outcomeOf({ command, deps }: { readonly command: CommandKind; readonly deps: Vector | null }): string {
   return command === CommandKind.noop ? 'noop' : `[${deps}]`
 }
 

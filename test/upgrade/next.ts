@@ -20,7 +20,7 @@ export const NEXT: readonly Patch[] = [
   {
     file: 'store/key-value.ts',
     from: '  get changed(): ChangeListener | null {\n',
-    to: `  useLevel({ format }: { format: number }): void {
+    to: `  useVersion({ format }: { format: number }): void {
     present.isNext = format >= ${NEXT_FORMAT}
   }
 
@@ -71,8 +71,8 @@ export const NEXT: readonly Patch[] = [
   {
     file: 'consensus/node/member/outgoing.ts',
     from: 'function areSame(',
-    to: `function turned(bytes: Uint8Array, { level }: Membership): Uint8Array {
-  return level.format >= ${NEXT_FORMAT} ? bytes.map((byte) => byte ^ 0xff) : bytes
+    to: `function turned(bytes: Uint8Array, { clusterVersion }: Membership): Uint8Array {
+  return clusterVersion.format >= ${NEXT_FORMAT} ? bytes.map((byte) => byte ^ 0xff) : bytes
 }
 
 function areSame(`,
@@ -96,7 +96,7 @@ function areSame(`,
   {
     file: 'consensus/codec/image.ts',
     from: 'reader.u32() === IDENTIFIER,',
-    to: `reader.u32() === IDENTIFIER + (members.level.format >= ${NEXT_FORMAT} ? 1 : 0),`,
+    to: `reader.u32() === IDENTIFIER + (members.clusterVersion.format >= ${NEXT_FORMAT} ? 1 : 0),`,
   },
   // Replies in scripts.
   {

@@ -17,7 +17,7 @@ export function startAccept(
   context: Context,
   instance: Instance,
   ballot: number,
-  command: Command,
+  command: CommandKind,
   deps: Vector,
   holders: Votes,
   recovery: boolean,
@@ -55,7 +55,7 @@ export function resendAccept(context: Context, instance: Instance, attempt: Acce
   }
 }
 
-function vote(context: Context, instance: Instance, ballot: number, command: Command, deps: Vector): void {
+function vote(context: Context, instance: Instance, ballot: number, command: CommandKind, deps: Vector): void {
   const { row, slot } = instance
   const batch = command === CommandKind.batch ? context.batchToRecord(instance) : null
   context.record(instance, { type: RecordType.acc, epoch: context.epoch, row, slot, ballot, command, deps, batch })

@@ -38,7 +38,7 @@ export function decide(
   context: Context,
   instance: Instance,
   ballot: number,
-  command: Command,
+  command: CommandKind,
   deps: Vector,
   how: Decision,
 ): void {
@@ -124,7 +124,7 @@ function commit(
   context: Context,
   instance: Instance,
   ballot: number,
-  command: Command,
+  command: CommandKind,
   deps: Vector,
   { unproved, path }: Omit<Decision, 'holders'> | typeof LEARNED,
 ): void {

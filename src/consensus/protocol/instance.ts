@@ -27,7 +27,7 @@ export class Instance {
   ballot = 0
   /** The ballot of the last vote, or of the commit; a promise never changes it. */
   voteBallot = 0
-  command: Command = CommandKind.unknown
+  command: CommandKind = CommandKind.unknown
   /** Set exactly if the initial command is known: only PreAccept and Validate set them. */
   initDeps: Vector | null = null
   deps: Vector | null = null
@@ -126,7 +126,7 @@ export function transition(instance: Instance, record: InstanceRecord): void {
 /** What remains of an instance that has executed, until every member has executed it (protocol.md §10). */
 export interface InstanceOutcome {
   /** `batch` or `noop`. */
-  readonly command: Command
+  readonly command: CommandKind
   readonly deps: Vector
   readonly ballot: number
   readonly voteBallot: number

@@ -81,7 +81,7 @@ export function membership(epoch: number, members: readonly MemberInfo[], option
     members: Object.freeze([...members]),
     nextId,
     isReadOnly,
-    level: clusterVersion,
+    clusterVersion,
     quorums: sizes,
   })
 }

@@ -26,7 +26,7 @@ export type Phase = (typeof Phase)[keyof typeof Phase]
 
 /** Which command an instance carries. An instance has one batch for ever, so its outcome is that batch or a no-op. */
 export const CommandKind = { unknown: 0, batch: 1, noop: 2 } as const
-export type Command = (typeof CommandKind)[keyof typeof CommandKind]
+export type CommandKind = (typeof CommandKind)[keyof typeof CommandKind]
 
 /**
  * Whom the fast path needs: enough of `all` (protocol.md §3), or exactly those that were chosen, `thrifty` (§12). With
@@ -87,7 +87,7 @@ export interface PreAcceptOk extends About {
 /** `command` is never `unknown`; `batch` is null for a no-op, and if the receiver is assumed to have it. */
 interface Proposed extends About {
   readonly ballot: number
-  readonly command: Command
+  readonly command: CommandKind
   readonly deps: Vector
   readonly batch: Batch | null
 }
@@ -115,7 +115,7 @@ export interface RecoverOk extends About {
   readonly ballot: number
   readonly voteBallot: number
   readonly phase: Phase
-  readonly command: Command
+  readonly command: CommandKind
   readonly mode: Mode
   readonly ok: boolean
   /** Known exactly if the initial command is known. */

@@ -26,7 +26,7 @@ export interface PreRecord extends About {
 
 interface Vote extends About {
   readonly ballot: number
-  readonly command: Command
+  readonly command: CommandKind
   readonly deps: Vector
   readonly batch: Batch | null
 }

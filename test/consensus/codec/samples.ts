@@ -163,7 +163,7 @@ export function message(random: Random, type: MessageType, replicas: number): An
 }
 
 function logPlace(random: Random, { epoch }: { readonly epoch: number }) {
-  return { epoch, checkpoint: whole(random), place: whole(random) }
+  return { epoch, checkpoint: whole(random), index: whole(random) }
 }
 
 function run(random: Random, replicas: number) {

@@ -165,8 +165,8 @@ for (const [crowd, other] of [
 
 test('while there are too many chosen names, only those are refused', () => {
   const limits = new UpdateLimits({ has: (session) => session === 'known', areFinal: () => false }, false)
-  const group = { kind: GroupKind.commands, count: 1, updates: 1, changes: 1, session: '', first: 1 }
-  const opening = { ...group, kind: GroupKind.open, count: 0, updates: 0, session: openedName('x') }
+  const group = { kind: GroupKind.commands, count: 1, writeCommands: 1, changes: 1, session: '', first: 1 }
+  const opening = { ...group, kind: GroupKind.open, count: 0, writeCommands: 0, session: openedName('x') }
   limits.areCrowded.chosen = true
   throws(() => limits.check({ ...group, session: 'new' }, 100), 'busy')
   for (const passes of [{ ...group, session: 'known' }, opening, group]) limits.check(passes, 100)

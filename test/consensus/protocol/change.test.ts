@@ -32,8 +32,8 @@ function later(count: number): Membership {
   return membership(1, founders)
 }
 
-function joiner(of: number) {
-  return { address: `joiner-${of}:7100`, incarnation: directory(of) }
+function learner(of: number) {
+  return { address: `learner-${of}:7100`, incarnation: directory(of) }
 }
 
 function ids({ members }: Membership): number[] {
@@ -45,13 +45,13 @@ function refused(current: Membership, change: MembershipChange, why: RegExp): vo
 }
 
 test('a replica that is added comes last, with an id that nobody had', () => {
-  const next = applyChange(later(3), { kind: 'add', learner: joiner(50) })
+  const next = applyChange(later(3), { kind: 'add', learner: learner(50) })
   assert.equal([next.epoch, ids(next), next.nextId, next.quorums.replicas], [2, [0, 1, 2, 3], 4, 4])
-  assert.equal(next.members[3], { id: 3, ...joiner(50) })
+  assert.equal(next.members[3], { id: 3, ...learner(50) })
 })
 
 test('the first change names the directories of the founders', () => {
-  const next = applyChange(members(3), { kind: 'add', learner: joiner(50) }, ofFounder)
+  const next = applyChange(members(3), { kind: 'add', learner: learner(50) }, ofFounder)
   assert.is(next.epoch, 1)
   assert.equal(
     next.members.map(({ incarnation }) => incarnation),
@@ -67,7 +67,7 @@ test('after a removal the others move up in the rows and keep their ids', () => 
 
 test('the id of a removed member is not used again', () => {
   const two = applyChange(later(3), { kind: 'remove', id: 2 })
-  const three = applyChange(two, { kind: 'add', learner: joiner(50) })
+  const three = applyChange(two, { kind: 'add', learner: learner(50) })
   assert.equal([ids(three), three.nextId], [[0, 1, 3], 4])
 })
 
@@ -83,7 +83,7 @@ test('a renewal has the same members in the same rows, and names their directori
 })
 
 test('a replacement takes the row of whom it replaces, in one step, also at the same address', () => {
-  const next = applyChange(later(3), { kind: 'replace', id: 1, learner: joiner(50) })
+  const next = applyChange(later(3), { kind: 'replace', id: 1, learner: learner(50) })
   assert.equal([ids(next), next.nextId, next.quorums.replicas], [[0, 3, 2], 4, 3])
   const address = later(3).members[1]!.address
   const sameMachine = applyChange(later(3), {
@@ -96,12 +96,12 @@ test('a replacement takes the row of whom it replaces, in one step, also at the 
 
 test('the last member stays', () => {
   refused(later(1), { kind: 'remove', id: 0 }, /last member/)
-  assert.equal(ids(applyChange(later(1), { kind: 'replace', id: 0, learner: joiner(50) })), [1])
+  assert.equal(ids(applyChange(later(1), { kind: 'replace', id: 0, learner: learner(50) })), [1])
 })
 
 test('a member that is not there can be neither removed nor replaced', () => {
   refused(later(3), { kind: 'remove', id: 3 }, /no member has the id 3: the members are 0, 1, 2/)
-  refused(later(3), { kind: 'replace', id: 7, learner: joiner(50) }, /no member has the id 7/)
+  refused(later(3), { kind: 'replace', id: 7, learner: learner(50) }, /no member has the id 7/)
   const without = applyChange(later(3), { kind: 'remove', id: 1 })
   refused(without, { kind: 'remove', id: 1 }, /the members are 0, 2/)
 })
@@ -120,8 +120,8 @@ test('the address of a member that stays is taken', () => {
 })
 
 test('a full cluster takes nobody, but replaces', () => {
-  refused(later(MAX_REPLICAS), { kind: 'add', learner: joiner(50) }, /at most 16/)
-  const next = applyChange(later(MAX_REPLICAS), { kind: 'replace', id: 15, learner: joiner(50) })
+  refused(later(MAX_REPLICAS), { kind: 'add', learner: learner(50) }, /at most 16/)
+  const next = applyChange(later(MAX_REPLICAS), { kind: 'replace', id: 15, learner: learner(50) })
   assert.is(next.quorums.replicas, MAX_REPLICAS)
 })
 
@@ -133,11 +133,11 @@ test('an epoch without writes goes on through other changes, until writes are ta
     rolledOver(ended, ofFounder),
     ...(
       [
-        { kind: 'add', joiner: joiner(50) },
+        { kind: 'add', learner: learner(50) },
         { kind: 'remove', id: 1 },
       ] as const
     ).map((one) => applyChange(ended, one)),
-    applyChange(ended, { kind: 'replace', id: 1, learner: joiner(50) }),
+    applyChange(ended, { kind: 'replace', id: 1, learner: learner(50) }),
   ]
   for (const other of others) assert.ok(other.isReadOnly && mayFollow(ended, other))
   const resumed = applyChange(ended, { kind: 'writes', isReadOnly: false })
@@ -147,7 +147,7 @@ test('an epoch without writes goes on through other changes, until writes are ta
 test('a change leaves the membership as it was', () => {
   const before = later(3)
   applyChange(before, { kind: 'remove', id: 1 })
-  applyChange(before, { kind: 'add', learner: joiner(50) })
+  applyChange(before, { kind: 'add', learner: learner(50) })
   assert.ok(isSameMembership(before, later(3)))
 })
 
@@ -162,9 +162,9 @@ test('every change may follow its membership, and no other one: from 1 member to
     const grows = replicas === 1 || (replicas < 9 && random.chance(0.5))
     const id = random.pick(ids(current))
     const change: MembershipChange = grows
-      ? { kind: 'add', learner: joiner(joined) }
+      ? { kind: 'add', learner: learner(joined) }
       : random.chance(0.3)
-        ? { kind: 'replace', id, learner: joiner(joined) }
+        ? { kind: 'replace', id, learner: learner(joined) }
         : { kind: 'remove', id }
     const next = applyChange(current, change)
     for (const [epoch, earlier] of epochs.entries()) {
@@ -180,7 +180,7 @@ test('every change may follow its membership, and no other one: from 1 member to
 
 test('of two changes at once the second one does not follow any more', () => {
   const current = later(3)
-  const first = applyChange(current, { kind: 'add', learner: joiner(50) })
+  const first = applyChange(current, { kind: 'add', learner: learner(50) })
   const second = applyChange(current, { kind: 'remove', id: 1 })
   assert.ok(mayFollow(current, first) && mayFollow(current, second))
   assert.not(mayFollow(first, second))
@@ -192,13 +192,13 @@ test('nobody comes back under an old id, with another directory, or as somebody 
   const [a, b, c] = current.members as [MemberInfo, MemberInfo, MemberInfo]
   const impossible: [string, readonly MemberInfo[], number][] = [
     ['another directory under its id', [a, b, { ...c, incarnation: directory(50) }], 3],
-    ['a new replica with an id that was used', [a, b, { id: 2, ...joiner(50) }], 3],
+    ['a new replica with an id that was used', [a, b, { id: 2, ...learner(50) }], 3],
     ['a member under a second id', [a, b, { ...c, id: 3 }], 4],
   ]
   for (const [what, list, nextId] of impossible) {
     assert.not(mayFollow(current, membership(2, list, { nextId })), what)
   }
-  const shrunk = applyChange(applyChange(current, { kind: 'remove', id: 2 }), { kind: 'add', learner: joiner(50) })
+  const shrunk = applyChange(applyChange(current, { kind: 'remove', id: 2 }), { kind: 'add', learner: learner(50) })
   assert.equal(ids(shrunk), [0, 1, 3])
   assert.not(mayFollow(shrunk, membership(4, [...shrunk.members, c], { nextId: 4 })), 'the id of a removed member')
   assert.not(mayFollow(shrunk, membership(4, shrunk.members.slice(0, 2), { nextId: 3 })), 'a next id that falls')
@@ -206,10 +206,10 @@ test('nobody comes back under an old id, with another directory, or as somebody 
 })
 
 test('the new members have a quorum up, or not', () => {
-  const next = applyChange(later(3), { kind: 'add', learner: joiner(50) })
+  const next = applyChange(later(3), { kind: 'add', learner: learner(50) })
   const up = (...those: number[]) => hasQuorumUp(next, ({ id }) => those.includes(id))
   assert.equal([up(0, 1, 2), up(0, 1, 3), up(0, 3), up()], [true, true, false, false])
-  const pair = applyChange(later(1), { kind: 'add', learner: joiner(50) })
+  const pair = applyChange(later(1), { kind: 'add', learner: learner(50) })
   assert.not(
     hasQuorumUp(pair, ({ id }) => id === 0),
     'two members need both',

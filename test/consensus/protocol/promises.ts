@@ -30,7 +30,7 @@ interface PreAcceptance {
 }
 
 interface Value {
-  readonly command: Command
+  readonly command: CommandKind
   readonly deps: Vector
 }
 

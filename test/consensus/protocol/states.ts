@@ -98,7 +98,7 @@ const about = { epoch: 0, row: 0, slot: 1 }
 const own = { epoch: 0, row: RECEIVER, slot: 1 }
 const preAccept: Message = { type: MessageType.preAccept, ...about, mode: Mode.all, initDeps: NONE, batch: BATCH }
 const recover = (ballot: number): Message => ({ type: MessageType.recover, ...about, ballot })
-const accept = (ballot: number, command: Command): Message => ({
+const accept = (ballot: number, command: CommandKind): Message => ({
   type: MessageType.accept,
   ...about,
   ballot,
@@ -106,7 +106,7 @@ const accept = (ballot: number, command: Command): Message => ({
   deps: command === CommandKind.noop ? NONE : DEPS,
   batch: command === CommandKind.noop ? null : BATCH,
 })
-const commit = (command: Command): Message => ({ ...accept(0, command), type: MessageType.commit }) as Message
+const commit = (command: CommandKind): Message => ({ ...accept(0, command), type: MessageType.commit }) as Message
 const validate: Message = { type: MessageType.validate, ...about, ballot: 8, deps: NONE, initDeps: NONE, batch: BATCH }
 const tryRecover = (id: typeof about): Message => ({ type: MessageType.tryRecover, ...id })
 const recoverOk = (ballot: number, phase: Phase): Message => ({

@@ -26,7 +26,7 @@ interface Snapshot {
   readonly phase: Phase
   readonly ballot: number
   readonly voteBallot: number
-  readonly command: Command
+  readonly command: CommandKind
   readonly initDeps: Vector | null
   readonly attempt: Attempt | null
 }

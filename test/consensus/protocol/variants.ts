@@ -36,7 +36,7 @@ const preAccept = (about: About): Message => ({
 })
 
 const decided =
-  (type: 3 | 5, ballot: number, command: Command, withBatch = true) =>
+  (type: 3 | 5, ballot: number, command: CommandKind, withBatch = true) =>
   (about: About): Message => ({
     type,
     ...about,
@@ -47,7 +47,7 @@ const decided =
   })
 
 const recoverOk =
-  (ballot: number, phase: Phase, command: Command = CommandKind.batch, maybeCommitted = false) =>
+  (ballot: number, phase: Phase, command: CommandKind = CommandKind.batch, maybeCommitted = false) =>
   (about: About): Message => ({
     type: MessageType.recoverOk,
     ...about,

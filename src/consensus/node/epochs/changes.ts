@@ -45,7 +45,7 @@ export async function changeOf(
 ): Promise<Membership> {
   const incarnationOf = directoriesOf(members, cluster)
   const joins = request.kind === 'add' || request.kind === 'replace'
-  const change = joins ? { ...request, joiner: await learnerOf(members, request, cluster) } : request
+  const change = joins ? { ...request, learner: await learnerOf(members, request, cluster) } : request
   const next = applyChange(members, change, incarnationOf)
   if (!force) checkQuorum(members, next, cluster)
   return next
