@@ -30,7 +30,7 @@ test('what an enum or a union of the schemas lists has the number that the proto
     ['peer', 'union PeerBody', MessageType],
     ['journal', 'union JournalBody', RecordType],
     ['common', 'enum Phase: ubyte', Phase],
-    ['common', 'enum Command: ubyte', CommandKind],
+    ['common', 'enum CommandKind: ubyte', CommandKind],
     ['common', 'enum Mode: ubyte', Mode],
   ] as const
   for (const [name, head, values] of lists) {

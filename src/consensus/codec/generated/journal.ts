@@ -95,7 +95,7 @@ function readAcc(from: Reader): types.AccRecord {
     slot: from.within(from.uint53At(about + 8, 'slot'), 1, Infinity, 'slot'),
     ballot: from.uint53(1, 'ballot'),
     deps: from.uint53s(2, 'deps'),
-    command: from.within(from.byte(3, 'command'), 0, 2, 'command') as messages.Command,
+    command: from.within(from.byte(3, 'command'), 0, 2, 'command') as messages.CommandKind,
     batch: from.has(4) || from.has(5) ? from.batch(4) : null,
   }
 }
@@ -169,7 +169,7 @@ function readCom(from: Reader): types.ComRecord {
     slot: from.within(from.uint53At(about + 8, 'slot'), 1, Infinity, 'slot'),
     ballot: from.uint53(1, 'ballot'),
     deps: from.uint53s(2, 'deps'),
-    command: from.within(from.byte(3, 'command'), 0, 2, 'command') as messages.Command,
+    command: from.within(from.byte(3, 'command'), 0, 2, 'command') as messages.CommandKind,
     batch: from.has(4) || from.has(5) ? from.batch(4) : null,
   }
 }

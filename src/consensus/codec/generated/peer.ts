@@ -60,7 +60,7 @@ export function read(from: Reader, start: number, end: number): types.AnyMessage
     case 24:
       return readNotice(from)
     case 25:
-      return readLevelNeeded(from)
+      return readVersionRequired(from)
     default:
       throw malformed(`type ${type} is not known`)
   }
@@ -118,7 +118,7 @@ export function write(to: Writer, value: types.AnyMessage): void {
     case 24:
       return writeNotice(to, value)
     case 25:
-      return writeLevelNeeded(to, value)
+      return writeVersionRequired(to, value)
   }
 }
 
@@ -178,7 +178,7 @@ function readAccept(from: Reader): types.Accept {
     slot: from.within(from.uint53At(about + 8, 'slot'), 1, Infinity, 'slot'),
     ballot: from.uint53(1, 'ballot'),
     deps: from.uint53s(2, 'deps'),
-    command: from.within(from.byte(3, 'command'), 0, 2, 'command') as messages.Command,
+    command: from.within(from.byte(3, 'command'), 0, 2, 'command') as messages.CommandKind,
     batch: from.has(4) || from.has(5) ? from.batch(4) : null,
   }
 }
@@ -227,7 +227,7 @@ function readCommit(from: Reader): types.Commit {
     slot: from.within(from.uint53At(about + 8, 'slot'), 1, Infinity, 'slot'),
     ballot: from.uint53(1, 'ballot'),
     deps: from.uint53s(2, 'deps'),
-    command: from.within(from.byte(3, 'command'), 0, 2, 'command') as messages.Command,
+    command: from.within(from.byte(3, 'command'), 0, 2, 'command') as messages.CommandKind,
     batch: from.has(4) || from.has(5) ? from.batch(4) : null,
   }
 }
@@ -277,7 +277,7 @@ function readRecoverOk(from: Reader): types.RecoverOk {
     ballot: from.uint53(1, 'ballot'),
     voteBallot: from.uint53(2, 'vote_ballot'),
     phase: from.within(from.byte(3, 'phase'), 0, 3, 'phase') as messages.Phase,
-    command: from.within(from.byte(4, 'command'), 0, 2, 'command') as messages.Command,
+    command: from.within(from.byte(4, 'command'), 0, 2, 'command') as messages.CommandKind,
     mode: from.within(from.byte(5, 'mode'), 0, 2, 'mode') as messages.Mode,
     ok: from.flag(6, 'ok'),
     initDeps: from.has(7) ? from.uint53s(7, 'init_deps') : null,
@@ -646,7 +646,7 @@ function readLogAsk(from: Reader): types.LogAsk {
     type: 21,
     epoch: from.uint32(0, 'epoch'),
     checkpoint: from.uint53(1, 'checkpoint'),
-    index: from.uint53(2, 'place'),
+    index: from.uint53(2, 'index'),
     gap: from.flag(3, 'gap'),
   }
 }
@@ -667,7 +667,7 @@ function readLogEntry(from: Reader): types.LogEntry {
     type: 22,
     epoch: from.uint32(0, 'epoch'),
     checkpoint: from.uint53(1, 'checkpoint'),
-    index: from.uint53(2, 'place'),
+    index: from.uint53(2, 'index'),
     row: from.within(from.uint32(3, 'row'), 0, limits.MAX_REPLICAS - 1, 'row'),
     commands: from.ubytes(4, limits.MAX_BATCH_BYTES, 'commands'),
   }
@@ -690,7 +690,7 @@ function readLogEnd(from: Reader): types.LogEnd {
     type: 23,
     epoch: from.uint32(0, 'epoch'),
     checkpoint: from.uint53(1, 'checkpoint'),
-    index: from.uint53(2, 'place'),
+    index: from.uint53(2, 'index'),
     start: from.ubytes(3, limits.MAX_EPOCH_START_BYTES, 'start'),
     members: from.ubytes(4, limits.MAX_EPOCH_START_BYTES, 'members'),
   }
@@ -724,8 +724,8 @@ function writeNotice(to: Writer, value: types.Notice): void {
   to.ubytes(value.bytes, limits.MAX_NOTICE_BYTES, 'bytes')
 }
 
-function readLevelNeeded(from: Reader): types.VersionRequired {
-  from.enter('LevelNeeded', 3)
+function readVersionRequired(from: Reader): types.VersionRequired {
+  from.enter('VersionRequired', 3)
   return {
     type: 25,
     epoch: from.uint32(0, 'epoch'),
@@ -734,10 +734,10 @@ function readLevelNeeded(from: Reader): types.VersionRequired {
   }
 }
 
-const LEVEL_NEEDED = shape(0x50585045, 25, 16, [4, 8, 12])
+const VERSION_REQUIRED = shape(0x50585045, 25, 16, [4, 8, 12])
 
-function writeLevelNeeded(to: Writer, value: types.VersionRequired): void {
-  to.begin(LEVEL_NEEDED)
+function writeVersionRequired(to: Writer, value: types.VersionRequired): void {
+  to.begin(VERSION_REQUIRED)
   to.uint32(value.epoch)
   to.uint32(value.format)
   to.uint32(value.machine)
