@@ -1,8 +1,7 @@
 /**
- * Builds what runs and what is published: dist/cli and dist/pages, which are the program, and the rest of dist/, which
- * is the library with its types. `node scripts/build.mjs program` leaves the library out: `npm start` does without. A
- * part that did not change since the last build is not built again. dist/ is replaced as a whole, so that a program
- * that runs from it never sees half of it. Reports on stderr, because `npm pack --json` uses stdout.
+ * Builds dist/: the `epaxos` command (dist/cli and dist/pages), and the library with its type declarations. A part whose
+ * sources did not change is not rebuilt. dist/ is replaced atomically, so that a running process never sees a partial
+ * build. Progress goes to stderr, because `npm pack --json` uses stdout.
  */
 import { spawnSync } from 'node:child_process'
 import {
@@ -40,7 +39,7 @@ if (!existsSync(engine) || !readFileSync(engine, 'utf8').includes(hashOf(['assem
   await told('engine', () => run('scripts/build-wasm.mjs'))
 }
 await step('program', 'cli/main.js', buildProgram)
-if (process.argv[2] !== 'program') await step('library', 'index.js', buildLibrary)
+await step('library', 'index.js', buildLibrary)
 
 /** Runs `make` in a copy of dist/, unless its result is there and was made from the same sources. */
 async function step(name, result, make) {
