@@ -192,7 +192,7 @@ test('says for whom the first start waits; one that starts no replica ends with 
     const [, pid] = /^replica 2 {2}pid (\d+)/m.exec(cli.stdout) as RegExpExecArray
     process.kill(Number(pid), 'SIGSTOP')
     try {
-      await cli.says(/^replica 0 is not ready: founding: waits for .*replica 2 \(127\.0\.0\.1:\d+\)/m)
+      await cli.says(/^replica 0 is not ready: bootstrap: waiting for .*replica 2 \(127\.0\.0\.1:\d+\)/m)
     } finally {
       process.kill(Number(pid), 'SIGCONT')
     }

@@ -82,7 +82,7 @@ test('wrong usage is 2, and asks nobody', async () => {
     [['add'], /the address HOST:PORT of a new member is missing/],
     [['add', 'a'], /not an address HOST:PORT: a/],
     [['add', 'a:0'], /port 0/],
-    [['add', '0.0.0.0:1'], /every address of a machine/],
+    [['add', '0.0.0.0:1'], /must not be a wildcard address/],
     [['add', 'a:1', 'b:1'], /unexpected argument b:1/],
     [['remove'], /the ID of a member is missing/],
     [['remove', '-1'], /a whole number from 0 to 4294967294, not -1/],

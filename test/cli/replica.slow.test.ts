@@ -140,7 +140,7 @@ test('refuses what cannot be with 2, and leaves no data directory', () =>
       [args.slice(0, 3), /--peers is missing/],
       [args.slice(0, 5), /--client is missing/],
       [args.slice(0, 7), /--data is missing/],
-      [with_(args, '--id', '1'), /id 1 is not a position in 1 peers/],
+      [with_(args, '--id', '1'), /invalid id: must be an index into peers \(0 to 0\), got 1/],
       [with_(args, '--peers', 'localhost'), /not an address HOST:PORT: localhost/],
       [with_(args, '--peers', '127.0.0.1:1,127.0.0.1:1'), /occurs twice/],
       [with_(args, '--client', '127.0.0.1:99999'), /not an address/],
@@ -150,12 +150,12 @@ test('refuses what cannot be with 2, and leaves no data directory', () =>
       [with_(args, '--peers', '127.0.0.1:1,127.0.0.1:01'), /occurs twice/],
       [with_(args, '--allowed-origins', 'https://example.org/'), /--allowed-origins: not an origin/],
       [with_(args, '--allowed-origins', 'example.org'), /--allowed-origins: not an origin/],
-      [with_(args, '--cluster', 'a/b'), /not a cluster's name/],
+      [with_(args, '--cluster', 'a/b'), /invalid cluster name/],
       [with_(args, '--secret-file', join(folder, 'absent')), /--secret-file: ENOENT/],
-      [[...args, '--advertise', 'db-0:7001'], /the URL to advertise is no URL such as/],
-      [[...args, '--advertise', 'http://0.0.0.0:7001'], /names no host that a client could reach/],
-      [[...args, '--advertise', `http://${'a'.repeat(300)}`], /is longer than 256 bytes/],
-      [[...args, '--advertise', 'http://me:pw@db-0:7001'], /has more than a scheme/],
+      [[...args, '--advertise', 'db-0:7001'], /invalid advertise URL: must be a URL such as/],
+      [[...args, '--advertise', 'http://0.0.0.0:7001'], /the host must not be a wildcard address/],
+      [[...args, '--advertise', `http://${'a'.repeat(300)}`], /must be at most 256 bytes/],
+      [[...args, '--advertise', 'http://me:pw@db-0:7001'], /must have only a scheme/],
     ]
     const cases = some('refused command lines of a replica', all, 6)
     const results = await Promise.all(cases.map(([args]) => runCli(args)))
@@ -182,8 +182,8 @@ test('joins instead of having an id and peers: by flag, variable or file; what c
       ],
       [['replica', ...rest, '--config', file], {}, /not an address HOST:PORT: x/],
       [['replica', ...rest], { EPAXOS_JOIN: 'y' }, /not an address HOST:PORT: y/],
-      [with_(line, '--join', '127.0.0.1:0'), {}, /join needs a port/],
-      [with_(line, '--join', peer.replace('127.0.0.1', '0.0.0.0')), {}, /every address of the machine/],
+      [with_(line, '--join', '127.0.0.1:0'), {}, /port must not be 0/],
+      [with_(line, '--join', peer.replace('127.0.0.1', '0.0.0.0')), {}, /must not be a wildcard address/],
       [[...line, '--durability', 'memory'], {}, /durability memory cannot join/],
       [line.slice(0, 5), {}, /--data is missing/],
       [line.slice(0, 3), {}, /--client is missing/],
@@ -228,9 +228,9 @@ test('with the id of another machine it says whose address this one has, and sta
     // Nobody has an address of this network.
     const own = place.args[place.args.indexOf('--peers') + 1] as string
     const args = with_(place.args, '--peers', `${own},192.0.2.1:7100`)
-    const why = /the id is wrong: 192.0.2.1:7100 is replica 1, and not on this machine; replica 0 is \(127/
+    const why = /wrong id: replica 1 \(192.0.2.1:7100\) is not on this machine, but replica 0 is \(127/
     endedWith(await runCli(with_(args, '--id', '1'), { env }), 2, why)
-    await answers(new Cli(args, { env }), place.url, 503, /founding: waits for replica 1/)
+    await answers(new Cli(args, { env }), place.url, 503, /bootstrap: waiting for replica 1/)
   }))
 
 test('advertises the given URL, and never an address that stands for every host', () =>
@@ -273,7 +273,7 @@ test('a flag beats the environment beats the file', () =>
     const { cluster, engine, durability } = JSON.parse((await statusOf(place.url, '/status')).text)
     assert.equal({ cluster, engine, durability }, { cluster: 'flag', engine: 'wasm', durability: 'memory' })
     assert.ok(
-      cli.logs.some(({ msg }) => /nothing survives/.test(String(msg))),
+      cli.logs.some(({ msg }) => /all data is lost/.test(String(msg))),
       'memory says what it means',
     )
   }))
@@ -323,13 +323,13 @@ test('says 503 and why while it is not ready, and stops with 0 also then', () =>
     const [place] = (await places(3, folder)) as [Place]
     const cli = new Cli(place.args)
     // It answers from its first moment on, and then has other reasons.
-    const why = /founding: waits for replica 1 \(127\.0\.0\.1:\d+\), replica 2 /
+    const why = /bootstrap: waiting for replica 1 \(127\.0\.0\.1:\d+\), replica 2 /
     await answers(cli, place.url, 503, why)
     assert.is((await statusOf(place.url, '/livez')).status, 200)
     assert.is((await statusOf(place.url, '/status')).status, 200)
     const put = await runCli(['put', 'k', 'v', '--url', place.url])
     assert.is(put.code, 4)
-    assert.match(put.stderr, /founding/)
+    assert.match(put.stderr, /bootstrap/)
     endedWith(await cli.kill('SIGTERM'), 0, /stopped/)
   }))
 
@@ -348,7 +348,8 @@ test('a directory knows who it is: it wins over --id, --peers and --join, and sa
     const place = await alone(folder)
     const [port] = await freePorts(1)
     const [own, other] = [place.args[place.args.indexOf('--peers') + 1] as string, `127.0.0.1:${port}`]
-    const saysSo = (cli: Cli) => cli.logs.filter(({ msg }) => /^the data directory says who/.test(String(msg))).length
+    const saysSo = (cli: Cli) =>
+      cli.logs.filter(({ msg }) => /^ignoring id, peers and join options/.test(String(msg))).length
     const first = await start(place)
     assert.is((await runCli(['put', 'k', 'v', '--url', place.url])).code, 0)
     assert.is(saysSo(first), 0)
@@ -444,7 +445,7 @@ test('with --exit-if-refused it ends with 5 on an empty disk; the others, found 
     const [{ url }, , place] = all as readonly Place[] as readonly [Place, Place, Place]
     await third.kill('SIGKILL')
     await rename(join(folder, '2'), join(folder, 'lost'))
-    endedWith(await runCli([...place.args, '--exit-if-refused']), 5, /another data directory/)
+    endedWith(await runCli([...place.args, '--exit-if-refused']), 5, /its data directory is lost/)
     assert.is((await runCli(['put', 'k', 'v', '--url', url])).code, 0)
     await rm(join(folder, '2'), { recursive: true })
     await rename(join(folder, 'lost'), join(folder, '2'))

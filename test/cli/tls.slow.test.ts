@@ -75,7 +75,7 @@ test('a cluster with TLS serves every command, and reads its certificate again a
     writeFileSync(file('127.0.0.1.crt'), 'no certificate')
     await hangUp(/SIGHUP: the certificate stays the one from before: .* is no certificate in PEM/)
     assert.is(await epaxos('get', 'greeting'), 'hello\n')
-    assert.not.match(cluster.stderr, /link closed/)
+    assert.not.match(cluster.stderr, /disconnected from peer/)
 
     // Another machine joins, with a certificate of its own.
     const host = '127.0.0.9'

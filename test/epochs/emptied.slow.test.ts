@@ -15,7 +15,7 @@ test('waits until it is taken in at its address, a second time as well, and vote
     await world.run(500)
     lost.crash()
     const back = emptied(world, lost, 2)
-    const asked = new RegExp(`knows this replica as ${id}, .*\`epaxos members replace ${id}\` takes it in`)
+    const asked = new RegExp(`lists this replica as member ${id}, .*run \`epaxos members replace ${id}\``)
     await reached(world, () => asked.test(back.runner?.notReady ?? ''), `it names ${id}: ${back.runner?.notReady}`)
     assert.match(await settled(world, ask(back, 'r k')), 'refused not_ready')
     await reached(world, () => back.warnings.some((warning) => asked.test(warning)), 'the log says it')
@@ -49,7 +49,7 @@ test('that founded its cluster alone does not found it again', async () => {
   // It knows by now that it is not new: it founds nothing when the others are silent, either.
   for (const place of world.replicas.slice(1, 3)) place.crash()
   await world.run(30_000)
-  assert.match(back.runner?.notReady ?? '', 'a cluster knows this replica, and is silent now')
+  assert.match(back.runner?.notReady ?? '', 'an existing cluster contacted this replica and has gone silent')
   for (const place of world.replicas.slice(1, 3)) place.start()
   const one = world.replicas[1] as Replica
   await reached(world, () => one.ready, 'the others are back')

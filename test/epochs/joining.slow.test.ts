@@ -103,7 +103,11 @@ test('a replica whose disk becomes full while it closes an epoch has written wha
   await world.run(500)
   await crashAfterClosing(world, two, async () => {
     void zero.change({ kind: 'remove', id: 1 })
-    await reached(world, () => two.runner?.notReady === 'the members are changing', 'it has executed the change')
+    await reached(
+      world,
+      () => two.runner?.notReady === 'a membership change is in progress',
+      'it has executed the change',
+    )
     two.directory.space.leave(10_000)
   })
   assert.is(await settled(world, ask(two, 'r k')), 'x')
@@ -183,7 +187,7 @@ test('a replica that follows but cannot write the state ends, and follows when s
   two.crash()
   assert.is(await settled(world, zero.change({ kind: 'remove', id: 3 })), null)
   two.start()
-  const follows = () => two.warnings.includes('the members have changed: this replica follows')
+  const follows = () => two.warnings.includes('peers are in a later epoch; following them from a checkpoint')
   await reached(world, follows, 'it follows')
   two.fill('checkpoints')
   await reached(world, () => two.ended !== null, 'it ends')

@@ -45,7 +45,7 @@ test('the epoch is renewed by one, although several notice at the same moment', 
   await reached(world, () => zero.epoch === 1 && one.epoch === 1, 'the next epoch')
   await world.run(900)
   assert.is(world.epochs.latest, 1)
-  assert.ok(!world.replicas.some(({ warnings }) => warnings.includes('the epoch is not renewed')))
+  assert.ok(!world.replicas.some(({ warnings }) => warnings.includes('epoch rollover failed')))
   await unload()
 })
 

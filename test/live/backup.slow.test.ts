@@ -239,7 +239,8 @@ test('members that were restored from different backups, or not at all, do not f
         const response = await fetch(`${cluster.url(id)}/readyz`).catch(() => null)
         return response === null ? '' : await response.text()
       }
-      const isRefused = async (why: RegExp) => why.test(await reason(2)) && /founding: waits for/.test(await reason(0))
+      const isRefused = async (why: RegExp) =>
+        why.test(await reason(2)) && /bootstrap: waiting for/.test(await reason(0))
       const origin = /not restored from the same backup/
       await until('the one from the second backup is refused', () => isRefused(origin))
       const unfounded = await fetch(`${cluster.url(0)}/kv/k?consistency=stale`)

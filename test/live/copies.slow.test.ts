@@ -38,7 +38,7 @@ test('of a member and a copy of it that was started beside it, one is refused', 
     zero.cli.process.kill('SIGSTOP')
     cluster.copy(cluster.path('0'), 'copy')
     const copy = await cluster.start(0, { directory: 'copy', elsewhere: true })
-    await until('the copy is linked', async () => (copy.cli.stderr.match(/"linked"/g) ?? []).length >= 2)
+    await until('the copy is linked', async () => (copy.cli.stderr.match(/"connected to peer"/g) ?? []).length >= 2)
     await write(one, 'meanwhile')
     zero.cli.process.kill('SIGCONT')
     const answers = await Promise.all(Array.from({ length: WRITES }, (_, i) => zero.put(`after${i}`, 'v')))
@@ -80,7 +80,7 @@ test('an older copy of a disk that is put back is refused: it answers nothing, e
       await older.cli.kill('SIGTERM')
       older = await cluster.start(1)
     }
-    await older.notReady(/refused by replica 2 \(.*\): it has seen a later start of this data directory/)
+    await older.notReady(/refused by replica 2 \(.*\): the peer has seen a later start of this data directory/)
     await pause(WRONG_MS)
     for (const at of [older, second]) for (let i = 0; i < WRITES; i++) assert.is(await at.get(`k${i}`), 503)
     assert.not(older.cli.ended || second.cli.ended, "one peer's word ends nobody")
@@ -104,7 +104,7 @@ test('a member of another cluster at the address of one that is down is refused,
     const [zero, one, two] = (await a.startAll()) as [HandStarted, HandStarted, HandStarted]
     await one.cli.kill('SIGTERM')
     const stranger = await a.start(1, { directory: 'stranger' })
-    await stranger.notReady(/refused by replica 0 .*: it belongs to another cluster, by its cluster id/)
+    await stranger.notReady(/refused by replica 0 .*: cluster id mismatch/)
     await pause(WRONG_MS)
     assert.not(
       [zero, two, stranger].some(({ cli }) => cli.ended),

@@ -20,23 +20,25 @@ async function nothingIsAnswered(...all: HandStarted[]): Promise<void> {
 test('two of three that lose a disk before the third has met all answer nothing, and say why', () =>
   ByHand.use(3, async (cluster) => {
     const first = [await cluster.start(0), await cluster.start(1)]
-    for (const one of first) await one.notReady(/^founding: waits for replica \d \(127\.0\.0\.1:\d+\), replica 2 /)
+    for (const one of first) await one.notReady(/^bootstrap: waiting for replica \d \(127\.0\.0\.1:\d+\), replica 2 /)
     await nothingIsAnswered(...first)
     await Promise.all(first.map(({ cli }) => cli.kill()))
     cluster.empty('0')
 
     const [empty, third] = [await cluster.start(0), await cluster.start(2)]
     await pause(WRONG_MS)
-    await empty.notReady(/founding: waits for .*replica 1 /)
-    await third.notReady(/founding: waits for .*replica 1 /)
+    await empty.notReady(/bootstrap: waiting for .*replica 1 /)
+    await third.notReady(/bootstrap: waiting for .*replica 1 /)
     await nothingIsAnswered(empty, third)
     assert.is((await third.status()).clusterId, null)
 
     const second = await cluster.start(1)
-    await empty.notReady(/founding: .*; refused by replica 1 \(.*\): it has another data directory under this id/)
+    await empty.notReady(
+      /bootstrap: .*; refused by replica 1 \(.*\): this id is registered with a different data directory/,
+    )
     await pause(WRONG_MS)
     await nothingIsAnswered(empty, second, third)
-    assert.ok(third.cli.stderr.includes('founding: waits for'), 'the log says it, too')
+    assert.ok(third.cli.stderr.includes('bootstrap: waiting for'), 'the log says it, too')
 
     // Nothing was ever answered: all begin again.
     await Promise.all([empty, second, third].map(({ cli }) => cli.kill()))
@@ -51,10 +53,10 @@ test('two of three that lose a disk before the third has met all answer nothing,
 test('the members come one after the other, with restarts in between; then any majority starts', () =>
   ByHand.use(3, async (cluster) => {
     const first = await cluster.start(2)
-    await first.notReady(/founding: waits for replica 0 .*, replica 1 /)
+    await first.notReady(/bootstrap: waiting for replica 0 .*, replica 1 /)
     await first.cli.kill()
     const [second, again] = [await cluster.start(0), await cluster.start(2)]
-    await again.notReady(/founding/)
+    await again.notReady(/bootstrap/)
     await second.cli.kill('SIGTERM')
     const all = [await cluster.start(0), await cluster.start(1), again]
     await Promise.all(all.map((one) => one.ready()))

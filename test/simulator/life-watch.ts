@@ -129,7 +129,8 @@ export class LifeWatch {
 
   /** What shows nowhere else. */
   logged(message: string): void {
-    if (message === 'the members have changed: this replica follows') this.#followsMs = this.#world.time.now
+    if (message === 'peers are in a later epoch; following them from a checkpoint')
+      this.#followsMs = this.#world.time.now
     const what = LOGGED.get(message)
     if (what !== undefined) this.#world.counters.add(what)
   }
@@ -301,8 +302,8 @@ export class LifeWatch {
 }
 
 const LOGGED = new Map([
-  ['joining: it has the state, and follows', 'joiners that learn the state'],
-  ['joined with the state that was learned', 'joiners that begin with what they learned'],
+  ['joining: checkpoint loaded, replicating from the member', 'joiners that learn the state'],
+  ['joined the cluster with the replicated state', 'joiners that begin with what they learned'],
   ['restored the state with which an epoch has ended', 'restarts that execute the epoch before once more'],
 ])
 

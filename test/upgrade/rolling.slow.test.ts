@@ -131,7 +131,7 @@ test('replicas get the next program one by one, some go back and forth, and then
       for (const id of early) await restart(id, LATER)
       const refused = await upgrade()
       assert.is(refused.code, 1, refused.stderr)
-      assert.match(refused.stderr, /replica 0 .* must be up, with a program that knows format/)
+      assert.match(refused.stderr, /replica 0 .* must be up and run a binary that supports format/)
       for (const id of early) await restart(id, null)
       for (const id of [1, 2, 0]) await restart(id, LATER)
       await until('its port for Redis', async () => (await redis.send('ping')).startsWith('+PONG'))

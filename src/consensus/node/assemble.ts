@@ -58,7 +58,8 @@ export async function assemble<Made>(options: ReplicaOptions, construct: (parts:
     const { owner, foundingLevel } = disk.directory
     const self = disk.isNew ? asked : selfByDirectory(resolved, owner, newest, foundingLevel)
     if (self.members !== null) disk.directory.assertReads(self.members.clusterVersion)
-    if (self.differs) logger.info(logFieldsOf(self), 'the data directory says who this replica is, not its options')
+    if (self.differs)
+      logger.info(logFieldsOf(self), 'ignoring id, peers and join options that differ from the data directory')
     assertSecretIfExposed(self.listen, secret)
     const security = await securityOf(resolved, self)
     if (newest === null) await disk.directory.belongTo(ownerOf(resolved, self), disk.isNew)

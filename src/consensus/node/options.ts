@@ -164,41 +164,51 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
   for (const method of METHODS) {
     check(
       typeof machine?.[method] === 'function',
-      `a replica needs a state machine, with the method ${method}: jsonMachine() makes one`,
+      `invalid machine: must be a state machine with the method ${method}; create one with jsonMachine()`,
     )
     const isAsync = machine[method].constructor.name === 'AsyncFunction'
-    check(!isAsync, `the method ${method} of a state machine must not be async: nobody waits for it`)
+    check(!isAsync, `invalid machine: the method ${method} must not be async, because it is not awaited`)
   }
   // Throws now, not when the first checkpoint is taken. With `capture` there is no need for a snapshot.
   if (machine.capture === undefined) Array.from(snapshotChunks(machine))
-  check(isClusterName(cluster), `not a cluster's name (letters, digits, . _ -): ${cluster}`)
-  check(durability === 'fsync' || durability === 'memory', `durability is fsync or memory, not ${durability}`)
-  check(JOURNAL_KINDS.includes(journal), `journal is ${JOURNAL_KINDS.join(' or ')}, not ${journal}`)
-  check(engine === 'wasm' || engine === 'reference', `engine is wasm or reference, not ${engine}`)
-  check(server === undefined || server === 'uws' || server === 'node', `server is uws or node, not ${server}`)
+  check(isClusterName(cluster), `invalid cluster name: must be 1 to 64 letters, digits or . _ -, got ${cluster}`)
+  check(
+    durability === 'fsync' || durability === 'memory',
+    `invalid durability: must be fsync or memory, got ${durability}`,
+  )
+  check(JOURNAL_KINDS.includes(journal), `invalid journal: must be ${JOURNAL_KINDS.join(' or ')}, got ${journal}`)
+  check(engine === 'wasm' || engine === 'reference', `invalid engine: must be wasm or reference, got ${engine}`)
+  check(
+    server === undefined || server === 'uws' || server === 'node',
+    `invalid server: must be uws or node, got ${server}`,
+  )
   check(durability === 'memory' || Boolean(options.data), 'durability fsync needs a data directory')
   const { bootstrap = true, exitIfRefused = false } = options
-  check(bootstrap || durability === 'fsync', 'a replica with durability memory begins with a founding')
+  check(bootstrap || durability === 'fsync', 'bootstrap cannot be disabled with durability memory')
   const requestTimeoutMs = options.requestTimeoutMs ?? 2000
   const isTimeout = requestTimeoutMs >= 1 && requestTimeoutMs <= MAX_TIMER_MS
-  check(isTimeout, `not a timeout from 1 to ${MAX_TIMER_MS} ms: ${requestTimeoutMs}`)
+  check(isTimeout, `invalid requestTimeoutMs: must be from 1 to ${MAX_TIMER_MS}, got ${requestTimeoutMs}`)
   const sessionTtlMs = options.sessionTtlMs ?? SESSION_TTL_MS
   const isTtl = sessionTtlMs >= MIN_SESSION_TTL_MS && Number.isSafeInteger(sessionTtlMs)
-  check(isTtl, `a session lives for at least ${MIN_SESSION_TTL_MS} ms: ${sessionTtlMs}`)
+  check(isTtl, `invalid sessionTtlMs: must be an integer of ${MIN_SESSION_TTL_MS} or more, got ${sessionTtlMs}`)
   const { backlogLimitBytes = BACKLOG_LIMIT_BYTES } = options
   const isLimit = Number.isSafeInteger(backlogLimitBytes) && backlogLimitBytes >= 0
-  check(isLimit, `not a number of bytes that may be held: ${backlogLimitBytes}`)
+  check(isLimit, `invalid backlogLimitBytes: must be an integer of 0 or more, got ${backlogLimitBytes}`)
   const { upgradeAfterMs = UPGRADE_AFTER_MS } = options
-  check(upgradeAfterMs >= 0, `not a time after which the cluster rises: ${upgradeAfterMs}`)
+  check(upgradeAfterMs >= 0, `invalid upgradeAfterMs: must be 0 or more, got ${upgradeAfterMs}`)
   const { version = 0 } = machine
-  check(isVersion(version), `the version of a state machine is a whole number below 2^32 - 1, not ${version}`)
+  check(isVersion(version), `invalid state machine version: must be an integer from 0 to 2^32 - 2, got ${version}`)
   const secret = secretBytes(options.secret)
   const { tls = null, advertise = '' } = options
   if (tls !== null) assertNames('tls', tls, ['cert', 'key', 'ca'], ErrorCode.configuration)
-  for (const part of ['cert', 'key', 'ca'] as const) check(tls === null || Boolean(tls[part]), `tls lacks its ${part}`)
+  for (const part of ['cert', 'key', 'ca'] as const)
+    check(tls === null || Boolean(tls[part]), `invalid tls: ${part} is missing`)
   const wrongUrl = advertise === '' ? null : whyNotAdvertised(advertise)
-  check(wrongUrl === null, `the URL to advertise ${wrongUrl}: ${advertise.slice(0, 300)}`)
-  check(tls === null || !/^(http|ws):/i.test(advertise), `with TLS the URL to advertise is https://…: ${advertise}`)
+  check(wrongUrl === null, `invalid advertise URL: ${wrongUrl}, got ${advertise.slice(0, 300)}`)
+  check(
+    tls === null || !/^(http|ws):/i.test(advertise),
+    `invalid advertise URL: must be https://… with TLS, got ${advertise}`,
+  )
   assertSecretIfExposed(place.listen, secret)
   return {
     ...place,
@@ -239,36 +249,42 @@ function warnOfFailure({ message, stack = '' }: Error): void {
  */
 export function secretBytes(given: Uint8Array | string | null | undefined): Uint8Array | null {
   const secret = typeof given === 'string' ? new TextEncoder().encode(given) : (given ?? null)
-  check(secret === null || secret.length >= 8, 'a secret has at least 8 bytes')
+  check(secret === null || secret.length >= 8, 'invalid secret: must be at least 8 bytes long')
   return secret
 }
 
 /** Throws an `EpaxosError` with code `configuration` if others than this machine could link without a secret. */
 export function assertSecretIfExposed({ host }: Address, secret: Uint8Array | null): void {
-  check(isLoopback(host) || secret !== null, `listening beyond loopback (${host}) needs a secret`)
+  check(isLoopback(host) || secret !== null, `listening on a non-loopback address (${host}) needs a secret`)
 }
 
 type Placement = Pick<ResolvedOptions, 'id' | 'peers' | 'listen'>
 
 function initialMemberPlacement({ id, peers: texts }: ReplicaOptions): Placement {
-  check(id !== undefined && texts !== undefined, 'a replica has an id and peers, or join')
-  check(Array.isArray(texts), `peers are a list of addresses, not ${texts}`)
+  check(id !== undefined && texts !== undefined, 'a replica needs either id and peers, or join')
+  check(Array.isArray(texts), `invalid peers: must be an array of addresses, got ${texts}`)
   const peers = texts.map(parseAddress)
-  check(peers.length >= 1 && peers.length <= MAX_REPLICAS, `1 to ${MAX_REPLICAS} peers, not ${peers.length}`)
-  check(typeof id === 'number', `id is a number, not the ${typeof id} ${id}: use Number(…)`)
-  check(Number.isInteger(id) && id >= 0 && id < peers.length, `id ${id} is not a position in ${peers.length} peers`)
-  check(new Set(peers.map(formatAddress)).size === peers.length, 'an address occurs twice among the peers')
+  check(
+    peers.length >= 1 && peers.length <= MAX_REPLICAS,
+    `invalid peers: must be 1 to ${MAX_REPLICAS} addresses, got ${peers.length}`,
+  )
+  check(typeof id === 'number', `invalid id: must be a number, got the ${typeof id} ${id}; use Number(…)`)
+  check(
+    Number.isInteger(id) && id >= 0 && id < peers.length,
+    `invalid id: must be an index into peers (0 to ${peers.length - 1}), got ${id}`,
+  )
+  check(new Set(peers.map(formatAddress)).size === peers.length, 'invalid peers: an address occurs twice')
   return { id, peers, listen: peers[id] as Address }
 }
 
 function learnerPlacement({ id, peers, durability }: ReplicaOptions, join: string): Placement {
-  check(id === undefined && peers === undefined, 'join is instead of id and peers')
-  check(durability !== 'memory', 'a replica with durability memory cannot join: it would not come back as a member')
+  check(id === undefined && peers === undefined, 'join cannot be combined with id or peers')
+  check(durability !== 'memory', 'a replica with durability memory cannot join: it could not restart as a member')
   const listen = parseAddress(join)
-  check(listen.port !== 0, `join needs a port that the members can know, not 0: ${join}`)
+  check(listen.port !== 0, `invalid join address: the port must not be 0, got ${join}`)
   const how =
-    'give the address at which the members reach this replica: of a member, the one that `epaxos members` shows'
-  check(!isAnyHost(listen.host), `join stands for every address of the machine: ${join}; ${how}`)
+    'use the address at which the members reach this replica (for a member, the one that `epaxos members` shows)'
+  check(!isAnyHost(listen.host), `invalid join address: must not be a wildcard address, got ${join}; ${how}`)
   return { id: null, peers: [], listen }
 }
 

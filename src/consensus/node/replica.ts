@@ -44,7 +44,7 @@ const REASON_MS = 1000
 const SECURITY_MS = 60_000
 
 /** The warning of a cluster whose last backup was a final one. */
-const READ_ONLY = 'the cluster takes no writes since its final backup: epaxos resume ends that'
+const READ_ONLY = 'the cluster is read-only since its final backup: run `epaxos resume` to accept writes again'
 
 /** One replica of a replicated state machine: it takes commands and returns their results once they have executed. */
 export class Replica extends LocalCalls implements Requests {
@@ -147,10 +147,13 @@ export class Replica extends LocalCalls implements Requests {
   async #start(): Promise<void> {
     const { logger, durability } = this.#options
     const { kind, reason } = this.#server
-    logger.info({ server: kind, ...(reason !== '' && { reason }) }, 'the server of the peer port')
-    if (this.#disk !== null) logger.info({ journal: this.#disk.journal.kind }, 'the journal of the data directory')
+    logger.info({ server: kind, ...(reason !== '' && { reason }) }, 'peer server selected')
+    if (this.#disk !== null) logger.info({ journal: this.#disk.journal.kind }, 'journal opened')
     if (durability === 'memory') {
-      logger.warn({}, 'durability memory: nothing survives this process, which must not come back under its id')
+      logger.warn(
+        {},
+        'durability is memory: all data is lost when this process exits, and it must not be restarted with the same id',
+      )
     }
     const stops = [
       realClock.every(REASON_MS, () => this.notReady),
@@ -189,7 +192,7 @@ export class Replica extends LocalCalls implements Requests {
 
   #ended(): EpaxosError {
     const cause = this.#failure
-    if (cause === null) return new EpaxosError(ErrorCode.closed, 'the replica has ended')
+    if (cause === null) return new EpaxosError(ErrorCode.closed, 'the replica is closed')
     return new EpaxosError(ErrorCode.closed, `the replica has failed: ${cause.message}`, { cause })
   }
 
@@ -341,10 +344,10 @@ export class Replica extends LocalCalls implements Requests {
     const lacking = upgrade.lacking.map(({ id, address }) => `replica ${id} (${address})`)
     const todo =
       lacking.length === 0
-        ? 'epaxos upgrade, or a day, ends that'
-        : `first the new version is needed at ${lacking.join(', ')}`
+        ? 'run `epaxos upgrade`, or wait for the automatic upgrade (by default after a day)'
+        : `first start the new version on ${lacking.join(', ')}`
     return [
-      `the cluster has ${clusterVersionText(members.clusterVersion)}, and could have ${clusterVersionText(upgrade.highest)}: ${todo}`,
+      `the cluster is at ${clusterVersionText(members.clusterVersion)} and can be upgraded to ${clusterVersionText(upgrade.highest)}: ${todo}`,
     ]
   }
 

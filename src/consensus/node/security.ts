@@ -38,7 +38,7 @@ export class Security {
   }
 
   /** A port is open at the host. */
-  recordListener(host: string, audience: 'replicas' | 'clients' | 'clients of Redis'): void {
+  recordListener(host: string, audience: 'replicas' | 'clients' | 'Redis clients'): void {
     if (!isLoopback(host)) this.#exposed.add(audience)
   }
 
@@ -48,7 +48,7 @@ export class Security {
     this.#isRefreshing = true
     try {
       const isNew = await this.tls?.refresh()
-      if (isNew) this.#logger.info({ certificateUntil: this.status.certificateUntil }, 'a new certificate was found')
+      if (isNew) this.#logger.info({ certificateUntil: this.status.certificateUntil }, 'new certificate loaded')
     } catch {
       // It says why.
     } finally {
@@ -68,12 +68,12 @@ export class Security {
   get #plain(): string | null {
     if (this.tls !== null || this.#exposed.size === 0) return null
     const audiences = [...this.#exposed].join(', ')
-    return `no TLS: everybody on the network can read and change what goes to and from ${audiences} (--tls-cert)`
+    return `no TLS: anyone on the network can read and modify the traffic to and from ${audiences} (--tls-cert)`
   }
 
   get #refusal(): string | null {
     const refusal = this.tls?.refusal ?? null
-    return refusal && `a new certificate was found, but the old one goes on: ${refusal}`
+    return refusal && `failed to load the new certificate; still using the old one: ${refusal}`
   }
 
   get #expiry(): string | null {
@@ -82,7 +82,7 @@ export class Security {
     const leftMs = untilMs - Date.now()
     if (leftMs > Math.min(lifetimeMs * LATE_PART, LATE_DAYS * DAY_MS)) return null
     const when = new Date(untilMs).toISOString()
-    if (leftMs <= 0) return `the certificate has expired at ${when}: nobody links to this replica any more`
-    return `the certificate expires at ${when}: put a new one in its place`
+    if (leftMs <= 0) return `the certificate expired at ${when}: new connections to this replica fail`
+    return `the certificate expires at ${when}: replace it before then`
   }
 }

@@ -54,8 +54,8 @@ export function selfByDirectory(
   const isSameSize = options.peers.length === replicas
   const addresses = isSameSize ? options.peers.map(formatAddress) : owner.addresses
   if (addresses === undefined) {
-    const whose = `The data directory belongs to replica ${id} of ${replicas}, and does not know their addresses`
-    throw new EpaxosError(ErrorCode.foreignDirectory, `${whose}: start it with --id ${id} and all of them in --peers`)
+    const whose = `the data directory belongs to replica ${id} of ${replicas}, but does not record the member addresses`
+    throw new EpaxosError(ErrorCode.foreignDirectory, `${whose}: start it with --id ${id} and all addresses in --peers`)
   }
   const members = initialMembership(addresses, { clusterVersion: level })
   const listen = parseAddress(addresses[id] as string)
@@ -70,8 +70,8 @@ export async function assertOwnMachine({ id, listen, members }: LocalNode): Prom
   if (members === null || (await isHere(listen.host))) return
   for (const { id: other, address } of members.members) {
     if (!(await isHere(parseAddress(address).host))) continue
-    const whose = `${formatAddress(listen)} is replica ${id}, and not on this machine; replica ${other} is`
-    throw new EpaxosError(ErrorCode.configuration, `the id is wrong: ${whose} (${address})`)
+    const whose = `replica ${id} (${formatAddress(listen)}) is not on this machine, but replica ${other} is`
+    throw new EpaxosError(ErrorCode.configuration, `wrong id: ${whose} (${address})`)
   }
 }
 

@@ -214,7 +214,7 @@ export class RedisPort implements Port, RedisServer {
     this.port = await listen(this.#server, { host: this.host, port: this.port })
     this.#server.on('error', (error) => this.#logger.warn({ error: error.message }, 'a connection was not taken'))
     this.start()
-    this.replica.security.recordListener(this.host, 'clients of Redis')
+    this.replica.security.recordListener(this.host, 'Redis clients')
   }
 
   /** Subscribes to the turns of the replica, and announces this port to the other members. */

@@ -46,7 +46,7 @@ function majorityOf({ length }: readonly Judged[]): number {
 
 function ofNotReady({ id, reason }: ReplicaStatus, replicas: readonly Judged[]): Said {
   if (id === null) return ['fair', 'This replica belongs to no cluster yet.', `It says: ${reason}.`]
-  if (reason.startsWith('founding')) return ['fair', 'The cluster is starting.', 'The first start needs all replicas.']
+  if (reason.startsWith('bootstrap')) return ['fair', 'The cluster is starting.', 'The first start needs all replicas.']
   if (replicas.some(({ state }) => state === notLinkedTo(id))) {
     return [
       'bad',

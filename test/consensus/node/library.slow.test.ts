@@ -144,7 +144,7 @@ test('a command that waits for a replica that never becomes ready is refused, wi
   const replica = await Replica.open({ id: 0, peers, durability: 'memory', machine, requestTimeoutMs: 100 })
   const refusal = await replica.propose(putCommand('a', 'b')).catch((error) => error)
   assert.equal([refusal.code, refusal.outcome], ['not_ready', 'refused'])
-  assert.match(refusal.message, 'founding: waits for replica 1')
+  assert.match(refusal.message, 'bootstrap: waiting for replica 1')
   const ready = replica.ready().catch((error) => error)
   await replica.close()
   assert.is((await ready).code, 'closed')
@@ -159,7 +159,7 @@ test('who waits for a replica learns after some seconds for whom that waits, als
   const logging = await Replica.open({ ...about, peers: peers.slice(2), logger })
   const ends = [silent, logging].map((replica) => replica.ready().catch(({ code }) => code))
   const [warning] = (await once(process, 'warning')) as [Error]
-  assert.match(warning.message, `not ready: founding: waits for replica 1 (${peers[1]})`)
+  assert.match(warning.message, `not ready: bootstrap: waiting for replica 1 (${peers[1]})`)
   const toLogger = `waits for replica 1 (${peers[3]})`
   await until(() => logged.some((line) => line.includes(toLogger)), 'the logger to be told')
   await Promise.all([silent.close(), logging.close()])
@@ -209,7 +209,7 @@ test('who writes an `apply` that is not the same everywhere learns it, without a
   const warned = once(process, 'warning')
   await replicas[0]?.propose(Uint8Array.of(7))
   const [{ message }] = (await warned) as [Error]
-  assert.match(message, 'apply() of the state machine is not the same everywhere')
+  assert.match(message, 'apply() or snapshot() of the state machine is not deterministic')
   assert.match(message, 'another state after the same instances')
   await Promise.all(replicas.map((replica) => replica.close()))
 })
@@ -230,7 +230,7 @@ test('a snapshot that fails is said early, and ends no replica that does not nee
   const warned = once(process, 'warning')
   await one.propose(Uint8Array.of(7))
   const [{ message }] = (await warned) as [Error]
-  assert.match(message, /^snapshot\(\) of the state machine fails, .* BigInt/)
+  assert.match(message, /^snapshot\(\) of the state machine failed; .* BigInt/)
   await two.propose(Uint8Array.of(7))
   assert.equal([one.notReady, two.notReady], [null, null])
   const server = await serveClients(one, { host: '127.0.0.1', port: 0 })

@@ -88,7 +88,7 @@ test('differs among founders: they refuse each other, and nobody is told to upgr
       )
       try {
         for (const founder of founders) {
-          await until('it is refused', async () => /another version/.test(founder.notReady ?? ''))
+          await until('it is refused', async () => /incompatible protocol version/.test(founder.notReady ?? ''))
           assert.equal(founder.status().warnings, [])
         }
       } finally {

@@ -17,10 +17,13 @@ function refused(wrong: Partial<ReplicaOptions>, why: RegExp): void {
 test('what cannot be is refused, and named', () => {
   assert.is(resolveOptions(good).requestTimeoutMs, 2000)
   refused({ id: 1 }, /id 1/)
-  refused({ id: 0.5 }, /id 0\.5/)
-  refused({ peers: [] }, /not 0/)
-  refused({ peers: '127.0.0.1:7101' as unknown as string[] }, /peers are a list of addresses, not 127\.0\.0\.1:7101/)
-  refused({ machine: KeyValueMachine as unknown as KeyValueMachine }, /a state machine, with the method footprint/)
+  refused({ id: 0.5 }, /invalid id: .* got 0\.5/)
+  refused({ peers: [] }, /got 0/)
+  refused(
+    { peers: '127.0.0.1:7101' as unknown as string[] },
+    /peers: must be an array of addresses, got 127\.0\.0\.1:7101/,
+  )
+  refused({ machine: KeyValueMachine as unknown as KeyValueMachine }, /a state machine with the method footprint/)
   refused({ peers: ['127.0.0.1'] }, /not an address HOST:PORT: 127\.0\.0\.1$/)
   refused({ peers: ['127.0.0.1:65536'] }, /not an address/)
   refused({ peers: ['[::g]:1'] }, /not an address/)
@@ -28,7 +31,7 @@ test('what cannot be is refused, and named', () => {
   refused({ peers: ['127.0.0.1:1', '127.0.0.1:01'] }, /twice/)
   refused({ cluster: 'a b' }, /a b/)
   refused({ secret: 'short' }, /8 bytes/)
-  refused({ id: '0' } as object, /not the string 0: use Number/)
+  refused({ id: '0' } as object, /got the string 0; use Number/)
   refused({ fouding: false } as object, /a replica has .*, not fouding/)
 })
 
@@ -53,33 +56,33 @@ test('a replica that joins has neither id nor peers, a port, and a disk', () => 
   const { id, peers, listen, data } = resolveOptions(joiner)
   assert.equal({ id, peers, listen, data }, { id: null, peers: [], listen: { host: '::1', port: 7105 }, data: 'data' })
   assert.equal(resolveOptions(good).listen, { host: '127.0.0.1', port: 7101 })
-  refusedJoiner({ id: 0 }, /join is instead of id and peers/)
-  refusedJoiner({ peers: ['127.0.0.1:7101'] }, /join is instead of id and peers/)
+  refusedJoiner({ id: 0 }, /join cannot be combined with id or peers/)
+  refusedJoiner({ peers: ['127.0.0.1:7101'] }, /join cannot be combined with id or peers/)
   refusedJoiner({ durability: 'memory' }, /durability memory cannot join/)
   refusedJoiner({ join: '127.0.0.1' }, /not an address HOST:PORT: 127\.0\.0\.1$/)
   refusedJoiner({ join: '' }, /not an address/)
-  refusedJoiner({ join: '127.0.0.1:0' }, /needs a port/)
+  refusedJoiner({ join: '127.0.0.1:0' }, /port must not be 0/)
   for (const host of ['0.0.0.0', '0', '00.0.0.0', '[::]', '[::0]', '[::ffff:0.0.0.0]']) {
-    refusedJoiner({ join: `${host}:7105`, secret: 'of many bytes' }, /every address of the machine/)
+    refusedJoiner({ join: `${host}:7105`, secret: 'of many bytes' }, /must not be a wildcard address/)
   }
-  refusedJoiner({ join: '10.0.0.1:7105' }, /beyond loopback \(10\.0\.0\.1\) needs a secret/)
+  refusedJoiner({ join: '10.0.0.1:7105' }, /non-loopback address \(10\.0\.0\.1\) needs a secret/)
   assert.is(resolveOptions({ ...joiner, join: '10.0.0.1:7105', secret: 'of many bytes' }).listen.port, 7105)
   const { id: _, peers: __, ...nobody } = good
-  throws(() => resolveOptions(nobody), /an id and peers, or join/)
-  throws(() => resolveOptions({ ...nobody, id: 0 }), /an id and peers, or join/)
+  throws(() => resolveOptions(nobody), /either id and peers, or join/)
+  throws(() => resolveOptions({ ...nobody, id: 0 }), /either id and peers, or join/)
 })
 
 test('a timeout is one that a timer can wait for', () => {
   // A timer with a longer time fires at once.
   for (const requestTimeoutMs of [0, -1, Number.NaN, Number.POSITIVE_INFINITY, 2 ** 31]) {
-    refused({ requestTimeoutMs }, /timeout/)
+    refused({ requestTimeoutMs }, /invalid requestTimeoutMs/)
   }
   assert.is(resolveOptions({ ...good, requestTimeoutMs: 2 ** 31 - 1 }).requestTimeoutMs, 2 ** 31 - 1)
 })
 
 test('a session lives for a day, or as long as said, but for no less than a minute', () => {
   for (const sessionTtlMs of [0, 59_999, 1e5 + 0.5, Number.NaN, Number.POSITIVE_INFINITY]) {
-    refused({ sessionTtlMs }, /a session lives/)
+    refused({ sessionTtlMs }, /invalid sessionTtlMs/)
   }
   assert.is(resolveOptions({ ...good, sessionTtlMs: 60_000 }).sessionTtlMs, 60_000)
   assert.is(resolveOptions(good).sessionTtlMs, 86_400_000)

@@ -157,7 +157,7 @@ test('what has executed and is not answered yet has no deadline, and is answered
 
 test('what has executed and is not answered yet is unknown after a stop of the process', () => {
   const client = withUnanswered()
-  client.proposals.abandon('timeout', 'the replica was stopped meanwhile')
+  client.proposals.abandon('timeout', 'the process of the replica was paused during the request')
   client.proposals.run(UNLIMITED)
   assert.equal(client.answers, ['done', 'unknown', 'unknown'])
 })
@@ -303,7 +303,7 @@ test('what is asked because a write was given up is not given up with it', () =>
       if (outcomes.length < 5) write(`behind ${key}`)
     })
   write('a')
-  proposals.abandon('timeout', 'the replica was stopped meanwhile')
+  proposals.abandon('timeout', 'the process of the replica was paused during the request')
   assert.equal(outcomes, ['a unknown'])
   assert.is(proposals.waiting, 1)
 })

@@ -104,7 +104,7 @@ test('what is asked because a read was given up is not given up with it', () => 
       if (outcomes.length < 5) ask(`behind ${key}`)
     })
   ask('a')
-  reads.abandon(ErrorCode.timeout, 'the replica was stopped meanwhile')
+  reads.abandon(ErrorCode.timeout, 'the process of the replica was paused during the request')
   assert.equal(outcomes, ['a unknown'])
   assert.is(reads.waiting, 1)
 })

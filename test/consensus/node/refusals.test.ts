@@ -40,7 +40,7 @@ test('a replica that is not founded ends when several members know its id with a
   refusals.refused(3, 'amnesiac', null)
   assert.is(refusals.fatalReason(fresh), null)
   refusals.refused(4, 'amnesiac', OURS)
-  assert.match(refusals.fatalReason(fresh) ?? '', /replicas 0, 4 .* another data directory/)
+  assert.match(refusals.fatalReason(fresh) ?? '', /replicas 0, 4 .* a different data directory/)
   const ofTwo = new Refusals(0)
   ofTwo.refused(1, 'amnesiac', OURS)
   assert.is(ofTwo.fatalReason(fresh), null, "one peer's word ends nobody")
@@ -74,7 +74,7 @@ test('a replica without its disk learns that it is to be replaced, if its cluste
   refusals.refused(1, 'amnesiac', OURS)
   assert.match(
     refusals.describe(() => ''),
-    /another data directory under this id; a member that lost its disk is replaced.*`epaxos members replace`/,
+    /a different data directory; replace a member that lost its disk with `epaxos members replace`/,
   )
   refusals.refused(2, 'amnesiac', OURS)
   assert.match(refusals.fatalReason(member) ?? '', /`epaxos members replace`/)

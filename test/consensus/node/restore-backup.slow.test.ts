@@ -173,7 +173,7 @@ test('a restored member that is started by the command line of a joiner hears wh
       (error: EpaxosError) => error,
     )
     assert.is(code, 'foreign_directory')
-    assert.match(message, 'start it with --id 2 and all of them in --peers')
+    assert.match(message, 'start it with --id 2 and all addresses in --peers')
   }))
 
 test('a member whose restored checkpoint is damaged or gone does not begin empty', () =>

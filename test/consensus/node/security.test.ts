@@ -49,7 +49,7 @@ test('with TLS there is nothing to say until the certificate expires soon, by it
   assert.match(await warns(20, 800), /expires at \d{4}-/)
   assert.is(await warns(20, 90), '', 'who renews after two thirds of 90 days is not warned')
   assert.match(await warns(10, 90), /expires at/)
-  assert.match(await warns(-0.5, 90), /has expired/)
+  assert.match(await warns(-0.5, 90), /certificate expired at/)
 })
 
 test('of an authority that was renewed with its key, the copy counts that others go by', async () => {
@@ -83,7 +83,10 @@ test('new files that do not serve are a warning, until they do', async () => {
     const early = await authority.sign(['a'], { notBefore: new Date(Date.now() + 2000) })
     writeFileSync(cert, `${early.cert}${early.key} `)
     await security.refresh()
-    assert.match(security.warnings.join(), /^a new certificate was found, but the old one goes on: .*not valid yet$/)
+    assert.match(
+      security.warnings.join(),
+      /^failed to load the new certificate; still using the old one: .*not valid yet$/,
+    )
     await until(() => Date.now() >= Date.parse(new X509Certificate(early.cert).validFrom), 'its time')
     await security.refresh()
     assert.equal(security.warnings, [])

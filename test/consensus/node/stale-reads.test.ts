@@ -40,7 +40,7 @@ test('the state may be read as it is once the journal is replayed, ready or not,
   assert.is(member.notReadable, null)
   free = 2
   await member.close()
-  assert.match(member.notReadable ?? '', /being closed/)
+  assert.match(member.notReadable ?? '', /shutting down/)
 })
 
 test.run()

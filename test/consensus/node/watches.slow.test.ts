@@ -260,7 +260,7 @@ test('the log of a process that was stopped for a while has no gap: a watch goes
   const [first] = [ask(), peer.watches.turned(realClock.now())]
   client.take(first[0] as GroupResponse)
   const waiting = ask()
-  peer.watches.abandon(ErrorCode.timeout, 'the replica was stopped meanwhile')
+  peer.watches.abandon(ErrorCode.timeout, 'the process of the replica was paused during the request')
   assert.is(waiting[0]?.outcome, 'refused')
   while (peer.done.size < history.instances.length) peer.step(random)
   const [next] = [ask(), peer.watches.turned(realClock.now())]

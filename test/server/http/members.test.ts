@@ -107,9 +107,9 @@ test('what is no change is 400, with the place of the fault, and nothing is aske
     [{ add: '127.0.0.1' }, /"add": not an address HOST:PORT: 127\.0\.0\.1/],
     [{ replace: 1, by: 'a b:1' }, /"by": not an address HOST:PORT/],
     [{ add: 'http://a:1' }, /"add": not an address/],
-    [{ add: 'a:0' }, /"add": not an address of a replica \(port 0\)/],
-    [{ add: '0.0.0.0:7105' }, /"add": not an address of a replica \(it stands for every address/],
-    [{ add: '[::]:7105' }, /it stands for every address/],
+    [{ add: 'a:0' }, /"add": invalid replica address: the port must not be 0/],
+    [{ add: '0.0.0.0:7105' }, /"add": invalid replica address: must not be a wildcard address/],
+    [{ add: '[::]:7105' }, /must not be a wildcard address/],
     [{ add: `${'a'.repeat(300)}:1` }, /longer than 262 bytes/],
   ]
   for (const [body, why] of cases) {

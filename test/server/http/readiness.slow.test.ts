@@ -32,7 +32,7 @@ test('a lone replica of three answers client work with 503 at once, and holds no
       const answered = await ask(url, method, path)
       assert.is(answered.status, 503, `${method} ${path}`)
       assert.is(codeOf(answered), 'not_ready')
-      assert.ok(answered.text.includes('founding: waits for replica 0'))
+      assert.ok(answered.text.includes('bootstrap: waiting for replica 0'))
     }
     assert.ok(performance.now() - before < 6000, 'none waited for the request timeout')
     assert.is((await ask(url, 'GET', '/livez')).status, 200)

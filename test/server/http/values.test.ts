@@ -327,7 +327,7 @@ test('a read that has no room beside others is too much at a time, not unknown',
     )
     const answers = await atOnce(replicas.port(0), reads)
     // A slow machine takes so long a turn for a pause, and then what was in flight is unknown.
-    for (const answer of answers) if (!/stopped meanwhile/.test(String(answer))) seen.add(statusOf(answer))
+    for (const answer of answers) if (!/paused during the request/.test(String(answer))) seen.add(statusOf(answer))
   }
   assert.equal([...seen].sort(), [200, 429])
 })

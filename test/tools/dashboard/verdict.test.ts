@@ -51,7 +51,7 @@ test('without a majority nobody can write', () => {
 test('a replica that serves nobody sends people to the others', () => {
   const full = verdictAt([0, 1, 2], { ready: false, reason: 'the disk is full' })
   assert.equal([full.tone, full.sentence], ['fair', 'Replica 0 serves nobody now: use another one.'])
-  assert.match(verdictAt([0], { ready: false, reason: 'founding: waits for replica 1' }).sentence, 'is starting')
+  assert.match(verdictAt([0], { ready: false, reason: 'bootstrap: waiting for replica 1' }).sentence, 'is starting')
   assert.match(verdictAt([0], { id: null, ready: false, reason: 'waits to be added' }).meaning, 'waits to be added')
 })
 

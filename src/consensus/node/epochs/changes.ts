@@ -62,7 +62,7 @@ function directoriesOf(members: Membership, cluster: ClusterView): IncarnationOf
   if (members.epoch === 0) checkAddresses(members, cluster)
   const memoryOnly = members.members.find(({ id }) => !isDurable(id))
   if (memoryOnly !== undefined) {
-    const message = `replica ${memoryOnly.id} has durability memory: its cluster keeps its members`
+    const message = `replica ${memoryOnly.id} has durability memory, so the membership of its cluster cannot change`
     throw new EpaxosError(ErrorCode.badChange, message)
   }
   return ({ id }) => {
@@ -76,7 +76,8 @@ function directoriesOf(members: Membership, cluster: ClusterView): IncarnationOf
 export function checkQuorum(members: Membership, next: Membership, { isUp }: Pick<ClusterView, 'isUp'>): void {
   // A joiner has just answered.
   if (hasQuorumUp(next, ({ id }) => rowOf(members, id) < 0 || isUp(id))) return
-  const message = 'too few of the members after this change are up: the cluster would stand still until they come'
+  const message =
+    'too few of the members after this change are up: the cluster would be unavailable until it has a quorum'
   throw new EpaxosError(ErrorCode.noQuorum, message)
 }
 
@@ -88,8 +89,11 @@ function checkAddresses({ members }: Membership, { addressOf }: ClusterView): vo
   for (const { id, address } of members) {
     const reported = addressOf(id) ?? address
     if (reported === address && !isAnyHost(parseAddress(reported).host)) continue
-    const contradiction = `replica ${id} says that it listens at ${reported}, and is ${address} here`
-    throw new EpaxosError(ErrorCode.badChange, `${contradiction}: start it with an address that all others use, too`)
+    const contradiction = `replica ${id} reports the address ${reported}, but is configured here as ${address}`
+    throw new EpaxosError(
+      ErrorCode.badChange,
+      `${contradiction}: restart it with the address that all other members use for it`,
+    )
   }
 }
 
@@ -115,7 +119,7 @@ async function learnerOf(
   if (address === undefined) throw new EpaxosError(ErrorCode.badChange, `no member has the id ${replaced}`)
   const member = members.find((one) => one.address === address && one.id !== replaced)
   if (member !== undefined) {
-    throw new EpaxosError(ErrorCode.badChange, `${address} is the address of replica ${member.id}, a member`)
+    throw new EpaxosError(ErrorCode.badChange, `${address} is already the address of member ${member.id}`)
   }
   const claim = await probeTwice(address, cluster)
   if (claim.replicas === 0) {
@@ -124,7 +128,8 @@ async function learnerOf(
     const message = `the replica at ${address} was started to join as ${claim.address}: use that address`
     throw new EpaxosError(ErrorCode.badChange, message)
   }
-  const whose = claim.clusterId === null ? 'another cluster, which is not founded yet' : `cluster ${claim.clusterId}`
+  const whose =
+    claim.clusterId === null ? 'another cluster, which is not bootstrapped yet' : `cluster ${claim.clusterId}`
   throw new EpaxosError(
     ErrorCode.badChange,
     `the replica at ${address} belongs to ${whose}: it was not started to join`,

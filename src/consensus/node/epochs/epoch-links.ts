@@ -214,7 +214,7 @@ export class EpochLinks {
     const { leaving, member } = this.#options.current
     if (member !== null && leaving === null) member.handshakes.refused(peer, reason, clusterId, details)
     else if (this.#refusals.refused(peer, reason, clusterId)) {
-      this.#options.logger.info({ peer, reason, clusterId }, 'refused by a peer')
+      this.#options.logger.info({ peer, reason, clusterId }, 'connection refused by peer')
     }
   }
 
@@ -223,7 +223,7 @@ export class EpochLinks {
     const isPeer = identity.replicas > 0 && this.#isMember(peer, identity.epoch)
     this.#linked.set(peer, isPeer)
     this.#options.linked(peer, identity)
-    this.#options.logger.info({ peer, epoch: identity.epoch }, 'linked')
+    this.#options.logger.info({ peer, epoch: identity.epoch }, 'connected to peer')
     if (isPeer) return member?.linkUp(peer)
     otherEpochs?.up(peer, this.#claims.get(peer) as Claim)
     joining?.up(peer)
@@ -239,7 +239,7 @@ export class EpochLinks {
 
   #down(peer: number): void {
     const { member, otherEpochs, joining, isClosing } = this.#options.current
-    this.#options.logger[isClosing ? 'info' : 'warn']({ peer }, 'link closed')
+    this.#options.logger[isClosing ? 'info' : 'warn']({ peer }, 'disconnected from peer')
     if (this.#linked.get(peer)) member?.linkDown(peer)
     else {
       otherEpochs?.down(peer)

@@ -242,7 +242,7 @@ export class EpochRunner {
       await checkpoints?.close()
       await journal?.close()
     } catch (error) {
-      logger.error({ error: (error as Error).message }, 'the data directory was not closed in order')
+      logger.error({ error: (error as Error).message }, 'failed to close the data directory')
     }
   }
 
@@ -301,7 +301,7 @@ export class EpochRunner {
     this.#current.beginning.then(
       () => this.#resubmit(carried),
       (error) => {
-        this.#refuseInFlight(carried, ErrorCode.closed, 'the next epoch does not begin here')
+        this.#refuseInFlight(carried, ErrorCode.closed, 'this replica failed to start the next epoch')
         if (this.#closing === null) this.#fail(error as Error)
       },
     )
@@ -328,7 +328,7 @@ export class EpochRunner {
       if (this.#closing !== null) return
       await this.#current.member.start()
     } else await this.#leave(nonceOf(this.#options, members.epoch))
-    logger.info({ epoch: members.epoch, members: members.members.map(({ id }) => id) }, 'the epoch begins')
+    logger.info({ epoch: members.epoch, members: members.members.map(({ id }) => id) }, 'epoch started')
     if (this.#closing !== null) return
     this.#current.otherEpochs = makeOtherEpochLinks(this.#context)
     transport.become(this.#current.identity, peersIn(start, this.#current.identity.id))
@@ -378,10 +378,10 @@ export class EpochRunner {
   }
 
   #resubmit(carried: InFlight): void {
-    if (this.#closing !== null) return this.#refuseInFlight(carried, ErrorCode.closed, 'the replica is being closed')
+    if (this.#closing !== null) return this.#refuseInFlight(carried, ErrorCode.closed, 'the replica is shutting down')
     // What was in flight has not executed, and never does in the epoch before.
     if (this.#isMember) return this.member.takeOver(carried)
-    this.#refuseInFlight(carried, ErrorCode.notReady, 'this replica was removed: ask another one')
+    this.#refuseInFlight(carried, ErrorCode.notReady, 'this replica was removed: use another one')
   }
 
   #refuseInFlight(carried: InFlight, code: ErrorCode, message: string): void {

@@ -38,18 +38,18 @@ export async function follow(options: FollowOptions): Promise<EpochStart | null>
   }
   joining?.reset()
   if (start === null || start.clusterId !== clusterId || reader.header.cluster !== identity.cluster) {
-    throw new EpaxosError(ErrorCode.malformed, 'a peer gave a checkpoint of another cluster')
+    throw new EpaxosError(ErrorCode.malformed, 'a peer sent a checkpoint of another cluster')
   }
   // A replica that was removed serves the checkpoint, too: others may have missed the change as it did.
   const id = identity.members === null ? named?.id : identity.id
   if (id === undefined) {
-    throw new EpaxosError(ErrorCode.malformed, 'a peer gave a checkpoint that does not name this replica')
+    throw new EpaxosError(ErrorCode.malformed, 'a peer sent a checkpoint that does not list this replica as a member')
   }
   const goesOn = () => {
     if (options.isClosing()) throw new EpaxosError(ErrorCode.closed, 'the replica is closed')
     // It has votes there, which the checkpoint knows nothing of. An epoch begins before the identity tells it.
     if (current.identity !== identity || current.beginning !== beginning) {
-      throw new EpaxosError(ErrorCode.closed, 'another epoch has begun here meanwhile')
+      throw new EpaxosError(ErrorCode.closed, 'another epoch has started on this replica in the meantime')
     }
   }
   // A damaged one is found before this replica gives way.

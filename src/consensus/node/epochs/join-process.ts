@@ -67,11 +67,17 @@ export class JoinProcess {
       ended: (end) => this.#enter(end, reader.header.id),
       lost: () => {
         this.#state = null
-        logger.warn({}, 'the member that teaches this replica is gone, or does not take it in')
+        logger.warn(
+          {},
+          'join aborted: the member that was sending the state is unreachable or has cancelled the change',
+        )
       },
     })
     if (this.#down.has(reader.header.id)) this.#state.down(reader.header.id)
-    logger.info({ from: reader.header.id, epoch: reader.header.epoch }, 'joining: it has the state, and follows')
+    logger.info(
+      { from: reader.header.id, epoch: reader.header.epoch },
+      'joining: checkpoint loaded, replicating from the member',
+    )
   }
 
   receive(from: number, message: LogEntry | LogEnd | NotYet): void {
@@ -104,7 +110,7 @@ export class JoinProcess {
       if (this.#stopped) return
       if (!(error instanceof EpaxosError)) return this.#options.failed(error)
       // The members have what it lacks.
-      this.#options.logger.error({ error: error.message }, 'joining: what was learned is given up')
+      this.#options.logger.error({ error: error.message }, 'joining: discarded the replicated state')
       this.#state = null
     })
   }
@@ -115,7 +121,7 @@ export class JoinProcess {
     const { follower } = this.#state as LearnerState
     const start = decodeEpochStart(end.start)
     const id = memberWith(start.members, incarnation)?.id
-    if (id === undefined) throw new EpaxosError(ErrorCode.badChange, 'the members have changed, and it is none of them')
+    if (id === undefined) throw new EpaxosError(ErrorCode.badChange, 'the new membership does not include this replica')
     const members = knownOfMembers(end.members, feed, start.members, id, [])
     await writeFirstCheckpoint({
       start,
@@ -128,7 +134,7 @@ export class JoinProcess {
       seal: async () => ({ members, journal: journal?.last ?? 0 }),
     })
     this.#assertRunning()
-    logger.info({ epoch: start.members.epoch, id }, 'joined with the state that was learned')
+    logger.info({ epoch: start.members.epoch, id }, 'joined the cluster with the replicated state')
     joined(start, follower.sessions)
   }
 

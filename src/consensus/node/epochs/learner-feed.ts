@@ -128,12 +128,12 @@ export class LearnerFeed implements ExecutionListener {
     if (this.#stopped || this.hasEnded) return
     this.#entries.push({ row, slot, commands })
     this.#keptBytes += commands.length
-    if (this.#keptBytes > MAX_KEPT_BYTES) this.stop(lost('too much is written meanwhile'))
+    if (this.#keptBytes > MAX_KEPT_BYTES) this.stop(lost('the write rate is too high'))
   }
 
   jumps(): void {
     if (this.hasEnded) return
-    this.stop(new EpaxosError(ErrorCode.notReady, 'the replica that was asked is behind itself'))
+    this.stop(new EpaxosError(ErrorCode.notReady, 'the replica that received the request is itself catching up'))
   }
 
   ends(next: EpochStart, members: readonly MemberRecord[]): void {
@@ -245,8 +245,7 @@ export class LearnerFeed implements ExecutionListener {
 
   #poll(): void {
     const isStuck = this.#options.clock.now() - this.#progressMs > (this.hasEnded ? END_MS : STUCK_MS)
-    if ((this.#checkpoint > 0 || this.hasEnded) && isStuck)
-      this.stop(lost('it gets no further, and its log may say why'))
+    if ((this.#checkpoint > 0 || this.hasEnded) && isStuck) this.stop(lost('it is making no progress; check its log'))
     else this.#sendEntries()
   }
 
@@ -269,5 +268,5 @@ export class LearnerFeed implements ExecutionListener {
 }
 
 function lost(error: string): EpaxosError {
-  return new EpaxosError(ErrorCode.unreachable, `the replica that is to join does not follow: ${error}`)
+  return new EpaxosError(ErrorCode.unreachable, `the learner failed to catch up: ${error}`)
 }

@@ -6,7 +6,7 @@ import type { OtherEpochLinks } from './other-epoch-links.ts'
 
 /** What people are told of a replica that is not a member of the newest epoch. */
 
-export const JOINING = 'it waits until a member of a cluster takes it in: `epaxos members add`'
+export const JOINING = 'waiting to be added to a cluster: run `epaxos members add`'
 
 /** @param mayLeave enough of the members have what a replica that was removed has */
 export function whyNotTakingPart(
@@ -19,7 +19,7 @@ export function whyNotTakingPart(
   if (members !== null && rowOf(members, id) < 0) {
     return mayLeave ? 'this replica was removed' : 'this replica was removed, and is leaving'
   }
-  if ((joining?.epoch ?? -1) >= 0) return 'joining: it has the state, and waits for the change of the members'
+  if ((joining?.epoch ?? -1) >= 0) return 'joining: state received, waiting for the membership change'
   // A change that was interrupted is over: it is to be asked for again.
   const waitsFor = isLinked ? (otherEpochs?.waitsFor ?? null) : null
   return waitsFor === null ? (bootstrapGuard?.reason ?? JOINING) : `joining: ${waitsFor}`
@@ -33,6 +33,6 @@ export function whyBehind(otherEpochs: OtherEpochLinks | null): string | null {
 }
 
 export function removed(epoch: number): EpaxosError {
-  const message = `this replica was removed: it is no member of epoch ${epoch}. Its directory is of no use any more`
+  const message = `this replica was removed: it is not a member of epoch ${epoch}. Its data directory can no longer be used`
   return new EpaxosError(ErrorCode.removed, message)
 }

@@ -171,7 +171,7 @@ export class Reconfiguration {
 
   async #run(change: () => Promise<void>): Promise<void> {
     this.#assertReady()
-    if (this.#isRunning) throw new EpaxosError(ErrorCode.busy, 'another change of the members is under way')
+    if (this.#isRunning) throw new EpaxosError(ErrorCode.busy, 'another membership change is in progress')
     this.#isRunning = true
     try {
       await change()
@@ -218,7 +218,7 @@ export class Reconfiguration {
     await propose(next)
     await begun
     if (members().epoch !== next.epoch && !mayLeave()) {
-      const message = 'the replica was closed before the next epoch began here'
+      const message = 'the replica was closed before it started the next epoch'
       throw new CommandError(ErrorCode.closed, 'unknown', message)
     }
   }
@@ -226,7 +226,7 @@ export class Reconfiguration {
   /** Resolves when the joiner has the state, but for the latest commands. */
   async #catchUpLearner({ id, address, incarnation }: MemberInfo): Promise<void> {
     const { members, store, checkpoint, transport, send, clock, logger } = this.#options
-    if (store === null) throw new EpaxosError(ErrorCode.configuration, 'without a disk nobody joins')
+    if (store === null) throw new EpaxosError(ErrorCode.configuration, 'adding a member needs durability fsync')
     const feed = new LearnerFeed({
       epoch: members().epoch,
       incarnation: incarnation as Uint8Array,
@@ -235,10 +235,10 @@ export class Reconfiguration {
       clock,
       unsentBytes: (peer) => transport.buffered(peer),
     })
-    this.#feed?.stop(new EpaxosError(ErrorCode.closed, 'another replica joins'))
+    this.#feed?.stop(new EpaxosError(ErrorCode.closed, 'another replica is joining'))
     this.#feed = feed
     const reader = await this.#checkpointFor(feed, checkpoint())
-    logger.info({ id, address, bytes: reader.bytes }, 'a replica that joins gets the state')
+    logger.info({ id, address, bytes: reader.bytes }, 'sending the state to a learner')
     feed.begin(reader)
     reader.close()
     transport.dial(id, address)
@@ -262,7 +262,10 @@ export class Reconfiguration {
 
   /** It gets the state when it is a member. */
   #warnAddedWithoutState({ id, address }: MemberInfo, { message }: Error): void {
-    this.#options.logger.warn({ id, address, error: message }, 'a replica becomes a member without the state')
+    this.#options.logger.warn(
+      { id, address, error: message },
+      'learner failed to catch up; adding it without the state',
+    )
   }
 
   /** The joiner is a member now, or does not become one. The end of the epoch may still be on its way to it. */
@@ -272,7 +275,7 @@ export class Reconfiguration {
     if (this.#feed?.hasEnded) return
     // Another replica may have got the id.
     if (memberWith(members(), incarnation as Uint8Array) !== null) return
-    this.#feed?.stop(new EpaxosError(ErrorCode.closed, 'the change is over'))
+    this.#feed?.stop(new EpaxosError(ErrorCode.closed, 'the membership change has ended'))
     if (rowOf(members(), id) < 0) transport.drop(id)
   }
 
@@ -321,7 +324,7 @@ export class Reconfiguration {
   }
 
   stop(): void {
-    this.#feed?.stop(new EpaxosError(ErrorCode.closed, 'the replica is being closed'))
+    this.#feed?.stop(new EpaxosError(ErrorCode.closed, 'the replica is shutting down'))
     this.#rollover.stop()
   }
 }

@@ -72,7 +72,7 @@ export class RemovedMember {
     this.#incarnations.restored()
     await this.#incarnations.start()
     const { epoch } = start.members
-    logger.warn({ epoch }, 'this replica was removed: it stays until enough of the members have what it has')
+    logger.warn({ epoch }, 'this replica was removed; it keeps running until a quorum of the new members has its state')
   }
 
   get standing(): Standing {
@@ -91,7 +91,7 @@ export class RemovedMember {
     if (replicas > 0) epochs.heard(peer, epoch)
     if (this.#left || !epochs.mayLeave) return
     this.#left = true
-    logger.info({ epoch: start.members.epoch }, 'removed: enough of the members have what this replica had')
+    logger.info({ epoch: start.members.epoch }, 'removal complete: a quorum of the new members has the state')
     mayLeave()
   }
 

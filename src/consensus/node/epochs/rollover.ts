@@ -161,14 +161,14 @@ export class EpochRollover {
     this.#isRunning = true
     const down = far.map(({ id }) => id)
     logger.warn(
-      { away: down, heldBytes: backlogBytes, limitBytes },
-      'too much is kept for members that are away: the epoch is renewed',
+      { down, backlogBytes, limitBytes },
+      'backlog for down or lagging members is too large; starting an epoch rollover',
     )
     try {
       await rollOver()
     } catch (error) {
       const { code, message } = error as { code?: string; message: string }
-      logger.error({ code, error: message }, 'the epoch is not renewed')
+      logger.error({ code, error: message }, 'epoch rollover failed')
       this.#retryMs = clock.now() + RETRY_MS
     }
     this.#isRunning = false

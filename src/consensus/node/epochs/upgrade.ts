@@ -101,7 +101,7 @@ export class Upgrade {
     if (isSameClusterVersion(highest, version)) return
     const mayLack = force && supports(known, highest) ? quorums.crashes : 0
     if (lacking.length > mayLack)
-      throw incomplete(lacking, `must be up, with a program that knows ${clusterVersionText(highest)}`)
+      throw incomplete(lacking, `must be up and run a binary that supports ${clusterVersionText(highest)}`)
     await this.#need(highest)
     const endMs = clock.now() + CONFIRM_TIMEOUT_MS
     // The members may change meanwhile.
@@ -134,14 +134,14 @@ export class Upgrade {
     this.#needed.set(id, version)
     if (supports(needs.level, version) || !supports(known, version)) return
     this.#need(version).catch((error) =>
-      logger.error({ error: (error as Error).message }, 'the level is not written down'),
+      logger.error({ error: (error as Error).message }, 'failed to record the required cluster version'),
     )
   }
 
   async #need(version: ClusterVersion): Promise<void> {
     const { needs, logger } = this.#options
     await needs.raise(version)
-    logger.info(version, 'the data directory needs a program of this level from now on')
+    logger.info(version, 'recorded the new cluster version; older binaries can no longer open the data directory')
     this.#notify()
   }
 
@@ -174,9 +174,9 @@ export class Upgrade {
     else this.#knownSinceMs ??= nowMs
     if (this.#knownSinceMs === null || nowMs - this.#knownSinceMs < afterMs || nowMs < this.#retryMs) return
     this.#retryMs = nowMs + RETRY_MS
-    logger.info(highest, 'all members know a higher level: the cluster rises to it')
+    logger.info(highest, 'starting an automatic upgrade: all members support a newer cluster version')
     this.run(false).catch((error) => {
-      if (!isSuperseded(error)) logger.warn({ error: (error as Error).message }, 'the cluster stays at its level')
+      if (!isSuperseded(error)) logger.warn({ error: (error as Error).message }, 'automatic cluster upgrade failed')
     })
   }
 }

@@ -12,10 +12,10 @@ export { formatAddress }
 export function peerAddress(text: string): string {
   const { host, port } = parseAddress(text)
   const address = formatAddress({ host, port })
-  const wrong = (why: string) => new EpaxosError('configuration', `not an address of a replica (${why}): ${text}`)
-  if (port === 0) throw wrong('port 0')
-  if (isAnyHost(host)) throw wrong('it stands for every address of a machine')
-  if (Buffer.byteLength(address) > MAX_ADDRESS_BYTES) throw wrong(`longer than ${MAX_ADDRESS_BYTES} bytes`)
+  const wrong = (why: string) => new EpaxosError('configuration', `invalid replica address: ${why}, got ${text}`)
+  if (port === 0) throw wrong('the port must not be 0')
+  if (isAnyHost(host)) throw wrong('must not be a wildcard address')
+  if (Buffer.byteLength(address) > MAX_ADDRESS_BYTES) throw wrong(`must be at most ${MAX_ADDRESS_BYTES} bytes long`)
   return address
 }
 
@@ -31,12 +31,12 @@ export function isAnyHost(host: string): boolean {
 /** What is wrong with a URL that clients should learn; null for nothing. */
 export function whyNotAdvertised(text: string): string | null {
   const url = URL.canParse(text) ? new URL(text) : null
-  if (url === null || !/^(http|ws)s?:$/.test(url.protocol)) return 'is no URL such as http://db-0.example:7001'
-  if (isAnyHost(url.hostname)) return 'names no host that a client could reach'
+  if (url === null || !/^(http|ws)s?:$/.test(url.protocol)) return 'must be a URL such as http://db-0.example:7001'
+  if (isAnyHost(url.hostname)) return 'the host must not be a wildcard address'
   if (url.username !== '' || url.password !== '' || url.search !== '' || url.hash !== '') {
-    return 'has more than a scheme, a host, a port and a path'
+    return 'must have only a scheme, a host, a port and a path'
   }
-  return Buffer.byteLength(text) > MAX_URL_BYTES ? `is longer than ${MAX_URL_BYTES} bytes` : null
+  return Buffer.byteLength(text) > MAX_URL_BYTES ? `must be at most ${MAX_URL_BYTES} bytes long` : null
 }
 
 /** An address of IPv4 as such, also where a socket for both families has it. */

@@ -115,7 +115,9 @@ export class BootstrapGuard {
     const isChange = before !== undefined && this.#isHere(before) && before.as < as
     if (!isChange) this.#diallers.set(claim.id, { claim, as, atMs, times: before?.as === as ? before.times + 1 : 1 })
     if (exits && this.#isSure(this.#diallers.get(claim.id))) {
-      failed(new EpaxosError(ErrorCode.refusedByPeers, this.reason ?? 'a cluster knows this replica'))
+      failed(
+        new EpaxosError(ErrorCode.refusedByPeers, this.reason ?? 'an existing cluster lists this replica as a member'),
+      )
     } else if (!this.#waits) {
       this.#wait()
       wait()
@@ -131,18 +133,19 @@ export class BootstrapGuard {
     const { as, claim } = latest
     const { replicas, epoch, clientUrl } = claim
     const at = clientUrl === '' ? '' : ` --url ${clientUrl}`
-    const what = `a cluster knows this replica as ${as}, with another data directory, which is lost here`
-    const how = `\`epaxos members replace ${as}${at}\` takes it in (\`members add ${address}\` if ${as} was removed)`
+    const what = `an existing cluster lists this replica as member ${as}, but its data directory is lost`
+    const how = `run \`epaxos members replace ${as}${at}\` (or \`members add ${address}\` if ${as} was removed)`
     const here = diallers.filter((one) => one.claim.epoch === epoch).length
     const { slow } = quorums(replicas)
     if (here >= slow) return `${what}: ${how}`
-    const few = `that needs ${slow} of the ${replicas} members, and ${here} ${here === 1 ? 'is' : 'are'} here`
-    return `${what}: ${how}; ${few}: if the other disks are lost for good, see \`epaxos restore --from-survivor\``
+    const few = `that needs ${slow} of the ${replicas} members, and ${here} ${here === 1 ? 'is' : 'are'} up`
+    return `${what}: ${how}; ${few}: if the other disks are permanently lost, see \`epaxos restore --from-survivor\``
   }
 
   get #silence(): string {
-    if (!this.#wasDialled) return `founding: it listens for ${LISTEN_MS / 1000} s, in case a cluster knows this replica`
-    return 'a cluster knows this replica, and is silent now: it waits for that, and founds none of its own'
+    if (!this.#wasDialled)
+      return `bootstrap: listening for ${LISTEN_MS / 1000} s in case this replica belongs to an existing cluster`
+    return 'an existing cluster contacted this replica and has gone silent: waiting for it instead of bootstrapping'
   }
 
   #isSure(dialler: Dialler | undefined): boolean {

@@ -40,7 +40,7 @@ export class Handshakes implements TurnPart {
     const { incarnations } = this.#options
     if (incarnations.bootstrapped) return null
     const names = incarnations.missing.map((peer) => this.#nameOf(peer))
-    return `founding: waits for ${names.join(', ')}: the first start needs all members`
+    return `bootstrap: waiting for ${names.join(', ')}: the first start needs all members`
   }
 
   /** Who refuses this replica and why, for people; empty if nobody does. */
@@ -64,18 +64,18 @@ export class Handshakes implements TurnPart {
     // The word of a replica that has left, or of a later epoch, ends nobody: it may not know who is believed here.
     if (rowOf(members, peer) < 0) {
       const isNew = this.#others.refused(peer, reason, clusterId)
-      if (isNew) logger.info({ peer, reason, clusterId }, 'refused by a replica of another epoch')
+      if (isNew) logger.info({ peer, reason, clusterId }, 'connection refused by a replica of another epoch')
       return
     }
     if (!this.#refusals.refused(peer, reason, clusterId, details)) return
-    logger.warn({ peer, reason, clusterId }, `refused by a peer: ${meaningOf(reason, clusterId, details)}`)
+    logger.warn({ peer, reason, clusterId }, `connection refused by peer: ${meaningOf(reason, clusterId, details)}`)
     const why = mayWait && !this.standing.founded ? null : this.#refusals.fatalReason(this.standing)
     if (why !== null) this.#options.failed(new EpaxosError(ErrorCode.refusedByPeers, why))
   }
 
   poll(): void {
     const { clusterId, notBootstrapped } = this
-    const text = notBootstrapped ?? 'founded: all members know each other'
+    const text = notBootstrapped ?? 'cluster bootstrapped: all members know each other'
     if (text === this.#loggedBootstrap) return
     this.#loggedBootstrap = text
     this.#options.logger.info(notBootstrapped === null ? { clusterId } : {}, text)
@@ -98,21 +98,21 @@ interface Refused {
 
 /** What each refusal says about the refused replica. */
 const MEANINGS: { readonly [reason in Refusal]: string } = {
-  version: 'it speaks another version of the protocol',
-  commands: 'its state machine has other commands: a new one has `since`, and an old one stays',
-  cluster: "it has another cluster's name",
-  replicas: 'it belongs to a cluster of another size',
+  version: 'incompatible protocol version',
+  commands: 'state machine commands differ: new commands need `since`, and existing ones must not be removed',
+  cluster: 'cluster name mismatch',
+  replicas: 'cluster size mismatch',
   row: 'another replica is expected at that address',
-  origin: 'its data directory was not restored from the same backup',
-  secret: 'it has another secret',
-  certificate: 'its certificate does not name the host at which the others reach it',
-  foreign: 'it belongs to another cluster, by its cluster id',
-  unknown: 'no member has its id and its data directory: `epaxos members add` and `members replace` take a new one in',
-  amnesiac: 'it has another data directory under this id',
-  copy: 'it has seen a later start of this data directory',
+  origin: 'the data directories were not restored from the same backup',
+  secret: 'secret mismatch',
+  certificate: 'the certificate of this replica does not name the host at which its peers reach it',
+  foreign: 'cluster id mismatch',
+  unknown: 'no member has this id and data directory: add the replica with `epaxos members add` or `members replace`',
+  amnesiac: 'this id is registered with a different data directory',
+  copy: 'the peer has seen a later start of this data directory',
 }
 
-const REPLACE = 'a member that lost its disk is replaced by a new one: `epaxos members replace`'
+const REPLACE = 'replace a member that lost its disk with `epaxos members replace`'
 
 /**
  * What the refusal of a peer says about this replica, and what helps.
@@ -155,10 +155,10 @@ export class Refusals {
     if (refusers === null) return null
     const whole = refusers.map(([, { reason }]) => reason)
     const meaning = whole.includes('amnesiac')
-      ? `they know this id with another data directory; ${REPLACE}`
-      : 'they have seen a later start of this data directory: this one is an older copy'
+      ? `this id is registered with a different data directory; ${REPLACE}`
+      : 'they have seen a later start of this data directory, so it is an outdated copy'
     const peers = refusers.map(([peer]) => peer).join(', ')
-    return `replicas ${peers} refuse this one, which must not vote under its id: ${meaning}`
+    return `replicas ${peers} refused this replica, which must not vote with its id: ${meaning}`
   }
 
   /** Who refuses this replica and why, for people; empty if nobody does. */

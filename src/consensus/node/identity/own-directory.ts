@@ -19,12 +19,12 @@ export function assertOwnDirectory(
 ): void {
   if (members === null) {
     if ((journal?.last ?? 0) + (checkpoints?.whole.length ?? 0) === 0) return
-    const message = 'this replica was a member, and its checkpoint is damaged or gone: replace it by a new one'
+    const message = 'this replica was a member, but its checkpoint is corrupt or missing: replace it with a new replica'
     throw new EpaxosError(ErrorCode.corrupt, message)
   }
   const named = members.members[rowOf(members, id)]?.incarnation ?? null
   if (named === null || Buffer.compare(named, incarnation) === 0) return
-  const message = `the checkpoint is that of another directory: replica ${id} has another one`
+  const message = `the checkpoint belongs to another data directory: it records a different incarnation for replica ${id}`
   throw new EpaxosError(ErrorCode.foreignDirectory, message)
 }
 

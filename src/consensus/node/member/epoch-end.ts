@@ -71,11 +71,11 @@ export class EpochEnd {
     if (next === null || !epochs.executed(next)) return false
     const known = knownTo(identity)
     if (!supports(known, next.clusterVersion)) {
-      const which = `the cluster rises to ${clusterVersionText(next.clusterVersion)}, and this program knows ${clusterVersionText(known)}`
+      const which = `the cluster is being upgraded to ${clusterVersionText(next.clusterVersion)}, but this binary supports only ${clusterVersionText(known)}`
       throw new EpaxosError(ErrorCode.outdated, `${which}: start a newer version`)
     }
     const members = next.members.map(({ id }) => id)
-    logger.info({ epoch: next.epoch, members }, 'the members change: the epoch is closed')
+    logger.info({ epoch: next.epoch, members }, 'membership change applied; epoch closed')
     return true
   }
 
@@ -92,7 +92,7 @@ export class EpochEnd {
     const { checkpointer, catchUp, incarnations, options } = member
     const next = { clusterId: incarnations.clusterId as string, members, previous: options.identity.members }
     if (checkpointer === null) {
-      const message = 'the members have changed, which needs durability fsync'
+      const message = 'a membership change needs durability fsync'
       return member.fail(new EpaxosError(ErrorCode.configuration, message))
     }
     catchUp?.stop()
@@ -136,10 +136,7 @@ export class EpochEnd {
       } catch (error) {
         this.#member.freeze(false)
         if (this.#stopped || !(error instanceof EpaxosError)) throw error
-        logger.error(
-          { error: error.message },
-          'the closing checkpoint could not be written: the epoch does not end yet',
-        )
+        logger.error({ error: error.message }, 'failed to write the closing checkpoint of the epoch; retrying')
         await new Promise<void>((resolve) => clock.after(RETRY_MS, resolve))
       }
     }
@@ -201,9 +198,10 @@ export class EpochEnd {
     const member = this.#member
     const { incarnations, checkpointer, catchUp, options } = member
     const { epochs, logger, journal } = options
-    const endsHere = () => new EpaxosError(ErrorCode.closed, 'the epoch ends here')
+    const endsHere = () => new EpaxosError(ErrorCode.closed, 'this replica is closing the epoch itself')
     if (!member.isRunning || !epochs.isOpen) throw endsHere()
-    if (!member.isFrozen) logger.warn({ epoch: members.epoch }, 'the members have changed: this replica follows')
+    if (!member.isFrozen)
+      logger.warn({ epoch: members.epoch }, 'peers are in a later epoch; following them from a checkpoint')
     member.freeze(true)
     // Its last turn may have executed the change.
     if (!epochs.isOpen) {
@@ -252,7 +250,7 @@ function retake(respond: Respond, submit: () => void): void {
   }
 }
 
-const SUPERSEDED = 'another change of the members came first'
+const SUPERSEDED = 'another membership change came first'
 
 /** The change is certainly not made, and can be asked for again. */
 export function superseded(): EpaxosError {

@@ -97,8 +97,7 @@ export const WINDOW = 16
 
 // Peers check only so many open instances of a row at a time. Everything that a replica leaves open, even over some
 // restarts, must be among them.
-if (4 * WINDOW > OPEN_PER_ROW)
-  throw new RangeError('the window must be well below the instances of a row that are looked at')
+if (4 * WINDOW > OPEN_PER_ROW) throw new RangeError('WINDOW must be at most a quarter of OPEN_PER_ROW')
 
 /** A few ms of a slow network. */
 export const BEHIND_BYTES = 64 << 10

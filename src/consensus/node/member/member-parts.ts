@@ -129,7 +129,10 @@ export abstract class MemberParts {
       },
       reconfigure: (membership) => this.closesEpoch(membership),
       onSnapshotError: ({ message }) => {
-        warn(logger, `snapshot() of the state machine fails, which ends the replica once it is needed: ${message}`)
+        warn(
+          logger,
+          `snapshot() of the state machine failed; the replica will stop when it needs a snapshot: ${message}`,
+        )
       },
     })
     const parts = {
@@ -277,8 +280,7 @@ export abstract class MemberParts {
 function warnOnce(logger: Logger): (why: string) => void {
   let hasWarned = false
   return (why) => {
-    if (!hasWarned)
-      warn(logger, `apply() of the state machine is not the same everywhere, or snapshot() is not: ${why}`)
+    if (!hasWarned) warn(logger, `apply() or snapshot() of the state machine is not deterministic: ${why}`)
     hasWarned = true
   }
 }

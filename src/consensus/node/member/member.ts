@@ -70,7 +70,7 @@ function backupOf(reader: CheckpointReader, about: About): Backup {
   return { bytes: backupSize(about, { header, sections }), pieces: pieces(), close: () => reader.close() }
 }
 
-const CHANGING = 'the members are changing'
+const CHANGING = 'a membership change is in progress'
 
 /** The interval between checks of what is in flight, while it closes. */
 const CLOSE_POLL_MS = 5
@@ -118,7 +118,7 @@ export class Member extends MemberParts implements Answering {
     if (this.#notRunning !== null) return this.#notRunning
     if (this.suspended) return 'the disk is full'
     // Before the first turn after that: what it took now would be given up then.
-    if (this.#turns.stalledMs > STALL_MS) return 'the process was stopped'
+    if (this.#turns.stalledMs > STALL_MS) return 'the process was paused'
     if (!this.options.epochs.isOpen) return CHANGING
     const { handshakes, readiness, executor, catchUp } = this
     const reason = handshakes.notBootstrapped ?? (executor.paused ? catchUp?.reason : null) ?? readiness.reason
@@ -132,12 +132,12 @@ export class Member extends MemberParts implements Answering {
    * older, by any amount, than what was read here before the restart.
    */
   get notReadable(): string | null {
-    return this.#notRunning ?? (this.clusterId === null ? 'the cluster is not founded yet' : null)
+    return this.#notRunning ?? (this.clusterId === null ? 'the cluster is not bootstrapped yet' : null)
   }
 
   get #notRunning(): string | null {
     if (this.#failure !== null) return 'the replica has failed'
-    if (this.#closing !== null) return 'the replica is being closed'
+    if (this.#closing !== null) return 'the replica is shutting down'
     if (this.#hasEnded) return CHANGING
     return this.isRunning ? null : 'the journal is being replayed'
   }
@@ -199,7 +199,7 @@ export class Member extends MemberParts implements Answering {
     space?.stop()
     this.#turns.pace.stop()
     const why = this.#failure === null ? 'the replica was closed' : 'the replica failed'
-    for (const part of this.#parts) part.abandon?.(ErrorCode.closed, `${why} before the answer`)
+    for (const part of this.#parts) part.abandon?.(ErrorCode.closed, `${why} before it could respond`)
     this.journal.close()
     this.#turns.turned()
     this.#epochEnd.stop()
@@ -265,7 +265,7 @@ export class Member extends MemberParts implements Answering {
     this.#failure = error
     this.options.logger.error(
       { code: (error as EpaxosError).code ?? 'internal', error: error.message, stack: error.stack },
-      'the replica stops',
+      'fatal error; stopping the replica',
     )
     this.#closing ??= Promise.resolve(this.#halt())
     this.options.failed(error)
@@ -377,8 +377,8 @@ export class Member extends MemberParts implements Answering {
     this.#turns.arm()
     if (message.type === MessageType.notice) this.#onNotice(row, message)
     else if (isLogMessage(message) || message.type === MessageType.versionRequired) {
-      drops.add('malformed', 'a message between epochs, within one')
-    } else if (catchUp === null) drops.add('malformed', 'a part of a checkpoint, and none are kept here')
+      drops.add('malformed', 'cross-epoch message on a link within one epoch')
+    } else if (catchUp === null) drops.add('malformed', 'checkpoint message, but this replica keeps no checkpoints')
     else catchUp.receive(row, message)
   }
 

@@ -42,7 +42,8 @@ export class JournalWriter {
     const value = encodeRecords(records, members.clusterVersion)
     this.bytes += value.length
     const appended = journal.append(value)
-    if (appended !== number) throw new EpaxosError(ErrorCode.storage, `journal value ${appended} instead of ${number}`)
+    if (appended !== number)
+      throw new EpaxosError(ErrorCode.storage, `unexpected journal value number: expected ${number}, got ${appended}`)
   }
 
   /** Writes records about members; resolves with the number of their value when it is durable. */
@@ -183,7 +184,7 @@ export class PeerFrames implements TurnPart {
     const row = rowOf(members, from)
     const frame = unsealed(bytes)
     if (frame === null) {
-      drops.add('damaged', `damaged frame from replica ${from}`)
+      drops.add('damaged', `corrupt frame from replica ${from}`)
       return false
     }
     if (frame.epoch !== members.epoch) {
@@ -259,6 +260,7 @@ export class DropCounter {
   }
 
   #log(what: string, dropped: number): void {
-    if (dropped <= 100 || dropped % 1000 === 0) this.#logger.warn({ what, dropped }, 'dropped')
+    if (dropped <= 100 || dropped % 1000 === 0)
+      this.#logger.warn({ what, dropped }, 'dropped a peer message or connection')
   }
 }

@@ -110,9 +110,12 @@ export class SpaceWatch implements TurnPart {
     if (nearlyFull && !this.#nearlyFull) logger.warn({ free }, NEARLY_FULL)
     if (full && !this.#full) {
       const { noSpace = null } = space
-      logger.error({ free, ...(noSpace !== null && { noSpace }) }, 'the disk is full: the replica takes no part')
+      logger.error(
+        { free, ...(noSpace !== null && { noSpace }) },
+        'disk full; suspending the replica until space is freed',
+      )
     }
-    if (!nearlyFull) logger.warn({ free }, 'there is space again')
+    if (!nearlyFull) logger.warn({ free }, 'disk space recovered')
     this.#nearlyFull = nearlyFull
     this.#full = full
     changed(nearlyFull, full)

@@ -96,8 +96,9 @@ export class Turns {
     this.#awakeMs = nowMs
     if (stalledMs <= STALL_MS || !this.#member.isRunning) return false
     const { identity, transport, logger } = this.#member.options
-    logger.warn({ stalledMs: Math.round(stalledMs) }, 'the process was stopped: it links anew')
-    for (const part of this.#parts) part.abandon?.(ErrorCode.timeout, 'the replica was stopped meanwhile')
+    logger.warn({ stalledMs: Math.round(stalledMs) }, 'process pause detected; reconnecting to peers')
+    for (const part of this.#parts)
+      part.abandon?.(ErrorCode.timeout, 'the process of the replica was paused during the request')
     this.#member.time.abandon()
     for (const { id } of identity.members.members) if (id !== identity.id) transport.drop(id)
     return true
