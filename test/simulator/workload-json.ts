@@ -13,7 +13,7 @@ const STORE = jsonMachine({
     keys: oneKey,
     run: ([list = []]: string[][], _key: string, value: string) => ({
       values: [[...list, value]],
-      answer: list.length + 1,
+      result: list.length + 1,
     }),
   },
   list: { keys: oneKey, read: ([list = []]: string[][], _key: string) => list.join() },
@@ -21,7 +21,7 @@ const STORE = jsonMachine({
     keys: (key: string) => [key, `${key}:time`],
     run: ([count = 0, timeMs]: number[], _key: string, needsTime: boolean) => ({
       values: [count + 1, needsTime ? agreedTime() : timeMs],
-      answer: count + 1,
+      result: count + 1,
     }),
   },
   transfer: {

@@ -47,7 +47,7 @@ test('functions read and change values, and undefined deletes one', () => {
       keys: (from, to) => [from, to],
       run: ([a, b], _from, _to, n) => ({ values: [a - n || undefined, (b ?? 0) + n] }),
     },
-    open: { keys: (name) => [name], run: ([n], _name, first) => ({ values: [n ?? first], answer: n === undefined }) },
+    open: { keys: (name) => [name], run: ([n], _name, first) => ({ values: [n ?? first], result: n === undefined }) },
     sum: { keys: (...names) => names, read: (values) => values.map((n: unknown) => n ?? null) },
   })
   assert.equal([call(machine, 'open', 'a', 5), call(machine, 'open', 'a', 7)], [true, false])
@@ -58,7 +58,7 @@ test('functions read and change values, and undefined deletes one', () => {
 })
 
 test('every kind of JSON comes back as it was, and its names in their order', () => {
-  const machine = one((_, given) => ({ values: [given], answer: given }))
+  const machine = one((_, given) => ({ values: [given], result: given }))
   const strange = JSON.parse('{"__proto__":{"a":1},"constructor":2,"b":[],"a":{}}')
   for (const value of [null, 0, -1.5e300, '', 'ü\ud800\n', false, [[]], { z: 1, a: 2 }, strange]) {
     for (const found of [call(machine, 'run', value), call(machine, 'value')]) {
@@ -97,7 +97,7 @@ test('a function that throws, or returns what is no JSON, changes nothing', () =
       },
       /^the function threw what is no error$/,
     ],
-    [() => undefined, /^the object that run returns has values, answer, not undefined$/],
+    [() => undefined, /^the object that run returns has values, result, not undefined$/],
     [() => ({ value: [1] }), /not value$/],
     [() => ({ values: [] }), /^values has one value for each of the 1 keys/],
     [() => ({ values: 5 }), /^values has one value/],
@@ -125,8 +125,8 @@ test('a function that throws, or returns what is no JSON, changes nothing', () =
         [Buffer.from('a'), /is a Buffer/],
         [Object.assign([1], { 3: 1 }), /undefined/],
       ] as const
-    ).map(([value, why]) => [() => ({ values: [value], answer: 1 }), why] as const),
-    [() => ({ values: [1], answer: Number.NaN }), /^answer is NaN/],
+    ).map(([value, why]) => [() => ({ values: [value], result: 1 }), why] as const),
+    [() => ({ values: [1], result: Number.NaN }), /^result is NaN/],
   ]
   for (const [run, why] of failures) {
     const machine = one((before) => (before === undefined ? { values: ['before'] } : run()))
@@ -141,7 +141,7 @@ test('a promise that fails later ends no process', async () => {
   const later = async () => {
     throw new Error('later')
   }
-  for (const run of [later, () => ({ answer: later() }), () => ({ values: [[later()]] })]) {
+  for (const run of [later, () => ({ result: later() }), () => ({ values: [[later()]] })]) {
     throws(() => call(one(run), 'run'), ['command_failed', /Promise, and nobody waits for it/])
   }
   const machine: JsonMachine = jsonMachine({ a: { keys: () => later() as never, run: () => ({}) } })
@@ -162,12 +162,12 @@ test('a value or an answer that is too large is refused, and nothing changes', (
   throws(
     () =>
       call(
-        one(() => ({ answer: long })),
+        one(() => ({ result: long })),
         'run',
       ),
     'too_large',
   )
-  const machine = one(() => ({ values: [long.slice(2)], answer: long.slice(2) }))
+  const machine = one(() => ({ values: [long.slice(2)], result: long.slice(2) }))
   assert.is(call(machine, 'run'), long.slice(2))
 })
 
@@ -175,7 +175,7 @@ test('what a function does to its values and arguments stays with it', () => {
   const machine: JsonMachine = jsonMachine({
     add: {
       keys: (names) => [names.sort().pop()],
-      run: ([list = []], names) => ({ values: [[...list, names.push('mine')]], answer: names }),
+      run: ([list = []], names) => ({ values: [[...list, names.push('mine')]], result: names }),
     },
     spoil: { keys: (name) => [name], read: ([list]) => list.splice(0) },
   })
@@ -215,7 +215,7 @@ test('a call that cannot be is refused before anybody runs it', () => {
 })
 
 test('functions have the time that the replicas agree on, and no other one', () => {
-  const machine = one(() => ({ answer: agreedTime() }))
+  const machine = one(() => ({ result: agreedTime() }))
   const { command, parse } = jsonCall('run', [])
   assert.is(parse(apply(machine, command, 1_700_000_000_000)), 1_700_000_000_000)
   throws(() => parse(apply(machine, command, null)), ['clock', /does not know the time/])
@@ -269,8 +269,8 @@ test('a call that this program lacks stops the replica: the others know it', () 
 
 test('a command of a later version waits until the cluster has that', () => {
   const machine: JsonMachine = jsonMachine({
-    add: { keys: () => ['n'], run: ([n = 0]) => ({ values: [n + 1], answer: n + 1 }) },
-    addTwo: { since: 3, keys: () => ['n'], run: ([n = 0]) => ({ values: [n + 2], answer: n + 2 }) },
+    add: { keys: () => ['n'], run: ([n = 0]) => ({ values: [n + 1], result: n + 1 }) },
+    addTwo: { since: 3, keys: () => ['n'], run: ([n = 0]) => ({ values: [n + 2], result: n + 2 }) },
   })
   assert.equal([machine.version, machine.names], [3, { add: 0, addTwo: 3 }])
   machine.useVersion({ ...MIN_CLUSTER_VERSION, machine: 2 })
@@ -318,7 +318,7 @@ test('what are no commands is refused at once', () => {
 })
 
 test('functions and values may come from another realm, as tests have them', () => {
-  const run = runInNewContext('() => ({ values: [{ a: [1] }], answer: [2] })')
+  const run = runInNewContext('() => ({ values: [{ a: [1] }], result: [2] })')
   const machine = one(run)
   assert.equal([call(machine, 'run'), call(machine, 'value')], [[2], { a: [1] }])
   const failing = one(runInNewContext('() => { throw new Error("over there") }'))

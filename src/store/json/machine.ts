@@ -138,7 +138,7 @@ export class JsonMachine<Commands extends JsonCommands = JsonCommands> implement
       else table.put(key, 0, key.length, value, 0, value.length)
       work += value?.length ?? 0
     }
-    if (ending !== null) writeAnswer(ending.answer, 'read' in command, result)
+    if (ending !== null) writeAnswer(ending.result, 'read' in command, result)
     result.addWork(FUNCTION_WORK + JSON_WORK * work)
   }
 

@@ -14,7 +14,7 @@ export type Change = readonly [key: Uint8Array, value: Uint8Array | null]
 
 export interface Ending {
   /** As JSON text; empty for undefined. */
-  readonly answer: Uint8Array
+  readonly result: Uint8Array
   readonly changes: readonly Change[]
 }
 
@@ -80,10 +80,10 @@ export function runCommand(
     timeMs = null
   }
   if (isPromise(returned)) throw bad('the function returns a Promise, and nobody waits for it')
-  if (!('run' in command)) return { answer: bytesOf(returned, 'answer'), changes: [] }
-  assertNames('the object that run returns', returned, ['values', 'answer'])
-  const { values: after, answer } = returned as { values?: unknown; answer?: unknown }
-  return { answer: bytesOf(answer, 'answer'), changes: after === undefined ? [] : changesOf(keys, values, after) }
+  if (!('run' in command)) return { result: bytesOf(returned, 'result'), changes: [] }
+  assertNames('the object that run returns', returned, ['values', 'result'])
+  const { values: after, result } = returned as { values?: unknown; result?: unknown }
+  return { result: bytesOf(result, 'result'), changes: after === undefined ? [] : changesOf(keys, values, after) }
 }
 
 function changesOf(
@@ -101,8 +101,8 @@ function changesOf(
   })
 }
 
-function bytesOf(answer: unknown, what: string): Uint8Array {
-  return answer === undefined ? NOTHING : encoded(jsonText(answer, what), what)
+function bytesOf(result: unknown, what: string): Uint8Array {
+  return result === undefined ? NOTHING : encoded(jsonText(result, what), what)
 }
 
 function encoded(text: string, what: string): Uint8Array {

@@ -18,12 +18,12 @@ export interface JsonUpdate extends JsonCommandBase {
   /**
    * @param values of the keys, in their order; undefined for a key that is not there
    * @returns `values`, the new ones in the same order, where undefined deletes the key: without them nothing changes;
-   *   and `answer`, with which the call resolves
+   *   and `result`, with which the call resolves
    */
-  readonly run: (values: Any, ...args: Any[]) => { readonly values?: readonly unknown[]; readonly answer?: unknown }
+  readonly run: (values: Any, ...args: Any[]) => { readonly values?: readonly unknown[]; readonly result?: unknown }
 }
 
-/** A command that changes nothing: what the function returns is the answer. */
+/** A command that changes nothing: what the function returns is the result. */
 export interface JsonRead extends JsonCommandBase {
   readonly read: (values: Any, ...args: Any[]) => unknown
 }
@@ -74,4 +74,4 @@ type Answer<Command> = Command extends { readonly read: (...args: Any[]) => infe
     ? AnswerIn<Returned>
     : never
 
-type AnswerIn<Returned> = Returned extends { readonly answer?: infer Given } ? Given : undefined
+type AnswerIn<Returned> = Returned extends { readonly result?: infer Given } ? Given : undefined

@@ -16,12 +16,12 @@ const seats = jsonMachine({
     keys: (seat: string) => [seat],
     run: ([holder]: [string?], seat: string, customer: string) => {
       if (seat === '13A') throw new Error('there is no such seat')
-      return { values: [holder ?? customer], answer: holder === undefined }
+      return { values: [holder ?? customer], result: holder === undefined }
     },
   },
   holder: { keys: (seat: string) => [seat], read: ([holder]: [string?]) => holder },
   holders: { keys: (...seats: string[]) => seats, read: (holders: string[]) => holders.length },
-  since: { keys: (seat: string) => [seat], run: () => ({ values: [agreedTime()], answer: agreedTime() }) },
+  since: { keys: (seat: string) => [seat], run: () => ({ values: [agreedTime()], result: agreedTime() }) },
 })
 
 /** Fails to compile if the argument has not exactly this type. */

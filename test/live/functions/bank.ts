@@ -20,7 +20,7 @@ const first = {
         entries: [entry, ...account.entries.slice(0, 5)].sort((a, b) => Object.keys(a).length - Object.keys(b).length),
         cents: account.cents + change,
       })
-      return { values: [noted(from, -cents), noted(to, cents)], answer: from.cents - cents }
+      return { values: [noted(from, -cents), noted(to, cents)], result: from.cents - cents }
     },
   },
   /** Its message is another one in each version of Node, and as long as that is new. */
@@ -39,7 +39,7 @@ const close = {
   keys: (name: string, heir: string) => [name, heir],
   run: ([account, heir]: [Account, Account]) => ({
     values: [undefined, { ...heir, cents: heir.cents + account.cents }],
-    answer: account.cents,
+    result: account.cents,
   }),
 }
 
