@@ -21,13 +21,17 @@ test('whoever names a place that cannot be is told what is wrong with it', () =>
     const before = readdirSync(folder)
     const member = ['--id', '0', '--replicas', '1']
     const cases: [args: string[], code: number, why: RegExp][] = [
-      [['backup', join(file, 'x'), ...NOWHERE], 4, /file\/x cannot be written: ENOTDIR: not a directory \(storage\)$/],
-      [['backup', join(folder, 'no', 'x'), ...NOWHERE], 4, /x cannot be written: ENOENT: no such .* \(storage\)$/],
-      [['backup', join(folder, 'link'), ...NOWHERE], 3, /link exists already: it is left as it is \(exists\)$/],
-      [['backup', file, ...NOWHERE], 3, /file exists already: it is left as it is \(exists\)$/],
-      [['restore', join(file, 'x'), '--data', 'data', ...member], 4, /cannot be read: ENOTDIR.* \(storage\)$/],
-      [['restore', backup, '--from-survivor', file], 4, /file cannot be read: ENOTDIR.* \(storage\)$/],
-      [['restore', backup, '--from-survivor', join(folder, 'empty')], 3, /is not the data .* \(foreign_directory\)$/],
+      [['backup', join(file, 'x'), ...NOWHERE], 4, /file\/failed to write .*x: ENOTDIR: not a directory \(storage\)$/],
+      [['backup', join(folder, 'no', 'x'), ...NOWHERE], 4, /failed to write .*x: ENOENT: no such .* \(storage\)$/],
+      [['backup', join(folder, 'link'), ...NOWHERE], 3, /link already exists and was not overwritten \(exists\)$/],
+      [['backup', file, ...NOWHERE], 3, /file already exists and was not overwritten \(exists\)$/],
+      [['restore', join(file, 'x'), '--data', 'data', ...member], 4, /failed to read .*: ENOTDIR.* \(storage\)$/],
+      [['restore', backup, '--from-survivor', file], 4, /failed to read .*file: ENOTDIR.* \(storage\)$/],
+      [
+        ['restore', backup, '--from-survivor', join(folder, 'empty')],
+        3,
+        /is not a replica's data .* \(foreign_directory\)$/,
+      ],
     ]
     for (const [args, code, why] of cases) {
       const result = await runCli(args)

@@ -169,7 +169,7 @@ test('damage is found by its place, and ends with 1', () =>
         (path) => flip(join(path, 'checkpoints/1/data.mdb'), new Uint8Array(1000).fill(0xab), 500),
         /checkpoints\/1 is damaged: chunk \d+ \(machine\)/,
       ],
-      ['an end', (path) => truncateSync(join(path, 'journal/data.mdb'), 8192), /it is cut off/],
+      ['an end', (path) => truncateSync(join(path, 'journal/data.mdb'), 8192), /it is truncated/],
       ['a whole file', (path) => truncateSync(join(path, 'checkpoints/1/data.mdb'), 0), /has no meta page/],
     ]
     for (const [name, act, found, kind = 'lmdb'] of cases) {
@@ -212,7 +212,7 @@ test('what is no data directory, or has another format, is refused with 3; a wro
   withFolder(async (folder) => {
     const other = await inspect(folder)
     assert.equal([other.code, other.stdout], [3, ''])
-    assert.match(other.stderr, /is not the data of a replica/)
+    assert.match(other.stderr, /is not a replica's data directory/)
     const newer = join(folder, 'newer')
     await (await DataDirectory.open(newer, { ...OWNER, formatVersion: FORMAT_VERSION + 1 })).close()
     const refused = await inspect(newer)

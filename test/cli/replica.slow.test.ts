@@ -141,12 +141,12 @@ test('refuses what cannot be with 2, and leaves no data directory', () =>
       [args.slice(0, 5), /--client is missing/],
       [args.slice(0, 7), /--data is missing/],
       [with_(args, '--id', '1'), /invalid id: must be an index into peers \(0 to 0\), got 1/],
-      [with_(args, '--peers', 'localhost'), /not an address HOST:PORT: localhost/],
+      [with_(args, '--peers', 'localhost'), /must be HOST:PORT, got localhost/],
       [with_(args, '--peers', '127.0.0.1:1,127.0.0.1:1'), /occurs twice/],
-      [with_(args, '--client', '127.0.0.1:99999'), /not an address/],
+      [with_(args, '--client', '127.0.0.1:99999'), /invalid address/],
       [with_(args, '--client', '127.0.0.1:0'), /--client needs a port/],
-      [with_(args, '--client', '[::g]:1'), /not an address/],
-      [with_(args, '--client', '[1.2]:1'), /not an address/],
+      [with_(args, '--client', '[::g]:1'), /invalid address/],
+      [with_(args, '--client', '[1.2]:1'), /invalid address/],
       [with_(args, '--peers', '127.0.0.1:1,127.0.0.1:01'), /occurs twice/],
       [with_(args, '--allowed-origins', 'https://example.org/'), /--allowed-origins: not an origin/],
       [with_(args, '--allowed-origins', 'example.org'), /--allowed-origins: not an origin/],
@@ -180,8 +180,8 @@ test('joins instead of having an id and peers: by flag, variable or file; what c
         { EPAXOS_PEERS: peer },
         /"join" in .*config.json is instead of EPAXOS_PEERS/,
       ],
-      [['replica', ...rest, '--config', file], {}, /not an address HOST:PORT: x/],
-      [['replica', ...rest], { EPAXOS_JOIN: 'y' }, /not an address HOST:PORT: y/],
+      [['replica', ...rest, '--config', file], {}, /must be HOST:PORT, got x/],
+      [['replica', ...rest], { EPAXOS_JOIN: 'y' }, /must be HOST:PORT, got y/],
       [with_(line, '--join', '127.0.0.1:0'), {}, /port must not be 0/],
       [with_(line, '--join', peer.replace('127.0.0.1', '0.0.0.0')), {}, /must not be a wildcard address/],
       [[...line, '--durability', 'memory'], {}, /durability memory cannot join/],
@@ -294,7 +294,7 @@ test('the server of the peer port can be named, and the status and the log say w
     if (kinds.includes('uws')) return
     const missing = await runCli((await alone(folder)).args.concat('--server', 'uws'))
     assert.is(missing.code, 2)
-    assert.match(missing.stderr, /unsupported_platform.*has no binary/)
+    assert.match(missing.stderr, /unsupported_platform.*has no working binary/)
   }))
 
 test('stops with 0 at SIGTERM and at SIGINT, with logs in JSON and nothing on stdout', () =>
@@ -337,7 +337,7 @@ test('refuses a directory that another process uses with 3 (scenario 29)', () =>
   withFolder(async (folder) => {
     const [first, second] = [await alone(folder), await alone(folder)]
     const cli = await start(first)
-    endedWith(await runCli(second.args), 3, /is used by/)
+    endedWith(await runCli(second.args), 3, /is in use by/)
     assert.is((await statusOf(first.url)).status, 200)
     await cli.kill('SIGKILL')
     await start(second)
@@ -401,7 +401,7 @@ test('ends with 4 when its storage cannot be used, or its journal is gone', () =
     endedWith(await runCli(with_(place.args, '--data', join(folder, 'file', 'data'))), 4, /cannot be used/)
     await (await start(place)).kill('SIGTERM')
     await rm(join(folder, '0', 'journal'), { recursive: true })
-    endedWith(await runCli(place.args), 4, /journal .* is gone/)
+    endedWith(await runCli(place.args), 4, /journal .* is missing/)
   }))
 
 test('ends with 2 when a port is taken', () =>

@@ -109,7 +109,7 @@ test('TLS that is only half set up is an error, never a port without it', () =>
       [own.slice(4), /belong together/],
       [[...own, '--advertise', 'http://127.0.0.1:7001'], /https/],
       [[...own.slice(0, 4), '--tls-ca', join(folder, 'none')], /ENOENT/],
-      [[...own.slice(0, 2), ...files('a').slice(2)], /cannot be used/],
+      [[...own.slice(0, 2), ...files('a').slice(2)], /failed to load the certificate and key/],
     ] as const) {
       const { code, stderr } = await start(...args)
       assert.is(code, 2)

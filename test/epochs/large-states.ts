@@ -64,7 +64,7 @@ async function neededState(inOnePiece: boolean): Promise<void> {
   await reached(world, goOn, 'both go on')
   const ms = world.time.now - sinceMs
   assert.ok(ms < SOON_MS, `nobody is answered for ${ms} ms`)
-  assert.match([...reasons].join('\n'), /in epoch 1; it waits until replica 0 has written a checkpoint \(\d+ %\)/)
+  assert.match([...reasons].join('\n'), /in epoch 1; waiting for replica 0 to write a checkpoint \(\d+ %\)/)
   assert.is((await settled(world, ask(two, 'r k'))).length > STATE_BYTES, true)
 }
 

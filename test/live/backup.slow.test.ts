@@ -202,7 +202,7 @@ test('a restore that is killed leaves a directory on which no replica starts, an
     const addresses = ['--peers', `127.0.0.1:${peer}`, '--client', `127.0.0.1:${client}`]
     const started = await runCli(['replica', '--id', '0', ...addresses, '--data', data])
     assert.is(started.code, 3)
-    assert.match(started.stderr, 'was not restored to the end: run epaxos restore again')
+    assert.match(started.stderr, 'holds an incomplete restore: run epaxos restore again')
     await succeeds(...restore)
     await succeeds('inspect', data)
     await LiveCluster.use(
@@ -283,7 +283,7 @@ test('the survivor of a lost majority has a state of the cluster, without what i
       const data = join(cluster.folder, '0')
       const running = await runCli(['restore', file, '--from-survivor', data])
       assert.is(running.code, 3)
-      assert.match(running.stderr, /is used by another process.*\(locked\)/)
+      assert.match(running.stderr, /is in use by another process.*\(locked\)/)
       assert.not(existsSync(file))
       await cluster.stop(0)
       const { stdout } = await succeeds('restore', file, '--from-survivor', data)

@@ -197,7 +197,7 @@ class MemoryJournal implements Journal {
   append(value: Uint8Array): number {
     if (this.#state === 'failed')
       throw new EpaxosError(ErrorCode.storage, 'The journal failed: nothing can be appended')
-    if (this.#state === 'closed' || this.#closing) throw new EpaxosError(ErrorCode.closed, 'The journal is closed')
+    if (this.#state === 'closed' || this.#closing) throw new EpaxosError(ErrorCode.closed, 'the journal is closed')
     this.#pending.push(value)
     this.#pendingBytes += value.length
     const number = this.last
@@ -221,7 +221,7 @@ class MemoryJournal implements Journal {
 
   *#scan(from: number, durable: number, pending: Uint8Array[]) {
     for (const entry of this.#durable.range(from, durable)) {
-      if (this.#state === 'closed') throw new EpaxosError(ErrorCode.closed, 'The journal is closed')
+      if (this.#state === 'closed') throw new EpaxosError(ErrorCode.closed, 'the journal is closed')
       yield entry
     }
     for (const [i, value] of pending.entries()) {

@@ -134,7 +134,7 @@ export class MemoryTransport implements Transport, LinkEnds, NetworkEnd {
   }
 
   async probe(address: string, id: number): Promise<Claim> {
-    if (this.#handlers === null || this.#closed) throw new EpaxosError('closed', 'the transport does not run')
+    if (this.#handlers === null || this.#closed) throw new EpaxosError('closed', 'the transport is not running')
     const from = saidId(this.#identity, id)
     const { options } = this.#network
     const unreachable = (why: string) => new EpaxosError('unreachable', `no replica answers at ${address}: ${why}`)
@@ -149,7 +149,7 @@ export class MemoryTransport implements Transport, LinkEnds, NetworkEnd {
       this.#probes.add(end)
       options.schedule(SILENCE_MS, () => end(unreachable(`no answer within ${SILENCE_MS} ms`)))
       this.#reach(link, address, (answer) => {
-        if (answer === null) return end(unreachable('it closed the link without an answer'))
+        if (answer === null) return end(unreachable('the connection closed during the handshake'))
         if ('refusal' in answer) return end(misfit(address, 'refuses this one', answer.refusal))
         const refusal = this.#refusalOf(answer.welcome, answer.secret, id)
         if (refusal !== null) return end(misfit(address, 'does not fit', refusal))
@@ -287,7 +287,7 @@ export class MemoryTransport implements Transport, LinkEnds, NetworkEnd {
       return (await this.#handlers?.admit(peer, claim, dialled, dialled ? link.from : link.to)) ?? null
     } catch (error) {
       if (!this.#closed && !link.broken)
-        this.#handlers?.dropped('handshake', `replica ${peer} could not be admitted: ${(error as Error).message}`)
+        this.#handlers?.dropped('handshake', `failed to admit replica ${peer}: ${(error as Error).message}`)
       return null
     }
   }

@@ -246,7 +246,7 @@ test('a program that is two formats ahead names the version to run first', () =>
         const line = ['replica', '--id', '0', ...place, '--data', join(data, name)]
         const { code, stderr } = await new Cli(line, {}, program).exited()
         assert.is(code, 3, stderr)
-        assert.match(stderr, /run version NEXT first, and epaxos upgrade/)
+        assert.match(stderr, /run version NEXT first, then epaxos upgrade/)
       }
     } finally {
       rmSync(ahead, { recursive: true, force: true })

@@ -17,13 +17,13 @@ import {
   tooLarge,
 } from './limits.ts'
 
-/** Writes the messages of the client protocol that are not hot, by flatc's builders: the handshake, and refusals. */
+/** Encodes the client messages that are off the hot path, the handshake and error responses, with flatc's builders. */
 
 const NO_BYTES = new Uint8Array(0)
 const encoder = new TextEncoder()
 const builder = new flatbuffers.Builder(1024)
 
-/** The message with its size in front, ready for `frame`; the caller owns the bytes. Throws `too_large`. */
+/** Returns the size-prefixed message, ready for `frame`. The caller owns the bytes. Throws `too_large`. */
 export function encodeChallenge({
   nonce,
   needsSecret,
@@ -31,7 +31,7 @@ export function encodeChallenge({
   iterations = 0,
 }: Pick<Challenge, 'nonce' | 'needsSecret'> & Partial<Challenge>): Uint8Array {
   return sized(ClientMessageType.challenge, () => {
-    const bytes = builder.createByteVector(within(nonce, NONCE_BYTES, 'bytes of a nonce'))
+    const bytes = builder.createByteVector(within(nonce, NONCE_BYTES, 'nonce size'))
     return ChallengeBody.createChallenge(builder, bytes, needsSecret, proofIn(salt), iterations)
   })
 }
@@ -44,9 +44,9 @@ export function encodeHello({
   user = '',
 }: Pick<Hello, 'version' | 'proof'> & Partial<Hello>): Uint8Array {
   return sized(ClientMessageType.hello, () => {
-    const bytes = builder.createByteVector(within(proof, MAX_PROOF_BYTES, 'bytes of a proof'))
-    const cluster = clusterId === '' ? 0 : textIn(clusterId, MAX_CLUSTER_ID_BYTES, 'bytes of a cluster id')
-    const name = user === '' ? 0 : textIn(user, MAX_USER_BYTES, 'bytes of a user')
+    const bytes = builder.createByteVector(within(proof, MAX_PROOF_BYTES, 'proof size'))
+    const cluster = clusterId === '' ? 0 : textIn(clusterId, MAX_CLUSTER_ID_BYTES, 'cluster id size')
+    const name = user === '' ? 0 : textIn(user, MAX_USER_BYTES, 'user name size')
     HelloBody.startHello(builder)
     HelloBody.addVersion(builder, version)
     HelloBody.addProof(builder, bytes)
@@ -69,16 +69,16 @@ export function encodeWelcome({
 }: Omit<Welcome, 'type' | 'proof' | 'otherMachine'> & Partial<Welcome>): Uint8Array {
   return sized(ClientMessageType.welcome, () => {
     if (clientUrls.length > MAX_REPLICAS) throw tooLarge('replicas', clientUrls.length, MAX_REPLICAS)
-    const urls = clientUrls.map((url) => textIn(url, MAX_URL_BYTES, 'bytes of a URL'))
+    const urls = clientUrls.map((url) => textIn(url, MAX_URL_BYTES, 'URL size'))
     const vector = WelcomeBody.createClientUrlsVector(builder, urls)
-    const cluster = textIn(clusterId, MAX_CLUSTER_ID_BYTES, 'bytes of a cluster id')
+    const cluster = textIn(clusterId, MAX_CLUSTER_ID_BYTES, 'cluster id size')
     const bytes = proofIn(proof)
     return WelcomeBody.createWelcome(builder, version, id, vector, cluster, epoch, leaving, bytes, otherMachine)
   })
 }
 
 /**
- * The answer to a request that was not done or may be done, with a code of errors.ts; a long message is cut. Like
+ * Encodes a refused or unknown outcome, with a code from errors.ts; a long message is truncated. Otherwise like
  * {@link encodeChallenge}.
  */
 export function encodeNotDone(id: number, outcome: 'refused' | 'unknown', code: string, message: string): Uint8Array {
@@ -94,9 +94,9 @@ export function encodeNotDone(id: number, outcome: 'refused' | 'unknown', code: 
   })
 }
 
-/** Nothing for no bytes: older programs know no such field. */
+/** Omits an empty field, because older versions do not know it. */
 function proofIn(bytes: Uint8Array): flatbuffers.Offset {
-  return bytes.length === 0 ? 0 : builder.createByteVector(within(bytes, MAX_PROOF_BYTES, 'bytes of a proof'))
+  return bytes.length === 0 ? 0 : builder.createByteVector(within(bytes, MAX_PROOF_BYTES, 'proof size'))
 }
 
 function textIn(text: string, limit: number, what: string): flatbuffers.Offset {
@@ -115,7 +115,7 @@ function within(bytes: Uint8Array, limit: number, what: string): Uint8Array {
   return bytes
 }
 
-/** The text as UTF-8, cut to at most `limit` bytes, never within a character. */
+/** Encodes the text as UTF-8, truncated to at most `limit` bytes at a character boundary. */
 function cut(text: string, limit: number): Uint8Array {
   const bytes = encoder.encode(text)
   if (bytes.length <= limit) return bytes

@@ -7,23 +7,23 @@ import type { ErrorCode } from '../errors.ts'
 export const ClientMessageType = { challenge: 1, hello: 2, welcome: 3, request: 4, response: 5 } as const
 export type ClientMessageType = (typeof ClientMessageType)[keyof typeof ClientMessageType]
 
-/** Of a response: done, certainly not done, or maybe done. */
+/** The outcome of a request: applied, certainly not applied, or possibly applied. */
 export const ResponseOutcome = { done: 0, refused: 1, unknown: 2 } as const
 export type ResponseOutcome = (typeof ResponseOutcome)[keyof typeof ResponseOutcome]
 
-/** The first message of the server; again for a client that has named its user, with `salt` and `iterations`. */
+/** The server's first message. A client that names a user gets a second one, with `salt` and `iterations`. */
 export interface Challenge {
   readonly type: typeof ClientMessageType.challenge
   readonly nonce: Uint8Array
   readonly needsSecret: boolean
-  /** Empty in the first one. */
+  /** Empty in the first challenge. */
   readonly salt: Uint8Array
   readonly iterations: number
 }
 
 /**
- * The client's answer. `proof` is empty if no secret is needed, `clusterId` is empty if the client belongs to no
- * cluster yet. With a `user`, the first one has a nonce of the client as its proof.
+ * The client's response to a challenge. `proof` is empty if no secret is required; `clusterId` is empty if the client
+ * is not bound to a cluster yet. With a `user`, the first Hello carries a client nonce in `proof`.
  */
 export interface Hello {
   readonly type: typeof ClientMessageType.hello
@@ -35,9 +35,9 @@ export interface Hello {
 }
 
 /**
- * The client is admitted; comes again whenever the URLs have changed. `clientUrls` are those of the members of the
- * epoch, by row; unknown ones are empty. `clusterId` is never empty. `leaving`: the replica is no member any more, and
- * the client uses another one.
+ * Admits the client, and is sent again whenever the URLs change. `clientUrls` lists the current members by row; unknown
+ * URLs are empty. `clusterId` is never empty. `leaving` means that the replica is no longer a member, so the client
+ * must fail over.
  */
 export interface Welcome {
   readonly type: typeof ClientMessageType.welcome
@@ -47,16 +47,16 @@ export interface Welcome {
   readonly clusterId: string
   readonly epoch: number
   readonly leaving: boolean
-  /** Shows a user that the replica knows him; otherwise empty. */
+  /** Proves that the replica knows the user's credentials; empty without a user. */
   readonly proof: Uint8Array
-  /** The state machine is no key-value store. */
+  /** The state machine is not the key-value store. */
   readonly otherMachine: boolean
 }
 
 /**
- * How a group is answered; in the order of the schema. `log`: as commands, through the log; the only way for what
- * writes. Groups that only read: `linearizable` asks a quorum, `stale` asks nobody, `min` waits until the replica is as
- * new as a token.
+ * How a group is served, in the order of the schema. `log` orders it through consensus and is the only choice for
+ * writes. For read-only groups, `linearizable` is a quorum read, `stale` reads the local state, and `min` waits until
+ * the replica has caught up with a token.
  */
 export const CONSISTENCIES = ['log', 'linearizable', 'stale', 'min'] as const
 export type Consistency = (typeof CONSISTENCIES)[number]
@@ -65,8 +65,8 @@ export type Consistency = (typeof CONSISTENCIES)[number]
 export const RETRY_ELSEWHERE: readonly ErrorCode[] = ['not_ready', 'clock', 'disk_full', 'closed']
 
 /**
- * `id` is the client's number for the answer, below 2³². `group` is opaque here. In a decoded message it is a view into
- * the frame. `min` is the token that the request carries; empty for none.
+ * `id` (below 2³²) matches the response to the request. `group` is opaque here; in a decoded message it is a view into
+ * the frame. `min` is a consistency token, or empty.
  */
 export interface Request {
   readonly type: typeof ClientMessageType.request
@@ -74,7 +74,7 @@ export interface Request {
   readonly group: Uint8Array
   readonly consistency: Consistency
   readonly min: string
-  /** Whether the response brings a token; it includes `min`. */
+  /** Whether the response carries a token, which includes `min`. */
   readonly tokens: boolean
   /**
    * Once an ordered request was refused with one of {@link RETRY_ELSEWHERE}, the replica refuses all later ordered
@@ -84,8 +84,8 @@ export interface Request {
 }
 
 /**
- * `results` is opaque here. In a decoded message it is a view into the frame. `code` and `message` are empty if the
- * outcome is `done`. `token` is empty if there is none. `ageMs` is null if it is unknown, and where it has no meaning.
+ * `results` is opaque here; in a decoded message it is a view into the frame. `code` and `message` are empty if the
+ * outcome is `done`. `token` is empty if there is none. `ageMs` is null if it is unknown or does not apply.
  */
 export interface Response {
   readonly type: typeof ClientMessageType.response

@@ -34,7 +34,7 @@ export * from './client-messages.ts'
 
 const EPXC = 0x4358_5045
 
-/** Requests, and responses to what was done: the place of each field in its table, in the order of the schema. */
+/** Layouts of requests and successful responses: the offset of each field in its table, in schema order. */
 const REQUEST = shape(EPXC, ClientMessageType.request, 14, [4, 8, 12, 0, 13])
 const REQUEST_WITH_TOKEN = shape(EPXC, ClientMessageType.request, 18, [4, 8, 16, 12, 17])
 /** Replicas before version 7 refuse a table with this field. */
@@ -43,7 +43,7 @@ const ORDERED_WITH_TOKEN = shape(EPXC, ClientMessageType.request, 19, [4, 8, 16,
 const RESPONSE = shape(EPXC, ClientMessageType.response, 13, [4, 8, 12])
 const RESPONSE_WITH_TOKEN = shape(EPXC, ClientMessageType.response, 21, [4, 8, 20, 0, 0, 12, 16])
 
-/** Of a response: the age is unknown, or has no meaning. */
+/** The `age_ms` of a response whose age is unknown or does not apply. */
 const UNKNOWN_AGE = 0xffff_ffff
 
 const NO_BYTES = new Uint8Array(0)
@@ -51,12 +51,12 @@ const NO_BYTES = new Uint8Array(0)
 const encoder = new TextEncoder()
 const writer = new Writer()
 
-/** How a request is to be answered; by default through the log, without a token. */
+/** How a request is to be served; by default through the log, without a token. */
 export type Asked = Partial<Pick<Request, 'consistency' | 'min' | 'tokens' | 'ordered'>>
 
 /**
- * The message with its size in front, ready for `frame`; the caller owns the bytes. Throws `too_large` for a group or a
- * token beyond the limit.
+ * Returns the size-prefixed message, ready for `frame`. The caller owns the bytes. Throws `too_large` if the group or
+ * the token exceeds its limit.
  */
 export function encodeRequest(id: number, group: Uint8Array, asked: Asked = {}): Uint8Array {
   const { consistency = 'log', min = '', tokens = false, ordered = false } = asked
@@ -64,14 +64,14 @@ export function encodeRequest(id: number, group: Uint8Array, asked: Asked = {}):
   if (ordered) writer.begin(min === '' ? ORDERED : ORDERED_WITH_TOKEN)
   else writer.begin(min === '' ? REQUEST : REQUEST_WITH_TOKEN)
   writer.uint32(id)
-  writer.ubytes(group, MAX_GROUP_BYTES, 'bytes of a request')
-  if (min !== '') writer.ubytes(encoder.encode(min), MAX_TOKEN_BYTES, 'bytes of a token')
+  writer.ubytes(group, MAX_GROUP_BYTES, 'request size')
+  if (min !== '') writer.ubytes(encoder.encode(min), MAX_TOKEN_BYTES, 'token size')
   writer.uint32(CONSISTENCIES.indexOf(consistency) | (tokens ? 1 << 8 : 0) | (ordered ? 1 << 16 : 0))
   return writer.finish()
 }
 
 /**
- * The answer to a request that was done; like {@link encodeRequest}. Throws `too_large` for results beyond the limit.
+ * Encodes a successful response, like {@link encodeRequest}. Throws `too_large` if the results exceed the limit.
  * @param token ASCII; empty for none
  */
 export function encodeDone(id: number, results: Uint8Array, token = '', ageMs: number | null = null): Uint8Array {
@@ -79,16 +79,16 @@ export function encodeDone(id: number, results: Uint8Array, token = '', ageMs: n
   writer.start()
   writer.begin(isBare ? RESPONSE : RESPONSE_WITH_TOKEN)
   writer.uint32(id)
-  writer.ubytes(results, MAX_RESULTS_BYTES, 'bytes of results')
+  writer.ubytes(results, MAX_RESULTS_BYTES, 'result size')
   if (!isBare) {
-    writer.ubytes(encoder.encode(token), MAX_TOKEN_BYTES, 'bytes of a token')
+    writer.ubytes(encoder.encode(token), MAX_TOKEN_BYTES, 'token size')
     writer.uint32(ageMs === null ? UNKNOWN_AGE : Math.min(Math.ceil(ageMs), UNKNOWN_AGE - 1))
   }
   writer.uint32(ResponseOutcome.done)
   return writer.finish()
 }
 
-/** By type: how a message is read that clients send, and one that servers send. */
+/** The decoders, by type, for messages from clients and from servers. */
 const FROM_CLIENT: Readers<FromClient> = {
   [ClientMessageType.hello]: helloOf,
   [ClientMessageType.request]: requestOf,
@@ -109,7 +109,7 @@ export function decodeFromClient(bytes: Uint8Array, handle: (message: FromClient
   decode(bytes, FROM_CLIENT, handle)
 }
 
-/** The same for the frame of a server; `results` is a view. */
+/** Like {@link decodeFromClient}, for a frame from a server; `results` is a view. */
 export function decodeFromServer(bytes: Uint8Array, handle: (message: FromServer) => void): void {
   decode(bytes, FROM_SERVER, handle)
 }
@@ -119,7 +119,7 @@ function decode<T>(bytes: Uint8Array, readers: Readers<T>, handle: (message: T) 
   eachMessage(reader.view, (start, end) => {
     const type = reader.open(start, end, EPXC)
     const read = readers[type]
-    if (read === undefined) throw malformed(`the other side sends no message of type ${type}`)
+    if (read === undefined) throw malformed(`unexpected message type ${type}`)
     handle(read(reader))
   })
 }
@@ -149,7 +149,7 @@ function helloOf(from: Reader): Hello {
 function welcomeOf(from: Reader): Welcome {
   from.enter('Welcome', 8)
   const clusterId = from.text(3, MAX_CLUSTER_ID_BYTES, 'cluster_id')
-  if (clusterId === '') throw malformed('a welcome names its cluster')
+  if (clusterId === '') throw malformed('Welcome has no cluster id')
   return {
     type: ClientMessageType.welcome,
     version: from.uint32(0, 'version'),
@@ -180,7 +180,8 @@ function responseOf(from: Reader): Response {
   from.enter('Response', 7)
   const outcome = from.within(from.byte(2, 'outcome'), 0, 2, 'outcome') as ResponseOutcome
   const hasResults = from.has(1)
-  if (hasResults !== (outcome === ResponseOutcome.done)) throw malformed('results belong to what is done')
+  if (hasResults !== (outcome === ResponseOutcome.done))
+    throw malformed('results must be present exactly if the outcome is done')
   const ageMs = from.has(6) ? from.uint32(6, 'age_ms') : UNKNOWN_AGE
   return {
     type: ClientMessageType.response,
@@ -194,7 +195,7 @@ function responseOf(from: Reader): Response {
   }
 }
 
-/** One character for each byte. */
+/** Decodes the bytes as Latin-1. */
 function textOf(bytes: Uint8Array): string {
   return String.fromCharCode(...bytes)
 }

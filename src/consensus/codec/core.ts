@@ -10,13 +10,13 @@ import { MAX_RECORDS, malformed, tooLarge } from './limits.ts'
 import { Reader } from './reader.ts'
 import { Writer } from './writer.ts'
 
-/** What the core says to its peers, and what it writes down, as bytes. */
+/** Encodes and decodes the peer messages and journal records of the protocol core. */
 
 const writer = new Writer()
 
 /**
- * One message with its size in front, ready for {@link frame}. The caller owns the bytes and nothing changes them:
- * encode a message once, send it to every peer. Throws `too_large` for a batch or list beyond the limits (limits.ts).
+ * Returns the size-prefixed message, ready for {@link frame}. The caller owns the bytes, and they never change, so a
+ * message can be encoded once and sent to every peer. Throws `too_large` if a batch or list exceeds its limit.
  */
 export function encodeMessage(message: AnyMessage): Uint8Array {
   writer.start()
@@ -38,7 +38,7 @@ export function decodeFrame(bytes: Uint8Array, members: Membership, handle: (mes
   })
 }
 
-/** What the schemas cannot say: how the fields of one message fit together. Each throws `malformed`. */
+/** Checks of the constraints between fields, which the schemas cannot express. Each throws `malformed`. */
 
 function checkMessage(message: AnyMessage): void {
   switch (message.type) {
@@ -50,14 +50,14 @@ function checkMessage(message: AnyMessage): void {
     case MessageType.ask:
       return checkRun(message.slot, message.count)
     case MessageType.probe:
-      if (message.keys.length % 2 !== 0) throw malformed('half a key')
+      if (message.keys.length % 2 !== 0) throw malformed('probe has an odd number of key lanes')
       return
     case MessageType.checkpointAsk:
       for (const { first, count } of message.executed.runs) checkRun(first, count)
   }
 }
 
-/** Of a message or of a record. */
+/** Applies to both messages and records. */
 function checkDecision({ command, batch }: Pick<Accept, 'command' | 'batch'>): void {
   if (command === CommandKind.unknown) throw malformed('a decision on an unknown command')
   if (command === CommandKind.noop && batch !== null) throw malformed('a no-op with a batch')
@@ -86,7 +86,7 @@ const HEADER_BYTES = 12
 const RECORD_HEADER_WORDS = 2
 const IDENTIFIER = 0x4a58_5045
 
-/** The records as one value of an epoch of this level; the caller owns its bytes. Throws `too_large` beyond a limit. */
+/** Encodes the records as one journal value. The caller owns the bytes. Throws `too_large` if a limit is exceeded. */
 export function encodeRecords(records: readonly JournalRecord[], { format }: ClusterVersion): Uint8Array {
   if (records.length > MAX_RECORDS) throw tooLarge('records', records.length, MAX_RECORDS)
   writer.open(IDENTIFIER, format, records.length)
@@ -100,11 +100,11 @@ export function encodeRecords(records: readonly JournalRecord[], { format }: Clu
 }
 
 /**
- * Calls `handle` with each record of a value and its index. Verifies checksums and bounds first. Throws `corrupt`,
- * naming the record, at the first record that is not what was written; the records before it were handled. The records
- * keep no reference to `value`.
+ * Calls `handle` with each record of a value and its index, after verifying its checksum and bounds. Throws `corrupt`,
+ * naming the record, at the first corrupt record; the records before it have been handled. The records keep no
+ * reference to `value`.
  *
- * @param members of the epoch in which the value was written
+ * @param members the membership of the epoch in which the value was written
  */
 export function decodeRecords(
   value: Uint8Array,
@@ -122,7 +122,7 @@ export function decodeRecords(
   if (at !== value.length) throw damaged(count, 'bytes after the last record')
 }
 
-/** One record of a value, by the index that {@link decodeRecords} gave it. Throws `corrupt`. */
+/** Decodes one record of a value, by the index that {@link decodeRecords} reported. Throws `corrupt`. */
 export function decodeRecord(value: Uint8Array, index: number, members: Membership): JournalRecord {
   const reader = new Reader(value, members.quorums.replicas)
   if (index >= recordCount(reader, members)) throw damaged(index, 'no such record')
@@ -136,7 +136,7 @@ function recordCount({ view }: Reader, { clusterVersion: level }: Membership): n
   const version = view.getUint32(4, true)
   if (version !== level.format) throw damaged(0, `format version ${version} instead of ${level.format}`)
   const count = view.getUint32(8, true)
-  if (count > MAX_RECORDS) throw damaged(0, `${count} records`)
+  if (count > MAX_RECORDS) throw damaged(0, `invalid record count ${count}`)
   return count
 }
 
@@ -144,14 +144,14 @@ function recordEnd({ view }: Reader, at: number, index: number): number {
   const start = at + 4 * RECORD_HEADER_WORDS
   if (start > view.byteLength) throw damaged(index, 'missing')
   const size = view.getUint32(at, true)
-  if (size === 0 || size % 4 !== 0 || start + size > view.byteLength) throw damaged(index, `${size} bytes long`)
+  if (size === 0 || size % 4 !== 0 || start + size > view.byteLength) throw damaged(index, `invalid length ${size}`)
   return start + size
 }
 
 function decode(reader: Reader, at: number, end: number, index: number): JournalRecord {
   const start = at + 4 * RECORD_HEADER_WORDS
   const flatbuffer = reader.bytes.subarray(start, end)
-  if (crc32(flatbuffer) !== reader.view.getUint32(at + 4, true)) throw damaged(index, 'checksum')
+  if (crc32(flatbuffer) !== reader.view.getUint32(at + 4, true)) throw damaged(index, 'checksum mismatch')
   try {
     const record = readRecord(reader, start, end)
     if (record.type === RecordType.acc || record.type === RecordType.com) checkDecision(record)
@@ -162,5 +162,5 @@ function decode(reader: Reader, at: number, end: number, index: number): Journal
 }
 
 function damaged(index: number, what: string, cause?: unknown): EpaxosError {
-  return new EpaxosError('corrupt', `damaged record ${index} of a journal value: ${what}`, { cause })
+  return new EpaxosError('corrupt', `corrupt record ${index} in a journal value: ${what}`, { cause })
 }

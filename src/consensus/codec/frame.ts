@@ -3,11 +3,11 @@ import { MAX_FRAME_BYTES, malformed, tooLarge } from './limits.ts'
 /** A sealed frame begins with the CRC-32 of all that follows. */
 const CRC_BYTES = 4
 
-/** After it comes the epoch of the messages: those of one epoch mean nothing in another one. */
+/** The checksum is followed by the epoch, because messages are meaningless outside their epoch. */
 const SEAL_BYTES = CRC_BYTES + 4
 
 export interface Unsealed {
-  /** The epoch of the members that the messages are between. */
+  /** The epoch that the messages belong to. */
   readonly epoch: number
   readonly content: Uint8Array
 }
@@ -30,8 +30,7 @@ export function frames(parts: readonly Uint8Array[], limit = MAX_FRAME_BYTES): U
 
 /**
  * Like {@link frames}, but each frame is sealed: `[u32 CRC-32 of what follows][u32 epoch][frame]`. Replicas seal every
- * frame that they send to each other: a flipped bit could bind all of them for ever, and TCP's checksum misses some
- * flips.
+ * frame between them, because a flipped bit could be committed permanently, and TCP's checksum misses some flips.
  */
 export function sealedFrames(parts: readonly Uint8Array[], epoch: number, limit = MAX_FRAME_BYTES): Uint8Array[] {
   return grouped(parts, limit).map((group) => {
@@ -43,7 +42,7 @@ export function sealedFrames(parts: readonly Uint8Array[], epoch: number, limit 
   })
 }
 
-/** What is inside a sealed frame; null if the checksum does not match. */
+/** Returns the contents of a sealed frame; null if the checksum does not match. */
 export function unsealed(bytes: Uint8Array): Unsealed | null {
   if (bytes.length < SEAL_BYTES || bytes.length > MAX_FRAME_BYTES) return null
   const view = new DataView(bytes.buffer, bytes.byteOffset, SEAL_BYTES)
@@ -51,17 +50,17 @@ export function unsealed(bytes: Uint8Array): Unsealed | null {
   return { epoch: view.getUint32(CRC_BYTES, true), content: bytes.subarray(SEAL_BYTES) }
 }
 
-/** The epoch that a sealed frame names, without a look at its checksum; null if it is too short to name one. */
+/** Returns the epoch of a sealed frame without verifying its checksum; null if the frame is too short. */
 export function epochOf(bytes: Uint8Array): number | null {
   if (bytes.length < SEAL_BYTES) return null
   return new DataView(bytes.buffer, bytes.byteOffset, SEAL_BYTES).getUint32(CRC_BYTES, true)
 }
 
-/** The parts, after `room` bytes of room. */
+/** Concatenates the parts, leaving `headerBytes` free at the front. */
 function joined(parts: readonly Uint8Array[], room: number): Uint8Array {
   let size = room
   for (const part of parts) size += part.length
-  if (size > MAX_FRAME_BYTES) throw tooLarge('bytes of a frame', size, MAX_FRAME_BYTES)
+  if (size > MAX_FRAME_BYTES) throw tooLarge('frame size', size, MAX_FRAME_BYTES)
   const bytes = new Uint8Array(size)
   let at = room
   for (const part of parts) {
@@ -71,7 +70,7 @@ function joined(parts: readonly Uint8Array[], room: number): Uint8Array {
   return bytes
 }
 
-/** The parts in their order, in groups of up to `limit` bytes or of one part. */
+/** Splits the parts, in order, into groups of up to `limit` bytes. A larger part forms its own group. */
 function grouped(parts: readonly Uint8Array[], limit: number): (readonly Uint8Array[])[] {
   const groups: (readonly Uint8Array[])[] = []
   let first = 0
@@ -94,13 +93,13 @@ function grouped(parts: readonly Uint8Array[], limit: number): (readonly Uint8Ar
  */
 export function eachMessage(view: DataView, handle: (start: number, end: number) => void): void {
   const length = view.byteLength
-  if (length > MAX_FRAME_BYTES) throw malformed(`a frame of ${length} bytes`)
+  if (length > MAX_FRAME_BYTES) throw malformed(`frame of ${length} bytes exceeds the limit`)
   let at = 0
   while (at < length) {
     const size = at + 4 <= length ? view.getUint32(at, true) : 0
     const end = at + 4 + size
     if (size === 0 || size % 4 !== 0 || end > length)
-      throw malformed(`a message of ${size} bytes at ${at} of ${length}`)
+      throw malformed(`invalid message size ${size} at offset ${at} of ${length}`)
     handle(at + 4, end)
     at = end
   }
@@ -108,14 +107,14 @@ export function eachMessage(view: DataView, handle: (start: number, end: number)
 
 type Builtin = (name: 'node:zlib') => { crc32(bytes: Uint8Array, before: number): number }
 
-/** Reached without an import, so that this module also loads in browsers: they need no checksum. */
+/** Loaded without an import, so that this module also works in browsers, which need no checksums. */
 const zlib = (globalThis as { process?: { getBuiltinModule?: Builtin } }).process?.getBuiltinModule?.('node:zlib')
 
 /**
  * CRC-32 (IEEE 802.3).
- * @param before the checksum of the bytes before these, to get that of both
+ * @param before the checksum of the preceding bytes, to continue from
  */
 export function crc32(bytes: Uint8Array, before = 0): number {
-  // Node 20 and 22 forget `before` if there are no bytes.
+  // Node 20 and 22 ignore `before` for empty input.
   return bytes.length === 0 ? before : (zlib as ReturnType<Builtin>).crc32(bytes, before)
 }

@@ -10,7 +10,7 @@ import { decodeRecords, encodeRecords } from './core.ts'
 import { MAX_BATCH_BYTES, MAX_FOOTPRINT_WORDS, MAX_FRAME_BYTES } from './limits.ts'
 
 /**
- * The core's part in a checkpoint as bytes. It has no checksums of its own: checkpoints have them.
+ * Encodes the snapshot of the protocol core in a checkpoint. It needs no checksums: checkpoints have their own.
  *
  * ```
  * u32 identifier "EPXI" · u32 format version · u32 replicas
@@ -18,7 +18,7 @@ import { MAX_BATCH_BYTES, MAX_FOOTPRINT_WORDS, MAX_FRAME_BYTES } from './limits.
  *   head      u32 epoch · u64 slot · floor, dropped, executed: vectors · per row: u32 count, u64 slots ·
  *             per row: u32 sum of changes · per row: u32 change of each of those slots
  *   executed  u8 row · u64 slot · u8 flags · u64 value and u32 record of its batch · u64 ballot · vector unless no-op ·
- *             u32 words of the footprint, words · u32 bytes of the batch, bytes; what there is, the flags say
+ *             u32 words of the footprint, words · u32 bytes of the batch, bytes; the flags say which are present
  *   open      u32 bytes · the record, as a journal value
  * u8 end
  * ```
@@ -27,11 +27,11 @@ const IDENTIFIER = 0x4958_5045
 const Kind = { end: 0, head: 1, executed: 2, open: 3 } as const
 const NOOP = 1
 const INDEXED = 2
-/** With its batch, whose footprint it is then. */
+/** The part includes its batch, and the footprint is that of the batch. */
 const WHOLE = 4
 const BALLOTED = 8
 
-/** Reads the image to its end and releases it; the chunks may be taken over many turns. `level`: of its epoch. */
+/** Encodes the whole snapshot, then releases it. The caller may consume the chunks over many turns. */
 export function* encodeImage(
   image: Pick<CoreSnapshot, 'head' | 'parts' | 'release'>,
   level: ClusterVersion,
@@ -106,13 +106,13 @@ function writeVector(writer: ChunkWriter, vector: Vector): void {
   for (const slot of vector) writer.u64(slot)
 }
 
-/** The parts of an image, wherever its chunks were cut. Throws an `EpaxosError` with code `corrupt`. */
+/** Decodes a snapshot, regardless of chunk boundaries. Throws an `EpaxosError` with code `corrupt`. */
 export function* decodeImage(chunks: Iterable<Uint8Array>, members: Membership): Generator<SnapshotPart> {
   const { replicas } = members.quorums
   const reader = new ChunkReader(chunks)
-  check(reader.u32() === IDENTIFIER, 'it is none')
-  check(reader.u32() === members.clusterVersion.format, 'another format version')
-  check(reader.u32() === replicas, 'another number of replicas')
+  check(reader.u32() === IDENTIFIER, 'wrong identifier')
+  check(reader.u32() === members.clusterVersion.format, 'format version mismatch')
+  check(reader.u32() === replicas, 'replica count mismatch')
   for (let kind = reader.u8(); kind !== Kind.end; kind = reader.u8()) yield readPart(reader, kind, members)
   reader.end()
 }
@@ -126,7 +126,7 @@ function readPart(reader: ChunkReader, kind: number, members: Membership): Snaps
     case Kind.open:
       return { kind: 'open', record: readRecord(reader, members) }
   }
-  throw damaged(`a part of kind ${kind}`)
+  throw damaged(`unknown part kind ${kind}`)
 }
 
 function readHead(reader: ChunkReader, replicas: number): SnapshotHead {
@@ -140,11 +140,11 @@ function readHead(reader: ChunkReader, replicas: number): SnapshotHead {
     const isRising = slots.every(
       (slot, i) => slot > (i === 0 ? (executed[row] as number) + 1 : (slots[i - 1] as number)),
     )
-    check(isRising, 'slots that do not rise')
+    check(isRising, 'slots are not in ascending order')
   }
   check(
     dropped.every((slot, row) => slot <= (executed[row] as number)),
-    'what has not executed is forgotten',
+    'truncated slots were not executed',
   )
   const sums = executed.map(() => reader.u32() | 0)
   const changes = beyond.map((slots) => slots.map(() => reader.u32() | 0))
@@ -162,7 +162,7 @@ function readExecuted(reader: ChunkReader, replicas: number): ExecutedPart {
   const deps = isNoop ? new Array<number>(replicas).fill(0) : readVector(reader, replicas)
   const footprint = flags & INDEXED ? readFootprint(reader) : null
   const commands = flags & WHOLE ? readCommands(reader) : null
-  check(row < replicas && slot > 0, 'an instance of no row')
+  check(row < replicas && slot > 0, 'invalid row or slot')
   check((isNoop && commands === null) || footprint !== null, 'a batch without a footprint')
   const batch = commands === null || footprint === null ? null : { footprint, commands }
   return { row, slot, isNoop, deps, voteBallot, footprint, batchNumber, batchIndex, batch }
@@ -170,35 +170,35 @@ function readExecuted(reader: ChunkReader, replicas: number): ExecutedPart {
 
 function readCommands(reader: ChunkReader): Uint8Array {
   const size = reader.u32()
-  check(size <= MAX_BATCH_BYTES, 'a batch beyond the limit')
+  check(size <= MAX_BATCH_BYTES, 'batch exceeds the size limit')
   return reader.bytes(size)
 }
 
 function readFootprint(reader: ChunkReader): Footprint {
   const words = reader.u32()
-  check(words <= MAX_FOOTPRINT_WORDS, 'a footprint beyond the limit')
+  check(words <= MAX_FOOTPRINT_WORDS, 'footprint exceeds the size limit')
   const bytes = reader.bytes(4 * words)
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
   const footprint = Uint32Array.from({ length: words }, (_, i) => view.getUint32(4 * i, true))
-  check(isFootprint(footprint), 'what is no footprint')
+  check(isFootprint(footprint), 'invalid footprint')
   return footprint
 }
 
 function readRecord(reader: ChunkReader, members: Membership): InstanceRecord {
   const size = reader.u32()
-  check(size <= MAX_FRAME_BYTES, 'a record beyond the limit')
+  check(size <= MAX_FRAME_BYTES, 'record exceeds the size limit')
   let found: InstanceRecord | null = null
   decodeRecords(reader.bytes(size), members, (record) => {
     if ('slot' in record) found = record
   })
-  if (found === null) throw damaged('a record of no instance')
+  if (found === null) throw damaged('record does not belong to an instance')
   return found
 }
 
 function readVector(reader: ChunkReader, length: number): number[] {
   const slots: number[] = []
   for (let i = 0; i < length; i++) slots.push(reader.u64())
-  check(slots.every(Number.isSafeInteger), 'slots beyond the limit')
+  check(slots.every(Number.isSafeInteger), 'slot exceeds 2^53')
   return slots
 }
 
@@ -207,5 +207,5 @@ function check(condition: boolean, what: string): asserts condition {
 }
 
 function damaged(what: string): EpaxosError {
-  return new EpaxosError(ErrorCode.corrupt, `damaged image of the core: ${what}`)
+  return new EpaxosError(ErrorCode.corrupt, `corrupt protocol snapshot: ${what}`)
 }

@@ -7,19 +7,19 @@ import { MAX_BATCH_BYTES, MAX_FOOTPRINT_WORDS, MAX_REPLICAS, MAX_UPPER_LANE, mal
 /** The position of an optional field that the message leaves out. */
 const ABSENT = -1
 
-/** An instance that stays open for a long time holds at most this much memory besides its own batch. */
+/** A long-lived instance pins at most this much memory in addition to its own batch. */
 const SLAB_BYTES = 64 << 10
 
-/** A longer batch has memory of its own: much of what is shared would be left over. */
+/** Larger batches get their own allocation, because they would waste much of a shared slab. */
 const LARGE_BYTES = SLAB_BYTES / 8
 
 const decoder = new TextDecoder()
 
 /**
- * Reads the flatbuffers of one piece of bytes, and checks everything that it reads: tables, vtables, the place and
- * alignment of each field, the length of each vector against the message and its limit. It never reads outside the
- * message, and throws `malformed` at the first thing that is wrong. Fields are named by their ids; the generated
- * readers (generated/*) know them.
+ * Reads the flatbuffers in one byte range and validates everything that it reads: tables, vtables, the position and
+ * alignment of each field, and the length of each vector against the message and its limit. It never reads outside the
+ * message, and throws `malformed` at the first violation. Fields are addressed by id; the generated readers
+ * (generated/*) know the ids.
  */
 export class Reader {
   readonly bytes: Uint8Array
@@ -43,10 +43,10 @@ export class Reader {
     this.replicas = replicas
   }
 
-  /** Goes to the message at `[start, end)`, which must lie within the bytes. Returns the type of its body. */
+  /** Moves to the message at `[start, end)`, which must lie within the bytes. Returns the type of its body. */
   open(start: number, end: number, identifier: number): number {
-    if (end - start < 16) throw malformed('shorter than any message')
-    if (this.view.getUint32(start + 4, true) !== identifier) throw malformed('another kind of message')
+    if (end - start < 16) throw malformed('message is too short')
+    if (this.view.getUint32(start + 4, true) !== identifier) throw malformed('wrong file identifier')
     this.#start = start
     this.#end = end
     const { view } = this
@@ -66,7 +66,7 @@ export class Reader {
     return this.byte(0, 'body_type')
   }
 
-  /** Goes to the body, a table of so many known fields. */
+  /** Moves to the body, a table with `fields` known fields. */
   enter(name: string, fields: number): void {
     this.#enter(this.#body, name, fields)
   }
@@ -76,7 +76,7 @@ export class Reader {
     return entry < this.#vtableSize && this.view.getUint16(this.#vtable + entry, true) !== 0
   }
 
-  /** The number, if it is in the range. */
+  /** Returns `value` if it is in range, and throws otherwise. */
   within(value: number, min: number, max: number, name: string): number {
     if (value < min || value > max) throw outOfRange(value, min, max, name)
     return value
@@ -99,7 +99,7 @@ export class Reader {
     return at === ABSENT ? 0 : this.view.getUint32(at, true)
   }
 
-  /** Where the struct begins. */
+  /** Returns the position of the struct. */
   struct(id: number, size: number, name: string): number {
     return this.#field(id, size, name)
   }
@@ -108,21 +108,21 @@ export class Reader {
     return this.uint53At(this.#field(id, 8, name), name)
   }
 
-  /** A time in µs, as ms. Below 2⁵¹ µs, which is 71 years, no µs is lost. */
+  /** Reads a time in µs and returns it in ms. The conversion is lossless below 2⁵¹ µs (71 years). */
   ms(id: number, name: string): number {
     const us = this.uint53(id, name)
     if (us >= 2 ** 51) throw tooHigh(name)
     return us / 1000
   }
 
-  /** A whole number below 2⁵³ at a position within the message. */
+  /** Reads an integer below 2⁵³ at a position within the message. */
   uint53At(at: number, name: string): number {
     const upper = this.view.getUint32(at + 4, true)
     if (upper >= MAX_UPPER_LANE) throw tooHigh(name)
     return upper * 0x1_0000_0000 + this.view.getUint32(at, true)
   }
 
-  /** One whole number per replica. */
+  /** Reads one integer per replica. */
   uint53s(id: number, name: string): Vector {
     const from = this.#vector(this.#field(id, 4, name), 8, MAX_REPLICAS, name)
     const length = this.#length
@@ -137,31 +137,31 @@ export class Reader {
     return vector
   }
 
-  /** A copy, for good. */
+  /** Returns a copy that the caller owns. */
   uint32s(id: number, limit: number, name: string): Uint32Array {
     const from = this.#vector(this.#field(id, 4, name), 4, limit, name)
     return new Uint32Array(this.bytes.slice(from, from + 4 * this.#length).buffer)
   }
 
-  /** A copy, for good. */
+  /** Returns a copy that the caller owns. */
   ubytes(id: number, limit: number, name: string): Uint8Array {
     return this.inPlace(id, limit, name).slice()
   }
 
-  /** A copy, for good, of exactly so many bytes. */
+  /** Returns a copy of a vector that must have exactly `size` bytes. */
   exactly(id: number, size: number, name: string): Uint8Array {
     const bytes = this.ubytes(id, size, name)
     if (bytes.length !== size) throw malformed(`${name} has ${bytes.length} bytes instead of ${size}`)
     return bytes
   }
 
-  /** A view, valid as long as the bytes of the message. */
+  /** Returns a view that is valid as long as the bytes of the message. */
   inPlace(id: number, limit: number, name: string): Uint8Array {
     const from = this.#vector(this.#field(id, 4, name), 1, limit, name)
     return this.bytes.subarray(from, from + this.#length)
   }
 
-  /** Empty if there is none. */
+  /** Returns an empty string if the field is absent. */
   text(id: number, limit: number, name: string): string {
     if (!this.has(id)) return ''
     return this.#textAt(this.#field(id, 4, name), limit, name)
@@ -171,7 +171,7 @@ export class Reader {
     return this.list(id, limit, name, 4, (at) => this.#textAt(at, each, name))
   }
 
-  /** What `read` makes of each struct, from its position. */
+  /** Maps each struct of a vector through `read`, which receives its position. */
   list<T>(id: number, limit: number, name: string, size: number, read: (at: number) => T): T[] {
     const from = this.#vector(this.#field(id, 4, name), size, limit, name)
     const end = from + size * this.#length
@@ -180,17 +180,17 @@ export class Reader {
     return items
   }
 
-  /** A copy, for good, of the footprint and the commands, which have the next id. */
+  /** Returns a copy of the footprint (field `id`) and the commands (field `id + 1`). */
   batch(id: number): Batch {
     const footprintAt = this.#vector(this.#field(id, 4, 'footprint'), 4, MAX_FOOTPRINT_WORDS, 'footprint')
     const words = this.#length
     const commandsAt = this.#vector(this.#field(id + 1, 4, 'commands'), 1, MAX_BATCH_BYTES, 'commands')
     const length = this.#length
-    // Usually one follows the other. One copy of all from the first to the last byte is never longer than the message.
+    // The two vectors are usually adjacent. A single copy that spans both is never longer than the message.
     const from = Math.min(footprintAt, commandsAt)
     const to = copies.add(this.bytes.subarray(from, Math.max(footprintAt + 4 * words, commandsAt + length)))
     const footprint = new Uint32Array(copies.buffer, to + footprintAt - from, words)
-    if (!isFootprint(footprint)) throw malformed('not a footprint')
+    if (!isFootprint(footprint)) throw malformed('invalid footprint')
     return { footprint, commands: new Uint8Array(copies.buffer, to + commandsAt - from, length) }
   }
 
@@ -198,23 +198,23 @@ export class Reader {
     const { view } = this
     const start = this.#start
     const end = this.#end
-    if (at + 4 > end || ((at - start) & 3) !== 0) throw malformed(`${name} is out of place`)
+    if (at + 4 > end || ((at - start) & 3) !== 0) throw malformed(`${name} has an invalid offset`)
     const vtable = at - view.getInt32(at, true)
     if (vtable < start || vtable + 4 > end || ((vtable - start) & 1) !== 0)
-      throw malformed(`${name}'s vtable is out of place`)
+      throw malformed(`${name}'s vtable has an invalid offset`)
     const vtableSize = view.getUint16(vtable, true)
     const tableSize = view.getUint16(vtable + 2, true)
     if (vtableSize < 4 || (vtableSize & 1) !== 0 || vtable + vtableSize > end)
-      throw malformed(`${name}'s vtable is cut`)
+      throw malformed(`${name}'s vtable is truncated`)
     if (vtableSize > 4 + 2 * fields) throw malformed(`${name} has unknown fields`)
-    if (tableSize < 4 || at + tableSize > end) throw malformed(`${name} is cut`)
+    if (tableSize < 4 || at + tableSize > end) throw malformed(`${name} is truncated`)
     this.#table = at
     this.#tableSize = tableSize
     this.#vtable = vtable
     this.#vtableSize = vtableSize
   }
 
-  /** Where the field is, which must be there: a byte, or whole words. */
+  /** Returns the position of a field, which is either one byte or a number of 32-bit words. */
   #field(id: number, size: number, name: string, isOptional = false): number {
     const entry = 4 + 2 * id
     const offset = entry < this.#vtableSize ? this.view.getUint16(this.#vtable + entry, true) : 0
@@ -231,13 +231,13 @@ export class Reader {
     return decoder.decode(this.bytes.subarray(from, end))
   }
 
-  /** Where the elements of the vector begin at which the field points; sets their number. */
+  /** Returns the position of the first element of the vector that the field points to, and sets `#length`. */
   #vector(field: number, size: number, limit: number, name: string): number {
     const { view } = this
     const end = this.#end
-    // Signed numbers are faster, and beyond their range nothing is valid.
+    // Signed integers are faster, and no valid offset exceeds their range.
     const at = field + view.getInt32(field, true)
-    if (at < field || at + 4 > end || ((at - this.#start) & 3) !== 0) throw malformed(`${name} is out of place`)
+    if (at < field || at + 4 > end || ((at - this.#start) & 3) !== 0) throw malformed(`${name} has an invalid offset`)
     const length = view.getInt32(at, true)
     if (length < 0 || length > limit || at + 4 + length * size > end) throw tooLong(length >>> 0, limit, name)
     this.#length = length
@@ -245,7 +245,7 @@ export class Reader {
   }
 }
 
-// Errors are made elsewhere than they are found: short methods become part of their callers.
+// The errors are built out of line, so that the methods above stay short enough to be inlined.
 
 function outOfRange(value: number, min: number, max: number, name: string): EpaxosError {
   return malformed(`${name} ${value} is ${value < min ? `less than ${min}` : `more than ${max}`}`)
@@ -256,7 +256,7 @@ function tooHigh(name: string): EpaxosError {
 }
 
 function tooLong(length: number, limit: number, name: string): EpaxosError {
-  return malformed(length > limit ? `${name}: ${length} elements are more than ${limit}` : `${name} is cut`)
+  return malformed(length > limit ? `${name}: ${length} elements exceed the limit of ${limit}` : `${name} is truncated`)
 }
 
 function misplaced(offset: number, size: number, tableSize: number, name: string): EpaxosError {
@@ -264,11 +264,9 @@ function misplaced(offset: number, size: number, tableSize: number, name: string
   return malformed(`${name} is ${offset < 4 || offset + size > tableSize ? 'outside its table' : 'not aligned'}`)
 }
 
-/**
- * The memory of decoded batches. Small batches share a piece of memory, so that one costs two views and no allocation.
- */
+/** Allocates memory for decoded batches. Small batches share a slab, so each costs two views and no allocation. */
 class Copies {
-  /** What holds the last batch, maybe among others. */
+  /** The buffer that holds the last batch, and possibly others. */
   buffer = new ArrayBuffer(SLAB_BYTES)
   #slab = new Uint8Array(this.buffer)
   #end = 0

@@ -4,13 +4,13 @@ import { hexOf } from '../execution/bytes.ts'
 import type { Executed, SlotRange } from '../protocol/executed.ts'
 
 /**
- * A token names what had executed at a replica: everything that the replica had answered, and everything that its
- * answers had shown. A read that is at least as new as a token sees all that, at whichever replica. As text: the
- * beginning of the cluster's id, the epoch, and per row the highest executed slot, `3f9a1c02-0-12.7.3`.
+ * A consistency token identifies what a replica had executed: every write that it had acknowledged or that its
+ * responses had revealed. A read that is at least as recent as the token observes all of that, on any replica. The text
+ * form is a prefix of the cluster id, the epoch, and the highest executed slot per row: `3f9a1c02-0-12.7.3`.
  */
 const TOKEN = /^([0-9a-f]{8})-(0|[1-9]\d{0,9})-((?:0|[1-9]\d{0,15})(?:\.(?:0|[1-9]\d{0,15})){0,15})$/
 
-/** Tells clusters apart, so that a token of another cluster is noticed. */
+/** The length of the cluster id prefix, which detects tokens from other clusters. */
 const CLUSTER_DIGITS = 8
 
 interface Place {
@@ -23,34 +23,35 @@ export function encodeToken({ clusterId, epoch }: Place, frontier: Vector): stri
 }
 
 /**
- * How far a state must be to be as new as the token. Throws an `EpaxosError`: `malformed` for anything but a token of
- * this cluster, `not_ready` for one of a later epoch.
+ * Returns the slots that a replica must have executed to satisfy the token. Throws an `EpaxosError`: `malformed` for
+ * anything but a token of this cluster, `not_ready` for a token from a later epoch.
  */
 export function decodeToken(token: string, { clusterId, epoch }: Place, rows: number): Vector {
   const read = readToken(token, clusterId)
-  if (read.epoch > epoch) throw new EpaxosError(ErrorCode.notReady, 'the token is of a later epoch')
-  // What had executed in an earlier epoch has executed in every state of this one.
+  if (read.epoch > epoch)
+    throw new EpaxosError(ErrorCode.notReady, 'the token is from a later epoch than this replica has reached')
+  // Every state of this epoch includes everything executed in earlier epochs.
   if (read.epoch < epoch) return new Array<number>(rows).fill(0)
   if (read.slots.length === rows) return read.slots
-  throw new EpaxosError(ErrorCode.malformed, 'not a token of this cluster')
+  throw new EpaxosError(ErrorCode.malformed, 'invalid token: it does not match the members of this cluster')
 }
 
-/** Throws an `EpaxosError` with code `malformed` for anything but a token of this cluster, of whichever epoch. */
+/** Parses a token of this cluster, from any epoch. Throws an `EpaxosError` with code `malformed` otherwise. */
 export function readToken(token: string, clusterId: string): { readonly epoch: number; readonly slots: Vector } {
   const [, cluster, epoch, text = ''] = TOKEN.exec(token) ?? []
   const slots = text.split('.').map(Number)
   if (cluster === undefined || !slots.every(Number.isSafeInteger)) {
-    throw new EpaxosError(ErrorCode.malformed, 'not a token of a replica')
+    throw new EpaxosError(ErrorCode.malformed, 'invalid token: not a consistency token')
   }
   if (cluster !== clusterId.slice(0, CLUSTER_DIGITS)) {
-    throw new EpaxosError(ErrorCode.malformed, 'the token is of another cluster')
+    throw new EpaxosError(ErrorCode.malformed, 'invalid token: it was issued by another cluster')
   }
   return { epoch: Number(epoch), slots }
 }
 
 /**
- * Puts tokens of one cluster together: a state as new as the result is as new as both. A later epoch contains all of an
- * earlier one. Either may be empty. It has the rows of `a` where both are of one epoch.
+ * Merges two tokens of one cluster: a state that satisfies the result satisfies both. A later epoch subsumes an earlier
+ * one. Either token may be empty. If both are from the same epoch, the result has the rows of `a`.
  */
 export function union(a: string, b: string): string {
   if (a === '' || b === '') return a || b
@@ -62,20 +63,20 @@ export function union(a: string, b: string): string {
   return `${cluster}-${epochOfA}-${slots.join('.')}`
 }
 
-/** How far a watch has come. */
+/** The position of a watch. */
 export interface WatchPlace {
-  /** Exactly the instances whose changes it has seen. */
+  /** The exact set of instances whose changes the watch has seen. */
   readonly seen: Executed
-  /** The log of changes in which it has read, and how far: a shortcut, as long as it stays with that replica. */
+  /** The change log that the watch has read, and its position there: a shortcut while it stays on the same replica. */
   readonly log: string
   readonly position: number
-  /** While it reads all keys that there are: the last one that it got, empty before the first. Null otherwise. */
+  /** During the initial scan of all keys, the last key delivered (empty before the first); null otherwise. */
   readonly after: Uint8Array | null
 }
 
 /**
- * As text: cluster and epoch as in other tokens; the executed prefixes; runs of executed slots behind a gap,
- * `row:first+count`; log and position; the key in hexadecimal behind a `k`. For example
+ * The text form of a watch token: cluster and epoch as in other tokens; the executed prefixes; ranges of executed slots
+ * after a gap, as `row:first+count`; log and position; `k` and the key in hexadecimal. For example
  * `3f9a1c02-0-12.7.3-1:9+2-5be01a44-120-`.
  */
 const SLOT = '\\d{1,15}'
@@ -92,18 +93,20 @@ export function encodeWatchToken({ clusterId, epoch }: Place, { seen, log, posit
 }
 
 /**
- * Null for a token of an earlier epoch, or of another cluster: this one may have been made of a backup of that. Throws
- * an `EpaxosError`: `malformed` for anything but a token of a watch, `not_ready` for one of a later epoch.
+ * Returns null for a token from an earlier epoch or from another cluster, since this cluster may have been restored
+ * from a backup of that one. Throws an `EpaxosError`: `malformed` for anything but a watch token, `not_ready` for a
+ * token from a later epoch.
  */
 export function decodeWatchToken(token: string, { clusterId, epoch }: Place, rows: number): WatchPlace | null {
   const [, cluster, epochText, prefixes = '', runs = '', log = '', position, key] = CHANGES.exec(token) ?? []
-  if (cluster === undefined) throw new EpaxosError(ErrorCode.malformed, 'not a token of a watch')
+  if (cluster === undefined) throw new EpaxosError(ErrorCode.malformed, 'invalid token: not a watch token')
   if (cluster !== clusterId.slice(0, CLUSTER_DIGITS)) return null
-  if (Number(epochText) > epoch) throw new EpaxosError(ErrorCode.notReady, 'the token is of a later epoch')
+  if (Number(epochText) > epoch)
+    throw new EpaxosError(ErrorCode.notReady, 'the token is from a later epoch than this replica has reached')
   if (Number(epochText) < epoch) return null
   const seen = { prefix: prefixes.split('.').map(Number), runs: runs === '' ? [] : runs.split(',').map(runOf) }
   if (seen.prefix.length !== rows || seen.runs.some(({ row }) => row >= rows)) {
-    throw new EpaxosError(ErrorCode.malformed, 'not a token of this cluster')
+    throw new EpaxosError(ErrorCode.malformed, 'invalid token: it does not match the members of this cluster')
   }
   return { seen, log, position: Number(position), after: key === undefined ? null : bytesOf(key.slice(1)) }
 }

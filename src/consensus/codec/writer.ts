@@ -2,7 +2,7 @@ import type { Vector } from '../engine/engine.ts'
 import type { Batch } from '../protocol/messages.ts'
 import { MAX_BATCH_BYTES, MAX_FOOTPRINT_WORDS, MAX_REPLICAS, tooLarge } from './limits.ts'
 
-/** Messages share a piece of memory, so that one costs a view and not an allocation: several batches of a busy turn. */
+/** Messages share a slab, so each costs a view and no allocation. A slab holds several batches of a busy turn. */
 const SLAB_BYTES = 256 << 10
 
 /** A writer that grew beyond this for one large value frees the memory. */
@@ -10,7 +10,7 @@ const KEPT_BYTES = 1 << 20
 
 if (new Uint8Array(new Uint32Array([1]).buffer)[0] !== 1) throw new Error('epaxos needs a little-endian machine')
 
-/** What all messages of a type begin with, up to the fields of their body; and the words up to the end of the body. */
+/** The constant prefix of all messages of one type, up to the fields of the body, and the total size in words. */
 export interface Shape {
   readonly head: Uint32Array
   readonly words: number
@@ -24,8 +24,8 @@ export interface Shape {
  * vtable of the body · body: vtable, then its fields
  * ```
  *
- * @param size of the body, in bytes
- * @param offsets of its fields, by id; 0 for an absent one
+ * @param size the size of the body, in bytes
+ * @param offsets the offsets of its fields, by id; 0 for an absent field
  */
 export function shape(identifier: number, type: number, size: number, offsets: readonly number[]): Shape {
   const vtable = 4 + 2 * offsets.length
@@ -38,8 +38,8 @@ export function shape(identifier: number, type: number, size: number, offsets: r
 }
 
 /**
- * Writes messages in one layout (scripts/codecs.mjs says which). It never writes the same memory twice until
- * {@link copy} is called: the caller of {@link view} owns that piece of memory. Positions are in 32-bit words.
+ * Writes messages in one fixed layout (see scripts/codecs.mjs). Memory is reused only after {@link copy}: the caller of
+ * {@link view} owns the returned piece. Positions are in 32-bit words.
  */
 export class Writer {
   #words = new Uint32Array(SLAB_BYTES >>> 2)
@@ -49,7 +49,7 @@ export class Writer {
   #next = 0
   #end = 0
 
-  /** Memory with room for `words` more words; what was written since the last piece moves there. */
+  /** Allocates a slab with space for `words` more words, and moves the unfinished piece there. */
   #grow(words: number): void {
     const unfinished = this.#words.subarray(this.#from, this.#end)
     const larger = new Uint32Array(Math.max(SLAB_BYTES >>> 2, 2 * unfinished.length + words))
@@ -61,7 +61,7 @@ export class Writer {
     this.#from = 0
   }
 
-  /** Leaves room for so many words; returns their place, which counts from the first word since the last piece. */
+  /** Reserves `words` words. Returns their position, relative to the start of the unfinished piece. */
   skip(words: number): number {
     if (this.#end + words > this.#words.length) this.#grow(words)
     const at = this.#end - this.#from
@@ -69,13 +69,13 @@ export class Writer {
     return at
   }
 
-  /** Overwrites two words (a place of {@link skip}). */
+  /** Overwrites two words at a position that {@link skip} returned. */
   patch(at: number, first: number, second: number): void {
     this.#words[this.#from + at] = first
     this.#words[this.#from + at + 1] = second
   }
 
-  /** Begins a piece with three words; forgets what could not be finished. */
+  /** Starts a piece with three words, discarding any unfinished piece. */
   open(first: number, second: number, third: number): void {
     this.#end = this.#from
     this.skip(3)
@@ -83,7 +83,7 @@ export class Writer {
     this.#words[this.#from + 2] = third
   }
 
-  /** Begins one message with its size in front; forgets one that could not be finished. */
+  /** Starts a size-prefixed message, discarding any unfinished one. */
   start(): void {
     this.#end = this.#from
     this.skip(1)
@@ -117,13 +117,13 @@ export class Writer {
     this.#words[this.#next++] = value
   }
 
-  /** A whole number below 2⁵³. */
+  /** Writes an integer below 2⁵³. */
   uint53(value: number): void {
     this.#words[this.#next++] = value
     this.#words[this.#next++] = value < 0x1_0000_0000 ? 0 : value / 0x1_0000_0000
   }
 
-  /** What a message or a record is about. */
+  /** Writes the id of an instance. */
   instance(epoch: number, row: number, slot: number): void {
     const words = this.#words
     const to = this.#next
@@ -134,7 +134,7 @@ export class Writer {
     this.#next = to + 4
   }
 
-  /** One whole number per replica. */
+  /** Writes one integer per replica. */
   uint53s(vector: Vector, name: string): void {
     const { length } = vector
     let to = this.#vector(length, 2 * length, MAX_REPLICAS, name)
@@ -172,7 +172,7 @@ export class Writer {
     this.ubytes(commands, MAX_BATCH_BYTES, 'commands')
   }
 
-  /** Structs of so many words each; `write` writes one, like the fields of a table. */
+  /** Writes a vector of structs of `words` words each. `write` writes one struct, like the fields of a table. */
   list<T>(items: readonly T[], limit: number, name: string, words: number, write: (item: T) => void): void {
     const to = this.#vector(items.length, words * items.length, limit, name)
     const next = this.#next
@@ -181,14 +181,14 @@ export class Writer {
     this.#next = next
   }
 
-  /** The piece of memory written since the last piece; nothing writes there again. */
+  /** Finishes the piece and returns a view of it. Its memory is never written again. */
   view(): Uint8Array {
     const piece = new Uint8Array(this.#bytes.buffer, 4 * this.#from, 4 * (this.#end - this.#from))
     this.#from = this.#end
     return piece
   }
 
-  /** A copy of the piece; its memory is used again. */
+  /** Finishes the piece and returns a copy of it. Its memory is reused. */
   copy(): Uint8Array {
     const piece = this.#bytes.slice(4 * this.#from, 4 * this.#end)
     this.#end = this.#from
@@ -201,7 +201,7 @@ export class Writer {
     return piece
   }
 
-  /** Points the next field at a new vector, for which it makes room; returns where the elements begin. */
+  /** Allocates a vector and points the next field at it. Returns the position of its first element. */
   #vector(length: number, words: number, limit: number, name: string): number {
     if (length > limit) throw tooLarge(name, length, limit)
     if (this.#end + 1 + words > this.#words.length) this.#grow(1 + words)

@@ -1,13 +1,13 @@
 import type { Durations } from './durations.ts'
 import type { TABLE } from './table.ts'
 
-/** One number for each of something. */
+/** One value per label value. */
 export type Each = Readonly<Record<string, number>>
 
-/** The numbers of the client port; the replica has the others. */
+/** The metrics that the client port reports. The replica reports all others. */
 type OfPort = 'connections' | 'clientLinks' | 'clientsDropped'
 
-/** Those that are more than one number, or that are not always there. */
+/** The metrics that are not a plain number, or that can be absent. */
 interface Special {
   readonly up: Each
   readonly roundTripMs: Each
@@ -21,54 +21,51 @@ interface Special {
   readonly reads: Each
   /** Null without a disk. */
   readonly freeBytes: number | null
-  /** In ms since 1970; null without TLS. */
+  /** Unix time in ms; null without TLS. */
   readonly certificateUntilMs: number | null
 }
 
-/** The numbers of a running replica, since its process started. Those that say whether are 1 or 0. */
+/** The metrics of a running replica. Counters start with the process; booleans are 1 or 0. */
 export type Numbers = Special & { readonly [N in Exclude<keyof typeof TABLE, OfPort | keyof Special>]: number }
 export type PortNumbers = { readonly [N in OfPort]: number }
 
 export type Shown = Numbers & PortNumbers
 
-/** What `GET /status` shows of the numbers. */
+/** The metrics that `GET /status` includes. */
 export interface StatusNumbers {
-  /** Each change of the members makes the next one. */
+  /** The current epoch. Each membership change, cluster upgrade or rollover starts a new one. */
   readonly epoch: number
-  /** Epochs that began with the same members, since the start: too much was kept for one that was away. */
+  /** Epoch rollovers since the process started: new epochs caused by too large a backlog for a member. */
   readonly renewals: number
-  /** Per row: every slot up to here is committed, or has executed, here. */
+  /** Per row, the slot up to which all instances are committed or executed on this replica. */
   readonly committed: readonly number[]
   readonly executed: readonly number[]
   readonly counts: {
-    /** Own instances committed in one round trip, and those that needed a second one. */
+    /** This replica's instances that committed on the fast path (one round trip) and the slow path (two). */
     readonly fast: number
     readonly slow: number
     /** Instances that this replica committed by recovering them. */
     readonly recovered: number
     readonly noop: number
-    /** Executed commands, and executed components of more than one instance. */
+    /** Executed commands, and executed dependency cycles (components of more than one instance). */
     readonly commands: number
     readonly cycles: number
-    /** Messages dropped because they could not be read, or because no replica sends them. */
+    /** Peer messages and connections dropped because they were invalid or not allowed. */
     readonly dropped: number
-    /** Requests of peers beyond their allowance: not answered; the peer asks again. */
+    /** Peer requests ignored because the peer exceeded its rate limit. The peer retries them. */
     readonly deferred: number
   }
-  /**
-   * What sessions keep for repetitions: the number of open sessions, their request numbers, and the cost of their
-   * results.
-   */
+  /** Deduplication state: open sessions, the request numbers they retain, and the accounted size of their results. */
   readonly sessions: { readonly open: number; readonly numbers: number; readonly bytes: number }
   /**
-   * Whether the replica knows the time on which the members agree (1 or 0): without it, no key gets a deadline here.
-   * And how far the clock of its machine is ahead of that time.
+   * `known` is 1 if the replica knows the agreed time; otherwise it is 0, and the replica cannot set TTLs. `offsetMs`
+   * is how far the local clock is ahead of the agreed time.
    */
   readonly time: { readonly known: number; readonly offMs: number }
   readonly oldestUncommittedMs: number
   /**
-   * Checkpoints of peers installed since the start; and the one that is fetched now: what has arrived, its size (0 if
-   * none is), and how long the rest takes at the speed so far.
+   * The number of checkpoints installed from peers since the process started, and the progress of the current fetch:
+   * bytes received, total size (0 if there is no fetch), and the estimated time remaining.
    */
   readonly catchUp: {
     readonly installed: number
@@ -77,9 +74,9 @@ export interface StatusNumbers {
     readonly remainingMs: number
   }
   readonly journalBytes: number
-  /** The size of the file of the journal, with the space that is free in it. */
+  /** The size of the journal on disk, including free space in its files. */
   readonly journalFileBytes: number
-  /** How long it takes until a value of the journal is durable, on average over the last ones. */
+  /** The moving average of the time until a journal append is durable. */
   readonly journalWriteMs: number
   readonly replayMs: number
 }
@@ -90,10 +87,17 @@ export function statusOf(numbers: Numbers): StatusNumbers {
   const { journalBytes, journalFileBytes, journalWriteMs, fetchedBytes: receivedBytes, fetchBytes: bytes } = numbers
   const dropped = Object.values(numbers.dropped).reduce((sum, one) => sum + one, 0)
   return {
-    ...{ epoch, renewals, counts: { fast, slow, recovered, noop, deferred, dropped, commands, cycles } },
-    ...{ committed, executed, time: { known: numbers.timeKnown, offMs: numbers.timeOffMs }, oldestUncommittedMs },
+    epoch,
+    renewals,
+    counts: { fast, slow, recovered, noop, deferred, dropped, commands, cycles },
+    committed,
+    executed,
+    time: { known: numbers.timeKnown, offMs: numbers.timeOffMs },
+    oldestUncommittedMs,
     sessions: { open: numbers.sessions, numbers: numbers.sessionNumbers, bytes: numbers.sessionBytes },
-    ...{ journalBytes, journalFileBytes, journalWriteMs },
+    journalBytes,
+    journalFileBytes,
+    journalWriteMs,
     catchUp: { installed: numbers.checkpointsInstalled, receivedBytes, bytes, remainingMs: numbers.fetchRemainingMs },
     replayMs,
   }

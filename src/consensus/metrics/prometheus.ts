@@ -4,15 +4,15 @@ import type { Shown } from './numbers.ts'
 import { type Row, TABLE } from './table.ts'
 
 /**
- * The numbers of the process: processor, memory, event loop, garbage collection. Measured since the first use, because
- * that wakes the process a hundred times a second.
+ * Process metrics: CPU, memory, event loop, garbage collection. Collection starts with the first scrape, because it
+ * wakes the process a hundred times per second.
  */
 let ofProcess: Registry | null = null
 
 /**
- * Numbers of a replica and of its process in the text format of Prometheus.
+ * Renders the metrics of a replica and its process in the Prometheus text format.
  *
- * @param info what it is: the labels of `epaxos_info`
+ * @param info the labels of `epaxos_info`
  */
 export async function prometheusText(info: Readonly<Record<string, string>>, numbers: Shown): Promise<string> {
   const metrics = new Map<string, string[]>()
@@ -21,12 +21,15 @@ export async function prometheusText(info: Readonly<Record<string, string>>, num
     const lines = metrics.get(name) ?? [`# HELP ${name} ${help}`, `# TYPE ${name} ${kind}`]
     metrics.set(name, [...lines, ...samplesOf(row, value, scale)])
   }
-  show({ name: 'epaxos_info', kind: 'gauge', help: 'Identity, version and configuration of this replica.', labels: info }, 1)
+  show(
+    { name: 'epaxos_info', kind: 'gauge', help: 'Identity, version and configuration of this replica.', labels: info },
+    1,
+  )
   for (const [number, row] of Object.entries(TABLE)) {
     show(row, numbers[number as keyof Shown], number.endsWith('Ms') ? 1e-3 : 1)
   }
   ofProcess ??= registryOfProcess()
-  // Between two scrapes at once there is no delay of the event loop to average.
+  // Two back-to-back scrapes leave no event loop samples to average, which yields NaN.
   const process = (await ofProcess.metrics()).replaceAll(/^\S+ NaN\n/gim, '')
   return [...[...metrics.values()].map((lines) => lines.join('\n')), process].join('\n\n')
 }
@@ -34,12 +37,12 @@ export async function prometheusText(info: Readonly<Record<string, string>>, num
 function registryOfProcess(): Registry {
   const register = new Registry()
   collectDefaultMetrics({ register })
-  // Gauges with the names of counters.
+  // These are gauges, but are named like counters.
   for (const what of ['handles', 'requests', 'resources']) register.removeSingleMetric(`nodejs_active_${what}_total`)
   return register
 }
 
-/** None for what there is not: 0 would raise an alert. */
+/** An absent value yields no sample, because 0 would trigger an alert. */
 function samplesOf({ name, labels = {}, by = '' }: Row, value: Shown[keyof Shown], scale: number): string[] {
   if (value === null) return []
   if (typeof value === 'number') return [sample(name, labels, value * scale)]

@@ -1,11 +1,11 @@
-/** How one of the numbers is shown. */
+/** Describes how a metric is exported. */
 export interface Row {
-  /** Its name for Prometheus; several numbers share one if their `labels` differ. */
+  /** The Prometheus name. Several entries share a name if their `labels` differ. */
   readonly name: `epaxos_${string}`
   readonly kind: 'counter' | 'gauge' | 'histogram'
   readonly help: string
   readonly labels?: Readonly<Record<string, string>>
-  /** If there is one number for each of something: the label that says which. */
+  /** For a metric with several values, the label that distinguishes them. */
   readonly by?: string
 }
 
@@ -16,8 +16,8 @@ const RESPONSES = 'Responses to command groups, by outcome: done, refused (not a
 const READ_WAITS = 'Keys of quorum reads that waited for an instance to execute, or first for its payload.'
 
 /**
- * The numbers of a replica, as `GET /metrics` shows them. Those in `Ms` are shown in seconds. The names in it are
- * promises. A new number needs a line here, and its source in `src/consensus/node/member/metrics.ts`.
+ * The metrics that `GET /metrics` exports. Keys that end in `Ms` are exported in seconds. The names are a stable
+ * interface. A new metric needs an entry here and a source in `src/consensus/node/member`.
  */
 export const TABLE = {
   ready: gauge('epaxos_ready', 'Whether the replica is ready to serve clients (1 or 0).'),

@@ -22,8 +22,8 @@ import { storageError } from './environment.ts'
  * SHA-256 of all that comes before, 32 bytes: the **digest**
  * ```
  *
- * Chunks and seal are those of a checkpoint, which reads them. So each byte is under a checksum or decides how the file
- * is read, and the digest covers everything, and names the backup.
+ * The chunks and the seal have the checkpoint format, and the checkpoint reader reads them. Every byte is either
+ * checksummed or determines how the file is parsed. The digest covers everything and identifies the backup.
  */
 const LAYOUT = 'EPXBACK'
 const LAYOUT_VERSION = '1'
@@ -35,20 +35,20 @@ export const FRAME_HEADER_BYTES = 5
 
 export const DIGEST_BYTES = 32
 
-/** The number of the checkpoint that its chunks name. */
+/** The checkpoint number stored in the chunks of a backup. */
 export const BACKUP_NUMBER = 1
 
-/** Where a backup comes from. Its seal has a header as well (checkpoints.ts). */
+/** Describes where a backup comes from. The seal has a further header (checkpoints.ts). */
 export interface About extends StoredVersions {
   readonly cluster: string
-  /** Of the cluster; null if it was never founded. */
+  /** Null if the cluster was never bootstrapped. */
   readonly clusterId: string | null
   readonly replicas: number
-  /** By the clock of the replica, in ISO 8601. */
+  /** The replica's local time, in ISO 8601. */
   readonly takenAt: string
 }
 
-/** Gives the bytes of a backup piece by piece, in order; all of them belong to the caller. */
+/** Produces the bytes of a backup piece by piece, in order. The caller owns the returned bytes. */
 export class BackupEncoder {
   readonly #hash = createHash('sha256')
   readonly #sections: { readonly name: string; chunks: number; bytes: number }[] = []
@@ -58,7 +58,7 @@ export class BackupEncoder {
     return this.#hashed(Buffer.concat([MAGIC, frame(FrameKind.about, encodeJson(about))]))
   }
 
-  /** Sections come one after the other. A chunk has 1 to `CHUNK_BYTES` bytes. */
+  /** Sections must not be interleaved. A chunk has 1 to `CHUNK_BYTES` bytes. */
   chunk(section: string, bytes: Uint8Array): Uint8Array {
     let current = this.#sections.at(-1)
     if (current?.name !== section) {
@@ -89,7 +89,7 @@ export function backupSize(about: About, { header, sections }: Seal): number {
   return ends + records + sum(({ chunks, bytes }) => chunks * chunkHeader + bytes)
 }
 
-/** Whether the bytes begin a backup of another layout. */
+/** Whether the bytes start a backup with another layout version. */
 export function isOtherLayout(magic: Uint8Array): boolean {
   return new TextDecoder().decode(magic.subarray(0, LAYOUT.length)) === LAYOUT
 }
@@ -102,16 +102,16 @@ function frame(kind: number, record: Uint8Array): Uint8Array {
   return bytes
 }
 
-/** The longest record: the seal, which names every slot after a gap. A longer size is damage. */
+/** The largest record is the seal, which lists every slot after a gap. A larger size indicates corruption. */
 const MAX_RECORD_BYTES = 256 << 20
 
 export type Progress = (bytes: number, ofBytes: number) => void
 
-/** A backup that was read from its first to its last byte, and is undamaged. */
+/** A backup file that has been read completely and verified. */
 export class BackupFile {
   readonly path: string
   readonly about: About
-  /** Names the backup: SHA-256 of it, hexadecimal. */
+  /** Identifies the backup: its SHA-256, in hexadecimal. */
   readonly digest: string
   readonly bytes: number
   /** The state, as in a checkpoint: the sections `machine` and `sessions`. */
@@ -130,7 +130,7 @@ export class BackupFile {
   }
 
   /**
-   * Reads the file, and checks every byte of it. Close it.
+   * Reads the file and verifies every byte. The caller must close the result.
    *
    * @throws EpaxosError `not_a_backup`, `wrong_format`, `corrupt`, or `storage` if it cannot be read
    */
@@ -139,17 +139,17 @@ export class BackupFile {
     try {
       handle = await open(path, 'r')
       const stats = await handle.stat()
-      if (!stats.isFile()) throw notBackup(path, 'is not a file')
+      if (!stats.isFile()) throw notBackup(path, 'is not a regular file')
       const scan = new Scan(path, handle, stats.size)
       const seal = await scan.frames(progress)
       const digest = await scan.end()
       const file = new BackupFile(path, handle, scan, seal, digest)
-      if (file.reader.chunkCount !== scan.chunks.length) throw damaged(path, 'its seal names another number of chunks')
+      if (file.reader.chunkCount !== scan.chunks.length) throw damaged(path, 'chunk count does not match the seal')
       return file
     } catch (error) {
       await handle?.close()
       if ((error as NodeJS.ErrnoException).code === 'ENOENT') throw notBackup(path, 'does not exist')
-      throw storageError(`${path} cannot be read`, error)
+      throw storageError(`failed to read ${path}`, error)
     }
   }
 
@@ -157,7 +157,7 @@ export class BackupFile {
     await this.#handle.close()
   }
 
-  /** A record as it is now: chunks are checked again when they are read. Null for none. */
+  /** Rereads a record from the file; the reader verifies chunks again. Returns null if there is no such record. */
   #read(place: Place | undefined): Uint8Array | null {
     if (place === undefined) return null
     const record = new Uint8Array(place.size)
@@ -165,7 +165,7 @@ export class BackupFile {
       const bytes = readSync(this.#handle.fd, record, 0, place.size, place.at)
       return record.subarray(0, bytes)
     } catch (error) {
-      throw storageError(`${this.path} cannot be read`, error)
+      throw storageError(`failed to read ${this.path}`, error)
     }
   }
 }
@@ -191,28 +191,28 @@ class Scan {
     this.size = size
   }
 
-  /** Everything up to the seal, which is returned. */
+  /** Reads all frames up to the seal, and returns the seal. */
   async frames(progress: Progress): Promise<Uint8Array> {
     await this.#magic()
     for (;;) {
       const header = await this.#take(FRAME_HEADER_BYTES)
       const size = readU32(header, 1)
-      if (size > MAX_RECORD_BYTES) throw this.#damaged('a record beyond the limit')
+      if (size > MAX_RECORD_BYTES) throw this.#damaged('a record exceeds the size limit')
       const record = await this.#take(size)
       progress(this.#at, this.size)
       if (this.about === null) this.#readAbout(header[0] as number, record)
       else if (header[0] === FrameKind.seal) return record
       else if (header[0] === FrameKind.chunk) this.#readChunk(record)
-      else throw this.#damaged(`a record of kind ${header[0]}`)
+      else throw this.#damaged(`unknown record kind ${header[0]}`)
     }
   }
 
-  /** The digest, after which nothing comes. */
+  /** Verifies and returns the digest, which must end the file. */
   async end(): Promise<string> {
     const digest = this.#hash.digest('hex')
     const written = await this.#take(DIGEST_BYTES, false)
-    if (Buffer.from(written).toString('hex') !== digest) throw this.#damaged('its digest is that of another content')
-    if (this.#at !== this.size) throw this.#damaged('something follows its end')
+    if (Buffer.from(written).toString('hex') !== digest) throw this.#damaged('digest mismatch')
+    if (this.#at !== this.size) throw this.#damaged('trailing bytes after the digest')
     return digest
   }
 
@@ -222,15 +222,15 @@ class Scan {
       if (magic.length < MAGIC.length) throw this.#cutShort()
       return
     }
-    if (isOtherLayout(magic)) throw wrongFormat(this.#path, 'another layout of backups')
-    throw notBackup(this.#path, magic.length === 0 ? 'is empty' : 'is something else')
+    if (isOtherLayout(magic)) throw wrongFormat(this.#path, 'unsupported backup layout')
+    throw notBackup(this.#path, magic.length === 0 ? 'is empty' : 'has an unknown file format')
   }
 
   #readAbout(kind: number, record: Uint8Array): void {
     const about = kind === FrameKind.about ? (decodeJson(record) as About | string) : 'is missing'
-    if (typeof about === 'string') throw this.#damaged(`its beginning ${about}`)
+    if (typeof about === 'string') throw this.#damaged(`its header ${about}`)
     if (!isReadable(about.formatVersion)) {
-      throw wrongFormat(this.#path, `format ${about.formatVersion}, this program reads ${READABLE}`)
+      throw wrongFormat(this.#path, `format ${about.formatVersion}, but this binary reads ${READABLE}`)
     }
     this.about = about
   }
@@ -256,7 +256,7 @@ class Scan {
   }
 
   #cutShort(): EpaxosError {
-    return this.#damaged(`it is cut short, at byte ${this.size}`)
+    return this.#damaged(`it is truncated at byte ${this.size}`)
   }
 
   #damaged(what: string): EpaxosError {
@@ -265,7 +265,7 @@ class Scan {
 }
 
 function damaged(path: string, what: string): EpaxosError {
-  return new EpaxosError(ErrorCode.corrupt, `The backup ${path} is damaged: ${what}`)
+  return new EpaxosError(ErrorCode.corrupt, `backup ${path} is corrupt: ${what}`)
 }
 
 function notBackup(path: string, what: string): EpaxosError {
@@ -273,5 +273,5 @@ function notBackup(path: string, what: string): EpaxosError {
 }
 
 function wrongFormat(path: string, what: string): EpaxosError {
-  return new EpaxosError(ErrorCode.wrongFormat, `The backup ${path} was written by another version: ${what}`)
+  return new EpaxosError(ErrorCode.wrongFormat, `backup ${path} was written by another version: ${what}`)
 }

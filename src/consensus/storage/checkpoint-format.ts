@@ -2,28 +2,28 @@ import { crc32 } from '../codec/frame.ts'
 import { readU32, readU64, writeU32, writeU64 } from '../execution/bytes.ts'
 import type { CheckpointHeader, CheckpointOrigin, CheckpointSection } from './checkpoints.ts'
 
-/** The longest chunk: reading, checking and sending one takes well below a millisecond. */
+/** The maximum chunk size. Reading, verifying and sending one chunk takes well under a millisecond. */
 export const CHUNK_BYTES = 128 << 10
 
-/** In front of a chunk: `u32 checksum of all that follows, u32 index, u64 number of the checkpoint`. */
+/** The chunk header: `u32 checksum of all that follows, u32 index, u64 checkpoint number`. */
 const RECORD_HEADER_BYTES = 16
 
 const CHECKSUM_BYTES = 4
 
-/** What makes a checkpoint whole: its header, and how many chunks of which section there are. */
+/** The record that completes a checkpoint: its header, and the number of chunks in each section. */
 export interface Seal {
   readonly header: CheckpointHeader
   readonly sections: readonly CheckpointSection[]
 }
 
-/** Room for each stored chunk. */
+/** The maximum size of a stored chunk. */
 export const RECORD_BYTES = RECORD_HEADER_BYTES + CHUNK_BYTES
 
 /**
- * A chunk as it is stored, a copy. It names its place, so that a chunk of another place or of a checkpoint before, left
- * behind by a write that got lost, is noticed as well.
+ * Copies a chunk into its stored form. The record includes its index and checkpoint number, which detects misplaced
+ * chunks and stale ones left behind by a lost write.
  *
- * @param room where the copy is made, if not in memory of its own: at least as long as it
+ * @param buffer a large enough buffer to reuse; by default a new one is allocated
  */
 export function encodeChunk(number: number, index: number, chunk: Uint8Array, room?: Uint8Array): Uint8Array {
   const size = RECORD_HEADER_BYTES + chunk.length
@@ -35,12 +35,12 @@ export function encodeChunk(number: number, index: number, chunk: Uint8Array, ro
   return record
 }
 
-/** The chunk in a stored record, a view; or what is wrong with it. */
+/** Returns a view of the chunk in a stored record, or a description of what is wrong with it. */
 export function decodeChunk(record: Uint8Array | null, number: number, index: number): Uint8Array | string {
   if (record === null) return 'is missing'
-  if (record.length <= RECORD_HEADER_BYTES) return 'is cut off'
+  if (record.length <= RECORD_HEADER_BYTES) return 'is truncated'
   if (crc32(record.subarray(4)) !== readU32(record, 0)) return 'has a wrong checksum'
-  if (readU32(record, 4) !== index || readU64(record, 8) !== number) return 'belongs elsewhere'
+  if (readU32(record, 4) !== index || readU64(record, 8) !== number) return 'has a wrong index or checkpoint number'
   return record.subarray(RECORD_HEADER_BYTES)
 }
 
@@ -67,10 +67,10 @@ export function decodeJson(record: Uint8Array): unknown | string {
 /** The seal, or what is wrong with it. */
 export function decodeSeal(record: Uint8Array): Seal | string {
   const seal = decodeJson(record)
-  return typeof seal === 'string' || isSeal(seal) ? seal : 'is not a seal'
+  return typeof seal === 'string' || isSeal(seal) ? seal : 'has an invalid structure'
 }
 
-/** A checksum says who wrote it, not what: another version may have written another seal. */
+/** A valid checksum does not imply a valid shape: another version may have written a different seal. */
 function isSeal(seal: unknown): seal is Seal {
   return isObject(seal) && isHeader(seal.header) && Array.isArray(seal.sections) && seal.sections.every(isSection)
 }
@@ -104,11 +104,10 @@ function isSection(section: unknown): section is CheckpointSection {
   return isObject(section) && typeof section.name === 'string' && isCount(section.chunks) && isCount(section.bytes)
 }
 
-/** Records under numbers: what one checkpoint consists of. */
+/** The storage of one checkpoint: records by numeric key. */
 export interface RecordFile {
   /**
-   * Resolves when the records are synced. The next write begins when this one has resolved. The bytes must not change
-   * before that.
+   * Resolves when the records are synced. Until then, do not start another write or modify the bytes.
    *
    * @throws EpaxosError `storage`
    */
@@ -129,27 +128,27 @@ export interface NumberedRecord {
   readonly record: Uint8Array
 }
 
-/** The files of a store, under the numbers of their checkpoints. */
+/** The files of a store, by checkpoint number. */
 export interface RecordFiles {
-  /** The numbers of the whole ones, ascending. */
+  /** The numbers of the complete checkpoints, ascending. */
   readonly whole: readonly number[]
-  /** A new file, which is not whole. */
+  /** Creates the file of an unfinished checkpoint. */
   create(number: number): RecordFile
-  /** Opens a whole one, to read it. */
+  /** Opens a complete checkpoint for reading. */
   open(number: number): RecordFile
-  /** Makes a file whole. Its records are synced; resolves when it is whole after a crash, too. */
+  /** Marks a file, whose records are synced, as complete. Resolves when that is durable. */
   makeWhole(number: number): Promise<void>
-  /** Removes a file, whole or not. It must be closed. Never rejects: what stays is removed at the next start. */
+  /** Removes a closed file, complete or not. Never rejects: leftovers are removed at the next start. */
   remove(number: number): Promise<void>
-  /** The origin of the checkpoint that is received; null if there is none. There is one at a time. */
+  /** The origin of the checkpoint being received; null if there is none. Only one is received at a time. */
   readonly received: CheckpointOrigin | null
   /**
-   * Opens its file, or creates it.
+   * Opens or creates the file of the checkpoint being received.
    *
    * @throws EpaxosError `corrupt`, `storage` or `resources`
    */
   openReceived(origin: CheckpointOrigin): RecordFile
-  /** Removes its file, which must be closed. Never rejects. */
+  /** Removes the file of the checkpoint being received, which must be closed. Never rejects. */
   removeReceived(): Promise<void>
 }
 

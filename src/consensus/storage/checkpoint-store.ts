@@ -16,20 +16,20 @@ interface Opened {
   readers: number
 }
 
-/** The checkpoints of one replica, in files of records, wherever those are. */
+/** The checkpoints of one replica, on top of any implementation of {@link RecordFiles}. */
 export class FileCheckpoints implements CheckpointStore {
   readonly #files: RecordFiles
   readonly #where: string
   readonly #opened = new Map<number, Opened>()
   #lastNumber: number
-  /** The numbers before this one are not needed. */
+  /** Checkpoints with lower numbers are no longer needed. */
   #needed = 0
   #writer: SealingWriter | null = null
   #receiver: ChunkReceiver | null = null
   #removing: Promise<unknown> = Promise.resolve()
   #closing: Promise<void> | null = null
 
-  /** @param where the place of the files, for people */
+  /** @param where the location of the files, for error messages */
   constructor(files: RecordFiles, where: string) {
     this.#files = files
     this.#where = where
@@ -66,7 +66,7 @@ export class FileCheckpoints implements CheckpointStore {
 
   begin(header: CheckpointHeader): CheckpointWriter {
     this.#assertOpen()
-    assert(this.#writer === null, 'there is one unfinished checkpoint at most')
+    assert(this.#writer === null, 'only one checkpoint may be unfinished')
     const number = ++this.#lastNumber
     this.#writer = new SealingWriter({
       header,
@@ -94,7 +94,7 @@ export class FileCheckpoints implements CheckpointStore {
       file = this.#files.openReceived(origin)
       this.#receiver = this.#receiverOf(origin, file)
     } catch (error) {
-      // It can be received again.
+      // A corrupt partial checkpoint is removed, because it can be fetched again.
       if ((error as EpaxosError).code !== ErrorCode.corrupt) throw error
       this.#removeReceived(file)
     }
@@ -109,7 +109,7 @@ export class FileCheckpoints implements CheckpointStore {
   async receive(origin: CheckpointOrigin, seal: Uint8Array): Promise<CheckpointReceiver> {
     this.#assertOpen()
     const decoded = decodeSeal(seal)
-    if (typeof decoded === 'string') throw new EpaxosError(ErrorCode.malformed, `The seal of a checkpoint ${decoded}`)
+    if (typeof decoded === 'string') throw new EpaxosError(ErrorCode.malformed, `the checkpoint seal ${decoded}`)
     await this.#receiver?.discard()
     await this.#removing
     await this.#files.removeReceived()
@@ -146,7 +146,7 @@ export class FileCheckpoints implements CheckpointStore {
     await Promise.all([...this.#opened.values()].map(({ file }) => file.close()))
   }
 
-  /** What is read stays until its readers are closed. */
+  /** Removes obsolete checkpoints. One that is being read stays until its readers are closed. */
   #removeOld(): void {
     for (const number of this.whole.filter((other) => other < this.#needed)) {
       const opened = this.#opened.get(number)
@@ -158,6 +158,6 @@ export class FileCheckpoints implements CheckpointStore {
   }
 
   #assertOpen(): void {
-    if (this.#closing !== null) throw new EpaxosError(ErrorCode.closed, 'The checkpoints are closed')
+    if (this.#closing !== null) throw new EpaxosError(ErrorCode.closed, 'the checkpoint store is closed')
   }
 }

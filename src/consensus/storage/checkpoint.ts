@@ -20,7 +20,7 @@ import type {
   CheckpointWriter,
 } from './checkpoints.ts'
 
-/** Reads a whole checkpoint, and checks each chunk against its checksum and its place. */
+/** Reads a complete checkpoint, and verifies the checksum and position of each chunk. */
 export class SealedReader implements CheckpointReader {
   readonly number: number
   readonly #file: Pick<RecordFile, 'read'>
@@ -32,7 +32,7 @@ export class SealedReader implements CheckpointReader {
   #open = true
 
   /**
-   * @param where the checkpoint, for people
+   * @param where the location of the checkpoint, for error messages
    * @param closed called once
    * @throws EpaxosError `corrupt` if the seal cannot be read
    */
@@ -67,7 +67,7 @@ export class SealedReader implements CheckpointReader {
   }
 
   chunk(index: number): Uint8Array {
-    if (!this.#open) throw new EpaxosError(ErrorCode.closed, `The checkpoint ${this.#where} is closed`)
+    if (!this.#open) throw new EpaxosError(ErrorCode.closed, `checkpoint ${this.#where} is closed`)
     const chunk = decodeChunk(this.#file.read(index + 1), this.number, index)
     if (typeof chunk === 'string') throw damaged(this.#where, `chunk ${index}${this.#sectionOf(index)} ${chunk}`)
     return chunk
@@ -79,7 +79,7 @@ export class SealedReader implements CheckpointReader {
     this.#closed()
   }
 
-  /** For people. */
+  /** Names the section of a chunk, for error messages. */
   #sectionOf(index: number): string {
     let end = 0
     const section = this.sections.find(({ chunks }) => {
@@ -91,23 +91,23 @@ export class SealedReader implements CheckpointReader {
 }
 
 function damaged(where: string, what: string): EpaxosError {
-  return new EpaxosError(ErrorCode.corrupt, `The checkpoint ${where} is damaged: ${what}`)
+  return new EpaxosError(ErrorCode.corrupt, `checkpoint ${where} is corrupt: ${what}`)
 }
 
 /**
- * Bytes that are written and synced together. While one group is written the next one gathers, so a writer holds twice
- * as much. Larger groups save syncs, but make the journal wait longer where both are on one disk.
+ * The bytes that are written and synced together. The next group fills while one is being written, so a writer buffers
+ * twice this much. Larger groups save syncs, but delay the journal on a shared disk.
  */
 const GROUP_BYTES = 1 << 20
 
-/** Records on their way into a file. */
+/** Batches records into groups and writes them to a file. */
 class Groups {
   readonly #file: RecordFile
   #gathered: NumberedRecord[] = []
   #bytes = 0
-  /** Memory of chunks that are written. To make it anew would be most of the work of the garbage collector. */
+  /** Reusable chunk buffers. Allocating new ones would dominate garbage collection. */
   readonly #rooms: Uint8Array[] = []
-  /** The group that is written. Whoever waits for it hears of its failure. */
+  /** The write in progress. Its failure is reported to the caller that awaits it. */
   writing: Promise<void> = Promise.resolve()
 
   constructor(file: RecordFile) {
@@ -125,7 +125,7 @@ class Groups {
     this.#bytes += record.length
   }
 
-  /** Resolves when more may come. */
+  /** Resolves when more records may be added. */
   async ready(): Promise<void> {
     if (this.#bytes < GROUP_BYTES) return
     await this.writing
@@ -159,9 +159,9 @@ export interface WriterOptions {
   readonly header: CheckpointHeader
   readonly number: number
   readonly file: RecordFile
-  /** The file is sealed and closed: makes it whole. */
+  /** Called when the file is sealed and closed, to mark it as complete. */
   readonly sealed: () => Promise<void>
-  /** The file is closed, and is of no use. */
+  /** Called when an abandoned file is closed, to remove it. */
   readonly abandoned: () => Promise<void>
 }
 
@@ -227,21 +227,21 @@ export class SealingWriter implements CheckpointWriter {
   }
 
   #assertOpen(): void {
-    if (this.#abandoning !== null) throw new EpaxosError(ErrorCode.closed, 'The checkpoint was abandoned')
-    assert(this.#finishing === null, 'a checkpoint is finished once, and nothing comes after')
+    if (this.#abandoning !== null) throw new EpaxosError(ErrorCode.closed, 'the checkpoint was aborted')
+    assert(this.#finishing === null, 'the checkpoint is already finished')
   }
 
   #sectionOf(name: string) {
     const current = this.#sections.at(-1)
     if (current?.name === name) return current
-    assert(!this.#sections.some((section) => section.name === name), `the section ${name} is not continued`)
+    assert(!this.#sections.some((section) => section.name === name), `section ${name} cannot be reopened`)
     const section = { name, chunks: 0, bytes: 0 }
     this.#sections.push(section)
     return section
   }
 }
 
-/** Writes the chunks of a peer's checkpoint as they come. Its file has the seal from the beginning. */
+/** Writes the chunks of a peer's checkpoint as they arrive. The seal is written first. */
 export class ChunkReceiver implements CheckpointReceiver {
   readonly origin: CheckpointOrigin
   readonly #file: RecordFile
@@ -254,8 +254,8 @@ export class ChunkReceiver implements CheckpointReceiver {
   #discarding: Promise<void> | null = null
 
   /**
-   * @param where the checkpoint, for people
-   * @param gone it is discarded and its file is closed
+   * @param where the location of the checkpoint, for error messages
+   * @param gone called when the checkpoint is discarded and its file is closed
    * @throws EpaxosError `corrupt` if its seal cannot be read
    */
   constructor(origin: CheckpointOrigin, file: RecordFile, where: string, gone: () => Promise<void>) {
@@ -281,16 +281,16 @@ export class ChunkReceiver implements CheckpointReceiver {
   }
 
   async append(chunk: Uint8Array): Promise<void> {
-    if (this.#closed) throw new EpaxosError(ErrorCode.closed, 'The checkpoint is not received any more')
+    if (this.#closed) throw new EpaxosError(ErrorCode.closed, 'the checkpoint transfer is closed')
     if (chunk.length === 0 || chunk.length > CHUNK_BYTES || this.received >= this.chunkCount) {
-      throw new EpaxosError(ErrorCode.malformed, `no chunk of the checkpoint ${this.#where}`)
+      throw new EpaxosError(ErrorCode.malformed, `invalid chunk for checkpoint ${this.#where}`)
     }
     this.#groups.chunk(this.origin.number, this.received++, chunk)
     await (this.received === this.chunkCount ? this.#groups.end() : this.#groups.ready())
   }
 
   read(): CheckpointReader {
-    assert(this.received === this.chunkCount, 'a checkpoint is read when all of it is here')
+    assert(this.received === this.chunkCount, 'a checkpoint cannot be read before all chunks are received')
     return this.#open()
   }
 
@@ -299,7 +299,7 @@ export class ChunkReceiver implements CheckpointReceiver {
     return this.#discarding
   }
 
-  /** What was received stays. */
+  /** Keeps the chunks received so far. */
   async close(): Promise<void> {
     if (this.#closed) return
     this.#closed = true

@@ -2,30 +2,30 @@ import type { Vector } from '../engine/engine.ts'
 import type { StoredVersions } from '../protocol/cluster-version.ts'
 
 /**
- * Checkpoints: whole images of a replica, kept beside the journal so that the journal before them can go.
- * Implementations: lmdb-checkpoints.ts, and one in the tests whose disk can lose, cut off and damage what was written;
- * both pass one compliance suite.
+ * A checkpoint is a full snapshot of a replica, stored beside the journal so that the journal before it can be trimmed.
+ * Implementations: lmdb-checkpoints.ts, and one in the tests whose disk can lose, truncate and corrupt data. Both pass
+ * the same compliance suite.
  *
- * A checkpoint is a header and an ordered list of named sections; a section is a sequence of bytes in chunks, each with
- * a checksum. Its seal, written and synced last, says how many chunks of which section there are. A checkpoint without
- * its seal does not exist. The previous one is kept until the next is whole and synced.
+ * A checkpoint is a header and an ordered list of named sections; a section is a sequence of bytes in checksummed
+ * chunks. The seal, written and synced last, records the number of chunks in each section. A checkpoint without a seal
+ * does not exist. The previous checkpoint is kept until the next is complete and synced.
  */
 
-/** What an image is of. */
+/** Identifies the replica and the point at which a checkpoint was taken. */
 export interface CheckpointHeader extends StoredVersions {
   readonly cluster: string
   /** The replica that took it. */
   readonly id: number
   readonly epoch: number
-  /** It holds the effects of the journal's values up to this number: a replay begins with the next one. */
+  /** The checkpoint covers the journal up to this value; a replay starts with the next one. */
   readonly journal: number
   /** Per row: every slot up to here has executed. */
   readonly executed: Vector
   /** Per row: the executed slots after the first gap, ascending. */
   readonly beyond: readonly (readonly number[])[]
   /**
-   * It has no state. That is the one with which the epoch before has ended here: of the checkpoint before this one, if
-   * there is one, and of the journal up to {@link journal}.
+   * The checkpoint omits the state. Its state is the final state of the previous epoch, which follows from the previous
+   * checkpoint, if any, and the journal up to {@link journal}.
    */
   readonly withoutState?: true
 }
@@ -33,25 +33,25 @@ export interface CheckpointHeader extends StoredVersions {
 export interface CheckpointSection {
   readonly name: string
   readonly chunks: number
-  /** Of its chunks together. */
+  /** The total size of the chunks. */
   readonly bytes: number
 }
 
 export interface CheckpointStore {
   /**
-   * The newest whole checkpoint, or null. Close the reader: until then the store keeps this checkpoint, also when there
-   * is a newer one.
+   * Returns the newest complete checkpoint, or null. The caller must close the reader: until then the store keeps this
+   * checkpoint, even if there is a newer one.
    *
    * @throws EpaxosError `corrupt` if its seal cannot be read, `storage`, `resources`, or `closed`
    */
   latest(): CheckpointReader | null
-  /** The numbers of the whole checkpoints, ascending. A crash may have left the one before the newest behind. */
+  /** The numbers of the complete checkpoints, ascending. A crash may have left the previous one behind. */
   readonly whole: readonly number[]
   /** Like {@link latest}, for a checkpoint of {@link whole}. */
   read(number: number): CheckpointReader
   /**
-   * The newest, with this header, was read and is not damaged: those before it go, as they do when the next one is
-   * whole. If it is without a state, they stay until one with a state is whole.
+   * Reports that the newest checkpoint has been verified, so that earlier ones are removed. If it has no state, they
+   * are kept until a checkpoint with state is complete.
    */
   settle(newest: CheckpointHeader): void
   /**
@@ -60,16 +60,16 @@ export interface CheckpointStore {
    * @throws EpaxosError `storage` if there is no space, `resources`, or `closed`
    */
   begin(header: CheckpointHeader): CheckpointWriter
-  /** What was received of a peer's checkpoint, also before a restart; null if nothing was, or if it is of no use. */
+  /** The partly received checkpoint of a peer, which survives restarts; null if there is none or it is unusable. */
   received(): CheckpointReceiver | null
   /**
-   * Begins to receive a checkpoint of a peer. What was received of another one is removed.
+   * Starts receiving a peer's checkpoint, and removes any other partly received one.
    *
-   * @param seal as {@link CheckpointReader.seal} gave it
-   * @throws EpaxosError `malformed` if it is no seal, `storage` if there is no space, `resources`, or `closed`
+   * @param seal the value of {@link CheckpointReader.seal} at the sender
+   * @throws EpaxosError `malformed` for an invalid seal, `storage` if there is no space, `resources`, or `closed`
    */
   receive(origin: CheckpointOrigin, seal: Uint8Array): Promise<CheckpointReceiver>
-  /** Abandons what is unfinished. Readers that are still open can read no more. */
+  /** Abandons an unfinished checkpoint. Readers that are still open can no longer read. */
   close(): Promise<void>
 }
 
@@ -77,18 +77,18 @@ export interface CheckpointWriter {
   /** Bytes of chunks so far. */
   readonly bytes: number
   /**
-   * Adds bytes to a section; larger ones are cut into chunks. Sections follow each other: none is continued after the
-   * next has begun. Resolves when the next bytes may come, so that a slow disk holds the caller up instead of filling
-   * the memory; the bytes are copied before it returns. Do not call it again before that.
+   * Appends bytes to a section, split into chunks if necessary. A section cannot be continued once the next has
+   * started. The bytes are copied before this returns. Do not call it again before it resolves: this applies
+   * backpressure, so that a slow disk does not fill the memory.
    *
-   * @throws EpaxosError `storage` if what came before could not be written: abandon it then
+   * @throws EpaxosError `storage` if an earlier write failed; the caller must then abandon the checkpoint
    */
   append(section: string, bytes: Uint8Array): Promise<void>
   /**
-   * Writes the seal. Resolves when the checkpoint is whole and synced: from then on it is the {@link
-   * CheckpointStore.latest}, and the one before it is removed.
+   * Writes the seal. Resolves when the checkpoint is complete and synced. It is then the
+   * {@link CheckpointStore.latest}, and the previous one is removed.
    *
-   * @param journal the number of the header, if it was not known at the beginning
+   * @param journal the journal number for the header, if it was unknown at the start
    * @throws EpaxosError `storage`: abandon it then
    */
   finish(journal?: number): Promise<void>
@@ -96,7 +96,7 @@ export interface CheckpointWriter {
   abandon(): Promise<void>
 }
 
-/** The checkpoint of a peer: the same origin is always the same bytes. */
+/** Identifies a peer's checkpoint. The same origin always has the same bytes. */
 export interface CheckpointOrigin {
   /** The id of the replica that took it. */
   readonly giver: number
@@ -104,24 +104,24 @@ export interface CheckpointOrigin {
   readonly number: number
 }
 
-/** A checkpoint that comes from a peer, chunk by chunk. It outlives restarts, and is never the latest of its store. */
+/** A checkpoint that arrives from a peer in chunks. It survives restarts, and is never the latest of its store. */
 export interface CheckpointReceiver {
   readonly origin: CheckpointOrigin
   readonly header: CheckpointHeader
-  /** Of all its chunks together. */
+  /** The total size of all chunks. */
   readonly bytes: number
   readonly chunkCount: number
-  /** How many chunks are here, from the first one on. */
+  /** The number of consecutive chunks received so far. */
   readonly received: number
   /**
-   * Adds the next chunk, a copy. Resolves when another may come. Do not call it again before that.
+   * Appends a copy of the next chunk. Do not call it again before it resolves.
    *
    * @throws EpaxosError `malformed` if it cannot be a chunk of this checkpoint, `storage`, or `closed`: discard it then
    */
   append(chunk: Uint8Array): Promise<void>
-  /** Reads it, when all chunks are here and {@link append} has resolved. Close the reader before {@link discard}. */
+  /** Opens a reader, once the last {@link append} has resolved. Close the reader before {@link discard}. */
   read(): CheckpointReader
-  /** It is not needed any more. Never rejects. */
+  /** Removes the checkpoint. Never rejects. */
   discard(): Promise<void>
 }
 
@@ -129,19 +129,19 @@ export interface CheckpointReader {
   readonly header: CheckpointHeader
   /** In the order in which they were written. */
   readonly sections: readonly CheckpointSection[]
-  /** Of all chunks together. */
+  /** The total size of all chunks. */
   readonly bytes: number
   /** Distinguishes this checkpoint from the others of this store, also across restarts. */
   readonly number: number
   /**
    * The chunks of a section, in order; none if there is no such section. The caller owns the bytes.
    *
-   * @throws EpaxosError while iterating: `corrupt` at the first chunk that is not what was written
+   * @throws EpaxosError while iterating: `corrupt` at the first corrupt chunk
    */
   chunks(section: string): Iterable<Uint8Array>
   /** The seal in bytes, for a peer that receives this checkpoint. */
   readonly seal: Uint8Array
-  /** Of all sections. */
+  /** The number of chunks in all sections. */
   readonly chunkCount: number
   /**
    * Chunk `index`, counted from 0 over all sections.
@@ -149,6 +149,6 @@ export interface CheckpointReader {
    * @throws EpaxosError `corrupt`
    */
   chunk(index: number): Uint8Array
-  /** Closing twice is closing. */
+  /** Idempotent. */
   close(): void
 }

@@ -34,7 +34,7 @@ const KIND = 0x2f
  */
 const NodeOffset = { size: 0, flags: 4, keyBytes: 6 } as const
 const NODE_HEADER_BYTES = 8
-/** The data is elsewhere, in a run of pages, or is the root of another tree. */
+/** Entry flags: the data is in a run of overflow pages, or is the root of another tree. */
 export const BIG = 0x01
 export const TREE = 0x02
 const BIG_BYTES = 24
@@ -103,7 +103,7 @@ export function rootOf(tree: Buffer): { readonly page: bigint | null; readonly d
 
 export class TreeCheck {
   readonly #file: PageFile
-  /** A page belongs to one tree, at one place. */
+  /** The visited pages. Each page must occur only once, in one tree. */
   readonly #seen = new Set<bigint>()
 
   constructor(file: PageFile) {
@@ -113,7 +113,7 @@ export class TreeCheck {
   /**
    * Walks a tree and the trees within it. Reads branch and leaf pages, but not the pages of large values.
    *
-   * @param tree the root, of {@link TREE_BYTES}
+   * @param tree the root record, {@link TREE_BYTES} long
    * @returns what is wrong, or null
    */
   damageIn(tree: Buffer): string | null {
@@ -125,7 +125,7 @@ export class TreeCheck {
   /** Checks the page, which is `depth - 1` levels above its leaves, and everything below it. */
   #inPage(number: bigint, depth: number): string | null {
     if (depth < 1 || !this.#hasPages(number, 1n) || this.#seen.has(number))
-      return `page ${number} cannot be where it is`
+      return `page ${number} is referenced from an invalid position`
     this.#seen.add(number)
     const entries = entriesOf(this.#file, number, depth)
     if (entries === null) return overwritten(number)
@@ -187,7 +187,7 @@ export interface Meta {
   readonly transaction: bigint
   /** The trees of free pages and of the databases. */
   readonly trees: readonly Buffer[]
-  /** What never changes in a file. */
+  /** The fields that never change in a file. */
   readonly constants: string
 }
 
@@ -195,30 +195,29 @@ export interface Meta {
  * Checks an LMDB data file before LMDB maps it, because LMDB trusts what it maps: a page beyond the end of the file, or
  * an overwritten page, kills the process.
  *
- * It finds: an empty or foreign file, overwritten meta pages, another version's layout, and damaged pages of the trees.
- * A file that is shorter than its meta pages say is extended with zeros. It may be whole (LMDB does not write free
- * pages at the end); if it is not, the zeros are found as damage.
+ * Detected: an empty or foreign file, overwritten meta pages, another version's layout, and corrupt tree pages. A file
+ * that is shorter than its meta pages say is extended with zeros. It may be intact, since LMDB does not write free
+ * pages at the end; if it is not, the zeros are detected as corruption.
  *
- * It does not find: changed bytes within values (LMDB has no checksums; the records in the values have), within keys,
- * and within the lists of free pages. It does not read large values. It reads the pages with keys and small values
- * once, shortly before LMDB reads them.
+ * Not detected: changed bytes within values (LMDB has no checksums, but the records in the values do), within keys, and
+ * within the lists of free pages. The check skips large values. It reads the pages with keys and small values once,
+ * shortly before LMDB reads them.
  *
- * @param what the file is part of, for people
- * @param readOnly a file that is too short is not extended: it counts as damaged
+ * @param what what the file is part of, for error messages
+ * @param readOnly if true, a short file is reported as corrupt instead of being extended
  * @throws EpaxosError `corrupt`
  */
 export function checkDataFile(what: string, path: string, readOnly = false): void {
-  const where = `The ${what} ${path}`
+  const where = `${what} ${path}`
   const file = openSync(path, readOnly ? 'r' : 'r+')
   try {
     const [newest, other] = readMetas(file, where)
     const { pageSize } = newest
     const bytes = (Math.max(newest.lastPage, other.lastPage) + 1) * pageSize
-    // Nothing so large was ever mapped; extending the file to it fails, or fills the disk.
+    // No file of this size was ever mapped. Extending the file to it would fail or fill the disk.
     if (bytes > MAP_BYTES) throw damaged(where, `its meta pages say that it has ${bytes} bytes`)
     const isShort = fstatSync(file).size < bytes
-    if (isShort && readOnly)
-      throw damaged(where, 'it is cut off; a start of the replica tells whether it lacks anything')
+    if (isShort && readOnly) throw damaged(where, 'it is truncated; start the replica to check whether data is missing')
     if (isShort) {
       ftruncateSync(file, bytes)
       fdatasyncSync(file)
@@ -237,23 +236,23 @@ export function checkDataFile(what: string, path: string, readOnly = false): voi
 }
 
 /**
- * Writes the newer meta page of a file that was checked once more, with the same bytes. The process that wrote it may
- * have been killed, or told that the disk refused it: then it is perhaps only in the system's memory, with nothing left
- * to flush. Pages of the trees were synced before.
+ * Rewrites the newer meta page of a verified file with the same bytes. The process that wrote it may have been killed,
+ * or its write may have failed. The page may then exist only in the page cache, marked as clean, so that no flush would
+ * write it. The tree pages were synced before it.
  */
 export function writeMetaAgain(path: string): void {
   writeNewestMeta(path, 0n)
 }
 
 /**
- * When the disk has refused a meta page, LMDB writes its old number back, but leaves the new trees in it: that looks
- * like damage. This puts a copy of the other one there.
+ * After a failed meta page write, LMDB restores the old transaction number but leaves the new trees in the page, which
+ * looks like corruption. This overwrites the page with a copy of the other meta page.
  */
 export function replaceRefusedMeta(path: string): void {
   writeNewestMeta(path, 1n)
 }
 
-/** Writes the newer meta page to its own place, or to the other one. */
+/** Writes the newer meta page to its own position, or to that of the other meta page. */
 function writeNewestMeta(path: string, other: 0n | 1n): void {
   const file = openSync(path, 'r+')
   try {
@@ -269,9 +268,9 @@ function writeNewestMeta(path: string, other: 0n | 1n): void {
 }
 
 /**
- * Whether a meta page has the number and the trees that its transaction gave it. LMDB starts from the meta page with
- * the higher number, so a changed one silently undoes the last transaction, or brings back trees of before. But each
- * transaction writes the roots of both trees, with its number in them, and LMDB leaves those of the last two alone.
+ * Whether the transaction number of a meta page matches its trees. LMDB starts from the meta page with the higher
+ * number, so a corrupt number would silently roll back the last transaction or revive old trees. The check works
+ * because each transaction writes its number into the roots of both trees, and LMDB preserves those of the last two.
  */
 function isWhole({ trees, transaction, lastPage }: Meta, readPage: (page: number) => Buffer): boolean {
   return trees.every((tree) => {
@@ -280,7 +279,7 @@ function isWhole({ trees, transaction, lastPage }: Meta, readPage: (page: number
   })
 }
 
-/** What the two meta pages say, the newer one first. Throws an `EpaxosError` with code `corrupt`. */
+/** Reads both meta pages, the newer one first. Throws an `EpaxosError` with code `corrupt`. */
 export function readMetas(file: number, where: string): readonly [Meta, Meta] {
   const first = readMeta(file, 0, where)
   const second = readMeta(file, first.pageSize, where)
@@ -299,7 +298,7 @@ function readMeta(file: number, position: number, where: string): Meta {
   const lastPage = Number(page.readBigUInt64LE(Offset.lastPage))
   const isPageSize = pageSize >= 512 && pageSize <= 65536 && (pageSize & (pageSize - 1)) === 0
   if (!isPageSize || lastPage < 1 || lastPage * pageSize > Number.MAX_SAFE_INTEGER) {
-    throw damaged(where, 'its meta page makes no sense')
+    throw damaged(where, 'its meta page is invalid')
   }
   const trees = [Offset.freeTree, Offset.mainTree].map((offset) => page.subarray(offset, offset + TREE_BYTES))
   const constants = [pageSize, page.readUInt16LE(Offset.freeFlags), page.readUInt16LE(Offset.mainFlags)].join()
@@ -314,5 +313,5 @@ export function read(file: number, position: number, bytes: number): Buffer {
 }
 
 export function damaged(where: string, what: string): EpaxosError {
-  return new EpaxosError(ErrorCode.corrupt, `${where} is damaged: ${what}`)
+  return new EpaxosError(ErrorCode.corrupt, `${where} is corrupt: ${what}`)
 }

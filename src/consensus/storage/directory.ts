@@ -25,7 +25,7 @@ import { hasSegments } from './segment.ts'
 import { DiskSpace, type Kept, whyNoSpace } from './space.ts'
 
 const IDENTITY_FILE = 'identity.json'
-/** The id of an owner that is no member yet. */
+/** The id of a replica that is not a member yet. */
 export const JOINER = -1
 
 export const JOURNAL = 'journal'
@@ -33,49 +33,49 @@ export const CHECKPOINTS = 'checkpoints'
 /** The journal of a directory that has no identity yet. */
 const NEW_JOURNAL = '.new-journal'
 
-/** A file in a directory that is being restored. With it no replica starts there, and a restore may begin again. */
+/** Marks a directory that is being restored. While it exists, no replica starts there, and a restore may be retried. */
 const RESTORING = 'restoring'
 
 const REMOVE = { recursive: true, force: true } as const
 
-/** The owner of the data in a directory, with what a program must know to open it. */
+/** The owner of a data directory, and the versions that a binary must support to open it. */
 export interface Owner extends StoredVersions {
   /** The cluster's name. */
   readonly cluster: string
-  /** The replica, counted from 0; negative for one that was started to join. */
+  /** The replica id, from 0; negative for a replica that was started in order to join. */
   readonly id: number
   /** How many replicas the cluster has. */
   readonly replicas: number
-  /** The state is that of another state machine than the key-value store, which would read it as its own. */
+  /** The state belongs to a custom state machine. The key-value store would misread it as its own. */
   readonly otherMachine?: boolean
-  /** Of a founder: where the members listened at its last start, `HOST:PORT`; absent where no start has said it. */
+  /** For an initial member: the `HOST:PORT` of each member at its last start; absent if no start has recorded them. */
   readonly addresses?: readonly string[]
 }
 
 export interface IdentityFile extends Owner {
   /** 16 random bytes, in hexadecimal. */
   readonly incarnation: string
-  /** The digest of the backup that the directory was made from, hexadecimal; absent if it began empty. */
+  /** The digest of the backup that the directory was restored from, in hexadecimal; absent if it started empty. */
   readonly origin?: string
-  /** Of epoch 0, if the directory needs a later program by now. */
+  /** The cluster version of epoch 0, if the directory has been upgraded since. */
   readonly level?: ClusterVersion
 }
 
 /**
- * The directory that holds all that one replica keeps: its identity, its lock (lock.ts) and its journal.
+ * The directory that holds everything that one replica persists: identity, lock (lock.ts), journal and checkpoints.
  *
- * The directory's incarnation is drawn when it is made and never again: a replica whose identity or journal is lost
- * must not vote under its old name (protocol.md §9), so a directory that has one without the other is refused. The two
- * come into being together: the journal is made under another name, the identity is written, the journal gets its name;
- * whatever moment a crash comes at, the next start finishes it or begins again.
+ * The incarnation is generated once, when the directory is created. A replica that has lost its identity or its journal
+ * must not vote under its old name (protocol.md §9), so a directory that has only one of them is refused. Both are
+ * created together: the journal is created under a temporary name, the identity is written, and the journal is renamed.
+ * After a crash at any point, the next start either finishes the creation or starts over.
  */
 export class DataDirectory {
-  /** 16 random bytes, made with the directory. */
+  /** 16 random bytes, generated when the directory is created. */
   readonly incarnation: Uint8Array
   readonly path: string
   /** See {@link IdentityFile}; null if it began empty. */
   readonly origin: string | null
-  /** Whose it is, as far as its checkpoints do not say more: the members may have changed since. */
+  /** The recorded owner. Checkpoints take precedence, because the membership may have changed since. */
   owner: IdentityFile
   readonly #lock: DirectoryLock
 
@@ -89,13 +89,14 @@ export class DataDirectory {
   }
 
   /**
-   * Opens and locks the directory, or makes it, readable by this user only. One that is there keeps its {@link owner}
-   * and its journal.
+   * Opens and locks the directory, or creates it, readable by this user only. An existing directory keeps its
+   * {@link owner} and its journal.
    *
-   * @param owner with the highest level that this program knows
-   * @param journal of a new directory
-   * @throws EpaxosError `locked` while a process uses it; `foreign_directory` where it belongs to another cluster or
-   *   format, or is not ours at all; `corrupt` where its journal is gone; `storage` where it cannot be read or written
+   * @param owner includes the highest cluster version that this binary supports
+   * @param journal the journal implementation for a new directory
+   * @throws EpaxosError `locked` while a process uses it; `foreign_directory` if it belongs to another cluster or
+   *   format, or is not a data directory; `corrupt` if its journal is missing; `storage` if it cannot be read or
+   *   written
    */
   static async open(directory: string, owner: Owner, journal = DEFAULT_JOURNAL): Promise<DataDirectory> {
     const path = resolve(directory)
@@ -115,12 +116,12 @@ export class DataDirectory {
   }
 
   /**
-   * Makes a directory that begins with a checkpoint: that of a new member, which is restored from a backup. `fill`
-   * writes the checkpoint into the store at the path that it gets. Until all of it is done, no replica starts on the
-   * directory, because it would begin empty; after a failure or a crash this is called again.
+   * Creates the directory of a new member from a backup. `fill` writes the initial checkpoint into the store at the
+   * given path. Until the restore is complete, no replica can start on the directory, because it would start empty.
+   * After a failure or a crash, call this again.
    *
    * @param origin the digest of the backup
-   * @param bytes about what `fill` writes
+   * @param bytes the approximate size of what `fill` writes
    * @throws EpaxosError `exists` if the directory is not empty, what `fill` throws, `locked`, `storage`, or `disk_full`
    */
   static async restore(
@@ -136,7 +137,7 @@ export class DataDirectory {
     try {
       makeDirectory(path)
       await refuseUsed(path)
-      // LMDB calls a full disk an error of input and output.
+      // LMDB reports a full disk as a generic I/O error, so check the space first.
       const free = await (await DiskSpace.of(path)).free()
       if (free < bytes) throw full(path, `${bytes} bytes are needed, and ${free} are free`)
       lock = await DirectoryLock.acquire(path)
@@ -155,9 +156,10 @@ export class DataDirectory {
   }
 
   /**
-   * From now on, also after a crash, it is that of this owner. Throws an `EpaxosError`: `storage` or `disk_full`.
+   * Durably records the owner. Throws an `EpaxosError`: `storage` or `disk_full`.
    *
-   * @param isNew nothing was ever written into it: perhaps an earlier program made it, and this one begins
+   * @param isNew the directory has never been used, so it takes the version of this binary even if an older one created
+   *   it
    */
   async belongTo(owner: Owner, isNew: boolean): Promise<void> {
     const { id, replicas, addresses = [] } = owner
@@ -168,26 +170,27 @@ export class DataDirectory {
     await this.#write({ ...this.owner, id, replicas, addresses, ...versionsOf(level) })
   }
 
-  /** Throws an `EpaxosError`, `foreign_directory`, if this program takes no part in epochs of the level any more. */
+  /** Throws an `EpaxosError` with code `foreign_directory` if this binary no longer supports the cluster version. */
   assertReads({ format }: ClusterVersion): void {
     refuseOld(this.path, format)
   }
 
-  /** Of epoch 0. */
+  /** The cluster version of epoch 0. */
   get foundingLevel(): ClusterVersion {
     return this.owner.level ?? this.level
   }
 
-  /** What a program must know. */
+  /** The cluster version that a binary must support to open the directory. */
   get level(): ClusterVersion {
     return clusterVersionOf(this.owner)
   }
 
   /**
-   * From now on, also after a crash, no program opens it that does not know the level. Throws an `EpaxosError`:
+   * Durably raises the cluster version that a binary must support to open the directory. Throws an `EpaxosError`:
    * `storage` or `disk_full`.
    *
-   * @param joins it becomes that of a member: what it needed to found a cluster does not count any more
+   * @param joins the replica is joining a cluster, so the version that it would have bootstrapped with no longer
+   *   applies
    */
   async raise(level: ClusterVersion, joins = false): Promise<void> {
     const needed = joins ? level : maxClusterVersion([this.level, level])
@@ -218,7 +221,7 @@ export class DataDirectory {
     return join(this.path, CHECKPOINTS)
   }
 
-  /** What must stay in it as long as its journal and the checkpoints are open. */
+  /** The files that must stay in place while the journal and the checkpoints are open. */
   keptWith(journal: DiskJournal): Kept {
     const others = [join(this.path, IDENTITY_FILE), this.checkpointsPath]
     return { open: () => journal.file, noSpace: () => journal.noSpace, others }
@@ -233,17 +236,19 @@ export class DataDirectory {
 /** Checks, before anything is written, that a directory without an identity only holds files of ours. */
 async function refuseForeign(path: string): Promise<void> {
   const names = await readdir(path)
-  if (names.includes(RESTORING)) throw foreign(path, 'was not restored to the end: run epaxos restore again')
+  if (names.includes(RESTORING)) throw foreign(path, 'holds an incomplete restore: run epaxos restore again')
   if (names.includes(IDENTITY_FILE)) return
   const ours = (name: string) =>
     [LOCK_FOLDER, JOURNAL, NEW_JOURNAL, 'lost+found'].includes(name) ||
     name.startsWith(PREPARED_LOCK_FOLDER) ||
     name.startsWith(UNFINISHED)
   const other = names.find((name) => !ours(name))
-  if (other !== undefined) throw foreign(path, `is not empty and not a replica's: it contains ${other}`)
+  if (other !== undefined) throw foreign(path, `is not empty and does not belong to a replica: it contains ${other}`)
 }
 
-/** Null if the directory has none. Throws an `EpaxosError` with code `foreign_directory` if it is damaged. */
+/**
+ * Returns null if there is no identity file. Throws an `EpaxosError` with code `foreign_directory` if it is corrupt.
+ */
 export async function readIdentity(path: string): Promise<IdentityFile | null> {
   const file = join(path, IDENTITY_FILE)
   if (!(await exists(file))) return null
@@ -254,7 +259,7 @@ export async function readIdentity(path: string): Promise<IdentityFile | null> {
   } catch {
     identity = null
   }
-  if (!isIdentity(identity)) throw foreign(path, `has a damaged ${IDENTITY_FILE}`)
+  if (!isIdentity(identity)) throw foreign(path, `has a corrupt ${IDENTITY_FILE}`)
   return identity
 }
 
@@ -284,7 +289,7 @@ function isAddresses(value: unknown, replicas: unknown): boolean {
   return Array.isArray(value) && value.length === replicas && value.every((one) => typeof one === 'string')
 }
 
-/** Checks, before anything is written, that nobody has used the directory: at most, a restore was not finished. */
+/** Checks, before anything is written, that the directory is unused, or holds only an unfinished restore. */
 async function refuseUsed(path: string): Promise<void> {
   const isEmpty = (name: string) => [LOCK_FOLDER, 'lost+found'].includes(name) || name.startsWith(PREPARED_LOCK_FOLDER)
   const names = await readdir(path)
@@ -311,7 +316,7 @@ async function create(path: string, owner: Owner, kind: JournalKind, origin?: st
   return identity
 }
 
-/** A joiner takes the level of the cluster, which may be an older one. */
+/** A learner adopts the version of the cluster, which may be older than that of its binary. */
 function firstLevel(owner: Owner): ClusterVersion {
   return owner.id === JOINER ? MIN_CLUSTER_VERSION : clusterVersionOf(owner)
 }
@@ -320,11 +325,11 @@ async function writeIdentity(path: string, identity: IdentityFile): Promise<void
   await writeAtomically(join(path, IDENTITY_FILE), `${JSON.stringify(identity, null, 2)}\n`)
 }
 
-/** Gives the journal its name, unless it has it. */
+/** Renames the new journal to its final name, unless that has been done. */
 async function finishCreation(path: string): Promise<void> {
   if (journalIn(join(path, JOURNAL)) !== null) return
   if (!(await exists(join(path, NEW_JOURNAL)))) {
-    const message = `The journal of ${path} is gone: a replica that lost its votes must not vote again`
+    const message = `the journal of ${path} is missing: a replica that lost its votes must not vote again`
     throw new EpaxosError(ErrorCode.corrupt, message)
   }
   await rename(join(path, NEW_JOURNAL), join(path, JOURNAL))
@@ -336,7 +341,7 @@ function compare(path: string, identity: IdentityFile, owner: Owner): void {
   if (!supports(known, needed)) {
     throw foreign(
       path,
-      `needs a newer version: one that knows ${clusterVersionText(needed)}, and this one has ${clusterVersionText(known)}`,
+      `needs a newer version: it requires ${clusterVersionText(needed)}, but this binary supports only ${clusterVersionText(known)}`,
     )
   }
   refuseOld(path, identity.formatVersion)
@@ -344,16 +349,16 @@ function compare(path: string, identity: IdentityFile, owner: Owner): void {
     throw foreign(path, `belongs to cluster ${identity.cluster}, not ${owner.cluster}`)
   }
   if (Boolean(identity.otherMachine) !== Boolean(owner.otherMachine)) {
-    throw foreign(path, `is that of ${identity.otherMachine ? 'another state machine' : 'a key-value store'}`)
+    throw foreign(path, `belongs to ${identity.otherMachine ? 'another state machine' : 'a key-value store'}`)
   }
 }
 
 function refuseOld(path: string, format: number): void {
   if (format >= OLDEST_MEMBER_FORMAT) return
-  const backup = 'make a backup with the version that wrote it, and restore that with this one'
-  const between = `run version ${RELEASES[OLDEST_MEMBER_FORMAT]} first, and epaxos upgrade`
+  const backup = 'take a backup with the version that wrote it, and restore the backup with this version'
+  const between = `run version ${RELEASES[OLDEST_MEMBER_FORMAT]} first, then epaxos upgrade`
   const todo = `${RELEASES[format] === undefined ? backup : between} (docs/upgrade.md)`
-  throw foreign(path, `has the old format ${format}, not ${OLDEST_MEMBER_FORMAT}: ${todo}`)
+  throw foreign(path, `has format ${format}, but the oldest supported is ${OLDEST_MEMBER_FORMAT}: ${todo}`)
 }
 
 async function exists(path: string): Promise<boolean> {
@@ -367,42 +372,42 @@ async function exists(path: string): Promise<boolean> {
 }
 
 function full(path: string, why: string): EpaxosError {
-  return new EpaxosError(ErrorCode.diskFull, `The disk of ${path} is full: ${why}`)
+  return new EpaxosError(ErrorCode.diskFull, `the disk of ${path} is full: ${why}`)
 }
 
 function unusable(path: string, error: unknown): EpaxosError {
   if (error instanceof EpaxosError) return error
   const noSpace = whyNoSpace(error)
   if (noSpace !== null) return full(path, noSpace)
-  const message = `The data directory ${path} cannot be used: ${(error as Error).message}`
+  const message = `data directory ${path} cannot be used: ${(error as Error).message}`
   return new EpaxosError(ErrorCode.storage, message, { cause: error })
 }
 
 function foreign(path: string, what: string): EpaxosError {
-  return new EpaxosError(ErrorCode.foreignDirectory, `The data directory ${path} ${what}`)
+  return new EpaxosError(ErrorCode.foreignDirectory, `data directory ${path} ${what}`)
 }
 
 const IMPLEMENTATIONS = { file: FileJournal, lmdb: LmdbJournal } as const
 
-/** Which journal is in a folder; null if there is none. */
+/** Detects the journal implementation in a directory; null if there is no journal. */
 export function journalIn(path: string): JournalKind | null {
   if (!existsSync(path)) return null
   if (existsSync(join(path, DATA_FILE))) return 'lmdb'
   return hasSegments(path) ? 'file' : null
 }
 
-/** Makes an empty journal. Throws an `EpaxosError`: `storage` or `resources`. */
+/** Creates an empty journal. Throws an `EpaxosError`: `storage` or `resources`. */
 export async function createJournal(path: string, kind: JournalKind): Promise<void> {
   await (await IMPLEMENTATIONS[kind].open(path)).close()
 }
 
 /**
- * Opens the journal in a folder, whichever it is.
+ * Opens the journal in a directory, whichever implementation it uses.
  *
  * @throws EpaxosError `corrupt`, `storage` if it cannot be read, or `resources` if it cannot be mapped
  */
 export async function openJournal(path: string): Promise<DiskJournal> {
   const kind = journalIn(path)
-  if (kind === null) throw new EpaxosError(ErrorCode.corrupt, `There is no journal in ${path}`)
+  if (kind === null) throw new EpaxosError(ErrorCode.corrupt, `no journal found in ${path}`)
   return await IMPLEMENTATIONS[kind].open(path)
 }

@@ -5,40 +5,41 @@ import { open, type RootDatabase } from 'lmdb'
 import { EpaxosError, ErrorCode } from '../errors.ts'
 import { sizesOf } from './space.ts'
 
-/** Address space for a data file, which LMDB maps as a whole: memory and disk are taken only for what is written. */
+/** The address space for a data file, which LMDB maps as a whole. Only written pages use memory and disk. */
 export const MAP_BYTES = 2 ** 36
 
 /** What else a replica maps while it runs: LMDB's own tables, threads, the heap. */
 const OTHER_BYTES = 2 ** 30
 
-/** More than either of LMDB's files has when it is new. */
+/** An upper bound on the initial size of each of LMDB's two files. */
 const NEW_FILE_BYTES = 2 ** 16
 
 /** An environment has its data file open twice, and its lock file. While it is opened, one more is read. */
 const DESCRIPTORS = 4
 
-/** What a transaction may write besides its values: pages of the trees that change with them, and of free pages. */
+/** What a transaction may write in addition to its values: the affected tree pages and free-list pages. */
 const TREE_BYTES = 2 ** 20
 
 /** How long to wait for LMDB's reason for a failed commit: it comes after the rejection. */
 const REASON_TIMEOUT_MS = 1000
 
 /**
- * lmdb starts the transaction at the end of a turn, however many writes the turn gathers. (An lmdb option that is
- * missing from its types.)
+ * Makes lmdb start the transaction at the end of a turn, however many writes the turn has. (This lmdb option is missing
+ * from its types.)
  */
 const ONE_TRANSACTION_PER_TURN = { txnStartThreshold: Number.MAX_SAFE_INTEGER }
 
 /**
- * LMDB's error codes that mean damage: MDB_CORRUPTED, MDB_PAGE_NOTFOUND, MDB_INVALID, MDB_VERSION_MISMATCH,
+ * LMDB's error codes that indicate corruption: MDB_CORRUPTED, MDB_PAGE_NOTFOUND, MDB_INVALID, MDB_VERSION_MISMATCH,
  * MDB_BAD_VALSIZE.
  */
 const DAMAGE_CODES = new Set([-30796, -30797, -30793, -30794, -30781])
 
 /**
- * Opens an LMDB environment in a directory that exists: bytes under numbers. The writes of one turn of the event loop
- * form one transaction with one sync; the promise of a write resolves when the data and the meta page are on the disk.
- * lmdb keeps a pointer to a value until then. Throws the error of the file system if there is no space for its files.
+ * Opens an LMDB environment with numeric keys and binary values in an existing directory. The writes of one turn of the
+ * event loop form one transaction with one sync; the promise of a write resolves when the data and the meta page are on
+ * disk. lmdb keeps a pointer to the value until then. Throws the file system's error if there is no space for the
+ * files.
  */
 export function openEnvironment(path: string): RootDatabase<Uint8Array, number> {
   checkDescriptors()
@@ -49,14 +50,13 @@ export function openEnvironment(path: string): RootDatabase<Uint8Array, number> 
     mapSize: MAP_BYTES,
     encoding: 'binary',
     overlappingSync: false,
-    // Off, because lmdb's own gathering makes a promise that nobody can reach: on a full disk its rejection stays
-    // unhandled.
+    // Off, because lmdb's own batching creates an unreachable promise, whose rejection on a full disk is unhandled.
     eventTurnBatching: false,
     ...ONE_TRANSACTION_PER_TURN,
   })
 }
 
-/** LMDB also ends the process when it has no descriptor left for one of its files. */
+/** LMDB also crashes the process if it runs out of file descriptors. */
 function checkDescriptors(): void {
   const opened: number[] = []
   try {
@@ -66,7 +66,7 @@ function checkDescriptors(): void {
   }
 }
 
-/** LMDB ends the process when it finds no space, inode or quota for one of its two files. So others are made first. */
+/** LMDB crashes the process if space, inodes or quota run out while it creates its two files, so probe with others. */
 function tryToMakeFiles(path: string): void {
   const files = ['.space-1', '.space-2'].map((name) => join(path, name))
   try {
@@ -77,7 +77,7 @@ function tryToMakeFiles(path: string): void {
 }
 
 /**
- * LMDB ends the process when it cannot map its file. Throws an `EpaxosError` with code `resources`.
+ * LMDB crashes the process if it cannot map its file. Throws an `EpaxosError` with code `resources` instead.
  *
  * @param what names the file
  */
@@ -86,22 +86,22 @@ export function checkAddressSpace(what: string, freeBytes: number): void {
   if (freeBytes >= needed) return
   const gib = (bytes: number) => `${(bytes / 2 ** 30).toFixed(1)} GiB`
   const why = `${what} needs ${gib(needed)} of address space, and the limit (ulimit -v) leaves ${gib(freeBytes)}`
-  throw new EpaxosError(ErrorCode.resources, `${why}; it takes no memory for that: raise the limit or remove it`)
+  throw new EpaxosError(ErrorCode.resources, `${why}; address space uses no memory, so raise or remove the limit`)
 }
 
 /**
- * Throws the error of a full disk if a transaction with so many bytes of values may find no space. LMDB may spoil the
- * memory of the process where a transaction fails, so none is begun without space.
+ * Throws ENOSPC if a transaction with `bytes` of values might not fit. A failed transaction can corrupt the memory of
+ * the process, so none is started without enough space.
  */
 export function assertRoom(path: string, bytes: number): void {
   let free = Number.POSITIVE_INFINITY
   try {
     free = sizesOf(statfsSync(path)).free
   } catch {
-    // Whoever watches the directory says what is wrong with it.
+    // The disk space monitor reports problems with the directory.
   }
   if (free >= 2 * bytes + TREE_BYTES) return
-  throw Object.assign(new Error('too little space is left on the device'), { errno: -constants.errno.ENOSPC })
+  throw Object.assign(new Error('not enough space left on the device'), { errno: -constants.errno.ENOSPC })
 }
 
 /** lmdb rejects a commit with a general error. It carries a promise whose rejection has the reason. */
@@ -112,12 +112,12 @@ export async function reasonOf(rejection: unknown): Promise<unknown> {
   return Promise.race([reason.catch((error: unknown) => error), timeout])
 }
 
-/** The same bytes as a plain array over memory of its own. */
+/** Wraps the bytes in a plain `Uint8Array`, without copying. */
 export function owned(value: Uint8Array): Uint8Array {
   return new Uint8Array(value.buffer, value.byteOffset, value.length)
 }
 
-/** An error of LMDB or of the file system in our terms: `corrupt` or `storage`. */
+/** Converts an LMDB or file system error to an `EpaxosError` with code `corrupt` or `storage`. */
 export function storageError(what: string, cause: unknown): EpaxosError {
   if (cause instanceof EpaxosError) return cause
   const { code, message } = cause as { code?: unknown; message?: string }
@@ -125,11 +125,11 @@ export function storageError(what: string, cause: unknown): EpaxosError {
   return new EpaxosError(damaged ? ErrorCode.corrupt : ErrorCode.storage, `${what}: ${message ?? cause}`, { cause })
 }
 
-/** The same values of a journal, with the errors of LMDB or of the file system in our terms. */
+/** Yields the journal values, converting LMDB and file system errors with {@link storageError}. */
 export function* readable<T>(values: Iterable<T>): Generator<T> {
   try {
     yield* values
   } catch (error) {
-    throw storageError('The journal cannot be read', error)
+    throw storageError('failed to read the journal', error)
   }
 }

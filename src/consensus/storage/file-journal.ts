@@ -9,32 +9,32 @@ import { type Numbered, readSegments, removeOthers, Segment } from './segment.ts
 import { frameBytes, type Group, UNIT_BYTES } from './segment-format.ts'
 import { DiskSpace, type OpenFile, whyNoSpace } from './space.ts'
 
-/** A longer group would let its first value wait for the last one. A single value may be longer. */
+/** A larger group would delay its first value too long. A single value may exceed this size. */
 const GROUP_BYTES = 1 << 20
 
-/** One system call takes 1024 pieces. */
+/** One `writev` call accepts at most 1024 buffers. */
 const GROUP_VALUES = 1000
 
-/** What finds no space, or no descriptor, is tried again after so long. */
+/** The retry delay for a write that ran out of disk space or file descriptors. */
 const RETRY_MS = 200
 
 /**
- * A journal on a real disk, as far as it does not matter how it is stored.
+ * The logic shared by all on-disk journals, independent of the storage format.
  *
- * A write starts with the first value and takes all values that wait. Those appended while it is in progress form the
- * next group, so only one write is in progress at a time, and groups become durable in order. The last value is never
- * removed, so that numbers continue after it.
+ * Group commit: a write takes the pending values, and values appended while it is in progress form the next group. Only
+ * one write is in progress at a time, so groups become durable in order. The last value is never removed, so that the
+ * numbering continues after a restart.
  *
- * A write that finds no space waits until there is some, and so does one that needs a file while the process or the
- * system has no descriptor left. Any other failure ends the journal.
+ * A write that runs out of disk space or file descriptors is retried until it succeeds. Any other failure is fatal to
+ * the journal.
  *
  * The caller holds the lock of the directory (lock.ts).
  */
 export abstract class DiskJournal implements Journal {
   abstract readonly kind: JournalKind
-  /** The file that is written to at present. */
+  /** The file currently being written. */
   abstract readonly file: OpenFile
-  /** Why it waits for space; null if it does not. */
+  /** Why the journal is waiting for disk space; null if it is not. */
   noSpace: string | null = null
   /** How many values one write may trim. */
   protected readonly trimStep: number = Number.POSITIVE_INFINITY
@@ -43,11 +43,11 @@ export abstract class DiskJournal implements Journal {
   /** The values after the last durable one. */
   readonly #pending: Uint8Array[] = []
   #durable = 0
-  /** The bytes of all values ever appended, of those that are durable, and of those before the first one kept. */
+  /** Cumulative sizes: of all values ever appended, of the durable ones, and of the trimmed ones. */
   #offset = 0
   #durableOffset = 0
   #firstOffset = 0
-  /** Values below are trimmed, or cut off; and what the disk says of it. */
+  /** The requested trim and cut points, and those that are durable. */
   #trimBefore = 1
   #cutBefore = 1
   #savedTrim = 1
@@ -58,15 +58,15 @@ export abstract class DiskJournal implements Journal {
   #settled: () => void = () => {}
 
   protected abstract readonly size: number
-  /** Calls `done` when the group is durable, or with the error: never before this returns. */
+  /** Calls `done` asynchronously when the group is durable, or with the error. */
   protected abstract write(group: Group, done: (error: unknown) => void): void
-  /** The durable values from one number up to another one, which is not among them. The caller owns their bytes. */
+  /** Yields the durable values in `[from, to)`. The caller owns their bytes. */
   protected abstract values(from: number, to: number): Iterable<Numbered>
-  /** The bytes of all values before this one, which is durable, or the next one. */
+  /** The total size of all values before `number`, which must be durable or the first non-durable one. */
   protected abstract offsetOf(number: number): number
   protected abstract closeFiles(): Promise<void>
 
-  /** For the constructor: goes on after the last value that is there. */
+  /** Called by subclass constructors to resume after the last stored value. */
   protected goOn(last: number, trim: number, cut: number): void {
     this.#durable = last
     this.#offset = this.#durableOffset = this.offsetOf(last + 1)
@@ -98,9 +98,8 @@ export abstract class DiskJournal implements Journal {
   }
 
   append(value: Uint8Array): number {
-    if (this.#state === 'failed')
-      throw new EpaxosError(ErrorCode.storage, 'The journal failed: nothing can be appended')
-    if (this.#closing) throw new EpaxosError(ErrorCode.closed, 'The journal is closed')
+    if (this.#state === 'failed') throw new EpaxosError(ErrorCode.storage, 'cannot append: the journal has failed')
+    if (this.#closing) throw new EpaxosError(ErrorCode.closed, 'the journal is closed')
     this.#offset += value.length
     this.#pending.push(value)
     const { last } = this
@@ -170,10 +169,10 @@ export abstract class DiskJournal implements Journal {
   }
 
   protected assertOpen(): void {
-    if (this.#state === 'closed') throw new EpaxosError(ErrorCode.closed, 'The journal is closed')
+    if (this.#state === 'closed') throw new EpaxosError(ErrorCode.closed, 'the journal is closed')
   }
 
-  /** Starts a write if there is something to write and none is in progress. Nobody who closes waits for trimming. */
+  /** Starts a write if there is work and none is in progress. Closing does not wait for trimming. */
   #writeNext(): void {
     const isTrimDue = this.#trimBefore > this.#savedTrim && this.#closing === null
     const isDue = this.#pending.length > 0 || this.#cutBefore > this.#savedCut || isTrimDue
@@ -185,13 +184,13 @@ export abstract class DiskJournal implements Journal {
       values,
       first: this.#durable + 1,
       offset: this.#durableOffset,
-      // Of a value that comes with a later write, nothing is said yet.
+      // The trim and cut points must not refer to values of later writes.
       trim: Math.min(this.#trimBefore, Math.max(1, upTo), this.#savedTrim + this.trimStep),
       cut: Math.min(this.#cutBefore, upTo + 1),
     })
   }
 
-  /** Once more if need be, with the same bytes: whatever a crash leaves of two tries could be left of one. */
+  /** Retries use the same bytes, so a crash during a retry leaves nothing that a single attempt could not. */
   #write(group: Group): void {
     this.write(group, (error) => {
       if (error === null) this.#written(group)
@@ -213,7 +212,7 @@ export abstract class DiskJournal implements Journal {
     this.#settled()
   }
 
-  /** Whoever closes the journal does not wait. */
+  /** A journal that is closing does not retry. */
   #refused(error: unknown, group: Group): void {
     this.noSpace = whyNoSpace(error)
     if (this.#closing === null && (this.noSpace !== null || isOutOfDescriptors(error))) {
@@ -228,10 +227,10 @@ export abstract class DiskJournal implements Journal {
 }
 
 export function failureOf(error: unknown): EpaxosError {
-  const what = 'The journal cannot be written'
+  const what = 'failed to write the journal'
   const noSpace = whyNoSpace(error)
   if (noSpace === null) return storageError(what, error)
-  return new EpaxosError(ErrorCode.diskFull, `${what}: ${noSpace}: start the replica again when there is space`)
+  return new EpaxosError(ErrorCode.diskFull, `${what}: ${noSpace}; free disk space and restart the replica`)
 }
 
 function firstGroup(pending: readonly Uint8Array[]): Uint8Array[] {
@@ -245,46 +244,46 @@ function firstGroup(pending: readonly Uint8Array[]): Uint8Array[] {
 }
 
 /**
- * Small enough for three replicas on a laptop: an idle journal has one segment in use and one that is prepared. Less on
- * a disk below 512 MiB.
+ * Small enough for three replicas on a laptop: an idle journal has one active segment and one preallocated. Segments
+ * are smaller on disks below 512 MiB.
  */
 const SEGMENT_BYTES = 4 << 20
 const SEGMENTS_PER_DISK = 128
 
 export interface FileJournalOptions {
-  /** The length of a segment; less in tests. */
+  /** The size of a segment; tests use smaller ones. */
   readonly segmentBytes?: number
   /**
-   * Whether each write needs a flush after it. Not on Linux, where a write with O_DSYNC ends when the disk has it for
-   * good; elsewhere it may end before.
+   * Whether each write needs an explicit flush. On Linux it does not, because a write with O_DSYNC returns only once it
+   * is durable; elsewhere it may return earlier.
    */
   readonly isFlushed?: boolean
 }
 
 /**
- * The journal in files of its own: a value waits for one synchronous write into space that was prepared before. Writes
- * run in Node's thread pool: a disk that hangs stops the journal, and not the replica's answers to others.
+ * A journal in segment files: an append costs one synchronous write into preallocated space. Writes run in Node's
+ * thread pool, so a hanging disk stalls the journal but not the event loop.
  *
- * The next segment (segment.ts) is prepared while this one is filled. A segment whose values are all trimmed is
- * removed, after a write that says so.
+ * The next segment (segment.ts) is preallocated while the current one fills. A segment is removed once a durable write
+ * records that all its values are trimmed.
  *
- * What was found at the start may not be on the disk: the first write begins with the end of it. So once an appended
- * value is durable, everything before it is.
+ * Data read at startup may not be durable, so the first write starts by rewriting its tail. Once an appended value is
+ * durable, everything before it is too.
  */
 export class FileJournal extends DiskJournal {
   readonly kind = 'file'
   readonly #directory: string
   readonly #segmentBytes: number
   readonly #isFlushed: boolean
-  /** In order. The last one is written to. */
+  /** The segments in order. The last one is being written. */
   readonly #segments: Segment[]
-  /** The segment after them, made and open before it is needed, or the failure of that; null if none is prepared. */
+  /** The preallocated and opened next segment, or its failure; null if preallocation has not started. */
   #next: Promise<Segment> | null = null
-  /** What was found at the start is durable: see {@link Segment.writeAgain}. */
+  /** Whether the data read at startup is known to be durable: see {@link Segment.writeAgain}. */
   #isCertain: boolean
-  /** The disk says that the values below are trimmed. */
+  /** The durable trim point. */
   #trim = 1
-  /** How many scans read the segments: none is removed meanwhile. */
+  /** The number of scans in progress. No segment is removed during a scan. */
   #scans = 0
   #removed: Promise<unknown> = Promise.resolve()
 
@@ -300,7 +299,7 @@ export class FileJournal extends DiskJournal {
       makeDirectory(path)
       const segmentBytes = options.segmentBytes ?? (await segmentBytesFor(path))
       const segments = readSegments(path, false)
-      // Those behind the last write are free, but for what is left of an unfinished one.
+      // Segments after the last write are empty, except for the remains of a torn write.
       segments.splice(Math.max(1, segments.findLastIndex(({ last }) => last !== null) + 1))
       const isNew = segments.length === 0
       if (isNew) segments.push(await Segment.create(path, 1, segmentBytes, isFlushed))
@@ -310,7 +309,7 @@ export class FileJournal extends DiskJournal {
       await syncDirectory(dirname(path))
       return new FileJournal(path, segments, { segmentBytes, isFlushed }, isNew)
     } catch (error) {
-      throw storageError(`The journal ${path} cannot be opened`, error)
+      throw storageError(`failed to open journal ${path}`, error)
     }
   }
 
@@ -353,7 +352,7 @@ export class FileJournal extends DiskJournal {
   }
 
   protected async closeFiles(): Promise<void> {
-    // No file goes any more, also where a scan ends later.
+    // Stop removing files, even if a scan ends later.
     this.#trim = 0
     await this.#next?.then(
       (next) => next.close(),
@@ -383,12 +382,12 @@ export class FileJournal extends DiskJournal {
   async #prepareFor({ first, offset }: Group, bytes: number): Promise<void> {
     if (!this.#isCertain) {
       await this.#current.writeAgain()
-      // A file may go when the disk has what trims its values, and not before.
+      // A file may be removed only after its trim point is durable.
       await removeOthers(this.#directory, this.#segments)
       this.#isCertain = true
     }
     if (this.#current.hasRoomFor(bytes)) return
-    // What was missing for one that could not be made may be there by now.
+    // Retry a failed preallocation: space or descriptors may be available by now.
     this.#next = (this.#next ?? this.#prepare()).catch(() => this.#prepare())
     const next = await this.#next
     await next.extendFor(bytes)
@@ -400,14 +399,14 @@ export class FileJournal extends DiskJournal {
 
   #prepare(): Promise<Segment> {
     const next = Segment.create(this.#directory, this.#current.number + 1, this.#segmentBytes, this.#isFlushed)
-    // It may be needed much later.
+    // The result may be awaited much later, so avoid an unhandled rejection.
     next.catch(() => {})
     return next
   }
 
   #removeTrimmed(): void {
     while (this.#scans === 0 && (this.#segments[1]?.first ?? Number.POSITIVE_INFINITY) <= this.#trim) {
-      // One that stays is removed after the next start.
+      // If the removal fails, it is repeated after the next start.
       const removed = (this.#segments.shift() as Segment).remove().catch(() => {})
       this.#removed = Promise.all([this.#removed, removed])
     }

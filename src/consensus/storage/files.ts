@@ -4,8 +4,8 @@ import { type FileHandle, open, rename, unlink } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 
 /**
- * Makes the directory and those above it, unless they exist; readable by this user only. `mkdir` with `recursive` never
- * ends where a file system has a directory but makes none in it, and calls that ENOENT, as /proc does.
+ * Creates the directory and its missing parents, readable by this user only. `mkdir` with `recursive` is avoided: it
+ * loops forever on file systems such as /proc, which report ENOENT for a new directory under an existing one.
  */
 export function makeDirectory(path: string): void {
   if (isDirectory(path)) return
@@ -23,10 +23,10 @@ function isDirectory(path: string): boolean {
   return statSync(path, { throwIfNoEntry: false })?.isDirectory() ?? false
 }
 
-/** What a file system answers that does not know a call, as many on a network do for the sync of a directory. */
+/** The error codes for an unsupported call. Many network file systems return them when a directory is synced. */
 const UNSUPPORTED = new Set(['EINVAL', 'EBADF', 'ENOTSUP', 'EOPNOTSUPP', 'ENOSYS'])
 
-/** Whether an error says that the file system has no such call: then there is nothing to wait for, or to learn. */
+/** Whether an error means that the file system does not support the call, in which case callers skip it. */
 export function isUnsupported(error: unknown): boolean {
   return UNSUPPORTED.has((error as NodeJS.ErrnoException).code ?? '')
 }
@@ -51,7 +51,7 @@ export async function syncDirectory(directory: string): Promise<void> {
 /** The prefix of files that {@link writeAtomically} has not finished. */
 export const UNFINISHED = '.unfinished-'
 
-/** Writes a file so that after a crash, at whatever moment, it holds either all of `text` or what it held before. */
+/** Writes a file atomically: after a crash at any point, it holds either all of `text` or its previous contents. */
 export async function writeAtomically(path: string, text: string): Promise<void> {
   const directory = dirname(path)
   const unfinished = join(directory, `${UNFINISHED}${basename(path)}-${randomBytes(6).toString('hex')}`)

@@ -41,30 +41,30 @@ interface Found {
 /**
  * Reads the records of an LMDB data file without LMDB, also while another process writes it.
  *
- * LMDB itself must not be used for that. A process that opens the file tells the writer, in the lock file that they
- * share, which transaction was the last one; by then the writer may have committed another, which is lost. Besides, the
- * writer keeps all space for a reader that was killed, and two processes with the same process id, as in two
- * containers, exclude each other.
+ * LMDB itself must not be used for that. A process that opens the file stores the last transaction number in the shared
+ * lock file; if the writer has committed another transaction in the meantime, that one is lost. In addition, the writer
+ * retains all space for a reader that was killed, and two processes with the same process id, as in two containers,
+ * exclude each other.
  *
- * So this reader has no part in the lock file, and the pages that it reads may be written again. It reads a leaf and
- * the way to it, and once more if anything was committed meanwhile: LMDB never writes to pages of its last transaction.
- * Values are never changed or moved, so a large one was undamaged if its record is still the same afterwards.
+ * This reader therefore ignores the lock file, and the pages that it reads may be overwritten. It reads a leaf and the
+ * path to it, and retries if anything was committed meanwhile: LMDB never overwrites pages of its last transaction.
+ * Values are never modified or moved, so a large value was read intact if its record is unchanged afterwards.
  */
 export class DataReader {
   readonly #file: number
   readonly #where: string
   readonly #database: string | null
-  /** What the file was at the last look, and pages of it that were read then. */
+  /** The most recently read meta page, and the cached pages of that transaction. */
   #meta: Meta
   readonly #pages = new Map<bigint, Entry[] | null>()
 
   /**
-   * @param what the file is part of, for people
-   * @param database the name of a database in it; null for the one without a name
+   * @param what what the file is part of, for error messages
+   * @param database the name of a database in the file; null for the unnamed one
    * @throws EpaxosError `corrupt`
    */
   constructor(what: string, path: string, database: string | null) {
-    this.#where = `The ${what} ${path}`
+    this.#where = `${what} ${path}`
     this.#database = database
     this.#file = openSync(path, 'r')
     this.#meta = this.#look()
@@ -88,7 +88,7 @@ export class DataReader {
       if (found.length === 0) return
       for (const { key, entry } of found) {
         const value = (entry.flags & BIG) === 0 ? entry.data.subarray(0, entry.size) : this.#largeValue(key, entry)
-        // It was removed, or is read again.
+        // The record was removed, or will be read again.
         if (value === null) break
         yield { key, value: owned(value) }
         next = key + 1
@@ -123,7 +123,7 @@ export class DataReader {
     return readMetas(this.#file, this.#where)[0]
   }
 
-  /** Null if a page is not what it should be: it was written again, or is damaged. */
+  /** Returns null if a page is invalid, because it was overwritten or is corrupt. */
   #search(key: number): Found[] | null {
     const main = this.#meta.trees[1] as Buffer
     if (this.#database === null) return this.#inTree(main, key)
@@ -138,7 +138,7 @@ export class DataReader {
     return page === null ? [] : this.#below(page, depth, from)
   }
 
-  /** Those in the first leaf below a page that has any. */
+  /** Returns the matching records of the first leaf under `page` that has any. */
   #below(page: bigint, depth: number, from: number): Found[] | null {
     const entries = depth < 1 ? null : this.#entries(page, depth)
     if (entries === null) return null
@@ -169,23 +169,23 @@ export class DataReader {
 
 const bits = new DataView(new ArrayBuffer(8))
 
-/** lmdb stores a positive number as its 64 bits, moved by four, without the zeros at the end. */
+/** lmdb stores a positive number as its 64 bits, shifted by four bits, without trailing zeros. */
 function keyOf({ key }: Entry): number {
   for (let i = 0; i < 8; i++) bits.setUint8(i, ((key[i] ?? 0) << 4) | ((key[i + 1] ?? 0) >> 4))
   return bits.getFloat64(0)
 }
 
-/** lmdb stores a number of ours before each value of the journal; see lmdb.ts. */
+/** lmdb prefixes each journal value with its version field; see lmdb.ts. */
 const VERSION_BYTES = 8
 
 /**
- * A data directory that is only read, also while a replica uses it, which notices nothing of it. What is read of a
- * running replica is as of some moment.
+ * Read-only access to a data directory, which does not disturb a replica that is using it. With a running replica, each
+ * read reflects some recent moment.
  */
 export class InspectedDirectory {
   readonly path: string
   readonly identity: IdentityFile
-  /** A replica that is running uses the directory. */
+  /** Whether a running replica is using the directory. */
   readonly inUse: boolean
   readonly #readers: DataReader[] = []
 
@@ -195,23 +195,23 @@ export class InspectedDirectory {
     this.inUse = inUse
   }
 
-  /** Rejects with an `EpaxosError`: `foreign_directory` if it is no data directory, or `storage`. */
+  /** Rejects with an `EpaxosError`: `foreign_directory` if it is not a data directory, or `storage`. */
   static async open(directory: string): Promise<InspectedDirectory> {
     const path = resolve(directory)
     let identity: IdentityFile | null
     try {
       identity = await readIdentity(path)
     } catch (error) {
-      throw storageError(`${path} cannot be read`, error)
+      throw storageError(`failed to read ${path}`, error)
     }
     if (identity === null) {
-      const what = existsSync(path) ? 'is not the data of a replica' : 'does not exist'
+      const what = existsSync(path) ? "is not a replica's data directory" : 'does not exist'
       throw new EpaxosError(ErrorCode.foreignDirectory, `${path} ${what}`)
     }
     return new InspectedDirectory(path, identity, await isLocked(path))
   }
 
-  /** The values of the journal in order, whatever is missing between them. Throws `corrupt` or `storage`. */
+  /** Yields the journal values in order, skipping any gaps. Throws `corrupt` or `storage`. */
   *journal(): Iterable<{ readonly number: number; readonly value: Uint8Array }> {
     const path = join(this.path, JOURNAL)
     try {
@@ -219,15 +219,15 @@ export class InspectedDirectory {
       const reader = this.#open('journal', path, 'journal')
       for (const { key, value } of reader.records(1)) yield { number: key, value: value.subarray(VERSION_BYTES) }
     } catch (error) {
-      throw storageError(`The journal of ${this.path} cannot be read`, error)
+      throw storageError(`failed to read the journal of ${this.path}`, error)
     }
   }
 
-  /** The numbers of the whole checkpoints, ascending. */
+  /** The numbers of the complete checkpoints, ascending. */
   get checkpoints(): readonly number[] {
     const folder = join(this.path, CHECKPOINTS)
     const names = existsSync(folder) ? readdirSync(folder) : []
-    // A running replica that removes a checkpoint removes the file before the folder.
+    // A running replica removes the data file of a checkpoint before its directory.
     const isWhole = (name: string) =>
       /^[1-9]\d*$/.test(name) && !(this.inUse && !existsSync(join(folder, name, DATA_FILE)))
     return names
@@ -251,19 +251,19 @@ export class InspectedDirectory {
     const dataFile = join(path, DATA_FILE)
     if (!existsSync(dataFile)) throw gone(dataFile)
     try {
-      // A replica has checked its files at its start, and changes them now.
+      // A running replica verified its files at startup, and is modifying them now.
       if (!this.inUse) checkDataFile(what, dataFile, true)
       const reader = new DataReader(what, dataFile, database)
       this.#readers.push(reader)
       return reader
     } catch (error) {
-      // A running replica has removed it in this moment.
+      // A running replica has just removed the file.
       if ((error as NodeJS.ErrnoException).code === 'ENOENT') throw gone(dataFile)
-      throw storageError(`The ${what} ${path} cannot be opened`, error)
+      throw storageError(`failed to open ${what} ${path}`, error)
     }
   }
 }
 
 function gone(file: string): EpaxosError {
-  return new EpaxosError(ErrorCode.corrupt, `${file} is gone`)
+  return new EpaxosError(ErrorCode.corrupt, `${file} is missing`)
 }

@@ -1,20 +1,21 @@
 /**
- * The journal: values under rising numbers, appended in order, durable in order. Implementations: file-journal.ts
- * and lmdb.ts (real), and one in the tests whose disk can lose what was not synced; all pass one suite.
+ * The journal is the write-ahead log: consecutively numbered values that are appended and become durable in order.
+ * Implementations: file-journal.ts, lmdb.ts, and one in the tests whose disk can lose unsynced data. All pass the same
+ * compliance suite.
  */
 export interface Journal {
   /** The number of the last appended value, or of the last value found at the start; 0 for none. */
   readonly last: number
   /**
-   * The lowest number from which a replay may go on: what is below was trimmed or {@link cut} off, or is lost. `last +
-   * 1` if there is none.
+   * The lowest number from which a replay can start; lower values were trimmed, {@link cut} off, or lost. Equals `last
+   * + 1` if there is none.
    */
   readonly first: number
-  /** Bytes of the values kept. */
+  /** The total size of the retained values. */
   readonly bytes: number
-  /** The same without the values below `number`. */
+  /** The total size of the retained values from `number` on. */
   bytesFrom(number: number): number
-  /** What the journal takes on the disk, with the space in its file that is free. 0 once it is closed. */
+  /** The size of the journal on disk, including free space in its files; 0 once it is closed. */
   readonly fileBytes: number
 
   /**
@@ -24,8 +25,8 @@ export interface Journal {
   append(value: Uint8Array): number
 
   /**
-   * Calls `listener` with the number up to which everything is durable, each time it rises. Calls `failed` once if the
-   * storage failed: nothing becomes durable from then on, and the replica must stop (fail-stop).
+   * Calls `listener` with the highest durable number whenever it increases. Calls `failed` once if the storage fails:
+   * nothing becomes durable from then on, and the replica must stop (fail-stop).
    */
   onDurable(listener: (upTo: number) => void, failed: (error: Error) => void): void
 
@@ -41,12 +42,12 @@ export interface Journal {
    */
   scan(from: number): Iterable<{ readonly number: number; readonly value: Uint8Array }>
 
-  /** Forgets the values below `before`, at some later time. */
+  /** Removes the values below `before`, asynchronously. */
   trim(before: number): void
 
   /**
-   * No replay begins below `before` any more, nor does a scan, also after the journal was opened again: something else
-   * takes the place of these values. {@link read} still finds them until they are trimmed.
+   * Durably excludes the values below `before` from replays and scans, because a checkpoint supersedes them.
+   * {@link read} still finds them until they are trimmed.
    */
   cut(before: number): void
 
@@ -54,10 +55,10 @@ export interface Journal {
   close(): Promise<void>
 }
 
-/** `file`: files made for one synchronous write (file-journal.ts). `lmdb`: an LMDB environment (lmdb.ts). */
+/** `file`: preallocated segment files (file-journal.ts). `lmdb`: an LMDB environment (lmdb.ts). */
 export const JOURNAL_KINDS = ['file', 'lmdb'] as const
 
 export type JournalKind = (typeof JOURNAL_KINDS)[number]
 
-/** What a new data directory gets. */
+/** The journal implementation for new data directories. */
 export const DEFAULT_JOURNAL: JournalKind = 'file'

@@ -11,13 +11,13 @@ import { checkDataFile } from './datafile.ts'
 import { assertRoom, checkAddressSpace, openEnvironment, owned, reasonOf, storageError } from './environment.ts'
 import { makeDirectory, syncDirectory } from './files.ts'
 
-/** The prefix of a checkpoint that is not whole. */
+/** The name prefix of an incomplete checkpoint. */
 const UNFINISHED = '.unfinished-'
 
 /**
- * Opens the checkpoints in `directory`, and creates it if it does not exist. Each checkpoint is an LMDB environment of
- * its own, in a folder of its own: the writer of the journal never waits for it, and its space is free as soon as the
- * folder is removed. A folder has a number as its name when its checkpoint is whole, and not before.
+ * Opens the checkpoints in `directory`, and creates it if it does not exist. Each checkpoint is a separate LMDB
+ * environment in its own subdirectory, so the journal writer never waits for it, and removing the subdirectory frees
+ * its space at once. A subdirectory is renamed to its number only when the checkpoint is complete.
  *
  * The caller holds the lock of the data directory (lock.ts).
  *
@@ -30,12 +30,12 @@ export async function openCheckpoints(directory: string): Promise<CheckpointStor
     const names = await readdir(path)
     const unfinished = names.filter((name) => name.startsWith(UNFINISHED))
     await Promise.all(unfinished.map((name) => rm(join(path, name), { recursive: true })))
-    // What is whole may have got its name from a process that was killed before that was durable.
+    // A process may have been killed after renaming a checkpoint but before the rename was durable.
     await syncDirectory(path)
     await syncDirectory(dirname(path))
     return new FileCheckpoints(new Folders(path, names), path)
   } catch (error) {
-    throw storageError(`The checkpoints in ${path} cannot be opened`, error)
+    throw storageError(`failed to open the checkpoints in ${path}`, error)
   }
 }
 
@@ -43,7 +43,7 @@ function nameOf({ giver, number }: CheckpointOrigin): string {
   return `received-${giver}-${number}`
 }
 
-/** Null for another name. */
+/** Returns null if the name is not that of a received checkpoint. */
 function originOf(name: string): CheckpointOrigin | null {
   const [, giver, number] = /^received-(\d+)-(\d+)$/.exec(name) ?? []
   return giver === undefined ? null : { giver: Number(giver), number: Number(number) }
@@ -83,10 +83,10 @@ class Folders implements RecordFiles {
     try {
       if (purpose !== 'opened') makeDirectory(path)
       if (existsSync(dataFile)) checkDataFile('checkpoint', dataFile)
-      else if (purpose === 'opened') throw new EpaxosError(ErrorCode.corrupt, `${dataFile} is gone`)
+      else if (purpose === 'opened') throw new EpaxosError(ErrorCode.corrupt, `${dataFile} is missing`)
       return new Environment(path)
     } catch (error) {
-      throw storageError(`The checkpoint ${path} cannot be ${purpose}`, error)
+      throw storageError(`checkpoint ${path} cannot be ${purpose}`, error)
     }
   }
 
@@ -97,7 +97,7 @@ class Folders implements RecordFiles {
       await syncDirectory(this.#path)
       this.#whole.add(number)
     } catch (error) {
-      throw storageError(`The checkpoint ${this.#finished(number)} cannot be finished`, error)
+      throw storageError(`failed to finish checkpoint ${this.#finished(number)}`, error)
     }
   }
 
@@ -138,21 +138,21 @@ class Environment implements RecordFile {
         this.#path,
         records.reduce((sum, { record }) => sum + record.length, 0),
       )
-      // All of one turn are one transaction.
+      // All writes of one turn form one transaction.
       await Promise.all(records.map(({ key, record }) => this.#records.put(key, record)))
     } catch (error) {
-      throw storageError(`The checkpoint ${this.#path} cannot be written`, await reasonOf(error))
+      throw storageError(`failed to write checkpoint ${this.#path}`, await reasonOf(error))
     }
   }
 
   read(key: number): Uint8Array | null {
-    // LMDB's memory disappears with the environment: reading it would end the process.
-    if (this.#closing !== null) throw new EpaxosError(ErrorCode.closed, `The checkpoint ${this.#path} is closed`)
+    // Closing the environment unmaps LMDB's memory; reading it afterwards would crash the process.
+    if (this.#closing !== null) throw new EpaxosError(ErrorCode.closed, `checkpoint ${this.#path} is closed`)
     try {
       const record = this.#records.get(key)
       return record ? owned(record) : null
     } catch (error) {
-      throw storageError(`The checkpoint ${this.#path} cannot be read`, error)
+      throw storageError(`failed to read checkpoint ${this.#path}`, error)
     }
   }
 

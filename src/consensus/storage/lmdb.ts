@@ -19,19 +19,19 @@ import type { Numbered } from './segment.ts'
 import type { Group } from './segment-format.ts'
 import { type OpenFile, openFile } from './space.ts'
 
-/** LMDB's name for it. */
+/** The name of LMDB's data file. */
 export const DATA_FILE = 'data.mdb'
 
-/** The entry that says from where on the journal may be replayed. Values count from 1. */
+/** The key of the entry that stores the cut point. Values are numbered from 1. */
 const CUT_KEY = 0
 
 /**
- * LMDB keeps the space of everything that a reader may still read, also for one that was killed: such readers are
- * looked for this often while the journal is written.
+ * LMDB retains all pages that a reader may still need, even a killed one. Stale readers are cleared at this interval
+ * while the journal is being written.
  */
 const READERS_MS = 1000
 
-/** What LMDB tells of an environment, as far as it is used here. */
+/** The subset of LMDB's environment statistics that is used here. */
 interface Stats {
   readonly entryCount: number
   readonly lastPageNumber: number
@@ -45,20 +45,20 @@ interface Stats {
  * Each entry stores the total bytes of all values before it in LMDB's version field, so {@link bytes} is known at the
  * start without reading the journal.
  *
- * A transaction waits until there is space for it ({@link assertRoom}). Every failure ends the journal, also where
- * another program was faster, or a quota is used up. LMDB itself lets two processes write.
+ * A transaction waits until there is space for it ({@link assertRoom}). Any failure is fatal to the journal, even if
+ * another process took the space first or a quota is exceeded. LMDB itself does not prevent two processes from writing.
  */
 export class LmdbJournal extends DiskJournal {
   readonly kind = 'lmdb'
   readonly file: OpenFile
-  /** They share the transaction with appended values, and must not spoil their latency. */
+  /** Removals share the transaction with appends, and must not hurt their latency. */
   protected override readonly trimStep = 256
   readonly #path: string
   readonly #environment: RootDatabase<Uint8Array, number>
   readonly #values: Database<Uint8Array, number>
   /** The lowest number in the database, or the next one. */
   #first = 1
-  /** Below it nothing is replayed. */
+  /** Values below this number are not replayed. */
   #cut = 1
   /** Scans in progress: their cursors read LMDB's memory. */
   readonly #scans = new Set<Generator>()
@@ -84,7 +84,7 @@ export class LmdbJournal extends DiskJournal {
       await syncDirectory(dirname(path))
       return journal
     } catch (error) {
-      throw storageError(`The journal ${path} cannot be opened`, error)
+      throw storageError(`failed to open journal ${path}`, error)
     }
   }
 
@@ -95,7 +95,7 @@ export class LmdbJournal extends DiskJournal {
     try {
       const file = join(path, DATA_FILE)
       this.file = openFile(file, statSync(file, { bigint: true }))
-      // LMDB makes a new and empty database if it does not find the name.
+      // LMDB silently creates an empty database if it does not find the name.
       const databases = this.#stats.entryCount
       this.#values = this.#environment.openDB<Uint8Array, number>('journal', { encoding: 'binary', useVersions: true })
       if (databases > 0 && this.#stats.entryCount > databases) {
@@ -128,7 +128,7 @@ export class LmdbJournal extends DiskJournal {
     return before === undefined ? 0 : (before.version ?? 0) + before.value.length
   }
 
-  /** Read from the disk one by one, in one snapshot from the first to the last. */
+  /** Reads the values one by one, from a single LMDB snapshot. */
   protected *values(from: number, to: number): Iterable<Numbered> {
     this.assertOpen()
     let next = from
@@ -142,11 +142,11 @@ export class LmdbJournal extends DiskJournal {
     } finally {
       this.#scans.delete(range)
     }
-    if (next < to) throw new EpaxosError(ErrorCode.corrupt, `The journal is damaged: value ${next} is missing`)
+    if (next < to) throw new EpaxosError(ErrorCode.corrupt, `the journal is corrupt: value ${next} is missing`)
   }
 
   protected async closeFiles(): Promise<void> {
-    // LMDB's memory disappears with the environment: a cursor that continued to read it would end the process.
+    // Closing the environment unmaps LMDB's memory; a cursor that kept reading would crash the process.
     for (const range of this.#scans) range.return(undefined)
     await this.#environment.close()
   }
@@ -163,7 +163,7 @@ export class LmdbJournal extends DiskJournal {
       )
     room()
     this.#forgetReaders()
-    // All of one turn are one transaction; one that throws at once fails it like the others.
+    // All writes of one turn form one transaction. The async wrappers turn synchronous errors into rejections.
     const put = async (number: number, value: Uint8Array, before: number) => this.#values.put(number, value, before)
     const remove = async (number: number) => this.#values.remove(number)
     const writes: Promise<boolean>[] = []
@@ -192,10 +192,10 @@ export class LmdbJournal extends DiskJournal {
     try {
       replaceRefusedMeta(this.file.path)
     } catch {
-      // The disk refuses that, too: it may still have the page of before.
+      // This write failed too; the disk may still hold the previous page.
     }
     try {
-      // LMDB calls it an error of the disk when only a part of its pages finds space.
+      // LMDB reports an I/O error if only some of its pages fit on the disk.
       room()
       return failureOf(reason)
     } catch (noSpace) {

@@ -7,17 +7,17 @@ import { join, resolve } from 'node:path'
 import { EpaxosError, ErrorCode } from '../errors.ts'
 import { syncDirectory } from './files.ts'
 
-/** The folder of the lock's generations, and the prefix of folders that are prepared to become it. */
+/** The directory of the lock's generations, and the prefix of temporary directories that are renamed to it. */
 export const LOCK_FOLDER = 'lock'
 export const PREPARED_LOCK_FOLDER = '.lock-'
 
 /** The prefix of sockets that have no generation yet. */
 const STARTING = 'starting-'
 
-/** Platforms limit the path of a socket; the shortest limit is 104 bytes, including its end. */
+/** Platforms limit the length of a socket path; the lowest limit is 104 bytes, including the terminator. */
 const MAX_SOCKET_PATH_BYTES = 103
 
-/** Where Linux has a path for each of them. */
+/** The directory in which Linux exposes a path for each open file descriptor. */
 const DESCRIPTORS = '/proc/self/fd'
 
 /** A round of acquiring fails only if another process made progress: this many failures in a row do not happen. */
@@ -25,30 +25,29 @@ const MAX_ROUNDS = 100
 
 const NOT_ON_BUN = [
   ErrorCode.unsupportedPlatform,
-  'Bun does not say whether another process uses a data directory: run the replica on Node.js, or with memory only',
+  'Bun cannot detect whether another process uses a data directory: run the replica on Node.js, or with memory only',
 ] as const
 
 /**
- * The exclusive use of a directory, for as long as this process lives.
+ * An exclusive lock on a directory, held for as long as this process lives.
  *
- * Node has no file locks. A file with a process id cannot be trusted: ids are reused, and differ between containers.
- * But the kernel knows exactly whether anybody listens on a Unix socket: a connection to its file succeeds while the
- * listening process lives, stopped or not, and is refused from the moment it is dead, also after kill -9 and after a
- * restart of the machine. So the lock is a socket file that the process listens on. It works across containers that
- * share the directory, and within one process.
+ * Node has no file locks. A pid file cannot be trusted: pids are reused, and differ between containers. But the kernel
+ * knows exactly whether a process is listening on a Unix socket: connecting succeeds while that process lives, even if
+ * it is stopped, and is refused once it is dead, including after kill -9 or a reboot. So the lock is a socket file that
+ * the process listens on. It works across containers that share the directory, and within one process.
  *
- * Taking over a dead lock must not race. Lock files are numbered generations, `lock/1`, `lock/2`, …. A process takes a
- * number with link(2) of a socket that already listens. So exactly one process gets the number, and nobody ever sees it
- * not listening:
- * 1. Find the highest generation g. If somebody listens on it: locked.
- * 2. Link the own socket as g + 1. If it exists: go to 1.
- * 3. If g is gone, or a generation higher than the own one exists, another process was faster: give up the own one, go
- *   to 1. Otherwise the lock is held.
- * 4. Remove the lower generations, the lowest first. The own one stays for ever, as the g of the next process.
+ * Taking over a dead lock must not race. Lock files are numbered generations, `lock/1`, `lock/2`, …. A process claims a
+ * number with link(2) of a socket that is already listening. Exactly one process gets the number, and the socket is
+ * never observed before it listens:
+ * 1. Find the highest generation g. If a process listens on it, the directory is locked.
+ * 2. Link our socket as g + 1. If that exists, go to 1.
+ * 3. If g is gone, or a generation above ours exists, another process was faster: remove ours and go to 1. Otherwise
+ *    the lock is held.
+ * 4. Remove the lower generations, the lowest first. Ours is left in place, as the g of the next process.
  *
  * Why step 3 is enough: only a holder of a later generation removes g, and it does so before it removes g + 1. So if
- * link succeeds because an earlier g + 1 was removed, then g was removed before. The folder is made by renaming, with a
- * generation 0 in it that nobody listens on.
+ * link succeeds because an earlier g + 1 was removed, then g was removed before. The lock directory is created by a
+ * rename, and already contains a dead generation 0.
  *
  * Limits: it does not see processes on other machines (network file systems), and it refuses directories on file
  * systems without sockets and hard links. Bun reports every failed connection to a socket file as ENOENT, so a replica
@@ -69,7 +68,7 @@ export class DirectoryLock {
       return new DirectoryLock(await withShortPath(join(path, LOCK_FOLDER), (folder) => acquireIn(folder, path)))
     } catch (error) {
       if (error instanceof EpaxosError) throw error
-      throw new EpaxosError(ErrorCode.storage, `${path} cannot be locked: ${(error as Error).message}`, {
+      throw new EpaxosError(ErrorCode.storage, `failed to lock ${path}: ${(error as Error).message}`, {
         cause: error,
       })
     }
@@ -86,7 +85,7 @@ export async function isLocked(directory: string): Promise<boolean> {
   const numbers = await generations(folder).catch(() => [])
   if (numbers.length === 0) return false
   const holder = withShortPath(folder, (short) => holderOf(join(short, `${Math.max(...numbers)}`)))
-  // Who must not connect to the socket cannot tell.
+  // Without permission to connect to the socket, assume that the lock is held.
   return (await holder.catch(() => 'alive')) === 'alive'
 }
 
@@ -97,12 +96,12 @@ async function acquireIn(folder: string, path: string): Promise<Server> {
     if (holder === 'alive')
       throw new EpaxosError(
         ErrorCode.locked,
-        `${path} is used by another process, or by a replica of this one: stop it, or choose another directory`,
+        `${path} is in use by another process, or by another replica in this process: stop it, or choose another directory`,
       )
     const server = holder === 'dead' ? await takeOver(folder, current) : null
     if (server) return server
   }
-  throw new EpaxosError(ErrorCode.locked, `Too many processes try to use ${path} at once`)
+  throw new EpaxosError(ErrorCode.locked, `too many processes are trying to lock ${path} at once`)
 }
 
 /** Steps 2 to 4; null if another process was faster. */
@@ -125,7 +124,7 @@ async function takeOver(folder: string, current: number): Promise<Server | null>
   return null
 }
 
-/** Creates the folder with generation 0 in it, in one step: renaming never replaces a folder that is not empty. */
+/** Atomically creates the lock directory with generation 0 in it. A rename never replaces a non-empty directory. */
 async function makeFolder(path: string): Promise<void> {
   const folder = join(path, LOCK_FOLDER)
   if ((await succeeds(stat(folder), 'ENOENT')) && (await readdir(folder)).length > 0) return
@@ -154,8 +153,8 @@ async function removeLower(folder: string, highest: number): Promise<void> {
 }
 
 /**
- * Whether somebody listens on a socket file; a file that is not a socket is dead. Rejects if that cannot be checked,
- * for instance without the permission to connect.
+ * Whether a process listens on a socket file; a file that is not a socket is dead. Rejects if that cannot be checked,
+ * for instance without permission to connect.
  */
 function holderOf(path: string): Promise<'alive' | 'dead' | 'gone'> {
   return new Promise((done, failed) => {
@@ -168,7 +167,7 @@ function holderOf(path: string): Promise<'alive' | 'dead' | 'gone'> {
       if (error.code === 'ECONNREFUSED' || error.code === 'ENOTSOCK') done('dead')
       else if (error.code === 'ENOENT' && process.versions.bun !== undefined) failed(new EpaxosError(...NOT_ON_BUN))
       else if (error.code === 'ENOENT') done('gone')
-      // It has not accepted the connection: its queue was full, or it stopped just now.
+      // The holder did not accept the connection: its queue was full, or it has only just stopped.
       else if (error.code === 'EAGAIN' || error.code === 'ECONNRESET') done('alive')
       else failed(error)
     })
@@ -190,8 +189,8 @@ function listen(path: string): Promise<Server> {
 }
 
 /**
- * Calls `use` with a path of the folder that is short enough for sockets: its own path, or another one that exists
- * during the call. On Linux that is the one of an open descriptor, because a service may have no folder for a link.
+ * Calls `use` with a path to the directory that is short enough for sockets: its own path, or a temporary alias. On
+ * Linux the alias is the path of an open descriptor, because a service may have no writable place for a symlink.
  */
 async function withShortPath<T>(folder: string, use: (folder: string) => Promise<T>): Promise<T> {
   const longest = join(folder, `${STARTING}${'0'.repeat(12)}`)

@@ -5,12 +5,12 @@ import { EpaxosError, ErrorCode } from '../errors.ts'
 import { sync, syncDirectory, UNFINISHED } from './files.ts'
 import { whyNoSpace } from './space.ts'
 
-/** File systems that have no hard links say so with one of these. */
+/** File systems without hard links return one of these codes. */
 const NO_LINKS = new Set(['EPERM', 'ENOTSUP', 'EOPNOTSUPP', 'ENOSYS'])
 
 /**
- * A file that gets its name when all of it is written and synced, and not before. It never replaces another file. A
- * process that is killed meanwhile leaves a file beside it whose name begins with {@link UNFINISHED}.
+ * A file that gets its final name only once it is completely written and synced. It never replaces an existing file. A
+ * killed process leaves behind a temporary file whose name starts with {@link UNFINISHED}.
  */
 export class NewFile {
   readonly path: string
@@ -38,7 +38,8 @@ export class NewFile {
   }
 
   /**
-   * Syncs the file; `check` may read it under its unfinished name, and throws if it must not get its own.
+   * Syncs the file and gives it its final name. `check` may read it under its temporary name, and throws to prevent
+   * that.
    *
    * @throws EpaxosError what `check` throws, `exists`, `storage`, or `disk_full`: abandon it then
    */
@@ -78,10 +79,10 @@ async function refuseExisting(path: string): Promise<void> {
 }
 
 function exists(path: string): EpaxosError {
-  return new EpaxosError(ErrorCode.exists, `${path} exists already: it is left as it is`)
+  return new EpaxosError(ErrorCode.exists, `${path} already exists and was not overwritten`)
 }
 
-/** Runs it, with the errors of the file system in our terms. */
+/** Runs the operation, converting file system errors to `EpaxosError`. */
 async function storing<T>(path: string, run: () => Promise<T>): Promise<T> {
   try {
     return await run()
@@ -91,8 +92,8 @@ async function storing<T>(path: string, run: () => Promise<T>): Promise<T> {
     if (code === 'EEXIST') throw exists(path)
     const noSpace = whyNoSpace(error)
     const kind = noSpace === null ? ErrorCode.storage : ErrorCode.diskFull
-    // Without the call, which names the unfinished file.
+    // Strip the system call from the message, because it names the temporary file.
     const why = noSpace ?? message.replace(/, \w+ '.*$/s, '')
-    throw new EpaxosError(kind, `${path} cannot be written: ${why}`, { cause: error })
+    throw new EpaxosError(kind, `failed to write ${path}: ${why}`, { cause: error })
   }
 }

@@ -2,41 +2,43 @@ import { randomBytes } from 'node:crypto'
 import { crc32 } from '../codec/frame.ts'
 
 /**
- * A segment is a file of the journal: a header, then frames, then free space. A frame is what one write writes:
+ * A segment is one file of the journal: a header, then frames, then free space. Each write produces one frame:
  *
  *     checksum of the header · checksum of the rest · segment · position · number of values · bytes of the frame ·
  *     number of the first value · bytes of all values before it · trim · cut · mark      (64 bytes)
  *     the length of each value · the values · zeros up to the next unit · mark
  *
- * A power loss may leave any of the sectors of the last write as they were before it. Such a write was not reported
- * durable, and is dropped. One that is damaged later must be found instead, and the checksums alone do not tell the two
- * apart. So free space is filled with random bytes that no value contains (see {@link Filling}): an unfinished write
- * still has some of them in it.
+ * A power loss may leave any sector of the last write unwritten. Such a torn write was never reported durable, and is
+ * dropped. A write that was corrupted later must be detected instead, and checksums alone cannot tell the two apart. So
+ * free space is filled with a random pattern that no value contains (see {@link FillPattern}): a torn write still
+ * contains some of it.
  */
 
-/** The length of the header of a segment and of that of a frame. */
+/** The size of a segment header, and of a frame header. */
 export const HEADER_BYTES = 64
 
-/** Frames begin and end at multiples of it, so no header lies in two sectors. */
+/** Frames are aligned to this size, so no header spans two sectors. */
 export const UNIT_BYTES = 64
 
-/** What a disk writes as a whole, at least. */
+/** The smallest unit that a disk writes atomically. */
 const SECTOR_BYTES = 512
 
 const MARK_BYTES = 8
 
 const MAGIC = 'epj1'
 
-/** What free space is filled with: eight random bytes, again and again. Each segment has its own. */
+/** The pattern that fills free space: eight random bytes, repeated. Each segment has its own. */
 export class Filling {
   readonly bytes: Uint8Array
-  /** Ends each header and each frame. It differs from the filling in every bit, so one flipped bit hides neither. */
+  /**
+   * Ends each header and each frame. It differs from the pattern in every bit, so one flipped bit cannot confuse them.
+   */
   readonly mark: Buffer
   readonly #sector: Buffer
-  /** The longest end of a frame. */
+  /** The longest frame trailer. */
   readonly #end: Buffer
 
-  /** No zeros: they are what some disks return for a sector that they have lost. */
+  /** The pattern has no zero bytes, because some disks return zeros for a lost sector. */
   constructor(bytes: Uint8Array = Uint8Array.from(randomBytes(MARK_BYTES), (byte) => byte || 1)) {
     this.bytes = bytes
     this.mark = Buffer.from(bytes.map((byte) => ~byte))
@@ -44,19 +46,24 @@ export class Filling {
     this.#end = Buffer.concat([Buffer.alloc(UNIT_BYTES), this.mark])
   }
 
-  /** The end of a frame: so many zeros, and the mark. */
+  /** Returns a frame trailer: `zeros` zero bytes, then the mark. */
   end(zeros: number): Buffer {
     return this.#end.subarray(UNIT_BYTES - zeros)
   }
 
-  /** Whether everything from one unit to another one is free: the first sector is, and each is like the one before. */
+  /**
+   * Whether an aligned range is free: its first sector matches the pattern, and each sector equals the previous one.
+   */
   isFree(bytes: Buffer, from: number, to: number): boolean {
     const first = Math.min(SECTOR_BYTES, to - from)
     if (bytes.compare(this.#sector, 0, first, from, from + first) !== 0) return false
     return bytes.compare(bytes, from, to - first, from + first, to) === 0
   }
 
-  /** Whether the mark that ends there was written. Two bytes are compared: one flipped bit changes no answer. */
+  /**
+   * Whether the mark that ends at `end` was written. Two bytes are compared, so one flipped bit cannot hide a torn
+   * write.
+   */
   isMarked(bytes: Buffer, end: number): boolean {
     const isFree = (at: number) => bytes[at] === this.bytes[at % MARK_BYTES]
     return !isFree(end - 1) && !isFree(end - 2)
@@ -65,7 +72,7 @@ export class Filling {
 
 export interface SegmentHeader {
   readonly number: number
-  /** The length that the file has at least. */
+  /** The minimum size of the file. */
   readonly bytes: number
   readonly filling: Filling
 }
@@ -80,7 +87,7 @@ export function encodeSegmentHeader({ number, bytes, filling }: SegmentHeader): 
   return header
 }
 
-/** Null if it is damaged, or of something else. */
+/** Returns null if the header is corrupt or the file is not a segment. */
 export function decodeSegmentHeader(file: Buffer): SegmentHeader | null {
   const header = file.subarray(0, HEADER_BYTES)
   if (header.length < HEADER_BYTES || crc32(header.subarray(4)) !== header.readUInt32LE()) return null
@@ -92,25 +99,25 @@ export function decodeSegmentHeader(file: Buffer): SegmentHeader | null {
 interface Numbers {
   /** The number of the first value, or of the next one if there is none. */
   readonly first: number
-  /** The bytes of all values before it, since the journal was made. */
+  /** The total size of all earlier values, since the journal was created. */
   readonly offset: number
-  /** Values below it are trimmed. */
+  /** The trim point: lower values are trimmed. */
   readonly trim: number
-  /** Values below it are cut off. */
+  /** The cut point: lower values are not replayed. */
   readonly cut: number
 }
 
-/** What one write writes. */
+/** The contents of one write. */
 export interface Group extends Numbers {
   readonly values: readonly Uint8Array[]
 }
 
-/** What the header of a frame says. */
+/** The fields of a frame header. */
 export interface Frame extends Numbers {
-  /** In its segment. */
+  /** The offset of the frame in its segment. */
   readonly position: number
   readonly count: number
-  /** Its length, with the header. */
+  /** The size of the frame, including the header. */
   readonly bytes: number
 }
 
@@ -120,7 +127,7 @@ export function frameBytes(values: readonly Uint8Array[]): number {
   return Math.ceil(bytes / UNIT_BYTES) * UNIT_BYTES
 }
 
-/** The frame in pieces, to be written one behind the other. The values are not copied. */
+/** Returns the frame as a list of buffers for `writev`. The values are not copied. */
 export function encodeFrame(segment: SegmentHeader, frame: Frame, values: readonly Uint8Array[]): Uint8Array[] {
   const head = Buffer.allocUnsafe(HEADER_BYTES + 4 * values.length)
   let at = HEADER_BYTES
@@ -147,8 +154,8 @@ export function encodeFrame(segment: SegmentHeader, frame: Frame, values: readon
 }
 
 /**
- * What the header at `position` says; null if there is none that was written there. It names its place, and its mark is
- * secret, so no value can pass for one.
+ * Decodes the frame header at `position`; null if none was written there. A header includes its position and a secret
+ * mark, so no value can pass for one.
  */
 export function frameAt(file: Buffer, { number, filling }: SegmentHeader, position: number): Frame | null {
   const end = position + HEADER_BYTES
@@ -166,13 +173,13 @@ export function frameAt(file: Buffer, { number, filling }: SegmentHeader, positi
   }
 }
 
-/** Whether all of a frame is as it was written. */
+/** Whether the body of a frame matches its checksum. */
 export function isWhole(file: Buffer, { position, bytes }: Frame): boolean {
   const end = position + bytes
   return end <= file.length && crc32(file.subarray(position + HEADER_BYTES, end)) === file.readUInt32LE(position + 4)
 }
 
-/** Whether a sector of a frame, or its end, was never written. */
+/** Whether a frame is torn: one of its sectors, or its trailer, was never written. */
 export function isUnfinished(file: Buffer, { filling }: SegmentHeader, { position, bytes }: Frame): boolean {
   const end = position + bytes
   if (end > file.length) return false

@@ -31,12 +31,12 @@ import {
 import { type OpenFile, openFile } from './space.ts'
 
 /**
- * Free space is made in pieces of this size. The journal's own writes wait for one of them at most; smaller pieces make
- * a journal with large values slow.
+ * Space is preallocated in pieces of this size. A journal write waits for at most one piece; smaller pieces slow down a
+ * journal with large values.
  */
 const FILL_BYTES = 1 << 20
 
-/** Each write ends when the disk has it: for good on Linux, elsewhere perhaps not yet. */
+/** Each write returns once the disk has it: durably on Linux, but not necessarily elsewhere. */
 const SYNCHRONOUS = flags.O_RDWR | (flags.O_DSYNC ?? 0)
 
 export interface Numbered {
@@ -45,8 +45,8 @@ export interface Numbered {
 }
 
 /**
- * One file of the journal (segment-format.ts), and where its values are. All its space is written and synced before its
- * first frame is: a write then changes nothing but the bytes of the file, and waits for the disk only once.
+ * One file of the journal (segment-format.ts), with an index of its values. All its space is written and synced before
+ * the first frame, so a write changes no file metadata and waits for the disk only once.
  */
 export class Segment implements SegmentHeader {
   readonly path: string
@@ -60,10 +60,10 @@ export class Segment implements SegmentHeader {
   bytes: number
   /** Where the next frame begins. */
   #end = HEADER_BYTES
-  /** Of each value: its position, and the bytes of all values before it. */
+  /** Per value: its position in the file, and the total size of all earlier values. */
   readonly #positions: number[] = []
   readonly #offsets: number[] = []
-  /** The bytes of all values up to its end. */
+  /** The total size of all values up to the end of this segment. */
   #offset = 0
   #handle: FileHandle | null = null
   #isFlushed = false
@@ -77,7 +77,7 @@ export class Segment implements SegmentHeader {
   }
 
   /**
-   * Makes a file with nothing but free space, and opens it. It is there after a crash, or not at all.
+   * Atomically creates and opens a segment that contains only free space.
    *
    * @param isFlushed whether each write needs a flush after it
    */
@@ -99,26 +99,26 @@ export class Segment implements SegmentHeader {
   }
 
   /**
-   * Finds the values in a file.
+   * Reads a segment file and indexes its values.
    *
-   * @param isInUse a replica writes to it at present, so the last frame may be there in part
+   * @param isInUse a replica is writing to the file, so the last frame may be incomplete
    * @throws EpaxosError `corrupt`
    */
   static read(directory: string, number: number, isInUse: boolean): Segment {
     const path = join(directory, `${number}`)
     let file = readFileSync(path)
     const header = decodeSegmentHeader(file)
-    if (header === null || header.number !== number) throw damaged(path, 'its header is not what was written')
-    if (file.length < header.bytes) throw damaged(path, 'it is cut off')
+    if (header === null || header.number !== number) throw damaged(path, 'invalid segment header')
+    if (file.length < header.bytes) throw damaged(path, 'it is truncated')
     const segment = new Segment(path, { ...header, bytes: file.length })
     segment.#index(file)
     if (segment.filling.isFree(file, segment.#end, file.length)) return segment
     if (segment.#isFollowed(file)) {
-      // Of a file that is written, the end is read later than the rest.
+      // If the file is being written, its end was read later than the rest, so read it again.
       const end = segment.#end
       file = readFileSync(path)
       segment.#index(file)
-      if (segment.#end === end) throw damaged(path, `the write at ${end}, which others follow, has changed`)
+      if (segment.#end === end) throw damaged(path, `invalid frame at offset ${end}, followed by later frames`)
     } else if (!isInUse) segment.#checkEnd(file)
     return segment
   }
@@ -128,7 +128,7 @@ export class Segment implements SegmentHeader {
     return this.first + this.#positions.length
   }
 
-  /** Which file it was when it was opened for writing. */
+  /** The identity of the file when it was opened for writing. */
   get file(): OpenFile {
     return this.#file as OpenFile
   }
@@ -143,7 +143,7 @@ export class Segment implements SegmentHeader {
     }
   }
 
-  /** Whether there is a frame behind the one that would be next. */
+  /** Whether a valid frame follows the position of the next frame. */
   #isFollowed(file: Buffer): boolean {
     for (let at = this.#end + UNIT_BYTES; at < file.length; at += UNIT_BYTES) {
       if (frameAt(file, this, at) !== null) return true
@@ -151,16 +151,16 @@ export class Segment implements SegmentHeader {
     return false
   }
 
-  /** Behind the last whole frame there may be what a power loss has left of the next one, but no damaged one. */
+  /** The last intact frame may be followed by a torn write, but not by a corrupt frame. */
   #checkEnd(file: Buffer): void {
     if (!this.filling.isMarked(file, this.#end + HEADER_BYTES)) return
     const frame = frameAt(file, this, this.#end)
     if (frame === null || !isUnfinished(file, this, frame)) {
-      throw damaged(this.path, `the last write, at ${this.#end}, has changed`)
+      throw damaged(this.path, `invalid last frame at offset ${this.#end}`)
     }
   }
 
-  /** Notes a frame that is in the file, with the lengths of its values. */
+  /** Adds a written frame to the index, given the lengths of its values. */
   #add(frame: Frame, values: readonly { readonly length: number }[]): void {
     if (this.first === 0) this.first = frame.first
     let position = frame.position + HEADER_BYTES + 4 * values.length
@@ -175,12 +175,12 @@ export class Segment implements SegmentHeader {
     this.last = frame
   }
 
-  /** The bytes of all values before this one, since the journal was made. */
+  /** The total size of all values before `number`, since the journal was created. */
   offsetOf(number: number): number {
     return this.#offsets[number - this.first] ?? this.#offset
   }
 
-  /** Its values from one number up to another one, which is not among them. The caller owns their bytes. */
+  /** Yields the values in `[from, to)`. The caller owns their bytes. */
   *values(from: number, to: number): Generator<Numbered> {
     const end = Math.min(to, this.next)
     if (from >= end) return
@@ -196,13 +196,13 @@ export class Segment implements SegmentHeader {
     return this.offsetOf(number + 1) - this.offsetOf(number)
   }
 
-  /** Others are open only while they are read: a long journal has more of them than a process may open. */
+  /** Inactive segments are open only during a read: a long journal has more segments than a process may open files. */
   #read(position: number, length: number): Uint8Array {
     const bytes = new Uint8Array(length)
     const descriptor = this.#handle?.fd ?? openToRead(this.path)
     try {
       const count = length === 0 ? 0 : readSync(descriptor, bytes, 0, length, position)
-      if (count < length) throw damaged(this.path, 'it is cut off')
+      if (count < length) throw damaged(this.path, 'it is truncated')
     } finally {
       if (this.#handle === null) {
         closeSync(descriptor)
@@ -212,7 +212,7 @@ export class Segment implements SegmentHeader {
     return bytes
   }
 
-  /** Opens one that was found, for writing. `isFlushed`: see {@link create}. */
+  /** Opens an existing segment for writing. For `isFlushed`, see {@link create}. */
   async open(isFlushed: boolean): Promise<void> {
     await this.#open(this.path, isFlushed)
   }
@@ -225,10 +225,10 @@ export class Segment implements SegmentHeader {
   }
 
   /**
-   * Goes on after the last value that was found.
+   * Sets the starting point of an empty segment. Has no effect on a segment that has frames.
    *
    * @param first the number of the next value
-   * @param offset the bytes of all values before it
+   * @param offset the total size of all earlier values
    */
   begin(first: number, offset: number): void {
     if (this.last !== null) return
@@ -237,9 +237,9 @@ export class Segment implements SegmentHeader {
   }
 
   /**
-   * Writes the last frame and the free space once more, with the same bytes. The process that wrote them may have been
-   * killed, or told that the disk refused them. Then the system may still have them in its memory, with nothing left to
-   * flush: they can be read, and are gone after a power loss. Whatever is before the last frame was reported durable.
+   * Rewrites the last frame and the free space with the same bytes. The process that wrote them may have been killed,
+   * or its write may have failed. They may then exist only in the page cache, marked as clean: readable now, but lost
+   * on power loss. Everything before the last frame was reported durable.
    */
   async writeAgain(): Promise<void> {
     if (this.last !== null) {
@@ -249,7 +249,7 @@ export class Segment implements SegmentHeader {
     await this.#fill(this.#end, this.bytes)
   }
 
-  /** Makes room for a frame that is longer than a segment. */
+  /** Extends the file for a frame that is larger than a segment. */
   async extendFor(bytes: number): Promise<void> {
     if (this.hasRoomFor(bytes)) return
     const length = this.#end + bytes
@@ -261,13 +261,13 @@ export class Segment implements SegmentHeader {
     return this.#end + bytes <= this.bytes
   }
 
-  /** Makes free space, which is durable then. */
+  /** Durably fills a range with the pattern. */
   async #fill(from: number, to: number): Promise<void> {
     const free = Buffer.alloc(Math.min(FILL_BYTES, to - from), this.filling.bytes)
     for (let at = from; at < to; at += free.length) await this.#put(free.subarray(0, to - at), at)
   }
 
-  /** Writes the bytes, which are durable then. */
+  /** Durably writes the bytes. */
   async #put(bytes: Uint8Array, position: number): Promise<void> {
     const handle = this.#handle as FileHandle
     for (let at = 0; at < bytes.length; ) {
@@ -278,7 +278,7 @@ export class Segment implements SegmentHeader {
     if (this.#isFlushed) await sync(handle)
   }
 
-  /** Writes the next frame, of so many bytes. `done` is called when it is durable, or with the error: later. */
+  /** Writes the next frame, of size `bytes`. Calls `done` asynchronously when it is durable, or with the error. */
   write({ values, first, offset, trim, cut }: Group, bytes: number, done: (error: Error | null) => void): void {
     const { fd } = this.#handle as FileHandle
     const frame: Frame = { position: this.#end, count: values.length, bytes, first, offset, trim, cut }
@@ -294,10 +294,10 @@ export class Segment implements SegmentHeader {
     })
   }
 
-  /** Whatever it says: each write was durable. */
+  /** Ignores errors, because every write is already durable. */
   async close(): Promise<void> {
     const handle = this.#handle
-    // From now on its descriptor is of no use to a read.
+    // From now on, reads must open their own descriptor.
     this.#handle = null
     await handle?.close().catch(() => {})
   }
@@ -311,7 +311,7 @@ export class Segment implements SegmentHeader {
 /** A descriptor for {@link openToRead}. */
 let spare: number | null = null
 
-/** Called whenever there may be one: after a read, others are as fast sometimes. */
+/** Called whenever a descriptor may be free, because other code sometimes takes the one that a read releases. */
 function keepSpare(): void {
   try {
     spare ??= openSync(devNull, 'r')
@@ -330,22 +330,22 @@ function openToRead(path: string): number {
   }
 }
 
-/** The next try says why, if there is more to say than that there was no space for the rest. */
+/** A short write counts as ENOSPC. If it had another cause, the retry reports it. */
 function cutShort(written: number, bytes: number): Error {
   return Object.assign(new Error(`only ${written} of ${bytes} bytes were written`), { errno: -constants.errno.ENOSPC })
 }
 
 function damaged(path: string, why: string): EpaxosError {
-  return new EpaxosError(ErrorCode.corrupt, `The journal file ${path} is damaged: ${why}`)
+  return new EpaxosError(ErrorCode.corrupt, `journal file ${path} is corrupt: ${why}`)
 }
 
-/** Of the file of a segment. */
+/** Matches the file name of a segment. */
 const NAME = /^[1-9]\d*$/
 
 /**
  * The segments of a journal, in order, without those whose values are all trimmed.
  *
- * @param isInUse a replica uses the journal at present: its files come and go while they are read
+ * @param isInUse a replica is using the journal, so files may appear and disappear while they are read
  * @throws EpaxosError `corrupt`
  */
 export function readSegments(directory: string, isInUse: boolean): Segment[] {
@@ -373,7 +373,7 @@ export function* readValues(directory: string, isInUse: boolean): Generator<Numb
   }
 }
 
-/** Removes the files that no segment of these has: of trimmed values, or not finished. */
+/** Removes the files that are not in `segments`: trimmed and unfinished ones. */
 export async function removeOthers(directory: string, segments: readonly Segment[]): Promise<void> {
   const isOther = (name: string) => !segments.some(({ number }) => name === `${number}`)
   const ours = readdirSync(directory).filter((name) => NAME.test(name) || name.startsWith(UNFINISHED))
@@ -393,20 +393,20 @@ function trimOf(segments: readonly Segment[]): number {
   return segments.findLast(({ last }) => last !== null)?.last?.trim ?? 1
 }
 
-/** Every value from `trim` on must be there, and every file, because it may have had some. */
+/** Every value from `trim` on must be present. So must every file, because a missing one may have held values. */
 function check(directory: string, segments: readonly Segment[], trim: number): void {
   let [file, value] = [segments[0]?.last ? segments[0].number : 1, trim]
   for (const { number, first, next, last } of segments) {
     const missing = number !== file ? `file ${file}` : last !== null && first > value ? `value ${value}` : null
     if (missing !== null) {
-      throw new EpaxosError(ErrorCode.corrupt, `The journal ${directory} is damaged: ${missing} is missing`)
+      throw new EpaxosError(ErrorCode.corrupt, `journal ${directory} is corrupt: ${missing} is missing`)
     }
     file++
     if (last !== null) value = next
   }
 }
 
-/** Null if the file is gone and may be. */
+/** Returns null if a running replica has removed the file. */
 function ifThere<T>(isInUse: boolean, read: () => T): T | null {
   try {
     return read()

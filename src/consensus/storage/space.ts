@@ -5,49 +5,48 @@ import { EpaxosError, ErrorCode } from '../errors.ts'
 import { isUnsupported } from './files.ts'
 
 /**
- * With less than this many bytes free, new commands are refused while there is still room for the records of all
- * commands accepted before: four frames of the longest kind (16 MiB), and the pages that LMDB copies on the way. A
- * quarter of a smaller disk.
+ * Below this much free space, new commands are refused. The reserve holds the records of all commands accepted before:
+ * four maximal frames (16 MiB each), plus the pages that LMDB copies. Capped at a quarter of the disk.
  */
 export const NEARLY_FULL_BYTES = 128 << 20
 
 /**
- * With less than this many bytes free, a replica stops taking part, as if it were down, until {@link NEARLY_FULL_BYTES}
- * are free again: the messages of the others would fill the disk and end the replica. Enough for what is on its way to
- * the disk. An eighth of a smaller disk.
+ * Below this much free space, a replica stops participating, as if it were down, until {@link NEARLY_FULL_BYTES} are
+ * free again. Otherwise peer messages would fill the disk and stop the replica. The reserve holds the writes in flight.
+ * Capped at an eighth of the disk.
  */
 export const FULL_BYTES = 64 << 20
 
 /** A file that a process writes to. */
 export interface OpenFile {
   readonly path: string
-  /** Device and inode. An inode is certain to stay only while the file is open. */
+  /** Device and inode. An inode is guaranteed not to be reused only while the file is open. */
   readonly inode: string
 }
 
-/** What must stay where it is while a process uses a directory. */
+/** The files that must stay in place while a process uses a directory. */
 export interface Kept {
-  /** The file that is written to at present. */
+  /** The file currently being written. */
   readonly open: () => OpenFile
-  /** Why the last write found no space; null if it did. */
+  /** Why the last write ran out of space; null if it did not. */
   readonly noSpace: () => string | null
-  /** What the next start needs besides. */
+  /** The other paths that the next start needs. */
   readonly others: readonly string[]
 }
 
-/** Node does not know the error of a quota: it has neither a code nor a message. */
+/** Keyed by errno, because Node has neither a code nor a message for EDQUOT. */
 const NO_SPACE = new Map([
   [constants.errno.ENOSPC, 'no space or no inodes are left on the device'],
-  [constants.errno.EDQUOT, 'the quota is used up'],
+  [constants.errno.EDQUOT, 'the disk quota is exceeded'],
 ])
 
-/** Why there is no space, if an error of the file system or of LMDB says that; otherwise null. */
+/** Returns the reason if a file system or LMDB error means that there is no space; otherwise null. */
 export function whyNoSpace(error: unknown): string | null {
   const { errno, code } = (error ?? {}) as { errno?: number; code?: unknown }
   return NO_SPACE.get(errno === undefined ? Number(code) : -errno) ?? null
 }
 
-/** The file system that a directory is on, and whether the directory is still the one that is used. */
+/** Monitors the free space under a directory, and checks that the directory has not been removed or replaced. */
 export class DiskSpace {
   readonly totalBytes: number
   readonly nearlyFullBytes: number
@@ -74,11 +73,11 @@ export class DiskSpace {
   }
 
   /**
-   * Bytes that this user can still write: none while writes find no space, which has reasons that the file system does
-   * not tell, such as a quota. Takes microseconds, in a thread of the pool.
+   * Returns the bytes that this user can still write. Returns 0 while writes fail for lack of space, because `statfs`
+   * does not show every cause, such as quotas. Takes microseconds, in the thread pool.
    *
-   * @throws EpaxosError `storage` if the directory is gone or cannot be reached, or another one has its place: what is
-   *   written to the open file then is gone with this process
+   * @throws EpaxosError `storage` if the directory is missing, inaccessible or replaced: writes to the open file would
+   *   then be lost when this process exits
    */
   async free(): Promise<number> {
     if (this.#kept !== null) {
@@ -96,13 +95,13 @@ export class DiskSpace {
         throw lost(`${file.path} is not the file that this replica writes to`)
       }
     } catch (error) {
-      // Unless another file is written to by now: then this one may have been removed.
+      // If the journal has moved on to another file, this one may have been removed legitimately.
       if (open() === file) throw error
     }
   }
 }
 
-/** @param stats of the file that was opened */
+/** @param stats the status of the opened file */
 export function openFile(path: string, { dev, ino }: { readonly dev: bigint; readonly ino: bigint }): OpenFile {
   return { path, inode: `${dev} ${ino}` }
 }
@@ -121,16 +120,16 @@ interface Sizes {
   readonly free: number
 }
 
-/** Then a write that finds no space is the first to say so. */
+/** With unknown sizes, a full disk is detected only when a write fails. */
 const UNKNOWN: Sizes = { total: Number.MAX_SAFE_INTEGER, free: Number.MAX_SAFE_INTEGER }
 
-/** What `statfs` has answered. File systems on a network, and those of programs, may answer nothing, or nonsense. */
+/** Interprets the result of `statfs`. Network and FUSE file systems may return zeros or nonsense. */
 export function sizesOf({ blocks, bavail, bsize }: StatsFs): Sizes {
   const isKnown = blocks * bsize > 0 && bavail <= blocks
   return isKnown ? { total: blocks * bsize, free: bavail * bsize } : UNKNOWN
 }
 
-/** Throws an `EpaxosError` with code `storage` if the disk does not answer. */
+/** Throws an `EpaxosError` with code `storage` if `statfs` fails. */
 export async function sizes(directory: string): Promise<Sizes> {
   try {
     return sizesOf(await statfs(directory))
@@ -141,5 +140,5 @@ export async function sizes(directory: string): Promise<Sizes> {
 }
 
 function lost(why: string, cause?: unknown): EpaxosError {
-  return new EpaxosError(ErrorCode.storage, `The data directory is lost: ${why}`, { cause })
+  return new EpaxosError(ErrorCode.storage, `the data directory is no longer accessible: ${why}`, { cause })
 }

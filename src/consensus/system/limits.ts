@@ -3,12 +3,12 @@ import { devNull } from 'node:os'
 
 /** The limits of this process (`ulimit`). Infinity if there is no limit, or if the system does not say. */
 
-/** With fewer, peers that arrive at the same time would block each other. */
+/** With a lower limit, peers that connect at the same time would evict each other. */
 const MIN_STRANGERS = 8
 
 /**
- * What this program needs to load: Node.js 20 opens many of its files at a time. 88 were enough when this was measured;
- * with fewer, its errors are misleading.
+ * The file descriptors needed to load the program: Node.js 20 opens many modules at once. 88 were enough when this was
+ * measured; with fewer, the errors are misleading.
  */
 export const DESCRIPTORS_TO_LOAD = 128
 
@@ -18,8 +18,8 @@ export function descriptorLimit(): number {
 }
 
 /**
- * How many of them strangers at a port may use, at most `wanted`: strangers are refused before the process has no
- * descriptors left for its peers and its files.
+ * How many descriptors unauthenticated connections on one port may use, at most `wanted`. This keeps descriptors
+ * available for peers and files.
  */
 export function descriptorsForStrangers(wanted: number, limit = descriptorLimit()): number {
   return Math.min(wanted, Math.max(MIN_STRANGERS, Math.floor(limit / 8)))
@@ -40,7 +40,7 @@ export function isOutOfDescriptors(error: unknown): boolean {
   return ['EMFILE', 'ENFILE'].includes((error as NodeJS.ErrnoException).code ?? '')
 }
 
-/** How many bytes of address space it may still map. */
+/** How many bytes of address space the process may still map. */
 export function freeAddressSpace(): number {
   const limit = procLimit('Max address space')
   if (limit === null || limit === Number.POSITIVE_INFINITY) return Number.POSITIVE_INFINITY

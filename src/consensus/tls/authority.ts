@@ -17,7 +17,7 @@ import {
 } from '@peculiar/x509'
 import { EpaxosError } from '../errors.ts'
 
-/** Known to every client; a handshake takes a fraction of what RSA needs. */
+/** Every client supports this algorithm, and handshakes are much cheaper than with RSA. */
 const ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' } as const
 
 const SERIAL_BYTES = 16
@@ -35,16 +35,19 @@ export interface Validity {
 export interface IssueOptions extends Validity {
   /** Host names and addresses of the machine; the first one is also the subject. */
   readonly names: readonly string[]
-  /** What it serves for; a replica is both to the others. Null for everything. */
+  /** The extended key usages; a replica needs both. Null omits the extension, which allows any usage. */
   readonly usages?: readonly ('server' | 'client')[] | null
 }
 
-/** Makes an authority, which signs itself. */
+/** Creates a self-signed CA. */
 export async function newAuthority(name: string, validity: Validity): Promise<Issued> {
   const keys = await newKeys()
   const cert = await X509CertificateGenerator.createSelfSigned({
     ...validity,
-    ...{ serialNumber: newSerial(), name: [{ CN: [name] }], signingAlgorithm: ALGORITHM, keys },
+    serialNumber: newSerial(),
+    name: [{ CN: [name] }],
+    signingAlgorithm: ALGORITHM,
+    keys,
     extensions: [
       new BasicConstraintsExtension(true, 0, true),
       new KeyUsagesExtension(KeyUsageFlags.keyCertSign | KeyUsageFlags.cRLSign, true),
@@ -55,8 +58,8 @@ export async function newAuthority(name: string, validity: Validity): Promise<Is
 }
 
 /**
- * Makes a certificate with its key. It never outlives the authority. Throws an `EpaxosError` with code `configuration`
- * for an authority that {@link newAuthority} has not made.
+ * Issues a certificate and its key. The certificate never outlives the CA. Throws an `EpaxosError` with code
+ * `configuration` for a CA that {@link newAuthority} did not create.
  */
 export async function issue(authority: Issued, options: IssueOptions): Promise<Issued> {
   const { names, notBefore, notAfter, usages = ['server', 'client'] } = options
@@ -73,15 +76,20 @@ export async function issue(authority: Issued, options: IssueOptions): Promise<I
   ]
   if (usages !== null) extensions.push(new ExtendedKeyUsageExtension(usages.map((usage) => USAGES[usage])))
   const cert = await X509CertificateGenerator.create({
-    ...{ serialNumber: newSerial(), subject: [{ CN: [(names[0] as string).slice(0, MAX_SUBJECT)] }] },
-    ...{ issuer: issuer.subjectName, signingKey, signingAlgorithm: ALGORITHM, publicKey: keys.publicKey },
-    ...{ notBefore, notAfter: notAfter < issuer.notAfter ? notAfter : issuer.notAfter },
+    serialNumber: newSerial(),
+    subject: [{ CN: [(names[0] as string).slice(0, MAX_SUBJECT)] }],
+    issuer: issuer.subjectName,
+    signingKey,
+    signingAlgorithm: ALGORITHM,
+    publicKey: keys.publicKey,
+    notBefore,
+    notAfter: notAfter < issuer.notAfter ? notAfter : issuer.notAfter,
     extensions,
   })
   return { cert: pemOf(cert), key: await keyText(keys) }
 }
 
-/** The format has no longer ones; who checks a certificate reads the other names. */
+/** X.509 limits the length of a common name. Verifiers use the subject alternative names instead. */
 const MAX_SUBJECT = 64
 
 const USAGES = { server: ExtendedKeyUsage.serverAuth, client: ExtendedKeyUsage.clientAuth } as const
@@ -92,7 +100,7 @@ async function signerOf({ cert, key }: Issued): Promise<{ issuer: X509Certificat
     const signingKey = await crypto.subtle.importKey('pkcs8', der, ALGORITHM, false, ['sign'])
     return { issuer: new X509Certificate(cert), signingKey }
   } catch (cause) {
-    const why = 'the authority is not one that `epaxos certs` has made: its own tools sign for it'
+    const why = 'the CA was not created by `epaxos certs`: issue certificates with the tools of that CA'
     throw new EpaxosError('configuration', why, { cause })
   }
 }
@@ -101,7 +109,7 @@ function newKeys(): Promise<CryptoKeyPair> {
   return crypto.subtle.generateKey(ALGORITHM, true, ['sign', 'verify'])
 }
 
-/** Positive, as the format wants it. */
+/** X.509 requires a positive serial number. */
 function newSerial(): string {
   const bytes = randomBytes(SERIAL_BYTES)
   bytes[0] = ((bytes[0] as number) & 0x7f) | 0x40

@@ -8,18 +8,18 @@ const SERVER = '1.3.6.1.5.5.7.3.1'
 
 const BLOCKS = /-----BEGIN (?:TRUSTED |X509 )?CERTIFICATE-----[^-]+-----END (?:TRUSTED |X509 )?CERTIFICATE-----/g
 
-/** All certificates of a text in PEM, in their order. Throws an `EpaxosError` with code `configuration`. */
+/** Parses all certificates in a PEM text, in order. Throws an `EpaxosError` with code `configuration`. */
 export function certificatesIn(pem: string, what: string): X509Certificate[] {
   try {
     const found = (pem.match(BLOCKS) ?? []).map((block) => new X509Certificate(block))
     if (found.length > 0) return found
   } catch (error) {
-    throw new EpaxosError('configuration', `the ${what} cannot be read: ${(error as Error).message}`)
+    throw new EpaxosError('configuration', `failed to read the ${what}: ${(error as Error).message}`)
   }
-  throw new EpaxosError('configuration', `the ${what} holds no certificate`)
+  throw new EpaxosError('configuration', `the ${what} contains no certificate`)
 }
 
-/** Whether a client that dials the host would take the certificate for that of its server. */
+/** Whether the certificate is valid for the host name or IP address. */
 export function namesHost(certificate: X509Certificate, host: string): boolean {
   const name = host.replace(/^\[|\]$/g, '')
   const found = isIP(name) > 0 ? certificate.checkIP(name) : certificate.checkHost(name, { subject: 'never' })
@@ -27,21 +27,21 @@ export function namesHost(certificate: X509Certificate, host: string): boolean {
 }
 
 /**
- * Whether a certificate that OpenSSL takes from a client is also for servers, as that of a replica is: those of mere
- * clients are not. One without the extension serves for everything.
+ * Whether a client certificate also allows server authentication, as a replica's must and a client-only one does not. A
+ * certificate without extended key usage allows everything.
  */
 export function isForServers({ keyUsage }: X509Certificate): boolean {
   return keyUsage === undefined || keyUsage.includes(SERVER)
 }
 
-/** Whether this is a text in PEM, not the path of one. */
+/** Whether `source` is PEM text rather than a path. */
 export function isPem(source: string): boolean {
   return source.includes('-----BEGIN ')
 }
 
 /**
- * PEM, which is given as it is or as the path of a file. Throws an `EpaxosError` with code `configuration`.
- * @param what it is, for the error: `certificate`
+ * Returns PEM text that is given inline or as a file path. Throws an `EpaxosError` with code `configuration`.
+ * @param what names the content in error messages, e.g. `certificate`
  */
 export function readPem(source: string, what: string): string {
   if (isPem(source)) return source
@@ -49,8 +49,8 @@ export function readPem(source: string, what: string): string {
   try {
     text = readFileSync(source, 'latin1')
   } catch (error) {
-    throw new EpaxosError('configuration', `the ${what} cannot be read: ${(error as Error).message}`)
+    throw new EpaxosError('configuration', `failed to read the ${what}: ${(error as Error).message}`)
   }
   if (isPem(text)) return text
-  throw new EpaxosError('configuration', `${source} is no ${what} in PEM, which begins with -----BEGIN`)
+  throw new EpaxosError('configuration', `invalid ${what}: ${source} is not in PEM format (no -----BEGIN line)`)
 }

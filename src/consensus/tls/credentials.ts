@@ -7,21 +7,19 @@ import { connect, createSecureContext, createServer, type SecureContextOptions, 
 import { EpaxosError } from '../errors.ts'
 import { certificatesIn, isPem, readPem } from './certificate.ts'
 
-/** What a replica shows others, and whom it believes. Each is the path of a file in PEM, or such a text itself. */
+/** The TLS files of a replica. Each is the path of a PEM file, or PEM text. */
 export interface TlsFiles {
-  /** Its certificate, followed by those between it and its authority. */
+  /** The replica's certificate, followed by any intermediate certificates. */
   readonly cert: string
   readonly key: string
-  /** The authorities of the certificates of all replicas. */
+  /** The CA certificates that the certificates of all replicas are verified against. */
   readonly ca: string
 }
 
-/** The lowest version of TLS that is spoken: clients of Redis are not always new enough for 1.3. */
+/** The minimum TLS version. Not all Redis clients support 1.3. */
 export const TLS_VERSIONS = { minVersion: 'TLSv1.2' } as const
 
-/**
- * Types of `node:tls`, as far as they matter here: the declarations of the library must do without those of Node.js.
- */
+/** Minimal copies of `node:tls` types, because the published declarations must not depend on the types of Node.js. */
 export interface SecureContext {
   readonly context: unknown
 }
@@ -30,31 +28,31 @@ export interface SecureServer {
   once(event: 'close', listener: () => void): unknown
 }
 
-/** One state of the files. */
+/** One loaded version of the files. */
 interface Loaded {
   readonly options: SecureContextOptions
   readonly context: SecureContext
-  /** Why nobody takes it at present, and others will or did; null if it is valid now. */
+  /** Why the certificate is outside its validity period; null if it is valid now. */
   readonly untimely: string | null
   readonly untilMs: number
   readonly lifetimeMs: number
 }
 
-/** The certificate, key and authorities of a replica, for all its ports and for its links to others. */
+/** The certificate, key and CAs of a replica, used by all its ports and by its links to peers. */
 export class Credentials {
   readonly #files: TlsFiles
   readonly #host: string
   readonly #servers = new Map<SecureServer, object>()
   #loaded: Loaded
-  /** Of the files when they were last read, good or bad. */
+  /** The fingerprint of the files when they were last read, successfully or not. */
   #stamp: string
-  /** Why the files that were read last do not serve, and those from before go on; null if they do. */
+  /** Why the last reload failed, leaving the previous files in use; null if it succeeded. */
   refusal: string | null = null
 
   /**
-   * Reads the files. Rejects with an `EpaxosError` with code `configuration` if they do not fit each other, or a
-   * replica. An expired certificate is taken: who starts again with it goes on.
-   * @param host at which the other replicas reach this one, which the certificate must name
+   * Reads the files. Rejects with an `EpaxosError` with code `configuration` if they do not match each other or are
+   * unsuitable for a replica. An expired certificate is accepted, so that a restart still succeeds.
+   * @param host the host at which peers reach this replica; the certificate must be valid for it
    */
   static async open(files: TlsFiles, host: string): Promise<Credentials> {
     const stamp = stampNow(files)
@@ -68,35 +66,35 @@ export class Credentials {
     this.#stamp = stamp
   }
 
-  /** For links to other replicas. */
+  /** The context for outgoing links to peers. */
   get context(): SecureContext {
     return this.#loaded.context
   }
 
-  /** When the certificate, one of its chain, or that of its authority expires. */
+  /** When the certificate, an intermediate or the CA expires, whichever is first. */
   get untilMs(): number {
     return this.#loaded.untilMs
   }
 
-  /** For how long that one was made. */
+  /** The length of the validity period of the certificate that expires first. */
   get lifetimeMs(): number {
     return this.#loaded.lifetimeMs
   }
 
-  /** What a server of `node:tls` or `node:https` needs. */
+  /** The options for a `node:tls` or `node:https` server. */
   get options(): object {
     return this.#loaded.options
   }
 
-  /** From now on the server gets what {@link reload} finds, until it closes. */
+  /** Applies every later {@link reload} to the server, until it closes. */
   serve(server: SecureServer, more: object = {}): void {
     this.#servers.set(server, more)
     server.once('close', () => this.#servers.delete(server))
   }
 
   /**
-   * Reads the files again, for all new links and connections; those that are open go on. Rejects with an `EpaxosError`
-   * with code `configuration`, and changes nothing, if they are bad, or not valid now.
+   * Reloads the files for new links and connections; open ones are not affected. Rejects with an `EpaxosError` with
+   * code `configuration`, and changes nothing, if the files are invalid or outside their validity period.
    */
   async reload(): Promise<void> {
     const stamp = stampNow(this.#files)
@@ -105,7 +103,7 @@ export class Credentials {
       const loaded = await load(this.#files, this.#host)
       // Newer files are being read.
       if (this.#stamp !== stamp) return
-      // Its time may come without another change of the files.
+      // The certificate may become valid without another change to the files.
       if (loaded.untimely !== null) this.#stamp = ''
       if (loaded.untimely !== null) throw new EpaxosError('configuration', `the new certificate ${loaded.untimely}`)
       this.refusal = null
@@ -117,10 +115,10 @@ export class Credentials {
     for (const [server, more] of this.#servers) server.setSecureContext({ ...this.#loaded.options, ...more })
   }
 
-  /** {@link reload}, if a file has changed since they were last read. Resolves with whether one had. */
+  /** Calls {@link reload} if a file has changed since the last read. Resolves with whether one had. */
   async refresh(): Promise<boolean> {
     const found: (Stats | undefined)[] = []
-    // One after the other: on a disk that hangs, each takes one of the few threads of Node.js.
+    // Sequential, because on a hanging disk each call blocks one of the few threads of Node.js.
     for (const path of pathsOf(this.#files)) found.push(await stat(path).catch(() => undefined))
     if (stampOf(found) === this.#stamp) return false
     await this.reload()
@@ -136,7 +134,7 @@ function stampNow(files: TlsFiles): string {
   return stampOf(pathsOf(files).map((path) => statSync(path, { throwIfNoEntry: false })))
 }
 
-/** Differs when a file was written or replaced. */
+/** A fingerprint that changes when a file is written or replaced. */
 function stampOf(found: readonly (Stats | undefined)[]): string {
   return found.map((file) => (file === undefined ? '' : `${file.ino} ${file.mtimeMs} ${file.size}`)).join()
 }
@@ -144,9 +142,9 @@ function stampOf(found: readonly (Stats | undefined)[]): string {
 async function load(files: TlsFiles, host: string): Promise<Loaded> {
   const cert = readPem(files.cert, 'certificate')
   const key = readPem(files.key, 'key')
-  const ca = readPem(files.ca, 'certificate of the authority')
+  const ca = readPem(files.ca, 'CA certificate')
   const chain = certificatesIn(cert, 'certificate')
-  const authorities = certificatesIn(ca, 'certificate of the authority')
+  const authorities = certificatesIn(ca, 'CA certificate')
   const options = { cert, key, ca, ...TLS_VERSIONS }
   const context = contextOf(options)
   const { server, client } = await tryHandshake(options, host)
@@ -154,22 +152,22 @@ async function load(files: TlsFiles, host: string): Promise<Loaded> {
   const untimely = UNTIMELY.get(objection) ?? null
   if (objection !== null && untimely === null) {
     const why = whyNot(objection, server === null, chain[0] as X509Certificate, host)
-    throw new EpaxosError('configuration', `the certificate does not fit this replica: ${why}`)
+    throw new EpaxosError('configuration', `invalid certificate for this replica: ${why}`)
   }
   const last = await lastValid(chain, authorities, (cert, ca) => tryHandshake({ ...options, cert, ca }, host))
   const untilMs = Date.parse(last.validTo)
   return { options, context, untimely, untilMs, lifetimeMs: untilMs - Date.parse(last.validFrom) }
 }
 
-/** Others will take the certificate, or did. */
+/** The verification errors that depend only on the current time. */
 const UNTIMELY = new Map<string | null, string>([
-  ['CERT_HAS_EXPIRED', 'has expired, or its authority has'],
+  ['CERT_HAS_EXPIRED', 'or its CA has expired'],
   ['CERT_NOT_YET_VALID', 'is not valid yet'],
 ])
 
 /**
- * The certificate whose end is that of the whole chain: the last one until which others take what is not expired then.
- * Of an authority that was renewed there may be several copies.
+ * Finds the certificate that limits the validity of the chain: the latest expiry time up to which the unexpired
+ * certificates still verify. A renewed CA may be present in several copies.
  */
 async function lastValid(
   chain: readonly X509Certificate[],
@@ -190,16 +188,16 @@ async function lastValid(
 
 function whyNot(objection: string, isOfClient: boolean, certificate: X509Certificate, host: string): string {
   if (objection === 'ERR_TLS_CERT_ALTNAME_INVALID') {
-    return `it names ${certificate.subjectAltName ?? 'nobody'}, but the other replicas reach this one at ${host}`
+    return `it is valid for ${certificate.subjectAltName ?? 'no host'}, but peers reach this replica at ${host}`
   }
   if (objection === 'INVALID_PURPOSE') {
     const whom = isOfClient
-      ? 'clients (extended key usage), which a replica is to others'
-      : 'servers (extended key usage)'
-    return `it is not for ${whom}`
+      ? 'client authentication, which a replica needs to connect to its peers'
+      : 'server authentication'
+    return `its extended key usage does not allow ${whom}`
   }
   const isStranger = /UNABLE_TO|SELF_SIGNED/.test(objection)
-  return isStranger ? `the given authority has not signed it (${objection})` : `OpenSSL refuses it (${objection})`
+  return isStranger ? `it is not signed by the given CA (${objection})` : `OpenSSL rejects it (${objection})`
 }
 
 /** OpenSSL's own check of the key, and that it belongs to the certificate. */
@@ -208,23 +206,23 @@ function contextOf(options: SecureContextOptions): SecureContext {
     return createSecureContext(options)
   } catch (error) {
     const { message } = error as Error
-    throw new EpaxosError('configuration', `the certificate and the key cannot be used: ${message}`)
+    throw new EpaxosError('configuration', `failed to load the certificate and key: ${message}`)
   }
 }
 
-/** How two replicas with the same files judge each other: codes of OpenSSL or Node.js, null for no objection. */
+/** The result of mutual verification with the same files: OpenSSL or Node.js error codes, or null on success. */
 interface Judged {
-  /** The server's certificate, by whoever dials it. */
+  /** The client's verdict on the server certificate. */
   readonly server: string | null
-  /** The certificate of whoever dials, by the server. */
+  /** The server's verdict on the client certificate. */
   readonly client: string | null
 }
 
 /**
- * A handshake between two replicas with these files, in memory. Which of several authorities counts, and for what a
- * certificate serves, OpenSSL decides here as it does between machines. Rejects with an `EpaxosError` with code
- * `configuration` if there is no handshake with them.
- * @param host that the certificate must name
+ * Runs an in-memory handshake between two replicas with these files, so that OpenSSL chooses among the CAs and checks
+ * key usage exactly as it does between machines. Rejects with an `EpaxosError` with code `configuration` if the
+ * handshake fails.
+ * @param host the host that the certificate must be valid for
  */
 async function tryHandshake(options: SecureContextOptions, host: string): Promise<Judged> {
   const [there, back] = [new PassThrough(), new PassThrough()]
@@ -243,13 +241,16 @@ async function tryHandshake(options: SecureContextOptions, host: string): Promis
     return { server: objectionOf(client), client: objectionOf(accepted) }
   } catch (error) {
     const { reason = 'unknown' } = error as { reason?: string }
-    throw new EpaxosError('configuration', `TLS refuses the certificate, or the kind of its key (OpenSSL: ${reason})`)
+    throw new EpaxosError(
+      'configuration',
+      `TLS handshake failed with this certificate or key type (OpenSSL: ${reason})`,
+    )
   } finally {
     for (const stream of [client, near, far]) stream.on('error', () => {}).destroy()
   }
 }
 
-/** Node.js gives the code, whatever its types say; but an error for a wrong name. */
+/** Despite its types, Node.js returns a code string, except for a host name mismatch, where it returns an error. */
 function objectionOf({ authorized, authorizationError }: TLSSocket): string | null {
   if (authorized) return null
   const error = authorizationError as unknown as string | NodeJS.ErrnoException

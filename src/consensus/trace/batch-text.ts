@@ -5,15 +5,15 @@ import type { StateMachine } from '../execution/machine.ts'
 import { addFootprint } from '../execution/machine.ts'
 import { keyText } from './key-text.ts'
 
-/** More keys than these are not shown. */
+/** The maximum number of keys shown. */
 const MAX_KEYS = 3
 
-/** A transaction may name many keys: no more commands are looked at when so many were. */
+/** The maximum number of commands examined per group, because a transaction may have many. */
 const MAX_COMMANDS = 8
 
 export type BatchText = ReturnType<typeof batchText>
 
-/** A footprint that keeps the first keys as text, whatever the machine is. */
+/** A footprint builder that records the first keys as text, for any state machine. */
 class KeyTexts extends FootprintBuilder {
   readonly texts = new Set<string>()
 
@@ -48,7 +48,7 @@ export function batchText(machine: StateMachine, batch: Uint8Array) {
       commands += reader.count
     }
   } catch (error) {
-    // A faulty replica made it: every replica skips such a batch.
+    // The batch came from a faulty replica. Every replica skips such a batch.
     if (!(error instanceof EpaxosError)) throw error
   }
   return { commands, keys: [...keys.texts] }

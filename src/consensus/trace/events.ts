@@ -8,27 +8,27 @@ export const PHASES: readonly InstanceStep[] = ['preaccepted', 'accepted', 'reco
 
 /** What one replica has learned about one instance. */
 export interface InstanceEvent {
-  /** The time at that replica, in ms: since 1970 in a cluster, virtual time in a playground. */
+  /** The replica's local time in ms: Unix time in a cluster, virtual time in the playground. */
   readonly atMs: number
-  /** The row of the replica that says it: as rows, replicas are numbered from 0 without gaps. */
+  /** The row of the reporting replica. Rows number the replicas from 0 without gaps. */
   readonly replica: number
   readonly row: number
   readonly slot: number
   readonly phase: InstanceStep
-  /** 0 is that of its proposer. */
+  /** Ballot 0 belongs to the proposer. */
   readonly ballot: number
   /**
-   * By row: the highest slot that it depends on, 0 for none; empty while nothing is known, and for a no-op. In its own
-   * row that is always the slot before, whatever the keys are.
+   * Per row, the highest slot that the instance depends on, or 0; empty while unknown, and for a no-op. In its own row
+   * this is always the previous slot, whatever the keys are.
    */
   readonly deps: readonly number[]
-  /** Said with `committed` by the replica that decided, and null otherwise. */
+  /** Set in the `committed` event of the replica that decided the instance; null otherwise. */
   readonly path: CommitPath | null
-  /** Said with `executed`: the instances that executed as one component share a number; 0 for one that was alone. */
+  /** Set in `executed` events: the instances of one component share a number; 0 for an instance that executed alone. */
   readonly component: number
-  /** In its batch; 0 for a no-op, and while its batch is unknown. */
+  /** The number of commands in the batch; 0 for a no-op, and while the batch is unknown. */
   readonly commands: number
-  /** Some of the keys that its commands touch, shortened, for people. Clients choose them: they may hold anything. */
+  /** Some of the keys that the commands access, shortened for display. They are untrusted client input. */
   readonly keys: readonly string[]
 }
 
@@ -41,25 +41,25 @@ export function eventOf(instance: Instance, phase: InstanceStep, path: CommitPat
   return { ...seen, row, slot, phase, ballot, deps: command === CommandKind.noop ? [] : (deps ?? []), path }
 }
 
-/** What one replica can say of one instance when it is asked. */
+/** One replica's report about one instance. */
 export interface Account {
   /** The row of the replica. */
   readonly replica: number
   /**
-   * `open`: it has not executed here. `forgotten`: all members have executed it, and nothing is left of it here.
-   * `unheard`: this replica does not know it.
+   * `open`: not yet executed here. `truncated`: executed by all members, and removed here. `unknown`: this replica does
+   * not know the instance.
    */
   readonly standing: 'open' | 'executed' | 'forgotten' | 'unheard'
-  /** Its steps, in order; `atMs` is 0 for one that was before the last that the replica remembers. */
+  /** The events in order. `atMs` is 0 for a step that is older than the recorded history. */
   readonly events: readonly InstanceEvent[]
-  /** The instance for which it waits here, or has waited longest; empty for none, or if that is not known. */
+  /** The instance that blocks this one here, or blocked it longest; empty if there is none or it is unknown. */
   readonly waitsFor: string
 }
 
-/** What a replica remembers of the keys that instances touch. */
+/** How complete a replica's record of the keys of recent instances is. */
 export interface KeyReach {
-  /** It knows the keys of all instances of so many last ms. */
+  /** The keys are known for all instances of the last `lastMs` ms. */
   readonly lastMs: number
-  /** Whether one of their batches had so many keys that some of them are not remembered. */
+  /** Whether one of those batches had too many keys to record them all. */
   readonly isCut: boolean
 }

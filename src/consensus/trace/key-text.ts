@@ -2,14 +2,14 @@ const MAX_KEY_CHARACTERS = 24
 
 const decoder = new TextDecoder()
 
-/** A key for people: one short line. What is no text, or would not show, stands there as in a URL: `%0A`. */
+/** Formats a key as one short line. Invalid UTF-8 and invisible characters are percent-encoded: `%0A`. */
 export function keyText(bytes: Uint8Array, most = MAX_KEY_CHARACTERS): string {
   const first = bytes.subarray(0, 4 * most)
   const characters = [...decoder.decode(first)]
   const isText = !characters.slice(0, most).includes('�')
   const shown = [...(isText ? characters.map(characterText) : Array.from(first, byteText)).join('')]
   if (shown.length <= most) return shown.join('')
-  // No `%0A` is cut in two.
+  // Do not cut an escape sequence in two.
   return `${shown
     .slice(0, most - 1)
     .join('')

@@ -1,11 +1,11 @@
-/** The first pause before dialling again, and the longest. */
+/** The initial and the maximum delay before redialling. */
 export const FIRST_PAUSE_MS = 50
 export const LONGEST_PAUSE_MS = 1000
 
-/** A link that was open this long resets the pauses. */
+/** A link that stays open this long resets the backoff. */
 export const STABLE_MS = 1000
 
-/** The pause before a peer that was not useful yet is dialled again: it changes without notice to this side. */
+/** The delay before redialling a peer that was not ready yet. The peer does not announce when it becomes ready. */
 export const AGAIN_MS = 250
 
 /** Runs `action` once after `delayMs`, never before the call returns; the returned function cancels it. */
@@ -16,10 +16,7 @@ export const systemSchedule: Schedule = (delayMs, action) => {
   return () => clearTimeout(timer)
 }
 
-/**
- * Pauses that double from {@link FIRST_PAUSE_MS} to {@link LONGEST_PAUSE_MS}, each with jitter between half and all of
- * it.
- */
+/** Exponential backoff from {@link FIRST_PAUSE_MS} to {@link LONGEST_PAUSE_MS}, with jitter between 50% and 100%. */
 export class Backoff {
   readonly #random: () => number
   #nextMs = FIRST_PAUSE_MS
@@ -29,7 +26,7 @@ export class Backoff {
     this.#random = random
   }
 
-  /** The next pause in ms. */
+  /** Returns the next delay in ms. */
   pause(): number {
     const fullMs = this.#nextMs
     this.#nextMs = Math.min(fullMs * 2, LONGEST_PAUSE_MS)

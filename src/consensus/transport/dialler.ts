@@ -43,10 +43,10 @@ const DIAL_OPTIONS = {
   autoSelectFamilyAttemptTimeout: 500,
 } as const
 
-/** Whom a replica dials, and as whom. */
+/** The peer to dial, and the identity to present to it. */
 export interface Dialled {
   readonly identity: Identity
-  /** The id that this replica says. */
+  /** The id that this replica announces. */
   readonly as: number
   readonly secret: Uint8Array | null
   readonly tls: Credentials | null
@@ -59,8 +59,8 @@ export interface Dialled {
 }
 
 /**
- * A WebSocket to the peer port at the address. With TLS the certificate that answers must name that host. Throws an
- * `EpaxosError` with code `configuration` for an address that cannot be dialled.
+ * Opens a WebSocket to the peer port at the address. With TLS, the peer's certificate must be valid for that host.
+ * Throws an `EpaxosError` with code `configuration` for an invalid address.
  */
 export function dialPeer({ address, lookup, tls }: Dialled): WebSocket {
   const options = { ...DIAL_OPTIONS, lookup: lookup as LookupFunction }
@@ -69,17 +69,17 @@ export function dialPeer({ address, lookup, tls }: Dialled): WebSocket {
   return new WebSocket(peerUrl(address, 'wss'), secure)
 }
 
-/** How a handshake ends, by its side that dialled. */
+/** Callbacks for the outcome of a handshake on the dialling side. */
 interface Answers {
-  /** @param refusal why there is no link to whoever answered; null if nothing prevents it */
+  /** @param refusal why this side refuses the responding replica; null if it does not */
   welcome(welcome: Welcome, refusal: Refusal | null): void
-  /** @param isProved false if it must prove that it knows the secret, and does not */
+  /** @param isProved false if the refusal requires proof of the secret and lacks it */
   refusal(refusal: Refused, isProved: boolean): void
 }
 
 /**
- * The handshake of the side that dialled. Returns what takes the messages on the socket, and throws an `EpaxosError`
- * for one that does not belong there.
+ * Runs the dialling side of the handshake. Returns the message handler for the socket, which throws an `EpaxosError`
+ * for an unexpected message.
  */
 export function greet(
   socket: WebSocket,
@@ -90,10 +90,10 @@ export function greet(
   let nonces: Nonces | null = null
   let isAnswered = false
   return (data, binary) => {
-    if (binary) throw new EpaxosError(ErrorCode.malformed, 'frame on a link that this side dialled')
+    if (binary) throw new EpaxosError(ErrorCode.malformed, 'unexpected frame on an outgoing link')
     const answer = readAnswer(data as Buffer)
     if (isAnswered || (answer.type === 'challenge') !== (nonces === null)) {
-      throw new EpaxosError(ErrorCode.malformed, `handshake: a ${answer.type} out of turn`)
+      throw new EpaxosError(ErrorCode.malformed, `handshake: unexpected ${answer.type}`)
     }
     if (answer.type === 'challenge') {
       nonces = { challenge: answer.nonce, hello: newNonce() }
@@ -103,7 +103,7 @@ export function greet(
     const said = nonces as Nonces
     if (answer.type === 'refusal') {
       const isProved = refusalIsProved(answer, said, secret)
-      // People read the details: a stranger could write anything there.
+      // The details are logged, and an unauthenticated sender could put anything there.
       return answers.refusal(isProved ? answer : { ...answer, details: '' }, isProved || !needsProof(answer))
     }
     const isProved = welcomeIsProved(answer, as, said, secret)
@@ -111,29 +111,29 @@ export function greet(
   }
 }
 
-/** Less is not worth a question. */
+/** Fewer bytes in flight are not worth a ping. */
 const MUCH_BYTES = 64 << 10
 
-/** A ping that takes so much longer than the fastest one waits behind frames, or for a peer that is busy. */
+/** A ping that is this much slower than the fastest one is queued behind frames, or the peer is busy. */
 const LATE_MS = 250
 
-/** A usual round trip, before one was measured. */
+/** The assumed round-trip time until one has been measured. */
 const FAR_MS = 250
 
 /**
- * What was sent on a link and has not arrived. The system takes megabytes from a process at once: on a slow line they
- * need many seconds, while the socket says that nothing waits. So a ping follows the frames, one at a time. Its pong
- * proves that what was sent before has arrived.
+ * Tracks the bytes in flight on a link. The kernel accepts megabytes at once, which take many seconds on a slow network
+ * while the socket reports nothing buffered. So a ping follows the frames, one at a time; its pong proves that
+ * everything sent before it has arrived.
  */
 class Arrivals {
   readonly #ping: () => void
   #sent = 0
   #arrived = 0
   #fastestMs = Number.POSITIVE_INFINITY
-  /** What had been sent before the ping that is under way, and when that left, in ms; null if there is none. */
+  /** The bytes sent before the outstanding ping, and its send time in ms; null if no ping is outstanding. */
   #asked: { readonly sent: number; readonly atMs: number } | null = null
 
-  /** @param ping sends one behind all that was sent */
+  /** @param ping sends a ping after all frames sent so far */
   constructor(ping: () => void) {
     this.#ping = ping
   }
@@ -143,7 +143,7 @@ class Arrivals {
     if (this.#sent - this.#arrived >= MUCH_BYTES) this.ask()
   }
 
-  /** Sends a ping; returns false if one is under way. */
+  /** Sends a ping; returns false if one is already outstanding. */
   ask(): boolean {
     if (this.#asked !== null) return false
     this.#asked = { sent: this.#sent, atMs: performance.now() }
@@ -151,7 +151,7 @@ class Arrivals {
     return true
   }
 
-  /** Its pong has come. */
+  /** Called when the pong arrives. */
   answered(): void {
     if (this.#asked === null) return
     const { sent, atMs } = this.#asked
@@ -161,7 +161,7 @@ class Arrivals {
     this.sent(0)
   }
 
-  /** Bytes that are on their way; 0 if they are few, and while they arrive as fast as ever. */
+  /** The bytes in flight; 0 if there are few, or if they are arriving at the usual speed. */
   get lateBytes(): number {
     const onTheirWay = this.#sent - this.#arrived
     if (this.#asked === null || onTheirWay < MUCH_BYTES) return 0
@@ -175,13 +175,13 @@ export const MAX_SILENT_PINGS = 3
 
 const FRAME = { binary: true, compress: false } as const
 
-/** What the pings of {@link Arrivals} say; others say nothing. */
+/** The payload of the pings of {@link Arrivals}. Other pings are empty. */
 const ARRIVED = 'arrived'
 
-/** Errors of a dial that an operator can mend: too few descriptors, or a name that is wrong or not found. */
+/** Dial errors that an operator can fix: too few file descriptors, or a host name that does not resolve. */
 const MENDABLE = new Set(['EMFILE', 'ENFILE', 'ENOTFOUND', 'EAI_AGAIN', LOOK_UP_LATE])
 
-/** Codes of errors that say what is wrong with a certificate, or that the other side has no TLS. */
+/** Matches the error codes for an invalid certificate, or for a peer without TLS. */
 const OF_TLS = /CERT|SSL|TLS|SIGNATURE|EPROTO/
 
 interface DiallerOptions extends Dialled {
@@ -193,17 +193,14 @@ interface DiallerOptions extends Dialled {
 class OutgoingLink {
   readonly socket: WebSocket
   stage: 'dialled' | 'up' | 'left' = 'dialled'
-  /** Given up by this side: what still arrives on it is ignored. */
+  /** Closed by this side; anything that still arrives is ignored. */
   ended = false
   /** Cancels the timeout of the handshake, later the next ping. */
   cancelTimer = () => {}
   cancelStable = () => {}
   silentPings = 0
   readonly arrivals: Arrivals
-  /**
-   * The peer is there, and this side waits for something else: the peer is dialled again after {@link AGAIN_MS}, not
-   * sooner.
-   */
+  /** The peer is up but the link is not usable yet. It is redialled after {@link AGAIN_MS}, and no sooner. */
   again = false
 
   constructor(socket: WebSocket) {
@@ -212,7 +209,7 @@ class OutgoingLink {
   }
 }
 
-/** Keeps one link to one peer: dials, greets, sends, watches, and dials again. */
+/** Maintains the outgoing link to one peer: dials, runs the handshake, sends, monitors liveness, and redials. */
 export class Dialler {
   readonly #options: DiallerOptions
   readonly #handlers: TransportHandlers
@@ -223,7 +220,7 @@ export class Dialler {
   #cancelRedial: (() => void) | null = null
   /** The code of the last error of {@link MENDABLE} that was reported, since the link was last up. */
   #reported = ''
-  /** The current pause must not be cut short. */
+  /** The current redial delay must not be shortened. */
   #patient = false
   #onClosed: (() => void) | null = null
 
@@ -240,8 +237,8 @@ export class Dialler {
     if (link === null || link.socket.readyState !== WebSocket.OPEN) return false
     const { socket, arrivals } = link
     const { byteLength } = frame
-    if (byteLength > MAX_FRAME_BYTES) return this.#giveUp(`frame of ${byteLength} bytes to send`)
-    if (socket.bufferedAmount + byteLength > MAX_BACKPRESSURE_BYTES) return this.#giveUp('backlog')
+    if (byteLength > MAX_FRAME_BYTES) return this.#giveUp(`outgoing frame of ${byteLength} bytes exceeds the limit`)
+    if (socket.bufferedAmount + byteLength > MAX_BACKPRESSURE_BYTES) return this.#giveUp('send buffer is full')
     socket.send(frame, FRAME)
     arrivals.sent(byteLength)
     return true
@@ -261,7 +258,7 @@ export class Dialler {
     const take = greet(socket, this.#options, () => this.#handlers.standing(), {
       welcome: (welcome, refusal) => void this.#onWelcome(link, welcome, refusal),
       refusal: ({ reason, clusterId, details }, isProved) => {
-        if (!isProved) return this.#drop(link, 'handshake: a refusal without the secret')
+        if (!isProved) return this.#drop(link, 'handshake: refusal without proof of the secret')
         this.#end(link)
         this.#handlers.refused(peer, reason, clusterId, details)
       },
@@ -279,15 +276,15 @@ export class Dialler {
       if (said.length > 0) link.arrivals.answered()
     })
     socket.on('ping', () => {
-      // A peer that pings is alive, but may not hear. Its pings count only while the pings of this side wait behind a
-      // backlog.
+      // A peer that pings is alive, but may not be receiving. Its pings count only while this side's pings are queued
+      // behind unsent frames.
       if (unarrived(link) > 0) link.silentPings = 0
     })
     socket.on('error', (error) => this.#onError(error))
     socket.on('close', () => this.#onClose(link))
   }
 
-  /** The peer is known to be there: shortens the current pause to the shortest one. */
+  /** The peer is known to be up: shortens the current redial delay to the minimum. */
   hurry(): void {
     if (this.#cancelRedial === null || this.#patient) return
     this.#cancelRedial()
@@ -328,7 +325,7 @@ export class Dialler {
       } else if (verdict !== 'yes') throw new Error(wrongDirectory(verdict))
       else if (!link.ended && link.socket.readyState === WebSocket.OPEN) this.#onUp(link, welcome)
     } catch (error) {
-      this.#drop(link, `welcome from the address of replica ${peer}: ${(error as Error).message}`)
+      this.#drop(link, `rejected handshake response from the address of replica ${peer}: ${(error as Error).message}`)
     }
   }
 
@@ -343,7 +340,7 @@ export class Dialler {
     this.#handlers.up(id, { cluster, epoch, replicas, level, id, incarnation, address, clientUrl, known })
   }
 
-  /** Counts pings, not time: a long turn of this process is not the fault of the peer. */
+  /** Counts pings rather than time, so that a long turn of this process is not blamed on the peer. */
   #ping(link: OutgoingLink): void {
     if (link.silentPings === MAX_SILENT_PINGS) {
       this.#end(link)
@@ -374,8 +371,8 @@ export class Dialler {
   }
 
   /**
-   * A peer that is not there is not worth a line; a violation of the WebSocket rules is. So is what an operator can
-   * mend, a wrong name or too few descriptors, but not for every dial.
+   * An unreachable peer is not logged, but a WebSocket protocol violation is. Errors that an operator can fix, such as
+   * a wrong host name or too few descriptors, are logged once rather than on every dial.
    */
   #onError(error: Error & { code?: string }): void {
     if (this.#onClosed !== null) return
@@ -403,7 +400,7 @@ export class Dialler {
   }
 }
 
-/** Bytes that wait on their way to the peer. */
+/** The bytes that are buffered or delayed on their way to the peer. */
 function unarrived({ socket, arrivals }: OutgoingLink): number {
   return Math.max(socket.bufferedAmount, arrivals.lateBytes)
 }

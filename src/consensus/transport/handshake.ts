@@ -17,18 +17,18 @@ import { peerUrl } from './links.ts'
 import type { Claim, Refusal } from './transport.ts'
 
 /**
- * The messages on a dialled link before its first frame, as small JSON texts; this folder's README shows the sequence.
- * Each field that is known here must be there, with its type. Others are skipped: later versions may have more to say.
- * The last one is the proof, which covers the text before it.
+ * The handshake messages that precede the first frame on a link, as small JSON texts. The sequence is shown in
+ * docs/internals/consensus/transport.md. Every known field must be present and have the right type. Unknown fields are
+ * ignored, so that later versions can add some. The last field is the proof, which covers the text before it.
  */
 export const MAX_HANDSHAKE_BYTES = 16 << 10
 
-/** Characters of a refusal that are for people: two machines may have very many different commands. */
+/** The maximum length of the details of a refusal: two state machines may differ in very many commands. */
 const MAX_DETAILS = 500
 
 const PROOF_BYTES = 32
 
-/** The accepting side begins: its nonce makes every proof valid for one link only. */
+/** The listener sends this first. Its nonce makes every proof valid for one link only. */
 export interface Challenge {
   readonly type: 'challenge'
   readonly nonce: string
@@ -47,7 +47,7 @@ export interface Hello extends Claim, Proved {
   readonly nonce: string
 }
 
-/** A hello of another version, of which nothing else is known. */
+/** A hello of an unsupported version, whose other fields are not parsed. */
 export interface ForeignHello {
   readonly type: 'foreign'
   readonly version: number
@@ -58,14 +58,13 @@ export interface Welcome extends Claim, Proved {
 }
 
 /**
- * `clusterId` is that of the refuser. A refusal because of the version has the form that all versions have, and names
- * no id.
+ * `clusterId` is that of the refusing replica. A version refusal has the same form in all versions, and no cluster id.
  */
 export interface Refused extends Proved {
   readonly type: 'refusal'
   readonly reason: Refusal
   readonly clusterId: string | null
-  /** For people; empty if the reason says it all. */
+  /** A human-readable explanation; empty if the reason suffices. */
   readonly details: string
 }
 
@@ -126,8 +125,8 @@ export function refusalIsProved({ said, proof }: Refused, nonces: Nonces, secret
 }
 
 /**
- * Whether a refusal is about this replica's directory: enough of these end it for good, so strangers must not be able
- * to send them.
+ * Whether a refusal concerns this replica's data directory. Enough of these stop the replica permanently, so they must
+ * be authenticated.
  */
 export function needsProof({ reason }: Refused): boolean {
   return reason === 'foreign' || reason === 'amnesiac' || reason === 'copy'
@@ -174,29 +173,45 @@ function writtenClaim(claim: Claim): Fields {
   const { cluster, epoch, replicas, level, id, incarnation, address, clientUrl, durable = true, origin = null } = claim
   const { start, earlier, journal, clusterId, founded, known, risesByItself = true } = claim
   return {
-    ...{ version: level.format, cluster, epoch, replicas, id, incarnation: hex(incarnation) },
-    ...{ address, clientUrl, durable, origin },
-    ...{ start: start.number, startNonce: hex(start.nonce), earlier: hex(earlier), journal, clusterId, founded },
-    ...{ machineVersion: level.machine, knownFormat: known.format, knownMachine: known.machine, risesByItself },
+    version: level.format,
+    cluster,
+    epoch,
+    replicas,
+    id,
+    incarnation: hex(incarnation),
+    address,
+    clientUrl,
+    durable,
+    origin,
+    start: start.number,
+    startNonce: hex(start.nonce),
+    earlier: hex(earlier),
+    journal,
+    clusterId,
+    founded,
+    machineVersion: level.machine,
+    knownFormat: known.format,
+    knownMachine: known.machine,
+    risesByItself,
     ...(claim.names !== undefined && { names: claim.names }),
   }
 }
 
 const PROOF = ',"proof":'
 
-/** A proof, or none, and the end of the message. */
+/** Matches a proof or null, followed by the end of the message. */
 const LAST = /^(?:null|"[^"]*")\}$/
 
-/** The text of a message, with its proof at the end. `dialler`: see {@link proofOf}. */
+/** Serializes a message, with its proof at the end. For `dialler`, see {@link proofOf}. */
 function proved(fields: Fields, nonces: Nonces, secret: Uint8Array | null, dialler?: number): string {
   const said = JSON.stringify(fields).slice(0, -1)
   return `${said}${PROOF}${JSON.stringify(proofOf(said, nonces, secret, dialler))}}`
 }
 
 /**
- * HMAC-SHA256 over both nonces and the text, which names the kind of message: no proof can stand for another.
+ * HMAC-SHA256 over both nonces and the text. The text includes the message type, so proofs are not interchangeable.
  *
- * @param dialler whom a welcome is for
+ * @param dialler the id of the replica that a welcome is addressed to
  */
 function proofOf(said: string, nonces: Nonces, secret: Uint8Array | null, dialler = -1): string | null {
   if (secret === null) return null
@@ -220,9 +235,9 @@ function readFields(bytes: Uint8Array): Fields {
     throw malformed('not JSON', cause)
   }
   if (typeof value !== 'object' || value === null || Array.isArray(value)) throw malformed('not an object')
-  // No text in JSON has this between its quotes.
+  // This sequence cannot occur inside a JSON string.
   const end = text.lastIndexOf(PROOF)
-  // What came after the proof would count, and nothing would prove it.
+  // Fields after the proof would take effect without being authenticated.
   if (end >= 0 && !LAST.test(text.slice(end + PROOF.length))) throw malformed('the proof is not at the end')
   return { ...value, said: text.slice(0, Math.max(0, end)) }
 }
@@ -230,7 +245,8 @@ function readFields(bytes: Uint8Array): Fields {
 function readClaim(fields: Fields): Claim {
   const claim = readParts(fields)
   const { epoch, clusterId, founded } = claim
-  if (isJoiner(claim) && (epoch !== 0 || clusterId !== null || founded)) throw malformed('a joiner with a cluster')
+  if (isJoiner(claim) && (epoch !== 0 || clusterId !== null || founded))
+    throw malformed('a learner must not claim a cluster')
   return claim
 }
 
@@ -267,7 +283,7 @@ function readRefusal(fields: Fields): Refused {
 function readNames(names: unknown): Readonly<Record<string, number>> {
   const isRecord = typeof names === 'object' && names !== null && !Array.isArray(names)
   if (isRecord && Object.values(names).every(Number.isSafeInteger)) return names as Record<string, number>
-  throw malformed('names are not versions by name')
+  throw malformed('names must map command names to versions')
 }
 
 function readClusterId(fields: Fields): string | null {
@@ -297,11 +313,11 @@ function readLevel(fields: Fields, format: string, machine: string): ClusterVers
 
 function text(fields: Fields, name: string): string {
   const value = fields[name]
-  if (typeof value !== 'string') throw malformed(`${name} is not a text`)
+  if (typeof value !== 'string') throw malformed(`${name} must be a string`)
   return value
 }
 
-/** Receivers pass it on in formats that have no room for a longer one. */
+/** Reads a string of limited size, because receivers forward it in formats with that limit. */
 function short(fields: Fields, name: string, mostBytes: number): string {
   const value = text(fields, name)
   const size = Buffer.byteLength(value)
@@ -309,7 +325,7 @@ function short(fields: Fields, name: string, mostBytes: number): string {
   return value
 }
 
-/** Receivers dial it. */
+/** Reads the address, which receivers must be able to dial. */
 function address(fields: Fields): string {
   const value = short(fields, 'address', MAX_ADDRESS_BYTES)
   if (value === '') return value
@@ -323,7 +339,7 @@ function address(fields: Fields): string {
 
 function flag(fields: Fields, name: string): boolean {
   const value = fields[name]
-  if (typeof value !== 'boolean') throw malformed(`${name} is not a flag`)
+  if (typeof value !== 'boolean') throw malformed(`${name} must be a boolean`)
   return value
 }
 
@@ -333,13 +349,14 @@ function bytes(fields: Fields, name: string, byteLength: number): Uint8Array {
 
 function wholeNumber(fields: Fields, name: string): number {
   const value = fields[name]
-  if (!Number.isSafeInteger(value) || (value as number) < 0) throw malformed(`${name} is not a whole number`)
+  if (!Number.isSafeInteger(value) || (value as number) < 0) throw malformed(`${name} must be a non-negative integer`)
   return value as number
 }
 
 function hexadecimal(fields: Fields, name: string, byteLength: number): string {
   const value = text(fields, name)
-  if (value.length !== byteLength * 2 || !/^[0-9a-f]*$/.test(value)) throw malformed(`${name} is not hexadecimal`)
+  if (value.length !== byteLength * 2 || !/^[0-9a-f]*$/.test(value))
+    throw malformed(`${name} must be ${byteLength * 2} hexadecimal digits`)
   return value
 }
 

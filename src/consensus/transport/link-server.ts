@@ -5,19 +5,18 @@ import type { Address } from './links.ts'
 export interface LinkSocket {
   /** The address of the other side, for limits; empty if unknown. */
   readonly remoteAddress: string
-  /** Bytes that the system has not accepted yet. */
+  /** The bytes that the kernel has not accepted yet. */
   readonly bufferedBytes: number
   /**
-   * Sends a text or a binary message, which must not change afterwards. Closes the link if too many bytes are not
-   * accepted.
+   * Sends a text or binary message, which must not change afterwards. Closes the link if too many bytes are buffered.
    */
   send(message: string | Uint8Array): void
   ping(): void
-  /** Whether the link has TLS; between replicas the other side has shown a certificate then. */
+  /** Whether the link uses TLS. Between replicas, this implies that the peer has presented a certificate. */
   readonly isSecure: boolean
-  /** Whether that certificate names the host. */
+  /** Whether the peer's certificate is valid for the host. */
   speaksFor(host: string): boolean
-  /** The other side has shown who it is: the link is no longer a stranger. */
+  /** Marks the link as authenticated, which exempts it from the limits on unauthenticated connections. */
   settle(): void
   /** Closes after everything sent, with a WebSocket status code. */
   end(code: number): void
@@ -29,7 +28,7 @@ export interface LinkSocket {
 export interface LinkEvents {
   /** `bytes` are valid only until this returns, and begin at any offset of their buffer. */
   message(bytes: Uint8Array, binary: boolean): void
-  /** The system has accepted everything that was buffered. */
+  /** The kernel has accepted everything that was buffered. */
   drained?(): void
   /** @param reason what was wrong, or the reason of the other side; often empty */
   closed(reason: string): void
@@ -49,11 +48,11 @@ export interface LinkServerOptions extends LinkOptions {
   /** The only path on which links open. */
   readonly path: string
   /**
-   * Links (and, as far as the server can see them, connections) that have not shown who they are; beyond this number
-   * the oldest is closed.
+   * The maximum number of unauthenticated links and, if the server can see them, connections. Beyond it, the oldest is
+   * closed.
    */
   readonly maxStrangers: number
-  /** How long a connection may take to ask for its link. */
+  /** How long a connection may take to send its upgrade request. */
   readonly requestMs: number
   /** Null for links without TLS. With it, the other side must have a certificate of a replica. */
   readonly tls: Credentials | null
@@ -61,11 +60,11 @@ export interface LinkServerOptions extends LinkOptions {
 
 export interface LinkServerHandlers {
   opened(socket: LinkSocket): LinkEvents
-  /** A connection was turned away before it became a link. */
+  /** A connection was rejected before it became a link. */
   dropped(why: string): void
 }
 
-/** A port that accepts links and nothing else. Browsers, which send an `Origin`, are turned away. */
+/** A port that accepts only links. Browsers, which send an `Origin` header, are rejected. */
 export interface LinkServer {
   /** Rejects with an `EpaxosError` with code `configuration` if it cannot listen on the address. */
   listen(address: Address): Promise<void>

@@ -4,7 +4,7 @@ import { networkInterfaces } from 'node:os'
 import { EpaxosError } from '../errors.ts'
 import type { HostAddress, LookUp } from './resolver.ts'
 
-/** What both sides of a WebSocket link share. */
+/** Constants and helpers shared by both ends of a WebSocket link. */
 
 /** The only path of the peer port. */
 export const PEER_PATH = '/peer'
@@ -26,7 +26,7 @@ export function parseAddress(text: string): Address {
   const port = Number(match?.[3])
   const isBroken = match?.[1] !== undefined && !isIPv6(match[1])
   if (match === null || isBroken || port > 65535)
-    throw new EpaxosError('configuration', `not an address HOST:PORT: ${text}`)
+    throw new EpaxosError('configuration', `invalid address: must be HOST:PORT, got ${text}`)
   return { host: (match[1] ?? match[2]) as string, port }
 }
 
@@ -43,10 +43,10 @@ export function peerUrl(address: string, scheme: 'ws' | 'wss' = 'ws'): string {
   const parsed = parseAddress(address)
   const url = `${scheme}://${formatAddress(parsed)}${PEER_PATH}`
   if (parsed.port > 0 && URL.canParse(url)) return url
-  throw new EpaxosError('configuration', `not an address to dial: ${address}`)
+  throw new EpaxosError('configuration', `invalid peer address: needs a valid host and a nonzero port, got ${address}`)
 }
 
-/** A server of Node.js. The types of this package need none of Node's, which its users may not have. */
+/** A minimal type for a Node.js server, because users of this package may not have the types of Node.js. */
 interface Listener {
   once(event: 'error', failed: () => void): unknown
   removeAllListeners(event: 'error'): unknown
@@ -66,16 +66,16 @@ export async function listen(server: Listener, { host, port }: Address): Promise
   })
 }
 
-/** What Debian and Ubuntu give to a machine's own name in /etc/hosts: nobody else reaches what listens there. */
+/** The address that Debian and Ubuntu assign to the local host name in /etc/hosts. Other machines cannot reach it. */
 const OWN_NAME = '127.0.1.1'
 
 /**
- * The host to listen on for one by which others know this machine. Instead of {@link OWN_NAME} it is another address,
- * or all addresses if that is the only one.
+ * Returns the host to bind for an advertised host name. If the name resolves to {@link OWN_NAME}, this is one of its
+ * other addresses, or the wildcard address if it has none.
  */
 export async function listeningHost(host: string, lookUp: LookUp = systemLookUp): Promise<string> {
   if (isIP(host) !== 0 || host === 'localhost') return host
-  // Who listens says what is wrong with a name that is not found.
+  // If the name does not resolve, `listen` reports the error.
   const addresses = await lookUp(host).catch(() => [])
   const others = addresses.filter(({ address }) => address !== OWN_NAME)
   return others.length === addresses.length ? host : (others[0]?.address ?? anyHost())
@@ -85,13 +85,13 @@ function systemLookUp(host: string): Promise<readonly HostAddress[]> {
   return lookup(host, { all: true })
 }
 
-/** That of IPv6 takes both families, where there is IPv6. */
+/** The wildcard address. The IPv6 one accepts both families, if IPv6 is available. */
 function anyHost(): string {
   const all = Object.values(networkInterfaces()).flatMap((addresses) => addresses ?? [])
   return all.some(({ family }) => family === 'IPv6') ? '::' : '0.0.0.0'
 }
 
 export function cannotListen(address: Address): EpaxosError {
-  const why = `cannot listen on ${formatAddress(address)}: in use, not allowed, or not an address of this machine`
+  const why = `cannot listen on ${formatAddress(address)}: address in use, permission denied, or not a local address`
   return new EpaxosError('configuration', why)
 }

@@ -36,8 +36,8 @@ export const MAX_STRANGERS = 64
 const MAX_ANSWER_BACKPRESSURE_BYTES = 64 << 10
 
 /**
- * A link that brings less than this between two pings, but something, has no backlog: only heartbeats. One that brings
- * nothing may be in the middle of a large frame.
+ * A link that delivers some bytes between two pings, but fewer than this, carries only heartbeats and has no backlog. A
+ * link that delivers nothing may be in the middle of a large frame.
  */
 const BACKLOG_BYTES = 8192
 
@@ -46,21 +46,21 @@ const SILENT_LINK_MS = 8000
 
 export interface ListenerOptions {
   readonly secret: Uint8Array | null
-  /** Besides those of the members, hosts that may tell of a later epoch. */
+  /** The hosts, in addition to those of the members, that may announce a later epoch. */
   readonly namedHosts: readonly string[]
   readonly schedule: Schedule
 }
 
 /** An incoming link; without its socket once it is closed. */
 class IncomingLink {
-  /** Rises with every link: of two links from one peer the newer one stays. */
+  /** Increases with every link. Of two links from one peer, the newer one is kept. */
   readonly serial: number
   readonly challenge = newNonce()
   socket: LinkSocket | null
   stage: 'challenged' | 'admitting' | 'admitted' = 'challenged'
   /** The admitted dialler, or −1. */
   peer = -1
-  /** Since the last ping was due. */
+  /** The bytes received since the last ping was due. */
   receivedBytes = 0
   cancelTimeout = () => {}
 
@@ -82,7 +82,7 @@ export class Listener {
   #cancelPings: (() => void) | null = null
   #serial = 0
 
-  /** @param hurry a peer was admitted, so it is there: dials it now */
+  /** @param hurry called when a peer is admitted and hence known to be up, to dial it now */
   constructor(
     identity: Identity,
     options: ListenerOptions,
@@ -116,7 +116,7 @@ export class Listener {
     this.#server = server
   }
 
-  /** Closes every link, admitted or not; from now on diallers meet another identity. Nothing is reported. */
+  /** Closes every link, admitted or not, and uses the new identity from now on. Nothing is reported. */
   become(identity: Identity): void {
     this.#identity = identity
     for (const link of [...this.#links]) this.#hangUp(link)
@@ -136,7 +136,7 @@ export class Listener {
     server?.close()
   }
 
-  /** Diallers whose own pings wait behind a backlog hear these. */
+  /** These pings prove liveness to diallers whose own pings are queued behind unsent frames. */
   #pingLater(): void {
     this.#cancelPings = this.#options.schedule(PING_INTERVAL_MS, () => {
       this.#cancelPings = null
@@ -150,7 +150,9 @@ export class Listener {
 
   #onOpen(socket: LinkSocket): LinkEvents {
     const link = new IncomingLink(++this.#serial, socket)
-    link.cancelTimeout = this.#options.schedule(HANDSHAKE_TIMEOUT_MS, () => this.#drop(link, 'link without a hello'))
+    link.cancelTimeout = this.#options.schedule(HANDSHAKE_TIMEOUT_MS, () =>
+      this.#drop(link, 'timed out waiting for hello'),
+    )
     this.#links.add(link)
     socket.send(challengeText(link.challenge))
     return {
@@ -164,9 +166,9 @@ export class Listener {
     link.receivedBytes += bytes.length
     if (link.stage === 'admitted' && binary) {
       if (!this.#handlers.frame(link.peer, bytes)) this.#hangUp(link)
-    } else if (link.stage === 'admitted') this.#drop(link, `text from replica ${link.peer} after its hello`)
-    else if (link.stage === 'admitting') this.#drop(link, 'message before the welcome')
-    else if (binary) this.#drop(link, 'frame before the hello')
+    } else if (link.stage === 'admitted') this.#drop(link, `unexpected text message from replica ${link.peer}`)
+    else if (link.stage === 'admitting') this.#drop(link, 'unexpected message before welcome')
+    else if (binary) this.#drop(link, 'unexpected frame before hello')
     else this.#onHello(link, bytes)
   }
 
@@ -194,17 +196,17 @@ export class Listener {
     return { nonces: { challenge, hello: hello.nonce }, refusal: refusal ?? this.#whyNotNamed(link, hello) }
   }
 
-  /** Strangers learn nothing about the state machine. */
+  /** Unauthenticated peers learn nothing about the state machine. */
   #detailsOf({ challenge }: IncomingLink, refusal: Refusal, hello: Hello | ForeignHello): string {
     if (refusal !== 'commands' || hello.type === 'foreign') return ''
     return helloIsProved(hello, challenge, this.#options.secret) ? otherCommands(this.#identity, hello) : ''
   }
 
   /**
-   * The certificate of a replica names the host at which it is dialled, so those of others serve for no replica. Who is
-   * no member says where that is. But a later epoch brings another state, so only the host of a member may tell of one,
-   * or one that the operator has named: throws an Error otherwise. (New members are dropped so, too, until this replica
-   * has followed the others.)
+   * Checks that the certificate is valid for the host at which the peer is dialled, so that other certificates cannot
+   * impersonate a replica. A non-member supplies that address itself. But a later epoch replaces the state, so only a
+   * member's host or one that the operator has listed may announce one; otherwise this throws an Error. (New members
+   * are dropped for this reason too, until this replica has caught up with the others.)
    */
   #whyNotNamed({ socket }: IncomingLink, { id, address, epoch }: Hello): Refusal | null {
     if (socket === null || !socket.isSecure) return null
@@ -215,8 +217,8 @@ export class Listener {
     if (!socket.speaksFor(host)) return 'certificate'
     if (members === null || epoch <= members.epoch || [...hosts, ...this.#options.namedHosts].includes(host))
       return null
-    const what = `replica ${id} tells of a later epoch, from a host that no member has: ${host}`
-    throw new Error(`${what}; if it is a new member, add its address to --peers and start this replica again`)
+    const what = `replica ${id} announced a later epoch from a host that belongs to no member: ${host}`
+    throw new Error(`${what}; if it is a new member, add its address to --peers and restart this replica`)
   }
 
   async #admit(link: IncomingLink, hello: Hello, nonces: Nonces): Promise<void> {
@@ -226,7 +228,7 @@ export class Listener {
       if (verdict === 'yes' || verdict === 'again') this.#welcome(link, hello, nonces)
       else this.#refuse(link, verdict, nonces)
     } catch (error) {
-      this.#drop(link, `replica ${hello.id} could not be admitted: ${(error as Error).message}`)
+      this.#drop(link, `failed to admit replica ${hello.id}: ${(error as Error).message}`)
     }
   }
 
@@ -247,7 +249,7 @@ export class Listener {
     this.#hurry(peer)
   }
 
-  /** @param as the id under which it is dialled: a joiner has no other */
+  /** @param as the id by which this replica was dialled; a learner has no other */
   #claim(as: number): Claim {
     return claimOf(this.#identity, this.#handlers.standing(), as)
   }
@@ -277,10 +279,10 @@ export class Listener {
     if (link.socket === null) return
     const { stage, peer } = link
     this.#forget(link)
-    // The server itself closes a link that violates the WebSocket rules, and says why.
+    // The server itself closes a link that violates the WebSocket protocol, and reports the reason.
     if (reason !== '' && stage === 'admitted') this.#handlers.dropped('link', `link from replica ${peer}: ${reason}`)
     else if (stage === 'challenged' && this.#server !== null) {
-      this.#handlers.dropped('handshake', `link without a hello: ${reason}`)
+      this.#handlers.dropped('handshake', `link closed before hello: ${reason}`)
     }
   }
 

@@ -10,7 +10,7 @@ import { listen } from './links.ts'
 import { Strangers, watchHandshakes } from './strangers.ts'
 import { WsLinks } from './ws-links.ts'
 
-/** The opening of a link is far smaller. */
+/** A valid upgrade request is far smaller. */
 const MAX_HEADER_BYTES = 8 << 10
 
 /** How often the time limit of requests is checked. */
@@ -18,15 +18,14 @@ const CHECK_MS = 500
 
 function whyNot({ authorized, authorizationError }: TLSSocket, certificate: X509Certificate): string | null {
   if (!authorized) return String(authorizationError)
-  return isForServers(certificate) ? null : 'it is not for servers (extended key usage)'
+  return isForServers(certificate) ? null : 'its extended key usage does not allow server authentication'
 }
 
-/** A session that is resumed shows no certificate, so none is. */
+/** Session resumption is disabled, because a resumed session presents no certificate. */
 const NO_TICKETS = { secureOptions: constants.SSL_OP_NO_TICKET } as const
 
 /**
- * Links over `node:http` and `ws`. Each connection is a stranger from its first moment until its link has shown who it
- * is.
+ * Links over `node:http` and `ws`. Each connection counts as unauthenticated until its link completes the handshake.
  */
 export class NodeServer implements LinkServer {
   readonly #options: LinkServerOptions
@@ -35,7 +34,7 @@ export class NodeServer implements LinkServer {
   #endHandshakes = () => {}
   readonly #links: WsLinks
   readonly #strangers: Strangers<Socket>
-  /** Connections whose request was answered, or whose end is reported elsewhere. */
+  /** Connections that have received a response, or whose close is reported elsewhere. */
   readonly #reported = new WeakSet<Socket>()
   #closed = false
 
@@ -67,7 +66,7 @@ export class NodeServer implements LinkServer {
     if (tls === null) {
       return createServer(limits).on('connection', (connection) => this.#onConnection(connection))
     }
-    // The server would turn a bad certificate away without a reason, so that is done here.
+    // The server would reject a bad certificate without giving a reason, so this class does the rejecting.
     const asking = { requestCert: true, rejectUnauthorized: false, handshakeTimeout: requestMs }
     const server = createTlsServer({ ...limits, ...asking, ...tls.options, ...NO_TICKETS })
     tls.serve(server, NO_TICKETS)
@@ -79,14 +78,14 @@ export class NodeServer implements LinkServer {
     return server
   }
 
-  /** Whether its certificate also names the right host is checked when it has said which replica it is. */
+  /** The host name in the certificate is checked later, once the peer has said which replica it is. */
   #onHandshake(connection: TLSSocket): void {
     const certificate = connection.getPeerX509Certificate()
-    const why = certificate === undefined ? 'there is none' : whyNot(connection, certificate)
+    const why = certificate === undefined ? 'no certificate was presented' : whyNot(connection, certificate)
     if (why === null) return this.#onConnection(connection)
     connection.on('error', () => {})
     this.#reported.add(connection)
-    this.#drop(`a connection without the certificate of a replica: ${why}`)
+    this.#drop(`connection without a valid replica certificate: ${why}`)
     connection.destroy()
   }
 
@@ -97,8 +96,8 @@ export class NodeServer implements LinkServer {
       this.close()
       throw error
     }
-    // Running out of descriptors is no reason to end: what is open goes on.
-    this.#server.on('error', (error) => this.#handlers.dropped(`connection that was not taken: ${error.message}`))
+    // Running out of file descriptors is not fatal: open links keep working.
+    this.#server.on('error', (error) => this.#handlers.dropped(`failed to accept connection: ${error.message}`))
   }
 
   close(): void {
@@ -115,14 +114,14 @@ export class NodeServer implements LinkServer {
     this.#strangers.add(connection, connection.remoteAddress ?? '')
     connection.once('close', () => {
       this.#strangers.delete(connection)
-      if (!this.#reported.has(connection)) this.#drop('connection that asked for nothing')
+      if (!this.#reported.has(connection)) this.#drop('connection closed without a request')
     })
   }
 
   #onRequest(request: IncomingMessage, response: ServerResponse): void {
     if (this.#reported.has(request.socket)) return
     this.#reported.add(request.socket)
-    this.#drop('request that is no link')
+    this.#drop('request is not a peer WebSocket upgrade')
     response.writeHead(404, { Connection: 'close', 'Content-Length': 0 }).end()
   }
 
@@ -131,7 +130,7 @@ export class NodeServer implements LinkServer {
     this.#reported.add(connection)
     connection.on('error', () => {})
     if (request.url !== this.#options.path) {
-      this.#drop('request that is no link')
+      this.#drop('request is not a peer WebSocket upgrade')
       return this.#refuse(connection, '404 Not Found')
     }
     // No replica sends an Origin; a browser always does, and a page must not reach a peer port through it.
@@ -141,7 +140,7 @@ export class NodeServer implements LinkServer {
     }
     const problem = this.#links.accept(request, connection, head, (socket) => this.#handlers.opened(socket))
     if (problem === null) return
-    this.#drop('request that is no link')
+    this.#drop('request is not a peer WebSocket upgrade')
     this.#refuse(connection, '400 Bad Request')
   }
 

@@ -7,25 +7,24 @@ export interface HostAddress {
 }
 
 /**
- * Asks the system for the addresses of a host name. It may take as long as the name servers take, and cannot be
- * cancelled.
+ * Resolves a host name with the system resolver. It can take as long as the name servers do, and cannot be cancelled.
  */
 export type LookUp = (host: string) => Promise<readonly HostAddress[]>
 
 /**
- * Lookups in progress at a time. Node.js runs each of them on a thread of its pool, which has four. The disk needs that
- * pool, too: silent name servers must not stop it.
+ * The maximum number of concurrent lookups. Each occupies one of the four threads in the Node.js pool. Disk I/O needs
+ * that pool too, and unresponsive name servers must not block it.
  */
 export const MAX_LOOK_UPS = 2
 
-/** How long a dial waits for a lookup: with addresses from an earlier one, and without. */
+/** How long a dial waits for a lookup, with and without cached addresses. */
 export const KNOWN_PATIENCE_MS = 250
 export const FIRST_PATIENCE_MS = 2000
 
-/** The code of the error of a dial whose lookup takes longer than it waits. */
+/** The error code for a dial whose lookup timed out. */
 export const LOOK_UP_LATE = 'LOOK_UP_LATE'
 
-/** Never looked up: what listens on one of the two is on this machine. */
+/** `localhost` is never looked up: it always means the loopback addresses. */
 const LOCALHOST: readonly HostAddress[] = [
   { address: '127.0.0.1', family: 4 },
   { address: '::1', family: 6 },
@@ -41,8 +40,8 @@ interface Name {
 }
 
 /**
- * Provides dials with the addresses of hosts. There is one lookup per name at a time. Its last result is used while the
- * next one takes long, and if that fails.
+ * Resolves host names for dials, with one lookup per name at a time. The last result is used if the next lookup is slow
+ * or fails.
  */
 export class Resolver {
   readonly #lookUp: LookUp
@@ -71,7 +70,7 @@ export class Resolver {
     if (!isKnown || !wasPending) await this.#atMost(isKnown ? KNOWN_PATIENCE_MS : FIRST_PATIENCE_MS, name.pending)
     if (name.known.length > 0) return name.known
     if (name.failure !== null) throw name.failure
-    const late = new Error(`the lookup of ${host} takes longer than ${FIRST_PATIENCE_MS} ms`)
+    const late = new Error(`DNS lookup of ${host} timed out after ${FIRST_PATIENCE_MS} ms`)
     throw Object.assign(late, { code: LOOK_UP_LATE })
   }
 
@@ -120,7 +119,7 @@ export class Resolver {
   }
 }
 
-/** A resolver as an option of `node:net`. */
+/** The type of the `lookup` option of `node:net`. */
 export type NetLookup = (
   host: string,
   options: { readonly all?: boolean | undefined },

@@ -9,15 +9,15 @@ export type ServerKind = 'uws' | 'node'
 /** A server that this process can run, and why it was chosen. */
 export interface ChosenServer {
   readonly kind: ServerKind
-  /** Why the first choice does not run here; empty if it runs, or was not requested. */
+  /** Why the preferred server is not used; empty if it is used or was not requested. */
   readonly reason: string
   open(options: LinkServerOptions, handlers: LinkServerHandlers): LinkServer
 }
 
 /**
  * Chooses the server: the requested one, or by default uWebSockets.js if it is installed and has a binary for this
- * system. Each is loaded late, so that the other need not load. Rejects with an `EpaxosError` with code
- * `unsupported_platform` if uWebSockets.js is requested and does not load.
+ * platform. Each is loaded lazily, so that the other is never loaded. Rejects with an `EpaxosError` with code
+ * `unsupported_platform` if uWebSockets.js is requested and fails to load.
  */
 export async function chooseServer(wanted: ServerKind | null, load = loadUWebSockets): Promise<ChosenServer> {
   if (wanted === 'node') return nodeServer('')
@@ -29,7 +29,7 @@ export async function chooseServer(wanted: ServerKind | null, load = loadUWebSoc
   }
 }
 
-const NO_CERTIFICATES = 'with TLS the server is node: uWebSockets.js cannot ask the other side for a certificate'
+const NO_CERTIFICATES = 'TLS requires the node server: uWebSockets.js cannot request client certificates'
 
 /** The only server for links with TLS. */
 export function secureServer(): Promise<ChosenServer> {
@@ -54,8 +54,8 @@ async function nodeServer(reason: string): Promise<ChosenServer> {
 }
 
 /**
- * Loads the native binary of the server. It is loaded late, so that everything that needs no server (the engine, the
- * client) works without it. Its declarations stay out of the types of this function: users need not have them.
+ * Loads the native binary of the server. It is loaded lazily, so that the engine and the client work without it. Its
+ * declarations stay out of this function's type, because users may not have them.
  *
  * Rejects with an `EpaxosError` with code `unsupported_platform` if the package is not installed or has no binary for
  * this system, and in a worker thread: if such a thread ends without closing the server, by an error or by
@@ -77,7 +77,7 @@ export async function loadUWebSockets(
 function whyNotLoaded({ code, message }: NodeJS.ErrnoException): string {
   if (code === 'ERR_MODULE_NOT_FOUND') return 'uWebSockets.js, which is optional, is not installed'
   const here = `${process.platform} ${process.arch}, Node.js ${process.versions.node}`
-  // The error of the system comes after a text about all versions.
+  // The actual system error follows a generic text about supported versions.
   const [, detail = message] = /^Error: (.+)$/m.exec(message) ?? []
-  return `uWebSockets.js has no binary that runs here (${here}): ${detail}`
+  return `uWebSockets.js has no working binary for this platform (${here}): ${detail}`
 }

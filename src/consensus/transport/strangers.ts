@@ -1,13 +1,10 @@
 import type { Server, Socket } from 'node:net'
 import type { TLSSocket } from 'node:tls'
 
-/** A stranger is anything that can be identified and closed. */
+/** `T` is any connection that can be identified and closed. */
 export interface StrangersOptions<T> {
   readonly limit: number
-  /**
-   * Nobody is evicted earlier than this after arriving, so that a stranger in a crowd has time to show who it is. 0 for
-   * at once.
-   */
+  /** The minimum age for eviction, which gives a connection time to authenticate during a flood. 0 evicts at once. */
   readonly graceMs: number
   evict(stranger: T): void
 }
@@ -18,9 +15,9 @@ interface Stranger {
 }
 
 /**
- * Connections that have not shown who they are. Nobody is refused because of the others: beyond the limit the oldest is
- * evicted, among those of the address that has the most. So a peer that shows at once who it is always gets in, and one
- * address cannot drive out the others.
+ * Limits the number of unauthenticated connections. New connections are never refused: beyond the limit, the oldest
+ * connection from the address with the most connections is evicted. So a peer that authenticates promptly always gets
+ * in, and one address cannot crowd out the others.
  */
 export class Strangers<T> {
   readonly #options: StrangersOptions<T>
@@ -43,7 +40,7 @@ export class Strangers<T> {
     this.#trim()
   }
 
-  /** It is gone, or has shown who it is. Returns false if it was not among them. */
+  /** Removes a connection that has closed or authenticated. Returns false if it was not tracked. */
   delete(stranger: T): boolean {
     const entry = this.#strangers.get(stranger)
     if (entry === undefined) return false
@@ -54,7 +51,7 @@ export class Strangers<T> {
     return true
   }
 
-  /** Evicts one, whatever the limit; returns false if there is none. */
+  /** Evicts one connection, regardless of the limit. Returns false if there is none. */
   evictOne(): boolean {
     const oldest = this.#oldestOfMost()
     if (oldest === null) return false
@@ -80,7 +77,7 @@ export class Strangers<T> {
     }
   }
 
-  /** Runs after the sockets of this turn were read: what has arrived counts, however long the turn before was. */
+  /** Trims after this turn's socket reads, so that data that has arrived counts, however long the last turn took. */
   #trimIn(waitMs: number): void {
     this.#timer ??= setTimeout(() => {
       setImmediate(() => {
@@ -101,21 +98,21 @@ export class Strangers<T> {
 export interface TlsHandshakesOptions {
   /** Counts connections from their first byte. */
   readonly strangers: Strangers<Socket>
-  /** Whether there is room for one more connection, besides so many whose handshake has not ended. */
+  /** Whether one more connection fits, given the number of handshakes in progress. */
   readonly hasRoom?: (shaking: number) => boolean
-  /** The handshake has ended: this socket reads and writes what is inside. */
+  /** Called when the handshake completes, with the socket for the decrypted stream. */
   readonly opened: (socket: TLSSocket) => void
-  /** There will be no such socket. `isGone`: the connection ended, as those of health checks do. */
+  /** Called when the handshake fails. `isGone` means that the client closed the connection, as health checks do. */
   readonly failed: (why: string, isGone: boolean) => void
 }
 
-/** The other side does not speak TLS at all. */
+/** The error codes for a client that does not use TLS at all. */
 const PLAIN = new Set(['ERR_SSL_HTTP_REQUEST', 'ERR_SSL_WRONG_VERSION_NUMBER', 'ERR_SSL_PACKET_LENGTH_TOO_LONG'])
 
 /**
- * Watches the connections of a server with TLS until their handshakes have ended: each is a stranger meanwhile. The
- * server makes another socket for what is inside, and does not say for which connection; both have the same two ends.
- * Returns a function that ends those whose handshake has not ended: the server does not close before.
+ * Tracks the connections of a TLS server as unauthenticated until their handshakes complete. The server creates a
+ * second socket for the decrypted stream without linking it to the first, so the two are matched by their endpoints.
+ * Returns a function that closes the connections still in their handshake, which would keep the server from closing.
  */
 export function watchHandshakes(server: Server, options: TlsHandshakesOptions): () => void {
   const { strangers, hasRoom = () => true, opened, failed } = options
@@ -144,8 +141,9 @@ export function watchHandshakes(server: Server, options: TlsHandshakesOptions): 
   server.on('tlsClientError', ({ code = '', message }: NodeJS.ErrnoException, socket: TLSSocket) => {
     socket.destroy()
     const isGone = code === 'ECONNRESET'
-    if (PLAIN.has(code)) failed('a connection without TLS', false)
-    else failed(isGone ? 'a connection that ended in its handshake' : `no TLS handshake: ${code || message}`, isGone)
+    if (PLAIN.has(code)) failed('connection without TLS', false)
+    else
+      failed(isGone ? 'connection closed during the TLS handshake' : `TLS handshake failed: ${code || message}`, isGone)
   })
   return () => {
     for (const socket of [...shaking.values()]) socket.destroy()

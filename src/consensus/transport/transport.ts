@@ -12,30 +12,30 @@ export { MAX_FRAME_BYTES } from '../codec/limits.ts'
 export interface Identity {
   /** The name of the cluster: replicas of another cluster are refused. */
   readonly cluster: string
-  /** The members of the epoch, including this replica; null for a joiner, which belongs to no cluster yet. */
+  /** The members of the epoch, including this replica; null for a learner, which belongs to no cluster yet. */
   readonly members: Membership | null
-  /** -1 for a joiner: it says the id under which the other side knows it. */
+  /** -1 for a learner, which announces whichever id the other side knows it by. */
   readonly id: number
-  /** 16 random bytes, made with the data directory. */
+  /** 16 random bytes, generated when the data directory is created. */
   readonly incarnation: Uint8Array
-  /** Where it listens for its peers, `HOST:PORT`: who learns it can dial it. Empty if nobody is to do that. */
+  /** The `HOST:PORT` at which peers can dial this replica; empty if it must not be dialled. */
   readonly address: string
   /**
    * The URL at which clients reach this replica, e.g. `http://127.0.0.1:7001`: the peers learn it and report it to
    * clients.
    */
   readonly clientUrl: string
-  /** The highest level that its program knows; {@link OWN_CLUSTER_VERSION} where absent. */
+  /** The highest cluster version that the binary supports. Defaults to {@link OWN_CLUSTER_VERSION}. */
   readonly known?: ClusterVersion
   /** The commands of its state machine: see `StateMachine.names`. */
   readonly names?: Readonly<Record<string, number>>
-  /** False if its cluster rises to a higher level only when an operator says so. True where absent. */
+  /** False if the cluster is upgraded only on an operator's request. Defaults to true. */
   readonly risesByItself?: boolean
-  /** False for durability "memory": its members stay the same for ever. True where absent. */
+  /** False for durability "memory", where the membership can never change. Defaults to true. */
   readonly durable?: boolean
   /**
-   * The digest of the backup that the directory was made from, 64 hexadecimal digits; absent if there was none. All
-   * members that found a cluster begin with the same state.
+   * The digest of the backup that the directory was restored from, as 64 hexadecimal digits; absent if there was none.
+   * All initial members of a cluster must start from the same state.
    */
   readonly origin?: string
 }
@@ -48,46 +48,45 @@ export interface MemberIdentity extends Identity {
   readonly members: Membership
 }
 
-/** An {@link Identity} as others learn it: of the members only their number. A joiner says the id that it was given. */
+/** An {@link Identity} as sent to peers, with the member count instead of the members. A learner uses its given id. */
 export interface Announcement extends Omit<Identity, 'members'> {
   readonly known: ClusterVersion
-  /** 0 for a joiner. */
+  /** 0 for a learner. */
   readonly epoch: number
-  /** Members of the epoch; 0 for a joiner. */
+  /** The number of members in the epoch; 0 for a learner. */
   readonly replicas: number
-  /** Of the epoch; for a joiner the lowest one that its program takes part in. */
+  /** The cluster version of the epoch; for a learner, the lowest one that its binary supports. */
   readonly level: ClusterVersion
 }
 
-/** What a replica says about itself in a handshake besides its {@link Identity}: what may change while it runs. */
+/** The part of a handshake that, unlike the {@link Identity}, can change while a replica runs. */
 export interface Standing {
   readonly start: Start
   /**
-   * The first bytes of the nonces of the starts before this one, the latest first: `EARLIER_START_BYTES` of each, of
-   * at most `MAX_EARLIER_STARTS`. A directory that was copied has the same start numbers as its copy, but not the same
-   * starts.
+   * The nonce prefixes of earlier starts, latest first: `EARLIER_START_BYTES` each, for at most `MAX_EARLIER_STARTS`. A
+   * directory and its copy go through the same start numbers, but with different nonces.
    */
   readonly earlier: Uint8Array
-  /** The number of the journal value that holds this start: everything before it was found on the disk. */
+  /** The number of the journal value that records this start. All earlier values were found on disk. */
   readonly journal: number
   /** The hash of the incarnations of all members, 32 hexadecimal digits; null until all are durably known. */
   readonly clusterId: string | null
-  /** Every member has recorded all members, so this one takes part (protocol.md §9). */
+  /** Every member has recorded all members, so this replica participates (protocol.md §9). */
   readonly founded: boolean
 }
 
-/** Everything that a replica says about itself when a link begins. */
+/** Everything that a replica announces about itself in a handshake. */
 export interface Claim extends Announcement, Standing {}
 
 /**
- * Why a peer would not link.
- * - `cluster`: another cluster's name · `foreign`: another cluster, by its id
+ * Why a peer refuses a link. These values are sent on the wire.
+ * - `cluster`: the cluster names differ · `foreign`: the cluster ids differ
  * - `unknown`: no member has this id and this directory
- * - `amnesiac`: it knows this row with another incarnation, so this directory lacks votes
- * - `copy`: it knows a later start of this directory, or what this directory lacks
- * - `commands`: its state machine has other ones
- * - `certificate`: its certificate does not name the host of its address
- * - `origin`: it would found the cluster with another state: its directory was not made from the same backup
+ * - `amnesiac`: the peer knows this row with another incarnation, so this directory lacks votes
+ * - `copy`: the peer knows of a later start of this directory, or of data that this directory lacks
+ * - `commands`: the state machines have different commands
+ * - `certificate`: the certificate is not valid for the host of the replica's address
+ * - `origin`: the initial states differ, because the directories were not restored from the same backup
  */
 export type Refusal =
   | 'version'
@@ -104,24 +103,24 @@ export type Refusal =
   | 'copy'
 
 /**
- * Whether a peer may link. `again`: it may, but is not useful yet, and is dialled again. Only a dialler gets this
- * verdict.
+ * Whether a peer is admitted. `again` means that it is acceptable but not ready yet, and will be redialled. Only the
+ * dialling side gets this verdict.
  */
 export type Verdict = 'yes' | 'again' | Refusal
 
 export interface TransportHandlers {
   /**
-   * `bytes` are valid only until this returns: copy what must live. Frames come only from admitted peers. Returns false
-   * if the frame is damaged: then the link that brought it is closed, so that the peer notices the gap in the stream
-   * and dials a new link.
+   * `bytes` are valid only until this returns, so copy what must be kept. Frames come only from admitted peers. Returns
+   * false if the frame is corrupt; its link is then closed, so that the peer notices the gap and reconnects.
    */
   frame(from: number, bytes: Uint8Array): boolean
-  /** What this replica says about itself now. */
+  /** Returns the current state that this replica announces in handshakes. */
   standing(): Standing
   /**
-   * An otherwise acceptable peer wants to link, in either direction: may it, with this claim? `dialled`: this side
-   * dialled, and the claim is its welcome. `as`: the id under which the peer knows this replica, the own one unless
-   * this is a joiner. Resolves after everything that must be known about it is durable (protocol.md §9).
+   * Decides whether to admit a peer that has passed the transport's own checks, in either direction. `dialled` means
+   * that this side dialled, and the claim is from the peer's welcome. `as` is the id by which the peer knows this
+   * replica: its own id, unless it is a learner. Resolves once everything that must be recorded about the peer is
+   * durable (protocol.md §9).
    */
   admit(peer: number, claim: Claim, dialled: boolean, as: number): Promise<Verdict>
   /** From now on frames can be sent to the peer. */
@@ -129,17 +128,17 @@ export interface TransportHandlers {
   /** The link is closed: reported once for each `up`. */
   down(peer: number): void
   /**
-   * The peer refused this replica, and named the id of its own cluster; the transport keeps trying, with backoff.
-   * `details` are for people, and may be empty.
+   * The peer refused this replica, and sent its own cluster id. The transport keeps retrying with backoff. `details` is
+   * human-readable and may be empty.
    */
   refused(peer: number, reason: Refusal, clusterId: string | null, details?: string): void
-  /** Something that arrived was dropped (malformed, too large, unauthenticated): for counters and the log. */
+  /** Incoming data was dropped (malformed, too large or unauthenticated). For metrics and the log. */
   dropped(reason: LinkDrop, what: string): void
 }
 
 /**
- * Why a transport drops something: a connection never became a link, the handshake of a link failed, this replica
- * refused the other one, or an open link broke the rules.
+ * Why the transport dropped something: a connection never became a link, a handshake failed, this replica refused the
+ * peer, or an open link violated the protocol.
  */
 export type LinkDrop = 'connection' | 'handshake' | 'refused' | 'link'
 
@@ -147,47 +146,48 @@ export interface Transport {
   /** Starts listening and dialling. Rejects if it cannot listen on the address. */
   start(handlers: TransportHandlers): Promise<void>
   /**
-   * Sends one frame; the bytes must not change afterwards. Returns false if there is no link, or if it was closed
-   * because it was behind.
+   * Sends one frame; the bytes must not change afterwards. Returns false if there is no link, or if the link was closed
+   * because its send buffer was full.
    */
   send(peer: number, frame: Uint8Array): boolean
   /** Bytes accepted by {@link send} and not yet handed to the operating system. */
   buffered(peer: number): number
   /**
-   * Ends the open links with the peer in both directions: no further frame is handled on them. Links that are being
-   * made are left alone.
+   * Closes the open links with the peer in both directions; no further frame on them is handled. Links that are still
+   * in their handshake are not affected.
    */
   drop(peer: number): void
   /**
-   * Takes another identity: that of another epoch, or of the member that a joiner has become. Every link, also each
-   * that is being made, ends at once in both directions: `down` is reported before this returns for those that were up,
-   * and nothing of the old links is handled afterwards, no frame and no verdict. From now on exactly these peers are
-   * dialled, at once: `HOST:PORT` by id. An entry with the own id is ignored, so the addresses of all members will do.
-   * The port stays open. Throws an `EpaxosError` with code `configuration`, and changes nothing, for an impossible
-   * identity or address. Without effect on a transport that was closed.
+   * Switches to another identity: that of a new epoch, or of the member that a learner has become. All links, including
+   * those in their handshake, close at once in both directions. `down` is reported before this returns for those that
+   * were up, and no frame or verdict of an old link is handled afterwards. Exactly the given peers (`HOST:PORT` by id)
+   * are then dialled immediately. An entry with this replica's id is ignored, so callers can pass all members. The port
+   * stays open. Throws an `EpaxosError` with code `configuration`, and changes nothing, for an invalid identity or
+   * address. Has no effect on a closed transport.
    */
   become(identity: Identity, peers: ReadonlyMap<number, string>): void
   /**
-   * Dials one more peer until the next {@link become}. Without effect if the peer is dialled at this address already;
-   * if it is dialled at another one, that link ends first, and `down` is reported before this returns if it was up.
-   * `as`: the id that a joiner says to this peer; a member says its own. Throws an `EpaxosError` with code
-   * `configuration` for an address that cannot be dialled, for the own id, and for a joiner without an id to say.
+   * Dials an additional peer until the next {@link become}. Has no effect if the peer is already dialled at this
+   * address. If it is dialled at another address, that link closes first, and `down` is reported before this returns if
+   * it was up. `as` is the id that a learner announces to this peer; a member announces its own. Throws an
+   * `EpaxosError` with code `configuration` for an invalid address, for this replica's own id, and for a learner
+   * without `as`.
    */
   dial(peer: number, address: string, as?: number): void
   /**
-   * Asks who answers at an address (`HOST:PORT`), by one handshake as if it were the replica `id`: resolves with what
-   * it says about itself. The link is closed after that: neither `admit` nor `up` is called here. Rejects within 3 s
-   * with an `EpaxosError`: `unreachable` if nobody gives an answer, or if {@link become} ended the link;
-   * `foreign_cluster`, `unauthorized` or `bad_change` if one of the two sides refuses the other, by the reason;
-   * `configuration` for an address that cannot be dialled, for the own id, and for a joiner, which has no id to say;
-   * `closed` if the transport does not run.
+   * Identifies the replica at an address (`HOST:PORT`) with a single handshake that addresses it as replica `id`, and
+   * resolves with its claim. The link is then closed; neither `admit` nor `up` is called on this side. Rejects within 3
+   * s with an `EpaxosError`: `unreachable` if there is no response or {@link become} closed the link;
+   * `foreign_cluster`, `unauthorized` or `bad_change`, depending on the reason, if either side refuses the other;
+   * `configuration` for an invalid address, for this replica's own id, and on a learner, which has no id; `closed` if
+   * the transport is not running.
    */
   probe(address: string, id: number): Promise<Claim>
   close(): Promise<void>
 }
 
-/** What a member needs of a transport: its runner does the rest. */
+/** The subset of the transport that a member uses. The epoch runner uses the rest. */
 export type MemberTransport = Pick<Transport, 'send' | 'buffered' | 'drop'>
 
-/** A link that is behind by this many bytes is closed: the peer asks for what it missed when it is back. */
+/** A link with this many unsent bytes is closed. The peer requests what it missed after reconnecting. */
 export const MAX_BACKPRESSURE_BYTES = 64 << 20

@@ -13,23 +13,20 @@ import { type Address, cannotListen } from './links.ts'
 import { NodeServer } from './node-server.ts'
 import { Strangers } from './strangers.ts'
 
-/**
- * A plain listen shares its port with any other process that asks for it; every connection would then go to one of the
- * two.
- */
+/** By default the port is shared with any other process that binds it, and connections would be split between them. */
 const EXCLUSIVE = 1
 
 /**
- * Connections that have not asked for a link yet. The library closes each after 10 s, and does not report which is the
- * oldest. Beyond this number the new one is closed, and another server takes over the port. Without descriptors the
- * library would spin.
+ * The maximum number of connections that have not sent an upgrade request yet. The library closes each after 10 s, and
+ * does not report which is the oldest. Beyond this number the new one is closed, and another server takes over the
+ * port, because the library would spin once descriptors run out.
  */
 export const MAX_ASKING = 1024
 
 /** The pause before the next try to take over the port. */
 const TAKE_OVER_MS = 100
 
-/** How often descriptors are looked for. Until then the library spins. */
+/** The interval between checks for descriptor exhaustion. The library spins until it is detected. */
 const DESCRIPTOR_CHECK_MS = 500
 
 /** The real `listen`; the declarations lack this form. */
@@ -40,10 +37,7 @@ interface Listening {
   readonly address: Address
 }
 
-/**
- * What the library returns with each event. It copies the fields of the object that it gets, so a link is one of the
- * fields.
- */
+/** The user data that the library passes to each event. It copies the fields of the object, so the link is a field. */
 interface Carrier {
   readonly link: UwsLink
 }
@@ -100,15 +94,14 @@ class UwsLink implements LinkSocket {
   }
 }
 
-/** The library keeps the functions of a closed app for ever: they must not lead to a replica any more. */
+/** The library retains the callbacks of a closed app forever, so they must no longer reference the replica. */
 const NOBODY: LinkServerHandlers = { opened: () => ({ message() {}, closed() {} }), dropped() {} }
 
 /**
- * Links over uWebSockets.js. The library's own answers (505 to a request line in two packets) come before anything
- * runs, and a dialler that gets one dials again. Connections that ask for nothing cannot be seen one by one: the
- * library closes them after 10 s. If there are too many of them, a {@link NodeServer}, which sees them, takes over the
- * port. It does so as well when the process has no descriptor left: the library would spin on the connections that it
- * cannot accept.
+ * Links over uWebSockets.js. The library sends some responses itself (505 for a request line split across packets), and
+ * a dialler that gets one redials. Idle connections cannot be tracked individually; the library closes them after 10 s.
+ * If there are too many, a {@link NodeServer}, which can track them, takes over the port. The same happens when the
+ * process runs out of descriptors, because the library would spin on connections that it cannot accept.
  */
 export class UwsServer implements LinkServer {
   readonly #uws: typeof UWebSockets
@@ -123,7 +116,7 @@ export class UwsServer implements LinkServer {
   #listening: Listening | null = null
   #successor: NodeServer | null = null
   #descriptorCheck: NodeJS.Timeout | undefined
-  /** Requests that were answered and reported, and whose connections have not closed yet. */
+  /** The number of rejected and reported requests whose connections have not closed yet. */
   #answered = 0
 
   constructor(uws: typeof UWebSockets, options: LinkServerOptions, handlers: LinkServerHandlers) {
@@ -136,7 +129,7 @@ export class UwsServer implements LinkServer {
       evict: (link) => {
         const { events } = link
         link.close()
-        events?.closed('its place was needed')
+        events?.closed('evicted: too many unauthenticated connections')
       },
     })
     this.#app = uws.App()
@@ -153,7 +146,9 @@ export class UwsServer implements LinkServer {
       drain: (socket) => socket.getUserData().link.events?.drained?.(),
       close: (socket, _, reason) => this.#onClose(socket.getUserData().link, new TextDecoder().decode(reason)),
     })
-    this.#app.any('/*', (response) => this.#reject(response, '404 Not Found', 'request that is no link'))
+    this.#app.any('/*', (response) =>
+      this.#reject(response, '404 Not Found', 'request is not a peer WebSocket upgrade'),
+    )
   }
 
   listen(address: Address): Promise<void> {
@@ -184,10 +179,10 @@ export class UwsServer implements LinkServer {
   }
 
   #checkDescriptors(): void {
-    if (descriptorsAreOut()) this.#handOver('no descriptors are left')
+    if (descriptorsAreOut()) this.#handOver('out of file descriptors')
   }
 
-  /** The library could not take new connections, and among them those of peers. Links that are open stay. */
+  /** Hands the port to the node server, because the library cannot accept new connections. Open links stay. */
   #handOver(why: string): void {
     if (this.#listening === null) return
     const { socket, address } = this.#listening
@@ -206,7 +201,7 @@ export class UwsServer implements LinkServer {
       else this.#successor = successor
     } catch (error) {
       if (this.#closed) return
-      this.#handlers.dropped(`port that was not taken over: ${(error as Error).message}`)
+      this.#handlers.dropped(`failed to take over the port: ${(error as Error).message}`)
       setTimeout(() => void this.#takeOver(address), TAKE_OVER_MS).unref()
     }
   }
@@ -218,13 +213,13 @@ export class UwsServer implements LinkServer {
     if (change > 0) {
       if (this.#asking <= this.#maxAsking) return
       this.#answered++
-      this.#handlers.dropped('connection beyond the limit')
+      this.#handlers.dropped('connection limit exceeded')
       response.close()
-      setImmediate(() => this.#handOver('too many connections ask for nothing'))
+      setImmediate(() => this.#handOver('too many idle connections'))
       return
     }
     if (this.#answered > 0) this.#answered--
-    else this.#handlers.dropped('connection that asked for nothing')
+    else this.#handlers.dropped('connection closed without a request')
   }
 
   #reject(response: HttpResponse, status: string, why: string): void {

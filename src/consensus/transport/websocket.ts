@@ -13,9 +13,9 @@ import { type LookUp, type NetLookup, netLookup, Resolver } from './resolver.ts'
 import { type ChosenServer, chooseServer, secureServer } from './server.ts'
 import type { Claim, Identity, Standing, Transport, TransportHandlers } from './transport.ts'
 
-/** One handshake with whoever answers at an address, and no link after it; see {@link Transport.probe}. */
+/** A single handshake with the replica at an address, without keeping the link; see {@link Transport.probe}. */
 export class Probe {
-  /** What the replica there says about itself. */
+  /** The claim of the probed replica. */
   readonly claim: Promise<Claim>
   /** Resolves when the socket is closed, after {@link claim} has settled. */
   readonly closed: Promise<void>
@@ -26,19 +26,21 @@ export class Probe {
   constructor(dialled: Dialled, standing: () => Standing) {
     const { address, schedule } = dialled
     const unreachable = (why: string) =>
-      this.end(new EpaxosError(ErrorCode.unreachable, `no replica answers at ${address}: ${why}`))
+      this.end(new EpaxosError(ErrorCode.unreachable, `no replica responded at ${address}: ${why}`))
     const socket = dialPeer(dialled)
     this.#socket = socket
     this.claim = new Promise((resolve, reject) => {
       this.#reject = reject
       const take = greet(socket, dialled, standing, {
         welcome: ({ type: _type, said: _said, proof: _proof, ...claim }, refusal) => {
-          if (refusal !== null) return this.end(misfit(address, 'does not fit', refusal))
+          if (refusal !== null) return this.end(misfit(address, 'is incompatible', refusal))
           resolve(claim)
           socket.terminate()
         },
         refusal: ({ reason }, isProved) =>
-          this.end(isProved ? misfit(address, 'refuses this one', reason) : misfit(address, 'does not fit', 'secret')),
+          this.end(
+            isProved ? misfit(address, 'refused this replica', reason) : misfit(address, 'is incompatible', 'secret'),
+          ),
       })
       socket.on('message', (data, binary) => {
         try {
@@ -48,18 +50,18 @@ export class Probe {
         }
       })
     })
-    const cancelTimer = schedule(HANDSHAKE_TIMEOUT_MS, () => unreachable(`no answer within ${HANDSHAKE_TIMEOUT_MS} ms`))
+    const cancelTimer = schedule(HANDSHAKE_TIMEOUT_MS, () => unreachable(`timed out after ${HANDSHAKE_TIMEOUT_MS} ms`))
     socket.on('error', (error) => unreachable(reasonOf(error)))
     this.closed = new Promise((resolve) => {
       socket.on('close', () => {
         cancelTimer()
-        unreachable('it closed the link without an answer')
+        unreachable('the connection closed during the handshake')
         resolve()
       })
     })
   }
 
-  /** Gives up; without effect if it has an answer. */
+  /** Aborts the probe. Has no effect once it has a result. */
   end(error: EpaxosError): void {
     this.#reject(error)
     this.#socket.terminate()
@@ -70,13 +72,13 @@ export interface WebSocketTransportOptions {
   readonly identity: Identity
   /** Where this replica listens for its peers. */
   readonly listen: Address
-  /** Who is dialled at first; see {@link Transport.become}. */
+  /** The peers to dial initially; see {@link Transport.become}. */
   readonly peers: ReadonlyMap<number, string>
-  /** Hosts that may tell of a later epoch besides those of the members; none if absent. */
+  /** The hosts, in addition to those of the members, that may announce a later epoch; none by default. */
   readonly namedHosts?: readonly string[]
   /** Shared by all replicas; null if links need no proof. */
   readonly secret: Uint8Array | null
-  /** What it shows the others, and whom it believes; absent or null for links without TLS. */
+  /** The TLS credentials; absent or null for links without TLS. */
   readonly tls?: Credentials | null
   /** The server of the peer port; chosen automatically if absent. */
   readonly server?: ChosenServer
@@ -91,7 +93,7 @@ export interface WebSocketTransportOptions {
 /** How a peer is dialled. */
 interface Route {
   readonly address: string
-  /** The id that this replica says. */
+  /** The id that this replica announces. */
   readonly as: number
 }
 
@@ -109,7 +111,7 @@ export class WebSocketTransport implements Transport {
   /** By the id of the peer; empty before the port is open. */
   #diallers = new Map<number, Dialler>()
   readonly #probes = new Set<Probe>()
-  /** Sockets that are closing: nothing is heard of them any more. */
+  /** The sockets that are closing. They report no further events. */
   readonly #leaving = new Set<Promise<void>>()
   #listener: Listener | null = null
   #handlers: TransportHandlers | null = null
@@ -126,7 +128,8 @@ export class WebSocketTransport implements Transport {
   }
 
   async start(handlers: TransportHandlers): Promise<void> {
-    if (this.#listener !== null || this.#stage !== 'new') throw new EpaxosError('closed', 'a transport starts once')
+    if (this.#listener !== null || this.#stage !== 'new')
+      throw new EpaxosError('closed', 'the transport was already started')
     const { listen, secret, namedHosts = [], tls = null, server } = this.#options
     this.#handlers = handlers
     const options = { secret, namedHosts, schedule: this.#schedule }
@@ -158,7 +161,7 @@ export class WebSocketTransport implements Transport {
     this.#identity = identity
     this.#routes = routes
     this.#listener?.become(identity)
-    this.#endProbes(new EpaxosError('unreachable', 'this replica took another identity while it asked'))
+    this.#endProbes(new EpaxosError('unreachable', 'the epoch of this replica changed during the probe'))
     this.#hangUp()
     // The handlers of `down` may have called this again, or `dial`, or `close`.
     if (this.#routes !== routes || this.#stage !== 'running') return
@@ -181,7 +184,7 @@ export class WebSocketTransport implements Transport {
 
   async probe(address: string, id: number): Promise<Claim> {
     const handlers = this.#handlers
-    if (handlers === null || this.#stage !== 'running') throw new EpaxosError('closed', 'the transport does not run')
+    if (handlers === null || this.#stage !== 'running') throw new EpaxosError('closed', 'the transport is not running')
     const identity = this.#identity
     saidId(identity, id)
     const { secret, tls = null } = this.#options
@@ -251,17 +254,19 @@ function routesOf(identity: Identity, peers: ReadonlyMap<number, string>): Map<n
 /** For all transports of this process, because they share its threads. */
 const systemResolver = new Resolver((host) => lookup(host, { all: true }), systemSchedule)
 
-/** Checks that the peers can read what this replica says about itself. */
+/** Checks that peers can parse this replica's hello. */
 function assertSayable(identity: Identity): void {
   const standing = {
-    ...{ start: { number: 1, nonce: new Uint8Array(START_NONCE_BYTES) }, journal: 1 },
+    start: { number: 1, nonce: new Uint8Array(START_NONCE_BYTES) },
+    journal: 1,
     earlier: new Uint8Array(MAX_EARLIER_STARTS * EARLIER_START_BYTES),
-    ...{ clusterId: '0'.repeat(2 * CLUSTER_ID_BYTES), founded: false },
+    clusterId: '0'.repeat(2 * CLUSTER_ID_BYTES),
+    founded: false,
   }
   const text = helloText(claimOf(identity, standing, 0), 0, { challenge: '', hello: newNonce() }, new Uint8Array(1))
   try {
     readHello(new TextEncoder().encode(text))
   } catch (cause) {
-    throw new EpaxosError('configuration', `identity that peers cannot read: ${(cause as Error).message}`, { cause })
+    throw new EpaxosError('configuration', `invalid replica identity: ${(cause as Error).message}`, { cause })
   }
 }

@@ -5,13 +5,13 @@ import { WebSocket, WebSocketServer } from 'ws'
 import { namesHost } from '../tls/certificate.ts'
 import type { LinkEvents, LinkOptions, LinkSocket } from './link-server.ts'
 
-/** What a stranger may send before it has shown who it is: more than any handshake, whatever its frames announce. */
+/** The bytes that an unauthenticated link may send, whatever its frame headers announce. Any handshake is smaller. */
 export const MAX_STRANGER_BYTES = 64 << 10
 
-/** How often a link is checked within the time in which it may be silent. */
+/** The number of liveness checks per idle timeout. */
 const LOOKS = 4
 
-/** The time that the other side has to answer the end of a link. */
+/** How long the other side has to acknowledge a close frame. */
 const END_MS = 1000
 
 const MESSAGE = { binary: true, compress: false } as const
@@ -82,7 +82,7 @@ class WsLink implements LinkSocket {
     this.#leave()?.terminate()
   }
 
-  /** Runs at each check: if nothing arrived since the last ones, pings; closes the link if that is not answered. */
+  /** Checks liveness: pings a link that has been idle, and closes it if it stays idle. */
   look(): void {
     const { bytesRead } = this.#connection
     this.#silentLooks = bytesRead === this.#bytesRead ? this.#silentLooks + 1 : 0
@@ -93,11 +93,11 @@ class WsLink implements LinkSocket {
 
   readonly #onStrangersData = () => {
     if (this.#connection.bytesRead <= MAX_STRANGER_BYTES) return
-    this.#error ||= 'too much before it has shown who it is'
+    this.#error ||= 'too much data before authentication'
     this.#socket?.terminate()
   }
 
-  /** A pong is an answer like any other: unsent bytes beyond the limit close the link. */
+  /** Pongs are subject to the same limit as other messages: too many unsent bytes close the link. */
   #pong(data: Buffer): void {
     const socket = this.#socket
     if (socket?.readyState !== WebSocket.OPEN) return
@@ -137,7 +137,7 @@ function plain({ buffer, byteOffset, byteLength }: Buffer): Uint8Array {
   return new Uint8Array(buffer, byteOffset, byteLength)
 }
 
-/** Takes over connections that ask to become WebSockets, on any server of `node:http`. */
+/** Handles WebSocket upgrade requests for any `node:http` server. */
 export class WsLinks {
   readonly options: LinkOptions
   readonly #links = new Set<WsLink>()
@@ -146,7 +146,7 @@ export class WsLinks {
   #timer: NodeJS.Timeout | null = null
   #problem: string | null = null
 
-  /** @param onSettled called when the link of a connection has shown who it is */
+  /** @param onSettled called when the link of a connection has authenticated */
   constructor(options: LinkOptions, onSettled: (connection: Socket) => void) {
     this.options = options
     this.#onSettled = onSettled
@@ -163,8 +163,8 @@ export class WsLinks {
   }
 
   /**
-   * Opens a link; `opened` is called at once. Otherwise returns what is wrong with the request, which the caller
-   * answers. Only the standard WebSocket protocol is accepted: older ones name their origin elsewhere.
+   * Opens a link and calls `opened` synchronously, or returns what is wrong with the request, so that the caller can
+   * respond. Only WebSocket version 13 is accepted, because older versions send their origin in another header.
    */
   accept(
     request: IncomingMessage,

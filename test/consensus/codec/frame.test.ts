@@ -92,7 +92,7 @@ test('sizes that do not fit are malformed', () => {
     new DataView(bytes.buffer).setUint32(12, lie, true)
     throws(() => bounds(bytes), 'malformed', String(lie))
   }
-  throws(() => bounds(part(6)), /a message of 6 bytes/)
+  throws(() => bounds(part(6)), /invalid message size 6 /)
   for (const length of [1, 2, 3]) throws(() => bounds(new Uint8Array(length)), /malformed/)
   throws(() => bounds(new Uint8Array(MAX_FRAME_BYTES + 4)), /malformed/)
 })

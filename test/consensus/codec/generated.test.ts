@@ -76,8 +76,18 @@ const messages: readonly [AnyMessage, string, object][] = [
   [
     {
       type: MessageType.heartbeat,
-      ...{ epoch: 3, sentMs: 1.5, echoMs: 0.25, committed: [1, 2, 3], executed: [0, 1, 2], floor: [0, 0, 1] },
-      ...{ journal: 9, state: 2 ** 33, sums: [0, 1, 2 ** 32], rowFloor: 4, wallMs: 2.5, refuses: 1 },
+      epoch: 3,
+      sentMs: 1.5,
+      echoMs: 0.25,
+      committed: [1, 2, 3],
+      executed: [0, 1, 2],
+      floor: [0, 0, 1],
+      journal: 9,
+      state: 2 ** 33,
+      sums: [0, 1, 2 ** 32],
+      rowFloor: 4,
+      wallMs: 2.5,
+      refuses: 1,
     },
     'Heartbeat',
     {
@@ -98,7 +108,11 @@ const messages: readonly [AnyMessage, string, object][] = [
   [
     {
       type: MessageType.probe,
-      ...{ epoch: 3, start: 2 ** 32 + 7, number: 9, keys: Uint32Array.of(0xffffffff, 2), executed: [1, 2, 3] },
+      epoch: 3,
+      start: 2 ** 32 + 7,
+      number: 9,
+      keys: Uint32Array.of(0xffffffff, 2),
+      executed: [1, 2, 3],
     },
     'Probe',
     {

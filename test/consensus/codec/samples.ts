@@ -89,7 +89,11 @@ export function message(random: Random, type: MessageType, replicas: number): An
       return recoverOk(random, replicas)
     case MessageType.validate:
       return {
-        ...{ type, ...id, ballot, deps: vector(random, replicas), initDeps: vector(random, replicas) },
+        type,
+        ...id,
+        ballot,
+        deps: vector(random, replicas),
+        initDeps: vector(random, replicas),
         batch: batch(random),
       }
     case MessageType.validateOk: {
@@ -241,12 +245,17 @@ export function clientMessage(random: Random, type: client.ClientMessageType): C
   switch (type) {
     case client.ClientMessageType.challenge:
       return {
-        ...{ type, nonce: bytes(random, 32), needsSecret: random.chance(0.5) },
-        ...{ salt: bytes(random, random.pick([0, 16])), iterations: random.pick([0, 600_000]) },
+        type,
+        nonce: bytes(random, 32),
+        needsSecret: random.chance(0.5),
+        salt: bytes(random, random.pick([0, 16])),
+        iterations: random.pick([0, 600_000]),
       }
     case client.ClientMessageType.hello:
       return {
-        ...{ type, version: random.below(4), proof: bytes(random, random.pick([0, 32, 64])) },
+        type,
+        version: random.below(4),
+        proof: bytes(random, random.pick([0, 32, 64])),
         clusterId: random.pick(['', 'c', 'f'.repeat(64)]),
         user: random.pick(['', 'ann', 'x'.repeat(64)]),
       }
@@ -266,8 +275,12 @@ export function clientMessage(random: Random, type: client.ClientMessageType): C
     }
     case client.ClientMessageType.request:
       return {
-        ...{ type, id, group: bytes(random, random.below(100)), consistency: random.pick(client.CONSISTENCIES) },
-        ...{ min: random.pick(['', '', 'ab12-0-1.2.3']), tokens: random.chance(0.5) },
+        type,
+        id,
+        group: bytes(random, random.below(100)),
+        consistency: random.pick(client.CONSISTENCIES),
+        min: random.pick(['', '', 'ab12-0-1.2.3']),
+        tokens: random.chance(0.5),
         ordered: random.chance(0.5),
       }
     case client.ClientMessageType.response: {

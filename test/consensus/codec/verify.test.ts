@@ -59,16 +59,16 @@ for (const { name, encoded, read, fields, required } of subjects) {
 
   test(`tables and vtables of a ${name} lie within the message, and in their places`, () => {
     refused([
-      [/ is out of place/, (view) => view.setUint32(0, view.byteLength, true)],
-      [/ is out of place/, (view, { root }) => view.setUint32(0, root + 2, true)],
-      [/'s vtable is out of place/, (view, { body }) => view.setInt32(body, body + 4, true)],
-      [/'s vtable is out of place/, (view, { body }) => view.setInt32(body, body - view.byteLength, true)],
-      [/'s vtable is out of place/, (view, { body }) => view.setInt32(body, view.getInt32(body, true) + 1, true)],
-      [/'s vtable is cut/, (view, { vtable }) => view.setUint16(vtable, 2, true)],
-      [/'s vtable is cut/, (view, { vtable }) => view.setUint16(vtable, 7, true)],
-      [/'s vtable is cut/, vtableAtTheEnd],
+      [/ has an invalid offset/, (view) => view.setUint32(0, view.byteLength, true)],
+      [/ has an invalid offset/, (view, { root }) => view.setUint32(0, root + 2, true)],
+      [/'s vtable has an invalid offset/, (view, { body }) => view.setInt32(body, body + 4, true)],
+      [/'s vtable has an invalid offset/, (view, { body }) => view.setInt32(body, body - view.byteLength, true)],
+      [/'s vtable has an invalid offset/, (view, { body }) => view.setInt32(body, view.getInt32(body, true) + 1, true)],
+      [/'s vtable is truncated/, (view, { vtable }) => view.setUint16(vtable, 2, true)],
+      [/'s vtable is truncated/, (view, { vtable }) => view.setUint16(vtable, 7, true)],
+      [/'s vtable is truncated/, vtableAtTheEnd],
       [/ has unknown fields/, (view, { vtable }) => view.setUint16(vtable, 4 + 2 * fields + 2, true)],
-      [/ is cut/, (view, { vtable }) => view.setUint16(vtable + 2, 1000, true)],
+      [/ is truncated/, (view, { vtable }) => view.setUint16(vtable + 2, 1000, true)],
     ])
   })
 
@@ -114,7 +114,7 @@ test('vectors beyond their limit are refused, however much room the frame has', 
       if ('group' in message) groups.push(message.group.length)
     })
   read(MAX_GROUP_BYTES)()
-  throws(read(MAX_GROUP_BYTES + 1), ['malformed', /group: 4194305 elements are more than 4194304/])
+  throws(read(MAX_GROUP_BYTES + 1), ['malformed', /group: 4194305 elements exceed the limit of 4194304/])
   assert.equal(groups, [MAX_GROUP_BYTES])
 
   const batch = { footprint: Uint32Array.of(0), commands: new Uint8Array(0) }

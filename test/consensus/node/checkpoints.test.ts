@@ -129,7 +129,7 @@ test('a damaged checkpoint is not used: the replica stops with code corrupt and 
     subject.checkpoints.damage(() => [round / 10, 0.9, 0.5][draws++ % 3] as number)
     const error = (await subject.restart().catch((error) => error)) as EpaxosError
     assert.is(error.code, 'corrupt')
-    assert.match(error.message, /checkpoint .*damaged.* put back an undamaged disk of this replica/)
+    assert.match(error.message, /checkpoint .*corrupt.* reattach an intact disk of this replica/)
   }
 })
 
@@ -152,7 +152,7 @@ test('a journal that ends before the checkpoint was taken is damage, an empty on
   Object.assign(subject, { disk: new MemoryDisk({ schedule: (written) => setImmediate(written) }) })
   const error = (await subject.restart().catch((error) => error)) as EpaxosError
   assert.is(error.code, 'corrupt')
-  assert.match(error.message, /the journal has the values \d+ to 0, not \d+/)
+  assert.match(error.message, /the journal holds values \d+ to 0, but must reach value \d+/)
 })
 
 /** Its state is restored at once, not in steps. */
@@ -180,14 +180,14 @@ for (const makeMachine of [() => new KeyValueMachine(), restoredAtOnce]) {
       await subject.restart()
       await subject.take(1)
       await subject.restart()
-      assert.not(subject.logged.includes('a checkpoint is damaged: it is not used'))
+      assert.not(subject.logged.includes('skipping corrupt checkpoint'))
       await subject.member.close()
       let draws = 0
       subject.checkpoints.damage(() => [round / 10, 0.9, 0.5][draws++ % 3] as number)
       Object.assign(subject, { disk: whole })
       await subject.restart()
       assert.is(subject.state, state)
-      assert.ok(subject.logged.includes('a checkpoint is damaged: it is not used'))
+      assert.ok(subject.logged.includes('skipping corrupt checkpoint'))
       await subject.member.close()
     }
   })

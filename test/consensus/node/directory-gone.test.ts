@@ -39,7 +39,7 @@ for (const [what, lose, journal = DEFAULT_JOURNAL] of LOSSES) {
     })
     const { code, message } = await failure
     assert.is(code, 'storage')
-    assert.match(message, /^The data directory is lost: .*epaxos-gone-/)
+    assert.match(message, /^the data directory is no longer accessible: .*epaxos-gone-/)
     await rm(folder, { recursive: true })
   })
 }
@@ -58,7 +58,7 @@ test('ends also while it waits for a cluster: a disk that was mounted late hides
   })
   const { code, message } = await failure
   assert.is(code, 'storage')
-  assert.match(message, /^The data directory is lost: .*epaxos-hidden-/)
+  assert.match(message, /^the data directory is no longer accessible: .*epaxos-hidden-/)
   await rm(folder, { recursive: true })
 })
 

@@ -43,7 +43,7 @@ const TYPE_AT = 28
 
 /** Messages that no replica sends, with the log line that reports each. The link stays. */
 const MISTAKES: readonly (readonly [string, Uint8Array, RegExp])[] = [
-  ['half a message', encodeMessage(NOOP).slice(0, 20), /bytes at 0 of 20/],
+  ['half a message', encodeMessage(NOOP).slice(0, 20), /at offset 0 of 20/],
   ['an unknown type', encodeMessage(NOOP).with(TYPE_AT, 99), /type 99 is not known/],
   ['a row that does not exist', encodeMessage({ ...NOOP, row: 3 }), /row 3 is more than 2/],
   ['dependencies of other replicas than there are', encodeMessage({ ...NOOP, deps: [0, 0, 0, 0] }), /4 entries/],

@@ -166,7 +166,7 @@ test('replicas with other functions refuse each other, and say which', () =>
     ] as const) {
       const word = `commands differ: new commands need \`since\`, and existing ones must not be removed (it lacks ${lacks}, and only it`
       await until(() => (replica.notReady ?? '').includes(word), 'the word')
-      assert.match(replica.notReady ?? '', `only it has ${has})`)
+      assert.match(replica.notReady ?? '', `it additionally has ${has})`)
     }
     await Promise.all(replicas.map((replica) => replica.close()))
   }))

@@ -259,8 +259,8 @@ test('the directory of a key-value store is refused to another state machine, an
       Replica.open({ id: 0, peers: [`127.0.0.1:${port}`], data: join(data, name), machine })
     const machines = { keys: () => new KeyValueMachine(), own: () => new PrintingMachine() }
     for (const [name, make] of Object.entries(machines)) await (await open(make(), name)).close()
-    await rejects(open(machines.own(), 'keys'), ['foreign_directory', /is that of a key-value store$/])
-    await rejects(open(machines.keys(), 'own'), ['foreign_directory', /is that of another state machine$/])
+    await rejects(open(machines.own(), 'keys'), ['foreign_directory', /belongs to a key-value store$/])
+    await rejects(open(machines.keys(), 'own'), ['foreign_directory', /belongs to another state machine$/])
     for (const [name, make] of Object.entries(machines)) await (await open(make(), name)).close()
   }))
 

@@ -155,7 +155,7 @@ test('a restore that ended early is refused by a replica, and is done again', ()
     const start = await withReplica(data, async () => {}).catch((error: EpaxosError) => error)
     const { code, message } = start as EpaxosError
     assert.is(code, 'foreign_directory')
-    assert.match(message, 'was not restored to the end: run epaxos restore again')
+    assert.match(message, 'holds an incomplete restore: run epaxos restore again')
     await restore(file, data)
     assert.not(readdirSync(data).includes('restoring'))
     await withReplica(data, async (replica) => assert.is(await read(replica, 'k'), 'v'))

@@ -99,7 +99,7 @@ test('new files that do not serve are a warning, until they do', async () => {
 
 test('a certificate whose key is of no use to TLS is refused like others that do not serve', async () => {
   const files = await (await TestAuthority.make()).signKey('a', generateKeyPairSync('ec', { namedCurve: 'secp256k1' }))
-  await rejects(Credentials.open(files, 'a'), ['configuration', /^TLS refuses the certificate/])
+  await rejects(Credentials.open(files, 'a'), ['configuration', /^TLS handshake failed with this certificate/])
 })
 
 test.run()

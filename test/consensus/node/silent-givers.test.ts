@@ -136,13 +136,13 @@ test('it says who writes the checkpoint that it waits for, and how far that is',
   world.up = [2]
   two.percent = 37
   for (let step = 0; step < 10; step++) await world.step()
-  assert.is(world.fetcher.waitsFor, 'it waits until replica 102 has written a checkpoint (37 %)')
+  assert.is(world.fetcher.waitsFor, 'waiting for replica 102 to write a checkpoint (37 %)')
   world.close(2)
   await one.take()
   world.up = [1]
   world.linkBytes = 20_000
   await world.until(() => (world.fetcher.progress?.receivedBytes ?? 0) > 0)
-  assert.match(String(world.fetcher.waitsFor), /^a checkpoint is fetched from replica 101 \(\d+ % of 0.9 MB/)
+  assert.match(String(world.fetcher.waitsFor), /^fetching a checkpoint from replica 101 \(\d+ % of 0.9 MB/)
   await world.until(() => !world.fetcher.active)
   assert.is(world.fetcher.waitsFor, null)
 })

@@ -12,12 +12,20 @@ import { throws } from '../../support/throws.ts'
 const test = suite('the file of a backup')
 
 const ABOUT: About = {
-  ...{ formatVersion: FORMAT_VERSION, cluster: 'local', clusterId: 'ab'.repeat(16), replicas: 3 },
+  formatVersion: FORMAT_VERSION,
+  cluster: 'local',
+  clusterId: 'ab'.repeat(16),
+  replicas: 3,
   takenAt: '2026-11-26T12:00:00.000Z',
 }
 const HEADER = {
-  ...{ formatVersion: FORMAT_VERSION, cluster: 'local', id: 1, epoch: 0, journal: 7 },
-  ...{ executed: [3, 0, 2], beyond: [[5], [], []] },
+  formatVersion: FORMAT_VERSION,
+  cluster: 'local',
+  id: 1,
+  epoch: 0,
+  journal: 7,
+  executed: [3, 0, 2],
+  beyond: [[5], [], []],
 }
 const CHUNKS = [
   ['machine', Uint8Array.of(1, 2, 3)],

@@ -97,7 +97,7 @@ directories('one of an older format is refused, with what to do, and left as it 
     await writeFile(file, older)
     const { code, message } = await refusal(path)
     assert.is(code, 'foreign_directory')
-    assert.match(message, /old format .*make a backup with the version that wrote it/)
+    assert.match(message, /oldest supported is .*take a backup with the version that wrote it/)
     assert.is(await readFile(file, 'utf8'), older)
   }),
 )
@@ -173,7 +173,7 @@ directories('a directory that lost its identity, or its journal, is refused: it 
     await rm(join(path, 'journal'), { recursive: true })
     const emptied = await refusal(path)
     assert.is(emptied.code, 'corrupt')
-    assert.match(emptied.message, 'is gone')
+    assert.match(emptied.message, 'is missing')
   }),
 )
 
@@ -206,7 +206,7 @@ directories('a directory in use is refused, to this process and to others, and f
     assert.is((await refusal(path, { ...owner, cluster: 'other' })).code, 'locked')
     const second = start(['hold', path])
     assert.is.not(await second.exited(), 0)
-    assert.match(second.errors.join('\n'), 'is used by another process')
+    assert.match(second.errors.join('\n'), 'is in use by another process')
     await holder.kill()
     const data = await DataDirectory.open(path, owner)
     assert.is((await refusal(path)).code, 'locked')

@@ -29,7 +29,7 @@ lock('a locked directory is refused within the same process, and free after the 
     const error = await refusal(directory)
     assert.is(error.code, 'locked')
     assert.match(error.message, directory)
-    assert.match(error.message, 'by a replica of this one')
+    assert.match(error.message, 'by another replica in this process')
     await first.release()
     await (await DirectoryLock.acquire(directory)).release()
   }),
@@ -199,7 +199,7 @@ lock('a missing permission on the lock is named as such, whether somebody holds 
     const held = await DirectoryLock.acquire(directory)
     for (const path of [directory, join(directory, 'lock')]) await chmod(path, 0o755)
     await chmod(join(directory, 'lock', '1'), 0)
-    const denied = ['storage', /cannot be locked: connect EACCES .*lock\/1/] as const
+    const denied = ['storage', /failed to lock .*: connect EACCES .*lock\/1/] as const
     await asAnybody(() => rejects(DirectoryLock.acquire(directory), denied))
     await held.release()
     await asAnybody(() => rejects(DirectoryLock.acquire(directory), denied))

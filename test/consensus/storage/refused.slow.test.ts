@@ -156,7 +156,7 @@ withStrace('if the disk refuses the last write again, a start waits for space, a
     await write(path, 'file')
     const broken = start(['groups', path, '1'], refusing('pwrite64', join(path, '1'), 'EIO', '1'))
     assert.is.not(await broken.exited(), 0)
-    assert.match(broken.errors.join('\n'), /The journal cannot be written: EIO/)
+    assert.match(broken.errors.join('\n'), /failed to write the journal: EIO/)
     assert.equal(broken.lines, [])
     assert.is(await lastOf(path), LAST)
     const full = start(['groups', path, '1'], refusing('pwrite64', join(path, '1'), 'ENOSPC', '1..3'))

@@ -224,7 +224,7 @@ function refusalTests(test: Test, newFabric: () => Promise<Fabric>): void {
       await b.transport.close()
       await fabric.until(() => a.seen.downs.length === 1, 'the end of the link')
       const amnesiac = await open({ identity: identityOf(1, 2, { incarnation: new Uint8Array(16) }) })
-      const noted = () => a.seen.drops.some((what) => what.includes('another incarnation'))
+      const noted = () => a.seen.drops.some((what) => what.includes('incarnation mismatch'))
       await fabric.until(() => amnesiac.seen.refusals.length > 0 && noted(), 'refusals in both directions')
       assert.equal(amnesiac.seen.refusals[0], { peer: 0, reason: 'amnesiac', clusterId: null })
       assert.equal([a.seen.ups, amnesiac.seen.ups, a.seen.refusals], [[1], [], []])

@@ -107,13 +107,13 @@ const challenge = challengeText(newNonce())
 type Misbehaviour = readonly [string, (link: WebSocket) => void, RegExp]
 
 const impostors: readonly Misbehaviour[] = [
-  ['sends frames', (link) => link.send(Uint8Array.of(1)), /frame on a link that this side dialled/],
+  ['sends frames', (link) => link.send(Uint8Array.of(1)), /unexpected frame on an outgoing link/],
   ['sends garbage', (link) => link.send('garbage'), /not JSON/],
   ['sends too much', (link) => link.send(' '.repeat(1 << 20)), /payload size exceeded/],
   ['sends bytes that are no WebSocket', (link) => rawSocket(link).write(Buffer.alloc(64, 255)), /Invalid WebSocket/],
-  ['challenges twice', (link) => [challenge, challenge].map((text) => link.send(text)), /challenge out of turn/],
-  ['welcomes at once', (link) => link.send(welcomeText(peer, 0, nonces(), secret)), /welcome out of turn/],
-  ['refuses at once', (link) => link.send(refusalText('amnesiac', null, nonces(), secret)), /refusal out of turn/],
+  ['challenges twice', (link) => [challenge, challenge].map((text) => link.send(text)), /unexpected challenge/],
+  ['welcomes at once', (link) => link.send(welcomeText(peer, 0, nonces(), secret)), /unexpected welcome/],
+  ['refuses at once', (link) => link.send(refusalText('amnesiac', null, nonces(), secret)), /unexpected refusal/],
   ['has no secret', answering((link, n) => link.send(welcomeText(peer, 0, n, null))), /another secret/],
   ['repeats an old proof', answering((link) => link.send(welcomeText(peer, 0, nonces(), secret))), /another secret/],
   ['means another', answering((link, n) => link.send(welcomeText(peer, 1, n, secret))), /another secret/],
@@ -127,7 +127,7 @@ const impostors: readonly Misbehaviour[] = [
     (reason): Misbehaviour => [
       `refuses as ${reason} without the secret`,
       answering((l, n) => l.send(refusalText(reason, null, n, null))),
-      /without the secret/,
+      /without proof of the secret/,
     ],
   ),
 ]
@@ -194,7 +194,7 @@ test('a probe reports a refusal by who knows the secret', () =>
     impostor(answering((link, n) => link.send(refusalText('amnesiac', null, n, secret))))
     const error = await transport.probe(`127.0.0.1:${port}`, 1).catch((reason) => reason)
     assert.is(error.code, 'bad_change')
-    assert.match(error.message, /refuses this one: another incarnation/)
+    assert.match(error.message, /refused this replica: incarnation mismatch/)
   }))
 
 test('an address that cannot be dialled is a wrong configuration, and changes nothing', () =>
@@ -219,7 +219,7 @@ test('a frame after the welcome ends the link', () =>
     await until(() => seen.linked.has(1), 'the link')
     one.links[0]?.send(Uint8Array.of(1))
     await until(() => seen.downs.length === 1, 'its end')
-    assert.match(seen.drops[0] as string, /frame on a link/)
+    assert.match(seen.drops[0] as string, /unexpected frame/)
     assert.is(seen.frames.size, 0)
   }))
 

@@ -151,10 +151,10 @@ export function probeTests(test: Test, newFabric: NewFabric): void {
       const judge = await open1({}, { address: 4 })
       judge.seen.admit = async () => 'foreign'
       const cases: readonly (readonly [number, number, string, RegExp])[] = [
-        [1, 7, 'bad_change', /is a member already/],
-        [2, 1, 'foreign_cluster', /refuses this one: another cluster/],
-        [3, 1, 'unauthorized', /refuses this one: another secret/],
-        [4, 1, 'foreign_cluster', /refuses this one: another cluster id/],
+        [1, 7, 'bad_change', /is already a member/],
+        [2, 1, 'foreign_cluster', /refused this replica: cluster mismatch/],
+        [3, 1, 'unauthorized', /refused this replica: secret mismatch/],
+        [4, 1, 'foreign_cluster', /refused this replica: cluster id mismatch/],
       ]
       for (const [place, id, code, why] of cases) {
         const [error] = await settled(fabric, [failure(a.transport.probe(fabric.address(place), id))])

@@ -60,21 +60,25 @@ const upgrade = [
 
 /** Bytes written to the port, and how the drop is reported. */
 const rawBytes: readonly (readonly [string, Uint8Array, RegExp])[] = [
-  ['nothing', Buffer.alloc(0), /asked for nothing/],
-  ['a zero', Buffer.alloc(1), /asked for nothing/],
-  ['binary garbage', Buffer.from([0, 1, 2, 255, 254, 13, 10, 13, 10]), /asked for nothing/],
-  ['much garbage', Buffer.alloc(1 << 20, 7), /asked for nothing/],
-  ['half a request', Buffer.from('GET /peer HTT'), /asked for nothing/],
-  ['a request', Buffer.from('GET /kv/a HTTP/1.1\r\nHost: a\r\n\r\n'), /request that is no link/],
-  ['another path', Buffer.from(upgrade.replace('/peer', '/other')), /request that is no link/],
-  ['a plain request for the path', Buffer.from('GET /peer HTTP/1.1\r\nHost: a\r\n\r\n'), /request that is no link/],
+  ['nothing', Buffer.alloc(0), /closed without a request/],
+  ['a zero', Buffer.alloc(1), /closed without a request/],
+  ['binary garbage', Buffer.from([0, 1, 2, 255, 254, 13, 10, 13, 10]), /closed without a request/],
+  ['much garbage', Buffer.alloc(1 << 20, 7), /closed without a request/],
+  ['half a request', Buffer.from('GET /peer HTT'), /closed without a request/],
+  ['a request', Buffer.from('GET /kv/a HTTP/1.1\r\nHost: a\r\n\r\n'), /request is not a peer WebSocket upgrade/],
+  ['another path', Buffer.from(upgrade.replace('/peer', '/other')), /request is not a peer WebSocket upgrade/],
+  [
+    'a plain request for the path',
+    Buffer.from('GET /peer HTTP/1.1\r\nHost: a\r\n\r\n'),
+    /request is not a peer WebSocket upgrade/,
+  ],
   ['a browser', Buffer.from(upgrade.replace('Host:', 'Origin: http://evil\r\nHost:')), /browser/],
-  ['garbage after the upgrade', Buffer.concat([Buffer.from(upgrade), Buffer.alloc(64, 255)]), /without a hello/],
-  ['an unmasked frame', Buffer.concat([Buffer.from(upgrade), Buffer.from([0x82, 1, 65])]), /without a hello/],
+  ['garbage after the upgrade', Buffer.concat([Buffer.from(upgrade), Buffer.alloc(64, 255)]), /closed before hello/],
+  ['an unmasked frame', Buffer.concat([Buffer.from(upgrade), Buffer.from([0x82, 1, 65])]), /closed before hello/],
   [
     'a frame of 2⁶³ bytes',
     Buffer.concat([Buffer.from(upgrade), Buffer.from([0x82, 255, 255, 255, 255, 255, 255, 255, 255, 255, 0, 0])]),
-    /without a hello/,
+    /closed before hello/,
   ],
 ]
 
@@ -98,14 +102,18 @@ for (const [title, bytes, expected] of rawBytes) {
 const friend = claimOf(1, 3)
 type Step = (stranger: Stranger) => unknown
 const lawless: readonly (readonly [string, Step, RegExp])[] = [
-  ['a frame before its hello', (s) => s.socket.send(Uint8Array.of(1)), /frame before the hello/],
+  ['a frame before its hello', (s) => s.socket.send(Uint8Array.of(1)), /frame before hello/],
   ['a text that is no hello', (s) => s.socket.send('hello?'), /not JSON/],
   ['an empty text', (s) => s.socket.send(''), /not JSON/],
   ['a welcome', (s) => s.socket.send('{"type":"welcome"}'), /not a hello/],
   ['a hello without fields', (s) => s.socket.send(`{"type":"hello","version":${FORMAT_VERSION}}`), /handshake: /],
   ['a hello that is too long', (s) => s.socket.send(' '.repeat(MAX_HANDSHAKE_BYTES + 1)), /longer than/],
   ['a first message above the limit', (s) => s.socket.send(Buffer.alloc(MAX_FRAME_BYTES + 1)), /too big/],
-  ['its hello twice', (s) => s.greet(friend, 0, secret).then(() => s.hello(friend, 0, secret)), /after its hello/],
+  [
+    'its hello twice',
+    (s) => s.greet(friend, 0, secret).then(() => s.hello(friend, 0, secret)),
+    /unexpected text message/,
+  ],
   [
     'a frame above the limit',
     (s) => s.greet(friend, 0, secret).then(() => s.socket.send(Buffer.alloc(MAX_FRAME_BYTES + 1))),
@@ -137,7 +145,7 @@ test('a link that never says hello is closed in time', () =>
     async ({ port, seen }) => {
       const stranger = new Stranger(port)
       await stranger.hungUp()
-      assert.ok(seen.drops.includes('link without a hello'))
+      assert.ok(seen.drops.includes('timed out waiting for hello'))
     },
     (delayMs, action) => {
       const timer = setTimeout(action, delayMs / 20)
@@ -209,7 +217,7 @@ test('a frame before the welcome ends the link, whatever becomes of its admissio
     await hasty.hungUp()
     admit('yes')
     seen.admit = async () => 'yes'
-    assert.equal([seen.drops, seen.from(1)], [['message before the welcome'], []])
+    assert.equal([seen.drops, seen.from(1)], [['unexpected message before welcome'], []])
   }))
 
 test('the opening of a link that comes in two packets opens it, or is refused at once', () =>

@@ -73,7 +73,7 @@ test('dials of one name share one lookup, also when it takes longer than they wa
   const { time, servers, dial } = newResolver()
   const dials = [dial('a'), dial('a')]
   await time.pass(FIRST_PATIENCE_MS)
-  for (const { error } of dials) assert.match(error as string, /lookup of a takes longer than 2000 ms/)
+  for (const { error } of dials) assert.match(error as string, /lookup of a timed out after 2000 ms/)
   const later = dial('a')
   await time.pass(FIRST_PATIENCE_MS - 1)
   assert.equal([servers.asked, later], [['a'], {}])
@@ -223,7 +223,9 @@ test('a lookup of before another identity leads nowhere', async () => {
   const parts = { listen, secret: null, lookUp: servers.lookUp }
   const a = new WebSocketTransport({ ...parts, identity: before, peers: new Map([[1, `old.test:${old}`]]) })
   const b = new WebSocketTransport({
-    ...{ identity: identityOf(1, 2), peers: peersAt([own]), secret: null },
+    identity: identityOf(1, 2),
+    peers: peersAt([own]),
+    secret: null,
     listen: { host: '127.0.0.1', port: now },
   })
   const seen = [new Observer(), new Observer()] as const

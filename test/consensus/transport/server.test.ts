@@ -11,7 +11,7 @@ const noBinary = () => loadUWebSockets(() => Promise.reject(new Error('no such b
 test('without a binary of uWebSockets.js the server is node, and says why', async () => {
   const { kind, reason } = await chooseServer(null, noBinary)
   assert.is(kind, 'node')
-  assert.match(reason, /uWebSockets\.js has no binary that runs here/)
+  assert.match(reason, /uWebSockets\.js has no working binary for this platform/)
 })
 
 test('without uWebSockets.js, which is optional, the server is node, and says why', async () => {

@@ -54,10 +54,14 @@ async function withVictim(story: (victim: Victim) => Promise<void>): Promise<voi
 const expired = { notBefore: validFor(1).notBefore, notAfter: new Date(Date.now() - 1000) }
 
 const strangers: readonly (readonly [string, Partial<TlsFiles>, RegExp])[] = [
-  ['no certificate', {}, /there is none/],
+  ['no certificate', {}, /no certificate was presented/],
   ['a certificate of another authority', await other.sign(['replica-2']), /UNABLE_TO_|SELF_SIGNED/],
   ['an expired certificate', await authority.sign(['replica-2'], expired), /CERT_HAS_EXPIRED/],
-  ['the certificate of a client', await authority.sign(['replica-2'], { usages: ['client'] }), /not for servers/],
+  [
+    'the certificate of a client',
+    await authority.sign(['replica-2'], { usages: ['client'] }),
+    /does not allow server authentication/,
+  ],
   ['the certificate of a mere server', await authority.sign(['replica-2'], { usages: ['server'] }), /PURPOSE/],
 ]
 
@@ -96,7 +100,7 @@ test('only the host of a member, or one that the operator has named, may tell of
       return stranger.heard[1]?.type
     }
     assert.is(await ask('app.example.org'), undefined)
-    assert.match(seen.drops.join(), /from a host that no member has: app.*--peers/)
+    assert.match(seen.drops.join(), /from a host that belongs to no member: app.*--peers/)
     assert.is(await ask('replica-new'), 'welcome', 'it is named in --peers')
     assert.is(await ask('replica-1'), 'welcome', 'it has taken the place of replica 1')
   }))
@@ -127,7 +131,7 @@ test('TLS 1.0 and 1.1 are refused, and so is a link without TLS', () =>
     await plain.hungUp()
     assert.equal([plain.heard, plain.status], [[], 0])
     await until(() => seen.drops.length === 3, 'the drops')
-    assert.match(seen.drops[2] as string, /a connection without TLS/)
+    assert.match(seen.drops[2] as string, /connection without TLS/)
   }))
 
 for (const version of ['TLSv1.2', 'TLSv1.3'] as const) {

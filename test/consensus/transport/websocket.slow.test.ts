@@ -23,7 +23,11 @@ async function fabric(server: ChosenServer, tls: Credentials | null = null): Pro
     transport: ({ identity, secret = null, address = identity.id, peers }) => {
       const founders = identity.members?.members.map(({ id }) => [id, places.get(id) as string] as const)
       return new WebSocketTransport({
-        ...{ identity, secret, tls, server, peers: peers ?? new Map(founders) },
+        identity,
+        secret,
+        tls,
+        server,
+        peers: peers ?? new Map(founders),
         listen: { host: '127.0.0.1', port: ports[address] as number },
       })
     },

@@ -144,7 +144,7 @@ test('each wrong input of backup, restore and inspect has its code and its exit 
       const backUp = (path: string) => runCli(['backup', path, '--url', replicas.url(0)])
       assert.is((await backUp(file)).code, 0)
       const exists = await backUp(file)
-      assert.equal([exists.code, /exists already.*\(exists\)/.test(exists.stderr)], [3, true])
+      assert.equal([exists.code, /already exists.*\(exists\)/.test(exists.stderr)], [3, true])
       const nowhere = await backUp(join(folder, 'no', 'backup'))
       assert.equal([nowhere.code, /\(storage\)/.test(nowhere.stderr)], [4, true])
     } finally {

@@ -145,8 +145,8 @@ test('a new certificate serves for new connections, and open ones go on; a bad o
   const notAfter = new Date(Date.now() - 1000)
   const bad: readonly (readonly [TlsFiles, RegExp])[] = [
     [{ ...good, cert: 'no certificate' }, /no certificate in PEM/],
-    [{ ...good, key: (await authority.sign(['127.0.0.1'])).key }, /cannot be used/],
-    [{ ...good, ca: (await TestAuthority.make()).ca }, /authority has not signed/],
+    [{ ...good, key: (await authority.sign(['127.0.0.1'])).key }, /failed to load the certificate and key/],
+    [{ ...good, ca: (await TestAuthority.make()).ca }, /not signed by the given CA/],
     [await authority.sign(['elsewhere']), /names DNS:elsewhere/],
     [await authority.sign(['127.0.0.1'], { usages: ['server'] }), /not for clients/],
     [await authority.sign(['127.0.0.1'], { ...validFor(1), notAfter }), /expired/],

@@ -14,10 +14,10 @@ import { CheckpointGiver, executedBy } from './checkpoint-giver.ts'
 import type { Checkpointer } from './checkpointer.ts'
 import { inSlices } from './slices.ts'
 
-/** A peer has forgotten what this replica lacks for so long: until then another peer may tell it. */
+/** How long to wait after a peer reports a needed instance as truncated: another peer may still supply it. */
 const BEHIND_MS = 1000
 
-/** Until the next try of a checkpoint that failed, or that another install ended. */
+/** The delay before retrying a checkpoint that failed or that another install aborted. */
 const SETTLE_MS = 100
 
 export interface CatchUpOptions extends PartOptions {
@@ -34,20 +34,20 @@ export interface CatchUpOptions extends PartOptions {
 }
 
 /**
- * Catching up by checkpoints (protocol.md §10): gives those of this replica to peers, and fetches and installs one of a
- * peer when what this replica lacks is forgotten elsewhere. Meanwhile this replica votes, and executes nothing: so the
- * checkpoint still contains what has executed here when it is whole.
+ * Catch-up through checkpoints (protocol.md §10). Sends this replica's checkpoints to peers, and fetches and installs a
+ * peer's checkpoint when the peers have truncated instances that this replica lacks. During a fetch the replica keeps
+ * voting but does not execute, so the checkpoint still covers the local state when it is complete.
  */
 export class CatchUp implements TurnPart {
   readonly #options: CatchUpOptions
   readonly #giver: CheckpointGiver
   readonly #fetcher: CheckpointFetcher
-  /** Peers have asked for something that was not sent yet: turns call it. */
+  /** Chunks that peers requested are still unsent, so turns must call this part. */
   hasWork = false
   #stopped = false
   #overtaken = false
   #installed = 0
-  /** Since when it is behind, in ms; null if it is not. */
+  /** The time at which this replica fell behind, in ms; null if it is not behind. */
   #behindMs: number | null = null
 
   constructor(options: CatchUpOptions) {
@@ -59,22 +59,31 @@ export class CatchUp implements TurnPart {
       arm()
     }
     this.#giver = new CheckpointGiver({
-      ...{ store, epoch, logger, send, unsentBytes: (row) => frames.unsentBytes(row), arm },
+      store,
+      epoch,
+      logger,
+      send,
+      unsentBytes: (row) => frames.unsentBytes(row),
+      arm,
       wanted: (row, by) => {
-        // A new one is of use if it would contain that.
+        // A new checkpoint helps only if it would contain what the peer needs.
         const isUseful = contains(this.#executed, by)
         core.refusedCheckpoint(row, !isUseful)
         return checkpointer.neededByPeer(isUseful)
       },
     })
     this.#fetcher = new CheckpointFetcher({
-      ...{ store, epoch, logger, send, failed: options.failed },
+      store,
+      epoch,
+      logger,
+      send,
+      failed: options.failed,
       givers: () => core.peersWithCheckpoint.filter((row) => core.alive(row)),
       needed: (row) => {
         const lacking = core.lackingFrom(row)
         return lacking === null ? null : { lacking, executed: coarse(this.#executed, MAX_RUNS) }
       },
-      // It contains what has executed here, and something that is lacking: what is installed already does not.
+      // A useful checkpoint contains everything executed here plus a missing instance; an installed one does not.
       isUseful: (header) => {
         const there = executedBy(header)
         const lacking = core.peersWithCheckpoint.flatMap((row) => core.lackingFrom(row) ?? [])
@@ -86,7 +95,7 @@ export class CatchUp implements TurnPart {
     })
   }
 
-  /** Why this replica answers no client, while its execution is held. */
+  /** Why this replica serves no clients while execution is paused. */
   get reason(): string {
     return `behind: ${this.#fetcher.waitsFor ?? 'a checkpoint is needed'}`
   }
@@ -100,8 +109,12 @@ export class CatchUp implements TurnPart {
     const { givenBytes, notYet } = this.#giver
     const { receivedBytes = 0, bytes = 0, remainingMs = null } = progress ?? {}
     return {
-      ...{ checkpointsInstalled: this.#installed, checkpointGivenBytes: givenBytes, checkpointsNotYet: notYet },
-      ...{ fetchedBytes: receivedBytes, fetchBytes: bytes, fetchRemainingMs: remainingMs ?? 0 },
+      checkpointsInstalled: this.#installed,
+      checkpointGivenBytes: givenBytes,
+      checkpointsNotYet: notYet,
+      fetchedBytes: receivedBytes,
+      fetchBytes: bytes,
+      fetchRemainingMs: remainingMs ?? 0,
     }
   }
 
@@ -122,7 +135,7 @@ export class CatchUp implements TurnPart {
     this.#fetcher.down(row)
   }
 
-  /** After the frames of a turn: what is given to peers leaves with the next one. */
+  /** Runs after the frames of a turn are sent, so checkpoint chunks leave with the next turn. */
   background(): void {
     this.#giver.background()
     this.hasWork = this.#giver.busy
@@ -133,13 +146,13 @@ export class CatchUp implements TurnPart {
     this.#giver.poll(nowMs)
     const isBehind = this.#isBehind
     if (isBehind) this.#hold(true)
-    // What has executed is part of what is asked for, so a component that has begun comes to its end first.
+    // The request includes the executed set, so a component in progress must finish first.
     if (!executor.paused || !executor.betweenComponents) return
     this.#fetcher.poll(nowMs, isBehind)
     if (!this.#fetcher.active) this.#hold(false)
   }
 
-  /** Nothing is executed from now on, or it goes on. */
+  /** Pauses or resumes execution. */
   #hold(held: boolean): void {
     const { executor, readiness, listener, arm } = this.#options
     if (executor.paused === held) return
@@ -149,7 +162,7 @@ export class CatchUp implements TurnPart {
     listener.jumps()
   }
 
-  /** Its peers are in a later epoch: nothing of this one is fetched any more. */
+  /** The peers are in a later epoch: stops fetching checkpoints of this one. */
   overtake(): void {
     this.#overtaken = true
   }
@@ -189,12 +202,12 @@ export class CatchUp implements TurnPart {
     const read = executor.beginRestore((section) => reader.chunks(section))
     await this.#inSlices(decodeImage(reader.chunks('core'), identity.members))
     await this.#inSlices(read.steps)
-    // What is being written is as of before.
+    // A checkpoint in progress would hold the state from before the install.
     checkpointer.stop()
     try {
       this.#replace(reader, read)
     } catch (error) {
-      // Half of it may be replaced. Nothing of that is durable: a restart leads back to where it was.
+      // The state may be partly replaced. None of that is durable, so a restart recovers the previous state.
       failed(error as Error)
       throw new EpaxosError(ErrorCode.closed, 'the replica has failed')
     }
@@ -210,8 +223,8 @@ export class CatchUp implements TurnPart {
   }
 
   /**
-   * Takes a checkpoint of what was installed; tries until there is one. That of the peer stays until then, because a
-   * restart leads back to where this replica was before.
+   * Takes a local checkpoint of the installed state, retrying until it succeeds. The peer's checkpoint is kept until
+   * then, because a restart would return this replica to its previous state.
    */
   async #settle(installed: CheckpointReceiver): Promise<void> {
     const { core, checkpointer, clock, failed } = this.#options
@@ -243,5 +256,5 @@ function checkHeader({ header }: CheckpointReader, { cluster, members }: MemberI
     header.cluster === cluster &&
     header.epoch === members.epoch
   if (!isOurs)
-    throw new EpaxosError(ErrorCode.malformed, 'a peer gave a checkpoint of another cluster, epoch or format')
+    throw new EpaxosError(ErrorCode.malformed, 'a peer sent a checkpoint of another cluster, epoch or format')
 }

@@ -9,33 +9,33 @@ import {
 import type { CheckpointHeader, CheckpointReceiver, CheckpointStore } from '../../storage/checkpoints.ts'
 import type { Logger } from '../logger.ts'
 
-/** Chunks asked for and not written yet: what a slow disk here makes wait in memory, at most. */
+/** The maximum number of chunks requested but not yet written. This bounds memory use on a slow disk. */
 const WINDOW = 16
 
-/** A peer that has not begun to answer by then is not waited for: the next one is asked, and whoever answers gives. */
+/** If a peer has not responded by then, the next one is asked too. The first to respond becomes the sender. */
 const BEGIN_MS = 500
 
-/** A giver that has begun, and is silent for so long, is asked again; after some times another one is asked. */
+/** A sender that stalls for this long is asked again. After `MAX_SILENCES` retries, another peer is asked. */
 const SILENCE_MS = 1000
 const MAX_SILENCES = 2
 
-/** Over links on which a chunk takes longer than that, patience grows up to so many times. */
+/** On links where a chunk takes longer than that, the timeout grows by up to this factor. */
 const MOST_PATIENCE = 16
 
-/** A link that has closed may be back by then: what took long to fetch is worth the wait. */
+/** How long to wait for a closed link to reconnect, in order to keep a partly fetched checkpoint. */
 const RETURN_MS = 500
 
-/** How long to wait where a peer had no checkpoint that is new enough, or where the disk refused one. */
+/** The retry delays after a peer had no recent enough checkpoint, and after a local disk error. */
 const NOT_YET_MS = 500
 const REFUSED_MS = 10_000
 
-/** Between two lines of the log. */
+/** The interval between progress log lines. */
 const TELL_MS = 5000
 
 interface FetchProgress {
   readonly receivedBytes: number
   readonly bytes: number
-  /** At the speed so far; null if that is not known yet. */
+  /** Estimated from the rate so far; null until that is known. */
   readonly remainingMs: number | null
 }
 
@@ -46,31 +46,31 @@ export interface FetcherOptions {
   readonly epoch: number
   readonly logger: Logger
   readonly send: (row: number, message: CheckpointMessage) => void
-  /** The rows of the peers that are up and may have one. */
+  /** The rows of the peers that are up and may have a checkpoint. */
   readonly givers: () => readonly number[]
   /** What the checkpoint of the peer in the row must contain; null if it need not be asked. */
   readonly needed: (row: number) => Needed | null
   readonly isUseful: (header: CheckpointHeader) => boolean
-  /** Whether the disk has space for so many bytes, besides what must stay free. */
+  /** Whether the disk has space for `bytes`, in addition to its reserve. */
   readonly hasSpace: (bytes: number) => boolean
   readonly idOf: (row: number) => number
   /**
-   * Takes over the checkpoint, which is whole and {@link isUseful}, and discards it when it is not needed any more.
-   * Rejects with `corrupt` if it is not what the giver has written: nothing has changed then.
+   * Installs a complete checkpoint that {@link isUseful}, and discards it when it is no longer needed. Rejects with
+   * `corrupt`, and changes nothing, if it differs from what the sender wrote.
    */
   readonly install: (checkpoint: CheckpointReceiver) => Promise<void>
   readonly failed: (error: Error) => void
 }
 
 /**
- * Fetches a checkpoint from a peer, and asks the next one if that peer is gone, slow or has none (protocol.md §10).
- * What has arrived is on the disk: a replica that is killed goes on where it was.
+ * Fetches a checkpoint from a peer, and moves on to the next peer if that one is down, slow or has none (protocol.md
+ * §10). Received chunks are stored on disk, so the transfer resumes after a crash.
  */
 export class CheckpointFetcher {
   readonly #options: FetcherOptions
-  /** Whether a checkpoint is fetched, or is being installed. */
+  /** Whether a checkpoint is being fetched or installed. */
   active = false
-  /** The peer that is asked, and the one that was asked last; -1 for none. */
+  /** The rows of the current peer and of the most recently asked one; -1 for none. */
   #row = -1
   #lastRow = -1
   #receiver: CheckpointReceiver | null = null
@@ -78,21 +78,21 @@ export class CheckpointFetcher {
   readonly #unwritten = new Map<number, Uint8Array>()
   /** The end of the chunks that were requested. */
   #asked = 0
-  /** For each silence, the chunk that was missing and was requested again, until a second copy of it arrives. */
+  /** The chunks that were requested again after a timeout, until a second copy arrives. */
   readonly #retried = new Set<number>()
-  /** Something asynchronous is in progress: the disk, or the installation. */
+  /** A disk write or the installation is in progress. */
   #busy = false
   #heardMs = 0
-  /** Whether the peer that is asked has begun to give. */
+  /** Whether the current peer has started to send. */
   #begun = false
   #silences = 0
-  /** How many times as long as usual a giver that has begun may be silent. */
+  /** The factor by which the timeout for a stalled sender is extended. */
   #patience = 1
-  /** The last peer that had no checkpoint yet, and how much of it was written; null if another one gives. */
+  /** The last peer that had no checkpoint yet, and its write progress; null once a peer is sending. */
   #writes: { readonly row: number; readonly percent: number } | null = null
   #askAtMs = 0
   #toldMs = Number.NEGATIVE_INFINITY
-  /** When chunks began to come, and how many were here. */
+  /** When the transfer started or resumed, and how many chunks had been received by then. */
   #since = { ms: 0, received: 0 }
   #nowMs = 0
 
@@ -100,7 +100,7 @@ export class CheckpointFetcher {
     this.#options = options
   }
 
-  /** Null if nothing is fetched, or if nothing is known yet about what is fetched. */
+  /** Null if there is no fetch, or if the seal has not arrived yet. */
   get progress(): FetchProgress | null {
     const receiver = this.#receiver
     if (!this.active || receiver === null) return null
@@ -110,27 +110,27 @@ export class CheckpointFetcher {
     return { receivedBytes: chunkCount === 0 ? 0 : Math.round((received / chunkCount) * bytes), bytes, remainingMs }
   }
 
-  /** What this replica waits for, in words; null if it fetches nothing. */
+  /** Describes what this replica is waiting for; null if there is no fetch. */
   get waitsFor(): string | null {
     if (!this.active) return null
     const { givers, idOf } = this.#options
     const receiver = this.#receiver
     if (receiver !== null && (this.#begun || receiver.received === receiver.chunkCount)) {
       const progress = inWords(this.progress as FetchProgress)
-      return `a checkpoint is fetched from replica ${receiver.origin.giver} (${progress})`
+      return `fetching a checkpoint from replica ${receiver.origin.giver} (${progress})`
     }
     if (this.#writes !== null) {
       const { row, percent } = this.#writes
-      return `it waits until replica ${idOf(row)} has written a checkpoint (${percent} %)`
+      return `waiting for replica ${idOf(row)} to write a checkpoint (${percent} %)`
     }
-    if (this.#row >= 0) return `replica ${idOf(this.#row)} is asked for a checkpoint`
+    if (this.#row >= 0) return `requesting a checkpoint from replica ${idOf(this.#row)}`
     return givers().length === 0 ? 'no replica that has a checkpoint is connected' : 'a checkpoint is needed'
   }
 
   /**
-   * Called every 25 ms, at least while it is {@link active}.
+   * Called every 25 ms, at least while {@link active} is true.
    *
-   * @param isNeeded whether this replica needs a checkpoint: if it does not any more, what has arrived is discarded
+   * @param isNeeded whether this replica still needs a checkpoint; if not, the received chunks are discarded
    */
   poll(nowMs: number, isNeeded: boolean): void {
     this.#nowMs = nowMs
@@ -162,7 +162,7 @@ export class CheckpointFetcher {
     return this.#receiver !== null && this.#unwritten.has(this.#receiver.received + 1)
   }
 
-  /** The link to the peer has closed: the next one is asked, or this one if it is back by then. */
+  /** The link to the peer has closed. The next peer is asked, unless this one reconnects in time. */
   down(row: number): void {
     if (row !== this.#row) return
     this.#leave(this.#hasBegunWith(row) && this.#next > 1 ? RETURN_MS : 0)
@@ -201,14 +201,14 @@ export class CheckpointFetcher {
     this.#leave(NOT_YET_MS)
   }
 
-  /** Whether the peer was asked before, and was only slow: nobody else has begun to give. */
+  /** Whether this is a late response from a peer that was asked earlier, while no other peer has started to send. */
   #isLate(row: number, { number, chunk }: CheckpointChunk): boolean {
     if (this.#begun || this.#busy || !this.#options.givers().includes(row)) return false
     const goesOn = this.#hasBegunWith(row) && number === this.#receiver?.origin.number
     return chunk === (goesOn ? this.#next : 0)
   }
 
-  /** Whether what is here came from this peer. */
+  /** Whether the chunks received so far came from this peer. */
   #hasBegunWith(row: number): boolean {
     return this.#receiver !== null && this.#receiver.origin.giver === this.#options.idOf(row)
   }
@@ -219,7 +219,7 @@ export class CheckpointFetcher {
 
   #begin(): void {
     const { logger, givers, idOf, store } = this.#options
-    logger.warn({ peers: givers().map(idOf) }, 'behind: a checkpoint is fetched from a peer')
+    logger.warn({ peers: givers().map(idOf) }, 'replica is behind; fetching a checkpoint from a peer')
     this.active = true
     this.#patience = 1
     this.#writes = null
@@ -236,7 +236,7 @@ export class CheckpointFetcher {
     this.#detach()
   }
 
-  /** Lets go of the checkpoint that was arriving, and of all that is known about its chunks. */
+  /** Drops the reference to the incoming checkpoint, and all state about its chunks. */
   #detach(): void {
     this.#receiver = null
     this.#unwritten.clear()
@@ -256,7 +256,7 @@ export class CheckpointFetcher {
     if (row !== undefined) this.#ask(row)
   }
 
-  /** Begins with this peer, or goes on with what it has given before. */
+  /** Starts a transfer from this peer, or resumes an earlier one. */
   #ask(row: number): void {
     this.#row = this.#lastRow = row
     this.#silences = 0
@@ -273,7 +273,7 @@ export class CheckpointFetcher {
     this.#askMore()
   }
 
-  /** Asks for so many chunks that the window is full. */
+  /** Requests enough chunks to fill the window. */
   #askMore(): void {
     const receiver = this.#receiver as CheckpointReceiver
     const end = Math.min(receiver.received + 1 + WINDOW, 1 + receiver.chunkCount)
@@ -304,7 +304,7 @@ export class CheckpointFetcher {
     this.#leave(0)
   }
 
-  /** Another peer is asked, after a time. What has arrived stays. */
+  /** Switches to another peer after `ms`. Received chunks are kept. */
   #leave(ms: number): void {
     this.#row = -1
     this.#begun = false
@@ -315,14 +315,14 @@ export class CheckpointFetcher {
     if (this.#busy) return
     const giver = this.#options.idOf(this.#row)
     const { origin } = this.#receiver ?? {}
-    // It came twice, or late: numbers rise.
+    // A duplicate or stale seal: checkpoint numbers only increase.
     if (origin?.giver === giver && number <= origin.number) return
     this.#begun = true
     this.#writes = null
     this.#work(async () => {
       this.#detach()
       this.#receiver = await this.#options.store.receive({ giver, number }, seal)
-      // Its chunks, and then a checkpoint of our own.
+      // Space is needed for the received chunks, and then for a local checkpoint.
       if (!this.#options.hasSpace(2 * this.#receiver.bytes)) throw noSpace(this.#receiver.bytes)
       if (!this.#options.isUseful(this.#receiver.header)) this.#leave(NOT_YET_MS)
       else if (this.#row >= 0) this.#restart()
@@ -346,7 +346,7 @@ export class CheckpointFetcher {
       return this.#leave(NOT_YET_MS)
     }
     await install(receiver)
-    logger.info({ bytes: receiver.bytes }, 'a checkpoint of a peer is installed')
+    logger.info({ bytes: receiver.bytes }, 'installed checkpoint from peer')
     this.#end()
   }
 
@@ -355,7 +355,7 @@ export class CheckpointFetcher {
     await receiver.discard()
   }
 
-  /** One thing at a time. What goes wrong costs what has arrived, and another peer is asked. */
+  /** Runs one task at a time. On an error, the received chunks are discarded and another peer is asked. */
   #work(task: () => Promise<void>): void {
     this.#busy = true
     task()
@@ -372,7 +372,7 @@ export class CheckpointFetcher {
     if (code === ErrorCode.closed) return
     const isForeign = code === ErrorCode.corrupt || code === ErrorCode.malformed
     if (!isForeign && code !== ErrorCode.storage) return failed(error)
-    logger.error({ error: error.message }, 'a checkpoint of a peer is given up')
+    logger.error({ error: error.message }, 'failed to fetch checkpoint from peer; will retry')
     if (this.#receiver !== null) await this.#drop(this.#receiver)
     this.#leave(isForeign ? 0 : REFUSED_MS)
   }
@@ -386,7 +386,7 @@ export class CheckpointFetcher {
 }
 
 function noSpace(bytes: number): EpaxosError {
-  return new EpaxosError(ErrorCode.storage, `the disk has no space for a checkpoint of ${bytes} bytes of a peer`)
+  return new EpaxosError(ErrorCode.storage, `not enough disk space for a peer's checkpoint of ${bytes} bytes`)
 }
 
 function inWords({ receivedBytes, bytes, remainingMs }: FetchProgress): string {

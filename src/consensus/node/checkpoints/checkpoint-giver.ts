@@ -5,13 +5,13 @@ import type { CheckpointHeader, CheckpointReader, CheckpointStore } from '../../
 import type { Logger } from '../logger.ts'
 import type { TurnPart } from '../turn-part.ts'
 
-/** Checkpoints that are kept for their askers, although there may be newer ones: each takes space on the disk. */
+/** How many checkpoints stay pinned for receivers even if newer ones exist. Each takes disk space. */
 const MAX_KEPT = 2
 
-/** A checkpoint that nobody has asked for so long is not kept any more. */
+/** A checkpoint is unpinned after this long without a request. */
 const KEPT_MS = 30_000
 
-/** Nothing more is read for a link with so many unsent bytes: a chunk or two wait there at most. */
+/** No chunk is read for a link with more unsent bytes than this, so at most two chunks queue there. */
 const LINK_BYTES = 64 << 10
 
 export interface GiverOptions {
@@ -21,16 +21,13 @@ export interface GiverOptions {
   readonly send: (row: number, message: CheckpointMessage) => void
   /** Bytes that the link to a peer has not sent yet. */
   readonly unsentBytes: (row: number) => number
-  /** There is more to send: a turn is needed. */
+  /** Schedules a turn, because there is more to send. */
   readonly arm: () => void
-  /**
-   * The peer in the row needs another checkpoint than there is: one that contains this. Returns how much of it is
-   * written, in percent.
-   */
+  /** The peer in `row` needs a newer checkpoint, one that contains `needed`. Returns its write progress in percent. */
   readonly wanted: (row: number, needed: Executed) => number
 }
 
-/** What a peer has asked for and did not get yet. Chunk numbers count the seal. */
+/** The chunks that a peer has requested and not yet received. Chunk 0 is the seal. */
 interface Request {
   readonly reader: CheckpointReader
   next: number
@@ -38,30 +35,30 @@ interface Request {
 }
 
 /**
- * Gives this replica's checkpoints to peers that are behind (protocol.md §10). Peers pull: a request names the chunks,
- * and one chunk for each peer is read and sent in a turn, as far as its link takes them. So a slow peer costs a few
- * words of memory, and the space of a checkpoint that is older than the newest.
+ * Sends this replica's checkpoints to peers that are behind (protocol.md §10). Peers pull: a request names the chunks,
+ * and each turn reads and sends one chunk per peer, if its link has capacity. A slow peer therefore costs only a few
+ * words of memory, plus the disk space of an older checkpoint.
  */
 export class CheckpointGiver implements TurnPart {
   readonly #options: GiverOptions
   readonly #requests = new Map<number, Request>()
-  /** By their numbers; those that were asked for last come last. */
+  /** The pinned checkpoints by number, least recently requested first. */
   readonly #kept = new Map<number, { readonly reader: CheckpointReader; askedMs: number }>()
-  /** Of chunks sent, since the start. */
+  /** The bytes sent since the start. */
   givenBytes = 0
-  /** Requests that were answered with NotYet, since the start. */
+  /** The requests deferred with NotYet since the start. */
   notYet = 0
 
   constructor(options: GiverOptions) {
     this.#options = options
   }
 
-  /** Something that was asked for is not sent yet. */
+  /** Whether requested chunks are still unsent. */
   get busy(): boolean {
     return this.#requests.size > 0
   }
 
-  /** A peer may ask for more of a checkpoint: it is kept for a while. */
+  /** Whether a checkpoint is still pinned because a peer may request more of it. */
   get isOpen(): boolean {
     return this.busy || this.#kept.size > 0
   }
@@ -71,18 +68,18 @@ export class CheckpointGiver implements TurnPart {
     if (ask.epoch !== this.#options.epoch) return
     const reader = this.#attempt(() => this.#readerFor(ask, needed, nowMs))
     if (reader === null) return this.#answerNotYet(row, needed)
-    // Of another checkpoint than it has begun with, it needs the seal first.
+    // A peer that switches to another checkpoint needs its seal first.
     const isSame = ask.number === reader.number
     const next = isSame ? ask.chunk : 0
     const end = isSame ? Math.min(ask.chunk + ask.count, 1 + reader.chunkCount) : 1
     const before = this.#requests.get(row)
-    // It asks for more while the chunks before that are on their way.
+    // The peer requests more chunks while the previous ones are still being sent.
     if (before !== undefined && before.reader === reader && before.end === next) before.end = end
     else this.#requests.set(row, { reader, next, end })
     this.#options.arm()
   }
 
-  /** Sends some of what was asked for. */
+  /** Sends the next requested chunk to each peer. */
   background(): void {
     for (const [row, request] of this.#requests) {
       if (this.#options.unsentBytes(row) > LINK_BYTES) continue
@@ -93,7 +90,7 @@ export class CheckpointGiver implements TurnPart {
   }
 
   poll(nowMs: number): void {
-    // A link that was full may have room.
+    // A link that was full may have capacity again.
     if (this.#requests.size > 0) this.#options.arm()
     for (const [number, { askedMs }] of this.#kept) if (nowMs - askedMs > KEPT_MS) this.#forget(number)
   }
@@ -102,7 +99,7 @@ export class CheckpointGiver implements TurnPart {
     for (const number of [...this.#kept.keys()]) this.#forget(number)
   }
 
-  /** The checkpoint that it has begun with, or the newest; null if neither contains what it needs. */
+  /** Returns the checkpoint that the peer started with, or the newest; null if neither contains `needed`. */
   #readerFor(ask: CheckpointAsk, needed: Executed, nowMs: number): CheckpointReader | null {
     const kept = this.#kept.get(ask.number)
     if (kept !== undefined && contains(executedBy(kept.reader.header), needed)) return this.#keep(kept.reader, nowMs)
@@ -131,13 +128,13 @@ export class CheckpointGiver implements TurnPart {
     return reader
   }
 
-  /** A checkpoint that cannot be read is not given: another peer may have a good one. */
+  /** An unreadable checkpoint is not sent; another peer may have an intact one. */
   #attempt(read: () => CheckpointReader | null): CheckpointReader | null {
     try {
       return read()
     } catch (error) {
       if (!(error instanceof EpaxosError)) throw error
-      this.#options.logger.error({ error: error.message }, 'a checkpoint cannot be given to a peer')
+      this.#options.logger.error({ error: error.message }, 'failed to read checkpoint for a peer')
       return null
     }
   }

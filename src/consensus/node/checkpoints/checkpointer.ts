@@ -14,16 +14,16 @@ import { restoreCheckpoint } from './restore.ts'
 import type { CheckpointLimits } from './write-checkpoint.ts'
 import { headerOf, type Piece, slicesOf } from './write-checkpoint.ts'
 
-/** A checkpoint for which somebody waits is written so many times as fast. */
+/** The speedup for a checkpoint that a caller or a peer is waiting for. */
 const HASTE = 4
 
-/** As fast as the disk takes it, in bytes a ms. */
+/** An unthrottled write rate, in bytes per ms. */
 const FULL_SPEED = Number.MAX_SAFE_INTEGER
 
-/** After a checkpoint that could not be written. */
+/** The retry delay after a failed checkpoint. */
 const RETRY_MS = 10_000
 
-/** Between two looks at what the peers need of the journal. */
+/** The interval between checks of how much of the journal the peers still need. */
 const TRIM_MS = 1000
 
 export interface CheckpointerOptions extends PartOptions {
@@ -31,7 +31,7 @@ export interface CheckpointerOptions extends PartOptions {
   readonly incarnations: Incarnations
   readonly epochStart: EpochStart | null
   readonly journal: Journal
-  /** Counts what was given to the journal since the start. */
+  /** Counts the bytes appended to the journal since the start. */
   readonly journalWriter: { readonly bytes: number }
   readonly store: CheckpointStore
   readonly limits: CheckpointLimits
@@ -40,63 +40,63 @@ export interface CheckpointerOptions extends PartOptions {
   readonly barrier: Barrier
 }
 
-/** What this replica had done since its start when a checkpoint began. */
+/** The counters of this replica at the time a checkpoint started. */
 interface Point {
-  /** Given to the journal. */
+  /** Bytes appended to the journal. */
   readonly bytes: number
   readonly instances: number
 }
 
 interface Writing {
   readonly writer: CheckpointWriter
-  /** It holds the effects of the journal's values up to this number. */
+  /** The checkpoint covers the journal up to this value. */
   readonly number: number
   readonly image: CoreSnapshot
   readonly execution: ExecutionSnapshot
   readonly slices: Iterator<Piece, undefined>
   readonly sinceMs: number
-  /** Of the checkpoint before, which counts again if this one is given up. */
+  /** The counters of the previous checkpoint, which apply again if this one is aborted. */
   readonly before: Point
   isAwaited: boolean
-  /** What the pace has allowed until `pacedMs`, in bytes. */
+  /** The bytes that the throttle has allowed up to `pacedMs`. */
   allowedBytes: number
   pacedMs: number
-  /** The disk has not taken the last slice yet, or everything is written. */
+  /** The last slice is still being written, or no slices remain. */
   waits: boolean
-  /** Ends the pause that the pace asks for; null if there is none. */
+  /** Ends the current throttling pause; null if there is none. */
   goOn: (() => void) | null
 }
 
 /**
- * Takes checkpoints (protocol.md §10): the image of everything as of one point between two components, written in the
- * background, some of it in each turn. When it is whole and synced, the journal before that point goes, as far as no
- * peer may need it.
+ * Takes checkpoints (protocol.md §10): a snapshot of the whole replica at a point between two components, written in
+ * the background, one slice per turn. Once the checkpoint is complete and synced, the journal before that point is
+ * trimmed, except for what a peer may still need.
  */
 export class Checkpointer implements TurnPart {
   readonly #options: CheckpointerOptions
   readonly #wanted = new WantedCheckpoints()
   readonly #cuts: Cuts
   #writing: Writing | null = null
-  /** Of the last checkpoint. */
+  /** The counters at the last checkpoint. */
   #point: Point = { bytes: 0, instances: 0 }
   #lastBytes = 0
-  /** The journal is not needed for a restart up to this value. */
+  /** A restart does not need the journal up to this value. */
   #number = 0
-  /** The newest checkpoint has no state: until there is one, a restart needs the journal of the epoch before. */
+  /** The newest checkpoint has no state. Until one has, a restart needs the journal of the previous epoch. */
   #lacksState = false
   #trimmedTo = 0
   #trimMs = 0
   /** The first value with a batch that some member has not executed. */
   #owedFrom = Number.POSITIVE_INFINITY
   #retryMs = 0
-  /** A checkpoint may be due, or is being written: turns call it. */
+  /** A checkpoint may be due or is in progress, so turns must call this part. */
   hasWork = true
-  /** In this turn every record has been given to the journal. */
+  /** All records have been appended to the journal in this turn. */
   #flushed = false
   #taken = 0
   #ended = false
   #failures = 0
-  /** The last one is being removed: the store has one unfinished checkpoint at most. */
+  /** An aborted checkpoint is being removed. The store allows only one unfinished checkpoint. */
   #abandoning: Promise<void> | null = null
 
   constructor(options: CheckpointerOptions) {
@@ -113,7 +113,7 @@ export class Checkpointer implements TurnPart {
     return number
   }
 
-  /** The size of the last checkpoint that has a state: the next one will not be smaller by much. */
+  /** The size of the last checkpoint with state. The next one will not be much smaller. */
   #bytesWithState(): number {
     const { store, journal } = this.#options
     for (const number of [...store.whole].reverse()) {
@@ -125,7 +125,7 @@ export class Checkpointer implements TurnPart {
     return journal.bytes
   }
 
-  /** @param bytes of the journal behind the last checkpoint, which was replayed */
+  /** @param bytes the size of the replayed journal after the last checkpoint */
   replayed(bytes: number): void {
     this.#point = { bytes: this.#options.journalWriter.bytes - bytes, instances: 0 }
   }
@@ -135,40 +135,40 @@ export class Checkpointer implements TurnPart {
   }
 
   /**
-   * Takes a checkpoint as of a point after this call, whether one is due or not. Resolves with it when it is whole:
-   * close the reader. Rejects with an `EpaxosError`: `disk_full`, `storage`, or `closed`.
+   * Takes a checkpoint at a point after this call, whether or not one is due. Resolves when it is complete; the caller
+   * must close the reader. Rejects with an `EpaxosError`: `disk_full`, `storage`, or `closed`.
    */
   take(): Promise<CheckpointReader> {
     return this.#want(this.#wanted)
   }
 
-  /** The same as of one moment of the whole cluster (cuts.ts). Also rejects with `not_ready`. */
+  /** Like {@link take}, but at a consistent cut of the cluster (backup-barrier.ts). Also rejects with `not_ready`. */
   takeCut(): Promise<CheckpointReader> {
     return this.#want(this.#cuts)
   }
 
   #want(wanted: { want(): Promise<CheckpointReader> }): Promise<CheckpointReader> {
-    if (this.#ended) return Promise.reject(new EpaxosError(ErrorCode.closed, 'no checkpoint is taken any more'))
+    if (this.#ended) return Promise.reject(new EpaxosError(ErrorCode.closed, 'checkpointing has stopped'))
     this.hasWork = true
     this.#options.arm()
     this.hasten()
     return wanted.want()
   }
 
-  /** Somebody waits for the checkpoint that is being written. */
+  /** Speeds up the checkpoint in progress, because it is being waited for. */
   hasten(): void {
     const writing = this.#writing
     if (writing === null || writing.isAwaited) return
     this.#allow(writing)
     writing.isAwaited = true
-    // A large piece may have asked for a pause of minutes.
+    // A large slice may have caused a pause of minutes.
     if (writing.goOn !== null) this.#goOnInTime(writing)
   }
 
   /**
-   * A peer waits for a checkpoint that there is not yet. Returns how much of it is written, in percent: about.
+   * A peer is waiting for a checkpoint that does not exist yet. Returns the approximate progress in percent.
    *
-   * @param isNewOfUse whether one that begins now would help it
+   * @param wouldNewHelp whether a checkpoint that starts now would help the peer
    */
   neededByPeer(isNewOfUse: boolean): number {
     this.hasten()
@@ -184,34 +184,35 @@ export class Checkpointer implements TurnPart {
   }
 
   /**
-   * The last checkpoint is the first one of a state that came from a peer: from those before it the journal does not
-   * lead there, so it must not seem to. It still holds batches that other members may need.
+   * Called after the first checkpoint of a state installed from a peer. Replaying the journal on top of earlier
+   * checkpoints would not reach that state, so such a replay is ruled out. The journal still holds batches that other
+   * members may need.
    */
   cutJournal(): void {
     this.#options.journal.cut(this.#number + 1)
   }
 
-  /** Of the journal, all that it would not lack if every member had executed everything; as of the last second. */
+  /** The journal bytes retained only because a member has not executed them; updated every second. */
   get owedBytes(): number {
     return this.#options.journal.bytesFrom(this.#owedFrom)
   }
 
-  /** Whether the first checkpoint with a state of this epoch is being written. */
+  /** Whether this epoch's first checkpoint with state is being written. */
   get isWritingState(): boolean {
     return this.#lacksState && this.#writing !== null
   }
 
-  /** Whether a checkpoint will be begun as soon as possible, or is being written. */
+  /** Whether a checkpoint is requested or in progress. */
   get busy(): boolean {
     return this.#wanted.any || this.#writing !== null
   }
 
-  /** In each turn, before the effects of the core are taken: whether a checkpoint begins at its end. */
+  /** Called in each turn before the effects of the core are taken. Decides whether a checkpoint starts at its end. */
   turn(nowMs: number): void {
     if (this.#mayBegin) this.#cuts.turn()
     this.#flushed = this.#isDue(nowMs)
     this.hasWork = this.#flushed || this.busy || this.#cuts.waits
-    // Then the image and the journal meet in one point: a replay never repeats what the image holds.
+    // Flushing aligns the snapshot with the journal, so a replay never repeats what the snapshot holds.
     if (this.#flushed) this.#options.core.flushLazyRecords()
     else this.#options.executor.atPoint = false
   }
@@ -231,7 +232,7 @@ export class Checkpointer implements TurnPart {
     this.#options.arm()
   }
 
-  /** At the end of a turn, when everything has been sent: writes some more. */
+  /** Writes the next slice. Called at the end of a turn, after everything has been sent. */
   background(): void {
     const writing = this.#writing
     if (writing === null || writing.waits) return
@@ -250,7 +251,7 @@ export class Checkpointer implements TurnPart {
     this.#allow(writing)
     const pauseMs = (writing.writer.bytes - 2 * this.#grownBytes - writing.allowedBytes) / this.#bytesPerMs(writing)
     const goOn = () => {
-      // Another pause has taken the place of this one.
+      // A newer pause has replaced this one.
       if (writing.goOn !== goOn) return
       writing.goOn = null
       writing.waits = false
@@ -261,7 +262,7 @@ export class Checkpointer implements TurnPart {
     else clock.after(pauseMs, goOn)
   }
 
-  /** Adds what the pace has allowed up to now. */
+  /** Adds the bytes that the throttle has allowed since the last call. */
   #allow(writing: Writing): void {
     const nowMs = this.#options.clock.now()
     writing.allowedBytes += (nowMs - writing.pacedMs) * this.#bytesPerMs(writing)
@@ -269,8 +270,8 @@ export class Checkpointer implements TurnPart {
   }
 
   /**
-   * Without a state on the disk this replica can help nobody into its epoch. If too few are there without those who
-   * wait, no client is answered before it is written.
+   * Without state on disk, this replica cannot bring any peer into its epoch. If the quorum depends on the waiting
+   * peers, no client is served until the checkpoint is written, so it is not throttled.
    */
   #bytesPerMs({ isAwaited }: Writing): number {
     const { bytesPerMs } = this.#options.limits
@@ -278,10 +279,10 @@ export class Checkpointer implements TurnPart {
     return this.#lacksState ? FULL_SPEED : HASTE * bytesPerMs
   }
 
-  /** What is unfinished is given up: the disk needs the space, or the replica ends. */
+  /** Aborts the checkpoint in progress, because the disk needs the space or the replica is stopping. */
   stop(): void {
     this.#cuts.giveUp()
-    this.#wanted.failed(ErrorCode.closed, 'it was given up')
+    this.#wanted.failed(ErrorCode.closed, 'the checkpoint was aborted')
     this.#abandon()
   }
 
@@ -297,7 +298,7 @@ export class Checkpointer implements TurnPart {
     })
   }
 
-  /** Takes none any more. Resolves when the store has no unfinished one. */
+  /** Stops taking checkpoints for good. Resolves when the store has no unfinished checkpoint. */
   async end(): Promise<void> {
     this.#ended = true
     this.stop()
@@ -311,19 +312,19 @@ export class Checkpointer implements TurnPart {
   #isDue(nowMs: number): boolean {
     const { limits, hasSpace } = this.#options
     if (!this.#mayBegin || (!this.#wanted.any && !this.#isGrown(nowMs))) return false
-    // For one that somebody waits for, a guess of its size is enough.
+    // For a requested checkpoint, a tighter size estimate is good enough.
     const moreBytes = this.#wanted.any ? Math.min(this.#grownBytes, limits.leastBytes) : limits.leastBytes
     const fits = hasSpace(this.#lastBytes + moreBytes)
-    if (!fits) this.#wanted.failed(ErrorCode.diskFull, 'the disk has no space for another one')
+    if (!fits) this.#wanted.failed(ErrorCode.diskFull, 'not enough disk space')
     return fits
   }
 
-  /** Since the last checkpoint began. */
+  /** The growth of the journal since the last checkpoint started. */
   get #grownBytes(): number {
     return this.#options.journalWriter.bytes - this.#point.bytes
   }
 
-  /** Whether a restart would take long for what the journal has grown by, or there is no state on the disk. */
+  /** Whether the journal has grown enough to make a restart slow, or there is no state on disk. */
   #isGrown(nowMs: number): boolean {
     if (nowMs < this.#retryMs) return false
     if (this.#lacksState) return true
@@ -353,9 +354,18 @@ export class Checkpointer implements TurnPart {
     const execution = executor.capture()
     const contents = { level, start, members: incarnations.snapshot(), core: image, state: execution.sections }
     this.#writing = {
-      ...{ writer, number: journal.last, image, execution, slices: slicesOf(contents, limits, clock) },
-      ...{ sinceMs: nowMs, before: this.#point, isAwaited: this.#wanted.any, allowedBytes: 0, pacedMs: nowMs },
-      ...{ waits: false, goOn: null },
+      writer,
+      number: journal.last,
+      image,
+      execution,
+      slices: slicesOf(contents, limits, clock),
+      sinceMs: nowMs,
+      before: this.#point,
+      isAwaited: this.#wanted.any,
+      allowedBytes: 0,
+      pacedMs: nowMs,
+      waits: false,
+      goOn: null,
     }
     this.#wanted.begun()
     this.#point = { bytes: journalWriter.bytes, instances: executor.counts.instances }
@@ -363,7 +373,7 @@ export class Checkpointer implements TurnPart {
   }
 
   #finish(writing: Writing): void {
-    // Numbers of the journal must not be used twice: what the image holds must be durable, too.
+    // Journal numbers must never be reused, so the values that the snapshot covers must be durable first.
     this.#options.core.afterDurable(writing.number, () => {
       if (this.#writing !== writing) return
       writing.writer.finish().then(
@@ -399,10 +409,10 @@ export class Checkpointer implements TurnPart {
     this.#wanted.failed(ErrorCode.storage, message)
     this.#failures++
     this.#retryMs = this.#options.clock.now() + RETRY_MS
-    this.#options.logger.error({ error: message }, 'the checkpoint could not be written: the one before it stays')
+    this.#options.logger.error({ error: message }, 'failed to write checkpoint; keeping the previous one')
   }
 
-  /** A member that is behind may need batches that are in this journal only, however long it stays away. */
+  /** A lagging member may need batches that exist only in this journal, however long it stays down. */
   #trim(nowMs: number): void {
     const { core, journal, limits } = this.#options
     this.#trimMs = nowMs + TRIM_MS

@@ -3,8 +3,8 @@ import type { Executor } from '../../execution/executor.ts'
 import type { CheckpointReader } from '../../storage/checkpoints.ts'
 
 /**
- * Proposes an empty batch that interferes with everything. Calls back once: with null at the moment when it has
- * executed here, or with the reason why it may never do so.
+ * Proposes an empty batch that conflicts with everything. Calls back once: with null as soon as it has executed here,
+ * or with the reason why it may never execute.
  */
 export type Barrier = (ended: (problem: string | null) => void) => void
 
@@ -21,18 +21,18 @@ export interface CutsOptions {
 }
 
 /**
- * Checkpoints as of one moment of the whole cluster, with everything that any replica answered before they were asked
- * for.
+ * Takes checkpoints at a consistent cut of the cluster, which includes every write that any replica acknowledged before
+ * the checkpoint was requested.
  *
- * What one replica has executed is no such moment: commands that do not interfere execute in any order, so it may have
- * a command and lack another one that was answered before the first was sent. A barrier interferes with everything.
- * When its component ends, every replica has executed the same, and nothing in it was sent after an answer to anything
- * else. So the checkpoint begins there, before the next component.
+ * The executed set of one replica is not such a cut. Commands that do not conflict execute in any order, so the replica
+ * may have one command but lack another that was acknowledged before the first was sent. A barrier conflicts with
+ * everything: when its component ends, every replica has executed the same set, and no command in the set was sent
+ * after the response to a command outside it. The checkpoint therefore starts there, before the next component.
  */
 export class Cuts {
   readonly #options: CutsOptions
   #waiting: Waiting[] = []
-  /** A barrier has not executed yet. No other checkpoint may begin: the one behind the barrier could not. */
+  /** A barrier is in flight. No other checkpoint may start, because it would block the one after the barrier. */
   onTheWay = false
 
   constructor(options: CutsOptions) {
@@ -48,24 +48,24 @@ export class Cuts {
     return new Promise((resolve, reject) => this.#waiting.push({ resolve, reject }))
   }
 
-  /** A checkpoint may begin now. */
+  /** Called when a checkpoint may start. */
   turn(): void {
     const { executor, barrier, take } = this.#options
-    // A checkpoint whose moment has come begins before the next barrier is on its way.
+    // A checkpoint whose barrier has executed must start before the next barrier is proposed.
     if (this.#waiting.length === 0 || executor.atPoint) return
     const waiting = this.#waiting.splice(0)
     this.onTheWay = true
     barrier((problem) => {
       this.onTheWay = false
-      if (problem !== null) return refuse(waiting, `no quorum confirms what was answered: ${problem}`)
+      if (problem !== null) return refuse(waiting, `failed to commit the backup barrier: ${problem}`)
       executor.atPoint = true
       for (const { resolve } of waiting) resolve(take())
     })
   }
 
-  /** No checkpoint is taken for those that wait for a barrier to be proposed. */
+  /** Rejects the requests whose barrier has not been proposed yet. */
   giveUp(): void {
-    refuse(this.#waiting.splice(0), 'no checkpoint is taken now')
+    refuse(this.#waiting.splice(0), 'checkpoints are currently unavailable')
   }
 }
 
@@ -73,9 +73,9 @@ function refuse(waiting: readonly Waiting[], message: string): void {
   for (const { reject } of waiting) reject(new EpaxosError(ErrorCode.notReady, message))
 }
 
-/** Those who want a checkpoint of a point after their call, and wait for it. */
+/** The pending requests for a checkpoint that starts after the request. */
 export class WantedCheckpoints {
-  /** A checkpoint that is being written has begun before these came. */
+  /** Requests that arrived after the checkpoint in progress had started. */
   #waiting: Waiting[] = []
   #begun: Waiting[] = []
 
@@ -92,7 +92,7 @@ export class WantedCheckpoints {
     this.#begun = this.#waiting.splice(0)
   }
 
-  /** It is whole. Each gets a reader of its own. */
+  /** The checkpoint is complete. Each request gets its own reader. */
   finished(latest: () => CheckpointReader): void {
     for (const { resolve, reject } of this.#begun.splice(0)) {
       try {
@@ -104,7 +104,7 @@ export class WantedCheckpoints {
   }
 
   failed(code: ErrorCode, message: string): void {
-    const error = new EpaxosError(code, `there is no checkpoint: ${message}`)
+    const error = new EpaxosError(code, `failed to take a checkpoint: ${message}`)
     for (const { reject } of [...this.#begun.splice(0), ...this.#waiting.splice(0)]) reject(error)
   }
 }

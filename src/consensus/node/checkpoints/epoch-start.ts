@@ -8,12 +8,12 @@ import type { CheckpointReader, CheckpointStore } from '../../storage/checkpoint
 /** The section of a checkpoint that holds an {@link EpochStart}; a checkpoint of epoch 0 has none. */
 export const EPOCH_SECTION = 'epoch'
 
-/** How an epoch after the first one began: what each of its checkpoints says (protocol.md §11). */
+/** Describes the start of an epoch after the first. Every checkpoint of the epoch stores it (protocol.md §11). */
 export interface EpochStart {
-  /** Of the cluster, for ever: 32 hexadecimal digits. */
+  /** The permanent id of the cluster: 32 hexadecimal digits. */
   readonly clusterId: string
   readonly members: Membership
-  /** The members of the epoch before. Those that left are told, and may need the closing checkpoint. */
+  /** The members of the previous epoch. Removed members are notified, and may need the closing checkpoint. */
   readonly previous: Membership
 }
 
@@ -34,37 +34,36 @@ export function decodeEpochStart(bytes: Uint8Array): EpochStart {
     const clusterId = Buffer.from(bytes.subarray(0, CLUSTER_ID_BYTES)).toString('hex')
     const [members, next] = readMembership(bytes, CLUSTER_ID_BYTES)
     const [previous, end] = readMembership(bytes, next)
-    if (end !== bytes.length || members.epoch !== previous.epoch + 1) throw new RangeError('not one after the other')
+    if (end !== bytes.length || members.epoch !== previous.epoch + 1)
+      throw new RangeError('invalid length, or the epochs are not consecutive')
     return { clusterId, members, previous }
   } catch (cause) {
     const why = (cause as Error).message
-    throw new EpaxosError(ErrorCode.corrupt, `a checkpoint does not say who takes part: ${why}`, { cause })
+    throw new EpaxosError(ErrorCode.corrupt, `failed to read the membership from a checkpoint: ${why}`, { cause })
   }
 }
 
 function readMembership(bytes: Uint8Array, at: number): [Membership, number] {
-  if (at + 4 > bytes.length) throw new RangeError('it is cut off')
+  if (at + 4 > bytes.length) throw new RangeError('the section is truncated')
   const end = at + 4 + readU32(bytes, at)
-  if (end > bytes.length) throw new RangeError('it is cut off')
+  if (end > bytes.length) throw new RangeError('the section is truncated')
   return [decodeMembership(bytes.subarray(at + 4, end)), end]
 }
 
-/**
- * Of a checkpoint; null if it is of epoch 0. Throws an `EpaxosError` with code `corrupt`.
- */
+/** Reads the epoch start of a checkpoint; null in epoch 0. Throws an `EpaxosError` with code `corrupt`. */
 export function epochStartOf(reader: CheckpointReader): EpochStart | null {
   if (reader.header.epoch === 0) return null
   const start = decodeEpochStart(Buffer.concat([...reader.chunks(EPOCH_SECTION)]))
   if (start.members.epoch === reader.header.epoch) return start
-  throw new EpaxosError(ErrorCode.corrupt, 'a checkpoint says that it is of two epochs')
+  throw new EpaxosError(ErrorCode.corrupt, 'the header and the membership of a checkpoint have different epochs')
 }
 
 /**
- * What the data directory says of the epoch in which it is; null for epoch 0. That is the epoch of its newest
- * checkpoint (protocol.md §11). If that is damaged, an earlier one of the same epoch tells the members. Whether the
- * state in them is damaged, and what to do then, shows when it is restored.
+ * Reads the current epoch of a data directory, which is the epoch of its newest checkpoint (protocol.md §11); null for
+ * epoch 0. If that checkpoint is corrupt, an earlier one of the same epoch supplies the members. Corruption of the
+ * state itself is detected and handled during the restore.
  *
- * @throws EpaxosError `corrupt` if nothing tells the epoch: the replica must not take part in an earlier one again
+ * @throws EpaxosError `corrupt` if the epoch cannot be determined: the replica must never rejoin an earlier epoch
  */
 export function newestEpochStart(store: CheckpointStore): { readonly start: EpochStart; readonly id: number } | null {
   let newest: number | null = null
@@ -90,7 +89,7 @@ export function newestEpochStart(store: CheckpointStore): { readonly start: Epoc
   return null
 }
 
-/** Those that a replica dials: all members, and those that left with the last change, who may not know of it. */
+/** The peers to dial: all members, plus those removed by the last change, which may not know of it. */
 export function peersIn(start: EpochStart, id: number): ReadonlyMap<number, string> {
   const peers = new Map(addressesOf(start.members))
   const taken = new Set(peers.values())
@@ -99,7 +98,7 @@ export function peersIn(start: EpochStart, id: number): ReadonlyMap<number, stri
   return peers
 }
 
-/** Those who were members of the epoch before, and are not of this one. */
+/** The members of the previous epoch that are not members of this one. */
 function leaversOf({ members, previous }: EpochStart): MemberInfo[] {
   return previous.members.filter(({ id }) => rowOf(members, id) < 0)
 }
@@ -112,10 +111,10 @@ export function memberWith({ members }: Membership, incarnation: Uint8Array): Me
 const NOBODY = new Uint8Array(0)
 
 const WHAT_TO_DO =
-  'Nothing that was answered is lost as long as a majority of the other replicas has its disks. This directory lacks ' +
-  'votes and must not be used again: put back an undamaged disk of this replica, or replace it by a new member'
+  'No acknowledged write is lost as long as a majority of the other replicas have intact disks. This directory lacks ' +
+  'votes and must not be used again: reattach an intact disk of this replica, or replace it with a new member'
 
-/** The data directory has lost something that the replica has promised to others; with all that is wrong in it. */
+/** The error for a data directory that has lost promises made to peers. Lists all problems found. */
 export function damagedDirectory(damages: readonly string[]): EpaxosError {
   return new EpaxosError(ErrorCode.corrupt, `${damages.join('; ')}. ${WHAT_TO_DO}`)
 }

@@ -19,39 +19,39 @@ import { writeCheckpoint } from './write-checkpoint.ts'
 export interface RestoreBackupOptions {
   /** The path of the backup: the same file for every member of the new cluster. */
   readonly file: string
-  /** The data directory to make; it must be empty, or not exist. */
+  /** The data directory to create. It must be empty or not exist. */
   readonly data: string
-  /** Of the new member, from 0. */
+  /** The id of the new member, from 0. */
   readonly id: number
   /** How many members the new cluster has. */
   readonly replicas: number
   /** The name of the new cluster. Default `local`. */
   readonly cluster?: string
-  /** What the directory gets as its journal; see `ReplicaOptions`. */
+  /** The journal implementation of the directory; see `ReplicaOptions`. */
   readonly journal?: JournalKind
-  /** An empty machine of the kind that the old cluster had. */
+  /** An empty state machine of the kind that the old cluster ran. */
   readonly machine: StateMachine
   readonly progress?: Progress
 }
 
-const OPTIONS: readonly string[] = [...['file', 'data', 'id', 'replicas', 'cluster', 'journal', 'machine', 'progress']]
+const OPTIONS: readonly string[] = ['file', 'data', 'id', 'replicas', 'cluster', 'journal', 'machine', 'progress']
 
-/** Of the disk, besides the state: LMDB's own pages, for the checkpoint and the journal. */
+/** Disk space needed in addition to the state: LMDB's own pages for the checkpoint and the journal. */
 const SPARE_BYTES = 1 << 20
 
-/** What was restored. */
+/** Describes a restored backup. */
 export interface RestoredBackup {
   readonly about: About
   readonly header: CheckpointHeader
-  /** Names the backup. Members found a cluster together only if this is the same at all. */
+  /** Identifies the backup. Members bootstrap a cluster together only if they all have the same digest. */
   readonly digest: string
   readonly bytes: number
 }
 
 /**
- * Makes the data directory of a member of a new cluster, which begins with the state of a backup. The new cluster is in
- * epoch 0, its directories have incarnations of their own, and nothing of the old log is in it; the sessions are
- * (docs/backup.md). Then the member is started like any other.
+ * Creates the data directory for a member of a new cluster, with the state of a backup. The new cluster starts in epoch
+ * 0 with new incarnations. It keeps the sessions, but nothing of the old log (docs/backup.md). Afterwards, start the
+ * member as usual.
  *
  * @throws EpaxosError `not_a_backup`, `wrong_format`, `corrupt`, `exists`, `disk_full`, `storage`, `locked`, or
  *   `configuration`
@@ -59,20 +59,23 @@ export interface RestoredBackup {
 export async function restoreBackup(options: RestoreBackupOptions): Promise<RestoredBackup> {
   assertNames('a restore', options, OPTIONS, ErrorCode.configuration)
   const { file, data, id, replicas, cluster = 'local', journal = DEFAULT_JOURNAL, machine, progress } = options
-  check(isCount(replicas) && replicas >= 1 && replicas <= MAX_REPLICAS, `1 to ${MAX_REPLICAS} replicas: ${replicas}`)
-  check(isCount(id) && id < replicas, `replica ${id} of ${replicas}: ids count from 0`)
-  check(isClusterName(cluster), `not a cluster's name: ${cluster}`)
-  check(JOURNAL_KINDS.includes(journal), `journal is ${JOURNAL_KINDS.join(' or ')}, not ${journal}`)
+  check(
+    isCount(replicas) && replicas >= 1 && replicas <= MAX_REPLICAS,
+    `invalid replicas: must be 1 to ${MAX_REPLICAS}, got ${replicas}`,
+  )
+  check(isCount(id) && id < replicas, `invalid id: must be 0 to ${replicas - 1}, got ${id}`)
+  check(isClusterName(cluster), `invalid cluster name: ${cluster}`)
+  check(JOURNAL_KINDS.includes(journal), `invalid journal: must be ${JOURNAL_KINDS.join(' or ')}, got ${journal}`)
   const backup = await BackupFile.open(file, progress)
   try {
     const { about, digest, bytes, reader } = backup
-    // Any addresses: they may change with each start.
+    // Placeholder addresses suffice, because addresses may change with each start.
     const addresses = Array.from({ length: replicas }, (_, row) => `replica-${row}:1`)
     const [written, level] = [clusterVersionOf(reader.header), knownWith(machine)]
     if (!supports(level, written)) {
       throw new EpaxosError(
         ErrorCode.wrongFormat,
-        `the backup has ${clusterVersionText(written)}, and this program ${clusterVersionText(level)}`,
+        `the backup requires ${clusterVersionText(written)}, but this binary supports only ${clusterVersionText(level)}`,
       )
     }
     const members = initialMembership(addresses, { clusterVersion: level })
@@ -91,7 +94,7 @@ export async function restoreBackup(options: RestoreBackupOptions): Promise<Rest
   }
 }
 
-/** The only checkpoint of a directory, as of an empty journal. */
+/** Writes the only checkpoint of a directory whose journal is empty. */
 async function writeOnly(
   path: string,
   cluster: string,

@@ -39,17 +39,17 @@ export interface RestoreOptions
 
 /** The checkpoint that a replica was restored from. */
 export interface Restored {
-  /** It holds the effects of the journal's values up to this number; 0 without a checkpoint. */
+  /** The checkpoint covers the journal up to this value; 0 without a checkpoint. */
   readonly number: number
   readonly bytes: number
-  /** The state is not in it: see `CheckpointHeader.withoutState`. */
+  /** The checkpoint has no state: see `CheckpointHeader.withoutState`. */
   readonly withoutState: boolean
 }
 
 /**
- * Restores everything from the newest checkpoint, if there is one. A damaged one is never used: then it takes the one
- * before it, or no checkpoint, if the journal still reaches back so far. A directory that was restored from a backup
- * began with a checkpoint: its journal alone is never enough.
+ * Restores the replica from the newest checkpoint, if there is one. A corrupt checkpoint is never used: the replica
+ * falls back to the previous one, or to none, if the journal reaches back far enough. A directory restored from a
+ * backup started with a checkpoint, so its journal alone never suffices.
  *
  * @throws EpaxosError `corrupt` if the journal does not reach back, with a message that says what to do
  */
@@ -59,20 +59,21 @@ export async function restoreCheckpoint(options: RestoreOptions): Promise<Restor
   for (const number of [...store.whole].reverse()) {
     const read = await readUndamaged(options, number, (message) => {
       damages.push(message)
-      logger.error({ error: message }, 'a checkpoint is damaged: it is not used')
+      logger.error({ error: message }, 'skipping corrupt checkpoint')
     })
     if (read === null) continue
     const { reader, state } = read
     const { header, bytes } = reader
-    const has = `the journal has the values ${journal.first} to ${journal.last}`
-    // A checkpoint is written when the values before it are durable: what is missing now was lost.
-    if (journal.last < header.journal) throw damagedDirectory([...damages, `${has}, not ${header.journal}`])
+    const has = `the journal holds values ${journal.first} to ${journal.last}`
+    // A checkpoint is completed only after the values before it are durable, so missing values were lost.
+    if (journal.last < header.journal)
+      throw damagedDirectory([...damages, `${has}, but must reach value ${header.journal}`])
     if (journal.first > header.journal + 1) {
-      damages.push(`${has}, not those after ${header.journal}`)
+      damages.push(`${has}, but must continue from value ${header.journal}`)
       break
     }
     if (header.epoch !== options.identity.members.epoch) {
-      damages.push(`the checkpoint before is of epoch ${header.epoch}`)
+      damages.push(`the previous checkpoint is from epoch ${header.epoch}`)
       reader.close()
       break
     }
@@ -94,9 +95,8 @@ export async function restoreCheckpoint(options: RestoreOptions): Promise<Restor
 }
 
 /**
- * The state with which the epoch before has ended here: that of the checkpoint before this one, or none, and then what
- * the journal up to this one has committed. It executes again as in any restart, until the change of the members ends
- * it.
+ * Rebuilds the final state of the previous epoch: restores the previous checkpoint, if any, and replays the journal up
+ * to this one. Commands execute as in any restart, until the membership change ends the epoch.
  */
 async function restoreStateBefore(options: RestoreOptions, reader: CheckpointReader): Promise<void> {
   const { store, machine, executor, makeEngine, journal, identity, clock, logger } = options
@@ -104,7 +104,7 @@ async function restoreStateBefore(options: RestoreOptions, reader: CheckpointRea
   const { previous: members } = epochStartOf(reader) as EpochStart
   if (members.clusterVersion.format < OLDEST_MEMBER_FORMAT) {
     const todo = `run version ${RELEASES[OLDEST_MEMBER_FORMAT]} first, until it has written a checkpoint`
-    throw new EpaxosError(ErrorCode.foreignDirectory, `the state is still that of an older format: ${todo}`)
+    throw new EpaxosError(ErrorCode.foreignDirectory, `the state is still in an older format: ${todo}`)
   }
   const engine = await makeEngine(members)
   const row = rowOf(members, identity.id)
@@ -119,20 +119,22 @@ async function restoreStateBefore(options: RestoreOptions, reader: CheckpointRea
   const parts = { core: state.core, executor: state.executor, incarnations }
   const { number: after } = await restoreCheckpoint({
     ...options,
-    ...{ ...parts, store: before, identity: { ...identity, members } },
+    ...parts,
+    store: before,
+    identity: { ...identity, members },
   })
   await replayJournal(journal, after, members, { ...parts, clock, execute: () => state.execute() }, header.journal)
   if (!state.executor.closed) {
     throw damagedDirectory([`the journal up to value ${header.journal} does not end epoch ${members.epoch}`])
   }
   machine.useVersion?.(identity.members.clusterVersion)
-  logger.info({ epoch: members.epoch }, 'restored the state with which an epoch has ended')
+  logger.info({ epoch: members.epoch }, 'restored the final state of the previous epoch')
 }
 
-/** A checkpoint of which every chunk is what was written. */
+/** A checkpoint whose chunks have all been verified. */
 interface Undamaged {
   readonly reader: CheckpointReader
-  /** What the machine and the sessions will have; null if it is not needed, or not in it. */
+  /** The pending state of the machine and the sessions; null if it is not needed or not in the checkpoint. */
   readonly state: IncrementalRestore | null
 }
 
@@ -157,12 +159,12 @@ async function readUndamaged(
     const { header, sections } = reader
     const state = hasState || header.withoutState ? null : executor.beginRestore(chunksOf)
     for (const { name } of sections) if (!STATE_SECTIONS.includes(name)) await inSlices(chunksOf(name), clock)
-    // Such a machine reads all of its chunks when the rest has been taken over.
+    // A machine without incremental restore reads its chunks only after the rest is installed, so verify them now.
     if (state !== null && machine.beginRestore === undefined) await inSlices(chunksOf('machine'), clock)
     if (state !== null) await inSlices(state.steps, clock)
     return { reader, state }
   } catch (error) {
-    // A machine that refuses what is undamaged must not begin without it.
+    // If the machine rejects intact data, the replica must not start without that data.
     const isRefused = reader !== null && damage === null
     reader?.close()
     if (isRefused || !(error instanceof EpaxosError) || error.code !== ErrorCode.corrupt) throw error
@@ -175,15 +177,15 @@ function checkHeader({ header }: CheckpointReader, identity: MemberIdentity): vo
   const { cluster, id } = identity
   const [known, level] = [knownTo(identity), clusterVersionOf(header)]
   if (!supports(known, level)) {
-    const levels = `it has ${clusterVersionText(level)}, and this program knows ${clusterVersionText(known)}`
+    const levels = `it uses ${clusterVersionText(level)}, but this binary supports ${clusterVersionText(known)}`
     throw new EpaxosError(ErrorCode.outdated, `the checkpoint needs a newer version: ${levels}`)
   }
   if (header.cluster === cluster && header.id === id) return
   const whose = `replica ${header.id} of cluster ${header.cluster} in epoch ${header.epoch}`
-  throw new EpaxosError(ErrorCode.foreignDirectory, `the checkpoint is of ${whose}`)
+  throw new EpaxosError(ErrorCode.foreignDirectory, `the checkpoint belongs to ${whose}`)
 }
 
-/** The chunks are undamaged: what cannot be read now was written wrongly, and the replica must stop. */
+/** The chunks are verified, so a decoding error means that they were written incorrectly; the replica must stop. */
 function takeOver({ identity, core, incarnations }: RestoreOptions, reader: CheckpointReader): void {
   const { members } = identity
   decodeRecords(Buffer.concat([...reader.chunks('members')]), members, (record) => {
@@ -196,17 +198,16 @@ interface Replaying {
   readonly core: Core
   readonly incarnations: Pick<Incarnations, 'restore'>
   readonly clock: Clock
-  /** Does one turn's work of what the records committed, and returns whether it was everything. */
+  /** Executes one turn's worth of committed instances. Returns true if nothing remains. */
   readonly execute: () => boolean
 }
 
-/** How often the event loop may continue, in ms. */
+/** The interval at which the replay yields to the event loop, in ms. */
 const SLICE_MS = 20
 
 /**
- * Gives the journal after value `after`, up to value `upTo`, back to the core, and executes what each value has
- * committed before it reads the next one. Resolves with the bytes of the values. Throws an `EpaxosError` with code
- * `corrupt` at a record that is not what was written.
+ * Replays the journal values in `(after, upTo]` into the core, executing what each value commits before reading the
+ * next. Resolves with the total size of the values. Throws an `EpaxosError` with code `corrupt` at a corrupt record.
  */
 export async function replayJournal(
   journal: Journal,
@@ -218,7 +219,7 @@ export async function replayJournal(
   const pause = () => new Promise<void>((resolve) => clock.soon(resolve))
   let sliceEnd = clock.now() + SLICE_MS
   let bytes = 0
-  // What was committed when the checkpoint was taken comes before everything behind it, for the same reason as below.
+  // Instances committed at the time of the checkpoint execute before all later ones, for the same reason as below.
   while (!execute()) await pause()
   for (const { number, value } of journal.scan(after + 1)) {
     if (number > upTo) break
@@ -228,8 +229,8 @@ export async function replayJournal(
       else if (record.epoch === members.epoch) core.replay(record, number, index)
       else throw ofEpoch(record.epoch, number, members)
     })
-    // What had executed everywhere before the next value was written may have been forgotten: then what comes now need
-    // not know of it (protocol.md §10), and only the order of the journal says which of the two is first.
+    // Instances that had executed everywhere before the next value was written may have been truncated. Later instances
+    // then need not depend on them (protocol.md §10), and only the journal order says which comes first.
     while (!execute()) await pause()
     if (clock.now() < sliceEnd) continue
     await pause()
@@ -238,10 +239,10 @@ export async function replayJournal(
   return bytes
 }
 
-/** A checkpoint begins each epoch, and the journal before it goes. */
+/** Each epoch starts with a checkpoint, so a replay never crosses an epoch boundary. */
 function ofEpoch(epoch: number, number: number, members: Membership): EpaxosError {
-  const state = `the state before it of epoch ${members.epoch}`
-  return new EpaxosError(ErrorCode.corrupt, `value ${number} of the journal is of epoch ${epoch}, and ${state}`)
+  const state = `the state before it is from epoch ${members.epoch}`
+  return new EpaxosError(ErrorCode.corrupt, `journal value ${number} is from epoch ${epoch}, but ${state}`)
 }
 
 export interface StateOnlyOptions {
@@ -249,12 +250,12 @@ export interface StateOnlyOptions {
   readonly row: number
   readonly engine: Engine
   readonly machine: StateMachine
-  /** Those that its commands change; new ones if absent. */
+  /** The sessions that commands update; a new table if absent. */
   readonly sessions?: SessionTable
   readonly readBatch: ((number: number, index: number) => Batch | null) | null
 }
 
-/** Core and execution of a replica that does not run: what its data directory holds, without links and clients. */
+/** The core and executor of an offline replica: the state in its data directory, without links or clients. */
 export class StateOnly {
   readonly core: Core
   readonly executor: Executor
@@ -263,11 +264,14 @@ export class StateOnly {
     machine.useVersion?.(members.clusterVersion)
     this.core = new Core({ id: row, members, engine, random: Math.random, timing: DEFAULT_TIMING, start: 1, readBatch })
     this.executor = new Executor({
-      ...{ engine, machine, executed: this.core.executed, ownRow: row },
+      engine,
+      machine,
+      executed: this.core.executed,
+      ownRow: row,
       ...(sessions !== undefined && { sessions }),
       batchOf: (row, slot) => this.core.batchToExecute(row, slot),
       onExecuted: (row, slot, _, change) => this.core.markExecuted(row, slot, change),
-      // What comes after a change is void (protocol.md §11).
+      // Commands ordered after a membership change are void (protocol.md §11).
       reconfigure: (bytes) => {
         const next = tryDecodeMembership(bytes)
         return next !== null && mayFollow(members, next)
@@ -275,15 +279,15 @@ export class StateOnly {
     })
   }
 
-  /** All records are replayed: what is known may be read. */
+  /** Called after the replay, before the state is read. */
   end(journal: number): void {
     this.core.start(journal, 0)
     if (this.core.quorums.replicas === 1) this.#decide()
   }
 
   /**
-   * Who is alone commits what it has written down, and answers before the commit is on the disk: so it decides now what
-   * was open.
+   * A single-member cluster commits whatever it has journaled, and responds before the commit record is durable. Its
+   * open instances must therefore be decided now.
    */
   #decide(): void {
     this.core.markBootstrapped()
@@ -294,7 +298,7 @@ export class StateOnly {
     this.execute()
   }
 
-  /** Executes all that the records replayed so far have committed, as far as nothing is in the way; returns true. */
+  /** Executes every committed instance whose dependencies allow it. Always returns true. */
   execute(): true {
     const { number, commits } = this.core.take()
     this.core.durable(number)

@@ -4,21 +4,21 @@ import type { Clock } from '../clock.ts'
 /** About 10 ms for a machine as fast as the key-value store. */
 export const WORK_PER_TURN = 8 << 20
 
-/** Whatever its work, nothing takes more of a turn than this: peers that wait for this replica must not suspect it. */
+/** The time limit per turn, regardless of work units, so that waiting peers do not suspect this replica. */
 const TURN_MS = 20
 
-/** What one kind of work may take of each turn. */
+/** The budget per turn for one kind of work. */
 export function turnBudget(clock: Clock, work = WORK_PER_TURN): Budget {
   return new Budget({ work, ms: TURN_MS, now: () => clock.now() })
 }
 
-/** How much is done in one turn, in ms. */
+/** The time spent per turn, in ms. */
 const SLICE_MS = 5
 
 /**
- * Takes the steps of a long piece of work, some in each turn of the event loop.
+ * Runs the steps of a long task, spread over turns of the event loop.
  *
- * @param goesOn called between two turns; throws if nobody needs the rest any more
+ * @param throwIfAborted called between turns; throws if the task is no longer needed
  */
 export async function inSlices(steps: Iterable<unknown>, clock: Clock, goesOn = () => {}): Promise<void> {
   let end = clock.now() + SLICE_MS

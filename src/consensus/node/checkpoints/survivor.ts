@@ -22,11 +22,11 @@ import { SILENT } from '../logger.ts'
 import { newestEpochStart } from './epoch-start.ts'
 import { batchReader, replayJournal, restoreCheckpoint, StateOnly } from './restore.ts'
 
-/** Instances that are in a data directory and not in its state, as `row.slot`. */
+/** The instances that a data directory knows of but that are not in its state, as `row.slot`. */
 export interface MayBeLost {
-  /** Committed, but something that they depend on is not here. They may have been answered elsewhere. */
+  /** Committed, but a dependency is missing here. Other replicas may have acknowledged them. */
   readonly committed: readonly string[]
-  /** Proposed, and not known to be committed. They may have been committed and answered, at last by this replica. */
+  /** Proposed, but not known to be committed. They may have been committed and acknowledged, even by this replica. */
   readonly undecided: readonly string[]
 }
 
@@ -35,7 +35,7 @@ export interface Survivor {
   readonly about: About
   readonly header: CheckpointHeader
   readonly mayBeLost: MayBeLost
-  /** A backup of it, iterated once. */
+  /** The bytes of a backup of this state. Can be iterated once. */
   readonly pieces: Iterable<Uint8Array>
 }
 
@@ -44,19 +44,19 @@ export interface BackUpSurvivorOptions {
   readonly data: string
   /** The path of the backup; it must not exist. */
   readonly file: string
-  /** An empty machine of the kind that the cluster has. It executes the journal since the last checkpoint. */
+  /** An empty state machine of the kind that the cluster runs. It executes the journal after the last checkpoint. */
   readonly machine: StateMachine
 }
 
 /**
- * Writes a backup from the data directory of a stopped replica, for a cluster that has lost its majority or whose
- * replicas have diverged (docs/backup.md). The backup lacks the updates that this replica had not executed.
+ * Writes a backup from the data directory of a stopped replica, for a cluster that has lost its quorum or whose
+ * replicas have diverged (docs/backup.md). The backup lacks the writes that this replica had not executed.
  *
  * @throws EpaxosError `exists`, `foreign_directory`, `locked` while the replica runs, `corrupt`, `disk_full`,
  *   `storage`, or `configuration`
  */
 export async function backUpSurvivor(options: BackUpSurvivorOptions): Promise<Omit<Survivor, 'pieces'>> {
-  assertNames('a backup of a survivor', options, ['data', 'file', 'machine'], ErrorCode.configuration)
+  assertNames('an offline backup', options, ['data', 'file', 'machine'], ErrorCode.configuration)
   const machine = instantiate(options.machine)
   const created = await NewFile.create(options.file)
   try {
@@ -74,18 +74,18 @@ export async function backUpSurvivor(options: BackUpSurvivorOptions): Promise<Om
 const MAX_CHUNK_BYTES = 64 << 10
 
 /**
- * Reads the state from the data directory of a replica that does not run: the last checkpoint, and everything that the
- * journal has committed and that can be executed. It is a state that the cluster has had. Whatever this replica did not
- * know to be committed is not in it. The directory stays as it is, except for its lock.
+ * Reads the state from the data directory of a stopped replica: the last checkpoint, plus every committed instance in
+ * the journal that can be executed. The result is a state that the cluster once had. It lacks whatever this replica did
+ * not know to be committed. The directory is not modified, except for its lock.
  *
- * @param machine an empty one of the kind that the cluster has
+ * @param machine an empty state machine of the kind that the cluster runs
  * @throws EpaxosError `foreign_directory`, `locked` while the replica runs, `corrupt`, or `storage`
  */
 export async function readSurvivor(path: string, machine: StateMachine, takenAt: string): Promise<Survivor> {
   const identity = await readIdentity(path).catch((error) => {
-    throw storageError(`${path} cannot be read`, error)
+    throw storageError(`failed to read ${path}`, error)
   })
-  if (identity === null) throw new EpaxosError(ErrorCode.foreignDirectory, `${path} is not the data of a replica`)
+  if (identity === null) throw new EpaxosError(ErrorCode.foreignDirectory, `${path} is not a replica's data directory`)
   const { cluster, id: founder, replicas } = identity
   const directory = await DataDirectory.open(path, { cluster, id: founder, replicas, ...machineIn(machine) })
   let journal: Journal | null = null
@@ -108,7 +108,7 @@ async function readState(directory: DataDirectory, machine: StateMachine, journa
   const { cluster, id: founder, replicas, incarnation, origin } = directory.owner
   const newest = newestEpochStart(store)
   if (newest === null && replicas === 0) {
-    throw new EpaxosError(ErrorCode.foreignDirectory, 'the directory is of a replica that was never a member')
+    throw new EpaxosError(ErrorCode.foreignDirectory, 'the directory belongs to a replica that was never a member')
   }
   const founders = () =>
     initialMembership(
@@ -125,10 +125,18 @@ async function readState(directory: DataDirectory, machine: StateMachine, journa
   const { core, executor } = state
   const bytes = Buffer.from(incarnation, 'hex')
   const incarnations = new Incarnations({
-    ...{ id, members, clusterId: newest?.start.clusterId ?? null, incarnation: bytes, origin },
-    ...{ nonce: new Uint8Array(16), heard: () => 0, write: async () => 0, superseded() {}, bootstrapped() {} },
+    id,
+    members,
+    clusterId: newest?.start.clusterId ?? null,
+    incarnation: bytes,
+    origin,
+    nonce: new Uint8Array(16),
+    heard: () => 0,
+    write: async () => 0,
+    superseded() {},
+    bootstrapped() {},
   })
-  // The one before the newest stays as well: this directory may be all that is left.
+  // Keep the previous checkpoint too: this directory may be the only copy left.
   const kept = { whole: store.whole, read: (number: number) => store.read(number), settle: () => {} }
   const restored = origin === undefined ? {} : { origin }
   const identity = {
@@ -175,7 +183,7 @@ function lostOf(parts: Iterable<SnapshotPart>): MayBeLost {
   for (const part of parts) {
     if (part.kind !== 'open') continue
     const { type, row, slot } = part.record
-    // A promise alone says nothing of a command.
+    // A ballot promise alone does not imply a command.
     if (type === RecordType.com) committed.add(`${row}.${slot}`)
     else if (type !== RecordType.bal) undecided.add(`${row}.${slot}`)
   }

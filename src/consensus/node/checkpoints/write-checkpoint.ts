@@ -8,24 +8,24 @@ import type { CheckpointHeader, CheckpointStore } from '../../storage/checkpoint
 import type { Clock } from '../clock.ts'
 import { EPOCH_SECTION, type EpochStart, encodeEpochStart } from './epoch-start.ts'
 
-/** The sections that hold what has executed: all that a backup needs. */
+/** The sections that hold the applied state, which is all that a backup needs. */
 export const STATE_SECTIONS: readonly string[] = ['machine', 'sessions']
 
-/** How much is read in one turn, in ms. */
+/** The time spent per turn, in ms. */
 const SLICE_MS = 5
 
 /** What a checkpoint holds: its sections, in this order. */
 export interface Contents {
-  /** Of the epoch. */
+  /** The cluster version of the epoch. */
   readonly level: ClusterVersion
   /** How the epoch began; null for epoch 0. */
   readonly start: EpochStart | null
-  /** What is known of the starts of all members; null if this section comes last. */
+  /** The recorded starts of all members; null if this section is written last. */
   readonly members: readonly MemberRecord[] | null
   readonly core: Pick<CoreSnapshot, 'head' | 'parts' | 'release'>
   /**
-   * The {@link STATE_SECTIONS}. Null if the checkpoint before this one and the journal have them: then this one is
-   * small, however large the state is.
+   * The {@link STATE_SECTIONS}. Null if the state follows from the previous checkpoint and the journal, which keeps
+   * this checkpoint small however large the state is.
    */
   readonly state: readonly { readonly name: string; readonly chunks: Iterable<Uint8Array> }[] | null
 }
@@ -41,8 +41,8 @@ function* piecesOf({ level, start, members, core, state }: Contents): Generator<
 }
 
 /**
- * The bytes of a checkpoint in slices: each is of one section, and as much as one turn may read. An empty slice says
- * that this turn has found nothing yet.
+ * Yields the bytes of a checkpoint in slices, each from one section and limited to one turn's work. An empty slice
+ * means that the turn has produced no bytes yet.
  */
 export function* slicesOf(contents: Contents, limits: CheckpointLimits, clock: Clock): Generator<Piece, undefined> {
   let section = ''
@@ -81,10 +81,10 @@ export interface WriteOptions extends Contents {
   readonly id: number
   /** The checkpoint holds the effects of the journal's values up to this number, which must be durable. */
   readonly journal: number
-  /** Called when everything else is written: resolves with what was not known at the beginning. */
+  /** Called after everything else is written. Resolves with the data that was unknown at the start. */
   readonly seal?: () => Promise<Seal>
   readonly clock: Clock
-  /** Throws if nobody needs the checkpoint any more. */
+  /** Throws if the checkpoint is no longer needed. */
   readonly goesOn: () => void
 }
 
@@ -93,9 +93,9 @@ export interface Seal extends Pick<WriteOptions, 'journal'> {
 }
 
 /**
- * Writes a whole checkpoint, some of it in each turn. It becomes the newest one of the directory in one step, at the
- * end. Rejects with an `EpaxosError`: `storage`, `corrupt` if the contents cannot be read, or that of `goesOn`; nothing
- * has changed then.
+ * Writes a complete checkpoint, spread over turns. At the end it atomically becomes the newest one in the directory.
+ * Rejects, and changes nothing, with an `EpaxosError`: `storage`, `corrupt` if the contents cannot be read, or the
+ * error of `throwIfAborted`.
  */
 export async function writeCheckpoint(options: WriteOptions): Promise<void> {
   const { store, core, state, journal, seal, clock, goesOn } = options
@@ -123,12 +123,12 @@ export async function writeCheckpoint(options: WriteOptions): Promise<void> {
 
 export interface FirstCheckpointOptions extends Omit<WriteOptions, keyof Contents | 'journal'> {
   readonly start: EpochStart
-  /** The state with which the epoch before has ended; null as in {@link Contents.state}. It is released here. */
+  /** The final state of the previous epoch; null as in {@link Contents.state}. This function releases it. */
   readonly execution: ExecutionSnapshot | null
   readonly seal: () => Promise<Seal>
 }
 
-/** Writes the checkpoint with which an epoch begins at a replica that has its first state (protocol.md §11). */
+/** Writes the first checkpoint of an epoch, on a replica that has the initial state of the epoch (protocol.md §11). */
 export async function writeFirstCheckpoint({ execution, ...options }: FirstCheckpointOptions): Promise<void> {
   const { epoch, clusterVersion: level, quorums } = options.start.members
   const core = emptySnapshot(emptySnapshotHead(epoch, quorums.replicas))
@@ -144,21 +144,21 @@ export interface CheckpointLimits {
   /** A checkpoint is due when the journal has grown by this much, or by the size of the last one if that is larger. */
   readonly leastBytes: number
   /**
-   * Where the last one has at most {@link leastBytes}, the next one is also due after so many executed instances,
-   * when the journal has grown by half the size of the last one: a restart takes longer for them than for their bytes.
+   * If the last checkpoint is at most {@link leastBytes}, the next is also due after this many executed instances, once
+   * the journal has grown by half the size of the last one. Replay time then depends more on instances than bytes.
    */
   readonly leastInstances: number
-  /** What is written in one turn ends with the first of these. */
+  /** A slice ends when either limit is reached. */
   readonly sliceBytes: number
   readonly sliceMs: number
   /**
-   * Of a checkpoint for which nobody waits, besides twice what the journal grows by: on one disk, the journal waits for
-   * what the checkpoint writes.
+   * The write rate of a checkpoint that is not being waited for, in addition to twice the growth of the journal. It is
+   * throttled because checkpoint writes delay journal writes on a shared disk.
    */
   readonly bytesPerMs: number
   /**
-   * From a journal of so many times the size at which a checkpoint is due, peers that lack what it holds get a
-   * checkpoint instead, if one helps them: it costs them less.
+   * Once the journal exceeds this multiple of the checkpoint threshold, lagging peers get a checkpoint instead of its
+   * batches, if a checkpoint helps them. That is cheaper for them.
    */
   readonly longFactor: number
 }
