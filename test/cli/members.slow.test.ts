@@ -151,7 +151,7 @@ test('a change is waited for behind a proxy that does not forward /livez', async
 })
 
 test('a change is waited for while the replica is too busy to say that it lives, or one answer is lost', async () => {
-  const busy = JSON.stringify({ error: { code: 'busy', message: 'too many connections are open' } })
+  const busy = JSON.stringify({ error: { code: 'busy', message: 'too many open connections' } })
   let looks = 0
   const full = createServer(({ url: path }, response) => {
     if (path !== '/livez') setTimeout(() => response.end(JSON.stringify(fake.members())), 7000)

@@ -90,7 +90,7 @@ test('a cluster that is not founded has no name yet: no request is sent to it', 
   const replicas = await Replicas.open({ open: [0] })
   const refusal = await rejection(connect(replicas.url(0)))
   assert.is(refusal.code, 'not_ready')
-  assert.match(refusal.message, /not founded/)
+  assert.match(refusal.message, /not bootstrapped/)
   await Promise.all([replicas.start(1), replicas.start(2)])
   await replicas.ready()
   const client = await connect(replicas.url(0))

@@ -85,7 +85,7 @@ test('each call refuses options that it does not know, and does nothing', async 
     )
   }
   for (const where of [{ host: '127.0.0.1' }, { port: 0 }, { host: '127.0.0.1', port: Number.NaN }]) {
-    await rejects(serveClients(replica, where as Untyped), ['configuration', /a host, and a port/])
+    await rejects(serveClients(replica, where as Untyped), ['configuration', /must be a host and a port/])
   }
   assert.is(await db.get('a'), null)
   await db.close()

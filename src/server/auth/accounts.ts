@@ -96,8 +96,8 @@ export class Accounts {
     } catch (error) {
       if (error instanceof EpaxosError) throw error
       const { message } = error as Error
-      this.#logger.error({ error: message }, 'a password or a secret could not be checked')
-      throw new EpaxosError(ErrorCode.resources, `the replica could not compute a hash: ${message}`)
+      this.#logger.error({ error: message }, 'failed to verify a password or secret')
+      throw new EpaxosError(ErrorCode.resources, `failed to compute a password hash: ${message}`)
     }
   }
 
@@ -134,7 +134,7 @@ export class Accounts {
     const others = [...(this.#replica.users?.all.values() ?? [])].filter((user) => user.name !== name)
     const left = [...others.map((user) => user.roles), ...(roles === null ? [] : [roles])]
     if (this.secret.isNeeded || left.length === 0 || left.some((each) => each.has(Role.admin))) return
-    const why = 'without a secret, one user at least must be an administrator of everything'
+    const why = 'without a secret, at least one user must have the admin role for all keys'
     throw new EpaxosError(ErrorCode.badChange, why)
   }
 
@@ -168,9 +168,9 @@ export class Accounts {
     for (const [name, user] of users) {
       if (before.get(name) === user) continue
       const roles = user.roles.grants.map(grantText)
-      this.#logger.info({ user: name, roles }, before.has(name) ? 'a user was changed' : 'a user was added')
+      this.#logger.info({ user: name, roles }, before.has(name) ? 'user changed' : 'user added')
     }
-    for (const name of before.keys()) if (!users.has(name)) this.#logger.info({ user: name }, 'a user was removed')
+    for (const name of before.keys()) if (!users.has(name)) this.#logger.info({ user: name }, 'user removed')
   }
 
   /** The user, if his password came from this network before. */
@@ -200,7 +200,7 @@ export class Accounts {
   #ended(user: User | undefined, name: string, address: string): Principal {
     if (user === undefined) {
       this.#attempts.failed(address, name)
-      throw new EpaxosError(ErrorCode.unauthorized, 'the user or the password is wrong')
+      throw new EpaxosError(ErrorCode.unauthorized, 'invalid username or password')
     }
     this.#attempts.succeeded(address, name)
     const met = this.#met.get(user.credentials) ?? new Set()
@@ -312,7 +312,8 @@ export class Principal {
         return group
       }
       reader.open(group, 0)
-      if (reader.end !== group.length) throw new EpaxosError(ErrorCode.malformed, 'not one group of commands')
+      if (reader.end !== group.length)
+        throw new EpaxosError(ErrorCode.malformed, 'invalid request: must be exactly one group of commands')
       if (!roles.has(Role.admin)) this.#checkAll(group, roles)
       return user === null ? group : ownSession(user, group)
     } catch (error) {
@@ -344,7 +345,7 @@ export class Principal {
 }
 
 function forbidden(name: string): EpaxosError {
-  return new EpaxosError(ErrorCode.forbidden, `the roles of ${name} do not allow this`)
+  return new EpaxosError(ErrorCode.forbidden, `permission denied for user ${name}`)
 }
 
 /**

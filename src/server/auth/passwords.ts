@@ -64,7 +64,7 @@ export class Passwords {
   async #inTurn<Result>(address: string, hash: () => Promise<Result>): Promise<Result> {
     const line = this.#lines.get(address) ?? []
     if (this.#waiting >= MAX_WAITING || line.length >= MAX_OF_ADDRESS) {
-      throw new EpaxosError(ErrorCode.busy, 'too many passwords are being checked')
+      throw new EpaxosError(ErrorCode.busy, 'too many pending password checks')
     }
     this.#waiting++
     this.#lines.set(address, line)
@@ -135,7 +135,7 @@ export class Attempts {
   /** Resolves when this try may be made. Rejects with an `EpaxosError` with code `busy` if too many wait. */
   async turn(address: string, user: string): Promise<void> {
     const waitMs = this.waitMs(address, user)
-    if (waitMs > MAX_WAIT_MS) throw new EpaxosError(ErrorCode.busy, 'too many wrong passwords came from this address')
+    if (waitMs > MAX_WAIT_MS) throw new EpaxosError(ErrorCode.busy, 'too many failed logins from this address')
     if (waitMs > 0) await pause(waitMs, undefined, { ref: false })
   }
 

@@ -31,7 +31,8 @@ export class Access {
     openPaths = OPEN_PATHS,
   ) {
     const wrong = openPaths.find((path) => !OPENABLE.includes(path))
-    if (wrong !== undefined) throw new EpaxosError('configuration', `${wrong} cannot be open: ${OPENABLE.join(', ')}`)
+    if (wrong !== undefined)
+      throw new EpaxosError('configuration', `invalid open path: must be one of ${OPENABLE.join(', ')}, got ${wrong}`)
     this.openPaths = openPaths
     this.#host = host
     this.#scheme = replica.security.tls === null ? 'http' : 'https'
@@ -55,12 +56,15 @@ export class Access {
    */
   checkOrigin(origin: string, host: string): void {
     if (origin !== '' && !this.#origins.has(origin.toLowerCase())) {
-      throw new EpaxosError(ErrorCode.forbidden, 'this origin is not allowed: it must be in --allowed-origins')
+      throw new EpaxosError(ErrorCode.forbidden, 'origin not allowed: it must be listed in --allowed-origins')
     }
     if (origin !== '' || this.#accounts.secret.isNeeded || host === '') return
     const name = host.toLowerCase().replace(/:\d*$/, '')
     if (isIP(name.replace(/^\[|\]$/g, '')) === 0 && !this.#hosts.has(name)) {
-      throw new EpaxosError(ErrorCode.forbidden, `without a secret the host name ${name} must be in --allowed-origins`)
+      throw new EpaxosError(
+        ErrorCode.forbidden,
+        `host ${name} not allowed: without a secret, it must be listed in --allowed-origins`,
+      )
     }
   }
 
@@ -81,13 +85,14 @@ export class Access {
     if (name !== undefined && password !== undefined) {
       return accounts.known(name, password, address) ?? accounts.login(name, password, address)
     }
-    const why = 'the secret is missing or wrong, or a user with his password: Authorization: Bearer SECRET'
+    const why = 'missing or invalid credentials: send Authorization: Bearer SECRET, or Bearer USER:PASSWORD'
     throw new EpaxosError(ErrorCode.unauthorized, why)
   }
 
   #allow(text: string): void {
     const url = URL.canParse(text) ? new URL(text) : null
-    if (url === null || url.origin === 'null') throw new EpaxosError('configuration', `not an origin: ${text}`)
+    if (url === null || url.origin === 'null')
+      throw new EpaxosError('configuration', `invalid origin: must be a URL such as https://example.org, got ${text}`)
     this.#origins.add(url.origin)
     this.#hosts.add(url.hostname)
   }

@@ -48,7 +48,7 @@ export const MAX_UNSENT_BYTES = 64 << 20
 /** A silent client is pinged first; its link is closed if nothing comes. */
 const SILENT_CLIENT_MS = 32_000
 
-const TOO_MUCH = new EpaxosError(ErrorCode.busy, 'too much of this client is unanswered')
+const TOO_MUCH = new EpaxosError(ErrorCode.busy, 'too many requests or unread responses in flight for this client')
 
 export const CLIENT_LINKS: LinkOptions = {
   maxMessageBytes: MAX_FRAME_BYTES,
@@ -149,7 +149,7 @@ export class ClientLinks {
   opened(socket: LinkSocket): LinkEvents {
     const link = new ClientLink(socket, this.#accounts.anonymous)
     this.#links.add(link)
-    this.#waitFor(link, 'no hello', HANDSHAKE_TIMEOUT_MS)
+    this.#waitFor(link, 'timed out waiting for the client hello', HANDSHAKE_TIMEOUT_MS)
     socket.send(encodeChallenge({ nonce: link.nonce, needsSecret: !this.#accounts.isOpen }))
     return {
       message: (bytes, binary) => this.#onMessage(link, bytes, binary),
@@ -160,7 +160,7 @@ export class ClientLinks {
 
   #onMessage(link: ClientLink, bytes: Uint8Array, binary: boolean): void {
     try {
-      if (!binary) throw new EpaxosError(ErrorCode.malformed, 'text instead of a frame')
+      if (!binary) throw new EpaxosError(ErrorCode.malformed, 'invalid WebSocket message: must be binary, got text')
       decodeFromClient(bytes, (message) => this.#onClientMessage(link, message))
     } catch (error) {
       if (!(error instanceof EpaxosError)) throw error
@@ -179,13 +179,17 @@ export class ClientLinks {
         if (!(error instanceof EpaxosError)) throw error
         this.#refuse(link, error.code, error.message)
       })
-    } else throw new EpaxosError(ErrorCode.malformed, 'handshake out of turn')
+    } else throw new EpaxosError(ErrorCode.malformed, 'unexpected message at this stage of the handshake')
   }
 
   async #greet(link: ClientLink, hello: Hello): Promise<void> {
     const { version, proof, clusterId, user } = hello
     if (version < OLDEST_CLIENT_VERSION) {
-      return this.#refuse(link, ErrorCode.malformed, `version ${OLDEST_CLIENT_VERSION} is needed here, not ${version}`)
+      return this.#refuse(
+        link,
+        ErrorCode.malformed,
+        `unsupported client protocol version: must be at least ${OLDEST_CLIENT_VERSION}, got ${version}`,
+      )
     }
     if (user !== '') return this.#onUser(link, hello)
     if (this.#accounts.isOpen) return this.#admit(link, clusterId, this.#accounts.anonymous)
@@ -194,21 +198,31 @@ export class ClientLinks {
     const expected = proving === null ? new Uint8Array(0) : await this.#accounts.computed(proving)
     const isRight = expected.length > 0 && proof.length === expected.length && timingSafeEqual(proof, expected)
     if (isRight) this.#admit(link, clusterId, this.#accounts.administrator)
-    else this.#refuse(link, ErrorCode.unauthorized, 'the secret is missing or wrong, or a user with his password')
+    else
+      this.#refuse(
+        link,
+        ErrorCode.unauthorized,
+        'missing or invalid credentials: a secret, or a username and password, is required',
+      )
   }
 
   /** The first hello of a user has a nonce; the second one, after another challenge, the proof. */
   async #onUser(link: ClientLink, { user, proof, clusterId }: Hello): Promise<void> {
     if (link.exchange === null) {
-      if (proof.length !== NONCE_BYTES) throw new EpaxosError(ErrorCode.malformed, 'not the nonce of a user')
+      if (proof.length !== NONCE_BYTES)
+        throw new EpaxosError(
+          ErrorCode.malformed,
+          `invalid client nonce: must be ${NONCE_BYTES} bytes, got ${proof.length}`,
+        )
       const { salt, iterations } = this.#accounts.challenge(user)
       link.exchange = { user, clientNonce: proof, serverNonce: link.nonce, salt, iterations }
-      this.#waitFor(link, 'no proof', HASHING_TIMEOUT_MS)
+      this.#waitFor(link, 'timed out waiting for the password proof', HASHING_TIMEOUT_MS)
       link.socket?.send(encodeChallenge({ nonce: link.nonce, needsSecret: true, salt, iterations }))
       return
     }
     link.stage = 'proving'
-    if (user !== link.exchange.user) throw new EpaxosError(ErrorCode.malformed, 'the proof of another user')
+    if (user !== link.exchange.user)
+      throw new EpaxosError(ErrorCode.malformed, 'the username changed during the handshake')
     const address = link.socket?.remoteAddress ?? ''
     const { principal, answer } = await this.#accounts.prove(link.exchange, proof, address)
     this.#admit(link, clusterId, principal, answer)
@@ -221,10 +235,10 @@ export class ClientLinks {
   #admit(link: ClientLink, expected: string, principal: Principal, proof?: Uint8Array): void {
     if (link.socket === null) return
     const { id, clusterId, notReady } = this.#replica
-    if (id === null) return this.#refuse(link, ErrorCode.notReady, 'the replica belongs to no cluster yet')
-    if (clusterId === null) return this.#refuse(link, ErrorCode.notReady, 'the cluster is not founded yet')
+    if (id === null) return this.#refuse(link, ErrorCode.notReady, 'this replica has not joined a cluster yet')
+    if (clusterId === null) return this.#refuse(link, ErrorCode.notReady, 'the cluster is not bootstrapped yet')
     if (expected !== '' && expected !== clusterId) {
-      return this.#refuse(link, ErrorCode.foreignCluster, `this is a replica of another cluster: ${clusterId}`)
+      return this.#refuse(link, ErrorCode.foreignCluster, `this replica belongs to another cluster: ${clusterId}`)
     }
     if (this.#replica.members().leaving) {
       return this.#refuse(link, ErrorCode.notReady, notReady ?? 'this replica was removed from the cluster')
@@ -232,7 +246,7 @@ export class ClientLinks {
     this.#endHandshake(link)
     link.stage = 'admitted'
     link.principal = principal
-    link.endListening = this.#accounts.onEnd(principal, () => this.#drop(link, 'its user has changed'))
+    link.endListening = this.#accounts.onEnd(principal, () => this.#drop(link, 'user was changed or removed'))
     link.socket.settle()
     link.socket.send(this.#welcome(proof))
   }
@@ -296,7 +310,7 @@ export class ClientLinks {
     if (link.socket === null) return
     for (const frame of frames(parts, FRAME_BYTES)) link.unsent.push(frame)
     this.#sendOn(link)
-    if (link.unsentBytes > MAX_UNSENT_BYTES) this.#cutOff(link, 'the client does not take its answers')
+    if (link.unsentBytes > MAX_UNSENT_BYTES) this.#cutOff(link, 'client is not reading its responses')
   }
 
   /**
@@ -330,7 +344,7 @@ export class ClientLinks {
   note(why: string): void {
     this.dropped++
     if (this.dropped > 100 && this.dropped % 1000 !== 0) return
-    this.#logger.warn({ why, dropped: this.dropped }, 'client disconnected')
+    this.#logger.warn({ reason: why, dropped: this.dropped }, 'dropped client connection')
   }
 
   #hangUp(link: ClientLink, code: number): void {

@@ -23,7 +23,10 @@ export function callCollection({ type, key, method }: CollectionTarget, call: Ca
   const [Type, contents] = COLLECTIONS[type]
   const methods = Object.getOwnPropertyNames(Type.prototype).filter((name) => name !== 'constructor')
   if (method !== null && !methods.includes(method)) {
-    throw new EpaxosError(ErrorCode.notFound, `no such path: behind the key stands one of ${methods.join(', ')}`)
+    throw new EpaxosError(
+      ErrorCode.notFound,
+      `path not found: the method after the key must be one of ${methods.join(', ')}`,
+    )
   }
   let hasWritten = false
   // Where the replica refuses a command, it has answered the request: the promise stays open.
@@ -42,7 +45,7 @@ export function callCollection({ type, key, method }: CollectionTarget, call: Ca
     try {
       reply.json(jsonOf(await collection[method ?? contents]?.(...args)))
     } catch (error) {
-      if (!(error instanceof EpaxosError)) reply.fail(malformed(`${method} takes other arguments, or fewer`))
+      if (!(error instanceof EpaxosError)) reply.fail(malformed(`invalid arguments for ${method}`))
       // It has taken an element that is no UTF-8.
       else if (hasWritten && !(error instanceof CommandError)) reply.unknown(error.code, error.message)
       else if (!error.message.includes(OR_BYTES)) reply.fail(error)

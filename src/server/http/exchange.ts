@@ -176,7 +176,7 @@ export class Reply {
   read(limit: number, done: (body: Uint8Array) => void): void {
     if (!this.hasBody) return done(new Uint8Array(0))
     const { request } = this
-    const tooLarge = () => this.hangUp(ErrorCode.tooLarge, `a body has at most ${limit} bytes here`)
+    const tooLarge = () => this.hangUp(ErrorCode.tooLarge, `request body too large: must be at most ${limit} bytes`)
     if (Number(request.headers['content-length'] ?? 0) > limit) return tooLarge()
     const chunks: Buffer[] = []
     request.on('data', (chunk: Buffer) => {
@@ -184,7 +184,8 @@ export class Reply {
       this.#bodyBytes += chunk.length
       receivingBytes += chunk.length
       if (this.#bodyBytes > limit) return tooLarge()
-      if (receivingBytes > MAX_RECEIVING_BYTES) return this.hangUp(ErrorCode.busy, 'too much is being received')
+      if (receivingBytes > MAX_RECEIVING_BYTES)
+        return this.hangUp(ErrorCode.busy, 'too many request bodies are being received')
       chunks.push(chunk)
     })
     request.on('end', () => {

@@ -18,17 +18,17 @@ const strictDecoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 
 /** The fields of an object that has no others than these. */
 export function record(given: unknown, what: string, names: readonly string[]): Fields {
-  if (typeof given !== 'object' || given === null || Array.isArray(given)) throw malformed(`${what} is an object`)
+  if (typeof given !== 'object' || given === null || Array.isArray(given)) throw malformed(`${what} must be an object`)
   for (const name of Object.keys(given))
-    if (!names.includes(name)) throw malformed(`${what} has no ${JSON.stringify(name).slice(0, 80)}`)
+    if (!names.includes(name)) throw malformed(`unknown field ${JSON.stringify(name).slice(0, 80)} in ${what}`)
   return given as Fields
 }
 
 /** The value of a body in UTF-8. No name occurs twice in one object. */
-export function parseJson(body: Uint8Array, problem = 'the body is not JSON in UTF-8'): unknown {
+export function parseJson(body: Uint8Array, problem = 'invalid body: must be JSON in UTF-8'): unknown {
   const [value, text] = decoded(body, problem)
   const repeated = repeatedName(text)
-  if (repeated !== null) throw malformed(`${JSON.stringify(repeated).slice(0, 80)} occurs twice in one object`)
+  if (repeated !== null) throw malformed(`duplicate field ${JSON.stringify(repeated).slice(0, 80)}`)
   return value
 }
 
@@ -60,7 +60,7 @@ export function parseChange(body: Uint8Array): AskedChange {
 
 function flagOf(fields: Fields, name: string): boolean {
   const flag = fields[name]
-  if (typeof flag !== 'boolean') throw malformed(`"${name}" is true or false`)
+  if (typeof flag !== 'boolean') throw malformed(`"${name}" must be true or false`)
   return flag
 }
 
@@ -73,12 +73,12 @@ function changeOf(fields: Fields): ChangeRequest {
   if (names === 'readOnly') return { kind: 'writes', isReadOnly: flagOf(fields, 'readOnly') }
   if (names === 'upgrade' && fields.upgrade === true) return { kind: 'upgrade' }
   const all = '{"add"}, {"remove"}, {"replace", "by"}, {"readOnly"} or {"upgrade": true}'
-  throw malformed(`a change is ${all}, each with an optional "force"`)
+  throw malformed(`a membership change must be ${all}, each with an optional "force"`)
 }
 
 function addressOf(fields: Fields, name: string): string {
   const text = fields[name]
-  if (typeof text !== 'string') throw malformed(`"${name}" is a string, HOST:PORT`)
+  if (typeof text !== 'string') throw malformed(`"${name}" must be a string of the form HOST:PORT`)
   try {
     return peerAddress(text)
   } catch (error) {
@@ -89,7 +89,7 @@ function addressOf(fields: Fields, name: string): string {
 function idOf(fields: Fields, name: string): number {
   const id = fields[name]
   if (Number.isInteger(id) && (id as number) >= 0 && (id as number) <= MAX_MEMBER_ID) return id as number
-  throw malformed(`"${name}" is the id of a member, a whole number from 0 to ${MAX_MEMBER_ID}`)
+  throw malformed(`"${name}" must be a member id: an integer from 0 to ${MAX_MEMBER_ID}`)
 }
 
 const encoder = new TextEncoder()
@@ -144,7 +144,7 @@ function condition(given: unknown): Condition {
     if ('equals' in fields || 'equals64' in fields) return { key, equals: bytesOf(fields, 'equals') }
   }
   throw malformed(
-    'a condition is {"key", "equals"}, {"key", "equals64"}, {"key", "absent": true} or {"key", "present": true}',
+    'a condition must be {"key", "equals"}, {"key", "equals64"}, {"key", "absent": true} or {"key", "present": true}',
   )
 }
 
@@ -163,18 +163,18 @@ function operation(given: unknown): Operation {
     return { increment: keyOf(fields, 'increment'), by: 'by' in fields ? step(fields.by) : 1 }
   }
   throw malformed(
-    'an operation is {"put", "value"}, {"put", "value64"}, {"delete"}, {"get"}, {"ttl"} or {"increment", "by"}',
+    'an operation must be {"put", "value"}, {"put", "value64"}, {"delete"}, {"get"}, {"ttl"} or {"increment", "by"}',
   )
 }
 
 function lifetime(given: unknown): number | undefined {
   if (given === undefined || (Number.isSafeInteger(given) && (given as number) >= 1)) return given as number | undefined
-  throw malformed('"ttlMs" is a whole number from 1')
+  throw malformed('"ttlMs" must be an integer of 1 or more')
 }
 
 function step(given: unknown): number {
   if (Number.isSafeInteger(given)) return given as number
-  throw malformed('"by" is a whole number within ±(2^53-1)')
+  throw malformed('"by" must be an integer within ±(2^53-1)')
 }
 
 function keyOf(fields: Fields, name: string): Uint8Array {
@@ -186,13 +186,13 @@ function bytesOf(fields: Fields, name: 'value' | 'equals'): Uint8Array {
   if (name in fields) return utf8(fields[name], `"${name}"`)
   const encoded = fields[`${name}64`]
   const bytes = typeof encoded === 'string' ? Buffer.from(encoded, 'base64') : null
-  if (bytes === null || bytes.toString('base64') !== encoded) throw malformed(`"${name}64" is base64, with its padding`)
+  if (bytes === null || bytes.toString('base64') !== encoded) throw malformed(`"${name}64" must be padded base64`)
   return bytes
 }
 
 function utf8(given: unknown, name: string): Uint8Array {
-  if (typeof given !== 'string') throw malformed(`${name} is a string`)
-  if (/\p{Surrogate}/u.test(given)) throw malformed(`${name} holds half a character`)
+  if (typeof given !== 'string') throw malformed(`${name} must be a string`)
+  if (/\p{Surrogate}/u.test(given)) throw malformed(`${name} contains an unpaired surrogate`)
   return encoder.encode(given)
 }
 
@@ -211,7 +211,7 @@ function each<T>(fields: Fields, name: string, read: (given: unknown) => T): T[]
 function list(fields: Fields, name: string): unknown[] {
   const value = name in fields ? fields[name] : []
   if (Array.isArray(value)) return value
-  throw malformed(`"${name}" is a list`)
+  throw malformed(`"${name}" must be an array`)
 }
 
 /** The bytes as text; null if they are not UTF-8. */

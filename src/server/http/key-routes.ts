@@ -88,7 +88,7 @@ export function responding(
   }
 }
 
-const NO_KEY = new EpaxosError(ErrorCode.notFound, 'there is no such key')
+const NO_KEY = new EpaxosError(ErrorCode.notFound, 'key not found')
 
 function refuseOutcome(reply: Reply, outcome: Outcome, where = ''): void {
   const { code, message } = failureOf(outcome, where) ?? NO_KEY
@@ -127,7 +127,7 @@ export function read(
   answer: (result: Uint8Array) => void,
 ): void {
   const { replica, reply, principal, token } = call
-  if (token === '' && consistency === 'min') throw malformed('consistency=min needs Epaxos-Token')
+  if (token === '' && consistency === 'min') throw malformed('consistency=min requires the Epaxos-Token header')
   const respond = responding(call, true, (result) => {
     const { ageMs } = replica
     if (consistency === 'stale') reply.mark('Epaxos-Age-Ms', ageMs === null ? 'unknown' : String(Math.ceil(ageMs)))
@@ -158,7 +158,7 @@ function submitIf(condition: Condition, operation: Operation, call: Call): void 
   submit(transactionCommand({ if: [condition], then: [operation] }), call, (bytes) => {
     const { succeeded, results } = readTransactionResult(bytes)
     if (succeeded) answerBare(call.reply, results[0] as CommandResult)
-    else call.reply.refuse(ErrorCode.changed, 'the key is not as the headers demand')
+    else call.reply.refuse(ErrorCode.changed, 'precondition failed: the key does not satisfy If-Match or If-None-Match')
   })
 }
 
@@ -172,7 +172,7 @@ export function increment(key: Uint8Array, call: Call): void {
   reply.read(MAX_STEP_BYTES, (body) => {
     const text = Buffer.from(body).toString('latin1').trim()
     const step = text === '' ? 1 : /^-?\d+$/.test(text) ? Number(text) : Number.NaN
-    if (!Number.isSafeInteger(step)) throw malformed('a step is a whole number within ±(2^53-1)')
+    if (!Number.isSafeInteger(step)) throw malformed('invalid increment: must be an integer within ±(2^53-1)')
     submit(incrementCommand(key, step), call, (result) => {
       const { outcome, value } = readResult(result)
       if (outcome === Outcome.done) reply.send(ContentType.text, value)
@@ -203,7 +203,7 @@ export function callFunction(name: string, call: Call): void {
   })
 }
 
-const NO_LIST = 'the arguments are a list in JSON, such as ["12A", "Ada"]'
+const NO_LIST = 'invalid arguments: must be a JSON array, such as ["12A", "Ada"]'
 
 /** The body is a list in JSON, or empty for none. */
 export function readArguments({ reply }: Call, use: (args: unknown[]) => void): void {
@@ -225,10 +225,10 @@ function rangeOf(query: string): AskedRange {
   const fields = fieldsOf(query, ['prefix', 'after', 'limit', 'values', 'consistency'])
   const { prefix, after, limit = String(MAX_PAGE_KEYS), values = 'false', consistency } = fields
   if (!/^[1-9]\d{0,3}$/.test(limit) || Number(limit) > MAX_PAGE_KEYS) {
-    throw malformed(`limit is a whole number from 1 to ${MAX_PAGE_KEYS}`)
+    throw malformed(`invalid limit: must be an integer from 1 to ${MAX_PAGE_KEYS}`)
   }
-  if (values !== 'true' && values !== 'false') throw malformed('values is true or false')
-  if (consistency === 'log') throw malformed('keys are not read through the log')
+  if (values !== 'true' && values !== 'false') throw malformed('invalid values parameter: must be true or false')
+  if (consistency === 'log') throw malformed('consistency=log is not supported for listing keys')
   return {
     ...(prefix !== undefined && { prefix: keyPart('prefix', prefix) }),
     ...(after !== undefined && { after: keyPart('after', after) }),
@@ -279,7 +279,7 @@ export interface AskedWatch {
  */
 export function watchOf(query: string, last: string): AskedWatch {
   const { prefix = '', present = 'false', token = '' } = fieldsOf(query, ['prefix', 'present', 'token'])
-  if (present !== 'true' && present !== 'false') throw malformed('present is true or false')
+  if (present !== 'true' && present !== 'false') throw malformed('invalid present parameter: must be true or false')
   return { prefix: keyPart('prefix', prefix), present: present === 'true', token: last || token }
 }
 

@@ -66,7 +66,10 @@ export class Looking {
   page(reply: Reply): void {
     this.#page ??= readPage()
     if (this.#page === null)
-      return reply.refuse(ErrorCode.resources, 'the page cannot be read; in a source tree, run `npm run build`')
+      return reply.refuse(
+        ErrorCode.resources,
+        'failed to read the dashboard page; in a source tree, run `npm run build`',
+      )
     const { html, policy } = this.#page
     reply.send(ContentType.page, html, { 'Content-Security-Policy': policy, 'Referrer-Policy': 'no-referrer' })
   }
@@ -75,12 +78,12 @@ export class Looking {
   async lives(reply: Reply, asked: AskedInstances): Promise<void> {
     const rows = this.#replica.members().members.length
     if ('row' in asked && asked.row >= rows)
-      return reply.refuse(ErrorCode.malformed, `there are ${rows} rows, from 0 on`)
-    if (!this.#peers.mayAsk) return reply.refuse(ErrorCode.busy, 'too many others are asking')
+      return reply.refuse(ErrorCode.malformed, `invalid row: must be from 0 to ${rows - 1}, got ${asked.row}`)
+    if (!this.#peers.mayAsk) return reply.refuse(ErrorCode.busy, 'too many concurrent instance queries')
     try {
       reply.json(await livesOf(this.#replica, this.#peers, asked))
     } catch (error) {
-      reply.refuse(ErrorCode.resources, `what is known of it cannot be told: ${(error as Error).message}`)
+      reply.refuse(ErrorCode.resources, `failed to collect the instance history: ${(error as Error).message}`)
     }
   }
 
@@ -90,7 +93,7 @@ export class Looking {
 
   /** Sends events until the client goes, or the port is closed. Never rejects. */
   async events(reply: Reply): Promise<void> {
-    if (this.isFull) return reply.refuse(ErrorCode.busy, 'too many others are looking')
+    if (this.isFull) return reply.refuse(ErrorCode.busy, 'too many clients are connected to /events')
     const viewer = new Viewer()
     if (this.#viewers.size === 0) this.#begin()
     this.#viewers.add(viewer)

@@ -143,12 +143,12 @@ interface LifeQuestion {
 export function instancesOf(name: string, query: string): AskedInstances {
   if (name === '') {
     const { key = '' } = fieldsOf(query, ['key'])
-    if (key === '') throw malformed('ask for /instances/ROW.SLOT, or /instances?key=KEY')
+    if (key === '') throw malformed('missing instance or key: use /instances/ROW.SLOT or /instances?key=KEY')
     return { key: keyPart('key', key) }
   }
   const [row, slot] = (/^(\d{1,2})\.(\d{1,16})$/.exec(name)?.slice(1) ?? []).map(Number)
   if (row === undefined || !Number.isSafeInteger(slot) || slot === 0 || query !== '') {
-    throw malformed('an instance is ROW.SLOT, as 0.17; slots count from 1')
+    throw malformed('invalid instance: must be ROW.SLOT, such as 0.17; slots start at 1')
   }
   return { row, slot: slot as number }
 }

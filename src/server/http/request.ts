@@ -65,24 +65,24 @@ export class BadRequest extends EpaxosError {
 }
 
 /** Only the path of clients opens WebSockets; what follows such a request on another path is never run. */
-export const NO_WEBSOCKET = bad('there is no WebSocket on this path')
+export const NO_WEBSOCKET = bad('WebSocket upgrade is not supported on this path')
 
 export const CLIENT_PATH = '/client'
 
 export const WEBSOCKET_ONLY = new BadRequest(
   426,
   ErrorCode.malformed,
-  'this path takes a WebSocket: a proxy in between must pass on the headers Upgrade and Connection',
+  'this path requires a WebSocket upgrade: a proxy must forward the Upgrade and Connection headers',
 )
 
 /** Throws a {@link BadRequest}. */
 export function readHead(request: IncomingMessage): Head {
   const { rawHeaders, headers, httpVersion } = request
   if (rawHeaders.length > 2 * MAX_HEADER_LINES) {
-    throw new BadRequest(431, ErrorCode.tooLarge, `a request has at most ${MAX_HEADER_LINES} header lines`)
+    throw new BadRequest(431, ErrorCode.tooLarge, `too many headers: must be at most ${MAX_HEADER_LINES}`)
   }
   if (httpVersion !== '1.1' && httpVersion !== '1.0') {
-    throw new BadRequest(505, ErrorCode.malformed, 'HTTP/1.1 and HTTP/1.0 are spoken here')
+    throw new BadRequest(505, ErrorCode.malformed, 'unsupported HTTP version: must be HTTP/1.1 or HTTP/1.0')
   }
   const hasOptions = checkNames(rawHeaders)
   const header = (name: string) => {
@@ -91,9 +91,9 @@ export function readHead(request: IncomingMessage): Head {
   }
   const hasBody = checkFraming(request)
   const { authority, target } = partsOf(request.url ?? '')
-  if (headers.host === undefined && httpVersion === '1.1') throw bad('the Host line is missing')
+  if (headers.host === undefined && httpVersion === '1.1') throw bad('missing Host header')
   const host = authority ?? headers.host ?? ''
-  if (!HOST.test(host)) throw bad('not a host')
+  if (!HOST.test(host)) throw bad('invalid Host header')
   const mark = target.indexOf('?')
   return {
     method: request.method?.toLowerCase() ?? '',
@@ -115,7 +115,7 @@ function checkNames(rawHeaders: readonly string[]): boolean {
     const name = (rawHeaders[i] as string).toLowerCase()
     const isOption = OPTIONS.has(name)
     if (!isOption && !ONCE.has(name)) continue
-    if (seen.has(name)) throw bad(`the line ${name} comes twice`)
+    if (seen.has(name)) throw bad(`duplicate header: ${name}`)
     seen.add(name)
     hasOptions ||= isOption
   }
@@ -126,11 +126,12 @@ function checkNames(rawHeaders: readonly string[]): boolean {
 function checkFraming({ headers, httpVersion }: IncomingMessage): boolean {
   const length = headers['content-length']
   const coding = headers['transfer-encoding']
-  if (length !== undefined && !/^\d{1,15}$/.test(length)) throw bad('Content-Length is a number')
+  if (length !== undefined && !/^\d{1,15}$/.test(length))
+    throw bad('invalid Content-Length: must be a non-negative integer')
   if (coding === undefined) return Number(length ?? 0) > 0
-  if (length !== undefined) throw bad('Transfer-Encoding and Content-Length exclude each other')
-  if (coding.toLowerCase() !== 'chunked') throw bad('the only Transfer-Encoding is chunked')
-  if (httpVersion !== '1.1') throw bad('Transfer-Encoding needs HTTP/1.1')
+  if (length !== undefined) throw bad('Transfer-Encoding and Content-Length are mutually exclusive')
+  if (coding.toLowerCase() !== 'chunked') throw bad('unsupported Transfer-Encoding: must be chunked')
+  if (httpVersion !== '1.1') throw bad('Transfer-Encoding requires HTTP/1.1')
   return true
 }
 
@@ -138,7 +139,8 @@ function checkFraming({ headers, httpVersion }: IncomingMessage): boolean {
 function partsOf(url: string): { authority: string | null; target: string } {
   if (url.startsWith('/') || url === '*') return { authority: null, target: url }
   const [, authority, rest] = ABSOLUTE.exec(url) ?? []
-  if (authority === undefined || rest === undefined) throw bad('not a path')
+  if (authority === undefined || rest === undefined)
+    throw bad('invalid request target: must be a path or an absolute URL')
   return { authority, target: rest.startsWith('/') ? rest : `/${rest}` }
 }
 
@@ -244,7 +246,7 @@ export function targetOf(method: string, path: string): Target {
   if (rest !== undefined) return collectionTarget(method, type as CollectionTarget['type'], rest)
   const name = NAMES.find((known) => path === `/${known}`)
   if (name !== undefined) return { name }
-  throw new EpaxosError(ErrorCode.notFound, 'no such path')
+  throw new EpaxosError(ErrorCode.notFound, 'path not found')
 }
 
 function keyTarget(method: string, rest: string): Target {
@@ -266,9 +268,12 @@ function decodeKey(segment: string): Uint8Array {
 }
 
 export function checkedKey(key: Uint8Array): Uint8Array {
-  if (key.length === 0) throw malformed('a key has at least 1 byte')
+  if (key.length === 0) throw malformed('key must not be empty')
   if (key.length <= MAX_HTTP_KEY_BYTES) return key
-  throw new EpaxosError(ErrorCode.tooLarge, `a key has at most ${MAX_HTTP_KEY_BYTES} bytes over HTTP`)
+  throw new EpaxosError(
+    ErrorCode.tooLarge,
+    `key too long: must be at most ${MAX_HTTP_KEY_BYTES} bytes over HTTP, got ${key.length}`,
+  )
 }
 
 /** Bytes from their percent codes. Throws an `EpaxosError` with code `malformed`. */
@@ -277,13 +282,14 @@ function decodeBytes(text: string): Uint8Array {
   let length = 0
   for (let i = 0; i < text.length; i++) {
     const character = text.charCodeAt(i)
-    if (character <= 0x20 || character >= 0x7f) throw malformed('a key is percent-encoded')
+    if (character <= 0x20 || character >= 0x7f) throw malformed('invalid key: must be percent-encoded')
     if (character !== 0x25) {
       bytes[length++] = character
       continue
     }
     const code = text.slice(i + 1, i + 3)
-    if (!/^[0-9a-fA-F]{2}$/.test(code)) throw malformed('a percent code has two hexadecimal digits')
+    if (!/^[0-9a-fA-F]{2}$/.test(code))
+      throw malformed('invalid percent-encoding: % must be followed by two hexadecimal digits')
     bytes[length++] = Number.parseInt(code, 16)
     i += 2
   }
@@ -295,7 +301,7 @@ export function consistencyOf(query: string): Consistency {
   if (query === '') return 'linearizable'
   const consistency = CONSISTENCIES.find((name) => query === `consistency=${name}`)
   if (consistency !== undefined) return consistency
-  throw malformed(`the query can only be consistency=${CONSISTENCIES.join(' or consistency=')}`)
+  throw malformed(`invalid query: must be consistency=${CONSISTENCIES.join(' or consistency=')}`)
 }
 
 /** Seconds with up to three digits behind the point. */
@@ -309,18 +315,18 @@ const TAG = new RegExp(`^"([0-9a-f]{${2 * TAG_BYTES}})"$`)
 /** Throws `malformed` for what a request that is no read cannot ask for. */
 export function checkNoRead(query: string): void {
   const consistency = consistencyOf(query)
-  if (consistency !== 'linearizable') throw malformed(`consistency=${consistency} is for reads`)
+  if (consistency !== 'linearizable') throw malformed(`consistency=${consistency} is only valid for reads`)
 }
 
 /** The lifetime that `PUT /kv/KEY?ttl=SECONDS` gives, in ms; undefined without one. Throws `malformed`. */
 export function ttlOf(query: string): number | undefined {
   if (query === '') return undefined
   if (query.startsWith('consistency=')) return void checkNoRead(query)
-  if (!query.startsWith('ttl=')) throw malformed('the query of a PUT can only be ttl=SECONDS')
+  if (!query.startsWith('ttl=')) throw malformed('invalid query for PUT: must be ttl=SECONDS')
   const seconds = query.slice('ttl='.length)
   const ms = SECONDS.test(seconds) ? Math.round(Number(seconds) * 1000) : 0
   if (ms >= 1) return ms
-  throw malformed('ttl is a number of seconds, at least 0.001')
+  throw malformed('invalid ttl: must be a number of seconds, at least 0.001')
 }
 
 /** Says what a key is, in headers: its tag, and how many seconds are left of its lifetime. */
@@ -349,7 +355,7 @@ export function conditionOf(header: (name: string) => string, key: Uint8Array): 
   if (match === '*' && noneMatch === '') return { key, present: true }
   const tag = TAG.exec(match.replace(WEAK, ''))?.[1]
   if (tag !== undefined && noneMatch === '') return { key, unchanged: Buffer.from(tag, 'hex') }
-  throw malformed('a write has one condition: If-Match with the ETag of a GET, If-Match: *, or If-None-Match: *')
+  throw malformed('invalid precondition: must be exactly one of If-Match: ETAG, If-Match: *, or If-None-Match: *')
 }
 
 /**
@@ -360,8 +366,9 @@ export function fieldsOf<Name extends string>(query: string, names: readonly Nam
   for (const part of query === '' ? [] : query.split('&')) {
     const at = part.indexOf('=')
     const name = names.find((known) => known === part.slice(0, at))
-    if (name === undefined) throw malformed(`a query has fields NAME=VALUE, here ${names.join(', ')}`)
-    if (fields[name] !== undefined) throw malformed(`${name} comes twice`)
+    if (name === undefined)
+      throw malformed(`invalid query parameter: must be NAME=VALUE, where NAME is one of ${names.join(', ')}`)
+    if (fields[name] !== undefined) throw malformed(`duplicate query parameter: ${name}`)
     fields[name] = part.slice(at + 1)
   }
   return fields
@@ -371,7 +378,10 @@ export function fieldsOf<Name extends string>(query: string, names: readonly Nam
 export function keyPart(name: string, text: string): Uint8Array {
   const bytes = decodeBytes(text.replaceAll('+', '%20'))
   if (bytes.length <= MAX_HTTP_KEY_BYTES) return bytes
-  throw new EpaxosError(ErrorCode.tooLarge, `${name} has at most ${MAX_HTTP_KEY_BYTES} bytes over HTTP`)
+  throw new EpaxosError(
+    ErrorCode.tooLarge,
+    `${name} too long: must be at most ${MAX_HTTP_KEY_BYTES} bytes over HTTP, got ${bytes.length}`,
+  )
 }
 
 const SESSION = /^[\x21-\x7e]{1,64}$/
@@ -387,19 +397,19 @@ export function sessionOf(header: (name: string) => string): GroupOptions | unde
   const acknowledgement = header('epaxos-acknowledged')
   if (session === '') {
     if (request === '' && acknowledgement === '') return undefined
-    throw malformed('Epaxos-Request and Epaxos-Acknowledged need Epaxos-Session')
+    throw malformed('Epaxos-Request and Epaxos-Acknowledged require Epaxos-Session')
   }
-  if (!SESSION.test(session)) throw malformed('Epaxos-Session has 1 to 64 visible ASCII characters')
+  if (!SESSION.test(session)) throw malformed('invalid Epaxos-Session: must be 1 to 64 visible ASCII characters')
   const first = wholeNumber('Epaxos-Request', request)
   const acknowledged = acknowledgement === '' ? 0 : wholeNumber('Epaxos-Acknowledged', acknowledgement)
-  if (first < 1) throw malformed('Epaxos-Request counts from 1')
-  if (acknowledged >= first) throw malformed('Epaxos-Acknowledged is below Epaxos-Request')
+  if (first < 1) throw malformed('invalid Epaxos-Request: must be 1 or more')
+  if (acknowledged >= first) throw malformed('invalid Epaxos-Acknowledged: must be less than Epaxos-Request')
   return { session, first, acknowledged }
 }
 
 function wholeNumber(name: string, text: string): number {
   const number = NUMBER.test(text) ? Number(text) : Number.NaN
-  if (!(number < Number.MAX_SAFE_INTEGER)) throw malformed(`${name} is a whole number below 2^53`)
+  if (!(number < Number.MAX_SAFE_INTEGER)) throw malformed(`invalid ${name}: must be a non-negative integer below 2^53`)
   return number
 }
 

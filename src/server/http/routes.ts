@@ -115,13 +115,15 @@ export class Routes {
     if (needed !== null && !isOpen) principal.demand(needed)
     if (!methods.includes(method)) {
       const allowed = methods.map((method) => method.toUpperCase()).join(', ')
-      return reply.refuse(ErrorCode.methodNotAllowed, `this path takes ${allowed}`, { Allow: allowed })
+      return reply.refuse(ErrorCode.methodNotAllowed, `method not allowed: must be one of ${allowed}`, {
+        Allow: allowed,
+      })
     }
     if (isOfStore !== undefined && isOfStore !== (replica.users !== null)) {
-      const why = `the state machine of this cluster is ${isOfStore ? 'no' : 'a'} key-value store`
+      const why = `the state machine of this cluster is ${isOfStore ? 'not a' : 'a'} key-value store`
       throw new EpaxosError(
         ErrorCode.notFound,
-        `no such path: ${why}${isOfStore ? '; POST /call/NAME calls a function' : ''}`,
+        `path not found: ${why}${isOfStore ? '; POST /call/NAME calls a function' : ''}`,
       )
     }
     const session = hasOptions ? sessionOf(header) : undefined
@@ -143,7 +145,7 @@ export class Routes {
       return method === 'delete' ? deleteValue(target.key, call) : getValue(target.key, call)
     }
     const hasCondition = method === 'post' && (head.header('if-match') !== '' || head.header('if-none-match') !== '')
-    if (hasCondition) throw malformed('If-Match and If-None-Match are for PUT and DELETE of /kv/KEY')
+    if (hasCondition) throw malformed('If-Match and If-None-Match are only valid for PUT and DELETE of /kv/KEY')
     if (target.name === 'collection') return callCollection(target, call)
     if (target.name === 'keys') return listKeys(call)
     if (target.name === 'watch') return this.#watch(call)
@@ -171,10 +173,11 @@ export class Routes {
 
   /** For proxies that cannot see what is a write: with `for=writes`, only replicas that take writes are ready. */
   #ready(reply: Reply, isForWrites: boolean): void {
-    if (!this.#port.isPrepared()) return reply.refuse(ErrorCode.notReady, 'it practises; clients are served meanwhile')
+    if (!this.#port.isPrepared())
+      return reply.refuse(ErrorCode.notReady, 'warming up; client requests are already served')
     const { id, forWrites } = this.#replica
     if (!isForWrites || (id !== null && forWrites.includes(id))) return reply.json({ ready: true })
-    reply.refuse(ErrorCode.diskFull, 'this replica takes no writes at present, and others do')
+    reply.refuse(ErrorCode.diskFull, 'this replica is not accepting writes, but other replicas are')
   }
 
   /** Never rejects. The library for it is loaded when it is first needed: a start would take a tenth more CPU time. */
@@ -186,25 +189,24 @@ export class Routes {
       const numbers = { ...this.#replica.metrics(), ...this.#port.numbers() }
       reply.send(ContentType.metrics, await prometheusText(info, numbers))
     } catch (error) {
-      reply.refuse(ErrorCode.resources, `the metrics cannot be made: ${(error as Error).message}`)
+      reply.refuse(ErrorCode.resources, `failed to collect metrics: ${(error as Error).message}`)
     }
   }
 
   /** Never rejects. */
   async #backup(call: Call): Promise<void> {
     const { reply } = call
-    if (this.#backups === MAX_BACKUPS) return reply.refuse(ErrorCode.busy, 'other backups are being read')
+    if (this.#backups === MAX_BACKUPS) return reply.refuse(ErrorCode.busy, 'too many concurrent backups')
     this.#backups++
     try {
       const backup = await this.#replica.backup()
       this.#endWith(call)
       const cut = await reply.stream(ContentType.bytes, backup.bytes, backup.pieces)
       backup.close()
-      if (cut !== undefined)
-        this.#port.logger.error({ error: cut.message }, 'a backup could not be read, and was cut off')
+      if (cut !== undefined) this.#port.logger.error({ error: cut.message }, 'failed to read backup; download aborted')
     } catch (error) {
       if (error instanceof EpaxosError) reply.fail(error)
-      else reply.refuse(ErrorCode.resources, `the backup cannot be made: ${(error as Error).message}`)
+      else reply.refuse(ErrorCode.resources, `failed to create backup: ${(error as Error).message}`)
     } finally {
       this.#backups--
     }

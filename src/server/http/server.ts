@@ -93,11 +93,17 @@ export async function serveClients(replica: StoreRequests, options: ServeOptions
   assertNames('a server', options, OPTIONS, ErrorCode.configuration)
   const { host, port: wanted } = options
   if (typeof host !== 'string' || !(wanted >= 0 && wanted <= 65_535)) {
-    throw new EpaxosError(ErrorCode.configuration, `a server has a host, and a port up to 65535: ${host}, ${wanted}`)
+    throw new EpaxosError(
+      ErrorCode.configuration,
+      `invalid listen address: must be a host and a port from 0 to 65535, got ${host}, ${wanted}`,
+    )
   }
   const secret = secretBytes(options.secret)
   if (secret === null && !isLoopback(options.host)) {
-    throw new EpaxosError(ErrorCode.configuration, `serving clients beyond loopback (${options.host}) needs a secret`)
+    throw new EpaxosError(
+      ErrorCode.configuration,
+      `a secret is required to serve clients on a non-loopback address (${options.host})`,
+    )
   }
   const server = new ClientPort(replica, { ...options, secret })
   const port = await server.listen()
@@ -150,7 +156,7 @@ class ClientPort {
   async listen(): Promise<number> {
     const { host, port: wanted } = this.#options
     const port = await listen(this.#server, { host, port: wanted })
-    this.#server.on('error', (error) => this.logger.warn({ error: error.message }, 'a connection was not taken'))
+    this.#server.on('error', (error) => this.logger.warn({ error: error.message }, 'failed to accept connection'))
     this.access.listening(port)
     this.replica.security.recordListener(host, 'clients')
     this.looking.start()
@@ -257,8 +263,8 @@ class ClientPort {
     this.#beyondLimit++
     if (performance.now() - this.#warnedAtMs < WARNING_INTERVAL_MS) return
     const { maxConnections } = this.#options
-    const fields = { maxConnections, beyond: this.#beyondLimit }
-    this.logger.warn(fields, 'clients open more connections than fit: idle ones are closed, new ones refused')
+    const fields = { maxConnections, overLimit: this.#beyondLimit }
+    this.logger.warn(fields, 'client connection limit reached; closing idle connections or refusing new ones')
     this.#warnedAtMs = performance.now()
     this.#beyondLimit = 0
   }
@@ -285,7 +291,7 @@ class ClientPort {
     const connection = this.#connectionOf(request.socket)
     try {
       if (connection.ended) return
-      if (connection.busy) throw bad('an upgrade waits for the answers before it')
+      if (connection.busy) throw bad('cannot upgrade the connection while earlier requests are pending')
       if (!offersWebSocket(request)) return this.#decline(request, socket, head)
       const { path, host, origin, hasBody } = readHead(request)
       if (path !== CLIENT_PATH || hasBody) throw NO_WEBSOCKET
@@ -340,13 +346,13 @@ function isOfferWithBody(request: IncomingMessage): boolean {
   return coding !== undefined || Number(length ?? 0) > 0
 }
 
-const NO_HTTP = bad('this is no HTTP request')
-const NO_TUNNEL = new BadRequest(405, ErrorCode.methodNotAllowed, 'there are no tunnels here')
-const NO_ROOM = new BadRequest(503, ErrorCode.busy, 'too many connections are open')
+const NO_HTTP = bad('malformed HTTP request')
+const NO_TUNNEL = new BadRequest(405, ErrorCode.methodNotAllowed, 'CONNECT is not supported')
+const NO_ROOM = new BadRequest(503, ErrorCode.busy, 'too many open connections')
 
-const LONG_HEAD = `the lines of a request have at most ${MAX_HEADER_BYTES} bytes`
+const LONG_HEAD = `request headers too large: must be at most ${MAX_HEADER_BYTES} bytes`
 const FAILURES: Readonly<Record<string, BadRequest>> = {
   HPE_HEADER_OVERFLOW: new BadRequest(431, ErrorCode.tooLarge, LONG_HEAD),
   HPE_CHUNK_EXTENSIONS_OVERFLOW: new BadRequest(413, ErrorCode.tooLarge, 'too many chunk extensions'),
-  ERR_HTTP_REQUEST_TIMEOUT: new BadRequest(408, ErrorCode.malformed, 'the request did not arrive in time'),
+  ERR_HTTP_REQUEST_TIMEOUT: new BadRequest(408, ErrorCode.malformed, 'timed out reading the request'),
 }

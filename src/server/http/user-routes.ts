@@ -22,7 +22,8 @@ function whenNew(call: Call, done: () => void): void {
 
 export function listUsers(call: Call): void {
   const { replica, principal, reply } = call
-  if (!principal.isAdmin) throw new EpaxosError(ErrorCode.forbidden, 'only administrators see the users')
+  if (!principal.isAdmin)
+    throw new EpaxosError(ErrorCode.forbidden, 'permission denied: listing users requires the admin role')
   whenNew(call, () => {
     const users = [...(replica.users?.all.values() ?? [])]
     reply.json(usersJson(users.filter((user) => principal.roles.manages(user.roles))))
@@ -31,7 +32,8 @@ export function listUsers(call: Call): void {
 
 export function changeUser(name: string, call: Call, accounts: Accounts, logger: Logger): void {
   const { replica, reply, principal, head } = call
-  if (!principal.isAdmin) throw new EpaxosError(ErrorCode.forbidden, 'only administrators change users')
+  if (!principal.isAdmin)
+    throw new EpaxosError(ErrorCode.forbidden, 'permission denied: changing users requires the admin role')
   /**
    * The rules are checked for all users that there are now, and the command names them: if somebody else changes one at
    * this moment, nothing is done. `roles` are those that the user gets; null if he is removed.
@@ -43,11 +45,13 @@ export function changeUser(name: string, call: Call, accounts: Accounts, logger:
         const { outcome } = readResult(result)
         if (outcome === Outcome.done) {
           const about = { user: name, by: principal.name, method: head.method.toUpperCase() }
-          logger.info(about, 'a client has changed a user')
+          logger.info(about, 'user change applied for client')
           reply.noContent()
-        } else if (outcome === Outcome.unmet) reply.refuse(ErrorCode.badChange, 'somebody else has just changed users')
-        else if (outcome === Outcome.tooLarge) reply.refuse(ErrorCode.tooLarge, `there are ${MAX_USERS} users already`)
-        else reply.refuse(ErrorCode.notFound, 'there is no such user')
+        } else if (outcome === Outcome.unmet)
+          reply.refuse(ErrorCode.badChange, 'users were changed concurrently; retry')
+        else if (outcome === Outcome.tooLarge)
+          reply.refuse(ErrorCode.tooLarge, `too many users: the limit is ${MAX_USERS}`)
+        else reply.refuse(ErrorCode.notFound, 'user not found')
       })
     })
   if (head.method === 'delete') return change(null, (expected) => deleteUserCommand(name, expected))
@@ -86,7 +90,7 @@ function parseUser(body: Uint8Array): AskedUser {
   const fields = record(parseJson(body), 'the user', ['roles', 'password', ...KEPT])
   const { roles, password } = fields
   if (!Array.isArray(roles) || !roles.every((role) => typeof role === 'string')) {
-    throw malformed('"roles" is a list of texts ROLE or ROLE:PREFIX')
+    throw malformed('"roles" must be an array of strings of the form ROLE or ROLE:PREFIX')
   }
   return { roles: new Roles(roles.map(parseGrant)), credentials: credentialsIn(fields, password) }
 }
@@ -103,20 +107,22 @@ function credentialsIn(fields: Fields, password: unknown): AskedUser['credential
   }
   const isPassword = typeof password === 'string' && password.length > 0 && password.length <= MAX_PASSWORD_LENGTH
   if (isPassword && kept.length === 0) return (hash) => hash(password)
-  throw malformed(`a user has "password", of up to ${MAX_PASSWORD_LENGTH} characters, or all of ${KEPT.join(', ')}`)
+  throw malformed(
+    `invalid credentials: must be "password" (1 to ${MAX_PASSWORD_LENGTH} characters) or all of ${KEPT.join(', ')}`,
+  )
 }
 
 function bytesOf(fields: Fields, name: string, length: number): Uint8Array {
   const text = fields[name]
   const bytes = typeof text === 'string' ? Buffer.from(text, 'base64') : null
   if (bytes?.length === length && bytes.toString('base64') === text) return bytes
-  throw malformed(`"${name}" is ${length} bytes in base64`)
+  throw malformed(`"${name}" must be ${length} bytes in base64`)
 }
 
 /** The same for all: before it proves anything, a client learns the number of any name. */
 function iterationsOf(given: unknown): number {
   if (given === ITERATIONS) return ITERATIONS
-  throw malformed(`"iterations" is ${ITERATIONS}`)
+  throw malformed(`"iterations" must be ${ITERATIONS}`)
 }
 
 function usersJson(users: readonly User[]): object {

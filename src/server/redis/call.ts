@@ -166,13 +166,13 @@ export class Call {
   name(at: number): Buffer {
     const bytes = this.bytes(at)
     if (bytes.length <= MAX_NAME_BYTES) return bytes
-    throw new Refusal(`ERR patterns and names have at most ${MAX_NAME_BYTES} bytes`)
+    throw new Refusal(`ERR pattern or name too long: must be at most ${MAX_NAME_BYTES} bytes`)
   }
 
   pattern(at: number): Buffer {
     const bytes = this.name(at)
     if (effortOf(bytes) <= MAX_EFFORT) return bytes
-    throw new Refusal(`ERR a pattern has at most ${MAX_EFFORT} bytes from its first star to the last one`)
+    throw new Refusal(`ERR pattern too complex: must have at most ${MAX_EFFORT} bytes from its first * to its last`)
   }
 
   text(at: number): string {

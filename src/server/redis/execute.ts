@@ -16,8 +16,8 @@ const QUEUED: Plan = answer((out) => out.status('QUEUED'))
 
 /** The memory that the commands between `MULTI` and `EXEC` take at most. */
 const MAX_QUEUED_BYTES = 16 << 20
-const TOO_LONG = `ERR a command has at most ${MAX_COMMAND_BYTES} bytes and ${MAX_KEPT_ARGUMENTS} arguments`
-const TOO_MANY = `ERR the commands of a transaction take at most ${MAX_QUEUED_BYTES} bytes of memory`
+const TOO_LONG = `ERR command too large: the limit is ${MAX_COMMAND_BYTES} bytes and ${MAX_KEPT_ARGUMENTS} arguments`
+const TOO_MANY = `ERR transaction too large: queued commands must use at most ${MAX_QUEUED_BYTES} bytes of memory`
 
 export const NO_MEMORY = "OOM command not allowed when used memory > 'maxmemory'."
 
@@ -33,7 +33,7 @@ export function planOf(args: Args, isTooLong: boolean, context: Context): Plan |
   try {
     if (isWebPage(args)) {
       session.isOver = true
-      return refused('ERR this port does not speak HTTP')
+      return refused('ERR HTTP is not supported on the Redis port')
     }
     // Not even its name is there.
     if (args.length === 0) throw new Refusal(TOO_LONG)

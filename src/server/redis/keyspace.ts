@@ -39,7 +39,7 @@ export class KeyspaceEvents {
     const watch = new Watch(new Uint8Array(0), {}, askReplica(this.#replica))
     this.#watch = watch
     this.#publish(watch).catch((error) => {
-      this.#logger.warn({ error: error.message }, 'no events of keys are sent for a moment')
+      this.#logger.warn({ error: error.message }, 'failed to watch keys for keyspace notifications; retrying')
       const retry = () => {
         if (this.#watch !== watch) return
         this.#watch = null

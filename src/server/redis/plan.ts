@@ -105,7 +105,9 @@ export function asOne(plan: Plan): Plan {
   if (operations.length < 2 && conditions === undefined) return plan
   const command = sequenceCommand(operations, conditions)
   if (command.length <= MAX_STORE_BYTES) return { ...plan, command }
-  throw new Refusal(`ERR what is done at one moment has at most ${MAX_STORE_BYTES} bytes, with some for each part`)
+  throw new Refusal(
+    `ERR atomic operation too large: must be at most ${MAX_STORE_BYTES} bytes, including per-command overhead`,
+  )
 }
 
 /** Changes something, at one moment. */

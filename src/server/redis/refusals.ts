@@ -37,7 +37,7 @@ export function missing(status: Status, reads: boolean): string {
 
 /** No client of Redis repeats a command after this word by itself. */
 function unknown(message: string): string {
-  return `UNKNOWN the command may be done, now or later: ${message}`
+  return `UNKNOWN outcome unknown: the command may have been applied, or may still be: ${message}`
 }
 
 /** The store could not do a command. */

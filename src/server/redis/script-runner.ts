@@ -192,7 +192,7 @@ class ScriptCommands {
     if (!ALLOWED.has(command)) throw new Refusal('ERR This Redis command is not allowed from script')
     if (!takes(command, args.length)) throw new Refusal('ERR Wrong number of args calling Redis command from script')
     if (args.some(({ length }) => length > MAX_VALUE_BYTES)) {
-      throw new Refusal(`ERR an argument has at most ${MAX_VALUE_BYTES} bytes`)
+      throw new Refusal(`ERR argument too large: must be at most ${MAX_VALUE_BYTES} bytes`)
     }
     if (isReadOnly && (flags.includes('write') || PUBLISHING.includes(name))) {
       throw new Refusal('ERR Write commands are not allowed from read-only scripts.')

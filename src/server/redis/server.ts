@@ -78,7 +78,7 @@ export async function serveRedis(replica: StoreRequests, options: RedisOptions):
   assertServable(replica)
   const secret = secretBytes(options.secret)
   if (secret === null && !isLoopback(options.host)) {
-    const what = `serving clients of Redis beyond loopback (${options.host}) needs a secret`
+    const what = `a secret is required to serve Redis clients on a non-loopback address (${options.host})`
     throw new EpaxosError(ErrorCode.configuration, what)
   }
   await prepareLua()
@@ -172,7 +172,7 @@ export class RedisPort implements Port, RedisServer {
       strangers: this.#shaking,
       hasRoom: (shaking) => !this.#isFull(shaking) || this.#shaking.evictOne() || this.#strangers.evictOne(),
       opened: (socket) => this.accept(socket),
-      failed: (why, isGone) => isGone || this.#warn({ why }, 'clients of Redis are cut off'),
+      failed: (why, isGone) => isGone || this.#warn({ reason: why }, 'TLS handshake with Redis client failed'),
     })
     return server
   }
@@ -212,7 +212,7 @@ export class RedisPort implements Port, RedisServer {
 
   async listen(): Promise<void> {
     this.port = await listen(this.#server, { host: this.host, port: this.port })
-    this.#server.on('error', (error) => this.#logger.warn({ error: error.message }, 'a connection was not taken'))
+    this.#server.on('error', (error) => this.#logger.warn({ error: error.message }, 'failed to accept connection'))
     this.start()
     this.replica.security.recordListener(this.host, 'Redis clients')
   }
@@ -282,10 +282,13 @@ export class RedisPort implements Port, RedisServer {
       grown: () => this.#bound(),
       unread: () => {
         const fields = { address: connection.session.address, bytes: connection.keptBytes }
-        this.#warn(fields, 'a client of Redis is cut off: it does not read its replies')
+        this.#warn(fields, 'disconnected Redis client: it is not reading its replies')
       },
       failed: ({ message, stack }) => {
-        this.#logger.error({ error: message, stack }, 'a client of Redis is cut off: its command failed in the port')
+        this.#logger.error(
+          { error: message, stack },
+          'disconnected Redis client: internal error while processing its command',
+        )
       },
     })
     const { session } = connection
@@ -318,7 +321,7 @@ export class RedisPort implements Port, RedisServer {
   #refused(): void {
     this.counts.refused++
     const fields = { maxConnections: this.#maxConnections, refused: this.counts.refused }
-    this.#warn(fields, 'clients of Redis open more connections than fit: new ones are refused')
+    this.#warn(fields, 'Redis connection limit reached; refusing new connections')
   }
 
   /** A flood of connections must not become a flood of log lines. */

@@ -88,7 +88,7 @@ test('a page whose name was rebound to this address reads nothing, though it sen
 test('who asks for the path of the client library without a WebSocket hears what a proxy must do', async () => {
   const { status, headers, text } = await ask(open.url(0), 'GET', '/client')
   assert.equal([status, headers.upgrade], [426, 'websocket'])
-  assert.match(text, 'a proxy in between must pass on the headers Upgrade and Connection')
+  assert.match(text, 'a proxy must forward the Upgrade and Connection headers')
 })
 
 test('with a secret everything but the probes asks for it', async () => {

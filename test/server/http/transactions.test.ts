@@ -130,11 +130,11 @@ test('transactions are atomic: money moved to and fro stays the same', async () 
 
 test('what is refused names its place', async () => {
   const misspelt = { then: [{ get: 'a' }, { put: 'a', value: 1 }] }
-  assert.match(JSON.parse((await transact(misspelt)).text).error.message, /^"then"\[1\]: "value" is a string$/)
+  assert.match(JSON.parse((await transact(misspelt)).text).error.message, /^"then"\[1\]: "value" must be a string$/)
   const long = { if: [{ key: 'k'.repeat(600), absent: true }] }
-  assert.match(JSON.parse((await transact(long)).text).error.message, /^"if"\[0\]: a key has at most/)
+  assert.match(JSON.parse((await transact(long)).text).error.message, /^"if"\[0\]: key too long/)
   const twice = '{"then":[{"put":"a","value":"{\\"put\\":1,","value":"y"}]}'
-  assert.match(JSON.parse((await transact(twice)).text).error.message, /^"value" occurs twice in one object$/)
+  assert.match(JSON.parse((await transact(twice)).text).error.message, /^duplicate field "value"$/)
 })
 
 test('names and values that only look like names that stand twice are taken', async () => {

@@ -285,7 +285,7 @@ test('any other query is 400, and so is a stale write', async () => {
     assert.is((await ask(url(), 'GET', `/kv/a?${query}`)).status, 400, query)
   }
   assert.is((await ask(url(), 'PUT', '/kv/a?consistency=stale', 'x')).status, 400)
-  assert.match((await ask(url(), 'PUT', '/kv/a?ttlMs=5', 'x')).text, 'the query of a PUT can only be ttl=SECONDS')
+  assert.match((await ask(url(), 'PUT', '/kv/a?ttlMs=5', 'x')).text, 'invalid query for PUT: must be ttl=SECONDS')
   assert.is((await ask(url(), 'DELETE', '/kv/a?consistency=stale')).status, 400)
 })
 

@@ -99,7 +99,7 @@ test('a client that kills itself gets its replies first', async () => {
 
 test('the protocol does not change in a transaction, and a client of a sharded channel only listens', async () => {
   const one = client()
-  assert.match(await pipeline(one, 'multi', 'hello 3', 'exec'), /\*1 -ERR the protocol cannot change/)
+  assert.match(await pipeline(one, 'multi', 'hello 3', 'exec'), /\*1 -ERR the protocol version cannot be changed/)
   assert.match(await pipeline(one, 'ssubscribe channel', 'get k', 'ping'), /-ERR Can't execute 'get'.*,\*2 \$4 pong/)
 })
 
@@ -129,7 +129,7 @@ test('needs the secret where there is one, and beyond loopback always', async ()
   assert.match(await one.ask('auth wrong'), /^-WRONGPASS/)
   assert.match(await one.ask(`hello 3 auth default "${SECRET}" setname me`), /^%7/)
   assert.is(await one.ask('client getname'), '$2 me')
-  await rejects(serve(0, { host: '0.0.0.0' }), ['configuration', /needs a secret/])
+  await rejects(serve(0, { host: '0.0.0.0' }), ['configuration', /a secret is required/])
 })
 
 test('closes the connection of a web page before its commands, after QUIT, and after what is no command', async () => {

@@ -68,7 +68,7 @@ test('what is too large to be done at one moment has an error, and nobody else n
   const value = 'x'.repeat(1_048_560)
   assert.match(
     await replyTo(one, ['mset', 'a', value, 'b', value, 'c', value, 'd', value]),
-    /^-ERR what is done at one/,
+    /^-ERR atomic operation too large/,
   )
   assert.match(await replyTo(one, ['mget', ...words(65_536)]), /^-ERR a transaction has at most/)
   one.write(`multi\r\n${command(['del', ...words(65_536)])}exec\r\n`)
@@ -102,20 +102,20 @@ test('an error that nobody has thought of ends the connection that met it, and n
 
 test('what is kept for a client has a limit, also if it is many small things', async () => {
   const one = client()
-  assert.match(await replyTo(one, ['del', ...words(140_000)]), /^-ERR a command has at most .* arguments/)
-  assert.match(await replyTo(one, ['x'.repeat(5 << 20)]), /^-ERR a command has at most .* arguments/)
+  assert.match(await replyTo(one, ['del', ...words(140_000)]), /^-ERR command too large: .* arguments/)
+  assert.match(await replyTo(one, ['x'.repeat(5 << 20)]), /^-ERR command too large: .* arguments/)
   const count = 100_000
   one.write(`multi\r\n${'ping\r\n'.repeat(count)}exec\r\n`)
   const replies = await one.replies(count + 2)
   assert.is(replies[1000], '+QUEUED')
-  assert.match(replies[count] as string, /^-ERR the commands of a transaction take/)
+  assert.match(replies[count] as string, /^-ERR transaction too large/)
   assert.match(replies[count + 1] as string, /^-EXECABORT/)
   await one.ask('hello 3')
   for (const kind of ['subscribe', 'psubscribe', 'ssubscribe']) {
     one.write(command([kind, ...words(4000, 1000)]))
     assert.match((await one.replies(4000))[0] as string, new RegExp(`^>3 \\S+ ${kind}`))
   }
-  assert.match(await replyTo(one, ['subscribe', ...words(4000, 999)]), /^-ERR the subscriptions of a client take/)
+  assert.match(await replyTo(one, ['subscribe', ...words(4000, 999)]), /^-ERR subscription limit reached/)
 })
 
 test('a client that has sent everything still gets its answers', async () => {
@@ -146,10 +146,10 @@ test('a pattern that takes long to compare is refused', async () => {
   const one = client()
   const pattern = '*a'.repeat(100)
   for (const words of [['keys'], ['scan', '0', 'match'], ['psubscribe'], ['pubsub', 'channels'], ['config', 'get']]) {
-    assert.match(await replyTo(one, [...words, pattern]), /^-ERR a pattern has at most/)
+    assert.match(await replyTo(one, [...words, pattern]), /^-ERR pattern too complex/)
   }
   const costly = words(1000).map((word) => `${'*a'.repeat(50)}${word}`)
-  assert.match(await replyTo(one, ['psubscribe', ...costly]), /^-ERR the subscriptions of a client take/)
+  assert.match(await replyTo(one, ['psubscribe', ...costly]), /^-ERR subscription limit reached/)
 })
 
 test('a long number that is none is refused at once', async () => {
@@ -159,7 +159,7 @@ test('a long number that is none is refused at once', async () => {
 
 test('a message that the other replicas could not be told is refused', async () => {
   const reply = await replyTo(client(), ['publish', 'c', 'x'.repeat(2 << 20)])
-  assert.match(reply, /^-ERR a message has at most/)
+  assert.match(reply, /^-ERR message too large/)
 })
 
 test('a client that listens, or no longer does, is told before what follows in the same piece', async () => {
@@ -184,7 +184,7 @@ test('FLUSHDB deletes the keys of one database, however many others have', async
   await fill(1, 15_000)
   await fill(0, 10_000)
   one.write('multi\r\nflushdb\r\nexec\r\n')
-  assert.match((await one.replies(3)).at(-1), /^\*1 -ERR there are too many keys/)
+  assert.match((await one.replies(3)).at(-1), /^\*1 -ERR too many keys/)
   assert.equal([await one.ask('flushdb'), await one.ask('dbsize')], ['+OK', ':0'])
   await one.ask('select 1')
   assert.is(await one.ask('dbsize'), ':15000')

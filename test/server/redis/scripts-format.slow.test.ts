@@ -19,7 +19,7 @@ const test = suite('what scripts do')
 
 /** By the format version: a digest of Lua, and of all that some thousand scripts did. */
 const KNOWN: Readonly<Record<number, string>> = {
-  11: 'd6ddd7907d6342854576b6f884ba6db5',
+  11: '9e3c122fa0cc8a3221088eb27833829a',
 }
 
 const CHANGED =

@@ -49,7 +49,7 @@ test('Lua is ready before the first script comes', async () => {
 
 test('an argument that is too long ends neither its script without a word nor a replica', async () => {
   const text = "local s = 'x' for i = 1, 21 do s = s .. s end return redis.call('echo', s)"
-  assert.match(await first().ask(`eval "${text}" 0`), /^-ERR an argument has at most 1048576 bytes/)
+  assert.match(await first().ask(`eval "${text}" 0`), /^-ERR argument too large: must be at most 1048576 bytes/)
   for (const client of clients) assert.is(await client.ask('ping'), '+PONG')
 })
 

@@ -32,7 +32,7 @@ const EXPECTED: readonly string[] = [
   'MISCONF',
   'READONLY',
   'NOSCRIPT',
-  'EXECABORT the keys could not be watched',
+  'EXECABORT Transaction discarded because WATCH failed',
   // The read that confirms the timeout of a blocking command has timed out.
   'ERR the state was not new enough in time',
 ]

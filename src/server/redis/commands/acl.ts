@@ -8,12 +8,12 @@ import { container, row } from '../table.ts'
 export const ACL: CommandGroup = {
   name: 'server',
   commands: [
-    container('acl', 'Tells about users.', [
-      row('whoami', 'The user of this connection.', '', whoAmI),
-      row('users', 'The names of all users.', '', ({ port }) =>
+    container('acl', 'Inspects users.', [
+      row('whoami', 'Returns the user of this connection.', '', whoAmI),
+      row('users', 'Lists all usernames.', '', ({ port }) =>
         answer((out) => out.texts([DEFAULT_USER, ...names(port)])),
       ),
-      row('list', 'All users, with what they may do.', '', list),
+      row('list', 'Lists all users and their permissions.', '', list),
     ]),
   ],
 }

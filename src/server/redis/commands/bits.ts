@@ -9,10 +9,15 @@ import { writeNumber } from './numbers.ts'
 export const BITS: CommandGroup = {
   name: 'bitmap',
   commands: [
-    row('setbit key offset value', 'Sets a bit of a value, and returns the old one.', 'write denyoom', setBit),
-    row('getbit key offset', 'A bit of a value.', 'readonly fast', getBit),
-    row('bitcount key [start end [BYTE | BIT]]', 'How many bits are 1.', 'readonly', bitCount),
-    row('bitpos key bit [start [end [BYTE | BIT]]]', 'The first bit that is 0 or 1.', 'readonly', bitPos),
+    row('setbit key offset value', 'Sets a bit of a string and returns its previous value.', 'write denyoom', setBit),
+    row('getbit key offset', 'Returns one bit of a string.', 'readonly fast', getBit),
+    row('bitcount key [start end [BYTE | BIT]]', 'Counts the bits that are 1.', 'readonly', bitCount),
+    row(
+      'bitpos key bit [start [end [BYTE | BIT]]]',
+      'Returns the position of the first 0 or 1 bit.',
+      'readonly',
+      bitPos,
+    ),
   ],
 }
 

@@ -30,19 +30,19 @@ export const BLOCKING: readonly CommandGroup[] = [
   {
     name: 'list',
     commands: [
-      waiting('blpop key [key …] timeout', 'LPOP that waits.', { type: 'list', timeoutAt: -1 }),
-      waiting('brpop key [key …] timeout', 'RPOP that waits.', { type: 'list', timeoutAt: -1 }),
-      waiting('blmove key new-key LEFT|RIGHT LEFT|RIGHT timeout', 'LMOVE that waits.', {
+      waiting('blpop key [key …] timeout', 'Blocking variant of LPOP.', { type: 'list', timeoutAt: -1 }),
+      waiting('brpop key [key …] timeout', 'Blocking variant of RPOP.', { type: 'list', timeoutAt: -1 }),
+      waiting('blmove key new-key LEFT|RIGHT LEFT|RIGHT timeout', 'Blocking variant of LMOVE.', {
         type: 'list',
         timeoutAt: -1,
         isOfFirst: true,
       }),
-      waiting('brpoplpush key new-key timeout', 'An old form of BLMOVE.', {
+      waiting('brpoplpush key new-key timeout', 'Legacy form of BLMOVE.', {
         type: 'list',
         timeoutAt: -1,
         isOfFirst: true,
       }),
-      waiting('blmpop timeout numkeys key [key …] LEFT|RIGHT [COUNT count]', 'LMPOP that waits.', {
+      waiting('blmpop timeout numkeys key [key …] LEFT|RIGHT [COUNT count]', 'Blocking variant of LMPOP.', {
         type: 'list',
         timeoutAt: 1,
       }),
@@ -51,9 +51,9 @@ export const BLOCKING: readonly CommandGroup[] = [
   {
     name: 'sorted-set',
     commands: [
-      waiting('bzpopmin key [key …] timeout', 'ZPOPMIN that waits.', { type: 'zset', timeoutAt: -1 }),
-      waiting('bzpopmax key [key …] timeout', 'ZPOPMAX that waits.', { type: 'zset', timeoutAt: -1 }),
-      waiting('bzmpop timeout numkeys key [key …] MIN|MAX [COUNT count]', 'ZMPOP that waits.', {
+      waiting('bzpopmin key [key …] timeout', 'Blocking variant of ZPOPMIN.', { type: 'zset', timeoutAt: -1 }),
+      waiting('bzpopmax key [key …] timeout', 'Blocking variant of ZPOPMAX.', { type: 'zset', timeoutAt: -1 }),
+      waiting('bzmpop timeout numkeys key [key …] MIN|MAX [COUNT count]', 'Blocking variant of ZMPOP.', {
         type: 'zset',
         timeoutAt: 1,
       }),
@@ -64,12 +64,12 @@ export const BLOCKING: readonly CommandGroup[] = [
     commands: [
       readingOn(
         'xread [COUNT count] [BLOCK milliseconds] STREAMS key [key …] id [id …]',
-        'The next entries.',
+        'Reads the entries after the given IDs.',
         'readonly',
       ),
       readingOn(
         'xreadgroup GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key …] id [id …]',
-        'The next entries, for a consumer of a group.',
+        'Reads entries as a consumer of a group.',
         'write',
       ),
     ],

@@ -13,25 +13,25 @@ import { endWatch } from './transactions.ts'
 export const CONNECTION: CommandGroup = {
   name: 'connection',
   commands: [
-    row('ping [message]', 'Answers PONG, or the message.', 'fast', ping),
-    row('echo message', 'Answers the message.', 'fast', (call) => answer((out) => out.bytes(call.bytes(1)))),
-    row('hello [2 | 3] [AUTH username password] [SETNAME name]', 'Chooses the protocol.', 'fast no_auth', hello),
-    row('auth [username] password', 'Proves that the client knows the secret.', 'fast no_auth', auth),
-    row('select index', 'Chooses one of 16 databases.', 'fast', select),
-    row('reset', 'Makes the connection as it was at the beginning.', 'fast no_auth', reset),
+    row('ping [message]', 'Returns PONG, or the message.', 'fast', ping),
+    row('echo message', 'Returns the message.', 'fast', (call) => answer((out) => out.bytes(call.bytes(1)))),
+    row('hello [2 | 3] [AUTH username password] [SETNAME name]', 'Selects the RESP version.', 'fast no_auth', hello),
+    row('auth [username] password', 'Authenticates the connection.', 'fast no_auth', auth),
+    row('select index', 'Selects one of 16 databases.', 'fast', select),
+    row('reset', 'Resets the connection to its initial state.', 'fast no_auth', reset),
     row('quit', 'Closes the connection.', 'fast no_auth', quit),
-    container('client', 'Tells about the connections of this replica.', [
-      row('id', 'The number of this connection.', '', ({ session }) => answer((out) => out.integer(session.id))),
-      row('getname', 'The name of this connection.', '', ({ session }) => textOrNothing(session.name)),
+    container('client', 'Manages the connections to this replica.', [
+      row('id', 'Returns the ID of this connection.', '', ({ session }) => answer((out) => out.integer(session.id))),
+      row('getname', 'Returns the name of this connection.', '', ({ session }) => textOrNothing(session.name)),
       row('setname name', 'Names this connection.', '', setName),
-      row('setinfo LIB-NAME|LIB-VER value', 'Says which library the client uses.', '', setInfo),
-      row('info', 'This connection, in one line.', '', ({ session, port }) =>
+      row('setinfo LIB-NAME|LIB-VER value', 'Records the name or version of the client library.', '', setInfo),
+      row('info', 'Describes this connection in one line.', '', ({ session, port }) =>
         answer((out) => out.verbatim(line(session, port.runtime.now()))),
       ),
-      row('list [TYPE type | ID id …]', 'The connections of this replica, one in each line.', '', list),
-      row('kill [address] [ID id] [ADDR address] [TYPE type] [SKIPME yes|no]', 'Closes connections here.', '', kill),
-      row('unblock client-id [TIMEOUT | ERROR]', 'Ends the waiting of a client.', '', unblock),
-      row('no-evict ON|OFF', 'Does nothing: no client is closed to save memory.', '', () => OK),
+      row('list [TYPE type | ID id …]', 'Lists the connections to this replica, one per line.', '', list),
+      row('kill [address] [ID id] [ADDR address] [TYPE type] [SKIPME yes|no]', 'Closes connections.', '', kill),
+      row('unblock client-id [TIMEOUT | ERROR]', 'Unblocks a blocked client.', '', unblock),
+      row('no-evict ON|OFF', 'No-op, accepted for compatibility.', '', () => OK),
     ]),
   ],
 }
@@ -59,7 +59,8 @@ function hello(call: Call): Plan {
     const wanted = call.number(1, -Infinity, Infinity, 'ERR Protocol version is not an integer or out of range')
     if (wanted !== 2 && wanted !== 3) throw new Refusal('NOPROTO unsupported protocol version')
     // The store writes all answers of a transaction before this one is given.
-    if (call.isQueued && wanted !== version) throw new Refusal('ERR the protocol cannot change inside a transaction')
+    if (call.isQueued && wanted !== version)
+      throw new Refusal('ERR the protocol version cannot be changed inside a transaction')
     version = wanted as Version
   }
   let [authAt, name] = [0, session.name]
@@ -125,7 +126,7 @@ function proving(call: Call, user: string, password: Buffer, plan: Plan): Plan {
     port.admitted(session, known)
     return plan
   }
-  if (isQueued) throw new Refusal('ERR AUTH with a user takes time, and is not possible inside a transaction')
+  if (isQueued) throw new Refusal('ERR AUTH with a username is not allowed inside a transaction')
   let problem: EpaxosError | null = null
   return {
     ...plan,

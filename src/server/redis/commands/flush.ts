@@ -8,7 +8,7 @@ import { type Plan, Refusal, SYNTAX, writing } from '../plan.ts'
 import type { Reply } from '../reply.ts'
 import { MAX_KEYS, query, step } from './walks.ts'
 
-const TOO_MANY = 'ERR there are too many keys to delete some of them at one moment: use FLUSHDB without MULTI'
+const TOO_MANY = 'ERR too many keys to flush one database atomically: use FLUSHDB outside MULTI'
 
 const isDone = ({ outcome }: CommandResult) => outcome === Outcome.done
 const ok = (out: Reply) => out.ok()

@@ -53,7 +53,7 @@ function writeMatch([inA, inB]: Match, withLength: boolean, out: Reply): void {
 /** The matches come from the end to the beginning. */
 function common(a: Uint8Array, b: Uint8Array): { readonly bytes: Uint8Array; readonly matches: readonly Match[] } {
   const width = b.length + 1
-  if ((a.length + 1) * width > MAX_CELLS) throw new Refusal('ERR the values are too long for LCS')
+  if ((a.length + 1) * width > MAX_CELLS) throw new Refusal('ERR values too long for LCS')
   /** By the lengths of both beginnings. */
   const lengths = new Uint32Array((a.length + 1) * width)
   const at = (i: number, j: number) => lengths[i * width + j] as number

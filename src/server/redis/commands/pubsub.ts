@@ -15,29 +15,38 @@ const LISTENS = 'pubsub no_multi'
 export const PUBSUB: CommandGroup = {
   name: 'pubsub',
   commands: [
-    row('subscribe channel [channel …]', 'Listens to channels.', LISTENS, (call) => listen(call, 'channels')),
-    row('psubscribe pattern [pattern …]', 'Listens to patterns.', LISTENS, (call) => listen(call, 'patterns')),
-    row('ssubscribe channel [channel …]', 'Listens to channels.', LISTENS, (call) => listen(call, 'shardChannels')),
-    row('unsubscribe [channel …]', 'Ends SUBSCRIBE.', LISTENS, (call) => unlisten(call, 'channels')),
-    row('punsubscribe [pattern …]', 'Ends PSUBSCRIBE.', LISTENS, (call) => unlisten(call, 'patterns')),
-    row('sunsubscribe [channel …]', 'Ends SSUBSCRIBE.', LISTENS, (call) => unlisten(call, 'shardChannels')),
-    row('publish channel message', 'Sends a message to all who listen.', 'fast', (call) => publish(call, 'channels')),
-    row('spublish channel message', 'The same for SSUBSCRIBE.', 'fast', (call) => publish(call, 'shardChannels')),
-    container('pubsub', 'Tells who listens, at all replicas.', [
-      row('channels [pattern]', 'The channels that somebody listens to.', 'no_multi', (call) =>
+    row('subscribe channel [channel …]', 'Subscribes to channels.', LISTENS, (call) => listen(call, 'channels')),
+    row('psubscribe pattern [pattern …]', 'Subscribes to patterns.', LISTENS, (call) => listen(call, 'patterns')),
+    row('ssubscribe channel [channel …]', 'Subscribes to shard channels.', LISTENS, (call) =>
+      listen(call, 'shardChannels'),
+    ),
+    row('unsubscribe [channel …]', 'Unsubscribes from channels.', LISTENS, (call) => unlisten(call, 'channels')),
+    row('punsubscribe [pattern …]', 'Unsubscribes from patterns.', LISTENS, (call) => unlisten(call, 'patterns')),
+    row('sunsubscribe [channel …]', 'Unsubscribes from shard channels.', LISTENS, (call) =>
+      unlisten(call, 'shardChannels'),
+    ),
+    row('publish channel message', 'Publishes to a channel.', 'fast', (call) => publish(call, 'channels')),
+    row('spublish channel message', 'Publishes to a shard channel.', 'fast', (call) => publish(call, 'shardChannels')),
+    container('pubsub', 'Inspects the subscriptions on all replicas.', [
+      row('channels [pattern]', 'Lists the channels that have subscribers.', 'no_multi', (call) =>
         names(call, 'channels'),
       ),
-      row('shardchannels [pattern]', 'The same of SSUBSCRIBE.', 'no_multi', (call) => names(call, 'shardChannels')),
-      row('numsub [channel …]', 'How many listen to each channel.', 'no_multi', (call) => counts(call, 'channels')),
-      row('shardnumsub [channel …]', 'The same of SSUBSCRIBE.', 'no_multi', (call) => counts(call, 'shardChannels')),
-      row('numpat', 'How many patterns somebody listens to.', 'no_multi', numPat),
+      row('shardchannels [pattern]', 'Lists the shard channels that have subscribers.', 'no_multi', (call) =>
+        names(call, 'shardChannels'),
+      ),
+      row('numsub [channel …]', 'Counts subscribers per channel.', 'no_multi', (call) => counts(call, 'channels')),
+      row('shardnumsub [channel …]', 'Counts subscribers per shard channel.', 'no_multi', (call) =>
+        counts(call, 'shardChannels'),
+      ),
+      row('numpat', 'Counts the subscribed patterns.', 'no_multi', numPat),
     ]),
   ],
 }
 
 /** What the subscriptions of a client may cost: so comparing a channel with them takes less than 100 ms. */
 const MAX_LISTENED_COST = 16 << 20
-const TOO_MANY = 'ERR the subscriptions of a client take too much memory, or its patterns too much time'
+const TOO_MANY =
+  "ERR subscription limit reached: this client's subscriptions use too much memory or pattern-matching time"
 
 const WORDS = { channels: 'subscribe', patterns: 'psubscribe', shardChannels: 'ssubscribe' } as const
 
@@ -94,7 +103,7 @@ function publish(call: Call, kind: 'channels' | 'shardChannels'): Plan {
   const [channel, message] = [call.name(1), call.bytes(2)]
   checkChannel(Role.write, channel, call.session)
   if (channel.length + message.length > MAX_TOLD_BYTES) {
-    throw new Refusal(`ERR a message has at most ${MAX_TOLD_BYTES} bytes, with its channel`)
+    throw new Refusal(`ERR message too large: channel and message must total at most ${MAX_TOLD_BYTES} bytes`)
   }
   return { ...answer((out) => out.integer(call.port.publish(kind, channel, message))), isLong: true }
 }
@@ -106,7 +115,7 @@ function names(call: Call, kind: Kind): Plan {
   const pattern = call.count > 1 ? call.pattern(1) : Buffer.from('*')
   return call.port.ask({ kind, names: null }, (counted, out) => {
     const bytes = [...counted.keys()].reduce((sum, { length }) => sum + length, 0)
-    if (bytes * effortOf(pattern) > MAX_STEPS) throw new Refusal('ERR there are too many channels for such a pattern')
+    if (bytes * effortOf(pattern) > MAX_STEPS) throw new Refusal('ERR too many channels to match against this pattern')
     const found = [...counted.keys()].filter((name) => matches(pattern, Buffer.from(name, 'latin1')))
     out.array(found.length)
     for (const name of found) out.bytes(Buffer.from(name, 'latin1'))
@@ -119,7 +128,7 @@ const LENGTH_BYTES = 16
 function counts(call: Call, kind: Kind): Plan {
   const names = call.args.slice(1).map((_, at) => nameOf(call, at + 1))
   const bytes = names.reduce((sum, { length }) => sum + length + LENGTH_BYTES, 0)
-  if (bytes > MAX_TOLD_BYTES) throw new Refusal('ERR there are too many channels in one command')
+  if (bytes > MAX_TOLD_BYTES) throw new Refusal('ERR too many channels in one command')
   return call.port.ask({ kind, names }, (counted, out) => {
     out.array(2 * names.length)
     for (const name of names) {

@@ -15,19 +15,15 @@ const INPUT = 'numkeys [key …] [arg …]'
 export const SCRIPTS: CommandGroup = {
   name: 'scripting',
   commands: [
-    row(`eval script ${INPUT}`, 'Runs a script in Lua.', '', (call) => evaluate(call, textOf)),
-    row(`eval_ro script ${INPUT}`, 'Runs a script that only reads.', 'readonly', (call) =>
-      evaluate(call, textOf, true),
-    ),
-    row(`evalsha sha1 ${INPUT}`, 'Runs a script that was sent before.', '', (call) => evaluate(call, shaOf)),
-    row(`evalsha_ro sha1 ${INPUT}`, 'The same for one that only reads.', 'readonly', (call) =>
-      evaluate(call, shaOf, true),
-    ),
-    container('script', 'Keeps scripts at this replica.', [
-      row('load script', 'Keeps a script; returns its SHA-1.', '', load),
-      row('exists sha1 [sha1 …]', 'Which scripts are kept.', '', exists),
-      row('flush [ASYNC | SYNC]', 'Forgets all scripts.', '', flush),
-      row('kill', 'Refused: a script is never long under way.', '', kill),
+    row(`eval script ${INPUT}`, 'Runs a Lua script.', '', (call) => evaluate(call, textOf)),
+    row(`eval_ro script ${INPUT}`, 'Read-only variant of EVAL.', 'readonly', (call) => evaluate(call, textOf, true)),
+    row(`evalsha sha1 ${INPUT}`, 'Runs a cached script by its SHA-1.', '', (call) => evaluate(call, shaOf)),
+    row(`evalsha_ro sha1 ${INPUT}`, 'Read-only variant of EVALSHA.', 'readonly', (call) => evaluate(call, shaOf, true)),
+    container('script', 'Manages the script cache of this replica.', [
+      row('load script', 'Caches a script and returns its SHA-1.', '', load),
+      row('exists sha1 [sha1 …]', 'Checks which scripts are cached.', '', exists),
+      row('flush [ASYNC | SYNC]', 'Empties the script cache.', '', flush),
+      row('kill', 'Always fails with NOTBUSY: scripts have a step limit.', '', kill),
     ]),
   ],
 }

@@ -10,17 +10,19 @@ import { container, row } from '../table.ts'
 export const SENTINEL: CommandGroup = {
   name: 'sentinel',
   commands: [
-    container('sentinel', 'Finds a replica that is ready, for clients that know Sentinels.', [
-      row('get-master-addr-by-name name', 'The address of a replica that is ready.', '', address),
-      row('master name', 'The same, with what Sentinels say beside it.', '', (call) =>
+    container('sentinel', 'Finds a ready replica for Sentinel-aware clients.', [
+      row('get-master-addr-by-name name', 'Returns the address of a ready replica.', '', address),
+      row('master name', 'Describes a ready replica as a Sentinel master.', '', (call) =>
         masters(call, call.name(1).toString()),
       ),
-      row('masters', 'The same as a list.', '', (call) => masters(call, null)),
-      row('sentinels name', 'The other replicas.', '', sentinels),
-      row('replicas name', 'None: every replica is a master.', '', () => answer((out) => out.array(0))),
-      row('slaves name', 'The same.', '', () => answer((out) => out.array(0))),
-      row('myid', 'The id of this replica.', '', ({ port }) => answer((out) => out.text(idOf(port.replica.id ?? 0)))),
-      row('ckquorum name', 'Whether the replicas take commands.', '', quorum),
+      row('masters', 'Describes a ready replica under each known master name.', '', (call) => masters(call, null)),
+      row('sentinels name', 'Lists the other replicas as Sentinels.', '', sentinels),
+      row('replicas name', 'Returns no replicas: each one is a master.', '', () => answer((out) => out.array(0))),
+      row('slaves name', 'Alias of SENTINEL REPLICAS.', '', () => answer((out) => out.array(0))),
+      row('myid', 'Returns the ID of this replica.', '', ({ port }) =>
+        answer((out) => out.text(idOf(port.replica.id ?? 0))),
+      ),
+      row('ckquorum name', 'Checks whether the cluster is accepting commands.', '', quorum),
     ]),
   ],
 }
@@ -101,7 +103,7 @@ function writeFields(
 function quorum({ port }: Call): Plan {
   return answer((out) => {
     const { notReady } = port.replica
-    if (notReady === null) out.status('OK the replicas take commands')
+    if (notReady === null) out.status('OK the cluster is accepting commands')
     else out.error(`NOQUORUM ${notReady}`)
   })
 }

@@ -18,52 +18,54 @@ import { changeSetting, settingsOf } from './settings.ts'
 import { sizesOf } from './walks.ts'
 
 /** What the port does not do, and why. */
-const NO_MONITOR = 'ERR MONITOR is not possible: other replicas take commands, too. See INFO and GET /metrics'
-const NO_SHUTDOWN = 'ERR SHUTDOWN is not possible here: end the process of the replica (SIGTERM)'
+const NO_MONITOR = 'ERR MONITOR is not supported: other replicas also accept commands. See INFO and GET /metrics'
+const NO_SHUTDOWN = 'ERR SHUTDOWN is not supported: stop the replica process with SIGTERM'
 
 export const SERVER: CommandGroup = {
   name: 'server',
   commands: [
-    row('info [section …]', 'Tells about this replica.', '', info),
-    row('time', 'The time.', 'fast', time),
-    row('role', 'Every replica is a master.', 'fast', role),
-    row('wait numreplicas timeout', 'Others that have what was answered.', '', wait),
-    row('save', 'Does nothing: what was answered is on the disks of a majority.', 'no_multi', () => OK),
-    row('bgsave [SCHEDULE]', 'The same.', '', () => answer((out) => out.status('Background saving started'))),
-    row('lastsave', 'The time of the last save: now.', 'fast', lastSave),
-    row('monitor', 'Refused, with a reason.', '', () => refused(NO_MONITOR)),
-    row('shutdown [NOSAVE | SAVE]', 'Refused, with a reason.', 'no_multi', () => refused(NO_SHUTDOWN)),
-    container('config', 'Tells the settings that clients ask for.', [
-      row('get pattern [pattern …]', 'Settings, by their names.', '', configGet),
-      row('set name value [name value …]', 'Changes what has no effect here.', '', configSet),
-      row('resetstat', 'Does nothing.', '', () => OK),
-      row('rewrite', 'Does nothing: there is no such file.', '', () => OK),
+    row('info [section …]', 'Returns information about this replica.', '', info),
+    row('time', 'Returns the time that the replicas have agreed on.', 'fast', time),
+    row('role', 'Returns master on every replica.', 'fast', role),
+    row('wait numreplicas timeout', 'Returns at once: acknowledged writes are already on a majority.', '', wait),
+    row('save', 'No-op: acknowledged writes are already on a majority.', 'no_multi', () => OK),
+    row('bgsave [SCHEDULE]', 'No-op, like SAVE.', '', () => answer((out) => out.status('Background saving started'))),
+    row('lastsave', 'Returns the current time.', 'fast', lastSave),
+    row('monitor', 'Not supported.', '', () => refused(NO_MONITOR)),
+    row('shutdown [NOSAVE | SAVE]', 'Not supported.', 'no_multi', () => refused(NO_SHUTDOWN)),
+    container('config', 'Reads and changes Redis settings.', [
+      row('get pattern [pattern …]', 'Returns the settings that match.', '', configGet),
+      row('set name value [name value …]', 'Changes settings; only maxmemory has an effect.', '', configSet),
+      row('resetstat', 'No-op.', '', () => OK),
+      row('rewrite', 'No-op: there is no Redis configuration file.', '', () => OK),
     ]),
     container(
       'command',
-      'Tells about commands.',
+      'Describes commands.',
       [
-        row('count', 'How many there are.', '', (call) =>
+        row('count', 'Counts the commands.', '', (call) =>
           answer((out) => out.integer(call.port.table.commands.length)),
         ),
-        row('list', 'Their names.', '', (call) => answer((out) => out.texts(call.port.table.commands.map(nameOf)))),
-        row('info [command …]', 'What they take.', '', (call) => details(call, 1)),
-        row('docs [command …]', 'What they do.', '', docs),
-        row('getkeys command argument [argument …]', 'The keys in a command.', '', getKeys),
+        row('list', 'Lists the command names.', '', (call) =>
+          answer((out) => out.texts(call.port.table.commands.map(nameOf))),
+        ),
+        row('info [command …]', 'Returns arity, flags and key positions.', '', (call) => details(call, 1)),
+        row('docs [command …]', 'Returns summaries and syntax.', '', docs),
+        row('getkeys command argument [argument …]', 'Extracts the keys from a command.', '', getKeys),
       ],
       (call) => details(call, 1),
     ),
-    container('memory', 'Tells about memory.', [
-      row('usage key [SAMPLES count]', 'About how many bytes a key takes.', 'readonly', memoryUsage),
+    container('memory', 'Reports memory usage.', [
+      row('usage key [SAMPLES count]', 'Estimates the memory usage of a key in bytes.', 'readonly', memoryUsage),
     ]),
-    container('function', 'There are no functions.', [
-      row('flush [ASYNC | SYNC]', 'Nothing to do.', '', () => OK),
-      row('list', 'None.', '', () => answer((out) => out.array(0))),
+    container('function', 'Redis functions are not supported.', [
+      row('flush [ASYNC | SYNC]', 'No-op.', '', () => OK),
+      row('list', 'Returns an empty list.', '', () => answer((out) => out.array(0))),
     ]),
-    container('slowlog', 'There is no list of slow commands.', [
-      row('get [count]', 'None.', '', () => answer((out) => out.array(0))),
-      row('len', 'None.', '', () => answer((out) => out.integer(0))),
-      row('reset', 'Nothing to do.', '', () => OK),
+    container('slowlog', 'The slow log is always empty.', [
+      row('get [count]', 'Returns an empty list.', '', () => answer((out) => out.array(0))),
+      row('len', 'Returns 0.', '', () => answer((out) => out.integer(0))),
+      row('reset', 'No-op.', '', () => OK),
     ]),
   ],
 }

@@ -70,5 +70,5 @@ export function changeSetting(port: Port, name: string, value: string): void {
   const fixed = settingsOf(port).get(known)
   if (fixed === undefined) throw new Refusal(`ERR Unknown option or number of arguments for CONFIG SET - '${name}'`)
   if (fixed === value.toLowerCase()) return
-  throw new Refusal(`${failure} it is always '${fixed}' here`)
+  throw new Refusal(`${failure} the value is fixed at '${fixed}'`)
 }

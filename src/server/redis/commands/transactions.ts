@@ -12,11 +12,11 @@ import { row } from '../table.ts'
 export const TRANSACTIONS: CommandGroup = {
   name: 'transactions',
   commands: [
-    row('multi', 'The next commands wait for EXEC.', 'fast', multi),
-    row('exec', 'Does the waiting commands at one moment.', '', exec),
-    row('discard', 'Forgets the waiting commands.', 'fast', discard),
-    row('watch key [key …]', 'EXEC does nothing if one of the keys has changed.', 'fast', watch),
-    row('unwatch', 'Forgets the watched keys.', 'fast', unwatch),
+    row('multi', 'Starts a transaction: commands are queued until EXEC.', 'fast', multi),
+    row('exec', 'Executes the queued commands atomically.', '', exec),
+    row('discard', 'Discards the queued commands.', 'fast', discard),
+    row('watch key [key …]', 'Makes EXEC abort if one of the keys changes.', 'fast', watch),
+    row('unwatch', 'Stops watching all keys.', 'fast', unwatch),
   ],
 }
 
@@ -53,7 +53,7 @@ function watch(call: Call): Plan {
   const watched = session.watched ?? { conditions: [], watches: [], pending: 0 }
   const keys = call.args.slice(1).map((_, at) => Uint8Array.from(call.key(at + 1)))
   if (watched.conditions.length + keys.length > MAX_WATCHED)
-    throw new Refusal(`ERR at most ${MAX_WATCHED} keys are watched`)
+    throw new Refusal(`ERR too many watched keys: must be at most ${MAX_WATCHED}`)
   const looks = keys.map((key) => lookCommand(key, { time: false }))
   const plan = reading(looks, 0, (out, results) => {
     const conditions = keys.map((key, at) => {
@@ -84,7 +84,7 @@ function exec(call: Call): Plan | null {
   session.queue = null
   endWatch(session, port)
   if (queue.isBroken) return refused('EXECABORT Transaction discarded because of previous errors.')
-  if (watched !== null && watched.pending > 0) return refused('EXECABORT the keys could not be watched')
+  if (watched !== null && watched.pending > 0) return refused('EXECABORT Transaction discarded because WATCH failed.')
   if (watched?.watches.some(({ hasChanged }) => hasChanged)) return answer((out) => out.noArray())
   const adds = queue.commands.some((args) => port.table.find(args).flags.includes('denyoom'))
   try {

@@ -15,10 +15,10 @@ const FLAGS = 'readonly no_multi'
 export const WALKS: CommandGroup = {
   name: 'generic',
   commands: [
-    row('scan cursor [MATCH pattern] [COUNT count] [TYPE type]', 'Some of the keys, and where to go on.', FLAGS, scan),
-    row('keys pattern', 'All keys that match.', FLAGS, keys),
-    row('randomkey', 'Some key.', FLAGS, randomKey),
-    row('dbsize', 'How many keys there are.', FLAGS, dbSize),
+    row('scan cursor [MATCH pattern] [COUNT count] [TYPE type]', 'Iterates over the keys.', FLAGS, scan),
+    row('keys pattern', 'Returns all keys that match a pattern.', FLAGS, keys),
+    row('randomkey', 'Returns a random key.', FLAGS, randomKey),
+    row('dbsize', 'Counts the keys of the database.', FLAGS, dbSize),
   ],
 }
 
@@ -30,7 +30,7 @@ const MAX_STEP_EFFORT = 4096
 /** What `KEYS` gathers, with what each key takes beside its bytes. */
 const MAX_ALL_BYTES = 256 << 20
 const KEY_COST_BYTES = 100
-const TOO_MANY = 'ERR there are too many such keys: use SCAN'
+const TOO_MANY = 'ERR too many matching keys: use SCAN'
 
 /** Cursors are below this. */
 const END = 2 ** 32
