@@ -11,7 +11,7 @@ const CHART = 'latency.svg'
 const BEGIN = '<!-- results -->'
 const END = '<!-- end of results -->'
 
-const MORE = 'The same two cores made the load ([more](bench/README.md)).'
+const MORE = 'The replicas and the load generator shared two cores ([details](bench/README.md)).'
 
 /** Writes what the two READMEs show of the results. */
 export function publish(results: readonly PartResult[]): void {
@@ -21,7 +21,7 @@ export function publish(results: readonly PartResult[]): void {
   if (measured !== undefined && rates.length > 0) {
     const chart = drawChart(ratesChart(rates))
     writeFileSync(join(RESULTS, CHART), `${chart.replace('>', ` width="640"><style>${CHART_STYLE}</style>`)}\n`)
-    const picture = `![Latency of writes against their rate](bench/results/${CHART})`
+    const picture = `![Write latency against request rate](bench/results/${CHART})`
     replaceIn('README.md', `## Speed\n\n${picture}\n\n${wrapped(`${meaningOf(rates)} ${MORE}`)}`)
   }
   replaceIn('bench/README.md', results.map(summaryOf).filter(Boolean).join('\n\n') || 'None is kept yet.')
@@ -34,8 +34,8 @@ function meaningOf(rates: readonly Row[]): string {
     return { median: cellText(rows[0]?.p50Ms), most: cellText(rows.at(-1)?.writesPerSecond) }
   }) as [Reached, Reached]
   return (
-    `A write takes ${ours.median} ms where there are few (in etcd ${theirs.median}), and three replicas on two cores ` +
-    `answer up to ${ours.most} a second (etcd ${theirs.most}).`
+    `Median write latency at low load is ${ours.median} ms (etcd: ${theirs.median} ms). Peak throughput of three ` +
+    `replicas is ${ours.most} writes per second (etcd: ${theirs.most}).`
   )
 }
 

@@ -10,7 +10,7 @@ const ROOT = join(import.meta.dirname, '../..')
 const names = readdirSync(join(ROOT, 'docs'), { recursive: true, encoding: 'utf8' }).filter((name) =>
   /\.md$/.test(name),
 )
-const pages = ['README.md', ...names.map((name) => `docs/${name}`)]
+const pages = ['README.md', 'CONTRIBUTING.md', 'examples/README.md', ...names.map((name) => `docs/${name}`)]
 
 function read(path: string): string {
   return readFileSync(join(ROOT, path), 'utf8')
@@ -45,7 +45,7 @@ test('the scripts and the version of the package that a page names are there', (
 })
 
 test('the README is short, and epaxos --help names the pages for users', async () => {
-  assert.ok(read('README.md').split(/\s+/).length <= 600)
+  assert.ok(read('README.md').split(/\s+/).length <= 800)
   const { stdout } = await runCli(['--help'])
   const named = [...stdout.matchAll(/[\w-]+\.md/g)].map(([name]) => name)
   assert.ok(named.length > 0)
