@@ -8,7 +8,7 @@ const COLON = 0x3a
 const COMMA = 0x2c
 
 /**
- * A name that occurs twice in one object; `JSON.parse` would silently take the last one. Null if there is none.
+ * Returns a name that occurs twice in one object, or null. `JSON.parse` would silently keep the last value.
  * @param json a text that `JSON.parse` accepts
  */
 export function repeatedName(json: string): string | null {

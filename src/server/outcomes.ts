@@ -1,52 +1,51 @@
 import type { ErrorCode } from '../consensus/errors.ts'
 
 /**
- * What the code of an error means outside of the library: as an HTTP status, and as the exit code of a command or of a
- * replica. Which errors the results of commands stand for: `errorOf` (execution/results.ts) and `failureOf`
- * (machine/command-results.ts).
+ * How an error code maps to an HTTP status and to the exit codes of a CLI command and of a replica. Command results map
+ * to error codes in `errorOf` (consensus/execution/results.ts) and `failureOf` (store/command-results.ts).
  */
 export interface Meaning {
-  /** The HTTP status if the request is certainly not done; {@link UNKNOWN_STATUS} if it may be done. */
+  /** The HTTP status if the request was definitely not applied; otherwise it is {@link UNKNOWN_STATUS}. */
   readonly status: number
   /** The exit code of a command, such as `epaxos put`; see `CommandExit`. */
   readonly command: number
-  /** The exit code of a replica that ends for this reason; see `ReplicaExit`. */
+  /** The exit code of a replica that stops with this error; see `ReplicaExit`. */
   readonly replica: number
 }
 
 /** The exit codes of `put`, `get`, `del`, `incr` and `cas`. */
 export const CommandExit = {
-  /** Done. */
+  /** The command succeeded. */
   done: 0,
   /** Not found, or a condition was not met. */
   unmet: 1,
-  /** Wrong usage, or a request that no replica would do. */
+  /** Invalid usage, or a request that no replica would accept. */
   usage: 2,
-  /** It may be done, now or later. */
+  /** The outcome is unknown: the command may have been applied, or may still be. */
   unknown: 3,
-  /** Certainly not done. */
+  /** The command was definitely not applied. */
   refused: 4,
 } as const
 
 /** The exit codes of a replica. */
 export const ReplicaExit = {
-  /** It was asked to stop. */
+  /** The replica was asked to stop. */
   stopped: 0,
-  /** An invariant broke: a defect of this program. */
+  /** An invariant was violated, which is a bug. */
   internal: 1,
-  /** The configuration is wrong, a port is taken, or the system gives the process too little. */
+  /** The configuration is invalid, a port is in use, or system resources are insufficient. */
   configuration: 2,
-  /** The data directory is locked, foreign or newer. */
+  /** The data directory is locked, belongs to another replica, or has a newer format. */
   directory: 3,
-  /** The disk fails or is full, or what is on it is damaged. */
+  /** The disk is failing or full, or its data is corrupt. */
   storage: 4,
-  /** Its peers refuse it, or it was removed from the cluster. */
+  /** The peers reject the replica, or it was removed from the cluster. */
   refusedByPeers: 5,
-  /** Its state contradicts that of the others. */
+  /** The replica's state contradicts that of its peers. */
   contradiction: 6,
 } as const
 
-/** Of a request that may be done, whatever the code. */
+/** The HTTP status of a request whose outcome is unknown, whatever the error code. */
 export const UNKNOWN_STATUS = 504
 
 const { refused, unmet, usage } = CommandExit
@@ -79,7 +78,7 @@ export const MEANINGS: { readonly [code in ErrorCode]: Meaning } = {
   too_large: { status: 413, command: usage, replica: internal },
   busy: { status: 429, command: refused, replica: internal },
   not_ready: { status: 503, command: refused, replica: internal },
-  // Not 503: proxies would ask all replicas, and take them for dead.
+  // Not 503: proxies would try every replica, and mark them all as down.
   read_only: { status: 403, command: refused, replica: internal },
   clock: { status: 503, command: refused, replica: internal },
   timeout: { status: 500, command: refused, replica: internal },
@@ -96,16 +95,16 @@ export const MEANINGS: { readonly [code in ErrorCode]: Meaning } = {
   unsupported_platform: { status: 500, command: refused, replica: configuration },
 }
 
-/** The exit code of a command whose HTTP request was answered with this status, of an error. */
+/** The exit code of a CLI command whose HTTP request failed with this status. */
 export function commandExit(status: number): number {
   if (status === UNKNOWN_STATUS) return CommandExit.unknown
   return Object.values(MEANINGS).find((meaning) => meaning.status === status)?.command ?? CommandExit.refused
 }
 
-/** The exit code for the reason why a replica ended. */
+/** The exit code for the error that stopped a replica. */
 export function replicaExit(error: unknown): number {
   const { code } = error as { code?: string }
-  // The port is taken, or the address does not belong to this machine.
+  // The port is in use or privileged, or the address does not belong to this machine.
   if (code === 'EADDRINUSE' || code === 'EADDRNOTAVAIL' || code === 'EACCES') return ReplicaExit.configuration
   return MEANINGS[code as ErrorCode]?.replica ?? ReplicaExit.internal
 }

@@ -21,32 +21,32 @@ import { Attempts, Passwords } from './passwords.ts'
 
 const NOBODY = new Uint8Array(KEY_BYTES)
 
-/** So many networks are remembered for a user; then the first one is forgotten. */
+/** The maximum number of networks remembered per user; beyond it, the oldest is evicted. */
 const MOST_NETWORKS = 10_000
 
-/** Who may use a port: whoever knows the secret, and the users. Without both, everybody who reaches it. */
+/** Authenticates the clients of a port, by the secret or as users. With neither configured, the port is open. */
 export class Accounts {
   readonly secret: Secret
-  /** Somebody who has shown nothing. */
+  /** The principal of a client that has not authenticated. */
   readonly anonymous: Principal
-  /** Whoever knows the secret. */
+  /** The principal of a client that knows the secret. */
   readonly administrator: Principal
   readonly #replica: StoreRequests
   readonly #attempts = new Attempts()
   readonly #passwords = new Passwords()
   /**
-   * From which networks a password was shown or proven here: whoever does so again from there never waits. From
-   * elsewhere he does, because an answer at once would tell a guesser that he is right.
+   * The networks from which each password has been verified on this port. Later logins from there are never throttled.
+   * Logins from other networks are, because an immediate response would tell an attacker that a guess was right.
    */
   readonly #met = new WeakMap<Credentials, Set<string>>()
   readonly #listeners = new Map<() => void, Principal>()
   readonly #logger: Logger
   #changes = 0
-  /** As of the last look. */
+  /** The users as of the last {@link refresh}. */
   #users: ReadonlyMap<string, User> = new Map()
   #wasReady = false
 
-  /** @param logger hears of each change of a user, and of what fails */
+  /** @param logger receives user changes and hashing failures */
   constructor(replica: StoreRequests, secret: Uint8Array | null, logger: Logger = SILENT) {
     this.#replica = replica
     this.#logger = logger
@@ -55,12 +55,12 @@ export class Accounts {
     this.administrator = new Principal(replica, null, () => true)
   }
 
-  /** Whether anybody who reaches the port may do everything. */
+  /** Whether every client that reaches the port has full access. */
   get isOpen(): boolean {
     return !this.secret.isNeeded && (this.#replica.users?.size ?? 0) === 0
   }
 
-  /** Whose password it is, if that came from this address before; otherwise null, and {@link login} tells. */
+  /** The principal, if this password was already verified from this network; otherwise null: call {@link login}. */
   known(name: string, password: string, address: string): Principal | null {
     const user = this.#metFrom(networkOf(address), name)
     return user !== undefined && this.#passwords.isKnown(password, user.credentials) ? this.#as(user) : null
@@ -81,14 +81,14 @@ export class Accounts {
     return this.#ended(isRight ? user : undefined, name, from)
   }
 
-  /** What is kept of a new password. Rejects with an `EpaxosError`: `busy` or `resources`. */
+  /** Derives the stored credentials from a new password. Rejects with an `EpaxosError`: `busy` or `resources`. */
   hash(password: string, address: string): Promise<Credentials> {
     return this.computed(this.#passwords.make(password, networkOf(address)))
   }
 
   /**
-   * The same result. The system may refuse to compute a hash, for want of memory perhaps: that rejects with an
-   * `EpaxosError` with code `resources`, and is logged.
+   * Awaits a hash computation. If it fails, for example for lack of memory, logs the failure and rejects with an
+   * `EpaxosError` with code `resources`.
    */
   async computed<Result>(result: Promise<Result>): Promise<Result> {
     try {
@@ -101,12 +101,12 @@ export class Accounts {
     }
   }
 
-  /** With what the user proves that he knows his password. Whoever does not exist gets something like it. */
+  /** The SCRAM parameters of a user. An unknown user gets plausible decoy parameters. */
   challenge(name: string): Pick<Exchange, 'salt' | 'iterations'> {
     return this.#find(name)?.credentials ?? this.#stranger(name)
   }
 
-  /** The user, and the proof that this replica knows him. Rejects like {@link login}. */
+  /** Verifies a client's proof, and returns its principal and the server's proof. Rejects like {@link login}. */
   async prove(
     exchange: Exchange,
     proof: Uint8Array,
@@ -127,8 +127,8 @@ export class Accounts {
   }
 
   /**
-   * Without a secret, somebody must stay who may change users. Throws an `EpaxosError` with code `bad_change`.
-   * @param roles those that the user gets; null if he is removed
+   * Checks that an administrator remains if there is no secret. Throws an `EpaxosError` with code `bad_change`.
+   * @param roles the user's new roles; null if the user is removed
    */
   checkChange(name: string, roles: Roles | null): void {
     const others = [...(this.#replica.users?.all.values() ?? [])].filter((user) => user.name !== name)
@@ -138,15 +138,15 @@ export class Accounts {
     throw new EpaxosError(ErrorCode.badChange, why)
   }
 
-  /** Calls the listener once, later, if the principal is no longer who he was. Returns a function that ends this. */
+  /** Calls the listener once, asynchronously, when the principal becomes invalid. Returns an unsubscribe function. */
   onEnd(principal: Principal, listener: () => void): () => void {
     this.#listeners.set(listener, principal)
-    // His user may have changed while his password was checked.
+    // The user may have changed while the password was being checked.
     if (!principal.isValid) queueMicrotask(() => this.#end(listener))
     return () => this.#listeners.delete(listener)
   }
 
-  /** After each turn of the replica: tells whose users have changed. */
+  /** Logs user changes and notifies the listeners of invalid principals. Call it after each turn of the replica. */
   look(): void {
     const { users } = this.#replica
     if (users === null || users.changes === this.#changes) return
@@ -159,7 +159,7 @@ export class Accounts {
     if (this.#listeners.delete(listener)) listener()
   }
 
-  /** What a replica reads again at its start is no news. */
+  /** Logs the changes of users, except those replayed at startup. */
   #tell(users: ReadonlyMap<string, User>): void {
     const before = this.#users
     this.#users = users
@@ -173,7 +173,7 @@ export class Accounts {
     for (const name of before.keys()) if (!users.has(name)) this.#logger.info({ user: name }, 'user removed')
   }
 
-  /** The user, if his password came from this network before. */
+  /** The user, if its password was already verified from this network. */
   #metFrom(network: string, name: string): User | undefined {
     const user = this.#replica.users?.find(name)
     return user !== undefined && this.#met.get(user.credentials)?.has(network) === true ? user : undefined
@@ -190,7 +190,7 @@ export class Accounts {
     return user
   }
 
-  /** The same at all replicas, so that nobody learns who exists. */
+  /** Credentials for an unknown user. They are the same on all replicas, which prevents user enumeration. */
   #stranger(name: string): Credentials {
     const seed = this.#replica.users?.seed ?? NOBODY
     const salt = createHmac('sha256', seed).update(name).digest().subarray(0, SALT_BYTES)
@@ -210,7 +210,7 @@ export class Accounts {
   }
 }
 
-/** The secret that the clients of a server must know; null for none. */
+/** The shared secret that clients must present, if one is configured. */
 class Secret {
   readonly #digest: Uint8Array | null
 
@@ -222,34 +222,33 @@ class Secret {
     return this.#digest !== null
   }
 
-  /** Whether these bytes are the secret; any are if there is none. */
+  /** Whether these bytes are the secret; always true if there is none. */
   is(given: Uint8Array): boolean {
     return this.#digest === null || timingSafeEqual(digest(given), this.#digest)
   }
 }
 
-/** Always of the same length, so that the time of the comparison reveals nothing. */
+/** Digests have a fixed length, so that the duration of a comparison reveals nothing. */
 function digest(bytes: Uint8Array): Uint8Array {
   return createHash('sha256').update(bytes).digest()
 }
 
-/** Where the length of a session's name stands in a group. */
+/** The offset of the length of the session name in a group. */
 const SESSION_LENGTH_AT = 5
 
 const reader = new GroupReader()
 
 /**
- * Whoever uses a port, as far as he has shown who he is. All commands of clients pass here, whichever port they come
- * by: what the roles do not allow is refused before the replica sees it. The roles are those that the state of this
- * replica has at that moment.
+ * The identity of a client. All client commands pass through it, on every port, and those that its roles do not allow
+ * are refused before they reach the replica. The roles are read from this replica's current state.
  */
 export class Principal {
-  /** Null for whoever knows the secret, and for whoever has shown nothing. */
+  /** Null for a client that knows the secret, and for an unauthenticated client. */
   readonly user: User | null
   readonly #replica: StoreRequests
   readonly #isTrusted: () => boolean
 
-  /** @param isTrusted whether somebody without a user may do everything */
+  /** @param isTrusted whether a principal without a user has full access */
   constructor(replica: StoreRequests, user: User | null, isTrusted: () => boolean = () => false) {
     this.#replica = replica
     this.user = user
@@ -260,34 +259,34 @@ export class Principal {
     return this.user?.name ?? DEFAULT_USER
   }
 
-  /** What he may do now: nothing, once his user was changed. */
+  /** The current roles; none once the user has been changed or removed. */
   get roles(): Roles {
     const { user } = this
     if (user === null) return this.#isTrusted() ? ALL_ROLES : NO_ROLES
     return this.#replica.users?.find(user.name) === user ? user.roles : NO_ROLES
   }
 
-  /** Whether he is still who he was. */
+  /** False if the client is not authenticated, or its user has been changed or removed. */
   get isValid(): boolean {
     return this.user === null ? this.#isTrusted() : this.#replica.users?.find(this.user.name) === this.user
   }
 
-  /** Whether he manages any users. */
+  /** Whether the principal has the admin role for any prefix. */
   get isAdmin(): boolean {
     return this.roles.grants.some(({ role }) => role === Role.admin)
   }
 
-  /** Throws an `EpaxosError` with code `forbidden` unless he has the role for everything. */
+  /** Throws an `EpaxosError` with code `forbidden` unless the principal has the role for all keys. */
   demand(role: Role): void {
     if (!this.roles.has(role)) throw forbidden(this.name)
   }
 
-  /** Throws an `EpaxosError`: `forbidden` unless he may do the command, or what is wrong with it. */
+  /** Throws an `EpaxosError` if the command is not permitted (`forbidden`) or is invalid. */
   demandCommand(command: Uint8Array): void {
     if (!this.may(command)) throw forbidden(this.name)
   }
 
-  /** Whether he may do a command of the key-value store. Throws what is wrong with it. */
+  /** Whether the principal may run a command of the key-value store. Throws if the command is invalid. */
   may(command: Uint8Array): boolean {
     return mayDo(this.roles, command, 0, command.length, this.#replica.users)
   }
@@ -302,7 +301,7 @@ export class Principal {
     if (passed !== null) this.#replica.read(passed, mode, this.#heard(group, respond), min)
   }
 
-  /** The group for the replica; null if it was refused. */
+  /** Returns the group to send to the replica, or null after refusing it. */
   #pass(group: Uint8Array, respond: Respond): Uint8Array | null {
     const { user, roles } = this
     if (user === null && roles === ALL_ROLES) return group
@@ -323,7 +322,7 @@ export class Principal {
   }
 
   #checkAll(group: Uint8Array, roles: Roles): void {
-    // Whoever opens a session, or ends his own, touches no key.
+    // Opening a session, or expiring one's own, touches no key.
     const isKnown =
       reader.kind === GroupKind.commands || reader.kind === GroupKind.open || reader.kind === GroupKind.expire
     if (!isKnown || roles === NO_ROLES) throw forbidden(this.name)
@@ -333,7 +332,7 @@ export class Principal {
     }
   }
 
-  /** A watch waits for seconds: what it has found by then is for whoever may still see it. */
+  /** Checks the permission again when a watch responds: it can wait for seconds, and the user may have changed. */
   #heard(group: Uint8Array, respond: Respond): Respond {
     if (this.user === null || !isWatch(group)) return respond
     const { prefix } = decodeWatch(group)
@@ -349,8 +348,8 @@ function forbidden(name: string): EpaxosError {
 }
 
 /**
- * Sessions remember results. Names that clients choose count for each user apart, so nobody gets the results of another
- * one. Names that replicas have made cannot be guessed.
+ * Sessions cache results, so client-chosen session names are scoped to the user: no user can read another user's
+ * results. Names generated by replicas are unguessable, and are left unchanged.
  */
 function ownSession({ id }: User, group: Uint8Array): Uint8Array {
   const end = GROUP_HEADER_BYTES + (group[SESSION_LENGTH_AT] as number)
@@ -366,7 +365,7 @@ function ownSession({ id }: User, group: Uint8Array): Uint8Array {
   return own
 }
 
-/** Where an address of IPv6 belongs, as its first half: whoever has one address there has all of them. */
+/** The /64 prefix of an IPv6 address, since one host controls all of it. IPv4 addresses are returned unchanged. */
 export function networkOf(address: string): string {
   const [head = '', tail] = address.split('::')
   if (!address.includes(':') || address.includes('.')) return address

@@ -3,22 +3,22 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
 import { type Credentials, credentialsOf, isPassword, MAX_PASSWORD_BYTES } from '../../store/credentials.ts'
 
-/** Passwords that wait until they are hashed. */
+/** The maximum number of passwords queued for hashing. */
 const MAX_WAITING = 1000
-/** Those that came from one address, so that one alone takes no place from the others. */
+/** The same limit per address, so that one address cannot fill the queue. */
 const MAX_OF_ADDRESS = 50
 
 /**
- * Hashes passwords that clients send as they are, as HTTP and Redis do. Each takes a fifth of a second of a processor:
- * they are hashed beside the event loop, one at a time, because the journal is written there, too; and one of each
- * address in turn. A right one is remembered by a digest whose key only this process has, until its user changes.
+ * Hashes the plaintext passwords that HTTP and Redis clients send. A hash takes about 200 ms of CPU time. Hashes run in
+ * the thread pool, one at a time because the journal is written there too, and round-robin by address. A correct
+ * password is cached as a digest with a per-process key, until its user changes.
  */
 export class Passwords {
   readonly #key = randomBytes(32)
   readonly #known = new WeakMap<Credentials, Uint8Array>()
-  /** By address, user and digest: whoever sends the same waits for the same. */
+  /** The checks in progress, by address, salt and digest: identical attempts share one check. */
   readonly #running = new Map<string, Promise<boolean>>()
-  /** What waits, by address; the address whose turn is next stands first. */
+  /** The queued hashes by address, in round-robin order. */
   readonly #lines = new Map<string, (() => Promise<void>)[]>()
   #waiting = 0
   #isHashing = false
@@ -29,8 +29,8 @@ export class Passwords {
   }
 
   /**
-   * @param before resolves when the check may begin; until then it takes no place
-   * @returns whether it is right; rejects like {@link make}, or like `before`
+   * @param before resolves when the check may start; until then the check is not queued
+   * @returns whether the password is correct; rejects like {@link make}, or like `before`
    */
   check(password: string, credentials: Credentials, address: string, before: () => Promise<void>): Promise<boolean> {
     if (Buffer.byteLength(password) > MAX_PASSWORD_BYTES) return Promise.resolve(false)
@@ -43,7 +43,7 @@ export class Passwords {
     return check
   }
 
-  /** What is kept of a new password. Rejects with an `EpaxosError` with code `busy` if too many wait. */
+  /** Derives the stored credentials. Rejects with an `EpaxosError` with code `busy` if the queue is full. */
   make(password: string, address: string): Promise<Credentials> {
     return this.#inTurn(address, () => credentialsOf(password))
   }
@@ -76,7 +76,7 @@ export class Passwords {
 
   async #hashAll(): Promise<void> {
     this.#isHashing = true
-    // An address that is set again comes again, behind the others.
+    // An address that is re-inserted is visited again, after the others.
     for (const [address, line] of this.#lines) {
       this.#lines.delete(address)
       const next = line.shift() as () => Promise<void>
@@ -92,18 +92,18 @@ export class Passwords {
   }
 }
 
-/** So many wrong passwords cost nothing: for one user from one address, and for all users from it. */
+/** The failed logins allowed without a delay: per user and address, and per address. */
 const FREE_OF_USER = 5
 const FREE_OF_ADDRESS = 50
 
-/** The pause before the next try doubles with each failure. */
+/** The delay before the next attempt doubles with each failure. */
 const FIRST_PAUSE_MS = 100
 const LONGEST_PAUSE_MS = 5000
 
-/** Whoever would wait longer for his turn, behind other tries, is refused. */
+/** An attempt that would have to wait longer than this behind other attempts is refused. */
 const MAX_WAIT_MS = 10_000
 
-/** After so long without a failure nothing is held against anybody. */
+/** The failure count resets after this long without a failure. */
 const FORGET_MS = 60_000
 
 const MAX_REMEMBERED = 10_000
@@ -111,16 +111,16 @@ const MAX_REMEMBERED = 10_000
 interface Failures {
   count: number
   lastMs: number
-  /** When the next try may be made. */
+  /** The earliest time of the next attempt. */
   nextMs: number
 }
 
 /**
- * Slows down whoever guesses passwords. It counts by address, so a guesser elsewhere does not keep a user out; and at
- * the same address he waits for some seconds at most.
+ * Throttles password guessing. Failures are counted per address, so an attacker elsewhere cannot lock a user out, and
+ * an attacker at the same address delays the user by a few seconds at most.
  */
 export class Attempts {
-  /** The one that failed last is at the end. */
+  /** The failure records, ordered by their latest failure. */
   readonly #failures = new Map<string, Failures>()
   readonly #now: () => number
 
@@ -132,14 +132,14 @@ export class Attempts {
     return this.#failures.size
   }
 
-  /** Resolves when this try may be made. Rejects with an `EpaxosError` with code `busy` if too many wait. */
+  /** Resolves when the attempt may proceed. Rejects with an `EpaxosError` with code `busy` if too many are waiting. */
   async turn(address: string, user: string): Promise<void> {
     const waitMs = this.waitMs(address, user)
     if (waitMs > MAX_WAIT_MS) throw new EpaxosError(ErrorCode.busy, 'too many failed logins from this address')
     if (waitMs > 0) await pause(waitMs, undefined, { ref: false })
   }
 
-  /** How long a try that comes now must wait; those that follow it wait for it. */
+  /** Reserves the next slot for an attempt, and returns how long the attempt must wait for it. */
   waitMs(address: string, user: string): number {
     const nowMs = this.#now()
     const [own, all] = [this.#failures.get(`${address} ${user}`), this.#failures.get(address)]
@@ -175,7 +175,7 @@ function nextOf(failures: Failures | undefined, free: number, nowMs: number): nu
   return failures.nextMs
 }
 
-/** @param beyond how many failures there were beyond those that cost nothing */
+/** @param beyond the number of failures beyond the free ones */
 function pauseAfter(beyond: number): number {
   return beyond < 0 ? 0 : Math.min(FIRST_PAUSE_MS * 2 ** beyond, LONGEST_PAUSE_MS)
 }

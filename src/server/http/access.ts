@@ -6,23 +6,23 @@ import type { Accounts, Principal } from '../auth/accounts.ts'
 import type { Reply } from './exchange.ts'
 import type { Head } from './request.ts'
 
-/** What may be open: probes and numbers, no keys. */
+/** The paths that can be served without authentication: probes and metrics, never keys. */
 const OPENABLE: readonly string[] = ['livez', 'readyz', 'metrics']
 const OPEN_PATHS: readonly string[] = ['livez', 'readyz']
 
 const LOOPBACK_HOSTS = ['localhost', '127.0.0.1', '[::1]']
 
-/** Who may use the client port. */
+/** Access control for the client port: origins, host names and credentials. */
 export class Access {
   readonly #origins = new Set<string>()
   readonly #hosts = new Set<string>(['localhost'])
   readonly #host: string
   readonly #scheme: string
   readonly #accounts: Accounts
-  /** The paths that everybody may read. */
+  /** The paths that need no authentication. */
   readonly openPaths: readonly string[]
 
-  /** Throws an `EpaxosError` with code `configuration` for a text that is no origin, or a path that stays shut. */
+  /** Throws an `EpaxosError` with code `configuration` for an invalid origin, or a path that cannot be open. */
   constructor(
     replica: StoreRequests,
     accounts: Accounts,
@@ -41,7 +41,7 @@ export class Access {
     for (const origin of origins) this.#allow(origin)
   }
 
-  /** The port is known: pages that come from it are the replica's own. */
+  /** Allows the replica's own origins, once the port number is known. */
   listening(port: number): void {
     const host = this.#host
     this.#allow(`${this.#scheme}://${formatAddress({ host, port })}`)
@@ -50,9 +50,9 @@ export class Access {
   }
 
   /**
-   * Throws `forbidden` for a page of another origin. The configured addresses decide that, never the Host header: a
-   * page whose name was rebound to this address sends its own name in both. Such a page sends no Origin at all when it
-   * only reads, so the Host must also be one of ours or an address, unless a secret keeps the page out.
+   * Throws `forbidden` for a request from another origin. The origin is compared with the configured addresses, never
+   * with the Host header: after DNS rebinding, a web page sends its own name in both. Such a page sends no Origin on
+   * reads, so without a secret the Host must also be a configured name or an IP address.
    */
   checkOrigin(origin: string, host: string): void {
     if (origin !== '' && !this.#origins.has(origin.toLowerCase())) {
@@ -69,9 +69,10 @@ export class Access {
   }
 
   /**
-   * Who asks, by the Authorization header: `Bearer SECRET`, `Bearer USER:PASSWORD`, or `Basic` with the same in base64.
-   * Later, if a password must be hashed for that. Throws or rejects with an `EpaxosError`, mostly `unauthorized`. The
-   * answer never asks for `Basic`: a browser would keep the password, and send it with the requests of any page.
+   * Authenticates the Authorization header: `Bearer SECRET`, `Bearer USER:PASSWORD`, or `Basic` with `USER:PASSWORD` in
+   * base64. Returns a promise if a password must be hashed. Throws or rejects with an `EpaxosError`, usually
+   * `unauthorized`. Responses never challenge for `Basic`: a browser would cache the password and attach it to requests
+   * from any page.
    */
   principalOf(authorization: string, address: string): Principal | Promise<Principal> {
     const accounts = this.#accounts
@@ -98,7 +99,7 @@ export class Access {
   }
 }
 
-/** What a page may send besides what it always may. */
+/** The request headers that CORS allows, besides the safelisted ones. */
 const SENT = [
   ...['Authorization', 'Content-Type', 'If-Match', 'If-None-Match', 'Last-Event-ID'],
   ...['Epaxos-Session', 'Epaxos-Request', 'Epaxos-Acknowledged', 'Epaxos-Token'],
@@ -106,13 +107,12 @@ const SENT = [
 
 const READ = 'ETag, Epaxos-Token, Epaxos-Age-Ms, Epaxos-Ttl'
 
-/** Longer than browsers remember it. */
+/** The max-age of preflight responses; browsers apply a lower cap of their own. */
 const REMEMBERED_S = 86_400
 
 /**
- * Lets the page that sent the request, whose origin was checked, read the answer: without these headers a browser keeps
- * it from a page of another origin. Before many requests the browser asks whether the page may send them. That question
- * is answered here, and true is returned: it has no secret, and is about no key.
+ * Adds the CORS headers for a request whose origin has been checked. If the request is a preflight, responds to it and
+ * returns true: a preflight carries no credentials and reads no key.
  */
 export function answerPage({ method, origin, header }: Head, reply: Reply): boolean {
   if (origin === '') return false

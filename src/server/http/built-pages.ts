@@ -1,6 +1,6 @@
 /**
- * Where a page for browsers may be, which the build has made: beside this program, or for the sources in `dist`, once
- * `npm run build` has run. A program that was bundled as CommonJS does not know where it is, and has no pages.
+ * The candidate locations of a built HTML page: next to the running bundle or, when run from source, in `dist` after
+ * `npm run build`. A CommonJS bundle has no `import.meta.url`, and therefore no pages.
  */
 export function builtPages(name: 'live' | 'playground'): URL[] {
   const here: string | undefined = import.meta.url

@@ -27,25 +27,25 @@ import type { Accounts, Principal } from '../auth/accounts.ts'
 /** A link is closed if its client does not send its part of the handshake in this time. */
 const HANDSHAKE_TIMEOUT_MS = 3000
 
-/** The client hashes its password meanwhile, on a slow machine perhaps. */
+/** The handshake timeout while the client hashes its password, possibly on a slow machine. */
 const HASHING_TIMEOUT_MS = 20_000
 
-/** The unanswered bytes that one client may have; beyond it, its requests are refused. */
+/** The maximum bytes of in-flight requests per client; beyond it, requests are refused. */
 export const MAX_IN_FLIGHT_BYTES = 16 << 20
 
-/** The cost of a request beside its bytes. */
+/** The bytes charged per request in addition to its size. */
 const REQUEST_OVERHEAD_BYTES = 256
 
-/** Longer frames are split: each that arrives is a sign of life, on however slow a link. */
+/** Longer frames are split, so that even a slow link delivers frames often enough to be seen as alive. */
 const FRAME_BYTES = 256 << 10
 
-/** Answers wait here while the system has not accepted this many bytes of the link. */
+/** Responses are queued here while the socket has more than this many bytes buffered. */
 const SEND_BELOW_BYTES = 1 << 20
 
-/** Answers that a client does not read: beyond this its link is closed. */
+/** The maximum bytes of responses that a client leaves unread; beyond it, the link is closed. */
 export const MAX_UNSENT_BYTES = 64 << 20
 
-/** A silent client is pinged first; its link is closed if nothing comes. */
+/** An idle client is pinged first; its link is closed if it stays silent for this long. */
 const SILENT_CLIENT_MS = 32_000
 
 const TOO_MUCH = new EpaxosError(ErrorCode.busy, 'too many requests or unread responses in flight for this client')
@@ -57,24 +57,24 @@ export const CLIENT_LINKS: LinkOptions = {
   pings: true,
 }
 
-/** A link knows its socket only while that is open: touching a closed socket throws. */
+/** One client's WebSocket. `socket` is null once it has closed, because using a closed socket throws. */
 class ClientLink {
   readonly nonce = randomBytes(NONCE_BYTES)
   socket: LinkSocket | null
   stage: 'challenged' | 'proving' | 'admitted' = 'challenged'
-  /** Who uses it, once it is admitted. */
+  /** The client's identity, once it is admitted. */
   principal: Principal
-  /** What was said with a client that has named its user, until it proves that. */
+  /** The SCRAM exchange with a client that has sent a username. */
   exchange: Exchange | null = null
   handshakeTimer: Timer | null = null
-  /** Nobody needs to say any more that its user has changed. */
+  /** Unsubscribes from changes of the link's user. */
   endListening = () => {}
   inFlightBytes = 0
   /** The refusal of an ordered request, which all later ordered requests get, too: see `Request.ordered`. */
   fence: EpaxosError | null = null
-  /** Encoded answers of this turn. */
+  /** The encoded responses of this turn. */
   parts: Uint8Array[] = []
-  /** Frames that were not handed to the system. */
+  /** Frames not yet written to the socket. */
   unsent: Uint8Array[] = []
   unsentBytes = 0
 
@@ -85,8 +85,8 @@ class ClientLink {
 }
 
 /**
- * The WebSockets of the client library: each request is one group of commands, and all answers of a turn are sent as
- * one frame.
+ * The WebSockets of the client library. Each request is one group of commands, and the responses of one turn are sent
+ * together in one frame.
  */
 export class ClientLinks {
   readonly #replica: StoreRequests
@@ -96,9 +96,9 @@ export class ClientLinks {
   readonly #runtime: Runtime
   readonly #links = new Set<ClientLink>()
   #answered: ClientLink[] = []
-  /** The URLs that all admitted clients know. */
+  /** The client URLs last sent to all admitted clients. */
   #told: readonly string[]
-  /** How many were closed because the client broke the rules, or did not take its answers. */
+  /** The number of links dropped for a protocol violation, a failed handshake, or unread responses. */
   dropped = 0
 
   constructor(
@@ -120,7 +120,7 @@ export class ClientLinks {
     return this.#links.size
   }
 
-  /** The turn is over: sends its answers, and where the members are if that has changed. */
+  /** Sends the responses of this turn, and the members' URLs if they have changed. */
   flush(): void {
     if (this.#told !== this.#replica.clientUrls) this.#tell()
     const answered = this.#answered
@@ -128,13 +128,15 @@ export class ClientLinks {
     for (const link of answered) this.#send(link)
   }
 
-  /** Clients follow the members without a new link. If the replica was removed, they leave it. */
+  /**
+   * Sends a new welcome, so that clients follow membership changes without reconnecting, and leave a removed replica.
+   */
   #tell(): void {
     this.#told = this.#replica.clientUrls
     for (const link of this.#links) if (link.stage === 'admitted') this.#answer(link, this.#welcome())
   }
 
-  /** For clients that are admitted: the replica has an id, and its cluster has one. */
+  /** Call only when the replica has an id and a cluster id, which holds for every admitted client. */
   #welcome(proof: Uint8Array = new Uint8Array(0)): Uint8Array {
     const { id, clientUrls, clusterId } = this.#replica as StoreRequests & { id: number; clusterId: string }
     const { epoch, leaving } = this.#replica.members()
@@ -166,7 +168,7 @@ export class ClientLinks {
       if (!(error instanceof EpaxosError)) throw error
       this.#drop(link, error.message)
     }
-    // Sends what was answered at once: refusals and most stale reads. Everything else is sent when its turn ends.
+    // Flushes immediate responses: refusals and most stale reads. The others are sent at the end of their turn.
     this.flush()
   }
 
@@ -206,7 +208,7 @@ export class ClientLinks {
       )
   }
 
-  /** The first hello of a user has a nonce; the second one, after another challenge, the proof. */
+  /** A user's first hello carries a nonce; the second, after another challenge, carries the proof. */
   async #onUser(link: ClientLink, { user, proof, clusterId }: Hello): Promise<void> {
     if (link.exchange === null) {
       if (proof.length !== NONCE_BYTES)
@@ -229,8 +231,8 @@ export class ClientLinks {
   }
 
   /**
-   * @param expected the cluster that the client belongs to; empty if it belongs to none yet
-   * @param proof that this replica knows the user
+   * @param expected the client's cluster id; empty if the client does not know one yet
+   * @param proof the server's SCRAM proof
    */
   #admit(link: ClientLink, expected: string, principal: Principal, proof?: Uint8Array): void {
     if (link.socket === null) return
@@ -251,7 +253,7 @@ export class ClientLinks {
     link.socket.send(this.#welcome(proof))
   }
 
-  /** A response before the welcome says why there is no welcome. */
+  /** Fails the handshake. A response sent before the welcome carries the reason. */
   #refuse(link: ClientLink, code: ErrorCode, message: string): void {
     link.socket?.send(encodeNotDone(0, 'refused', code, message))
     this.note(message)
@@ -263,7 +265,7 @@ export class ClientLinks {
     const cost = group.length + REQUEST_OVERHEAD_BYTES
     try {
       if (ordered && link.fence !== null) throw link.fence
-      // Before anything is done: the answer puts the token together with its own.
+      // Validate the token before executing anything: the response merges it with the replica's token.
       if (min !== '') readToken(min, this.#replica.clusterId ?? '')
       const unread = consistency === 'log' ? 0 : link.unsentBytes
       if (link.inFlightBytes + cost > MAX_IN_FLIGHT_BYTES || unread > MAX_IN_FLIGHT_BYTES) throw TOO_MUCH
@@ -284,12 +286,12 @@ export class ClientLinks {
   }
 
   #respond(link: ClientLink, { id, consistency, min, tokens }: Request, answer: GroupResponse): void {
-    // Answers for a client that is gone are not even encoded.
+    // Responses to a disconnected client are not even encoded.
     if (link.socket === null) return
     if (answer.outcome !== 'done') {
       return this.#answer(link, encodeNotDone(id, answer.outcome, answer.code, answer.message))
     }
-    // One that waited for its turn, behind others with large results.
+    // This stale read was queued behind others whose large results are still unread.
     if (consistency === 'stale' && link.unsentBytes > MAX_IN_FLIGHT_BYTES) {
       return this.#answer(link, encodeNotDone(id, 'refused', TOO_MUCH.code, TOO_MUCH.message))
     }
@@ -313,9 +315,7 @@ export class ClientLinks {
     if (link.unsentBytes > MAX_UNSENT_BYTES) this.#cutOff(link, 'client is not reading its responses')
   }
 
-  /**
-   * Gives the system what it accepts. The rest stays here, where it is counted, and is sent when the link has drained.
-   */
+  /** Writes frames while the socket accepts them. The rest stay queued and counted until the socket drains. */
   #sendOn(link: ClientLink): void {
     const { socket, unsent } = link
     while (socket !== null && link.socket === socket && unsent.length > 0) {
@@ -332,7 +332,7 @@ export class ClientLinks {
     this.#hangUp(link, 1008)
   }
 
-  /** A good-bye would only wait behind the unread answers. */
+  /** Closes the link without a close frame, which would only queue behind the unread responses. */
   #cutOff(link: ClientLink, why: string): void {
     const { socket } = link
     this.note(why)
@@ -340,7 +340,7 @@ export class ClientLinks {
     socket?.close()
   }
 
-  /** A flood of garbage must not become a flood of log lines. */
+  /** Counts and logs a dropped connection. Logging is sampled, so that garbage traffic cannot flood the log. */
   note(why: string): void {
     this.dropped++
     if (this.dropped > 100 && this.dropped % 1000 !== 0) return
@@ -353,7 +353,7 @@ export class ClientLinks {
     socket?.end(code)
   }
 
-  /** From here on the link does not touch its socket. */
+  /** Detaches the link from its socket, and releases its state. */
   #forget(link: ClientLink): void {
     if (link.socket === null) return
     link.socket = null
@@ -364,7 +364,7 @@ export class ClientLinks {
     link.unsent = []
   }
 
-  /** Drops the link unless its handshake goes on in this time. */
+  /** Drops the link unless the handshake advances within `timeMs`. */
   #waitFor(link: ClientLink, why: string, timeMs: number): void {
     this.#endHandshake(link)
     link.handshakeTimer = this.#runtime.after(timeMs, () => this.#drop(link, why))

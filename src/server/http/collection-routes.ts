@@ -3,7 +3,7 @@ import { CommandError, EpaxosError, ErrorCode } from '../../consensus/errors.ts'
 import { type Call, read, readArguments, submit } from './key-routes.ts'
 import { type CollectionTarget, checkNoRead, consistencyOf, malformed } from './request.ts'
 
-/** The class of the library for each path, and its method that a `GET` calls. */
+/** The client library's class for each path, and the method that a `GET` calls. */
 const COLLECTIONS = {
   list: [List, 'range'],
   hash: [Hash, 'entries'],
@@ -12,12 +12,12 @@ const COLLECTIONS = {
   stream: [Stream, 'entries'],
 } as const
 
-/** What the library takes besides strings. JSON has none. */
+/** This is removed from the library's error messages, because JSON cannot carry bytes. */
 const OR_BYTES = ' or a Uint8Array'
 
 type Methods = Readonly<Record<string, (...args: unknown[]) => Promise<unknown>>>
 
-/** Calls a method of a collection, as the library has it; the body has its arguments. */
+/** Calls a collection method of the client library; the body holds the arguments. */
 export function callCollection({ type, key, method }: CollectionTarget, call: Call): void {
   const { reply, head } = call
   const [Type, contents] = COLLECTIONS[type]
@@ -29,7 +29,7 @@ export function callCollection({ type, key, method }: CollectionTarget, call: Ca
     )
   }
   let hasWritten = false
-  // Where the replica refuses a command, it has answered the request: the promise stays open.
+  // If the replica refuses a command, the HTTP response has been sent and this promise never settles.
   const execute = (command: Uint8Array, options?: { readonly reads?: boolean }) =>
     new Promise<Uint8Array>((resolve) => {
       if (options?.reads)
@@ -46,7 +46,7 @@ export function callCollection({ type, key, method }: CollectionTarget, call: Ca
       reply.json(jsonOf(await collection[method ?? contents]?.(...args)))
     } catch (error) {
       if (!(error instanceof EpaxosError)) reply.fail(malformed(`invalid arguments for ${method}`))
-      // It has taken an element that is no UTF-8.
+      // The write has removed an element that is not valid UTF-8.
       else if (hasWritten && !(error instanceof CommandError)) reply.unknown(error.code, error.message)
       else if (!error.message.includes(OR_BYTES)) reply.fail(error)
       else reply.fail(new EpaxosError(error.code, error.message.replace(OR_BYTES, '')))
@@ -56,7 +56,7 @@ export function callCollection({ type, key, method }: CollectionTarget, call: Ca
   else readArguments(call, run)
 }
 
-/** JSON has neither maps, nor sets, nor infinite scores. */
+/** Converts what JSON cannot represent: maps, sets and infinite scores. */
 function jsonOf(answer: unknown): unknown {
   if (answer instanceof Map) return Object.fromEntries(answer)
   if (answer instanceof Set) return [...answer]

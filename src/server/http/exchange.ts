@@ -16,19 +16,19 @@ export const ContentType = {
 } as const
 export type ContentType = (typeof ContentType)[keyof typeof ContentType]
 
-/** With this many requests waiting for earlier answers, the connection is not read any further. */
+/** The socket is paused while this many pipelined requests are waiting. */
 const MAX_WAITING = 32
 
 /**
- * A refused request or connection is read for this much longer, and a request up to this many bytes: what is in flight
- * must not destroy the answer.
+ * A refused request or connection is drained for this long, and a request up to this many bytes: closing a socket with
+ * unread data could reset the connection and discard the response.
  */
 const LINGER_MS = 500
 const LINGER_BYTES = 8 << 20
 
 /**
- * The requests of one connection, one after the other: the next begins when the one before has been answered. After the
- * first request that is refused for good, or cannot be read, nothing that follows is run.
+ * Runs the requests of one connection in order: each starts after the previous response. After a request that is
+ * malformed, or refused with `Connection: close`, no later request runs.
  */
 export class HttpConnection {
   readonly #socket: Socket
@@ -37,7 +37,7 @@ export class HttpConnection {
   #running: Reply | null = null
   #failure: BadRequest | null = null
   #ended = false
-  /** Until its client has shown that it may use the port. */
+  /** True until the client has sent an authorized request. */
   isStranger = true
 
   constructor(socket: Socket, serve: (reply: Reply) => void) {
@@ -46,7 +46,7 @@ export class HttpConnection {
     socket.once('close', () => this.endWithAnswer())
   }
 
-  /** Nothing that arrives from now on is run. */
+  /** Whether further requests are ignored. */
   get ended(): boolean {
     return this.#ended || this.#failure !== null
   }
@@ -64,15 +64,15 @@ export class HttpConnection {
     if (this.#waiting.length === MAX_WAITING) this.#socket.pause()
   }
 
-  /** The running request is refused; the connection is closed afterwards. */
+  /** Drops the waiting requests: the connection closes after the current response. */
   endWithAnswer(): void {
     this.#ended = true
     this.#waiting.length = 0
   }
 
   /**
-   * The bytes that came cannot be read. Whole requests are answered first; a request whose body contains these bytes is
-   * refused with them.
+   * Handles bytes that cannot be parsed. Complete requests get their responses first; a request whose body contains
+   * these bytes is refused with `failure`.
    */
   fail(failure: BadRequest): void {
     if (this.ended) return
@@ -91,7 +91,7 @@ export class HttpConnection {
 
   #run(reply: Reply): void {
     this.#running = reply
-    // The time limit for reading the previous answer does not apply to this one.
+    // The timeout for reading the previous response does not apply to this request.
     this.#socket.setTimeout(0)
     reply.response.once('close', () => {
       reply.end()
@@ -134,10 +134,10 @@ function errorBody(code: ErrorCode, message: string): string {
   return JSON.stringify({ error: { code, message } })
 }
 
-/** A client that reads nothing of its answer for this long is gone. */
+/** A client that reads none of its response for this long is disconnected. */
 const STALLED_MS = 30_000
 
-/** Between two pieces of a long body, each up to 128 KiB. Some 50 MiB/s leave time for the work of the replica. */
+/** The pause between two chunks of a long body, each up to 128 KiB. About 50 MiB/s leaves the replica time to work. */
 const PIECE_PAUSE_MS = 2
 
 /** The total of unfinished bodies of all requests; beyond it, requests are refused. */
@@ -146,17 +146,17 @@ let receivingBytes = 0
 
 const OK = 200
 
-/** One HTTP request and its answer: given once, and never after the client is gone. */
+/** One HTTP request and its response, which is sent at most once and never after the client has disconnected. */
 export class Reply {
   readonly request: IncomingMessage
   readonly response: ServerResponse
   readonly connection: HttpConnection
-  /** False once it was answered, or the client is gone. */
+  /** False once the response has been sent or the client has disconnected. */
   open = true
   /** Whether a body follows: if the request is refused before the body was read, the connection is closed. */
   hasBody = false
   readonly #expected: boolean
-  /** What came of its body, until it is answered. */
+  /** The body bytes received; they count against {@link MAX_RECEIVING_BYTES} until the response is sent. */
   #bodyBytes = 0
   readonly #marks: Record<string, string> = {}
   #ended: () => void = () => {}
@@ -170,8 +170,8 @@ export class Reply {
   }
 
   /**
-   * Calls `done` with the whole body; does not call it if the request was refused or the client is gone. An
-   * `EpaxosError` that it throws is the answer.
+   * Calls `done` with the complete body, unless the request is refused or the client disconnects. An `EpaxosError`
+   * thrown by `done` becomes the response.
    */
   read(limit: number, done: (body: Uint8Array) => void): void {
     if (!this.hasBody) return done(new Uint8Array(0))
@@ -199,18 +199,18 @@ export class Reply {
     if (this.#expected) this.response.writeContinue()
   }
 
-  /** A header of the answer, whatever the answer will be. */
+  /** Sets a header that is sent with any response, including an error. */
   mark(name: string, value: string): void {
     this.#marks[name] = value
   }
 
-  /** Calls `listener` when the reply is answered or the client is gone; one listener at a time. */
+  /** Calls `listener` when the response is sent or the client disconnects. Replaces the previous listener. */
   onEnd(listener: () => void): void {
     this.#ended = listener
   }
 
   send(type: ContentType, body: string | Uint8Array, headers: Record<string, string> = {}, status = OK): void {
-    // The bytes of a result belong to somebody else when this returns.
+    // Copy the bytes: the buffer of a result is reused after this call returns.
     const bytes = Buffer.from(body as Uint8Array)
     this.#write(status, { 'Content-Type': type, 'X-Content-Type-Options': 'nosniff', ...headers }, bytes)
   }
@@ -224,18 +224,19 @@ export class Reply {
     this.#write(status, {}, null)
   }
 
-  /** Reports what went wrong, with these `headers`. */
+  /** Responds with an error for a request that was definitely not applied. */
   refuse(code: ErrorCode, message: string, headers: Record<string, string> = {}): void {
     this.send(ContentType.json, errorBody(code, message), headers, MEANINGS[code].status)
   }
 
-  /** It may be done, now or later. */
+  /** Responds with an unknown outcome: the request may have been applied, or may still be. */
   unknown(code: ErrorCode, message: string): void {
     this.send(ContentType.json, errorBody(code, message), {}, UNKNOWN_STATUS)
   }
 
   /**
-   * Like {@link refuse}; throws on what is not an `EpaxosError`. After a {@link BadRequest} the connection is closed.
+   * Like {@link refuse}, but rethrows anything other than an `EpaxosError`. A {@link BadRequest} also closes the
+   * connection.
    */
   fail(error: unknown): void {
     if (!(error instanceof EpaxosError)) throw error
@@ -243,15 +244,15 @@ export class Reply {
     else this.refuse(error.code, error.message)
   }
 
-  /** Like {@link refuse}, and closes the connection: nothing that follows on it is run. */
+  /** Like {@link refuse}, but closes the connection: no later request on it runs. */
   hangUp(code: ErrorCode, message: string, status = MEANINGS[code].status): void {
     this.#write(status, { 'Content-Type': ContentType.json }, Buffer.from(errorBody(code, message)), true)
   }
 
   /**
-   * Sends a long body piece by piece, not faster than the client reads, with a pause after each. If a piece cannot be
-   * had, the connection is cut, so that the client sees that the body is not whole. Resolves when all is sent, or the
-   * client is gone, or with the reason of the cut.
+   * Streams a long body with backpressure, pausing after each chunk. If a chunk cannot be read, destroys the
+   * connection, so that the client sees a truncated body, and resolves with the error. Otherwise resolves when the body
+   * is sent or the client has disconnected.
    */
   async stream(type: ContentType, bytes: number, pieces: Iterable<Uint8Array>): Promise<Error | undefined> {
     const { response } = this
@@ -259,7 +260,7 @@ export class Reply {
     try {
       for (const piece of pieces) {
         if (!response.write(piece)) await drained(response)
-        // Always: a fast client drains it within the same turn, and the replica has other work.
+        // Always pause: a fast client drains the socket within the same turn, and the replica has other work.
         await pause(PIECE_PAUSE_MS)
         if (response.destroyed) return undefined
       }
@@ -272,12 +273,12 @@ export class Reply {
   }
 
   /**
-   * Sends a body that has no end: each piece when the client has taken those before. Resolves when there are no more,
-   * or the client is gone, which calls `gone` at once.
+   * Streams a body of unknown length with backpressure. Resolves when `others` ends or the client disconnects; a
+   * disconnect calls `gone` immediately.
    */
   async pieces(type: ContentType, first: string, others: AsyncIterable<string>, gone: () => void): Promise<void> {
     const { response } = this
-    // nginx would keep the pieces until it has some KiB, and so would any proxy that compresses them.
+    // Without these headers, nginx and any compressing proxy would buffer several KiB before forwarding them.
     const asTheyCome = { 'Cache-Control': 'no-store, no-transform', 'X-Accel-Buffering': 'no' }
     if (!this.#begin({ 'Content-Type': type, ...asTheyCome })) return
     response.once('close', gone)
@@ -289,7 +290,7 @@ export class Reply {
     }
   }
 
-  /** Begins a long answer; returns false if nobody waits for one. */
+  /** Starts a streamed response; returns false if the request is no longer open. */
   #begin(headers: Record<string, string | number>): boolean {
     if (!this.open) return false
     this.end()
@@ -298,7 +299,7 @@ export class Reply {
     return true
   }
 
-  /** An answer before its request is whole also ends the connection. */
+  /** A response sent before the request body is complete also closes the connection. */
   #write(
     status: number,
     headers: Record<string, string>,
@@ -320,7 +321,7 @@ export class Reply {
     }
   }
 
-  /** It is answered, or its client is gone. */
+  /** Marks the request as finished: the response is sent, or the client has disconnected. */
   end(): void {
     if (!this.open) return
     this.open = false
@@ -329,10 +330,10 @@ export class Reply {
   }
 }
 
-/** Resolves when the response takes more, or its client is gone. */
+/** Resolves when the response can take more data, or the client has disconnected. */
 function drained(response: ServerResponse): Promise<void> {
   return new Promise((resolve) => {
-    // It says so only once.
+    // The 'close' event fires only once, and may have fired already.
     if (response.destroyed) return resolve()
     const done = () => {
       response.off('drain', done).off('close', done)

@@ -8,15 +8,15 @@ import { repeatedName } from '../json.ts'
 import { checkedKey, malformed } from './request.ts'
 
 /**
- * Bodies in JSON, read strictly: a misspelt field is refused, not ignored. What reads them throws an `EpaxosError` with
- * code `malformed`, or `too_large` for a key.
+ * The fields of a JSON object. Bodies are parsed strictly: an unknown field is refused, not ignored. The parsers throw
+ * an `EpaxosError` with code `malformed`, or `too_large` for a key.
  */
 
 export type Fields = Readonly<Record<string, unknown>>
 
 const strictDecoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 
-/** The fields of an object that has no others than these. */
+/** Checks that `given` is an object with no fields other than `names`. */
 export function record(given: unknown, what: string, names: readonly string[]): Fields {
   if (typeof given !== 'object' || given === null || Array.isArray(given)) throw malformed(`${what} must be an object`)
   for (const name of Object.keys(given))
@@ -24,7 +24,7 @@ export function record(given: unknown, what: string, names: readonly string[]): 
   return given as Fields
 }
 
-/** The value of a body in UTF-8. No name occurs twice in one object. */
+/** Parses a UTF-8 JSON body, and refuses duplicate fields. */
 export function parseJson(body: Uint8Array, problem = 'invalid body: must be JSON in UTF-8'): unknown {
   const [value, text] = decoded(body, problem)
   const repeated = repeatedName(text)
@@ -41,7 +41,7 @@ function decoded(body: Uint8Array, problem: string): [value: unknown, text: stri
   }
 }
 
-/** A change of the members, and whether it is to be done even if no quorum of the new members is up. */
+/** A membership change, and whether to apply it even if no quorum of the new members is up. */
 export interface AskedChange {
   readonly change: ChangeRequest
   readonly force: boolean
@@ -104,7 +104,7 @@ export function parseTransaction(body: Uint8Array): Transaction {
 }
 
 /**
- * The answer to a transaction that was done. Per operation: `{"ok": true}` for put, `{"deleted": bool}`, `{"number":
+ * The response to an applied transaction. Per operation: `{"ok": true}` for put, `{"deleted": bool}`, `{"number":
  * N}` for increment; for get `{"value": V}`, or `{"value64": V}` if the bytes are not UTF-8; for ttl `{"ttlMs": N}`,
  * null if the key does not expire. For both `{"absent": true}` if there is no such key.
  */
@@ -129,7 +129,7 @@ export function jsonBytes(name: string, bytes: Uint8Array): Fields {
   return readable === null ? { [`${name}64`]: Buffer.from(bytes).toString('base64') } : { [name]: readable }
 }
 
-/** What `GET /watch` tells of a change. */
+/** The JSON that `GET /watch` sends for a change. */
 export function changeJson({ type, expired, keyBytes, valueBytes }: Change): Fields {
   if (type === 'put') return { ...jsonBytes('put', keyBytes), ...jsonBytes('value', valueBytes) }
   return type === 'delete' ? { ...jsonBytes('delete', keyBytes), ...(expired && { expired }) } : { [type]: true }
@@ -196,7 +196,7 @@ function utf8(given: unknown, name: string): Uint8Array {
   return encoder.encode(given)
 }
 
-/** Reads a list; an error names the position in it. */
+/** Parses an array field; an error names the index of the invalid element. */
 function each<T>(fields: Fields, name: string, read: (given: unknown) => T): T[] {
   return list(fields, name).map((given, i) => {
     try {

@@ -45,14 +45,14 @@ import {
   ttlOf,
 } from './request.ts'
 
-/** One request, with everything that outlives the call that brought it. */
+/** One HTTP request, with the context that its asynchronous handlers need. */
 export interface Call {
   readonly replica: StoreRequests
   readonly principal: Principal
   readonly reply: Reply
   readonly head: Head
   readonly session: GroupOptions | undefined
-  /** It names what a `min` read must see, and what the token of the answer includes; empty for none. */
+  /** The client's token: a `min` read must see it, and the response's token includes it. Empty for none. */
   readonly token: string
 }
 
@@ -62,9 +62,9 @@ export function submit(command: Uint8Array, call: Call, answer: (result: Uint8Ar
 }
 
 /**
- * Answers the reply when the replica has answered its only command. Calls `answer` with the result if it was done;
- * `answer` must answer the reply. A command that only reads, and whose result had no room, is refused: it can be sent
- * again.
+ * Returns the callback for a group with one command. If the command was applied, passes its result to `onResult`, which
+ * must send the HTTP response; otherwise sends the error. A read whose result exceeded the reply budget is refused,
+ * because it is safe to retry.
  */
 export function responding(
   { replica, reply, token }: Call,
@@ -82,7 +82,7 @@ export function responding(
     } catch (error) {
       const isUnknown = error instanceof CommandError && error.outcome === 'unknown'
       if (isUnknown) return reply.unknown(error.code, error.message)
-      // Nothing may throw within the replica's turn. What cannot be read came from another state machine.
+      // Nothing may throw within the replica's turn. An undecodable result comes from a different state machine.
       reply.refuse(error instanceof EpaxosError ? error.code : ErrorCode.malformed, (error as Error).message)
     }
   }
@@ -95,10 +95,10 @@ function refuseOutcome(reply: Reply, outcome: Outcome, where = ''): void {
   reply.refuse(code, message)
 }
 
-/** A transaction or arguments in JSON: as long as the command that they may become. */
+/** The size limit for a JSON transaction or argument list; it matches the limit of the resulting command. */
 const MAX_JSON_BYTES = 4 << 20
 
-/** The digits of a step, and white space around them. */
+/** The size limit for the body of an increment: digits and surrounding white space. */
 const MAX_STEP_BYTES = 64
 
 export function getValue(key: Uint8Array, call: Call): void {
@@ -195,7 +195,7 @@ export function transact(call: Call): void {
   })
 }
 
-/** Calls a command of a `jsonMachine`; the body has its arguments. A command without an answer has null. */
+/** Calls a command of a `jsonMachine`; the body holds the arguments. A command without a result responds with null. */
 export function callFunction(name: string, call: Call): void {
   readArguments(call, (args) => {
     const { command, parse } = jsonCall<unknown>(name, args)
@@ -205,7 +205,7 @@ export function callFunction(name: string, call: Call): void {
 
 const NO_LIST = 'invalid arguments: must be a JSON array, such as ["12A", "Ada"]'
 
-/** The body is a list in JSON, or empty for none. */
+/** Reads the arguments from the body: a JSON array, or an empty body for none. */
 export function readArguments({ reply }: Call, use: (args: unknown[]) => void): void {
   reply.read(MAX_JSON_BYTES, (body) => {
     const args = body.length === 0 ? [] : parseJson(body, NO_LIST)
@@ -214,13 +214,13 @@ export function readArguments({ reply }: Call, use: (args: unknown[]) => void): 
   })
 }
 
-/** What `GET /keys?…` asks for. */
+/** The parameters of `GET /keys?…`. */
 interface AskedRange extends Range {
   readonly values: boolean
   readonly consistency: Consistency
 }
 
-/** Throws an `EpaxosError` with code `malformed` or `too_large` for a query with anything else, or anything twice. */
+/** Throws an `EpaxosError` with code `malformed` or `too_large` for an invalid, unknown or duplicate parameter. */
 function rangeOf(query: string): AskedRange {
   const fields = fieldsOf(query, ['prefix', 'after', 'limit', 'values', 'consistency'])
   const { prefix, after, limit = String(MAX_PAGE_KEYS), values = 'false', consistency } = fields
@@ -238,7 +238,7 @@ function rangeOf(query: string): AskedRange {
   }
 }
 
-/** The answer: the keys, and the query of the next page, or null. */
+/** The response body: the keys, and the query string of the next page or null. */
 function pageJson(range: AskedRange, { entries, more }: { entries: readonly Entry[]; more: boolean }): object {
   const keys = entries.map(({ key, value, type }) => ({
     ...jsonBytes('key', key),
@@ -256,7 +256,7 @@ function nextQuery({ prefix, limit, values, consistency }: AskedRange, after: Ui
   return `?${fields.join('&')}`
 }
 
-/** Percent-encoded, except for what is safe in every part of a URL. */
+/** Percent-encodes all bytes except those that are safe in every part of a URL. */
 function encodeBytes(bytes: Uint8Array): string {
   const codes = Array.from(bytes, (byte) => {
     const character = String.fromCharCode(byte)
@@ -265,7 +265,7 @@ function encodeBytes(bytes: Uint8Array): string {
   return codes.join('')
 }
 
-/** What `GET /watch?…` asks for. */
+/** The parameters of `GET /watch?…`. */
 export interface AskedWatch {
   readonly prefix: Uint8Array
   readonly present: boolean
@@ -274,7 +274,7 @@ export interface AskedWatch {
 }
 
 /**
- * @param last the id of the last event that the client got, which browsers send when they come again
+ * @param last the id of the last event that the client received, which browsers send when they reconnect
  * @throws EpaxosError with code `malformed` or `too_large`
  */
 export function watchOf(query: string, last: string): AskedWatch {
@@ -284,8 +284,9 @@ export function watchOf(query: string, last: string): AskedWatch {
 }
 
 /**
- * Sends changes as server-sent events, until the client goes, or the replica has not been ready for a while. Browsers
- * give up after any other status than 200: so one that cannot watch now is told when to come again. Never rejects.
+ * Sends changes as server-sent events, until the client disconnects or the replica has not been ready for a while.
+ * Browsers stop reconnecting after any status other than 200, so a replica that cannot serve the watch now responds
+ * with 200 and a `retry` delay. Never rejects.
  */
 export async function sendChanges(
   reply: Reply,
@@ -300,7 +301,7 @@ export async function sendChanges(
   listeners.add(watch, () => watch.close())
   if (!listeners.canHear) watch.close()
   try {
-    // What is wrong with the question is an error, and no event.
+    // An invalid request gets an HTTP error, not an event.
     const first = await batches.next().catch(notBusy)
     reply.onEnd(() => {})
     const text = first.done ? `retry: ${jitteredDelayMs()}\n\n` : eventsOf(first.value)
@@ -322,7 +323,7 @@ async function* texts(batches: AsyncIterable<ChangeBatch>): AsyncIterable<string
   for await (const batch of batches) yield eventsOf(batch)
 }
 
-/** The id belongs to the last event: whoever has that one has them all. */
+/** Only the last event of a batch carries the id: a client that has received it has the whole batch. */
 function eventsOf({ changes, token }: ChangeBatch): string {
   const events = changes.map((change) => `data: ${JSON.stringify(changeJson(change))}\n`)
   return `${events.join('\n')}id: ${token}\n\n`

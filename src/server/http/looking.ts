@@ -14,14 +14,14 @@ import { type AskedInstances, accountFor, livesOf, PeerQuestions } from './peer-
 
 const MOST_VIEWERS = 16
 
-/** What has happened is sent so often, and the state of the cluster so often. */
+/** The intervals at which instance events and the cluster status are sent. */
 const FLUSH_MS = 100
 const VITALS_MS = 1000
 
-/** Steps of instances in one event: more than the sampling lets through, unless something is wrong. */
+/** The maximum instance steps per event: more than sampling lets through, unless something is wrong. */
 const MOST_STEPS = 2000
 
-/** A viewer that is behind by so many events skips them. */
+/** A viewer that falls this many events behind skips them. */
 const MOST_WAITING = 20
 
 const STATUS = 'status'
@@ -34,8 +34,8 @@ interface Page {
 }
 
 /**
- * For people who look at the cluster: the page, the lives of instances, and what happens, as server-sent events. All
- * viewers get the same text, so it is made once; while nobody looks, nothing is made, and nobody is asked.
+ * Serves the diagnostics: the dashboard page, instance histories, and the stream of server-sent events. Each event is
+ * encoded once for all viewers. Without viewers, no events are produced and no peers are queried.
  */
 export class Looking {
   readonly #replica: StoreRequests
@@ -62,7 +62,7 @@ export class Looking {
     this.#peers.close()
   }
 
-  /** Everybody may have it: it holds nothing of the cluster. */
+  /** Serves the dashboard page. It needs no authentication, because it contains no cluster data. */
   page(reply: Reply): void {
     this.#page ??= readPage()
     if (this.#page === null)
@@ -91,7 +91,7 @@ export class Looking {
     return this.#viewers.size === MOST_VIEWERS
   }
 
-  /** Sends events until the client goes, or the port is closed. Never rejects. */
+  /** Sends events until the client disconnects or the port is closed. Never rejects. */
   async events(reply: Reply): Promise<void> {
     if (this.isFull) return reply.refuse(ErrorCode.busy, 'too many clients are connected to /events')
     const viewer = new Viewer()
@@ -141,7 +141,7 @@ export class Looking {
       const others = [...answers.values()].filter((answer) => answer !== null) as ReplicaStatus[]
       this.#tell({ vitals: { atMs: Date.now(), by: own.id, replicas: [own, ...others], silent } })
     } catch {
-      // A picture is not worth a replica; the next one follows in a second.
+      // A diagnostics failure must not crash the replica; the next update follows in a second.
     }
   }
 
@@ -151,7 +151,7 @@ export class Looking {
   }
 }
 
-/** What viewers see of a replica. All members are asked for it once a second: it must cost little. */
+/** The status that viewers see. Every member is queried for it once a second, so it must be cheap. */
 export function shownStatus(replica: StoreRequests): ReplicaStatus {
   const { id, ready, reason, epoch, replicas, roundTripMs, counts, ...others } = replica.quickStatus()
   const { fast, slow, recovered, commands } = counts
@@ -162,7 +162,7 @@ export function shownStatus(replica: StoreRequests): ReplicaStatus {
   }
 }
 
-/** One who looks, and reads as fast as it can. */
+/** One client of the event stream, which consumes events at its own pace. */
 class Viewer implements AsyncIterable<string> {
   #waiting: string[] = []
   #isOpen = true
@@ -193,12 +193,12 @@ class Viewer implements AsyncIterable<string> {
   }
 }
 
-/** A member that does not answer in this time says nothing. */
+/** The timeout for querying a member's `/readyz`. */
 const ANSWER_MS = 500
 
 /**
- * What members that take no part say of themselves, by id: one whose disk is full is silent to the others, and answers
- * its clients. They get no secret. Never rejects.
+ * Queries `/readyz` of the members that appear to be down, and returns their states by id: a member whose disk is full
+ * is silent to its peers, but still responds to clients. The secret is not sent. Never rejects.
  */
 export async function statesOfSilent(replica: StoreRequests): Promise<Record<string, string>> {
   const states: Record<string, string> = {}
@@ -208,7 +208,7 @@ export async function statesOfSilent(replica: StoreRequests): Promise<Record<str
       if (ready) states[id] = notLinkedTo(replica.id)
       else if (error.code === ErrorCode.notReady) states[id] = `not ready: ${error.message}`
     } catch {
-      // It is down, or something else is there.
+      // The member is down, or another service is listening at its address.
     }
   }
   const silent = replica.members().members.filter(({ up, client }) => !up && client !== '')
@@ -230,7 +230,7 @@ async function readinessAt(url: string, tls: object = {}): Promise<Readiness> {
   return (await json(response)) as Readiness
 }
 
-/** Null if it was not built, or cannot be read now: everybody may ask for it, so that must not end the replica. */
+/** Null if the page is not built or is unreadable. Never throws, because unauthenticated clients can request it. */
 export function readPage(files: readonly URL[] = PAGE): Page | null {
   for (const file of files) {
     try {
@@ -241,7 +241,7 @@ export function readPage(files: readonly URL[] = PAGE): Page | null {
   return null
 }
 
-/** Only the script and the style of the page count, and it talks only to its replica. */
+/** The Content-Security-Policy: only the page's own script and style, and connections only to its replica. */
 function policyOf(html: string): string {
   const hashOf = (name: string) => {
     const [, text = ''] = new RegExp(`<${name}>(.*?)</${name}>`, 's').exec(html) ?? []

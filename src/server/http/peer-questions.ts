@@ -5,18 +5,18 @@ import type { StoreRequests } from '../../store/requests.ts'
 import type { Lives } from '../../tools/dashboard/life.ts'
 import { fieldsOf, keyPart, malformed } from './request.ts'
 
-/** A member that does not answer in this time is left out. */
+/** A member that does not respond within this time is left out. */
 const ANSWER_MS = 700
 
-/** Open questions at one time: clients cannot make all members work without end. */
+/** The limit on concurrent queries, so that clients cannot put unbounded load on all members. */
 const MOST_OPEN = 32
 
-/** Every notice of this port begins with it, as an object in JSON does. */
+/** The first byte of every broadcast of this port, which is a JSON object. */
 const BRACE = 0x7b
 
 interface Open {
   readonly answers: Map<number, unknown>
-  /** The ids of those that have not answered. */
+  /** The ids of the members that have not responded. */
   readonly missing: Set<number>
   readonly done: () => void
 }
@@ -26,24 +26,24 @@ type Notice =
   | { readonly answer: number; readonly to: number; readonly value: unknown }
 
 export interface Answers {
-  /** By the id of the member, what it says; what came over the link of a member is from that member. */
+  /** The responses by member id. The sender is identified by the link on which a response arrived. */
   readonly answers: ReadonlyMap<number, unknown>
   readonly silent: readonly number[]
 }
 
 /**
- * The client ports of the members ask each other over the links of the replicas (`Requests.tell`). So a page that one
- * replica serves shows what the others know, and needs neither their addresses nor a way to them.
+ * Lets the client ports of the members query each other over the peer links (`Requests.broadcast`). The dashboard
+ * served by one replica can then show the others' state without their addresses or a route to them.
  */
 export class PeerQuestions {
   readonly #replica: StoreRequests
   readonly #answer: (question: unknown) => unknown
   readonly #open = new Map<number, Open>()
-  /** Another port of the same replica counts from elsewhere: it hears the same answers. */
+  /** Query ids start at a random value, because all ports of a replica receive the same responses. */
   #asked = randomInt(2 ** 40)
   #end: () => void = () => {}
 
-  /** @param answer what this replica says; for any question; if it throws, that is null */
+  /** @param handler computes this replica's response to any query; if it throws, the response is null */
   constructor(replica: StoreRequests, answer: (question: unknown) => unknown) {
     this.#replica = replica
     this.#answer = answer
@@ -60,12 +60,12 @@ export class PeerQuestions {
     for (const { done } of [...this.#open.values()]) done()
   }
 
-  /** False while too many questions are open. */
+  /** False while too many queries are pending. */
   get mayAsk(): boolean {
     return this.#open.size < MOST_OPEN
   }
 
-  /** Asks all other members that are up. Resolves when they have answered, or their time is over. */
+  /** Queries all other members that are up. Resolves when all have responded, or after the timeout. */
   async ask(question: unknown): Promise<Answers> {
     const others = this.#replica.members().members.filter(({ id }) => id !== this.#replica.id)
     const number = ++this.#asked
@@ -91,7 +91,7 @@ export class PeerQuestions {
     if (bytes.length <= MAX_NOTICE_BYTES) this.#replica.broadcast(bytes)
   }
 
-  /** A peer's frame is being received: an exception would end the replica. */
+  /** This runs while a peer's frame is being received, where an exception would crash the replica. */
   #answerTo(question: unknown): unknown {
     try {
       return this.#answer(question)
@@ -111,7 +111,7 @@ export class PeerQuestions {
   }
 }
 
-/** Null for anything else: another version may say what this one does not know. */
+/** Returns null for an unknown message, which another version may send. */
 function noticeOf(bytes: Uint8Array): Notice | null {
   try {
     const notice = JSON.parse(new TextDecoder().decode(bytes)) as Record<string, unknown>
@@ -123,10 +123,10 @@ function noticeOf(bytes: Uint8Array): Notice | null {
   }
 }
 
-/** Of one key, the last so many instances are told. */
+/** The number of recent instances reported for a key. */
 const MOST_OF_KEY = 3
 
-/** What `GET /instances…` asks for. */
+/** The parameters of `GET /instances…`. */
 export type AskedInstances = { readonly row: number; readonly slot: number } | { readonly key: Uint8Array }
 
 interface LifeQuestion {
@@ -154,8 +154,9 @@ export function instancesOf(name: string, query: string): AskedInstances {
 }
 
 /**
- * What all members know about the instances. While they are asked, the members may change, and then rows and slots mean
- * others: so this replica says first what it knows, and those that are in another epoch count as silent.
+ * Collects what all members know about the instances. The epoch can change during the query, and rows and slots then
+ * refer to other instances. This replica's record is therefore read first, and members in another epoch count as
+ * silent.
  */
 export async function livesOf(replica: StoreRequests, peers: PeerQuestions, asked: AskedInstances): Promise<Lives> {
   const { epoch, members } = replica.members()
@@ -178,7 +179,7 @@ export async function livesOf(replica: StoreRequests, peers: PeerQuestions, aske
   return { epoch, members: members.map(({ id }) => id), instances, silent: [...silent], reach }
 }
 
-/** Null for what is no such question, and for one about another epoch: its rows and slots are others. */
+/** Returns null for an invalid query, and for one about another epoch, whose rows and slots mean other instances. */
 export function accountFor(replica: StoreRequests, question: unknown): Account | null {
   const { what, epoch, row, slot } = question as LifeQuestion
   if (what !== 'life' || epoch !== replica.members().epoch) return null

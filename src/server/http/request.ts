@@ -9,7 +9,7 @@ import { Role } from '../../store/roles.ts'
 /** More header lines than any client sends; the parser limits their total size. */
 const MAX_HEADER_LINES = 100
 
-/** Headers that say more of a command than its method and its path do. They must not come twice, either. */
+/** Headers that add options to a command. They must not be repeated either. */
 const OPTIONS: ReadonlySet<string> = new Set([
   'epaxos-acknowledged',
   'epaxos-request',
@@ -20,7 +20,7 @@ const OPTIONS: ReadonlySet<string> = new Set([
   'last-event-id',
 ])
 
-/** Headers that must not come twice: nobody could say which value counts. */
+/** Headers that must not be repeated, because the request would be ambiguous. */
 const ONCE: ReadonlySet<string> = new Set([
   'authorization',
   'content-length',
@@ -37,24 +37,24 @@ const ONCE: ReadonlySet<string> = new Set([
 const HOST = /^(?:\[[0-9a-fA-F:.]+\]|[\w.~!$&'()*+,;=%-]*)(?::\d*)?$/
 const ABSOLUTE = /^https?:\/\/([^/?#]*)(.*)$/i
 
-/** The head of a request, after everything ambiguous was refused. */
+/** The validated request line and headers. */
 export interface Head {
   /** In lower case. */
   readonly method: string
-  /** As it was sent: not decoded, dots not resolved. */
+  /** The raw path: not percent-decoded, dot segments not resolved. */
   readonly path: string
-  /** Without its question mark. */
+  /** The query string, without the question mark. */
   readonly query: string
   readonly host: string
   readonly origin: string
   readonly hasBody: boolean
-  /** Whether a header says more of a command than its method and its path do. */
+  /** Whether any header adds options to the command. */
   readonly hasOptions: boolean
   /** Empty if there is none. */
   header(name: string): string
 }
 
-/** A request that is not served and whose connection is closed afterwards, because nobody knows what its bytes mean. */
+/** A malformed request. Its connection is closed, because the bytes that follow cannot be interpreted. */
 export class BadRequest extends EpaxosError {
   readonly status: number
 
@@ -64,7 +64,7 @@ export class BadRequest extends EpaxosError {
   }
 }
 
-/** Only the path of clients opens WebSockets; what follows such a request on another path is never run. */
+/** Only {@link CLIENT_PATH} accepts WebSockets; after an upgrade request on another path, nothing more runs. */
 export const NO_WEBSOCKET = bad('WebSocket upgrade is not supported on this path')
 
 export const CLIENT_PATH = '/client'
@@ -122,7 +122,7 @@ function checkNames(rawHeaders: readonly string[]): boolean {
   return hasOptions
 }
 
-/** The end of a request must be beyond doubt. Returns whether it has a body. */
+/** Checks that the end of the request is unambiguous. Returns whether it has a body. */
 function checkFraming({ headers, httpVersion }: IncomingMessage): boolean {
   const length = headers['content-length']
   const coding = headers['transfer-encoding']
@@ -135,7 +135,7 @@ function checkFraming({ headers, httpVersion }: IncomingMessage): boolean {
   return true
 }
 
-/** In the absolute form, which proxies use, the authority counts and not the Host line. */
+/** In the absolute form, which proxies use, the URL's authority overrides the Host header. */
 function partsOf(url: string): { authority: string | null; target: string } {
   if (url.startsWith('/') || url === '*') return { authority: null, target: url }
   const [, authority, rest] = ABSOLUTE.exec(url) ?? []
@@ -148,10 +148,10 @@ export function bad(message: string): BadRequest {
   return new BadRequest(400, ErrorCode.malformed, message)
 }
 
-/** Keys over HTTP; over WebSocket they may be longer. */
+/** The key size limit over HTTP; keys may be longer over WebSocket. */
 export const MAX_HTTP_KEY_BYTES = 512
 
-/** The paths that are only a name, as `/status`. */
+/** The paths without parameters, such as `/status`. */
 const NAMES = [
   ...(['events', 'keys', 'watch', 'transaction', 'members', 'users'] as const),
   ...(['status', 'metrics', 'backup', 'livez', 'readyz'] as const),
@@ -175,28 +175,28 @@ export type Target =
   | { readonly name: 'user'; readonly user: string }
   /** `command` is the name of a command of a `jsonMachine`. */
   | { readonly name: 'call'; readonly command: string }
-  /** `instance` is what follows `/instances/`; empty for a question about a key. */
+  /** `instance` is what follows `/instances/`; empty for a query by key. */
   | { readonly name: 'instances'; readonly instance: string }
   | { readonly name: 'page' | (typeof NAMES)[number] }
 
 interface Rules {
-  /** In lower case; HEAD is answered like GET, without the body. */
+  /** The allowed methods, in lower case. HEAD is handled like GET, without the body. */
   readonly methods: readonly string[]
   /**
-   * The role for everything that it needs; `POST /members` needs an administrator. Null for those whose commands are
-   * checked by their keys, and those that tell nothing.
+   * The role required for all keys; `POST /members` requires admin instead. Null if commands are authorized per key, or
+   * if the path reveals nothing.
    */
   readonly role: Role | null
   /**
-   * True: its commands are those of the key-value store, and another state machine would take them for its own. False:
-   * the other way round.
+   * True if the path requires the key-value store, because another state machine would misinterpret its commands. False
+   * if it requires another state machine.
    */
   readonly isOfStore?: boolean
 }
 
 const READ = ['get', 'head']
 
-/** What holds for each target. */
+/** The rules for each target. */
 export const RULES: Readonly<Record<Target['name'], Rules>> = {
   value: { methods: [...READ, 'put', 'delete'], role: null, isOfStore: true },
   increment: { methods: ['post'], role: null, isOfStore: true },
@@ -225,7 +225,7 @@ const USERS = '/users/'
 const INSTANCES = '/instances/'
 
 /**
- * What a request is for. Slashes belong to the key, and so do `.` and `..`. A POST increments the key before its last
+ * Resolves a request target. Slashes, `.` and `..` are part of the key. A POST increments the key before its last
  * `/increment`; any other method uses everything as the key. Throws an `EpaxosError` with code `not_found`, `malformed`
  * or `too_large`.
  *
@@ -256,7 +256,7 @@ function keyTarget(method: string, rest: string): Target {
     : { name: 'value', key: decodeKey(rest) }
 }
 
-/** What follows the last slash of a POST is a method of the collection. */
+/** In a POST, the last path segment names a method of the collection. */
 function collectionTarget(method: string, type: CollectionTarget['type'], rest: string): CollectionTarget {
   if (method !== 'post') return { name: 'collection', type, key: decodeKey(rest), method: null }
   const slash = rest.includes('/') ? rest.lastIndexOf('/') : rest.length
@@ -276,7 +276,7 @@ export function checkedKey(key: Uint8Array): Uint8Array {
   )
 }
 
-/** Bytes from their percent codes. Throws an `EpaxosError` with code `malformed`. */
+/** Percent-decodes text to bytes. Throws an `EpaxosError` with code `malformed`. */
 function decodeBytes(text: string): Uint8Array {
   const bytes = new Uint8Array(text.length)
   let length = 0
@@ -304,21 +304,21 @@ export function consistencyOf(query: string): Consistency {
   throw malformed(`invalid query: must be consistency=${CONSISTENCIES.join(' or consistency=')}`)
 }
 
-/** Seconds with up to three digits behind the point. */
+/** Seconds with up to three decimal places. */
 const SECONDS = /^\d{1,12}(\.\d{1,3})?$/
 
-/** A proxy that compresses answers marks their tags as weak, by `W/`: they name the same values. */
+/** A proxy that compresses responses marks their ETags as weak with `W/`; they still identify the same values. */
 const WEAK = /^W\//
 
 const TAG = new RegExp(`^"([0-9a-f]{${2 * TAG_BYTES}})"$`)
 
-/** Throws `malformed` for what a request that is no read cannot ask for. */
+/** Throws `malformed` if a write has a query that is only valid for reads. */
 export function checkNoRead(query: string): void {
   const consistency = consistencyOf(query)
   if (consistency !== 'linearizable') throw malformed(`consistency=${consistency} is only valid for reads`)
 }
 
-/** The lifetime that `PUT /kv/KEY?ttl=SECONDS` gives, in ms; undefined without one. Throws `malformed`. */
+/** The TTL of `PUT /kv/KEY?ttl=SECONDS`, in ms; undefined if there is none. Throws `malformed`. */
 export function ttlOf(query: string): number | undefined {
   if (query === '') return undefined
   if (query.startsWith('consistency=')) return void checkNoRead(query)
@@ -329,7 +329,7 @@ export function ttlOf(query: string): number | undefined {
   throw malformed('invalid ttl: must be a number of seconds, at least 0.001')
 }
 
-/** Says what a key is, in headers: its tag, and how many seconds are left of its lifetime. */
+/** The response headers for a key: its ETag, and its remaining TTL in seconds. */
 export function headersOf({ tag, remainingMs }: Look): Record<string, string> {
   const ttl = remainingMs === null ? {} : { 'Epaxos-Ttl': (remainingMs / 1000).toFixed(3) }
   return { ETag: etagOf(tag), ...ttl }
@@ -345,8 +345,8 @@ function etagOf(tag: Uint8Array): string {
 }
 
 /**
- * What the headers of a write demand of its key: `If-Match` the tag of a GET, or `*` for any value; `If-None-Match: *`
- * that there is no such key. Null for nothing. Throws `malformed` for anything else.
+ * The precondition of a write: `If-Match` with the ETag of a GET, `If-Match: *` (the key exists), or `If-None-Match: *`
+ * (the key does not exist). Null for none. Throws `malformed` for anything else.
  */
 export function conditionOf(header: (name: string) => string, key: Uint8Array): Condition | null {
   const [match, noneMatch] = [header('if-match'), header('if-none-match')]
@@ -358,9 +358,7 @@ export function conditionOf(header: (name: string) => string, key: Uint8Array): 
   throw malformed('invalid precondition: must be exactly one of If-Match: ETAG, If-Match: *, or If-None-Match: *')
 }
 
-/**
- * The fields of a query, as they were sent. Throws `malformed` for one with another name, and for one that comes twice.
- */
+/** The raw parameters of a query string. Throws `malformed` for an unknown or duplicate parameter. */
 export function fieldsOf<Name extends string>(query: string, names: readonly Name[]): { [name in Name]?: string } {
   const fields: { [name in Name]?: string } = {}
   for (const part of query === '' ? [] : query.split('&')) {
@@ -374,7 +372,7 @@ export function fieldsOf<Name extends string>(query: string, names: readonly Nam
   return fields
 }
 
-/** Bytes in a query. Browsers write a blank as `+`, and a plus as its code. */
+/** Decodes a query parameter to bytes. Browsers encode a space as `+`, and a plus as `%2B`. */
 export function keyPart(name: string, text: string): Uint8Array {
   const bytes = decodeBytes(text.replaceAll('+', '%20'))
   if (bytes.length <= MAX_HTTP_KEY_BYTES) return bytes

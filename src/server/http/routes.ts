@@ -45,10 +45,10 @@ const MAX_CHANGE_BYTES = 4096
 /** Bodies without meaning (of a GET, for instance) are read and discarded. */
 const MAX_IGNORED_BODY_BYTES = 64 << 10
 
-/** Each keeps a checkpoint on the disk until it is read. */
+/** The limit on concurrent backups: each pins a checkpoint on disk until it has been downloaded. */
 const MAX_BACKUPS = 2
 
-/** What answers requests, and what the port says of itself. */
+/** The parts of the client port that the routes use. */
 interface ClientPort {
   readonly replica: StoreRequests
   readonly accounts: Accounts
@@ -58,16 +58,16 @@ interface ClientPort {
   numbers(): PortNumbers
   /** See `ServeOptions.isPrepared`. */
   isPrepared(): boolean
-  /** The client has shown that it may use the port. */
+  /** Marks the connection of this request as authenticated. */
   admitted(reply: Reply): void
 }
 
-/** The HTTP of the client port: plain requests for the key-value store, and those of operators. */
+/** The HTTP routes of the client port: the key-value API and the operator endpoints. */
 export class Routes {
   readonly #port: ClientPort
   readonly #replica: StoreRequests
   readonly #listeners: Subscribers
-  /** That are being taken or read. */
+  /** The number of backups being created or downloaded. */
   #backups = 0
 
   constructor(port: ClientPort) {
@@ -76,7 +76,7 @@ export class Routes {
     this.#listeners = new Subscribers(port.replica)
   }
 
-  /** Handles any request; whatever it contains, it is answered. */
+  /** Handles a request. Every request gets a response, however malformed it is. */
   handle(reply: Reply): void {
     const { request } = reply
     const { access, accounts } = this.#port
@@ -105,7 +105,7 @@ export class Routes {
     }
   }
 
-  /** It is known who sends the request. Throws what is wrong with it. */
+  /** Authorizes and validates an authenticated request, then routes it. Throws if the request is invalid. */
   #enter(target: Target, reply: Reply, head: Head, principal: Principal, isOpen: boolean): void {
     const replica = this.#replica
     const { method, header, hasOptions } = head
@@ -128,10 +128,10 @@ export class Routes {
     }
     const session = hasOptions ? sessionOf(header) : undefined
     const token = hasOptions ? header('epaxos-token') : ''
-    // Before anything is done: the answer puts the token together with its own.
+    // Validate the token before executing anything: the response merges it with the replica's token.
     if (token !== '' && replica.clusterId !== null) readToken(token, replica.clusterId)
     const call = { replica, principal, reply, head, session, token }
-    // Nothing is run before its request is whole: a bad body must not contradict the answer.
+    // Nothing runs until the request is complete, so that a malformed body cannot contradict the response.
     if (method === 'put' || method === 'post') this.#route(target, call)
     else reply.read(MAX_IGNORED_BODY_BYTES, () => this.#route(target, call))
   }
@@ -139,7 +139,7 @@ export class Routes {
   #route(target: Target, call: Call): void {
     const { reply, head } = call
     const { method, query } = head
-    // The replica itself refuses these while it is not ready: it answers reads that need no quorum.
+    // These routes leave the readiness check to the replica, which still serves reads that need no quorum.
     if (target.name === 'value') {
       if (method === 'put') return putValue(target.key, call)
       return method === 'delete' ? deleteValue(target.key, call) : getValue(target.key, call)
@@ -171,7 +171,7 @@ export class Routes {
     else reply.read(MAX_CHANGE_BYTES, (body) => void this.#change(parseChange(body), reply))
   }
 
-  /** For proxies that cannot see what is a write: with `for=writes`, only replicas that take writes are ready. */
+  /** With `for=writes`, only replicas that accept writes are ready: for proxies that cannot tell reads from writes. */
   #ready(reply: Reply, isForWrites: boolean): void {
     if (!this.#port.isPrepared())
       return reply.refuse(ErrorCode.notReady, 'warming up; client requests are already served')
@@ -180,7 +180,7 @@ export class Routes {
     reply.refuse(ErrorCode.diskFull, 'this replica is not accepting writes, but other replicas are')
   }
 
-  /** Never rejects. The library for it is loaded when it is first needed: a start would take a tenth more CPU time. */
+  /** Never rejects. The Prometheus library is loaded on first use: it would add 10% to the CPU time of startup. */
   async #metrics(reply: Reply): Promise<void> {
     try {
       const { prometheusText } = await import('../../consensus/metrics/prometheus.ts')
@@ -224,7 +224,7 @@ export class Routes {
     void sendChanges(reply, principal, asked, this.#listeners)
   }
 
-  /** A long answer ends when its user is changed or removed. */
+  /** Aborts a streamed response when its user is changed or removed. */
   #endWith({ principal, reply }: Call): void {
     if (!reply.open) return
     reply.response.once(
@@ -233,7 +233,7 @@ export class Routes {
     )
   }
 
-  /** Never rejects. The change goes on if its client is gone. */
+  /** Never rejects. The change continues if the client disconnects. */
   async #change({ change, force }: AskedChange, reply: Reply): Promise<void> {
     try {
       reply.json(await this.#replica.change(change, force))

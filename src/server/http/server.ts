@@ -21,7 +21,7 @@ import { Looking } from './looking.ts'
 import { BadRequest, bad, CLIENT_PATH, NO_WEBSOCKET, readHead } from './request.ts'
 import { Routes } from './routes.ts'
 
-/** All header lines of a request together; beyond this: 431. */
+/** The total size limit for the headers of a request; beyond it, the response is 431. */
 export const MAX_HEADER_BYTES = 16 << 10
 
 /** The time limit for the header lines of a request, and for the whole request with its body. */
@@ -29,45 +29,45 @@ export const HEADERS_TIMEOUT_MS = 10_000
 const REQUEST_TIMEOUT_MS = 60_000
 
 /**
- * An idle connection is kept longer than the 60 s of common proxies: the side that closes first must not be the one
- * that gets the request.
+ * The idle timeout exceeds the 60 s of common proxies, so that the proxy closes first and never sends a request on a
+ * connection that the server is closing.
  */
 const KEEP_ALIVE_MS = 75_000
 
-/** Refused connections whose answer is not read yet, besides the open connections. */
+/** Connections allowed beyond the limit while their refusal is being delivered. */
 const MAX_REFUSED = 8
 
-/** The interval between log lines about a lack of connections. */
+/** The minimum interval between warnings about the connection limit. */
 const WARNING_INTERVAL_MS = 10_000
 
 const CHECK_MS = 1000
 
 /**
- * Connections that have neither requested anything that they may, nor proved themselves over the WebSocket. Beyond this
- * number the oldest is closed.
+ * The limit on connections that have neither sent an authorized request nor completed the WebSocket handshake. Beyond
+ * it, the oldest is closed.
  */
 export const MAX_STRANGERS = 256
 
-/** A connection in a crowd has this much time for its request. */
+/** The time for which a new connection is safe from eviction, so that it can send its request. */
 const STRANGER_GRACE_MS = 250
 
 export interface ServeOptions {
   /** Where to listen; port 0 lets the system choose. */
   readonly host: string
   readonly port: number
-  /** The secret that clients must know: at least 8 bytes, or a string in UTF-8. Absent or null for none. */
+  /** The secret that clients must present: at least 8 bytes; a string is encoded as UTF-8. Absent or null for none. */
   readonly secret?: Uint8Array | string | null
-  /** Origins of pages that may use the port besides its own, e.g. `https://example.org`. */
+  /** Web origins allowed besides the replica's own, e.g. `https://example.org`. */
   readonly allowedOrigins?: readonly string[]
-  /** Paths that need no password: `livez` and `readyz` by default, `metrics` if you like. */
+  /** Paths served without authentication: any of `livez`, `readyz` and `metrics`. Default: `livez` and `readyz`. */
   readonly openPaths?: readonly string[]
   /**
-   * The maximum number of open connections. Beyond it, strangers and then idle connections make room, or the new one is
-   * refused. No limit if absent.
+   * The maximum number of open connections. At the limit, unauthenticated and then idle connections are closed; if
+   * there are none, the new connection is refused. No limit if absent.
    */
   readonly maxConnections?: number
   readonly logger?: Logger
-  /** While it returns false, `/readyz` answers 503, and clients are served all the same. */
+  /** While this returns false, `/readyz` responds with 503, but client requests are still served. */
   readonly isPrepared?: () => boolean
 }
 
@@ -77,16 +77,16 @@ const OPTIONS: readonly string[] = [
 
 export interface ClientServer {
   readonly port: number
-  /** Closes the port and every connection. Close the replica first, so that what is in flight is answered. */
+  /** Closes the port and every connection. Close the replica first, so that in-flight requests get responses. */
   close(): Promise<void>
   /** For `await using`. */
   [Symbol.asyncDispose](): Promise<void>
 }
 
 /**
- * Serves a replica to clients: HTTP and the WebSocket of the client library on one port. The replica may still be
- * replaying its journal: until it is ready all client work is refused. Rejects with an `EpaxosError` with code
- * `configuration`, also for an address beyond loopback without a secret.
+ * Serves a replica to clients: HTTP and the client library's WebSocket on one port. It can be called while the replica
+ * is still replaying its journal; requests are refused until the replica is ready. Rejects with an `EpaxosError` with
+ * code `configuration` for invalid options, including a non-loopback address without a secret.
  */
 export async function serveClients(replica: StoreRequests, options: ServeOptions): Promise<ClientServer> {
   assertServable(replica)
@@ -111,7 +111,7 @@ export async function serveClients(replica: StoreRequests, options: ServeOptions
   return { port, close, [Symbol.asyncDispose]: close }
 }
 
-/** When the port closes, what was sent and is in flight gets this much time. */
+/** The grace period for in-flight responses when the port closes. */
 const CLOSE_MS = 200
 
 /** Node's own parser reads plain HTTP; `ws` takes over the requests for the clients' WebSocket. */
@@ -204,7 +204,7 @@ class ClientPort {
       requestTimeout: REQUEST_TIMEOUT_MS,
       keepAliveTimeout: KEEP_ALIVE_MS,
       connectionsCheckingInterval: CHECK_MS,
-      // We answer this ourselves, with a reason.
+      // `readHead` checks this instead, and responds with a reason.
       requireHostHeader: false,
       noDelay: true,
     })
@@ -213,7 +213,7 @@ class ClientPort {
     const { maxConnections } = this.#options
     if (maxConnections !== undefined) server.maxConnections = maxConnections + MAX_REFUSED
     server.on('drop', () => this.#warnOfLimit())
-    // A client that has announced the end of its data still waits for the answer.
+    // A client that has half-closed its connection still gets the response.
     Object.assign(server, { httpAllowHalfOpen: true })
     server.on('request', (request, response) => this.#onRequest(request, response, false))
     server.on('checkContinue', (request, response) => this.#onRequest(request, response, true))
@@ -224,7 +224,7 @@ class ClientPort {
     return server
   }
 
-  /** A server that calls {@link #onConnection} with each connection, with TLS after its handshake. */
+  /** Creates a server that calls {@link #onConnection} for each connection; with TLS, after the handshake. */
   #newServer(options: ServerOptions): Server | TlsServer {
     const { tls } = this.replica.security
     if (tls === null) return createServer(options).on('connection', (socket) => this.#onConnection(socket))
@@ -269,7 +269,7 @@ class ClientPort {
     this.#beyondLimit = 0
   }
 
-  /** Closes a connection that has not requested anything, or else one without a request at present. */
+  /** Closes an unauthenticated connection or, failing that, the idle ones. Returns whether any was closed. */
   #makeRoom(): boolean {
     if (this.#strangers.evictOne()) return true
     const before = this.#connections.size
@@ -306,8 +306,8 @@ class ClientPort {
   }
 
   /**
-   * The client offers another protocol (many clients offer HTTP/2). Answering the request as it is declines the offer.
-   * Node's server has already given the connection up, so it gets it again, with the request but without the offer.
+   * Declines an upgrade to another protocol (many clients offer HTTP/2) by serving the request over HTTP/1.1. Node's
+   * server has already released the socket, so it is handed back with the request, minus the upgrade headers.
    */
   #decline(request: IncomingMessage, socket: Socket, head: Buffer): void {
     const { method, url, httpVersion, rawHeaders } = request
@@ -320,7 +320,7 @@ class ClientPort {
     this.#server.emit(this.replica.security.tls === null ? 'connection' : 'secureConnection', socket)
   }
 
-  /** For what the parser cannot read, and what does not arrive in time. */
+  /** Handles parse errors and request timeouts. */
   #onClientError(error: NodeJS.ErrnoException, socket: Socket): void {
     const connection = this.#connections.get(socket)
     if (connection === undefined || error.code === 'ECONNRESET' || !socket.writable) socket.destroy()
@@ -333,9 +333,9 @@ function offersWebSocket({ headers }: IncomingMessage): boolean {
 }
 
 /**
- * Since Node 26 the body of an offer no longer comes with the connection, so #decline cannot give it back. Node
- * declines such an offer itself. It may then drop what follows the body: the answer closes the connection, so nobody
- * takes a later answer for that of a dropped request.
+ * Since Node 26, the body of an upgrade request is not handed over with the socket, so #decline cannot replay it. Node
+ * declines such upgrades itself, and may then drop the data after the body. The response therefore closes the
+ * connection, so that a client cannot mistake a later response for that of a dropped request.
  */
 const KEEPS_BODIES = Number(process.versions.node.split('.')[0]) >= 26
 const UPGRADES = KEEPS_BODIES ? { shouldUpgradeCallback: (request: IncomingMessage) => !isOfferWithBody(request) } : {}

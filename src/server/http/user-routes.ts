@@ -12,10 +12,10 @@ import { type Fields, parseJson, record } from './json.ts'
 import { type Call, responding, submit } from './key-routes.ts'
 import { malformed } from './request.ts'
 
-/** A user in JSON: as many roles as he may have. */
+/** The size limit for a user in JSON: enough for the maximum number of roles. */
 const MAX_USER_BYTES = 64 << 10
 
-/** Calls back when everything that was answered before now, by any replica, is in the state. */
+/** Calls `done` once the local state includes every write acknowledged so far by any replica. */
 function whenNew(call: Call, done: () => void): void {
   call.replica.read(encodeGroup([sizesCommand()]), 'linearizable', responding(call, true, done))
 }
@@ -35,8 +35,8 @@ export function changeUser(name: string, call: Call, accounts: Accounts, logger:
   if (!principal.isAdmin)
     throw new EpaxosError(ErrorCode.forbidden, 'permission denied: changing users requires the admin role')
   /**
-   * The rules are checked for all users that there are now, and the command names them: if somebody else changes one at
-   * this moment, nothing is done. `roles` are those that the user gets; null if he is removed.
+   * Checks the change against the current users, and makes the command conditional on their hash: after a concurrent
+   * change it has no effect. `roles` are the user's new roles; null if the user is removed.
    */
   const change = (roles: Roles | null, command: (expected?: Lanes) => Uint8Array) =>
     whenNew(call, () => {
@@ -58,7 +58,7 @@ export function changeUser(name: string, call: Call, accounts: Accounts, logger:
   reply.read(MAX_USER_BYTES, async (body) => {
     try {
       const { roles, credentials } = parseUser(body)
-      // Whoever may not do it has no password hashed.
+      // Authorize first, so that an unauthorized client cannot make the replica hash a password.
       principal.demandCommand(putUserCommand(name, null, roles, replica.users?.hash))
       const { remoteAddress = '' } = reply.request.socket
       const kept = await credentials((password) => accounts.hash(password, remoteAddress))
@@ -69,20 +69,20 @@ export function changeUser(name: string, call: Call, accounts: Accounts, logger:
   })
 }
 
-/** What is kept of a password, for those who do not send the password itself. */
+/** The fields of stored credentials, for clients that hash the password themselves. */
 const KEPT = ['salt', 'iterations', 'storedKey', 'serverKey'] as const
 
 const MAX_PASSWORD_LENGTH = 1024
 
-/** What a body says about a user. */
+/** The parsed body of `PUT /users/NAME`. */
 interface AskedUser {
   readonly roles: Roles
-  /** Null if he keeps his password. `hash` gives what is kept of one. */
+  /** Resolves to null if the password is unchanged. `hash` derives the credentials from a password. */
   readonly credentials: (hash: (password: string) => Promise<Credentials>) => Promise<Credentials | null>
 }
 
 /**
- * `{"roles": ["ROLE:PREFIX", …]}` with `"password"`, or with what is kept of one (`"salt"`, `"iterations"`,
+ * Parses `{"roles": ["ROLE:PREFIX", …]}` with `"password"`, or with stored credentials (`"salt"`, `"iterations"`,
  * `"storedKey"`, `"serverKey"`; bytes in base64), or with neither. Throws an `EpaxosError` with code `malformed` or
  * `too_large`.
  */
@@ -119,7 +119,9 @@ function bytesOf(fields: Fields, name: string, length: number): Uint8Array {
   throw malformed(`"${name}" must be ${length} bytes in base64`)
 }
 
-/** The same for all: before it proves anything, a client learns the number of any name. */
+/**
+ * All users must have the same count: unauthenticated clients can see it, so another would reveal that a user exists.
+ */
 function iterationsOf(given: unknown): number {
   if (given === ITERATIONS) return ITERATIONS
   throw malformed(`"iterations" must be ${ITERATIONS}`)

@@ -13,28 +13,28 @@ import type { KnownScripts } from './scripts.ts'
 import type { Session } from './session.ts'
 import type { Waiters } from './waiting.ts'
 
-/** What a command does; `null` if that is not known before what came earlier has been answered. */
+/** Plans a command. Returns null if it cannot be planned until all earlier commands have their replies. */
 export type Run = (call: Call) => Plan | null
 
-/** What a command may do, as `COMMAND` names it. */
+/** The command flags that `COMMAND` reports. */
 export type Flag = 'readonly' | 'write' | 'fast' | 'denyoom' | 'pubsub' | 'no_auth' | 'no_multi'
 
-/** One row of the table. */
+/** One entry of the command table. */
 export interface Command {
-  /** In lower case; of a subcommand `container|name`. */
+  /** The lower-case name; `container|name` for a subcommand. */
   readonly name: string
   /** The arguments, as the help shows them. */
   readonly syntax: string
   readonly summary: string
   readonly flags: readonly Flag[]
-  /** The number of arguments with the name (two words for a subcommand); negative: at least so many. */
+  /** The number of arguments including the name (two words for a subcommand); -N means at least N. */
   readonly arity: number
   /** Which arguments are keys: the first, the last (negative from the end) and the step; 0, 0, 0 for none. */
   readonly keys: readonly [first: number, last: number, step: number]
-  /** Where they stand, if that depends on the arguments. */
+  /** Finds the key positions, if they depend on the arguments. */
   readonly keysAt?: (call: Call) => readonly number[]
   readonly run: Run
-  /** By name, in lower case. */
+  /** The subcommands by lower-case name. */
   readonly subcommands: ReadonlyMap<string, Command>
 }
 
@@ -47,9 +47,9 @@ export interface CommandGroup {
 /** All commands, by name. */
 export interface Table {
   readonly commands: readonly Command[]
-  /** The command that the arguments begin with, or its subcommand. Throws a `Refusal` in the words of Redis. */
+  /** Finds the command or subcommand for the arguments. Throws a `ReplyError` with Redis's text. */
   find(args: Args): Command
-  /** By its name as `COMMAND` writes it, `container|name` included; undefined if there is none. */
+  /** Finds a command by the name that `COMMAND` reports, such as `container|name`; undefined if there is none. */
   named(name: string): Command | undefined
   /** The name of the group that a command belongs to. */
   groupOf(command: Command): string
@@ -61,7 +61,7 @@ export interface Port {
   readonly runtime: Runtime
   readonly accounts: Accounts
   readonly table: Table
-  /** Of the clients that are connected. */
+  /** The sessions of the connected clients. */
   readonly sessions: ReadonlySet<Session>
   readonly channels: Channels
   readonly listeners: Subscribers
@@ -70,63 +70,63 @@ export interface Port {
   readonly putBacks: PutBacks
   /** The ids of the other members whose Redis ports are known. */
   readonly others: readonly number[]
-  /** The id of a replica that takes writes, or else is ready: this one if it does; null if none is known. */
+  /** The id of a replica that accepts writes, or else is ready, preferring this one; null if none is known. */
   readonly master: number | null
   /** Where the client reaches the Redis port of this replica or of one of the {@link others}: `HOST:PORT`. */
   addressOf(id: number, session: Session): string
-  /** By which names clients have asked for a master. */
+  /** The master names that Sentinel clients have asked for. */
   readonly masterNames: Set<string>
   readonly host: string
   readonly port: number
   readonly counts: Counts
   /** What clients have set by `CONFIG SET`. */
   readonly settings: Map<string, string>
-  /** With more memory in use, nothing is added for clients of this port; 0 for no limit. */
+  /** Above this memory usage, this port refuses `denyoom` commands; 0 for no limit. */
   memoryLimit: number
-  /** From now on the client is this one, or nobody again. */
+  /** Sets the identity of a client; the anonymous principal logs it out. */
   admitted(session: Session, principal: Principal): void
-  /** Sends a message to the subscribers at all replicas; returns how many there are here. */
+  /** Sends a message to the subscribers on all replicas; returns the number of local receivers. */
   publish(kind: 'channels' | 'shardChannels', channel: Buffer, message: Buffer): number
-  /** Answers when all replicas that can be reached have said who listens there. */
+  /** Returns a plan that replies once all reachable replicas have reported their subscriber counts. */
   ask(question: Question, reply: (counted: ReadonlyMap<string, number>, out: Reply) => void): Plan
 }
 
-/** How many clients listen to each name; to all names that somebody listens to if there are none. */
+/** A query for the subscriber count of each name; with `names` null, of all names that have subscribers. */
 export interface Question {
   readonly kind: Kind
   readonly names: readonly string[] | null
 }
 
-/** Since the server has started. */
+/** Counters since the server started. */
 export interface Counts {
   connections: number
-  /** Beyond the limit. */
+  /** Connections refused at the connection limit. */
   refused: number
   commands: number
   readonly sinceMs: number
 }
 
-/** So no name takes more than some 100,000 steps to compare. */
+/** The limit on pattern complexity: matching a name takes at most about 100,000 steps. */
 const MAX_EFFORT = 128
 
 const LEAST = -(2n ** 63n)
 const MOST = 2n ** 63n - 1n
 
-/** Where a command stands. */
+/** The context in which a command is planned. */
 export interface Context {
   readonly session: Session
   readonly port: Port
-  /** Everything before it has been answered. */
+  /** All earlier commands of the client have their replies. */
   readonly isFirst: boolean
-  /** It stood between `MULTI` and `EXEC`. */
+  /** The command was queued between `MULTI` and `EXEC`. */
   readonly isQueued: boolean
-  /** Ms since 1970. In a script, which runs at every replica, it is that of the script; otherwise absent. */
+  /** In a script, which runs on every replica, the script's time in Unix ms; otherwise absent. */
   readonly nowMs?: number
 }
 
 /** One command of a client. */
 export class Call {
-  /** The first one is its name; of a subcommand, that of the subcommand. */
+  /** The arguments, starting with the name of the command or subcommand. */
   readonly args: Args
   readonly session: Session
   readonly port: Port
@@ -143,7 +143,7 @@ export class Call {
     this.#nowMs = nowMs
   }
 
-  /** Ms since 1970. */
+  /** The current time in Unix ms. */
   get nowMs(): number {
     this.#nowMs ??= this.port.runtime.wall()
     return this.#nowMs
@@ -157,12 +157,12 @@ export class Call {
     return this.args[at] as Buffer
   }
 
-  /** The key of the store that the argument names in the database of the client. */
+  /** The store key for the argument, in the client's selected database. */
   key(at: number): Uint8Array {
     return storedKey(this.session.database, this.bytes(at))
   }
 
-  /** The name of a channel, or of something else that is compared with patterns. */
+  /** The argument as a channel name, or as another name that patterns are matched against. */
   name(at: number): Buffer {
     const bytes = this.bytes(at)
     if (bytes.length <= MAX_NAME_BYTES) return bytes
@@ -179,12 +179,12 @@ export class Call {
     return this.bytes(at).toString()
   }
 
-  /** The argument as the name of an option; empty if there is none. */
+  /** The argument in upper case, for matching option names; empty if there is none. */
   word(at: number): string {
     return this.args[at]?.toString('latin1').toUpperCase() ?? ''
   }
 
-  /** A whole number of 64 bits, written as Redis writes it. */
+  /** The argument as a signed 64-bit integer, in the strict format of Redis. */
   integer(at: number, problem = NO_INTEGER): bigint {
     const text = this.args[at]?.toString('latin1') ?? ''
     if (text.length <= 20 && /^(0|-?[1-9]\d*)$/.test(text)) {
@@ -194,7 +194,7 @@ export class Call {
     throw new Refusal(problem)
   }
 
-  /** The same for a number that is small by nature. */
+  /** Like {@link integer}, but returns a number within the given bounds. */
   number(at: number, least: number, most: number, problem = NO_INTEGER): number {
     const number = Number(this.integer(at, problem))
     if (number < least || number > most) throw new Refusal(problem)

@@ -4,19 +4,19 @@ import { COST_BYTES, MAX_NAME_BYTES } from './parser.ts'
 import { Reply, type Version } from './reply.ts'
 import type { Session } from './session.ts'
 
-/** What clients subscribe to: the sets of a session with these names hold it. */
+/** The kinds of subscription. A session has a set with each of these names. */
 export const KINDS = ['channels', 'patterns', 'shardChannels'] as const
 export type Kind = (typeof KINDS)[number]
 
 /**
- * How the channels of keyspace.ts begin, and the patterns for them: each message there is for those who may read its
- * key.
+ * The prefix of keyspace notification channels (keyspace.ts) and their patterns. Each message on them is delivered only
+ * to clients that may read its key.
  */
 export const OF_KEYS = '__key'
-/** On this channel Sentinels say that there is another master. */
+/** The channel on which Sentinels announce a new master. */
 export const SWITCHED = '+switch-master'
 
-/** What one subscription costs: its bytes in memory, and the steps that its pattern may take with each message. */
+/** The cost of a subscription: its memory in bytes, plus the steps that its pattern may take per message. */
 export function costOf(kind: Kind, name: string): number {
   const effort = kind === 'patterns' ? effortOf(Buffer.from(name, 'latin1')) : 0
   return COST_BYTES + name.length + effort * MAX_NAME_BYTES
@@ -30,25 +30,25 @@ function isOfSwitches(kind: Kind, name: string): boolean {
 type Message = Buffer | ((session: Session) => Buffer)
 type Writer = (out: Reply, message: Buffer) => void
 
-/** Who of the clients of this replica listens to what. Names have one character per byte. */
+/** The pub/sub subscriptions of this replica's clients. Names are Latin-1 strings: one character per byte. */
 export class Channels {
   readonly #listeners = {
     channels: new Map<string, Set<Session>>(),
     patterns: new Map<string, Set<Session>>(),
     shardChannels: new Map<string, Set<Session>>(),
   }
-  /** Those who listen to channels of keys; one counts for each name. */
+  /** The number of subscriptions to keyspace notifications. */
   #ofKeys = 0
-  /** The same for {@link SWITCHED}. */
+  /** The number of subscriptions that match {@link SWITCHED}. */
   #ofSwitches = 0
   readonly #out = new Reply()
 
-  /** Whether anybody listens to what happens to keys. */
+  /** Whether any client subscribes to keyspace notifications. */
   get listensToKeys(): boolean {
     return this.#ofKeys > 0
   }
 
-  /** Whether anybody listens to what Sentinels say. */
+  /** Whether any client subscribes to Sentinel's master switches. */
   get listensToSwitches(): boolean {
     return this.#ofSwitches > 0
   }
@@ -74,14 +74,14 @@ export class Channels {
     if (listeners.size === 0) this.#listeners[kind].delete(name)
   }
 
-  /** The client is gone, or begins again. */
+  /** Removes all subscriptions of a client that has disconnected or sent `RESET`. */
   leave(session: Session): void {
     for (const kind of KINDS) {
       for (const name of [...session[kind]]) this.delete(kind, name, session)
     }
   }
 
-  /** The names that somebody listens to. */
+  /** The names that have subscribers. */
   names(kind: Kind): Iterable<string> {
     return this.#listeners[kind].keys()
   }
@@ -91,9 +91,9 @@ export class Channels {
   }
 
   /**
-   * Gives a message to all who listen here, and may read `about`; returns how often. A function makes the message for
-   * each of them.
-   * @param about the key that it tells about, or by default the channel; null for what everybody may know
+   * Delivers a message to the local subscribers that may read `about`; returns the number of deliveries. If `message`
+   * is a function, it is called for each subscriber.
+   * @param about the key that the message concerns, by default the channel; null if no permission is required
    */
   publish(
     kind: 'channels' | 'shardChannels',
@@ -124,11 +124,11 @@ export class Channels {
     return count
   }
 
-  /** The bytes of one message are the same for all who speak one version. */
+  /** Encodes a message once per RESP version, and sends it to the subscribers. */
   #push(listeners: Iterable<Session> = [], about: Uint8Array | null, message: Message, write: Writer): number {
     const byVersion = new Map<Version, Buffer>()
     let count = 0
-    // One that does not read is closed, and leaves.
+    // Iterate over a copy: a subscriber that does not read is disconnected, which removes it.
     for (const session of [...listeners]) {
       if (about !== null && !session.principal.roles.has(Role.read, about)) continue
       let bytes = byVersion.get(session.version)

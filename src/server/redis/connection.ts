@@ -12,35 +12,35 @@ import { type Plan, refused } from './plan.ts'
 import type { Reply } from './reply.ts'
 import { Session, type Wire } from './session.ts'
 
-/** What a client sends while its group is in flight waits here; beyond this its socket is not read. */
+/** Input is buffered while a group is in flight; beyond this many bytes, the socket is paused. */
 const MAX_WAITING_BYTES = 1 << 20
 
-/** While a client leaves so much unread, its next group waits. */
+/** While a client has this many bytes of unread replies, its next group waits. */
 const MAX_UNREAD_BYTES = 4 << 20
 
 /**
- * Many clients write a long pipeline as a whole before they read anything: what they send waits here meanwhile. Beyond
- * this the socket is not read, and a client that still reads nothing is cut off.
+ * Many clients write a whole pipeline before they read any reply, so their input is buffered up to this limit. Beyond
+ * it, the socket is paused, and a client that still reads nothing is disconnected.
  */
 const MAX_KEPT_BYTES = 128 << 20
 const SILENT_MS = 10_000
 
-/** What waits is compared with that of all clients when it has grown by so much. */
+/** The limit for all clients together is checked whenever one client's buffers have grown by this much. */
 const LOOK_BYTES = 1 << 20
 
-/** Messages that a subscriber does not read: beyond this it is cut off, as Redis does. */
+/** The limit on a subscriber's unread messages; beyond it, the subscriber is disconnected, as in Redis. */
 const MAX_PUSHED_BYTES = 32 << 20
 
-/** Replies that take longer go on in the next turn. */
+/** Writing replies yields to the next turn after this long. */
 const TURN_MS = 5
 
-/** A replica that refuses what others may do, and does so for so long, sends its clients away. */
+/** A replica that refuses for this long what other replicas may accept disconnects its clients. */
 const REFUSING_MS = 1000
 
-/** Other replicas may do what one refuses with these. */
+/** The error codes with which another replica may still accept the command. */
 const ELSEWHERE: readonly ErrorCode[] = [ErrorCode.notReady, ErrorCode.diskFull]
 
-/** A client that was told good-bye has this much time to close its end. */
+/** After the server half-closes a connection, the client has this long to close its end. */
 export const CLOSE_MS = 1000
 
 /** The byte stream of one client, which may be half open: TCP, TLS, or the simulator's. */
@@ -49,25 +49,25 @@ export type ClientSocket = Duplex & Pick<Socket, 'localAddress' | 'remoteAddress
 export interface ConnectionOptions {
   readonly port: Port
   readonly id: number
-  /** Of the client, `HOST:PORT`. */
+  /** The client's address, `HOST:PORT`. */
   readonly address: string
-  /** Where replies are written; it is empty between two calls. */
+  /** The shared reply buffer; it is empty between calls. */
   readonly out: Reply
-  /** There is something to {@link Connection.flush}. */
+  /** Called when there is output to {@link Connection.flush}. */
   readonly wrote: () => void
   /** Flushes all connections that have written. */
   readonly flush: () => void
-  /** More waits for this client: see {@link Connection.keptBytes}. */
+  /** Called when the client's buffers have grown: see {@link Connection.bufferedBytes}. */
   readonly grown: () => void
-  /** The client is cut off because it does not read. */
+  /** Called when the client is disconnected for not reading. */
   readonly unread: () => void
-  /** Nobody has thought of this error: the connection ends. */
+  /** Called with an unexpected error, after which the connection closes. */
   readonly failed: (error: Error) => void
 }
 
 /**
- * The socket of one client. All that has arrived is one group of commands; the next group waits until it has been
- * answered, so nothing overtakes.
+ * One client connection. All commands received so far form one group. The next group waits for that group's replies,
+ * which preserves the order of commands.
  */
 export class Connection implements Wire {
   readonly session: Session
@@ -75,25 +75,25 @@ export class Connection implements Wire {
   readonly #options: ConnectionOptions
   readonly #runtime: Runtime
   readonly #parser = new Parser()
-  /** Where the first command of a group stands, and where the others do. */
+  /** The contexts for the first command of a group, and for the others. */
   readonly #first: Context
   readonly #other: Context
-  /** The next command, which waits for the answers of those before it: its plan, or its arguments. */
+  /** The next command, while it waits for the replies to earlier ones: its plan, or its arguments. */
   #heldPlan: Plan | null = null
   #heldArgs: Args | null = null
-  /** What has to be asked before them. */
+  /** A follow-up group that must be submitted before that command. */
   #heldGroup: Group | null = null
   #isInFlight = false
   #isWorking = false
   #unsent: Buffer[] = []
-  /** Replies of a group that is not answered as a whole: no message may come between them. */
+  /** The replies of a partly written group. They are held back, so that no pub/sub message comes between them. */
   #begun: Buffer[] = []
   #parting: Timer | null = null
-  /** Ends the connection if it reads nothing until then. */
+  /** Disconnects the client unless it reads before the timer fires. */
   #silence: Timer | null = null
-  /** Of pushed ones only. */
+  /** The unsent bytes of pushed messages only. */
   #unsentBytes = 0
-  /** What was kept when it was last compared. */
+  /** The buffered bytes at the last check of the limit for all clients. */
   #lookedBytes = 0
 
   constructor(socket: ClientSocket, options: ConnectionOptions) {
@@ -125,12 +125,12 @@ export class Connection implements Wire {
     })
   }
 
-  /** What waits for the client to read, and what it has sent meanwhile. */
+  /** The bytes buffered for this client: unread output and unprocessed input. */
   get keptBytes(): number {
     return this.#socket.writableLength + this.#parser.waiting
   }
 
-  /** Gives the system what was written since the last call. */
+  /** Writes the pending output to the socket. */
   flush(): void {
     const unsent = this.#unsent
     this.#unsent = []
@@ -140,7 +140,7 @@ export class Connection implements Wire {
     if (this.session.isOver && !this.#isAnswering) this.leave()
   }
 
-  /** Sends what the client did not ask for at this moment. One that does not read it is cut off. */
+  /** Sends an out-of-band message. A client that does not read its messages is disconnected. */
   push(bytes: Buffer): void {
     this.#send(bytes)
     this.#unsentBytes += bytes.length
@@ -149,12 +149,12 @@ export class Connection implements Wire {
   }
 
   close(): void {
-    // It may hold an element that was taken.
+    // The pending output may contain a popped element.
     if (this.#unsent.length > 0) this.flush()
     this.#socket.destroy()
   }
 
-  /** It does not read: others need the memory. */
+  /** Disconnects a client that is not reading, to free its buffers. */
   cutOff(): void {
     this.#options.unread()
     this.close()
@@ -181,13 +181,13 @@ export class Connection implements Wire {
     this.#unsent.push(bytes)
   }
 
-  /** Says good-bye: what was written is sent, if it takes no longer than this. */
+  /** Closes the connection gracefully: pending output is sent, within the given time. */
   leave(mostMs = SILENT_MS): void {
     this.session.isOver = true
     part(this.#socket, mostMs, this.#runtime)
   }
 
-  /** What was taken from the client is answered, also if it has said good-bye. */
+  /** Whether commands are in progress. They get their replies even if the connection is closing. */
   get #isAnswering(): boolean {
     return this.#isInFlight || this.#heldGroup !== null
   }
@@ -208,7 +208,7 @@ export class Connection implements Wire {
     this.#options.flush()
   }
 
-  /** An error that nobody has thought of ends this connection: it must not reach the replica, in whose turn this is. */
+  /** Closes this connection on an unexpected error, which must not propagate into the replica's turn. */
   #guard(act: () => void): void {
     try {
       act()
@@ -223,12 +223,12 @@ export class Connection implements Wire {
     }
   }
 
-  /** Goes on with what has arrived, as far as the client may. */
+  /** Processes buffered commands, as far as backpressure allows. */
   #work(): void {
     if (this.#isWorking) return
     this.#isWorking = true
     try {
-      // Without the replies before them, later commands would run as if these had been done.
+      // Stop if the socket is not writable: later commands would run as if the earlier ones had succeeded.
       while (!this.#isInFlight && this.#socket.writable && this.#mayAddReplies) {
         const group = this.#nextGroup()
         if (group.isEmpty) break
@@ -240,25 +240,27 @@ export class Connection implements Wire {
     this.#read()
   }
 
-  /** A blocking command that has begun goes on in any case: it holds a place in a line, and others wait behind it. */
+  /**
+   * A blocking command that has started always continues: it holds a position in a queue, and others wait behind it.
+   */
   get #mayAddReplies(): boolean {
     return this.#socket.writableLength < MAX_UNREAD_BYTES || this.session.endWait !== null
   }
 
-  /** Reads on, or lets the client wait. */
+  /** Resumes or pauses the socket. */
   #read(): void {
     const isUnread = this.#socket.writableLength >= MAX_UNREAD_BYTES
     const isIdle = !this.#isInFlight && !isUnread
     if (isIdle && this.session.hasEnded) {
-      // What was answered a moment ago leaves first.
+      // Pending replies are flushed first.
       this.session.isOver = true
       if (this.#unsent.length === 0) this.leave()
     }
-    // Only by reading on does it learn that a client has gone who waits for an element.
+    // The disconnect of a blocked client is noticed only if its socket is still being read.
     const isKept = isUnread || this.session.endWait !== null
     const most = isKept ? MAX_KEPT_BYTES : MAX_WAITING_BYTES
     const isTooMuch = this.#parser.waiting >= most
-    // An unfinished command may be longer than what may wait.
+    // An incomplete command may be longer than the buffer limit.
     if (isIdle || !isTooMuch) this.#socket.resume()
     else this.#socket.pause()
     this.#isSilent(isUnread && isTooMuch)
@@ -310,7 +312,7 @@ export class Connection implements Wire {
         this.#answer(group, answer)
         this.#work()
       })
-      // It was not the replica that answered: no turn ends.
+      // The response did not come from the replica, so no end of a turn will flush it.
       if (answer === null) flush()
     })
   }
@@ -322,7 +324,7 @@ export class Connection implements Wire {
     }
     if (!this.#socket.writable) return this.#discard(group, answer)
     if (answer?.outcome === 'refused' && ELSEWHERE.includes(answer.code)) this.#partLater()
-    // In a later turn, the results are gone.
+    // Copy the results: their buffer is reused in later turns.
     const isKept = group.isLong && answer?.outcome === 'done'
     const kept = isKept ? { ...answer, results: answer.results.slice() } : answer
     this.#write(group.reply(kept, this.#options.out), group, kept)
@@ -333,7 +335,7 @@ export class Connection implements Wire {
     if (answer?.outcome === 'done') group.putBack(answer.results, this.#options.port.putBacks)
   }
 
-  /** Writes replies as long as this turn may take; all are sent together. */
+  /** Writes replies within this turn's time budget, then continues in the next turn. All are sent together. */
   #write(replies: Generator<void, Group | null>, group: Group, answer: GroupResponse | null): void {
     if (!this.#socket.writable) return this.#discard(group, answer)
     const { out } = this.#options
@@ -358,7 +360,7 @@ export class Connection implements Wire {
   }
 }
 
-/** Ends a connection behind what was written, also if the other side does not close it. */
+/** Closes a connection after its pending output, even if the other side never closes its end. */
 export function part(socket: ClientSocket, mostMs: number, runtime: Runtime): void {
   const closeIn = (ms: number) => runtime.after(ms, () => socket.destroy()).unref()
   socket.once('finish', () => closeIn(CLOSE_MS))

@@ -6,15 +6,15 @@ import { answer, asOne, type Plan, Refusal, refused } from './plan.ts'
 import { errorText } from './refusals.ts'
 import { takes } from './table.ts'
 
-/** These are done at once between `MULTI` and `EXEC`; all others wait for `EXEC`. */
+/** These commands run immediately between `MULTI` and `EXEC`; all others are queued. */
 const AT_ONCE: ReadonlySet<string> = new Set(['exec', 'discard', 'multi', 'watch', 'quit', 'reset'])
 
-/** In version 2 a client that listens may do this and nothing else, besides listening. */
+/** The commands that a RESP2 subscriber may send, besides the subscription commands. */
 const WHILE_LISTENING: ReadonlySet<string> = new Set(['ping', 'quit', 'reset'])
 
 const QUEUED: Plan = answer((out) => out.status('QUEUED'))
 
-/** The memory that the commands between `MULTI` and `EXEC` take at most. */
+/** The memory limit for the commands queued between `MULTI` and `EXEC`. */
 const MAX_QUEUED_BYTES = 16 << 20
 const TOO_LONG = `ERR command too large: the limit is ${MAX_COMMAND_BYTES} bytes and ${MAX_KEPT_ARGUMENTS} arguments`
 const TOO_MANY = `ERR transaction too large: queued commands must use at most ${MAX_QUEUED_BYTES} bytes of memory`
@@ -22,9 +22,9 @@ const TOO_MANY = `ERR transaction too large: queued commands must use at most ${
 export const NO_MEMORY = "OOM command not allowed when used memory > 'maxmemory'."
 
 /**
- * What a command does; null if that is not known before everything before it has been answered. Whatever was sent,
- * there is an answer.
- * @param isTooLong only its first arguments are there
+ * Plans a command. Returns null if it cannot be planned until all earlier commands have their replies. Never throws:
+ * invalid input gets a plan that replies with an error.
+ * @param isTooLong the command exceeded the size limit, and `args` is truncated
  */
 export function planOf(args: Args, isTooLong: boolean, context: Context): Plan | null {
   const { session, port } = context
@@ -35,7 +35,7 @@ export function planOf(args: Args, isTooLong: boolean, context: Context): Plan |
       session.isOver = true
       return refused('ERR HTTP is not supported on the Redis port')
     }
-    // Not even its name is there.
+    // Even the command name was too long.
     if (args.length === 0) throw new Refusal(TOO_LONG)
     const command = port.table.find(args)
     session.lastCommand = command.name
@@ -48,7 +48,7 @@ export function planOf(args: Args, isTooLong: boolean, context: Context): Plan |
     if (command.flags.includes('no_multi')) throw new Refusal('ERR Command not allowed inside a transaction')
     queue.bytes += args.reduce((sum, { length }) => sum + length + COST_BYTES, COST_BYTES)
     if (queue.bytes > MAX_QUEUED_BYTES) throw new Refusal(TOO_MANY)
-    // The bytes around them would be kept, too.
+    // Copy the arguments: views would retain the whole receive buffer.
     queue.commands.push(args.map((arg) => Buffer.from(arg)))
     return QUEUED
   } catch (error) {
@@ -57,7 +57,7 @@ export function planOf(args: Args, isTooLong: boolean, context: Context): Plan |
   }
 }
 
-/** What a command does now. Throws what is wrong with its arguments. */
+/** Plans a command without queueing it. Throws if its arguments are invalid or its keys are forbidden. */
 export function run(command: Command, args: Args, context: Context): Plan | null {
   const own = command.name.includes('|') ? args.slice(1) : args
   const plan = command.run(new Call(own, context))
@@ -71,19 +71,19 @@ export function refusalOf(error: unknown): Plan {
   return refused(error instanceof Refusal ? message : `ERR internal: ${message}`)
 }
 
-/** A page in a browser could send commands as the body of a request: its first lines end the connection. */
+/** Detects cross-protocol attacks: a web page could send commands in the body of an HTTP request. */
 function isWebPage([name]: Args): boolean {
-  // Of the commands, few have a name as long as these.
+  // Fast path: few commands have names of these lengths.
   if (name?.length !== 4 && name?.length !== 5) return false
   return /^(post|host:)$/i.test(name.toString('latin1'))
 }
 
-/** Whether the process takes more memory than a client has allowed. */
+/** Whether the process uses more memory than `maxmemory`. */
 export function lacksMemory({ memoryLimit }: Port): boolean {
   return memoryLimit > 0 && process.memoryUsage.rss() > memoryLimit
 }
 
-/** Throws a refusal if it does. */
+/** Throws an OOM error if the process uses more memory than `maxmemory`. */
 export function checkMemory(port: Port): void {
   if (lacksMemory(port)) throw new Refusal(NO_MEMORY)
 }

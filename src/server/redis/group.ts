@@ -12,22 +12,22 @@ import type { PutBacks } from './put-backs.ts'
 import { failed, missing, NO_TIME, notDone } from './refusals.ts'
 import type { Reply } from './reply.ts'
 
-/** A group has at most so many commands, and is closed by so many bytes: what follows goes in the next one. */
+/** A group is closed at this many commands or bytes; later commands go into the next group. */
 const MAX_COMMANDS = 4096
 const MAX_BYTES = 1 << 20
 
-/** A group is answered as a whole, in the time of one request, and a script may take some ms. */
+/** A whole group must complete within one request timeout, and a script can take several ms. */
 const MAX_SCRIPTS = 100
 
 /**
- * The values that the results of one group hold for sure (MAX_GROUP_RESULT_BYTES). Whatever changes something and
- * returns a value must find room: nobody can ask for it again.
+ * The result bytes that one group is guaranteed to hold (see MAX_GROUP_RESULT_BYTES). The result of a write must fit,
+ * because a write cannot be repeated to fetch it.
  */
 const MAX_ROOM = 7 * MAX_VALUE_BYTES
 
 const NONE: readonly CommandResult[] = []
 
-/** Commands of one client that go to the replica at once, and whose replies are written in their order. */
+/** Commands of one client that are submitted to the replica together, and whose replies are written in order. */
 export class Group {
   readonly #plans: Plan[] = []
   readonly #commands: Uint8Array[] = []
@@ -38,12 +38,12 @@ export class Group {
   #reads = true
   #isLong = false
   readonly #isSlow: boolean
-  /** Who asks the replica; null while nothing is asked. */
+  /** The principal that submits the group; null while no command needs the replica. */
   #asker: Principal | null = null
-  /** They did not fit, and are asked next. */
+  /** The plans that did not fit; they go into the next group. */
   readonly #later: readonly Plan[]
 
-  /** @param isSlow goes through the log although it only reads */
+  /** @param isSlow sends the group through the log even if it only reads */
   constructor(plans: readonly Plan[] = [], asker: Principal | null = null, isSlow = false) {
     this.#isSlow = isSlow
     const end = plans.findIndex((plan) => !this.add(plan, asker))
@@ -60,7 +60,7 @@ export class Group {
     return this.#plans[length - 1]?.isAlone === true
   }
 
-  /** Its replies may take more than one turn. */
+  /** Whether writing the replies may take more than one turn. */
   get isLong(): boolean {
     return this.#isLong
   }
@@ -69,19 +69,19 @@ export class Group {
     return this.#plans.some(({ isPop }) => isPop)
   }
 
-  /** The replies can be written at once. */
+  /** Whether the replies can be written without waiting. */
   get isReady(): boolean {
     return this.#commands.length === 0 && this.#plans[0]?.wait === undefined
   }
 
   /**
-   * Adds the next command, as {@link asOne} returned it; false if it must wait until the group has been answered.
-   * @param asker who the client was when the plan was made
+   * Adds the next plan, as returned by {@link asOne}. Returns false if it must wait for the next group.
+   * @param principal the client's identity when the plan was made
    */
   add(plan: Plan, asker: Principal | null): boolean {
     if (plan.isAlone && !this.isEmpty) return false
     const command = commandOf(plan)
-    // Somebody has to ask what comes next.
+    // The follow-up plan will need a principal.
     if (plan.next !== undefined) this.#asker = asker
     if (command !== undefined) {
       if (this.#asker !== null && this.#asker !== asker) return false
@@ -101,13 +101,13 @@ export class Group {
     return true
   }
 
-  /** Calls `respond` once, with null if the replica was not asked. */
+  /** Calls `respond` once; with null if the group did not go to the replica. */
   submit(replica: StoreRequests, respond: (answer: GroupResponse | null) => void): void {
     const wait = this.#plans[0]?.wait
-    // Another client may end the wait in the midst of its own replies, and all are written into one buffer.
+    // Defer the response: another client may end the wait while writing its own replies into the shared buffer.
     if (wait !== undefined) return wait(() => queueMicrotask(() => respond(null)))
     const group = encodeGroup(this.#commands)
-    // Its reply leaves out what the client may not read.
+    // A filtered plan bypasses authorization: its reply omits the keys that the client may not read.
     const isFiltered = this.#plans[0]?.isFiltered === true
     const asked = isFiltered ? replica : (this.#asker as Principal)
     if (this.#reads) asked.read(group, this.#isSlow ? 'log' : 'ordered', respond)
@@ -126,9 +126,10 @@ export class Group {
   }
 
   /**
-   * Writes the replies. Returns what has to be asked before the others: the rest of a long read; or reads whose results
-   * did not fit beside those before them, took longer, or would be out of order, with everything behind them; or a
-   * script that has to run in another way: the replicas refused everything behind it. Pauses after what {@link isLong}.
+   * Writes the replies, yielding after each plan that {@link isLong}. Returns a follow-up group that must run before
+   * any later command, or null. A follow-up starts with the next step of a multi-step command, with reads that must be
+   * retried (their results did not fit, took too long, or would be out of order), or with a script that must be retried
+   * in another form. It includes all later plans, which the replicas have refused.
    */
   *reply(answer: GroupResponse | null, out: Reply): Generator<void, Group | null> {
     const isBegun = this.#plans[0]?.isBegun === true
@@ -167,17 +168,17 @@ export class Group {
   }
 }
 
-/** Where others with the same script have touched undeclared keys, it is asked so at once. */
+/** Widens a plan to all keys if its script has meanwhile touched undeclared keys, which saves a failed attempt. */
 function asWide(plan: Plan): Plan {
   return asOne(plan.isWide?.() ? { ...plan, operations: plan.operations.map(wideScript) } : plan)
 }
 
-/** What the store is asked; undefined for nothing. */
+/** The plan's store command; undefined if it has none. */
 export function commandOf({ command, operations }: Plan): Uint8Array | undefined {
   return command ?? operations[0]
 }
 
-/** Writes the reply, or returns what has to be asked before that. */
+/** Writes the reply, or returns the follow-up plan that must run first. */
 export function write(plan: Plan, result: Uint8Array, out: Reply): Plan | null {
   const isOne = plan.command === undefined
   if (result[0] === Outcome.undeclared) {
@@ -188,7 +189,7 @@ export function write(plan: Plan, result: Uint8Array, out: Reply): Plan | null {
     const brought = new Set<string>()
     const textOf = (name: Uint8Array) => {
       const key = latin1(name)
-      // The first script brings a text for all behind it.
+      // Only the first use of a script needs to carry its text.
       if (brought.has(key)) return undefined
       brought.add(key)
       return plan.textOf?.(name)

@@ -3,7 +3,7 @@ import { REDIS_VERSION } from './version.ts'
 
 type Section = Readonly<Record<string, string | number>>
 
-/** What `INFO` says without arguments, and with `default`. */
+/** The sections that `INFO` returns without arguments, and with `default`. */
 const BY_DEFAULT = [
   'server',
   'clients',
@@ -16,14 +16,14 @@ const BY_DEFAULT = [
   'keyspace',
 ]
 
-/** What says nothing about the keys and the clients of others. */
+/** The sections that reveal nothing about other users' keys and clients. */
 const FOR_ALL = ['server', 'persistence', 'replication', 'cluster']
 
 /**
  * The text of `INFO`: `field:value` lines in sections. Clients wait until `loading` is 0, and read the version, the
  * role and the policy; redis-cli --stat reads the counts.
  * @param sizes the number of keys in each database
- * @param isLimited only what every user may know
+ * @param isLimited returns only the sections that every user may see
  */
 export function infoOf(port: Port, sections: readonly string[], sizes: readonly number[], isLimited: boolean): string {
   const isAll = sections.length === 0 || sections.some((name) => ['default', 'all', 'everything'].includes(name))
@@ -74,10 +74,10 @@ const SECTIONS: Readonly<Record<string, (port: Port, sizes: readonly number[]) =
     pubsub_channels: [...channels.names('channels')].length,
     pubsub_patterns: [...channels.names('patterns')].length,
   }),
-  // Clients take a server that is no master for one that refuses writes.
-  // The ID is the same at all replicas of a cluster: `epaxos import` recognizes its own target by it.
+  // Clients assume that a server whose role is not master refuses writes. The ID is the same on all replicas of a
+  // cluster: `epaxos import` recognizes its own target by it.
   replication: ({ replica }) => ({ role: 'master', connected_slaves: 0, master_replid: replica.clusterId ?? '' }),
-  // Of Redis Cluster, which shares out the keys.
+  // This section is about Redis Cluster, that is, sharding.
   cluster: () => ({ cluster_enabled: 0 }),
   epaxos: ({ replica }) => {
     const { cluster, id, epoch, ready, reason } = replica.quickStatus()

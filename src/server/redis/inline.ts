@@ -5,8 +5,8 @@ const BACKSLASH = 0x5c
 const ESCAPES: Readonly<Record<string, number>> = { n: 0x0a, r: 0x0d, t: 0x09, b: 0x08, a: 0x07 }
 
 /**
- * The words of a line as people type commands: `"…"` with escapes such as `\n` and `\x1f`, `'…'` with `\'`. Null if a
- * quote is not closed, or if something follows it at once.
+ * Splits an inline command into words: `"…"` supports escapes such as `\n` and `\x1f`, and `'…'` supports `\'`. Returns
+ * null if a quote is not closed, or is not followed by white space.
  */
 export function splitLine(line: Buffer): Buffer[] | null {
   const words: Buffer[] = []
@@ -33,7 +33,7 @@ export function splitLine(line: Buffer): Buffer[] | null {
   }
 }
 
-/** Adds the quoted text at `at` to `word`; returns the place behind it, or -1 if it does not end as it must. */
+/** Appends the quoted text at `at` to `word`; returns the offset after it, or -1 if it is not properly closed. */
 function readQuoted(line: Buffer, at: number, word: number[]): number {
   const quote = line[at]
   for (let i = at + 1; i < line.length; i++) {

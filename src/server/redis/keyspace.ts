@@ -6,13 +6,13 @@ import { databaseOf } from '../../store/databases.ts'
 import type { StoreRequests } from '../../store/requests.ts'
 import type { Channels } from './channels.ts'
 
-/** After an error events begin again after this time. */
+/** The delay before the watch is restarted after an error. */
 const AGAIN_MS = 1000
 
 /**
- * Tells the clients of this replica what happens to keys, as Redis does: on `__keyspace@N__:KEY` the event, and on
- * `__keyevent@N__:EVENT` the key. It needs no setting: it is on while somebody listens to such a channel. The changes
- * are those of all replicas. Each is `set`, `del` or `expired`, whatever command made it.
+ * Publishes keyspace notifications to this replica's clients, as Redis does: the event on `__keyspace@N__:KEY`, and the
+ * key on `__keyevent@N__:EVENT`. They need no setting, and are active while such a channel has subscribers. They cover
+ * writes made through any replica. Every event is `set`, `del` or `expired`, whichever command caused it.
  */
 export class KeyspaceEvents {
   readonly #replica: StoreRequests
@@ -32,7 +32,7 @@ export class KeyspaceEvents {
     this.#runtime = runtime
   }
 
-  /** Begins or ends, if the first has come or the last has gone. */
+  /** Starts the watch for the first subscriber, and stops it after the last one has left. */
   look(): void {
     if (this.#isOver || this.#channels.listensToKeys === (this.#watch !== null)) return
     if (this.#watch !== null) return this.#stop()
@@ -49,7 +49,7 @@ export class KeyspaceEvents {
     })
   }
 
-  /** For ever, although some still listen: their connections end a moment later. */
+  /** Stops for good, even if there are subscribers: their connections are about to close. */
   close(): void {
     this.#isOver = true
     this.#stop()
@@ -61,7 +61,7 @@ export class KeyspaceEvents {
   }
 
   async #publish(watch: Watch): Promise<void> {
-    // Keys that are there after a gap are no events.
+    // The keys that the watch lists again after a compaction are not events.
     let isEvent = true
     for await (const { changes } of watch.batches()) {
       for (const change of changes) {

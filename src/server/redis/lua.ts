@@ -3,13 +3,13 @@ import { compileLua } from '../../store/lua/memory.ts'
 
 let interpreter: Interpreter | null = null
 
-/** Runs scripts, and checks them; made for the first one. All replicas of a process share it: it keeps no state. */
+/** The interpreter that runs and checks scripts, created on first use. It is stateless, so a process needs only one. */
 export function lua(): Interpreter {
   interpreter ??= new Interpreter()
   return interpreter
 }
 
-/** Makes Lua ready before there are scripts: that takes about 20 ms, which no turn of a replica has. */
+/** Initializes Lua ahead of the first script: that takes about 20 ms, too long for a turn of a replica. */
 export async function prepareLua(): Promise<void> {
   await compileLua()
   lua()

@@ -8,45 +8,45 @@ import { partsOf } from './commands/sentinel.ts'
 import { type Args, Parser } from './parser.ts'
 import { Reply } from './reply.ts'
 
-/** Others that do not answer a question in this time are left out. */
+/** A member that does not respond to a query within this time is left out. */
 const ANSWER_MS = 500
 
-/** An answer to a question is sent in pieces of about this size. */
+/** The response to a query is sent in chunks of about this size. */
 const PIECE_BYTES = 64 << 10
 
-/** While some member has not said where its port is, this one looks so often whether to announce itself. */
+/** While a member's Redis address is unknown, this port checks at this interval whether to announce itself. */
 const LOOK_MS = 500
 
-/** The looks between two announcements double up to this number, until another member comes up. */
+/** The number of checks between announcements doubles up to this limit, and resets when a member comes up. */
 const MOST_LOOKS = 128
 
-/** The bytes of a channel and a message, or of names, that fit into a notice with what else it has. */
+/** The payload limit of a notice (a channel and a message, or names), leaving space for its framing. */
 export const MAX_TOLD_BYTES = MAX_NOTICE_BYTES - 128
 
-/** Every notice of this port begins with it, as an array does. */
+/** The first byte of every notice of this port, which is a RESP array. */
 const STAR = 0x2a
 
-/** A question to the other ports, while it is open. */
+/** A pending query to the other ports. */
 interface Open {
   readonly counted: Map<string, number>
-  /** The ids of those that have not answered. */
+  /** The ids of the members that have not responded. */
   readonly missing: Set<number>
   readonly done: () => void
 }
 
 /**
- * What the Redis ports of the members tell each other (`Requests.tell`): published messages, who listens, and where
- * they are. A notice is an array of RESP, as a command is:
+ * The broadcasts between the members' Redis ports (`Requests.broadcast`): published messages, subscriber counts and
+ * addresses. Like a command, a notice is a RESP array:
  *
  * - `publish KIND CHANNEL MESSAGE`
- * - `here HOST:PORT [ask]`: the port of the sender; with `ask` the others say theirs
- * - `count NUMBER KIND [all | of NAME…]`: how many listen to each name?
+ * - `here HOST:PORT [ask]`: the sender's address; with `ask`, the others respond with theirs
+ * - `count NUMBER KIND [all | of NAME…]`: a query for the subscriber count of each name
  * - `counted NUMBER more|last [NAME COUNT]…`
  */
 export class Notices {
   /**
-   * Where the ports of the others are, by id, also of those that were members. The host of one on this machine may
-   * stand for every address.
+   * The Redis addresses of the other members by id, including former members. The host of a member on this machine may
+   * be a wildcard address.
    */
   readonly addresses = new Map<number, string>()
   readonly #replica: StoreRequests
@@ -57,9 +57,9 @@ export class Notices {
   #asked = 0
   #address = ''
   #timer: Timer | null = null
-  /** The ids of the other members that were up at the last look. */
+  /** The ids of the other members that were up at the last check. */
   #up: readonly number[] = []
-  /** Looks until the next announcement, and from there to the one behind it. */
+  /** The number of checks until the next announcement, and between that one and the one after it. */
   #looks = 0
   #pause = 1
   #end: () => void = () => {}
@@ -87,7 +87,7 @@ export class Notices {
     this.#tell(['publish', kind, channel, message])
   }
 
-  /** Calls `done` when all others have said how many listen there; adds that to `counted`. */
+  /** Adds the other members' subscriber counts to `counted`, then calls `done`. */
   count({ kind, names }: Question, counted: Map<string, number>, done: () => void): void {
     const missing = new Set(this.#others().filter((id) => this.addresses.has(id)))
     if (missing.size === 0) return done()
@@ -111,8 +111,8 @@ export class Notices {
   }
 
   /**
-   * Says where this port is until all others have said the same: soon after one has come up, and rarely to a member
-   * without such a port.
+   * Announces this port's address until all other members have announced theirs: promptly after a member comes up, and
+   * rarely if a member has no Redis port.
    */
   #look(): void {
     const { members } = this.#replica.members()
@@ -138,7 +138,7 @@ export class Notices {
     this.#replica.broadcast(notice)
   }
 
-  /** Ignores what no port of this version sends: nothing may throw within the turn of a replica. */
+  /** Ignores malformed and unknown notices: nothing may throw within the turn of a replica. */
   #heard(from: number, bytes: Uint8Array): void {
     if (bytes[0] !== STAR) return
     try {
@@ -196,13 +196,13 @@ export class Notices {
   }
 }
 
-/** Nobody reaches a port at an address that stands for every host of a machine: `host` is in its place then. */
+/** Replaces a wildcard host, to which clients cannot connect, with `host`. */
 export function atHost(address: string, host: string): string {
   const [listening, port] = partsOf(address)
   return isAnyHost(listening) ? formatAddress({ host, port: Number(port) }) : address
 }
 
-/** The same with the host at which the members reach that machine, if that is not this one. */
+/** Replaces a wildcard host with the host of the member's peer address, unless that is loopback. */
 export function atHostOf(address: string, member: Members['members'][number] | undefined): string {
   const [host] = partsOf(member?.address ?? '')
   return host === '' || isLoopback(host) ? address : atHost(address, host)

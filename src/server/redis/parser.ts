@@ -1,9 +1,9 @@
 import { splitLine } from './inline.ts'
 
-/** Arguments of one command, with its name, in bytes: views of what has arrived, which stays as it is. */
+/** The arguments of one command, including its name: views into received bytes, which are never overwritten. */
 export type Args = readonly Buffer[]
 
-/** Bytes of all arguments of one command. What is longer is read and dropped: the replicas would not take it. */
+/** The total size limit for a command's arguments. Excess is read and discarded: the replicas would refuse it. */
 export const MAX_COMMAND_BYTES = 4 << 20
 
 const MAX_ARGUMENTS = 1 << 20
@@ -11,21 +11,21 @@ const MAX_ARGUMENTS = 1 << 20
 /** Arguments beyond this number are dropped, too: even an empty one takes memory. */
 export const MAX_KEPT_ARGUMENTS = 1 << 17
 
-/** Of patterns and of names, which are as long as keys. */
+/** The size limit for patterns and names, which is the same as for keys. */
 export const MAX_NAME_BYTES = 1024
 
-/** About what an argument, or anything else that is kept for a client, takes beside its bytes. */
+/** The approximate memory overhead of an argument, or of any other item stored for a client. */
 export const COST_BYTES = 100
 
-/** As long as Redis reads an argument at most. */
+/** The maximum argument length that Redis reads. */
 const MAX_BULK_BYTES = 512 << 20
 
-/** The lengths and counts of Redis end within this many bytes. */
+/** A RESP length or count must end within this many bytes. */
 const MAX_HEADER_BYTES = 32
 
 const MAX_LINE_BYTES = 64 << 10
 
-/** Of those who have not proved themselves. */
+/** The limits for unauthenticated clients. */
 const STRANGER_ARGUMENTS = 10
 const STRANGER_BYTES = 16 << 10
 
@@ -38,7 +38,7 @@ const ZERO = 0x30
 
 const NOTHING: Buffer = Buffer.alloc(0)
 
-/** What was sent is no command, and nobody knows where the next one begins. */
+/** The input is not valid RESP, so the start of the next command cannot be found. */
 export class ProtocolError extends Error {
   constructor(message: string) {
     super(`Protocol error: ${message}`)
@@ -46,34 +46,34 @@ export class ProtocolError extends Error {
 }
 
 /**
- * Reads the commands of one client out of its bytes, which come in any cut: arrays of RESP (the same in both versions),
- * and lines as people type them. Whole commands are read in place; what is incomplete is copied once.
+ * Parses one client's commands from arbitrarily split chunks: RESP arrays (identical in RESP2 and RESP3) and inline
+ * commands. Complete commands are parsed in place; incomplete ones are copied once.
  */
 export class Parser {
-  /** The client has not proved itself: it may send short commands only. */
+  /** An unauthenticated client may send only short commands. */
   ofStranger = false
-  /** The command that {@link next} returned last was too long: its arguments are missing from there on. */
+  /** The command last returned by {@link next} exceeded the limits, and its arguments are truncated. */
   isTooLong = false
   #bytes = NOTHING
   #at = 0
   #end = 0
-  /** `#bytes` was made here, so there is room behind `#end`. */
+  /** `#bytes` was allocated by the parser, so the space after `#end` is free. */
   #isOwn = false
-  /** No line feed is before this place. */
+  /** There is no line feed before this offset. */
   #searched = 0
-  /** Of the present command: its arguments so far, how many are missing, and the length of the next one or -1. */
+  /** The current command: its arguments so far, how many are missing, and the length of the next one or -1. */
   #args: Buffer[] = []
   #missing = 0
   #length = -1
   #size = 0
   #drops = false
 
-  /** Bytes that have arrived and are not read. */
+  /** The number of bytes received but not yet parsed. */
   get waiting(): number {
     return this.#end - this.#at
   }
 
-  /** The array belongs to the parser from now on. */
+  /** Appends a chunk, and takes ownership of it. */
   push(chunk: Buffer): void {
     const rest = this.waiting
     if (rest === 0) {
@@ -99,7 +99,7 @@ export class Parser {
     this.#isOwn = true
   }
 
-  /** The next command; null if it has not arrived as a whole. Throws a {@link ProtocolError}. */
+  /** Returns the next command, or null if it is incomplete. Throws a {@link ProtocolError}. */
   next(): Args | null {
     while (this.#missing === 0) {
       if (this.#at === this.#end) return null
@@ -112,7 +112,7 @@ export class Parser {
       const count = this.#header('invalid multibulk length', MAX_ARGUMENTS)
       if (count === null) return null
       if (this.ofStranger && count > STRANGER_ARGUMENTS) throw new ProtocolError('unauthenticated multibulk length')
-      // An empty command is none.
+      // An empty array is skipped.
       this.#missing = Math.max(0, count)
     }
     for (; this.#missing > 0; this.#missing--) if (!this.#argument()) return null
@@ -127,7 +127,7 @@ export class Parser {
     return args
   }
 
-  /** Reads the next argument; false if it has not arrived as a whole. */
+  /** Parses the next argument; returns false if it is incomplete. */
   #argument(): boolean {
     if (this.#length < 0) {
       if (this.#at === this.#end) return false
@@ -139,7 +139,7 @@ export class Parser {
       if (this.ofStranger && length > STRANGER_BYTES) throw new ProtocolError('unauthenticated bulk length')
       this.#size += length
       this.#drops ||= this.#size > MAX_COMMAND_BYTES || this.#args.length === MAX_KEPT_ARGUMENTS
-      // With the end of the line behind it.
+      // The length includes the trailing CRLF.
       this.#length = length + 2
     }
     if (this.#drops) {
@@ -157,7 +157,7 @@ export class Parser {
     return true
   }
 
-  /** The number behind one character, up to the end of the line; null if that has not arrived. */
+  /** Parses the number between a type byte and the end of the line; returns null if the line is incomplete. */
   #header(problem: string, most: number): number | null {
     const bytes = this.#bytes
     let at = this.#at + 1
@@ -176,7 +176,7 @@ export class Parser {
     return isNegative ? -number : number
   }
 
-  /** The words of a line; null if it has not arrived as a whole. */
+  /** Parses an inline command; returns null if the line is incomplete. */
   #line(): Buffer[] | null {
     const end = this.#bytes.subarray(0, this.#end).indexOf(LF, Math.max(this.#at, this.#searched))
     if ((end < 0 ? this.#end : end) - this.#at > MAX_LINE_BYTES) throw new ProtocolError('too big inline request')

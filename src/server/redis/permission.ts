@@ -7,10 +7,10 @@ import type { Session } from './session.ts'
 
 const REFUSED = 'NOPERM this user has no permissions to'
 
-/** A client may not do this. Between `MULTI` and `EXEC` nothing is done then. */
+/** A permission error. Between `MULTI` and `EXEC`, it aborts the whole transaction. */
 export class Forbidden extends Refusal {}
 
-/** These tell a client about itself, or what is no secret, or change nothing but its own connection. */
+/** Commands that every user may run: they reveal nothing secret, or affect only the client's own connection. */
 const FREE: ReadonlySet<string> = new Set([
   ...['ping', 'echo', 'hello', 'auth', 'select', 'reset', 'quit', 'acl|whoami'],
   ...['client|id', 'client|getname', 'client|setname', 'client|setinfo', 'client|info', 'client|no-evict'],
@@ -26,8 +26,8 @@ const FREE: ReadonlySet<string> = new Set([
 ])
 
 /**
- * Throws a {@link Forbidden} for a command that this client may not run at all. Those that read or write go through the
- * store, where their keys are checked; any other one that is not listed here is for administrators.
+ * Throws a {@link Forbidden} if the client may not run the command at all. Reads and writes are authorized later, by
+ * their keys. Any other command that is not listed above requires the admin role.
  */
 export function checkRun({ name, flags }: Command, { principal }: Session): void {
   const { roles } = principal
@@ -45,7 +45,7 @@ export function checkKeys(plan: Plan, { principal }: Session): void {
   }
 }
 
-/** Throws a {@link Forbidden} if the client may not listen to a channel, or send there: channels count as keys. */
+/** Throws a {@link Forbidden} if the client may not subscribe or publish to a channel. Channels count as keys. */
 export function checkChannel(role: Role, channel: Uint8Array, { principal }: Session): void {
   if (principal.roles.has(role, channel)) return
   const name = Buffer.from(channel).toString('latin1')

@@ -6,61 +6,61 @@ import { failed } from './refusals.ts'
 import type { Reply } from './reply.ts'
 
 /**
- * What a command asks of the key-value store, and how its reply is written. Plans are made in the order in which the
- * commands arrive, and answered in that order: what a command does beside the store, it does when it is answered.
+ * The store operations of a Redis command, and how to write its reply. Plans are made, and their replies written, in
+ * the order in which commands arrive. Side effects outside the store happen when the reply is written.
  */
 export interface Plan {
-  /** Commands of the store (machine/commands.ts) that take effect at one moment; none if the port knows the reply. */
+  /** The store commands (store/commands.ts), applied atomically; empty if the port can reply by itself. */
   readonly operations: readonly Uint8Array[]
-  /** Unless all of them hold, nothing is done, and {@link unmet} writes the reply. */
+  /** Unless all conditions hold, nothing is applied, and {@link unmet} writes the reply. */
   readonly conditions?: readonly Condition[]
   unmet?(out: Reply): void
-  /** All of this as one command, unless it is a single operation: see {@link asOne}. */
+  /** The operations and conditions as one store command; absent for a single operation. See {@link asOne}. */
   readonly command?: Uint8Array
-  /** Nothing is changed: it can be asked again. */
+  /** The plan only reads, so it is safe to retry. */
   readonly reads: boolean
-  /** Bytes of the results, at most, without those that are always short. */
+  /** The reply budget: the maximum size of the results in bytes, not counting those that are always short. */
   readonly room: number
-  /** It reads, and its results may take all the room of its group. */
+  /** The plan is a read whose results may use the whole reply budget of its group. */
   readonly isUnbounded?: boolean
-  /** Nothing else is in flight with it. */
+  /** The plan must be the only one in its group. */
   readonly isAlone?: boolean
-  /** Its results are about all keys, and the reply only about those that the client may read. */
+  /** The results cover all keys, and the reply includes only those that the client may read. */
   readonly isFiltered?: boolean
-  /** Of comparing each byte that it finds: 1 by default. */
+  /** The relative cost of matching each byte that the plan finds; 1 by default. */
   readonly effort?: number
-  /** Steps before it have changed something. */
+  /** Earlier steps of the same command have already written. */
   readonly isBegun?: boolean
-  /** It has a reply also where a key has a collection, and no string. */
+  /** The plan writes its own reply, instead of WRONGTYPE, if a key holds a collection. */
   readonly ofAnyType?: boolean
-  /** Its reply may take a millisecond or more: the replica has turns between such ones. */
+  /** Writing the reply may take a millisecond or more, so the connection may yield to the replica after it. */
   readonly isLong?: boolean
-  /** Without operations: calls `done` when the reply can be written, or {@link next} is known. */
+  /** For plans without operations: calls `done` when the reply can be written, or {@link next} is known. */
   wait?(done: () => void): void
-  /** After {@link wait}: what is asked next, before there is a reply; null for nothing. */
+  /** Called after {@link wait}: returns the follow-up plan to run before replying, or null. */
   next?(): Plan | null
-  /** Its reply is an error of the replica: neither {@link more} nor {@link reply} follows. */
+  /** Called when the reply is an error from the replica; neither {@link more} nor {@link reply} follows. */
   failed?(): void
-  /** Its only operation is a pop (pops.ts): the elements are put back if the reply is never sent. */
+  /** The only operation is a pop (pops.ts): the elements are put back if the reply is never sent. */
   readonly isPop?: boolean
-  /** What has to be asked next, before there is a reply; null for nothing. For plans that are alone. */
+  /** Returns the follow-up plan to run before replying, or null. Only for plans with {@link isAlone}. */
   more?(result: Uint8Array, results: readonly CommandResult[]): Plan | null
-  /** One of its scripts has touched an undeclared key since the plan was made. */
+  /** Whether one of the plan's scripts has touched an undeclared key since the plan was made. */
   readonly isWide?: () => boolean
-  /** The texts of scripts whose names its operations have. */
+  /** Looks up the text of a script that an operation refers to by name. */
   readonly textOf?: (name: Uint8Array) => Uint8Array | undefined
-  /** This operation is a script that touched an undeclared key: it will be asked again, and may touch all keys. */
+  /** Called when the script in operation `at` touched an undeclared key; it is retried with access to all keys. */
   repeated?(at: number): void
   /**
-   * @param results by operation; valid during the call
-   * @param result the only one as it is in bytes, if there is one operation
+   * @param results one per operation; valid only during the call
+   * @param result the encoded result, if there is exactly one operation
    */
   reply(out: Reply, results: readonly CommandResult[], result: Uint8Array): void
-  /** Goes on with the reply, and pauses after each part that {@link isLong}. */
+  /** Continues the reply, yielding after each part that {@link isLong}. */
   rest?(out: Reply): Iterable<void>
 }
 
-/** An answer for people and programs: `CODE text`, as Redis words it. */
+/** An error reply. Its message has the Redis format `CODE text`. */
 export class Refusal extends Error {}
 
 export const SYNTAX = 'ERR syntax error'
@@ -69,14 +69,14 @@ export const NO_INTEGER = 'ERR value is not an integer or out of range'
 const NONE: readonly Uint8Array[] = []
 const NOTHING: Uint8Array = new Uint8Array(0)
 
-/** A reply that does not need the store. */
+/** A plan that replies without the store. */
 export function answer(reply: (out: Reply) => void): Plan {
   return { operations: NONE, reads: true, room: 0, reply }
 }
 
 /**
- * The same for what changes how the next commands are taken, or which messages come: they wait until the client has
- * this reply.
+ * Like {@link replying}, for commands that change how later commands are handled or which messages are delivered. Later
+ * commands wait until this reply is written.
  */
 export function alone(reply: (out: Reply) => void): Plan {
   return { ...answer(reply), isAlone: true }
@@ -89,17 +89,17 @@ export function refused(message: string): Plan {
 }
 
 /**
- * Reads something of the store, at one moment.
- * @param room see {@link Plan.room}
+ * A plan that reads from the store atomically.
+ * @param budget see {@link Plan.budget}
  */
 export function reading(operations: readonly Uint8Array[], room: number, reply: Plan['reply']): Plan {
   return { operations, reads: true, room, reply }
 }
 
-/** As long as a command of the store may be, alone in its group. */
+/** The size limit for a store command that is alone in its group. */
 const MAX_STORE_BYTES = MAX_GROUP_BYTES - GROUP_HEADER_BYTES - 4
 
-/** The same plan, ready for a {@link Group}. Throws an error if it asks more of the store than one group may. */
+/** Combines a plan's operations into one store command for a {@link PlanGroup}. Throws if that is too large. */
 export function asOne(plan: Plan): Plan {
   const { operations, conditions } = plan
   if (operations.length < 2 && conditions === undefined) return plan
@@ -110,14 +110,15 @@ export function asOne(plan: Plan): Plan {
   )
 }
 
-/** Changes something, at one moment. */
+/** A plan that writes to the store atomically. */
 export function writing(operations: readonly Uint8Array[], reply: Plan['reply'], room = 0): Plan {
   return { operations, reads: false, room, reply }
 }
 
 /**
- * Has the plan write its reply, or an error in its place: nothing may throw within the turn of a replica. What cannot
- * be read came from another state machine. Only in a script does it throw a lack of memory, which stops the replica.
+ * Writes the plan's reply, or an error in its place: nothing may throw within the turn of a replica. An undecodable
+ * result comes from a different state machine. The one exception is running out of memory in a script, which is
+ * rethrown and stops the replica.
  */
 export function replyOf(plan: Plan, results: readonly CommandResult[], out: Reply, result: Uint8Array = NOTHING): void {
   const { length } = out

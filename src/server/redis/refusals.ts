@@ -3,12 +3,12 @@ import { errorOf, type Status } from '../../consensus/execution/results.ts'
 import type { GroupResponse } from '../../consensus/node/requests.ts'
 import { failureOf, Outcome } from '../../store/command-results.ts'
 
-/** The words by which clients of Redis know what to do; `ERR` for all others. */
+/** The RESP error prefixes that Redis clients act on; all other codes use `ERR`. */
 const WORDS: { readonly [code in ErrorCode]?: string } = {
-  // They connect again, and find another replica.
+  // Clients reconnect, and find another replica.
   not_ready: 'LOADING',
   closed: 'LOADING',
-  // They ask again.
+  // Clients retry.
   busy: 'TRYAGAIN',
   disk_full: 'MISCONF',
   read_only: 'READONLY',
@@ -16,31 +16,31 @@ const WORDS: { readonly [code in ErrorCode]?: string } = {
   forbidden: 'NOPERM',
 }
 
-/** What the port, or the store, has found wrong before anything was done. */
+/** The RESP error for a command that the port or the store refused before applying anything. */
 export function errorText({ code, message }: Pick<EpaxosError, 'code' | 'message'>): string {
   return `${WORDS[code] ?? 'ERR'} ${message}`
 }
 
 export const NO_TIME = 'TRYAGAIN the replicas have not agreed on the time yet'
 
-/** A group of commands got no results. */
+/** The RESP error for a group that returned no results. */
 export function notDone(answer: Exclude<GroupResponse, { outcome: 'done' }>): string {
   return answer.outcome === 'unknown' ? unknown(answer.message) : errorText(answer)
 }
 
-/** A command was executed, and has no result. */
+/** The RESP error for a command that was executed without returning a result. */
 export function missing(status: Status, reads: boolean): string {
   const error = errorOf(status, { onlyReads: reads, once: true })
   if (error?.outcome === 'unknown') return unknown(error.message)
   return `${WORDS[error?.code ?? ErrorCode.busy] ?? 'ERR'} ${error?.message}`
 }
 
-/** No client of Redis repeats a command after this word by itself. */
+/** No Redis client retries automatically after this prefix. */
 function unknown(message: string): string {
   return `UNKNOWN outcome unknown: the command may have been applied, or may still be: ${message}`
 }
 
-/** The store could not do a command. */
+/** The RESP error for a command that failed in the store. */
 export function failed(outcome: Outcome): string {
   if (outcome === Outcome.notCounter) return 'ERR value is not an integer or out of range'
   if (outcome === Outcome.wrongType) return 'WRONGTYPE Operation against a key holding the wrong kind of value'

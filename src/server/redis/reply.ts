@@ -1,7 +1,7 @@
-/** A larger buffer is given away with its replies, instead of being copied and kept. */
+/** A larger buffer is handed over with its replies, instead of being copied and reused. */
 const KEPT_BYTES = 256 << 10
 
-/** Characters of a text that is written one by one. */
+/** Strings up to this length are written character by character. */
 const SHORT = 24
 
 const CR = 0x0d
@@ -9,7 +9,7 @@ const LF = 0x0a
 
 export type Version = 2 | 3
 
-/** Writes replies, one after the other, in the version of the protocol that the client speaks. */
+/** Encodes a sequence of replies in RESP2 or RESP3. */
 export class Reply {
   version: Version = 2
   #bytes = Buffer.allocUnsafeSlow(64 << 10)
@@ -25,7 +25,7 @@ export class Reply {
     return this.#end
   }
 
-  /** All replies since the last call, in bytes of their own. */
+  /** Returns all replies since the last call, in a buffer that the caller owns. */
   take(): Buffer {
     const all = this.#bytes.subarray(0, this.#end)
     this.#end = 0
@@ -34,7 +34,7 @@ export class Reply {
     return all
   }
 
-  /** Forgets what was written behind the first `length` bytes. */
+  /** Discards everything after the first `length` bytes. */
   rewind(length: number): void {
     this.#end = length
   }
@@ -47,7 +47,7 @@ export class Reply {
     this.#text(`+${text}\r\n`)
   }
 
-  /** @param message begins with a word in capitals, which programs read */
+  /** @param message starts with an upper-case error prefix, which clients parse */
   error(message: string): void {
     this.#text(`-${message.replace(/[\r\n]/g, ' ')}\r\n`)
   }
@@ -65,7 +65,7 @@ export class Reply {
     this.#bytes[this.#end++] = LF
   }
 
-  /** Replies that were written elsewhere. */
+  /** Appends replies that are already encoded. */
   written(replies: Uint8Array): void {
     this.#reserve(replies.length)
     this.#bytes.set(replies, this.#end)
@@ -76,28 +76,28 @@ export class Reply {
     this.bytes(Buffer.from(text))
   }
 
-  /** A longer text for people. */
+  /** Writes a verbatim string: longer, human-readable text. */
   verbatim(text: string): void {
     if (this.version === 2) return this.text(text)
     this.#text(`=${Buffer.byteLength(text) + 4}\r\ntxt:${text}\r\n`)
   }
 
-  /** No value. */
+  /** Writes a null bulk string. */
   nothing(): void {
     this.#text(this.version === 2 ? '$-1\r\n' : '_\r\n')
   }
 
-  /** No list. */
+  /** Writes a null array. */
   noArray(): void {
     this.#text(this.version === 2 ? '*-1\r\n' : '_\r\n')
   }
 
-  /** So many replies follow. */
+  /** Writes the header of an array with `count` elements. */
   array(count: number): void {
     this.#text(`*${count}\r\n`)
   }
 
-  /** So many pairs of replies follow. */
+  /** Writes the header of a map with `count` pairs. */
   map(count: number): void {
     this.#text(this.version === 2 ? `*${2 * count}\r\n` : `%${count}\r\n`)
   }
@@ -106,12 +106,12 @@ export class Reply {
     this.#text(`${this.version === 2 ? '*' : '~'}${count}\r\n`)
   }
 
-  /** What the client did not ask for at this moment. */
+  /** Writes the header of an out-of-band push message. */
   push(count: number): void {
     this.#text(`${this.version === 2 ? '*' : '>'}${count}\r\n`)
   }
 
-  /** Several texts as a list. */
+  /** Writes an array of bulk strings. */
   texts(texts: readonly string[]): void {
     this.array(texts.length)
     for (const text of texts) this.text(text)
@@ -123,7 +123,7 @@ export class Reply {
     this.#end += this.#short(text) || this.#bytes.write(text, this.#end)
   }
 
-  /** Writes a short text in ASCII, sooner than a call of Node.js would; returns its length, or 0 for any other. */
+  /** Writes a short ASCII string faster than `Buffer.write` would; returns its length, or 0 for any other string. */
   #short(text: string): number {
     const { length } = text
     if (length > SHORT) return 0

@@ -1,18 +1,18 @@
 import { readU32, writeU32 } from '../../consensus/execution/bytes.ts'
 
-/** What a script has published. */
+/** A pub/sub message that a script has published. */
 export interface Message {
   readonly kind: 'channels' | 'shardChannels'
   readonly channel: Buffer
   readonly message: Buffer
 }
 
-/** No reply of a script begins so: in the protocol of Redis it is a push. */
+/** The RESP push marker, with which no reply of a script starts. */
 const MARK = 0x3e
 const KINDS: readonly Message['kind'][] = ['channels', 'shardChannels']
 const HEADER_BYTES = 10
 
-/** Messages stand before the reply: `u8 MARK, u8 kind, u32 length of the channel, u32 length, channel, message`. */
+/** Prepends messages to a reply: `u8 MARK, u8 kind, u32 channel length, u32 message length, channel, message`. */
 export function withMessages(messages: readonly Message[], reply: Uint8Array): Uint8Array {
   if (messages.length === 0) return reply
   const parts = messages.map(({ kind, channel, message }) => {
@@ -24,7 +24,7 @@ export function withMessages(messages: readonly Message[], reply: Uint8Array): U
   return Buffer.concat([...parts, reply])
 }
 
-/** Calls `send` for each message, with views; returns the reply behind them. */
+/** Calls `send` with views of each message; returns the reply that follows them. */
 export function takeMessages(result: Uint8Array, send: (message: Message) => void): Uint8Array {
   const bytes = Buffer.from(result.buffer, result.byteOffset, result.length)
   let at = 0

@@ -29,16 +29,16 @@ import { type Message, withMessages } from './script-messages.ts'
 import { Session } from './session.ts'
 import { takes } from './table.ts'
 
-/** Of a step of Lua, in ns. */
+/** The estimated cost of one Lua step, in ns. */
 const STEP_WORK = 4
-/** What a command of a script takes beyond its steps, in ns. */
+/** The estimated cost of a command called by a script, in ns, in addition to its steps. */
 const CALL_WORK = 8000
 
-/** These take much longer than their bytes suggest: they look at every key, or compare each byte with each. */
+/** These commands cost far more than their size suggests: they scan all keys, or take quadratic time. */
 const LONG: ReadonlySet<string> = new Set(['flushall', 'flushdb', 'lcs'])
 const PUBLISHING: readonly string[] = ['publish', 'spublish']
 
-/** What scripts may call: these commands look at nothing that only one replica has. */
+/** The commands that scripts may call: they depend on no replica-local state. */
 const ALLOWED: ReadonlySet<Command> = new Set([
   ...[STRINGS, BITS, KEYS, HASHES, LISTS, SETS, SORTED_SETS, STREAMS, ...BLOCKING, ...OTHERS]
     .flatMap(({ commands }) => commands)
@@ -55,8 +55,8 @@ const NO_ACCESS =
   "ERR The user executing the script can't access at least one of the keys mentioned in the command arguments"
 
 /**
- * Runs scripts for the key-value store. Their commands are those of the port, so all replicas must have the same
- * version of these.
+ * Runs scripts for the key-value store. Scripts call the port's command implementations, so these must behave
+ * identically on all replicas.
  */
 export class RedisScripts implements ScriptRunner {
   readonly #out = new Reply({ isReplicated: true })
@@ -81,9 +81,9 @@ export class RedisScripts implements ScriptRunner {
 
 /** The commands of one script. */
 class ScriptCommands {
-  /** What it has published: every replica runs it, and the one that answers its client sends them. */
+  /** The published messages. Every replica runs the script, but only the client's replica sends them. */
   readonly messages: Message[] = []
-  /** How many it has called. */
+  /** The number of commands called. */
   count = 0
   /** See {@link ScriptEnding.lacksTime}. */
   lacksTime = false
@@ -119,12 +119,12 @@ class ScriptCommands {
       else bytes = this.#do(asOne(this.#planOf(args)))
     } catch (error) {
       if (error instanceof Failure) throw error.cause
-      // As an error of the script, it would give the replicas different replies.
+      // Turning this into a script error would make the replies differ between replicas.
       if (isOutOfMemory(error)) throw error
       replyOf(refusalOf(error), [], out)
     }
     const reply = out.take()
-    // No script expects that the time is unknown. Its client tries again, so nothing of this try may stay.
+    // Scripts do not expect the agreed time to be unavailable. The client will retry, so this attempt is rolled back.
     if (this.#script.nowMs === null && reply.toString('latin1', 0, TRY_AGAIN.length) === TRY_AGAIN) {
       this.lacksTime = true
       throw new CutOff(reply)
@@ -135,7 +135,7 @@ class ScriptCommands {
   /** Writes the reply; returns how many bytes the store has read and written. */
   #do(first: Plan): number {
     let bytes = 0
-    // Whoever looks at more has no steps left.
+    // A script that processes more bytes than this has run out of steps.
     for (let plan: Plan | null = first; plan !== null && bytes < MAX_VALUES_BYTES; ) {
       const command = commandOf(plan)
       if (command === undefined) {
@@ -151,8 +151,8 @@ class ScriptCommands {
   }
 
   /**
-   * What fails in the store depends on this machine, such as a lack of memory. If it became an error of the script,
-   * other replicas would go on with another state.
+   * Store failures, such as running out of memory, depend on the machine. If one became a script error, the replicas
+   * would diverge.
    */
   #applied(command: Uint8Array): Applied {
     try {
@@ -162,7 +162,7 @@ class ScriptCommands {
     }
   }
 
-  /** Also of keys that the script does not declare. */
+  /** Checks the script's roles against a command, including keys that the script did not declare. */
   #mayDo(plan: Plan, command: Uint8Array): boolean {
     const { roles } = this.#script
     return roles === null || plan.isFiltered === true || mayDo(roles, command, 0, command.length, null)
@@ -208,7 +208,7 @@ class ScriptCommands {
   }
 }
 
-/** The store has failed, and not the command. */
+/** Wraps a failure of the store itself, as opposed to an error of the command. */
 class Failure extends Error {}
 
 function find(args: Buffer[], problem: string): Command {
@@ -219,7 +219,7 @@ function find(args: Buffer[], problem: string): Command {
   }
 }
 
-/** The time of the script, and not that of a replica. */
+/** Replies with the script's time, never the local clock. */
 function timePlan(nowMs: number | null): Plan {
   if (nowMs === null) throw new Refusal(NO_TIME)
   return answer((out) => out.texts([`${Math.floor(nowMs / 1000)}`, `${(nowMs % 1000) * 1000}`]))

@@ -2,27 +2,27 @@ import { createHash } from 'node:crypto'
 import { roomFor } from '../../store/script-command.ts'
 import { Refusal } from './plan.ts'
 
-/** Texts of scripts that are kept, in bytes. Clients send the text again when they hear `NOSCRIPT`. */
+/** The size limit of the script cache, in bytes. Clients send the text again after `NOSCRIPT`. */
 const KEPT_BYTES = 64 << 20
 
-/** For the first reply of a script. */
+/** The reply budget for the first run of a script. */
 const FIRST_ROOM = 64 << 10
 
-/** A script as the port knows it. */
+/** A script in the port's cache. */
 export class KnownScript {
   readonly sha: string
   readonly text: Uint8Array
-  /** Its first line has flags, or could have some. */
+  /** The script has a shebang line, which can carry flags. */
   readonly hasFlags: boolean
-  /** These say so. */
+  /** The script has the `no-writes` flag. */
   readonly isReadOnly: boolean
-  /** Also where memory is short. */
+  /** The script may run even above `maxmemory`. */
   readonly mayGrow: boolean
-  /** Sending messages may take long. */
+  /** The script may publish, which can make writing its reply slow. */
   readonly mayPublish: boolean
-  /** It has touched a key that it had not declared: from then on it may touch any key. */
+  /** The script has touched an undeclared key; from then on it runs with access to all keys. */
   isWide = false
-  /** A command has brought its text to the store: the next ones only name it. */
+  /** A command has carried the text to the store; later commands send only the SHA-1. */
   isKept = false
   #longest: number | null = null
 
@@ -36,12 +36,12 @@ export class KnownScript {
     this.mayPublish = /publish/i.test(Buffer.from(text).toString('latin1'))
   }
 
-  /** What its next reply may take: see `Plan.room`. If it takes more, the script runs again. */
+  /** The reply budget for the next run: see `Plan.budget`. If the reply exceeds it, the script runs again. */
   get room(): number {
     return roomFor(this.#longest === null ? FIRST_ROOM : 2 * this.#longest)
   }
 
-  /** It has given a reply of so many bytes. */
+  /** Records the size of a reply. */
   learn(bytes: number): void {
     this.#longest = Math.max(this.#longest ?? 0, bytes)
   }
@@ -53,8 +53,8 @@ const FLAGS: ReadonlySet<string> = new Set([
 ])
 
 /**
- * The flags in a first line like `#!lua flags=no-writes`; null without such a line. Throws a {@link Refusal} for what
- * Redis refuses there.
+ * Parses the flags of a shebang line such as `#!lua flags=no-writes`; null without one. Throws a {@link ReplyError}
+ * where Redis does.
  */
 function flagsOf(text: Uint8Array): readonly string[] | null {
   if (text[0] !== 0x23 || text[1] !== 0x21) return null
@@ -91,7 +91,7 @@ export class KnownScripts {
     return script
   }
 
-  /** The text whose SHA-1 these bytes are. */
+  /** Looks up a script's text by its binary SHA-1. */
   readonly textOf = (name: Uint8Array): Uint8Array | undefined => {
     const script = this.find(Buffer.from(name).toString('hex'))
     return script?.text
@@ -102,7 +102,7 @@ export class KnownScripts {
     const key = sha.toLowerCase()
     const known = this.#bySha.get(key)
     if (known === undefined) return undefined
-    // The last used ones are at the end.
+    // The most recently used scripts are at the end.
     this.#bySha.delete(key)
     this.#bySha.set(key, known)
     return known

@@ -28,20 +28,20 @@ import type { Session } from './session.ts'
 import { Switches } from './switches.ts'
 import { Waiters } from './waiting.ts'
 
-/** Connections that have not sent the secret, if there is one. Beyond this number the oldest is closed. */
+/** The limit on unauthenticated connections; beyond it, the oldest is closed. */
 const MAX_STRANGERS = 256
 const STRANGER_GRACE_MS = 250
 
-/** What may wait for all clients that do not read. */
+/** The limit on the bytes buffered for all clients together. */
 const MAX_KEPT_BYTES = 256 << 20
 
-/** Refused connections that have not read that, besides the open ones. */
+/** Connections allowed beyond the limit while their refusal is being delivered. */
 const MAX_REFUSED = 8
 
-/** The time limit for the handshake of TLS. */
+/** The timeout for the TLS handshake. */
 const HANDSHAKE_TIMEOUT_MS = 10_000
 
-/** A client that is gone without a word is found by this. */
+/** The TCP keep-alive delay, which detects clients that vanish without closing. */
 const KEEP_ALIVE_MS = 60_000
 
 /** The interval between log lines about connections. */
@@ -52,27 +52,27 @@ export interface RedisOptions {
   readonly host: string
   readonly port: number
   /**
-   * `HOST:PORT` at which clients reach it; by default where it listens. If that is every address of the machine,
-   * clients learn the one at which they have come in, and from other replicas the host at which these reach this one.
+   * The `HOST:PORT` advertised to clients; by default the listen address. If that is a wildcard address, this replica
+   * advertises the local address of each connection, and other replicas advertise this replica's peer host.
    */
   readonly advertise?: string
-  /** The password of the clients; absent or null for none. */
+  /** The password of the `default` user: at least 8 bytes; a string is encoded as UTF-8. Absent or null for none. */
   readonly secret?: Uint8Array | string | null
-  /** No limit if absent. */
+  /** The maximum number of open connections; no limit if absent. */
   readonly maxConnections?: number
   readonly logger?: Logger
 }
 
 export interface RedisServer {
   readonly port: number
-  /** Closes the port and every connection. Close the replica first, so that what is in flight is answered. */
+  /** Closes the port and every connection. Close the replica first, so that in-flight commands get replies. */
   close(): Promise<void>
 }
 
 /**
- * Serves a replica to clients of Redis. The replica may still be replaying its journal: until it is ready, commands are
- * refused as `LOADING`. Rejects with an `EpaxosError` with code `configuration`, also for an address beyond loopback
- * without a secret.
+ * Serves a replica to Redis clients, over RESP2 and RESP3. It can be called while the replica is still replaying its
+ * journal; commands fail with `LOADING` until the replica is ready. Rejects with an `EpaxosError` with code
+ * `configuration` for invalid options, including a non-loopback address without a secret.
  */
 export async function serveRedis(replica: StoreRequests, options: RedisOptions): Promise<RedisServer> {
   assertServable(replica)
@@ -88,7 +88,7 @@ export async function serveRedis(replica: StoreRequests, options: RedisOptions):
 }
 
 /**
- * What the clients of one replica share. It serves TCP or TLS after {@link listen}. With another transport, call
+ * The Redis server of one replica. It serves TCP or TLS after {@link listen}. With another transport, call
  * {@link start} instead, and {@link accept} for each connection.
  *
  * @internal Its declaration needs the types of Node, so the build strips it.
@@ -120,7 +120,7 @@ export class RedisPort implements Port, RedisServer {
   readonly #server: Server
   #endHandshakes = () => {}
   readonly #strangers: Strangers<Session>
-  /** Connections whose handshake of TLS has not ended. */
+  /** Connections whose TLS handshake is in progress. */
   readonly #shaking = new Strangers<Socket>({
     limit: MAX_STRANGERS,
     graceMs: STRANGER_GRACE_MS,
@@ -147,7 +147,7 @@ export class RedisPort implements Port, RedisServer {
     this.#notices = new Notices(replica, this.channels, runtime)
     this.host = host
     this.port = port
-    // The port of HTTP logs the changes of users.
+    // Log only errors: the HTTP port already logs user changes.
     this.accounts = new Accounts(replica, secret, { ...SILENT, error: (...line) => logger.error(...line) })
     this.#maxConnections = maxConnections ?? Number.POSITIVE_INFINITY
     this.#logger = logger
@@ -205,7 +205,7 @@ export class RedisPort implements Port, RedisServer {
   get #address(): string {
     if (this.#advertise !== undefined) return this.#advertise
     const own = this.replica.members().members.find(({ id }) => id === this.replica.id)
-    // A certificate has the host at which members reach this one, and seldom the one at which a client has come in.
+    // A certificate names the host that peers use, and rarely the local address of a client's connection.
     const isNamed = this.replica.security.tls !== null && own !== undefined
     return isNamed ? atHostOf(formatAddress(this), own) : formatAddress(this)
   }
@@ -238,7 +238,7 @@ export class RedisPort implements Port, RedisServer {
   }
 
   admitted(session: Session, principal: Principal): void {
-    // It may have left while its password was checked.
+    // The client may have disconnected while its password was being checked.
     if (!this.#connections.has(session)) return
     session.principal = principal
     session.endListening()
@@ -304,7 +304,7 @@ export class RedisPort implements Port, RedisServer {
     })
   }
 
-  /** If too much waits for all clients together, the one that leaves the most unread has to go. */
+  /** If the buffers of all clients exceed the limit, disconnects the client with the most buffered bytes. */
   #bound(): void {
     const connections = [...this.#connections.values()]
     if (connections.reduce((sum, { keptBytes }) => sum + keptBytes, 0) <= MAX_KEPT_BYTES) return
@@ -324,14 +324,14 @@ export class RedisPort implements Port, RedisServer {
     this.#warn(fields, 'Redis connection limit reached; refusing new connections')
   }
 
-  /** A flood of connections must not become a flood of log lines. */
+  /** Rate-limits warnings, so that a flood of connections cannot flood the log. */
   #warn(fields: object, message: string): void {
     if (this.runtime.now() - this.#warnedAtMs < WARNING_INTERVAL_MS) return
     this.#warnedAtMs = this.runtime.now()
     this.#logger.warn(fields, message)
   }
 
-  /** Sends the replies of this turn, in one piece for each connection. */
+  /** Sends the replies of this turn, in one write per connection. */
   #flush(): void {
     this.accounts.look()
     this.#switches.look()

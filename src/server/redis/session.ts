@@ -7,28 +7,28 @@ import type { Woken } from './waiting.ts'
 /** The commands between `MULTI` and `EXEC`. */
 export interface Queue {
   readonly commands: Args[]
-  /** The memory that they take. */
+  /** The memory that the commands use. */
   bytes: number
-  /** One of them was refused: nothing will be done. */
+  /** A command was refused while being queued, so `EXEC` will abort. */
   isBroken: boolean
 }
 
 /** The keys that must not change before `EXEC`. */
 export interface Watched {
-  /** Of what they held: these cover what this replica has not executed when `EXEC` is sent. */
+  /** Conditions on the keys' values, which cover writes that this replica has not executed when `EXEC` is sent. */
   readonly conditions: WatchedKey[]
-  /** These cover what it has executed: whoever reads here may have seen that. */
+  /** Local watches, which cover the writes that this replica has executed and that its readers may have seen. */
   readonly watches: KeyWatch[]
-  /** `WATCH` commands that are not answered, or were not done. */
+  /** The number of `WATCH` commands that are in flight or have failed. */
   pending: number
 }
 
-/** The connection of a client, as others see it. */
+/** The operations on a client's connection that other parts of the server use. */
 export interface Wire {
-  /** Sends what the client did not ask for at this moment. */
+  /** Sends an out-of-band message. */
   push(bytes: Buffer): void
   close(): void
-  /** Says good-bye: what was written is sent. */
+  /** Closes the connection gracefully, after the pending output. */
   leave(): void
 }
 
@@ -38,34 +38,34 @@ export class Session {
   /** `HOST:PORT`. */
   readonly address: string
   readonly wire: Wire
-  /** The address of this machine at which the client has come in. */
+  /** The local address of the connection. */
   host = ''
   /** When the client connected, by the monotonic clock of the port. */
   sinceMs = 0
   name = ''
   library = ''
   libraryVersion = ''
-  /** As who the client has shown itself. */
+  /** The client's authenticated identity. */
   principal: Principal
-  /** Nobody needs to say any more that its user has changed. */
+  /** Unsubscribes from changes of the client's user. */
   endListening: () => void = () => {}
   version: Version = 2
   database = 0
   queue: Queue | null = null
   watched: Watched | null = null
-  /** The client says good-bye: what it sends now is not read. */
+  /** The connection is closing: further input is ignored. */
   isOver = false
-  /** The client has ended its side. What it has sent before is still done, but it waits for nothing. */
+  /** The client has half-closed the connection. Commands already received still run, but do not block. */
   hasEnded = false
-  /** The client waits for elements: ends that. */
+  /** Unblocks the client; null unless it is in a blocking command. */
   endWait: ((why: Woken) => void) | null = null
   lastMs = 0
   lastCommand = ''
-  /** The names that it listens to, one character per byte. */
+  /** The client's subscriptions, as Latin-1 strings: one character per byte. */
   readonly channels = new Set<string>()
   readonly patterns = new Set<string>()
   readonly shardChannels = new Set<string>()
-  /** What these cost: see `costOf`. */
+  /** The total cost of the subscriptions: see `costOf`. */
   listenedCost = 0
 
   constructor(id: number, address: string, wire: Wire, principal: Principal) {
@@ -75,17 +75,17 @@ export class Session {
     this.principal = principal
   }
 
-  /** The client has shown who it is, or need not. */
+  /** Whether the client is authenticated, or needs no authentication. */
   get isAdmitted(): boolean {
     return this.principal.isValid
   }
 
-  /** In version 2 messages cannot be told from replies: few commands are possible then. */
+  /** In RESP2, messages cannot be distinguished from replies, so a subscriber may send only a few commands. */
   get onlyListens(): boolean {
     return this.version === 2 && this.subscriptions + this.shardChannels.size > 0
   }
 
-  /** What `SUBSCRIBE` and the others answer. */
+  /** The count that `SUBSCRIBE` and related commands report. */
   get subscriptions(): number {
     return this.channels.size + this.patterns.size
   }

@@ -1,9 +1,9 @@
 import { KeyValueMachine } from '../../store/key-value.ts'
 import { RedisScripts } from './script-runner.ts'
 
-/** The key-value store with the scripts of Redis. All replicas need it, also those that serve no clients of Redis. */
+/** The key-value store with Redis scripting. All replicas need it, even those that serve no Redis clients. */
 export class KeyValueStore extends KeyValueMachine {
-  /** @param random from 0 to 1; a test passes one that it can repeat */
+  /** @param random returns a number from 0 to 1; tests pass a seeded generator */
   constructor(random?: () => number) {
     super(undefined, new RedisScripts(), random)
   }

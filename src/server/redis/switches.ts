@@ -4,26 +4,26 @@ import { partsOf } from './commands/sentinel.ts'
 import type { Session } from './session.ts'
 
 /**
- * Tells clients that listen here, as to a Sentinel, when their replica is away or takes no writes while others do: then
- * they look for another one.
+ * Publishes Sentinel's `+switch-master` when a replica is down, or stops accepting writes while others accept them, so
+ * that its clients fail over.
  */
 export class Switches {
   readonly #port: Port
-  /** The ids of the replicas that took writes at the last look; null while nobody listens. */
+  /** The ids of the replicas that accepted writes at the last check; null while there are no subscribers. */
   #up: ReadonlySet<number> | null = null
 
   constructor(port: Port) {
     this.#port = port
   }
 
-  /** After each turn of the replica, in which links come and go, and after whatever clients have sent. */
+  /** Call this after each turn of the replica, in which links may have changed, and after client input. */
   look(): void {
     const { channels, replica } = this.#port
     if (!channels.listensToSwitches) {
       this.#up = null
       return
     }
-    // What it does not know at present, it looks for later: while the members change, nobody is ready for a moment.
+    // Check again later: during a membership change, no replica is ready for a moment.
     if (replica.notReady !== null) return
     const { others, master } = this.#port
     const masters = new Set(replica.forWrites.filter((id) => id === replica.id || others.includes(id)))

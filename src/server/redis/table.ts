@@ -4,8 +4,8 @@ import { answer } from './plan.ts'
 const NO_SUBCOMMANDS: ReadonlyMap<string, Command> = new Map()
 
 /**
- * A row, from the line that the help shows: the name, then the arguments. What is in brackets is optional. A word that
- * ends with `key` is a key.
+ * Builds a table entry from its help line: the name, then the arguments. Arguments in brackets are optional, and a word
+ * that ends with `key` is a key.
  */
 export function row(line: string, summary: string, flags: string, run: Run): Command {
   const [name = '', ...words] = line.split(' ')
@@ -22,7 +22,7 @@ export function row(line: string, summary: string, flags: string, run: Run): Com
   }
 }
 
-/** Those that are not in brackets. */
+/** Counts the words that are not in brackets. */
 function requiredWords(line: string): number {
   let depth = 0
   const outside = line.replaceAll(/[[\]]|[^[\]]+/g, (part) => {
@@ -34,14 +34,14 @@ function requiredWords(line: string): number {
   return outside.trim().split(/ +/).length
 }
 
-/** Whether the command takes so many arguments, with its name. */
+/** Whether the command accepts `count` arguments, including its name. */
 export function takes({ arity }: Command, count: number): boolean {
   return arity > 0 ? count === arity : count >= -arity
 }
 
 function keysOf(words: readonly string[]): Command['keys'] {
   const first = words.findIndex((word) => /^\[?(\w+-)?key$/.test(word)) + 1
-  // Where a number or a word says where they are, they have no fixed place.
+  // Keys that are located by a count or a keyword have no fixed positions.
   if (first === 0 || words.includes('numkeys') || words.includes('STREAMS')) return [0, 0, 0]
   const line = words.join(' ')
   if (line.includes('[key value …]')) return [first, -1, 2]
@@ -52,8 +52,8 @@ function keysOf(words: readonly string[]): Command['keys'] {
 }
 
 /**
- * A command whose second word says what it does.
- * @param run what it does without one; by default that is an error
+ * Builds a command with subcommands.
+ * @param run handles a call without a subcommand, which by default is an error
  */
 export function container(name: string, summary: string, rows: readonly Command[], run?: Run): Command {
   const help = row('help', 'Prints this help.', '', () => answer((out) => out.texts(helpOf(name, rows))))

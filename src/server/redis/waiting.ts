@@ -6,28 +6,30 @@ import type { KeyWatch } from '../../store/key-watches.ts'
 import { sizesCommand } from '../../store/queries.ts'
 import type { StoreRequests } from '../../store/requests.ts'
 
-/** What a client waits for: elements of a list or of a sorted set, of which each is for one, or entries of a stream. */
+/**
+ * What a blocked client waits for: list or sorted-set elements, each of which goes to one client, or stream entries.
+ */
 export type Awaited = 'list' | 'zset' | 'stream'
 
-/** Why a wait pauses, or ends. `ask`: there may be something now. `gone`: the client has left. */
+/** Why a blocked client wakes. `ask`: data may be available, so retry. `gone`: the client has disconnected. */
 export type Woken = 'ask' | 'timeout' | 'unblocked' | 'gone' | Exclude<GroupResponse, { outcome: 'done' }>
 
-/** One client that waits until one of its keys has something. */
+/** A client that is blocked until one of its keys has data. */
 export interface Waiter {
-  /** Each once. */
+  /** The keys, without duplicates. */
   readonly keys: readonly Uint8Array[]
   readonly type: Awaited
   /** The consumer group of an `XREADGROUP`, with one character per byte. */
   readonly group?: string | undefined
-  /** Its command is on its way. */
+  /** The client's command is in flight. */
   isAsking: boolean
-  /** How far the streams of an `XREAD` were when it asked last. */
+  /** The positions of the streams at the last attempt of an `XREAD`. */
   seen: string
   /** Called once after each {@link Waiters.wait}. */
   woken: (why: Woken) => void
 }
 
-/** Those who wait for a key, in the order in which they came. */
+/** The clients blocked on one key, in arrival order. */
 interface Queue {
   readonly key: Uint8Array
   readonly watch: KeyWatch
@@ -44,22 +46,22 @@ function lineOf({ type, group }: Waiter): string {
 }
 
 /**
- * Between two reads that confirm timeouts, at least: thousands of idle workers would otherwise cause one each ms. Redis
- * looks for timeouts as often.
+ * The minimum interval between two reads that confirm timeouts: thousands of idle workers would otherwise cause one per
+ * ms. Redis checks timeouts at the same interval.
  */
 const CONFIRM_MS = 100
 
 /**
- * Clients that wait for elements. Each waits at its replica, which hears of all changes: when there is something, as
- * many ask for it as there are elements (or undelivered entries, for a consumer group), the first one first. Between
- * replicas the log decides who gets it; whoever gets nothing waits on, at its old place.
+ * The blocked clients of one replica, which sees all writes. When a key has data, as many clients retry their commands
+ * as there are elements (or undelivered entries, for a consumer group), in arrival order. Between replicas, the log
+ * decides which client gets an element; a client that gets nothing stays blocked and keeps its position.
  */
 export class Waiters {
   readonly #replica: StoreRequests
   readonly #runtime: Runtime
   readonly #queues = new Map<string, Queue>()
   readonly #changed = new Set<Queue>()
-  /** Their time is over, if there is nothing for them. */
+  /** The waiters whose timeouts have expired, pending confirmation that there is no data for them. */
   readonly #ending = new Set<Waiter>()
   #isConfirmDue = false
   #confirmedMs = Number.NEGATIVE_INFINITY
@@ -69,14 +71,14 @@ export class Waiters {
     this.#replica = replica
   }
 
-  /** How many wait now. */
+  /** The number of blocked clients. */
   get count(): number {
     const lines = [...this.#queues.values()].flatMap((queue) => [...queue.lines.values()])
     const all = new Set(lines.flatMap((line) => [...line]))
     return [...all].filter(({ isAsking }) => !isAsking).length
   }
 
-  /** From now on it has its place. It may ask, or {@link wait}. */
+  /** Enqueues the waiter, which may then send its command or {@link wait}. */
   enter(waiter: Waiter): void {
     const name = lineOf(waiter)
     for (const key of waiter.keys) {
@@ -87,16 +89,16 @@ export class Waiters {
     waiter.isAsking = true
   }
 
-  /** There is nothing for it: calls `woken` when that has changed, or when it is {@link end}ed. */
+  /** Blocks a waiter that found no data. Calls `woken` when there is data, or after {@link end}. */
   wait(waiter: Waiter): void {
     waiter.isAsking = false
-    // Something may have come since it has asked.
+    // Data may have arrived since the last attempt.
     const name = lineOf(waiter)
     if (name !== READERS) for (const queue of this.#queuesOf(waiter)) this.#serve(queue, name)
     else if (this.#hasSomething(waiter)) this.#ask(waiter)
   }
 
-  /** It has what it wanted, or goes. */
+  /** Removes a waiter that has been served, or has given up. */
   leave(waiter: Waiter): void {
     this.#ending.delete(waiter)
     const queues = this.#queuesOf(waiter)
@@ -108,11 +110,13 @@ export class Waiters {
       this.#replica.keys?.unwatch(watch)
       this.#queues.delete(latin1(key))
     }
-    // What it did not take is for the next one.
+    // Pass any remaining elements on to the next waiters.
     if (name !== READERS) for (const queue of queues) this.#serve(queue, name)
   }
 
-  /** Its time is over: it hears `timeout` if there is certainly nothing. All that end together ask once. */
+  /**
+   * Times a waiter out: it is woken with `timeout` once a read confirms that there is no data. Waiters share the read.
+   */
   end(waiter: Waiter): void {
     this.#ending.add(waiter)
     if (this.#isConfirmDue) return
@@ -120,7 +124,9 @@ export class Waiters {
     this.#runtime.after(Math.max(0, this.#confirmedMs + CONFIRM_MS - this.#runtime.now()), () => this.#confirm())
   }
 
-  /** A read of everything: after it the replica has whatever was answered anywhere. One of a key has only that key. */
+  /**
+   * A linearizable read of all keys brings in every acknowledged write; a read of one key would cover only that key.
+   */
   #confirm(): void {
     this.#isConfirmDue = false
     const ending = [...this.#ending]
@@ -162,7 +168,7 @@ export class Waiters {
     }
   }
 
-  /** Wakes as many of a line as there are elements; whoever is on its way counts. The others are not looked at. */
+  /** Wakes as many waiters of a line as there are elements, counting those in flight. The others are not visited. */
   #serve({ key, lines }: Queue, name: string): void {
     let left: number | undefined
     for (const waiter of lines.get(name) ?? []) {
@@ -172,7 +178,7 @@ export class Waiters {
     }
   }
 
-  /** How many waiters of this one's line would get a reply from the key. Without their group, all get an error. */
+  /** How many waiters of this line would get a reply from the key. If their group is missing, all get an error. */
   #available(key: Uint8Array, { type, group }: Waiter): number {
     const { keys } = this.#replica
     if (keys === null) return 0

@@ -26,7 +26,7 @@ function whoAmI({ session }: Call): Plan {
   return answer((out) => out.text(session.principal.name))
 }
 
-/** In the words of Redis, as far as it has them. */
+/** Lists the users in Redis ACL syntax, as far as it can express their roles. */
 function list({ port }: Call): Plan {
   return answer((out) => {
     const { accounts, replica } = port

@@ -23,7 +23,7 @@ export const BITS: CommandGroup = {
 
 const NO_OFFSET = 'ERR bit offset is not an integer or out of range'
 
-/** Redis has 512 MiB. */
+/** The largest offset that Redis accepts, for strings of 512 MiB. */
 const MAX_OFFSET = 2 ** 32 - 1
 
 function setBit(call: Call): Plan {
@@ -46,7 +46,7 @@ function getBit(call: Call): Plan {
   })
 }
 
-/** The bits that `start end [BYTE | BIT]` names, from the argument `at` on, of a value with so many bytes. */
+/** Parses `start end [BYTE | BIT]` from argument `at`; returns a function from a value's length to its bit range. */
 function rangeOf(call: Call, at: number): (bytes: number) => readonly [first: number, last: number] {
   const start = call.count > at ? Number(call.integer(at)) : 0
   const end = call.count > at + 1 ? Number(call.integer(at + 1)) : -1
@@ -61,7 +61,7 @@ function rangeOf(call: Call, at: number): (bytes: number) => readonly [first: nu
   }
 }
 
-/** How many bits of a byte are 1. */
+/** The number of 1 bits in each byte value. */
 const ONES = Uint8Array.from({ length: 256 }, (_, byte) => byte.toString(2).replaceAll('0', '').length)
 
 function bitCount(call: Call): Plan {
@@ -95,7 +95,7 @@ function bitPos(call: Call): Plan {
       at += (at & 7) === 0 && value[at >>> 3] === skipped && at + 7 <= last ? 8 : 1
     }
     if (at <= last) out.integer(at)
-    // A value without an end in sight goes on with zeros.
+    // Without an explicit end, the value counts as padded with zeros.
     else out.integer(bit === 0 && !hasEnd && first <= last ? 8 * value.length : -1)
   })
 }

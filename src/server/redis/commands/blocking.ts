@@ -11,10 +11,10 @@ import { row } from '../table.ts'
 import type { Awaited, Waiter, Woken } from '../waiting.ts'
 import { ELEMENT_ROOM, keysAt, optionAt, planOf } from './collections.ts'
 
-/** The longest timer. */
+/** The maximum delay of a timer. */
 const MOST_MS = 2 ** 31 - 1
 
-/** The row of a command that waits. */
+/** Builds the table entry of a blocking command. */
 function waiting(line: string, summary: string, rules: Waiting): Command {
   const command = row(line, summary, 'write', (call) => blocking(command, call, rules))
   return { ...command, keysAt: (call) => keysAt(command, call) }
@@ -25,7 +25,7 @@ function readingOn(line: string, summary: string, flags: string): Command {
   return { ...command, keysAt: (call) => keysAt(command, call) }
 }
 
-/** Commands on collections that wait until there is something. */
+/** The blocking commands. */
 export const BLOCKING: readonly CommandGroup[] = [
   {
     name: 'list',
@@ -76,25 +76,25 @@ export const BLOCKING: readonly CommandGroup[] = [
   },
 ]
 
-/** How a command waits. */
+/** How a command blocks. */
 interface Waiting {
   readonly type: Awaited
-  /** Which argument says how long, in s; from the end if it is negative. */
+  /** The position of the timeout argument, in seconds; negative counts from the end. */
   readonly timeoutAt: number
-  /** It waits only for its first key. */
+  /** The command blocks only on its first key. */
   readonly isOfFirst?: boolean
 }
 
-/** A command that waits until there is something for it. In transactions and scripts it takes what is there. */
+/** Plans a blocking pop or move. In transactions and scripts it does not block. */
 function blocking(command: Command, call: Call, { type, timeoutAt, isOfFirst = false }: Waiting): Plan | null {
   const { operations, reads, room, reply, isPop = false } = planOf(command, call, { room: ELEMENT_ROOM })
   const timeoutMs = timeoutOf(call, timeoutAt < 0 ? call.count + timeoutAt : timeoutAt)
   if (call.isQueued) return { operations, reads, room, reply }
-  // It takes its place among those who wait when its turn has come, and the keys are as those before have left them.
+  // The client is enqueued only after its earlier commands have completed, so that it sees their writes.
   if (!call.isFirst) return null
   const places = keysAt(command, call)
   const last = places.at(-1) as number
-  // What is wrong behind the keys is said at once.
+  // Errors in the arguments after the keys are reported before blocking.
   const isSide = (at: number) => (type === 'list' ? /^(LEFT|RIGHT)$/ : /^(MIN|MAX)$/).test(call.word(at))
   if (command.name === 'blmove' && !(isSide(last + 1) && isSide(last + 2))) throw new Refusal(SYNTAX)
   if (timeoutAt === 1) {
@@ -103,12 +103,12 @@ function blocking(command: Command, call: Call, { type, timeoutAt, isOfFirst = f
     if (hasCount) call.number(last + 3, 1, Infinity, 'ERR count should be greater than 0')
   }
   const keys = places.map((at) => call.key(at))
-  // Idle workers come here thousands of times a second: spreading an object would take a tenth of their time.
+  // Idle workers get here thousands of times a second: an object spread would add 10% to their time.
   const attempt = { operations, reads, room, reply, isPop }
   return new Wait(call, attempt, isOfFirst ? keys.slice(0, 1) : keys, type, timeoutMs).plan
 }
 
-/** `XREAD` and `XREADGROUP`, which wait with the option `BLOCK`. */
+/** Plans `XREAD` and `XREADGROUP`, which block with the option `BLOCK`. */
 function blockingRead(command: Command, call: Call): Plan | null {
   const places = keysAt(command, call)
   const at = optionAt(call, 'BLOCK')
@@ -126,7 +126,7 @@ function blockingRead(command: Command, call: Call): Plan | null {
   const wait = (plan: Plan) => new Wait(call, plan, keys, 'stream', timeoutMs).plan
   const isOpen = (place: number) => call.word(place + places.length) === '$'
   if (!places.some(isOpen)) return wait(attempt)
-  // From what is the last entry now.
+  // Resolve `$` to the current last entry.
   const last = collectionCommand('xlast', keys, [], 2)
   const more = (_: Uint8Array, [result]: readonly CommandResult[]) => {
     const ids = result?.outcome === Outcome.done ? textsOf(result.value) : []
@@ -145,7 +145,7 @@ function timeoutOf(call: Call, at: number): number {
   return Math.ceil(1000 * seconds)
 }
 
-/** A client that waits: plans follow each other until there is a reply. */
+/** A blocked command: a sequence of plans that alternate between waiting and retrying, until there is a reply. */
 class Wait implements Waiter {
   readonly keys: readonly Uint8Array[]
   readonly type: Awaited
@@ -177,7 +177,7 @@ class Wait implements Waiter {
     if (timeoutMs > 0) this.#timer = call.port.runtime.after(Math.min(timeoutMs, MOST_MS), () => this.#end())
   }
 
-  /** Where all keys are absent there is nothing to ask for: most who wait never write to the log. */
+  /** If no key exists, the first attempt is skipped, so most blocked clients never write to the log. */
   get plan(): Plan {
     const { port, session } = this.#call
     port.waiters.enter(this)
@@ -191,7 +191,7 @@ class Wait implements Waiter {
     const done = this.#done
     this.#done = null
     this.#why = why
-    // Its command is on its way: it does not wait again.
+    // The command is in flight, and must not block again.
     if (done === null) this.#isOver = true
     if (why !== 'ask' || done === null) this.#leave()
     done?.()
@@ -210,7 +210,7 @@ class Wait implements Waiter {
         }
         const head = result?.outcome === Outcome.done ? headOf(result.value) : ''
         const isRefused = this.#hasWaited && this.type === 'stream' && head.startsWith('-')
-        // `XREAD` goes on waiting for a stream, whatever the key has meanwhile.
+        // `XREAD` keeps waiting for a stream, even if the key holds another type in the meantime.
         const isEmpty = /^(\*-1|\$-1|_)/.test(head) || (isRefused && this.#attempt.reads)
         if (isEmpty && !this.#isOver) return this.#waiting
         this.#leave()
@@ -233,11 +233,11 @@ class Wait implements Waiter {
       reply: (out) => this.#reply(out),
       isAlone: true,
       wait: (done) => {
-        // It ended while others were before it.
+        // The wait ended before this plan was submitted.
         if (this.#isOver) return port.runtime.soon(done)
         this.#done = done
         this.#hasWaited = true
-        // Without a quorum nothing comes: others have more.
+        // Without a quorum no data can arrive, so the client is disconnected and can try another replica.
         port.listeners.add(this, () => session.wire.leave())
         port.waiters.wait(this)
       },
@@ -256,7 +256,7 @@ class Wait implements Waiter {
   #reply(out: Reply): void {
     const why = this.#why
     if (typeof why === 'object') out.error(notDone(why))
-    // Redis answers nothing more either.
+    // Redis sends no further replies either.
     else if (why === 'gone') this.#call.session.isOver = true
     else if (why === 'unblocked') out.error('UNBLOCKED client unblocked via CLIENT UNBLOCK')
     else if (this.type === 'list' && /^b(lmove|rpoplpush)$/.test(this.#call.word(0).toLowerCase())) out.nothing()

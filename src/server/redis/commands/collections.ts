@@ -10,7 +10,7 @@ import { failed } from '../refusals.ts'
 import type { Reply } from '../reply.ts'
 import { container, row } from '../table.ts'
 
-/** An element that is taken, with its key and its score: see `Plan.room`. */
+/** The reply budget for one popped element, with its key and score: see `Plan.budget`. */
 export const ELEMENT_ROOM: number = MAX_VALUE_BYTES + 2 * MAX_KEY_BYTES
 
 const WITHSCORES = '[WITHSCORES]'
@@ -24,21 +24,21 @@ const LIFETIME = 'EX seconds | PX milliseconds | EXAT seconds | PXAT millisecond
 const FIELDS = 'FIELDS numfields field [field …]'
 
 /**
- * A command on collections, from the line that its help shows. The store knows what it does (machine/collections): here
- * only its keys are found.
+ * Builds the entry of a collection command from its help line. The store implements the command (store/collections);
+ * the port only locates its keys.
  */
 function typed(line: string, summary: string, flags: string): Command {
   const command = row(line, summary, flags, (call) => planOf(command, call))
   return { ...command, keysAt: (call) => keysAt(command, call) }
 }
 
-/** The same for a subcommand. */
+/** Like {@link typed}, for a subcommand. */
 function typedIn(name: string, line: string, summary: string, flags: string): Command {
   const command = row(line, summary, flags, (call) => planOf(command, call, { name: `${name}|${command.name}` }))
   return command
 }
 
-/** The same for one that takes an element away, or several, and answers with that. */
+/** Like {@link typed}, for a write that returns one or more elements. */
 function taking(line: string, summary: string, flags: string): Command {
   const command = row(line, summary, flags, (call) => planOf(command, call, { room: ELEMENT_ROOM }))
   return command
@@ -278,7 +278,7 @@ const VALUES: ReadonlyMap<string, number> = new Map(
   Object.entries({ BY: 1, GET: 1, STORE: 1, LIMIT: 2, COUNT: 1, BLOCK: 1, GROUP: 2, STREAMS: Infinity }),
 )
 
-/** Where an option stands last, from an argument on; -1 if it does not. A value that reads like it is none. */
+/** The last position of an option from `first` on, or -1. Option values that look like the option are skipped. */
 export function optionAt(call: Call, name: string, first = 1): number {
   let found = -1
   for (let at = first; at < call.count; at += 1 + (VALUES.get(call.word(at)) ?? 0)) {
@@ -287,13 +287,13 @@ export function optionAt(call: Call, name: string, first = 1): number {
   return found
 }
 
-/** Where `STORE key` stands; -1 if it does not. */
+/** The position of `STORE key`, or -1. */
 function storeAt(call: Call): number {
   const at = optionAt(call, 'STORE', 2)
   return at + 1 < call.count ? at : -1
 }
 
-/** What its patterns lead to may be any key: then everything waits for it. */
+/** With a BY or GET pattern, `SORT` can read any key, and therefore conflicts with all writes. */
 function sort(call: Call): Plan {
   const store = call.word(0) === 'SORT' ? storeAt(call) : -1
   const isStored = store > 0
@@ -307,7 +307,7 @@ function sort(call: Call): Plan {
   return { operations: [command], reads: !isStored && !isWide, room: 0, isUnbounded: !isStored, reply: writeAnswer }
 }
 
-/** Where the keys of a call stand. */
+/** The positions of the keys in a call. */
 export function keysAt({ name, keys: [first, last, step], syntax }: Command, call: Call): readonly number[] {
   if (first > 0) {
     const end = last < 0 ? call.count + last : last
@@ -328,17 +328,17 @@ export function keysAt({ name, keys: [first, last, step], syntax }: Command, cal
     throw new Refusal(name === 'sintercard' ? "ERR Number of keys can't be greater than number of args" : SYNTAX)
   }
   const keys = Array.from({ length: count }, (_, i) => numberAt + 1 + i)
-  // A key in front is the one where the result is kept.
+  // A key before `numkeys` is the destination.
   return numberAt > 1 && words[0] === 'new-key' ? [1, ...keys] : keys
 }
 
-/** Behind the word `STREAMS` stand the keys, and as many ids. */
+/** `STREAMS` is followed by the keys, and then by one id per key. */
 function streamsAt(name: string, call: Call): readonly number[] {
   const at = optionAt(call, 'STREAMS')
   if (at < 0) throw new Refusal(SYNTAX)
   const count = (call.count - at - 1) / 2
   if (count < 1 || !Number.isInteger(count)) {
-    // What is wrong in front is said first.
+    // Errors in earlier arguments are reported first.
     const limit = optionAt(call, 'COUNT')
     if (limit > 0) call.number(limit + 1, -Infinity, Infinity)
     const ids = name === 'xread' ? "an ID, '+', or '$'" : "an ID or '>'"
@@ -348,11 +348,11 @@ function streamsAt(name: string, call: Call): readonly number[] {
 }
 
 interface PlanOptions {
-  /** By which the store knows the command. */
+  /** The name by which the store knows the command. */
   readonly name?: string
-  /** The arguments with the name, if they are others than those of the call. */
+  /** The arguments including the name, if they differ from those of the call. */
   readonly given?: Args
-  /** Unless it takes several elements. */
+  /** The reply budget, unless the command pops several elements. */
   readonly room?: number
 }
 
@@ -377,7 +377,7 @@ function without(args: Args, places: ReadonlySet<number>): Args {
   return args.filter((_, at) => !places.has(at))
 }
 
-/** The store has answered as Redis would. */
+/** Writes a result that the store has already encoded as RESP. */
 export function writeAnswer(out: Reply, [result]: readonly CommandResult[]): void {
   if (result?.outcome === Outcome.done) out.written(result.value)
   else out.error(failed(result?.outcome ?? Outcome.invalid))

@@ -39,7 +39,7 @@ export const CONNECTION: CommandGroup = {
 function ping(call: Call): Plan {
   if (call.count > 2) throw new Refusal("ERR wrong number of arguments for 'ping' command")
   const { session, port, isQueued } = call
-  // Health checks ask this. In a script all replicas must answer alike.
+  // Health checks use PING. In a script, all replicas must give the same reply.
   const notReady = isQueued ? null : port.replica.notReady
   if (notReady !== null) throw new Refusal(`LOADING ${notReady}`)
   return answer((out) => {
@@ -58,7 +58,7 @@ function hello(call: Call): Plan {
   if (call.count > 1) {
     const wanted = call.number(1, -Infinity, Infinity, 'ERR Protocol version is not an integer or out of range')
     if (wanted !== 2 && wanted !== 3) throw new Refusal('NOPROTO unsupported protocol version')
-    // The store writes all answers of a transaction before this one is given.
+    // The store encodes all replies of a transaction before this one is written.
     if (call.isQueued && wanted !== version)
       throw new Refusal('ERR the protocol version cannot be changed inside a transaction')
     version = wanted as Version
@@ -110,7 +110,7 @@ function auth(call: Call): Plan {
 
 const WRONG = 'WRONGPASS invalid username-password pair or user is disabled.'
 
-/** The same plan for whoever has this password. That of the user `default` is the secret. */
+/** Authenticates the client, and then runs `plan`. The password of the user `default` is the secret. */
 function proving(call: Call, user: string, password: Buffer, plan: Plan): Plan {
   const { session, port, isQueued } = call
   const { accounts } = port
@@ -186,7 +186,7 @@ function setName(call: Call): Plan {
   return OK
 }
 
-/** Names stand in the lines of `CLIENT LIST`. */
+/** Names appear in the output of `CLIENT LIST`, so they must not contain separators. */
 function nameOf(call: Call, at: number): string {
   const name = call.name(at).toString()
   if (/^[!-~]*$/.test(name)) return name
@@ -260,7 +260,7 @@ function kill(call: Call): Plan {
   )
   return answer((out) => {
     for (const session of meant) {
-      // It gets its replies first.
+      // The calling client gets its replies first.
       if (session === call.session) session.isOver = true
       else session.wire.close()
     }

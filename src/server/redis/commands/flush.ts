@@ -18,7 +18,7 @@ export function flushAll(call: Call): Plan {
   return writing([clearCommand()], ok)
 }
 
-/** At one moment, if no other database has keys, or there are few keys in all; otherwise step by step. */
+/** Flushes atomically if no other database has keys, or there are few keys in total; otherwise in several steps. */
 export function flushDb(call: Call): Plan {
   const { database } = call.session
   checkFlush(call)
@@ -31,7 +31,7 @@ export function flushDb(call: Call): Plan {
   return { ...writing(operations, ok), isAlone: true, more }
 }
 
-/** Deletes the keys of a database that a walk meets from the cursor on. */
+/** Scans a database from the cursor, and deletes its keys. */
 function deletion(database: number, cursor: number): Plan {
   const rest = (next: number) => (next === 0 ? null : deletion(database, next))
   const more: Plan['more'] = (result) => {
@@ -41,7 +41,7 @@ function deletion(database: number, cursor: number): Plan {
     const operations = own.map((key) => deleteCommand(key))
     return { ...writing(operations, ok), isAlone: true, isBegun: true, more: () => rest(next) }
   }
-  // Nobody reads what this finds, and the keys are deleted as the user.
+  // The scan can bypass authorization: its keys are never returned, and the deletes run as the user.
   return { ...query(step(database, cursor, MAX_KEYS), { isFiltered: true, more, reply: ok }), isBegun: true }
 }
 

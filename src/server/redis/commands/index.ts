@@ -15,7 +15,7 @@ import { STRINGS } from './strings.ts'
 import { TRANSACTIONS } from './transactions.ts'
 import { WALKS } from './walks.ts'
 
-/** As much of the arguments as the error about an unknown command repeats. */
+/** How much of the arguments the error for an unknown command repeats. */
 const SHOWN = 128
 
 const GROUPS: readonly CommandGroup[] = [
@@ -39,7 +39,7 @@ const GROUPS: readonly CommandGroup[] = [
   SENTINEL,
 ]
 
-/** A name of up to 6 letters as a number, the same for small and large ones; 0 for any other. */
+/** Encodes a name of up to 6 letters as a number, ignoring case; 0 for any other name. */
 function lettersOf(name: Buffer): number {
   if (name.length > 6) return 0
   let letters = 0
@@ -54,7 +54,7 @@ function lettersOf(name: Buffer): number {
 class AllCommands implements Table {
   readonly commands = GROUPS.flatMap(({ commands }) => commands)
   readonly #byName = new Map(this.commands.map((command) => [command.name, command]))
-  /** Those with a short name, which are found sooner so. */
+  /** A faster index for the commands with short names. */
   readonly #byLetters = new Map(
     this.commands.flatMap((command) => {
       const letters = lettersOf(Buffer.from(command.name))

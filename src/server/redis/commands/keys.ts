@@ -51,17 +51,17 @@ export const KEYS: CommandGroup = {
 
 const isDone = (result: CommandResult | undefined) => result?.outcome === Outcome.done
 
-/** Replies how many of the operations were done. */
+/** Replies with the number of operations that succeeded. */
 const doneCount: Plan['reply'] = (out, results) => out.integer(results.filter(isDone).length)
 
 function keysOf(call: Call): Uint8Array[] {
   return call.args.slice(1).map((_, at) => call.key(at + 1))
 }
 
-/** More keys than these are taken in several steps, except in a transaction. */
+/** Outside a transaction, more keys than this are processed in several steps. */
 const STEP_KEYS = 2048
 
-/** Does the same with each key, and replies with how many it was done. */
+/** Applies an operation to each key, and replies with the number that succeeded. */
 function countEach(call: Call, operation: (key: Uint8Array) => Uint8Array, reads: boolean): Plan {
   const operations = keysOf(call).map((key) => operation(key))
   const all: Plan = { operations, reads, room: 0, reply: doneCount }
@@ -89,7 +89,7 @@ function exists(call: Call): Plan {
   return countEach(call, existsCommand, true)
 }
 
-/** What the store says of a key with anything. */
+/** Plans a query about a key of any type. */
 function told(call: Call, name: 'type' | 'encoding'): Plan {
   return reading([collectionCommand(name, [call.key(1)], [], call.session.version)], 0, writeAnswer)
 }
@@ -99,7 +99,7 @@ const CONFLICTS = [
   [/GT.*LT|LT.*GT/, 'ERR GT and LT options at the same time are not compatible'],
 ] as const
 
-/** @param isTime ms since 1970, not from now on */
+/** @param isTime the argument is a Unix time, not a duration */
 function expire(call: Call, unit: bigint, isTime = false): Plan {
   const options = new Set(call.args.slice(3).map((_, at) => call.word(at + 3)))
   for (const [at, option] of [...options].entries()) {

@@ -3,10 +3,10 @@ import type { Call } from '../call.ts'
 import { type Plan, Refusal, reading, SYNTAX } from '../plan.ts'
 import type { Reply } from '../reply.ts'
 
-/** The product of both lengths, so that no turn takes long. */
+/** The limit on the product of both lengths, so that no turn takes long. */
 const MAX_CELLS = 1 << 18
 
-/** Bytes that both values have in common: where they are in each, first and last. */
+/** A run of bytes common to both values: its first and last index in each. */
 type Match = readonly [readonly [number, number], readonly [number, number]]
 
 /** The longest common subsequence of two values. */
@@ -54,7 +54,7 @@ function writeMatch([inA, inB]: Match, withLength: boolean, out: Reply): void {
 function common(a: Uint8Array, b: Uint8Array): { readonly bytes: Uint8Array; readonly matches: readonly Match[] } {
   const width = b.length + 1
   if ((a.length + 1) * width > MAX_CELLS) throw new Refusal('ERR values too long for LCS')
-  /** By the lengths of both beginnings. */
+  /** The LCS length for each pair of prefix lengths. */
   const lengths = new Uint32Array((a.length + 1) * width)
   const at = (i: number, j: number) => lengths[i * width + j] as number
   for (let i = 1; i <= a.length; i++) {

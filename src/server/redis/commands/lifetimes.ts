@@ -4,14 +4,14 @@ import { Refusal } from '../plan.ts'
 
 const MOST = 2n ** 63n - 1n
 
-/** The options that give a key its deadline: in how many seconds or ms, or when. */
+/** The options that set a TTL or an expiry time, with their units in ms. */
 const UNITS = { EX: 1000n, PX: 1n, EXAT: 1000n, PXAT: 1n } as const
 
 export function isLifetime(option: string): option is keyof typeof UNITS {
   return option in UNITS
 }
 
-/** The argument behind such an option, above 0. */
+/** Parses the argument of such an option, which must be positive. */
 export function lifetimeOf(call: Call, option: keyof typeof UNITS, at: number): Lifetime {
   const value = call.integer(at)
   if (value <= 0n) throw invalid(call)
@@ -19,8 +19,8 @@ export function lifetimeOf(call: Call, option: keyof typeof UNITS, at: number): 
 }
 
 /**
- * Checks the range as Redis does: a deadline has 63 bits.
- * @param isTime ms since 1970, not from now on
+ * Checks the range as Redis does: an expiry time has 63 bits.
+ * @param isTime `ms` is a Unix time, not a duration
  */
 export function lifetime(call: Call, ms: bigint, isTime: boolean): Lifetime {
   const atMs = isTime ? ms : ms + BigInt(call.nowMs)

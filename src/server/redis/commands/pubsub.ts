@@ -43,14 +43,14 @@ export const PUBSUB: CommandGroup = {
   ],
 }
 
-/** What the subscriptions of a client may cost: so comparing a channel with them takes less than 100 ms. */
+/** The limit on the cost of a client's subscriptions, so that matching a channel against them takes under 100 ms. */
 const MAX_LISTENED_COST = 16 << 20
 const TOO_MANY =
   "ERR subscription limit reached: this client's subscriptions use too much memory or pattern-matching time"
 
 const WORDS = { channels: 'subscribe', patterns: 'psubscribe', shardChannels: 'ssubscribe' } as const
 
-/** As in Redis, the count of the sharded ones is their own. */
+/** As in Redis, shard channels are counted separately. */
 function countOf(session: Session, kind: Kind): number {
   return kind === 'shardChannels' ? session.shardChannels.size : session.subscriptions
 }
@@ -89,7 +89,7 @@ function unlisten(call: Call, kind: Kind): Plan {
   })
 }
 
-/** Every name has an answer of its own. */
+/** Writes the confirmation for one name. */
 function confirm(out: Reply, word: string, name: string | null, count: number): void {
   out.push(3)
   out.text(word)
@@ -98,7 +98,7 @@ function confirm(out: Reply, word: string, name: string | null, count: number): 
   out.integer(count)
 }
 
-/** It is sent when everything before it has been answered: who hears of a write can read it. */
+/** The message is sent after all earlier commands have completed, so a subscriber notified of a write can read it. */
 function publish(call: Call, kind: 'channels' | 'shardChannels'): Plan {
   const [channel, message] = [call.name(1), call.bytes(2)]
   checkChannel(Role.write, channel, call.session)
@@ -108,7 +108,7 @@ function publish(call: Call, kind: 'channels' | 'shardChannels'): Plan {
   return { ...answer((out) => out.integer(call.port.publish(kind, channel, message))), isLong: true }
 }
 
-/** Of comparing all channels with a pattern. */
+/** The limit on the steps for matching all channels against a pattern. */
 const MAX_STEPS = 1 << 24
 
 function names(call: Call, kind: Kind): Plan {
@@ -122,7 +122,7 @@ function names(call: Call, kind: Kind): Plan {
   })
 }
 
-/** Around each name in a notice. */
+/** The framing overhead of each name in a notice. */
 const LENGTH_BYTES = 16
 
 function counts(call: Call, kind: Kind): Plan {

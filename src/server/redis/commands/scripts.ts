@@ -30,7 +30,7 @@ export const SCRIPTS: CommandGroup = {
 
 const textOf = (call: Call) => call.port.scripts.add(call.bytes(1))
 
-/** One that was sent to any replica, and has run. */
+/** Finds a script by its SHA-1: in the port's cache, or in the store if it has run through any replica. */
 function shaOf(call: Call): KnownScript {
   const { scripts, replica } = call.port
   const sha = call.text(1)
@@ -53,7 +53,7 @@ function evaluate(call: Call, find: (call: Call) => KnownScript, isReadOnly = fa
   const isShort = !script.mayGrow && lacksMemory(call.port)
   if (isShort && script.hasFlags) throw new Refusal(NO_MEMORY)
   const { isKept } = script
-  // What comes behind this one finds the text.
+  // Later commands will find the text in the store.
   script.isKept = true
   const name = Buffer.from(script.sha, 'hex')
   const operation = scriptCommand({
@@ -75,7 +75,7 @@ function evaluate(call: Call, find: (call: Call) => KnownScript, isReadOnly = fa
     reads: false,
     room,
     isLong: script.mayPublish,
-    // The port may forget it meanwhile.
+    // The port's cache may evict the script in the meantime.
     textOf: (other) => (name.equals(other) ? script.text : undefined),
     repeated() {
       script.isWide = true

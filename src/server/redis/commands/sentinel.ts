@@ -4,8 +4,8 @@ import type { Reply } from '../reply.ts'
 import { container, row } from '../table.ts'
 
 /**
- * Every replica answers as a Sentinel, so that clients find one that is ready. Any name of a master will do: there is
- * one cluster.
+ * Every replica acts as a Sentinel, so that clients can find a ready replica. Any master name is accepted, because
+ * there is only one cluster.
  */
 export const SENTINEL: CommandGroup = {
   name: 'sentinel',
@@ -39,7 +39,7 @@ export function partsOf(address: string): readonly [host: string, port: string] 
 
 const MAX_NAMES = 100
 
-/** The client will wait for news of this name. */
+/** Remembers a master name, because the client will expect `+switch-master` messages for it. */
 function learn(name: string, port: Port): void {
   if (port.masterNames.size < MAX_NAMES) port.masterNames.add(name)
 }
@@ -58,7 +58,7 @@ function masterOf({ port, session }: Call): string | null {
   return port.master === null ? null : port.addressOf(port.master, session)
 }
 
-/** @param name as the client calls the cluster; null for all names: clients look for theirs */
+/** @param name the client's name for the cluster; null to list all known names */
 function masters(call: Call, name: string | null): Plan {
   if (name !== null) learn(name, call.port)
   return answer((out) => {

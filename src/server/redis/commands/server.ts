@@ -17,7 +17,7 @@ import { writeAnswer } from './collections.ts'
 import { changeSetting, settingsOf } from './settings.ts'
 import { sizesOf } from './walks.ts'
 
-/** What the port does not do, and why. */
+/** The errors for unsupported commands. */
 const NO_MONITOR = 'ERR MONITOR is not supported: other replicas also accept commands. See INFO and GET /metrics'
 const NO_SHUTDOWN = 'ERR SHUTDOWN is not supported: stop the replica process with SIGTERM'
 
@@ -86,7 +86,7 @@ function info(call: Call): Plan {
   return {
     ...answer((out) => out.verbatim(infoOf(port, sections, sizes, isLimited))),
     isAlone: true,
-    // Also a replica that is not ready answers, because clients ask for that.
+    // INFO works on a replica that is not ready, because clients use it to check readiness.
     wait(done) {
       port.replica.read(encodeGroup([sizesCommand()]), 'stale', (answer) => {
         if (answer.outcome === 'done') sizes = sizesOf(onlyResult(answer.results))
@@ -96,9 +96,9 @@ function info(call: Call): Plan {
   }
 }
 
-/** That on which the replicas have agreed: every look at a key has it. */
+/** Replies with the agreed time, which the result of every stat command includes. */
 function time({ session }: Call): Plan {
-  // One that the client may read; it need not exist.
+  // Use a key that the client may read; it need not exist.
   const key = session.principal.roles.grants[0]?.prefix ?? EVERYTHING
   return reading([lookCommand(key.length === 0 ? 'time' : key)], 0, (out, [result]) => {
     const ms = result === undefined ? null : timeOfLook(result)
@@ -116,7 +116,7 @@ function role(): Plan {
   })
 }
 
-/** What was answered is at a majority: that is this replica, and so many others. */
+/** Acknowledged writes are already on a majority, so `WAIT` replies at once with the size of a majority minus one. */
 function wait(call: Call): Plan {
   call.integer(1)
   if (call.integer(2, 'ERR timeout is not an integer or out of range') < 0n)
@@ -151,7 +151,7 @@ function configSet(call: Call): Plan {
 
 const nameOf = ({ name }: Command) => name
 
-/** The commands that the arguments from `first` on name; null for unknown ones; all without arguments. */
+/** The commands named by the arguments from `first` on, with null for unknown names; all commands if none is named. */
 function chosen(call: Call, first: number): readonly (Command | null)[] {
   const { table } = call.port
   if (call.count <= first) return table.commands
@@ -175,7 +175,7 @@ function writeDetails(command: Command | null, out: Reply): void {
   out.set(flags.length)
   for (const flag of flags) out.status(flag)
   for (const key of keys) out.integer(key)
-  // Categories, tips and specifications of keys.
+  // ACL categories, tips and key specifications are empty.
   for (let i = 0; i < 3; i++) out.set(0)
   out.array(subcommands.size)
   for (const subcommand of subcommands.values()) writeDetails(subcommand, out)
@@ -189,7 +189,7 @@ function docs(call: Call): Plan {
   })
 }
 
-/** redis-cli shows this as its help. The arguments are one text, because nothing else needs them in parts. */
+/** redis-cli shows this as its help. The arguments are one string, because no client needs their structure. */
 function writeDocs({ name, summary, syntax, subcommands }: Command, group: string, out: Reply): void {
   out.text(name)
   const isContainer = subcommands.size > 0
@@ -208,7 +208,7 @@ function writeDocs({ name, summary, syntax, subcommands }: Command, group: strin
   for (const subcommand of subcommands.values()) writeDocs(subcommand, group, out)
 }
 
-/** Of a script, as many arguments as it says. */
+/** The keys of a command: by `numkeys` for a script, otherwise by fixed positions. */
 function keysIn({ syntax, keys: [first, end, step] }: Command, args: Args): Args {
   const countAt = syntax.split(' ').indexOf('numkeys') + 1
   const count = Number(args[countAt])

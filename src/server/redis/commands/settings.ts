@@ -3,7 +3,7 @@ import type { Port } from '../call.ts'
 import { MAX_COMMAND_BYTES } from '../parser.ts'
 import { Refusal } from '../plan.ts'
 
-/** What holds for every replica. It can be set to what it is, and to nothing else. */
+/** Settings that are fixed on every replica. `CONFIG SET` accepts only the current value. */
 const FIXED: Readonly<Record<string, string>> = {
   appendfsync: 'always',
   appendonly: 'yes',
@@ -14,7 +14,7 @@ const FIXED: Readonly<Record<string, string>> = {
   timeout: '0',
 }
 
-/** What this server has no use for: clients may set it, and read it again. */
+/** Settings that have no effect here. Clients can set them, and read them back. */
 const WITHOUT_EFFECT: Readonly<Record<string, string>> = {
   'busy-reply-threshold': '5000',
   'client-query-buffer-limit': '1073741824',
@@ -44,7 +44,7 @@ const WITHOUT_EFFECT: Readonly<Record<string, string>> = {
   'zset-max-ziplist-value': '64',
 }
 
-/** Of memory: `k` is a thousand bytes, `kb` 1024. */
+/** Memory units: `k` is 1000 bytes, `kb` is 1024. */
 const UNITS: Readonly<Record<string, number>> = { k: 1e3, kb: 1024, m: 1e6, mb: 1 << 20, g: 1e9, gb: 1 << 30 }
 
 /** The settings of `CONFIG GET`, by name. */
@@ -53,7 +53,7 @@ export function settingsOf({ host, port, settings, memoryLimit }: Port): Map<str
   return new Map([...Object.entries({ ...FIXED, ...WITHOUT_EFFECT, ...own }), ...settings])
 }
 
-/** Throws a refusal unless the change is harmless. */
+/** Applies `CONFIG SET`. Throws for an unknown setting, an invalid value, or a change to a fixed setting. */
 export function changeSetting(port: Port, name: string, value: string): void {
   const known = name.toLowerCase()
   if (known in WITHOUT_EFFECT) {

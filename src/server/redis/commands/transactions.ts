@@ -20,7 +20,7 @@ export const TRANSACTIONS: CommandGroup = {
   ],
 }
 
-/** They go with the commands of a transaction, which has 16,384 of both. */
+/** Watched keys and queued commands share a limit of 16,384 per transaction. */
 const MAX_WATCHED = 8192
 
 function multi({ session }: Call): Plan {
@@ -41,7 +41,7 @@ function unwatch({ session, port }: Call): Plan {
   return OK
 }
 
-/** Forgets the watched keys. */
+/** Stops watching all keys. */
 export function endWatch(session: Session, { replica }: Port): void {
   for (const watch of session.watched?.watches ?? []) replica.keys?.unwatch(watch)
   session.watched = null
@@ -62,7 +62,7 @@ function watch(call: Call): Plan {
     })
     watched.pending--
     out.ok()
-    // They may have been forgotten meanwhile.
+    // The keys may have been unwatched in the meantime.
     if (session.watched !== watched) return
     watched.conditions.push(...conditions)
     const watch = call.port.replica.keys?.watch(conditions)
@@ -71,7 +71,7 @@ function watch(call: Call): Plan {
   checkKeys(plan, session)
   session.watched = watched
   watched.pending++
-  // The watch begins with the reply: no later command may be done before.
+  // The watch starts when the reply is written, so no later command may run before that.
   return { ...plan, isAlone: true }
 }
 
@@ -79,7 +79,7 @@ function exec(call: Call): Plan | null {
   const { session, port } = call
   const { queue, watched, database } = session
   if (queue === null) throw new Refusal('ERR EXEC without MULTI')
-  // The commands before it may yet change the keys.
+  // Earlier commands may still change the watched keys.
   if (watched !== null && !call.isFirst) return null
   session.queue = null
   endWatch(session, port)
@@ -110,7 +110,7 @@ function exec(call: Call): Plan | null {
     room: plans.reduce((sum, { room }) => sum + room, 0),
     isUnbounded: plans.some(({ isUnbounded }) => isUnbounded),
     textOf: (name) => plans.find((plan) => plan.textOf?.(name))?.textOf?.(name),
-    // What a SELECT chooses holds for the next commands, if it is done.
+    // A queued SELECT affects later commands, but only if the transaction is applied.
     isAlone: selected !== database || plans.some(({ isAlone }) => isAlone),
     isLong: plans.some(({ isLong }) => isLong),
     ...(conditions.length > 0 && { conditions }),
@@ -124,7 +124,7 @@ function exec(call: Call): Plan | null {
       plan?.repeated?.(0)
     },
     reply(out, results) {
-      // Otherwise it is not alone, and a SELECT behind it may have chosen already.
+      // Without a change of database this plan is not alone, and a later SELECT may already have taken effect.
       if (selected !== database) session.database = selected
       out.array(plans.length)
       given = results
@@ -141,7 +141,7 @@ function exec(call: Call): Plan | null {
   }
 }
 
-/** A command with wrong arguments has its error in its place; the others are done. Throws a {@link Forbidden}. */
+/** A command with invalid arguments replies with its error, and the others still run. Throws a {@link Forbidden}. */
 function planQueued(args: Args, { session, port }: Call): Plan {
   try {
     return run(port.table.find(args), args, { session, port, isFirst: false, isQueued: true }) as Plan

@@ -11,7 +11,7 @@ import { row } from '../table.ts'
 
 const FLAGS = 'readonly no_multi'
 
-/** Reads of many keys: the store answers them alone, never in a transaction. */
+/** Commands that read many keys. Each runs alone in its group, and never in a transaction. */
 export const WALKS: CommandGroup = {
   name: 'generic',
   commands: [
@@ -22,12 +22,12 @@ export const WALKS: CommandGroup = {
   ],
 }
 
-/** Of one step. */
+/** The maximum number of keys per scan step. */
 export const MAX_KEYS = 1000
 const FEW = 10
 const MAX_STEP_EFFORT = 4096
 
-/** What `KEYS` gathers, with what each key takes beside its bytes. */
+/** The memory limit for the result of `KEYS`, including a per-key overhead. */
 const MAX_ALL_BYTES = 256 << 20
 const KEY_COST_BYTES = 100
 const TOO_MANY = 'ERR too many matching keys: use SCAN'
@@ -39,17 +39,17 @@ export function query(command: Uint8Array, plan: Pick<Plan, 'reply' | 'more' | '
   return { operations: [command], reads: true, room: 0, isAlone: true, ...plan }
 }
 
-/** A step over the keys of a database. */
+/** The store command for one scan step over a database. */
 export function step(database: number, cursor: number, count: number, type: number = ScanType.any): Uint8Array {
   return scanCommand(cursor, count, database === 0 ? '' : databasePrefix(database), type)
 }
 
-/** How many keys are compared with a pattern in one step: the more that takes, the fewer. */
+/** The number of keys per step: the costlier the pattern, the fewer. */
 function keysFor(pattern: Uint8Array): number {
   return Math.min(MAX_KEYS, Math.floor(MAX_STEP_EFFORT / Math.max(1, effortOf(pattern))))
 }
 
-/** The keys of a step that the client may read, as it knows them, and where to go on. */
+/** Decodes a scan step: the next cursor, and the keys that the client may read, without their database prefix. */
 function readStep(
   result: Uint8Array,
   { database, principal }: Session,
@@ -93,7 +93,7 @@ function scan(call: Call): Plan {
 
 const TYPE_NAMES: readonly string[] = ['string', ...TYPES]
 
-/** No key has a type that nobody knows. */
+/** An unknown type matches no key. */
 function typeOf(name: string): number {
   const at = TYPE_NAMES.indexOf(name)
   return at < 0 ? ScanType.none : ScanType.string + at
@@ -153,10 +153,10 @@ function dbSize(call: Call): Plan {
   return query(sizesCommand(), { reply: (out, _, result) => out.integer(sizesOf(result)[database] as number) })
 }
 
-/** The number of keys in each database, of the answer to a query for the sizes. */
+/** The number of keys in each database, from the result of a sizes query. */
 export function sizesOf(result: Uint8Array): number[] {
   const { all, marked } = readSizes(result)
   const others = marked.slice(1, DATABASES)
-  // All that no other database has is in database 0.
+  // Keys that belong to no other database are in database 0.
   return [all - marked.slice(1).reduce((sum, count) => sum + count, 0), ...others]
 }
