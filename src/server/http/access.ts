@@ -101,8 +101,15 @@ export class Access {
 
 /** The request headers that CORS allows, besides the safelisted ones. */
 const SENT = [
-  ...['Authorization', 'Content-Type', 'If-Match', 'If-None-Match', 'Last-Event-ID'],
-  ...['Epaxos-Session', 'Epaxos-Request', 'Epaxos-Acknowledged', 'Epaxos-Token'],
+  'Authorization',
+  'Content-Type',
+  'If-Match',
+  'If-None-Match',
+  'Last-Event-ID',
+  'Epaxos-Session',
+  'Epaxos-Request',
+  'Epaxos-Acknowledged',
+  'Epaxos-Token',
 ].join(', ')
 
 const READ = 'ETag, Epaxos-Token, Epaxos-Age-Ms, Epaxos-Ttl'

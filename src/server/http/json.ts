@@ -150,7 +150,15 @@ function condition(given: unknown): Condition {
 
 function operation(given: unknown): Operation {
   const fields = record(given, 'an operation', [
-    ...['put', 'value', 'value64', 'ttlMs', 'delete', 'get', 'ttl', 'increment', 'by'],
+    'put',
+    'value',
+    'value64',
+    'ttlMs',
+    'delete',
+    'get',
+    'ttl',
+    'increment',
+    'by',
   ])
   const count = Object.keys(fields).length
   if ('put' in fields && count === ('ttlMs' in fields ? 3 : 2)) {

@@ -157,8 +157,18 @@ export function shownStatus(replica: StoreRequests): ReplicaStatus {
   const { fast, slow, recovered, commands } = counts
   const { journalWriteMs, oldestUncommittedMs, executed, warnings } = others
   return {
-    ...{ id, ready, reason, epoch, replicas, roundTripMs, counts: { fast, slow, recovered, commands } },
-    ...{ journalWriteMs, oldestUncommittedMs, executed, warnings, readOnly: replica.members().readOnly },
+    id,
+    ready,
+    reason,
+    epoch,
+    replicas,
+    roundTripMs,
+    counts: { fast, slow, recovered, commands },
+    journalWriteMs,
+    oldestUncommittedMs,
+    executed,
+    warnings,
+    readOnly: replica.members().readOnly,
   }
 }
 

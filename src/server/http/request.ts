@@ -153,9 +153,18 @@ export const MAX_HTTP_KEY_BYTES = 512
 
 /** The paths without parameters, such as `/status`. */
 const NAMES = [
-  ...(['events', 'keys', 'watch', 'transaction', 'members', 'users'] as const),
-  ...(['status', 'metrics', 'backup', 'livez', 'readyz'] as const),
-]
+  'events',
+  'keys',
+  'watch',
+  'transaction',
+  'members',
+  'users',
+  'status',
+  'metrics',
+  'backup',
+  'livez',
+  'readyz',
+] as const
 
 const COLLECTION = /^\/(list|hash|set|sorted-set|stream)\/(.*)$/
 

@@ -72,7 +72,14 @@ export interface ServeOptions {
 }
 
 const OPTIONS: readonly string[] = [
-  ...['host', 'port', 'secret', 'allowedOrigins', 'openPaths', 'maxConnections', 'logger', 'isPrepared'],
+  'host',
+  'port',
+  'secret',
+  'allowedOrigins',
+  'openPaths',
+  'maxConnections',
+  'logger',
+  'isPrepared',
 ]
 
 export interface ClientServer {

@@ -100,8 +100,10 @@ function credentialsIn(fields: Fields, password: unknown): AskedUser['credential
   if (password === undefined && kept.length === 0) return async () => null
   if (password === undefined && kept.length === KEPT.length) {
     const credentials = {
-      ...{ salt: bytesOf(fields, 'salt', SALT_BYTES), iterations: iterationsOf(fields.iterations) },
-      ...{ storedKey: bytesOf(fields, 'storedKey', KEY_BYTES), serverKey: bytesOf(fields, 'serverKey', KEY_BYTES) },
+      salt: bytesOf(fields, 'salt', SALT_BYTES),
+      iterations: iterationsOf(fields.iterations),
+      storedKey: bytesOf(fields, 'storedKey', KEY_BYTES),
+      serverKey: bytesOf(fields, 'serverKey', KEY_BYTES),
     }
     return async () => credentials
   }

@@ -82,7 +82,11 @@ const SECTIONS: Readonly<Record<string, (port: Port, sizes: readonly number[]) =
   epaxos: ({ replica }) => {
     const { cluster, id, epoch, ready, reason } = replica.quickStatus()
     return {
-      ...{ cluster, replica: id ?? '', epoch, ready: ready ? 1 : 0, ...(reason !== '' && { reason }) },
+      cluster,
+      replica: id ?? '',
+      epoch,
+      ready: ready ? 1 : 0,
+      ...(reason !== '' && { reason }),
       scripts_with_undeclared_keys: replica.metrics().undeclaredScripts,
     }
   },

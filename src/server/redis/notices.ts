@@ -94,7 +94,8 @@ export class Notices {
     const number = String(++this.#asked)
     const timer = this.#runtime.after(ANSWER_MS, () => open.done())
     const open: Open = {
-      ...{ counted, missing },
+      counted,
+      missing,
       done: () => {
         timer.cancel()
         if (this.#open.delete(number)) done()

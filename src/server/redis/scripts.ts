@@ -49,7 +49,10 @@ export class KnownScript {
 
 const FLAGS: ReadonlySet<string> = new Set([
   'no-writes',
-  ...['allow-oom', 'allow-stale', 'no-cluster', 'allow-cross-slot-keys'],
+  'allow-oom',
+  'allow-stale',
+  'no-cluster',
+  'allow-cross-slot-keys',
 ])
 
 /**

@@ -16,7 +16,11 @@ function open(up: Set<number>, hosts = '127.0.0.') {
   const replica: Partial<StoreRequests> = {
     id: 0,
     members: () => ({
-      ...{ epoch: 0, nextId: 3, leaving: false, readOnly: false, clusterVersion: OWN_CLUSTER_VERSION },
+      epoch: 0,
+      nextId: 3,
+      leaving: false,
+      readOnly: false,
+      clusterVersion: OWN_CLUSTER_VERSION,
       members: [0, 1, 2].map((id) => ({ id, address: `${hosts}${id}:7100`, client: '', up: up.has(id) })),
     }),
     broadcast: (notice) => told.push(Buffer.from(notice).toString('latin1').replaceAll('\r\n', ' ')),

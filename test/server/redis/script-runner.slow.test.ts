@@ -31,8 +31,14 @@ function run(store: KeyValueStore, text: string, given: Given = {}): string {
   const { keys = 'k', isWide = false, nowMs = NOW, ...others } = given
   const names = keys === '' ? [] : keys.split(' ').map((key) => Buffer.from(key, 'latin1'))
   const command = scriptCommand({
-    ...{ args: [], database: 0, seed: 1, version: 2, isReadOnly: false, ...others },
-    ...{ text: Buffer.from(text, 'latin1'), keys: names },
+    args: [],
+    database: 0,
+    seed: 1,
+    version: 2,
+    isReadOnly: false,
+    ...others,
+    text: Buffer.from(text, 'latin1'),
+    keys: names,
   })
   const sent = isWide ? wideScript(command) : command
   store.stamp(sent, 0, sent.length, () => nowMs)
@@ -241,7 +247,12 @@ test('an empty key, and one that begins like another database, are keys like oth
 
 test('what the memory of this machine lacks ends the replica, and is no error of the script', () => {
   const command = scriptCommand({
-    ...{ args: [], database: 0, seed: 1, version: 2, isReadOnly: false, keys: [Buffer.from('k')] },
+    args: [],
+    database: 0,
+    seed: 1,
+    version: 2,
+    isReadOnly: false,
+    keys: [Buffer.from('k')],
     text: Buffer.from("redis.pcall('set', KEYS[1], 1) return 1"),
   })
   const script = readScript(command, ITEM_HEADER_BYTES, command.length) as SentScript

@@ -58,8 +58,13 @@ function digestAt(level: ClusterVersion): string {
   for (const [text, args] of scripts(new Random(1))) {
     const command = wideScript(
       scriptCommand({
-        ...{ text: Buffer.from(text), keys: [], args: args.map((arg) => Buffer.from(arg, 'latin1')) },
-        ...{ database: 0, seed: 1, version: nowMs % 2 === 0 ? 2 : 3, isReadOnly: false },
+        text: Buffer.from(text),
+        keys: [],
+        args: args.map((arg) => Buffer.from(arg, 'latin1')),
+        database: 0,
+        seed: 1,
+        version: nowMs % 2 === 0 ? 2 : 3,
+        isReadOnly: false,
       }),
     )
     store.stamp(command, 0, command.length, () => nowMs++)

@@ -228,11 +228,22 @@ function line(session: Session, nowMs: number): string {
   const seconds = (ms: number) => Math.floor((nowMs - ms) / 1000)
   const { channels, patterns, shardChannels } = session
   const fields = {
-    ...{ id, addr: address, name, age: seconds(sinceMs), idle: seconds(lastMs) },
-    ...{ flags: channels.size + patterns.size > 0 ? 'P' : queue === null ? 'N' : 'x', db: database },
-    ...{ sub: channels.size, psub: patterns.size, ssub: shardChannels.size, multi: queue?.commands.length ?? -1 },
-    ...{ cmd: lastCommand, user: session.principal.name, resp: version },
-    ...{ 'lib-name': session.library, 'lib-ver': session.libraryVersion },
+    id,
+    addr: address,
+    name,
+    age: seconds(sinceMs),
+    idle: seconds(lastMs),
+    flags: channels.size + patterns.size > 0 ? 'P' : queue === null ? 'N' : 'x',
+    db: database,
+    sub: channels.size,
+    psub: patterns.size,
+    ssub: shardChannels.size,
+    multi: queue?.commands.length ?? -1,
+    cmd: lastCommand,
+    user: session.principal.name,
+    resp: version,
+    'lib-name': session.library,
+    'lib-ver': session.libraryVersion,
   }
   const texts = Object.entries(fields).map(([field, value]) => `${field}=${value}`)
   return `${texts.join(' ')}\n`

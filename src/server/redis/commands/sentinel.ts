@@ -68,7 +68,8 @@ function masters(call: Call, name: string | null): Plan {
     if (name === null) out.array(names.length)
     const others = call.port.others.length
     const counts = {
-      ...{ 'num-slaves': '0', 'num-other-sentinels': String(others) },
+      'num-slaves': '0',
+      'num-other-sentinels': String(others),
       quorum: String(Math.floor((others + 1) / 2) + 1),
     }
     for (const name of names) writeFields(out, name, master, 'master', counts)
