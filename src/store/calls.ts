@@ -20,8 +20,8 @@ import {
 } from './commands.ts'
 
 /**
- * A command of the key-value store, and what its result means. `parse` gets a view, and throws a `CommandError` for a
- * command that could not be done.
+ * A command of the key-value store, with the parser of its result. `parse` receives a view, and throws a `CommandError`
+ * if the command failed.
  */
 export interface Call<Result> {
   readonly command: Uint8Array
@@ -29,27 +29,29 @@ export interface Call<Result> {
 }
 
 export interface PutOptions {
-  /** After so many ms the key is deleted, unless it is put again. It may live a little longer, never much shorter. */
+  /**
+   * The key expires after this many ms, unless it is put again. It may be deleted slightly later, never much earlier.
+   */
   readonly ttlMs?: number | undefined
 }
 
-/** The result of an operation of a transaction: of put, delete, increment, get and ttl. */
+/** The result of one operation of a transaction. The variants belong to put, delete, increment, get and ttl. */
 export type OperationResult =
   | { readonly ok: true }
   | { readonly deleted: boolean }
   | { readonly number: number }
   | { readonly value: Uint8Array | null }
-  /** Infinity if the key does not expire, null if there is none. */
+  /** `ttlMs` is Infinity if the key has no TTL, and null if the key does not exist. */
   | { readonly ttlMs: number | null }
 
 export interface TransactionAnswer {
-  /** True: all conditions held, and `then` was done. False: `else` was done. */
+  /** True if all conditions held and `then` was applied; false if `else` was applied. */
   readonly succeeded: boolean
-  /** One for each operation of that branch. */
+  /** One result per operation of the applied branch. */
   readonly results: readonly OperationResult[]
 }
 
-// What these calls do, and how they fail, is said at the methods of `Client`, which have the same names.
+// The `Client` methods of the same names document these calls and their errors.
 
 export function put(key: Bytes, value: Bytes, options: PutOptions = {}): Call<void> {
   assertNames('a put', options, ['ttlMs'])
@@ -103,7 +105,7 @@ function found({ outcome, value }: CommandResult): Uint8Array | null {
   return outcome === Outcome.absent ? null : value.slice()
 }
 
-/** The result of a command that was applied: done, absent or unmet. */
+/** Parses a result whose outcome is done, absent or unmet. Throws a `CommandError` for any other outcome. */
 export function done(bytes: Uint8Array): CommandResult {
   const result = readResult(bytes)
   const failure = failureOf(result.outcome)
@@ -113,7 +115,7 @@ export function done(bytes: Uint8Array): CommandResult {
 
 const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 
-/** The bytes as text. Throws an `EpaxosError` with code `malformed` if they are not UTF-8. */
+/** Decodes the bytes. Throws an `EpaxosError` with code `malformed` if they are not valid UTF-8. */
 export function utf8(bytes: Uint8Array, what = 'value'): string {
   try {
     return decoder.decode(bytes)

@@ -13,38 +13,40 @@ import {
 } from './commands.ts'
 
 /**
- * The payload of a command on collections, little-endian: the time and a random seed, which the replica fills in that
- * takes the command; `u8 version` of the protocol of Redis in which the answer is written, with {@link EVERYTHING};
- * `u8 length, name` of the command, as Redis has it; `u16 count` of its other keys, and each behind its `u16 length`;
- * and each of its other arguments behind its `u32 length`.
+ * The payload of a collection command, little-endian:
+ * - the time and a random seed, both filled in by the replica that receives the command
+ * - `u8 version`: the RESP version of the reply, with the flag {@link EVERYTHING}
+ * - `u8 length, name`: the name of the Redis command
+ * - `u16 count` of the remaining keys, and `u16 length, key` for each
+ * - `u32 length, argument` for each remaining argument
  */
 const VERSION_AT = TIME_BYTES + SEED_BYTES
 const NAME_AT = VERSION_AT + 2
 
-/** It may read any key. */
+/** Flag: the command may read any key. */
 const EVERYTHING = 0x80
 
 export interface CollectionCommand {
-  /** In lower case; of a subcommand `container|name`. */
+  /** The name in lower case; `container|name` for a subcommand. */
   readonly name: string
   readonly version: 2 | 3
   readonly isWide: boolean
-  /** Without the first one, which is the key of the item. */
+  /** All keys except the first, which is the key of the item. */
   readonly others: readonly Uint8Array[]
   readonly args: readonly Uint8Array[]
-  /** Ms since 1970; 0 if the replica that took it did not know the time. */
+  /** The time in ms since 1970; 0 if the receiving replica did not know the agreed time. */
   readonly nowMs: number
   readonly seed: readonly [number, number]
 }
 
 /**
- * A command of Redis on hashes, lists, sets, sorted sets and streams. The result is what Redis would answer, as bytes
- * of its protocol.
+ * Builds a Redis command on hashes, lists, sets, sorted sets or streams. Its result is the RESP reply that Redis would
+ * send.
  *
- * @param name as Redis has it, for example `hset`; of a subcommand `container|name`
+ * @param name the Redis name, for example `hset`; `container|name` for a subcommand
  * @param keys at least one
- * @param args all other arguments, in their order
- * @param isWide it may read other keys, too: everything waits for it
+ * @param args all other arguments, in order
+ * @param isWide the command may also read other keys, so it interferes with all commands
  * @throws EpaxosError `bad_command` or `too_large`, as the other builders do
  */
 export function collectionCommand(
@@ -90,7 +92,7 @@ const POOL_BYTES = 8192
 let pool = new ArrayBuffer(0)
 let pooledBytes = 0
 
-/** Zeros. Short commands share their memory: to get some of its own takes longer than most commands do. */
+/** Returns zeroed bytes. Short commands share a pool, because an allocation takes longer than most commands do. */
 function allocate(size: number): Uint8Array {
   if (size > POOL_BYTES / 2) return new Uint8Array(size)
   if (pooledBytes + size > pool.byteLength) {
@@ -101,7 +103,7 @@ function allocate(size: number): Uint8Array {
   return new Uint8Array(pool, pooledBytes - size, size)
 }
 
-/** The command whose payload is `bytes[start, end)`, as views; null if it is none. Its name may be unknown. */
+/** Parses the payload `bytes[start, end)` into views; null if it is malformed. The name is not validated. */
 export function readCollectionCommand(bytes: Uint8Array, start: number, end: number): CollectionCommand | null {
   const nameStart = start + NAME_AT
   const nameEnd = nameStart + (bytes[nameStart - 1] as number)
@@ -135,7 +137,7 @@ export function readCollectionCommand(bytes: Uint8Array, start: number, end: num
   }
 }
 
-/** Whether the payload that begins at `start` is that of the command with this name. */
+/** Whether the payload at `start` belongs to the command with this name. */
 export function hasName(bytes: Uint8Array, start: number, name: string): boolean {
   const nameStart = start + NAME_AT
   return bytes[nameStart - 1] === name.length && latin1(bytes, nameStart, nameStart + name.length) === name

@@ -5,10 +5,14 @@ import { TAG_BYTES, TIME_BYTES } from './commands.ts'
 import type { Table } from './table.ts'
 
 /**
- * The results of the key-value store in bytes: `u8 outcome`, and for `done` the result of the command. Get: the value.
- * All numbers (of increments, new lengths, old bits, counts): in ASCII. Set with its old value: see {@link oldValue}.
- * Look: see {@link readLook}. A transaction or sequence: `u8 succeeded`, and per operation `u32 size, result`. A
- * transaction that could not be done has a `u16`: the position in its branch of the operation that failed.
+ * The encoding of the results of the key-value store: `u8 outcome`, followed for `done` by a payload.
+ * - get: the value
+ * - numbers (increments, new lengths, old bits, counts): ASCII digits
+ * - set with `returnOld`: see {@link oldValue}
+ * - stat: see {@link readStat}
+ * - transaction or sequence: `u8 succeeded`, and `u32 size, result` per operation
+ *
+ * A failed transaction has a `u16` payload instead: the index of the failed operation in its branch.
  */
 export const Outcome = {
   done: 0,
@@ -19,21 +23,21 @@ export const Outcome = {
   /** A condition of the command does not hold. Nothing was changed. */
   unmet: 3,
   /**
-   * The value would be too large. Transaction: the results are larger than {@link MAX_TRANSACTION_RESULT_BYTES}, or it
-   * rewrites too much, or takes too long. Nothing was changed.
+   * The value would be too large; or a transaction has results above {@link MAX_TRANSACTION_RESULT_BYTES}, writes too
+   * many bytes, or takes too long. Nothing was changed.
    */
   tooLarge: 4,
-  /** The bytes are not a command: a faulty replica passed them on. Nothing was changed. */
+  /** The bytes are not a valid command, so a faulty replica proposed them. Nothing was changed. */
   invalid: 5,
-  /** The value is a number, but the sum would be beyond 64 bits, or infinite. Nothing was changed. */
+  /** The value is a number, but the sum would exceed 64 bits or be infinite. Nothing was changed. */
   overflow: 6,
-  /** Script: it touches a key that it does not declare. Nothing was changed, and the rest of its group was refused. */
+  /** A script accessed an undeclared key. Nothing was changed, and the rest of its group was refused. */
   undeclared: 7,
-  /** Script: its reply is longer than its command allows. As for `undeclared`. */
+  /** The reply of a script exceeds its reply budget. The effects are those of `undeclared`. */
   cramped: 8,
-  /** The key has a collection, and the command is for strings. Nothing was changed. */
+  /** A string command was applied to a key that holds a collection. Nothing was changed. */
   wrongType: 9,
-  /** Script: the store does not keep its text, and only its name was sent. As for `undeclared`. */
+  /** A script was sent by its SHA-1, and the store does not have its source. The effects are those of `undeclared`. */
   unknownScript: 10,
   /**
    * A script or a collection command needs the agreed time, and the replica that received it did not know the time.
@@ -45,12 +49,12 @@ export type Outcome = (typeof Outcome)[keyof typeof Outcome]
 
 export const MAX_TRANSACTION_RESULT_BYTES = 4 << 20
 
-/** Of a transaction: the outcome, and whether it succeeded. */
+/** The header of a transaction result holds the outcome and the `succeeded` flag. */
 export const TRANSACTION_RESULT_HEADER_BYTES = 2
 
 export interface CommandResult {
   readonly outcome: Outcome
-  /** A view: the value of a get, the new number of an increment in ASCII; otherwise empty. */
+  /** A view of the value of a get, or of the new number of an increment in ASCII; otherwise empty. */
   readonly value: Uint8Array
 }
 
@@ -58,22 +62,24 @@ export interface TransactionResult {
   readonly outcome: Outcome
   /** Which branch was taken: true for `then`. False if the outcome is not `done`. */
   readonly succeeded: boolean
-  /** Per operation of the branch; empty if the outcome is not `done`. */
+  /** One result per operation of the branch; empty if the outcome is not `done`. */
   readonly results: readonly CommandResult[]
-  /** The position in its branch of the operation that could not be done; -1 if there is none. */
+  /** The index of the failed operation in its branch; -1 if none failed. */
   readonly failedAt: number
 }
 
 const NO_VALUE = new Uint8Array(0)
 
-/** The result of any command except a transaction. Throws an `EpaxosError` with code `malformed` for anything else. */
+/**
+ * Parses the result of any command but a transaction. Throws an `EpaxosError` with code `malformed` if it is invalid.
+ */
 export function readResult(result: Uint8Array): CommandResult {
   const outcome = result[0]
   if (outcome === undefined || outcome > Outcome.noTime) throw malformed()
   return { outcome: outcome as Outcome, value: result.length === 1 ? NO_VALUE : result.subarray(1) }
 }
 
-/** The result of a transaction. Throws an `EpaxosError` with code `malformed` for anything else. */
+/** Parses the result of a transaction. Throws an `EpaxosError` with code `malformed` if it is invalid. */
 export function readTransactionResult(result: Uint8Array): TransactionResult {
   const { outcome } = readResult(result)
   if (outcome !== Outcome.done) {
@@ -91,41 +97,44 @@ export function readTransactionResult(result: Uint8Array): TransactionResult {
   return { outcome, succeeded: result[1] === 1, results, failedAt: -1 }
 }
 
-/** What a set with `returnOld` replaced, or would have replaced; null if there was no such key. */
+/** The value that a set with `returnOld` replaced, or would have replaced; null if the key did not exist. */
 export function oldValue({ value }: CommandResult): Uint8Array | null {
   return value.length === 0 ? null : value.subarray(1)
 }
 
-/** In the place of the length of a value: the key has a collection. */
+/** Replaces the value length if the key holds a collection. */
 export const NO_STRING = 0xffff_ffff
 
 export interface Look {
-  /** Ms since 1970; null if the key has no deadline. */
+  /** The expiry time in ms since 1970; null if the key has no TTL. */
   readonly deadlineMs: number | null
   /**
-   * Until the deadline, at least 0: a key whose deadline has passed is there until that is decided. Null without a
-   * deadline, and while the replica does not know the time.
+   * The remaining TTL, at least 0: an expired key exists until its deletion has executed. Null if the key has no TTL,
+   * or the replica does not know the agreed time.
    */
   readonly remainingMs: number | null
-  /** Of the key as it is: for the condition `unchanged`. */
+  /** A fingerprint of the current state of the key, for the condition `unchanged`. */
   readonly tag: Uint8Array
   readonly length: number
-  /** Then it has no length and no value. */
+  /** For a collection, `length` is 0 and `value` is empty. */
   readonly isCollection: boolean
-  /** A view; empty unless the look was for the value, too. */
+  /** A view of the value; empty unless the stat requested it. */
   readonly value: Uint8Array
 }
 
 /** The tag of a key that does not exist. */
 export const NO_TAG: Uint8Array = new Uint8Array(0)
 
-/** The time of a look, also at a key that does not exist, in ms since 1970; null while the replica does not know it. */
+/** The time of a stat in ms since 1970, even for an absent key; null if the replica did not know the agreed time. */
 export function timeOfLook({ value }: CommandResult): number | null {
   if (value.length < TIME_BYTES) throw malformed()
   return readU64(value, 0) || null
 }
 
-/** Null if there is no such key. The result is `u64 time, tag, value`; the tag begins with the deadline, 0 for none. */
+/**
+ * Parses the result of a stat; null if the key does not exist. The encoding is `u64 time, tag, value`, and the tag
+ * starts with the expiry time (0 for none).
+ */
 export function readLook(result: CommandResult): Look | null {
   const nowMs = timeOfLook(result)
   const { outcome, value } = result
@@ -143,8 +152,8 @@ export function readLook(result: CommandResult): Look | null {
 }
 
 /**
- * How long the key of a look will live: infinity if it does not expire, null if there is no such key. Throws a
- * `CommandError` with code `clock` if the replica did not know the time.
+ * The remaining TTL in the result of a stat: infinity if the key has no TTL, null if it does not exist. Throws a
+ * `CommandError` with code `clock` if the replica did not know the agreed time.
  */
 export function remainingMs(result: CommandResult): number | null {
   const look = readLook(result)
@@ -154,20 +163,20 @@ export function remainingMs(result: CommandResult): number | null {
   throw new CommandError(ErrorCode.clock, 'refused', 'the replica does not know the time')
 }
 
-/** Whether a script was taken back to be sent again, in another way. */
+/** Whether a script was rolled back and must be resent in another form. */
 export function isHalted(outcome: Outcome): boolean {
   return outcome === Outcome.undeclared || outcome === Outcome.cramped || outcome === Outcome.unknownScript
 }
 
-/** Whether a command could not be done, for another reason than a condition. */
+/** Whether a command failed for a reason other than an unmet condition. */
 export function isFailure(outcome: Outcome): boolean {
   return outcome > Outcome.absent && outcome !== Outcome.unmet
 }
 
 /**
- * Why a command of the key-value store was not done; null if it was, and for conditions that were not met.
+ * The error for an outcome; null if the command was applied, or a condition was not met.
  *
- * @param where which part of the command is to blame, for people
+ * @param where a suffix for the message that names the failed part of the command
  */
 export function failureOf(outcome: Outcome, where = ''): CommandError | null {
   const [code, why] = FAILURES[outcome] ?? []
@@ -197,8 +206,8 @@ export function writeFailedTransaction(outcome: Outcome, operation: number, resu
 }
 
 /**
- * An operation in the bytes of its batch: the key is `bytes[keyStart, keyEnd)`, and the payload reaches from there to
- * `end`; commands.ts describes it.
+ * The location of an operation in its batch: the key is `bytes[keyStart, keyEnd)`, and the payload is `bytes[keyEnd,
+ * end)`. commands.ts describes the encoding.
  */
 export interface Place {
   readonly bytes: Uint8Array
@@ -207,12 +216,12 @@ export interface Place {
   readonly end: number
 }
 
-/** The same with the entry that the key has; -1 for none. */
+/** An operation with the table entry of its key; `entry` is -1 if the key does not exist. */
 export interface Item extends Place {
   readonly entry: number
 }
 
-/** A result without anything else. Like the others here, returns its outcome. */
+/** Writes a result without a payload. Like the other result writers, this returns the outcome. */
 export function tell(outcome: Outcome, result: ResultBuffer): Outcome {
   result.u8(outcome)
   return outcome
@@ -224,7 +233,7 @@ export function tellText(text: string, result: ResultBuffer): Outcome {
   return Outcome.done
 }
 
-/** The value of an entry; `absent` for -1. */
+/** Writes the value of an entry as the result, or `absent` if the entry is -1. */
 export function tellValue(table: Table, entry: number, result: ResultBuffer): Outcome {
   if (entry < 0) return tell(Outcome.absent, result)
   if (table.records.isCollection(entry)) return tell(Outcome.wrongType, result)

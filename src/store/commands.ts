@@ -3,8 +3,8 @@ import { assertNames } from '../consensus/execution/arguments.ts'
 import { writeU16, writeU32, writeU64 } from '../consensus/execution/bytes.ts'
 
 /**
- * The commands of the key-value store in bytes, little-endian. Everything consists of items: `u8 code, u8 0, u16 length
- * of the key, key, payload (the rest)`.
+ * The encoding of the commands of the key-value store, little-endian. Commands consist of items: `u8 code, u8 0, u16
+ * key length, key, payload (the rest)`.
  *
  * | code | payload |
  * |---|---|
@@ -20,29 +20,30 @@ import { writeU16, writeU32, writeU64 } from '../consensus/execution/bytes.ts'
  * | append | bytes |
  * | setRange | u32 offset, bytes |
  * | setBit | u32 offset in bits, u8 bit |
- * | rename | u8 flag, the other key: see {@link renameCommand} |
- * | clear (the key is a prefix, and may be empty) | another prefix: those keys stay; empty for none |
- * | lapse | u64 deadline |
- * | putUser, deleteUser (the key is the name of the user) | see users.ts |
+ * | rename | u8 flag, the target key: see {@link renameCommand} |
+ * | clear (the key is a prefix, and may be empty) | the prefix of the keys to keep; empty for none |
+ * | deleteExpired | u64 expiry time |
+ * | putUser, deleteUser (the key is the user name) | see users.ts |
  *
- * The payloads of timed items begin with the time, u64 ms since 1970, which the replica fills in that takes the command
- * (0 if it knows none). Most go on with a lifetime: `u8 kind, u64 ms` ({@link LifetimeKind}).
+ * The payload of a timed item starts with the time (u64 ms since 1970). The replica that receives the command fills it
+ * in, with 0 if it does not know the agreed time. Most timed items continue with a TTL: `u8 kind, u64 ms` ({@link
+ * TtlKind}).
  *
- * | timed code | payload behind the time |
+ * | timed code | payload after the time |
  * |---|---|
- * | set | lifetime, u8 {@link OnlyIf}, u8 whether the old value is returned, value |
- * | expire | lifetime, u8 {@link OnlyIfDeadline} |
- * | getAndExpire | lifetime |
- * | look | u8 {@link LookFlag} |
+ * | set | TTL, u8 {@link OnlyIf}, u8 whether the old value is returned, value |
+ * | expire | TTL, u8 {@link OnlyIfExpiry} |
+ * | getAndExpire | TTL |
+ * | stat | u8 {@link StatFlag} |
  * | script (without a key) | see script-command.ts |
- * | copy | a seed, u8 flag, the other key: see {@link copyCommand} |
- * | collection | a seed, and what else is in collection-command.ts |
+ * | copy | a seed, u8 flag, the target key: see {@link copyCommand} |
+ * | collection | a seed; for the rest see collection-command.ts |
  *
- * A seed is 8 random bytes, which the replica fills in as well.
+ * A seed is 8 random bytes, which the replica also fills in.
  *
- * A command is one item that is no condition, or a transaction or sequence: `u8 code, u8 0, u16 conditions, u16 then,
- * u16 else`, and that many items, each with its u32 size in front. Their operations are any items but compareAndSet and
- * those about users.
+ * A command is either a single item other than a condition, or a transaction or sequence: `u8 code, u8 0, u16
+ * conditions, u16 then, u16 else`, followed by that many items, each prefixed with its u32 size. Any item can be one of
+ * their operations, except compareAndSet, putUser and deleteUser.
  */
 export const Code = {
   put: 1,
@@ -68,7 +69,7 @@ export const Code = {
   lapse: 22,
   putUser: 23,
   deleteUser: 24,
-  // Timed.
+  // The remaining codes are timed.
   set: 32,
   expire: 33,
   getAndExpire: 34,
@@ -79,17 +80,17 @@ export const Code = {
 } as const
 export type Code = (typeof Code)[keyof typeof Code]
 
-/** Conditions stand only in transactions and sequences. */
+/** Conditions are valid only in transactions and sequences. */
 export function isCondition(code: number): boolean {
   return code >= Code.equals && code <= Code.unchanged
 }
 
-/** Whether the payload begins with the time: the codes from 32 to 63. */
+/** Whether the payload starts with the time, as it does for the codes 32 to 63. */
 export function isTimed(code: number): boolean {
   return code >>> 5 === 1
 }
 
-/** Whether an item must have a key: scripts have their own, and clear has a prefix. */
+/** Whether an item must have a key. A script has a list of keys instead, and clear has a prefix. */
 export function hasKey(code: number): boolean {
   return code !== Code.clear && code !== Code.script
 }
@@ -99,58 +100,58 @@ export function isSeeded(code: number): boolean {
   return code === Code.copy || code === Code.collection || code === Code.script
 }
 
-/** Whether it holds other items. */
+/** Whether the command contains other items. */
 export function isList(code: number): boolean {
   return code === Code.transaction || code === Code.sequence
 }
 
-/** Whether it is about a user, and no key. */
+/** Whether the command changes a user instead of a key. */
 export function isOfUsers(code: number): boolean {
   return code === Code.putUser || code === Code.deleteUser
 }
 
-/** What becomes of the deadline of a key. */
+/** How a command sets the expiry time of a key. */
 export const LifetimeKind = {
-  /** It has none. */
+  /** The key does not expire. */
   endless: 0,
-  /** It keeps that of the key. */
+  /** The key keeps its current expiry time. */
   kept: 1,
-  /** It ends so many ms after the time of the command. */
+  /** The key expires this many ms after the time of the command. */
   after: 2,
-  /** It ends at this time. */
+  /** The key expires at this time. */
   at: 3,
 } as const
 export type LifetimeKind = (typeof LifetimeKind)[keyof typeof LifetimeKind]
 
-/** How long a key lives: so many ms from the command on, or until a time in ms since 1970. */
+/** When a key expires: `inMs` milliseconds after the command, or at the time `atMs` in ms since 1970. */
 export type Lifetime = { readonly inMs: number } | { readonly atMs: number }
 
 export const OnlyIf = { always: 0, absent: 1, present: 2 } as const
-/** Of the deadline that the key has. None is later than any. */
+/** A condition on the current expiry time of a key. A key without a TTL counts as expiring infinitely late. */
 export const OnlyIfDeadline = { always: 0, none: 1, some: 2, later: 3, earlier: 4, someEarlier: 5 } as const
 
 export const TIME_BYTES = 8
-/** Behind the time, where there is one. */
+/** The seed, if there is one, follows the time. */
 export const SEED_BYTES = 8
-/** With the time. */
+/** The size of a TTL, including the time before it. */
 export const LIFETIME_BYTES = TIME_BYTES + 9
-/** The deadline, the hash of key, value and deadline, and the length of the value. */
+/** A tag holds the expiry time, a hash of key, value and expiry time, and the value length. */
 export const TAG_BYTES = 20
 
 export const ITEM_HEADER_BYTES = 4
 export const TRANSACTION_HEADER_BYTES = 8
 export const STEP_BYTES = 8
-/** Stands for the length of the expected value: the key must be absent. */
+/** Replaces the length of the expected value if the key must be absent. */
 export const ABSENT = 0xffff_ffff
 
-/** Of commands about users, in front of their payload: see users.ts. */
+/** The size of the expected hash that starts the payload of putUser and deleteUser: see users.ts. */
 export const EXPECTED_BYTES = 9
 
 export const MAX_KEY_BYTES = 1024
 export const MAX_VALUE_BYTES = 1 << 20
-/** Conditions and operations of both branches together. */
+/** The limit counts the conditions and the operations of both branches. */
 export const MAX_TRANSACTION_ITEMS = 1024
-/** As many as fit into the numbers of its header. */
+/** The limit follows from the u16 counts in the header. */
 const MAX_SEQUENCE_ITEMS = 0xffff
 
 /** A string is encoded as UTF-8. */
@@ -160,7 +161,7 @@ export type Condition =
   | { readonly key: Bytes; readonly equals: Bytes }
   | { readonly key: Bytes; readonly absent: true }
   | { readonly key: Bytes; readonly present: true }
-  /** The key is as it was when a look gave this tag (`readLook`), deadline included. */
+  /** Holds if the key, including its expiry time, is unchanged since a stat returned this tag (`readStat`). */
   | { readonly key: Bytes; readonly unchanged: Uint8Array }
 
 export type Operation =
@@ -170,16 +171,19 @@ export type Operation =
   | { readonly increment: Bytes; readonly by?: number }
   | { readonly ttl: Bytes }
 
-/** If all conditions hold, `then` is done, otherwise `else`: all operations in order, or none if one of them fails. */
+/**
+ * If all conditions hold, `then` is applied, otherwise `else`. The operations of a branch are applied in order and
+ * atomically: if one fails, none takes effect.
+ */
 export interface Transaction {
   readonly if?: readonly Condition[]
   readonly then?: readonly Operation[]
   readonly else?: readonly Operation[]
 }
 
-// All builders throw an EpaxosError with code `bad_command` or `too_large` for what the store would refuse.
+// All builders throw an EpaxosError with code `bad_command` or `too_large` for input that the store would refuse.
 
-/** @param ttlMs after so many ms the key is deleted, unless it is put again */
+/** @param ttlMs the key expires after this many ms, unless it is put again */
 export function putCommand(key: Bytes, value: Bytes, ttlMs?: number): Uint8Array {
   const bytes = valueBytes(value)
   if (ttlMs === undefined) return item(Code.put, key, bytes)
@@ -198,13 +202,14 @@ export function deleteCommand(key: Bytes): Uint8Array {
   return item(Code.delete, key, EMPTY)
 }
 
-/** The flags of a look. */
+/** The flags of a stat. */
 export const LookFlag = { value: 1, withoutTime: 2 } as const
 
 /**
- * Reads the deadline of a key, its tag and the length of its value; on demand the value, too. See `readLook`.
+ * Reads the expiry time, tag and value length of a key, and optionally its value. `readStat` parses the result.
+ *
  * @param options `time: false` if the caller uses neither the time nor the remaining TTL: otherwise a transaction with
- *   this command is refused while the time is not known
+ * this command is refused while the agreed time is unknown
  */
 export function lookCommand(key: Bytes, { value = false, time = true } = {}): Uint8Array {
   const payload = new Uint8Array(TIME_BYTES + 1)
@@ -213,8 +218,8 @@ export function lookCommand(key: Bytes, { value = false, time = true } = {}): Ui
 }
 
 /**
- * Adds `by` to a counter. A counter is decimal digits in ASCII; an absent key counts as 0. With a number, the step and
- * the sum stay within ±(2⁵³−1), with a bigint they are 64-bit integers.
+ * Adds `by` to a counter. A counter is stored as decimal ASCII digits, and an absent key counts as 0. If `by` is a
+ * number, the step and the sum must be within ±(2⁵³−1); if it is a bigint, they must be 64-bit integers.
  */
 export function incrementCommand(key: Bytes, by: number | bigint = 1): Uint8Array {
   if (typeof by === 'bigint') return addItem(key, by)
@@ -253,11 +258,11 @@ export function transactionCommand(transaction: Transaction): Uint8Array {
 }
 
 /**
- * Commands that are done together if all conditions hold. Unlike in a transaction, one that cannot be done has its own
- * result, and the others are done all the same. If a condition does not hold, nothing is done: the outcome is `unmet`.
- * `readTransactionResult` reads the result.
+ * Builds a sequence: commands that are applied together if all conditions hold. Unlike in a transaction, a failed
+ * command only gets its own error result, and the others are still applied. If a condition does not hold, nothing is
+ * applied and the outcome is `unmet`. `readTransactionResult` parses the result.
  *
- * @param operations commands of one item each, in the bytes of their builders; not {@link compareAndSetCommand}
+ * @param operations single-item commands as their builders return them, except {@link compareAndSetCommand}
  */
 export function sequenceCommand(operations: readonly Uint8Array[], conditions: readonly Condition[] = []): Uint8Array {
   return listOf(Code.sequence, conditions, operations, [])
@@ -290,12 +295,12 @@ function listOf(
   return command
 }
 
-/** How many conditions and operations a transaction, or a sequence, may have. */
+/** The maximum number of conditions and operations in a transaction or sequence. */
 export function maxItems(code: number): number {
   return code === Code.sequence ? MAX_SEQUENCE_ITEMS : MAX_TRANSACTION_ITEMS
 }
 
-/** What each kind of condition and of operation has; the first name says which one it is. */
+/** Each kind of condition or operation: its description, then its properties. The first property identifies it. */
 const CONDITIONS = ['equals', 'unchanged', 'absent', 'present'].map((kind) => ['a condition', kind, 'key'] as const)
 const OPERATIONS = [
   ['a put', 'put', 'value', 'ttlMs'],
@@ -334,7 +339,7 @@ function operationItem(operation: Operation): Uint8Array {
   return incrementCommand(operation.increment, operation.by)
 }
 
-/** @param ttl null for the same deadline as before */
+/** @param ttl null to keep the current expiry time */
 export function writeLifetime(payload: Uint8Array, ttl: Lifetime | 'persist' | null): void {
   if (ttl === null) payload[TIME_BYTES] = LifetimeKind.kept
   else if (ttl !== 'persist') {
@@ -342,7 +347,7 @@ export function writeLifetime(payload: Uint8Array, ttl: Lifetime | 'persist' | n
     if (!Number.isInteger(ms))
       throw new EpaxosError(ErrorCode.badCommand, `a lifetime is a whole number of ms, not ${ms}`)
     payload[TIME_BYTES] = 'inMs' in ttl ? LifetimeKind.after : LifetimeKind.at
-    // What would have ended before ends now; after 285,000 years a deadline counts as reached.
+    // Clamp the value: a negative one expires now, and the largest is 285,000 years away.
     writeU64(payload, TIME_BYTES + 1, Math.min(Math.max(ms, 0), Number.MAX_SAFE_INTEGER))
   }
 }
@@ -368,7 +373,7 @@ export function keyBytesOf(key: Bytes): Uint8Array {
   throw new EpaxosError(ErrorCode.tooLarge, `a key has at most ${MAX_KEY_BYTES} bytes`)
 }
 
-/** Callers in plain JavaScript have no compiler that would tell them. */
+/** Validates the type at run time, for callers in plain JavaScript. */
 function bytesOf(what: string, given: Bytes): Uint8Array {
   if (typeof given === 'string') return encoder.encode(given)
   if (ArrayBuffer.isView(given) && given.BYTES_PER_ELEMENT === 1) return given

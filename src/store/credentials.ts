@@ -2,35 +2,35 @@ import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
 import { hexOf } from '../consensus/execution/bytes.ts'
 
 /**
- * Passwords, as SCRAM-SHA-256 (RFC 5802, RFC 7677) uses them: what is kept of one tells neither the password nor how to
- * prove that one knows it. In Node and in browsers; Node hashes beside the event loop.
+ * A stored password, as in SCRAM-SHA-256 (RFC 5802, RFC 7677): it neither reveals the password nor suffices to
+ * authenticate. This module runs in Node and in browsers; Node hashes off the event loop.
  */
 export interface Credentials {
-  /** Random, {@link SALT_BYTES}. */
+  /** {@link SALT_BYTES} random bytes. */
   readonly salt: Uint8Array
-  /** Of PBKDF2: makes each guess expensive. */
+  /** The PBKDF2 iteration count, which makes each guess expensive. */
   readonly iterations: number
   /** The hash of the client's key. */
   readonly storedKey: Uint8Array
-  /** By which a server shows that it knows the user. */
+  /** The key with which a server proves that it knows the user. */
   readonly serverKey: Uint8Array
 }
 
 export const SALT_BYTES = 16
 export const KEY_BYTES = 32
 
-/** About a fifth of a second of one processor, as OWASP recommends. */
+/** The count that OWASP recommends. It takes about 0.2 s of CPU time. */
 export const ITERATIONS = 600_000
-/** Clients prove nothing with fewer: whoever pretends to be a server could guess the password from the proof. */
+/** Clients refuse a lower count, because a fake server could brute-force the password from the proof. */
 export const MIN_ITERATIONS = 100_000
-/** A server must not keep its clients busy for ever. */
+/** Clients refuse a higher count, so that a server cannot keep them busy indefinitely. */
 export const MAX_ITERATIONS = 10_000_000
 
 export const MAX_PASSWORD_BYTES = 1024
 
 const encoder = new TextEncoder()
 
-/** The slow part of everything that follows. Rejects with code `configuration` in a page that may not compute it. */
+/** Runs PBKDF2, the slow step. Rejects with code `configuration` in a browser context without Web Crypto. */
 export async function saltedPassword(password: string, salt: Uint8Array, iterations: number): Promise<Uint8Array> {
   const bytes = encoder.encode(password.normalize('NFKC'))
   const key = await subtle().importKey('raw', bytes, 'PBKDF2', false, ['deriveBits'])
@@ -61,7 +61,7 @@ export function proofOf(secret: Uint8Array, nonce: Uint8Array): Promise<Uint8Arr
   return hmac(secret, Uint8Array.of(...OF_SECRET, ...nonce))
 }
 
-/** What client and server say to each other before a proof. */
+/** The values that client and server exchange before the proof. */
 export interface Exchange {
   readonly user: string
   readonly clientNonce: Uint8Array
@@ -70,7 +70,9 @@ export interface Exchange {
   readonly iterations: number
 }
 
-/** Shows that the client knows the password, in this exchange only; and what the server must answer. */
+/**
+ * Computes the client's proof, which is valid for this exchange only, and the signature that the server must return.
+ */
 export async function proveUser(
   salted: Uint8Array,
   exchange: Exchange,
@@ -81,7 +83,7 @@ export async function proveUser(
   return { proof, answer: await hmac(await hmac(salted, SERVER_KEY), message) }
 }
 
-/** The answer to a proof; null if it is wrong. */
+/** Verifies a client's proof, and returns the server's signature; null if the proof is wrong. */
 export async function answerProof(
   { storedKey, serverKey }: Credentials,
   exchange: Exchange,
@@ -93,7 +95,7 @@ export async function answerProof(
   return isRight ? hmac(serverKey, message) : null
 }
 
-/** Takes as long for any difference. */
+/** Compares in constant time. */
 export function areEqual(a: Uint8Array, b: Uint8Array): boolean {
   let difference = a.length ^ b.length
   for (let i = 0; i < a.length; i++) difference |= (a[i] as number) ^ (b[i] as number)
@@ -103,7 +105,7 @@ export function areEqual(a: Uint8Array, b: Uint8Array): boolean {
 const CLIENT_KEY = encoder.encode('Client Key')
 const SERVER_KEY = encoder.encode('Server Key')
 
-/** Names its purpose, so that no proof stands for another one. All parts but the last one have fixed lengths. */
+/** The signed message names its purpose, so a proof cannot be reused elsewhere. Only its last part varies in length. */
 function messageOf({ user, clientNonce, serverNonce, salt, iterations }: Exchange): Uint8Array {
   const nonces = `${hexOf(clientNonce)} ${hexOf(serverNonce)}`
   return encoder.encode(`epaxos user ${nonces} ${hexOf(salt)} ${iterations} ${user}`)

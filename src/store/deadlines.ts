@@ -1,15 +1,13 @@
-/** Entries of a page: the heap grows by pages, so that it never has to be copied. */
+/** The heap grows by pages of 2¹³ entries, so that it never has to be copied. */
 const PAGE_BITS = 13
 const PAGE_MASK = (1 << PAGE_BITS) - 1
 
-/**
- * The deadlines of records, in ms since 1970, as a binary heap: the next one is at hand. Each takes 12 bytes here.
- */
+/** A binary min-heap of the expiry times of records, in ms since 1970. Each entry takes 12 bytes. */
 export class Deadlines {
-  /** The earliest one; infinity if there is none. Read very often. */
+  /** The earliest expiry time, or infinity. It is cached because it is read very often. */
   nextMs: number = Number.POSITIVE_INFINITY
   #count = 0
-  /** They remember their positions in the heap. */
+  /** The owner stores the heap position of each record. */
   readonly #owner: { setPosition(record: number, position: number): void }
   readonly #times: Float64Array[] = []
   readonly #records: Int32Array[] = []
@@ -41,10 +39,10 @@ export class Deadlines {
   }
 
   /**
-   * The next position of a walk over the deadlines up to `timeMs`, in no order; -1 at its end. Deadlines may come and
-   * go between two steps: then the walk leaves some out.
+   * Returns the next position of an unordered iteration over the expiry times up to `timeMs`, or -1 at the end. If the
+   * heap changes between two calls, the iteration may skip entries.
    *
-   * @param open where the walk goes on: `[0]` at its beginning
+   * @param open the positions still to visit; initially `[0]`
    */
   next(open: number[], timeMs: number): number {
     for (let position = open.pop(); position !== undefined; position = open.pop()) {
@@ -59,7 +57,7 @@ export class Deadlines {
     return (this.#records[position >> PAGE_BITS] as Int32Array)[position & PAGE_MASK] as number
   }
 
-  /** Enters a record at a free position, or above it. */
+  /** Inserts a record at the free position, or above it. */
   #rise(free: number, record: number, timeMs: number): void {
     let position = free
     while (position > 0) {
@@ -71,7 +69,7 @@ export class Deadlines {
     this.#enter(position, record, timeMs)
   }
 
-  /** The same, below it. */
+  /** Inserts a record at the free position, or below it. */
   #sink(free: number, record: number, timeMs: number): void {
     let position = free
     for (let child = 2 * position + 1; child < this.#count; child = 2 * position + 1) {

@@ -10,13 +10,13 @@ const lower = (byte: number) => (byte >= 0x41 && byte <= 0x5a ? byte + 0x20 : by
 const same = (byte: number) => byte
 
 /**
- * Whether a text matches a pattern of Redis as a whole: `*`, `?`, `[a-z]`, `[^a]`, and `\` before what stands for
- * itself. Takes time in proportion to the length of the text times {@link effortOf} the pattern, beside both lengths.
+ * Whether the whole text matches a Redis glob pattern: `*`, `?`, `[a-z]`, `[^a]`, and `\` as the escape character. The
+ * running time is proportional to the text length times {@link effortOf} the pattern, plus both lengths.
  */
 export function matches(pattern: Uint8Array, text: Uint8Array, ignoresCase = false): boolean {
   const fold = ignoresCase ? lower : same
   let [p, t] = [0, 0]
-  /** Behind the last star, and where its text ends so far. */
+  /** The pattern position after the latest star, and the end of the text that this star matches so far. */
   let [star, end] = [-1, 0]
   while (t < text.length) {
     if (pattern[p] === STAR) {
@@ -24,7 +24,7 @@ export function matches(pattern: Uint8Array, text: Uint8Array, ignoresCase = fal
       end = t
       const rest = elementsBehind(pattern, p)
       if (rest === null) continue
-      // This is the last star: what follows it has its place at the end.
+      // This is the last star, so the rest of the pattern must match the end of the text.
       if (text.length - rest < t) return false
       t = text.length - rest
       star = -1
@@ -35,7 +35,7 @@ export function matches(pattern: Uint8Array, text: Uint8Array, ignoresCase = fal
       p = next
       t++
     } else if (star >= 0) {
-      // Only the last star has to try again: what is before it has matched as early as it can.
+      // Only the latest star has to backtrack: the pattern before it has matched as early as it can.
       p = star
       t = ++end
     } else return false
@@ -44,7 +44,7 @@ export function matches(pattern: Uint8Array, text: Uint8Array, ignoresCase = fal
   return p === pattern.length
 }
 
-/** The bytes from the first star of a pattern to the last one: each may be compared with every byte of a text. */
+/** The number of pattern bytes between the first and the last star: each may be compared with every byte of a text. */
 export function effortOf(pattern: Uint8Array): number {
   let [first, last] = [-1, -1]
   for (let p = 0; p < pattern.length; p = behind(pattern, p)) {
@@ -70,7 +70,7 @@ function behind(pattern: Uint8Array, p: number): number {
   return Math.abs(matchOne(pattern, p, 0, same))
 }
 
-/** Where the pattern goes on behind its element at `p`; negative if that does not match the byte. */
+/** Returns the end of the pattern element at `p`, negated if the element does not match the byte. */
 function matchOne(pattern: Uint8Array, p: number, byte: number, fold: (byte: number) => number): number {
   const element = pattern[p] as number
   if (element === QUESTION) return p + 1

@@ -3,22 +3,22 @@ import type { Records } from './records.ts'
 
 const LEAF_RECORDS = 256
 
-/** Records that are entered in one step while the order is built: less than a tenth of a millisecond. */
+/** Records inserted per step while the index is built. A step takes less than 0.1 ms. */
 const RECORDS_PER_STEP = 32
 
 /**
- * The records of a table, ascending by the bytes of their keys. A table has it only when somebody asks for keys in
- * order. Then it is built in small steps, while the table goes on changing, and kept up to date from then on.
+ * An index of the records of a table, sorted by key bytes. A table creates it on the first request for keys in order.
+ * It is built in small steps while the table keeps changing, and is maintained from then on.
  *
- * It is a list of leaves, and a leaf is a sorted array of handles: 4.5 to 7 bytes per key. Two levels are enough,
- * because a leaf is entered into the list once in more than a hundred new keys.
+ * The index is a list of leaves, and a leaf is a sorted array of handles: 4.5 to 7 bytes per key. Two levels are
+ * enough, because a leaf is added to the list less than once per hundred new keys.
  */
 export class KeyOrder {
   readonly #records: Records
-  /** None of them is empty. */
+  /** No leaf is empty. */
   readonly #leaves: Int32Array[] = []
   readonly #counts: number[] = []
-  /** The records that the table had when the building began, as far as they were not looked at yet. */
+  /** The records that existed when the build started and have not been visited yet; null once the build is complete. */
   #left: Iterator<number> | null
 
   constructor(records: Records) {
@@ -31,8 +31,8 @@ export class KeyOrder {
   }
 
   /**
-   * Enters what is missing. Whoever stops before the end may go on later, with another call. What the table makes or
-   * frees meanwhile is entered and removed at once, so the walk may meet what is there already.
+   * Inserts the missing records. A caller may stop early and resume with another call. Records that the table creates
+   * or frees meanwhile are inserted and removed immediately, so the build may visit a record that is already indexed.
    */
   *build(): Iterable<void> {
     for (let i = 1; this.#left !== null; i++) {
@@ -43,7 +43,7 @@ export class KeyOrder {
     }
   }
 
-  /** The record is there, with its key. */
+  /** Inserts a record, whose key must already be written. */
   enter(record: number): void {
     const key = this.#records.bytes(record)
     const start = this.#records.keyStart(record)
@@ -60,7 +60,7 @@ export class KeyOrder {
       this.#counts[at] = count + 1
       return
     }
-    // Keys that come in ascending order leave full leaves behind them.
+    // Keys inserted in ascending order leave full leaves.
     const isLast = at === this.#leaves.length - 1 && place === count
     const half = isLast ? count : count >>> 1
     this.#addLeaf(at + 1, isLast ? Int32Array.of(record) : leaf.subarray(half, count))
@@ -69,7 +69,7 @@ export class KeyOrder {
     this.enter(record)
   }
 
-  /** The record is about to be freed: another one takes its place, with the same key; or none does (-1). */
+  /** Replaces a record that is about to be freed with `next`, which has the same key, or removes it if `next` is -1. */
   replace(record: number, next: number): void {
     if (this.#leaves.length === 0) return assert(!this.isWhole, 'a record that is freed was entered')
     const key = this.#records.bytes(record)
@@ -92,7 +92,7 @@ export class KeyOrder {
     }
   }
 
-  /** The records from the first key that is not before `key[start, end)`. Valid until the table changes. */
+  /** Yields the records whose keys are at least `key[start, end)`. The iterator is valid until the table changes. */
   *from(key: Uint8Array, start = 0, end = key.length): Iterable<number> {
     if (this.#leaves.length === 0) return
     const first = this.#leafOf(key, start, end)
@@ -110,7 +110,7 @@ export class KeyOrder {
     this.#counts.splice(at, 0, records.length)
   }
 
-  /** The last leaf that does not begin behind the key; the first one if all do. */
+  /** The last leaf whose first key is at most the given key; the first leaf if there is none. */
   #leafOf(key: Uint8Array, start: number, end: number): number {
     let low = 0
     let high = this.#leaves.length
@@ -123,7 +123,7 @@ export class KeyOrder {
     return low
   }
 
-  /** The place of the first record in a leaf whose key is not before the given one. */
+  /** The index of the first record in a leaf whose key is at least the given key. */
   #placeIn(at: number, key: Uint8Array, start: number, end: number): number {
     const leaf = this.#leaves[at] as Int32Array
     let low = 0

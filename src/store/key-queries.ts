@@ -18,13 +18,13 @@ import {
 } from './queries.ts'
 import type { Table } from './table.ts'
 
-/** A page ends behind the value with which it becomes longer than this. */
+/** A page ends after the value that makes it longer than this. */
 const PAGE_BYTES = 1 << 20
 
-/** Homes that one step of a scan looks at: a millisecond, where hardly any key has the prefix. */
+/** Buckets that one scan step visits. This takes about 1 ms if few keys have the prefix. */
 const HOMES_PER_SCAN = 1 << 13
 
-/** Answers the queries of queries.ts from a table. Only a page with a reserved prefix shows reserved keys. */
+/** Executes the queries of queries.ts on a table. Only a page with a reserved prefix shows reserved keys. */
 export class KeyQueries implements Queries {
   readonly #table: Table
 
@@ -65,12 +65,12 @@ export class KeyQueries implements Queries {
     visit: (...entry: [...Parameters<EntryListener>, type: number]) => boolean,
   ): boolean {
     const { records, order } = this.#table.tableFor(prefix)
-    // Whichever is later.
+    // Start at `after` or at the prefix, whichever is greater.
     const isAfter = compareBytes(after, 0, after.length, prefix, 0, prefix.length) >= 0
     for (const record of (order as KeyOrder).from(isAfter ? after : prefix)) {
       const bytes = records.bytes(record)
       const [keyStart, keyEnd] = [records.keyStart(record), records.valueStart(record)]
-      // A collection is no value.
+      // A collection is listed with an empty value.
       const end = records.isCollection(record) ? keyEnd : records.valueEnd(record)
       if (isAfter && equalBytes(bytes, keyStart, keyEnd, after, 0, after.length)) continue
       if (!hasPrefix(bytes, keyStart, keyEnd, prefix)) return true
@@ -109,8 +109,8 @@ function writeSizes(table: Table, result: ResultBuffer): void {
 }
 
 /**
- * Answers a script that asks for the sizes, or for a step of a scan: alike at every replica with the same keys. A step
- * looks at as many keys as it may give, of all prefixes. Returns how many these were.
+ * Executes a sizes query or a scan step for a script, with the same result on every replica that has the same keys. A
+ * step visits as many keys as it may return, whatever their prefix. Returns the number of keys visited.
  */
 export function answerScript(table: Table, query: Uint8Array, result: ResultBuffer): number {
   result.u8(Outcome.done)
@@ -128,7 +128,7 @@ export function answerScript(table: Table, query: Uint8Array, result: ResultBuff
   for (let from = readU32(query, 4); from < POSITIONS && met < count; ) {
     const found: number[] = []
     from = table.places.gather(from, found)
-    // Homes follow each other like the hashes of their keys. How many hashes share one is not the same everywhere.
+    // Buckets are visited in cursor order. The number of keys per bucket differs between replicas.
     const isLast = met + found.length >= count
     if (found.length > 1) found.sort((a, b) => positionOf(table, a) - positionOf(table, b) || table.compareKeys(a, b))
     const last = isLast ? positionOf(table, found[count - met - 1] as number) : POSITIONS
@@ -142,7 +142,7 @@ export function answerScript(table: Table, query: Uint8Array, result: ResultBuff
   return met
 }
 
-/** Of an entry, as {@link GrowingPlaces.gather} has it. */
+/** The cursor position of an entry, as defined by {@link GrowingHashIndex.collect}. */
 function positionOf({ records }: Table, entry: number): number {
   hashKey(records.bytes(entry), records.keyStart(entry), records.valueStart(entry))
   return reversed(hashed.lo)
@@ -165,13 +165,13 @@ function scan(table: Table, bytes: Uint8Array, start: number, end: number, resul
   result.patchU32(cursorAt, position === POSITIONS ? 0 : position)
 }
 
-/** A {@link ScanType}. */
+/** Returns the {@link ScanType} of a record. */
 function typeOf(records: Table['records'], record: number): number {
   if (!records.isCollection(record)) return ScanType.string
   return ScanType.collection + (records.bytes(record)[records.valueStart(record)] as number)
 }
 
-/** Writes the key of a record, if it has the type that a scan asks for, and the prefix. */
+/** Writes the key of a record if it matches the type and the prefix of a scan, and returns whether it does. */
 function writeFound(
   records: Table['records'],
   record: number,

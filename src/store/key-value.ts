@@ -39,10 +39,10 @@ import { readTable, writeTable } from './table-snapshot.ts'
 import { type ApplyItem, applyTransaction } from './transaction.ts'
 import { Users } from './users.ts'
 
-/** Of a byte of a collection that a command walks over, in ns. */
+/** The cost of traversing one byte of a collection, in ns. */
 const WALK_WORK = 4
 
-/** A store of keys and values in bytes. commands.ts describes its commands, command-results.ts its results. */
+/** The state machine of the key-value store. commands.ts describes its commands, command-results.ts its results. */
 export class KeyValueMachine implements StateMachine {
   readonly queries: KeyQueries
   readonly expiries: MachineExpiries
@@ -57,9 +57,9 @@ export class KeyValueMachine implements StateMachine {
   readonly #seeds: Seeds
 
   /**
-   * @param makeTable makes an empty table; a test passes one that watches what is touched
-   * @param scripts runs the scripts of Redis, at every replica or at none: without it they are refused
-   * @param random from 0 to 1; a test passes one that it can repeat
+   * @param makeTable creates an empty table; tests pass one that records accesses
+   * @param scripts runs Redis scripts, which are refused without it; all replicas must have it, or none
+   * @param random returns a number from 0 to 1; tests pass a seeded generator
    */
   constructor(makeTable: () => Table = () => new Table(), scripts: ScriptRunner | null = null, random = Math.random) {
     this.#scripts = scripts
@@ -78,7 +78,7 @@ export class KeyValueMachine implements StateMachine {
     return true
   }
 
-  /** For what may take much longer than its bytes and its result suggest. */
+  /** Applies an item that may take much longer than its size and its result suggest, and accounts for that work. */
   readonly #applyItem: ApplyItem = (table, bytes, start, end, result) => {
     if (bytes[start] === Code.script)
       return applyScript(table, this.#scripts, this.texts, { bytes, start, end }, result)
@@ -92,7 +92,7 @@ export class KeyValueMachine implements StateMachine {
     return this.#table.size + this.#reserved.size
   }
 
-  /** Of all collections, with those that are not freed yet. */
+  /** The number of pages of all collections, including pages that are not freed yet. */
   get pages(): number {
     return this.#pages.size
   }
@@ -110,12 +110,12 @@ export class KeyValueMachine implements StateMachine {
     return this.#table.tableFor(key).find(key, 0, key.length) >= 0
   }
 
-  /** Of the collection of a key; null if the key has none. */
+  /** The type of the collection at a key; null if the key holds none. */
   typeOf(key: Uint8Array): TypeName | null {
     return typeAt(this.#table, key)
   }
 
-  /** What changes when the stream of a key gets entries, or loses a group; empty if the key has no stream. */
+  /** A value that changes when the stream at a key gains entries or loses a group; empty if the key holds no stream. */
   progressOf(key: Uint8Array): string {
     return progressOf(this.#table, key)
   }
@@ -125,14 +125,15 @@ export class KeyValueMachine implements StateMachine {
     return undeliveredOf(this.#table, key, group)
   }
 
-  /** How many elements the collection of a key has; 0 if the key has none of this type. */
+  /** The number of elements of the collection at a key; 0 if the key holds none of this type. */
   sizeOf(key: Uint8Array, type: TypeName): number {
     return sizeOf(this.#table, key, type)
   }
 
   /**
-   * Watches keys, until the caller says {@link unwatch}. They have changed already if a tag is not theirs any more.
-   * @param told see {@link KeyWatch.told}
+   * Watches keys until {@link unwatch} is called. A key whose tag no longer matches counts as changed already.
+   *
+   * @param onChange see {@link KeyWatch.onChange}
    */
   watch(keys: readonly WatchedKey[], told?: () => void): KeyWatch {
     const table = this.#table
@@ -225,13 +226,13 @@ export class KeyValueMachine implements StateMachine {
     }
   }
 
-  /** What follows the users in an image; nothing if there is neither a script nor a page. */
+  /** The snapshot sections after the users; empty if there are no scripts and no pages. */
   #parts(pages: Iterable<Uint8Array> | null): Iterable<Uint8Array> {
     if (pages === null && this.texts.size === 0) return []
     return joined([MORE], this.texts.image(), pages ?? [])
   }
 
-  /** Throws an `EpaxosError` with code `corrupt`; nothing changes then. */
+  /** Throws an `EpaxosError` with code `corrupt` for an invalid snapshot, and leaves the state unchanged. */
   restore(chunks: Iterable<Uint8Array>): void {
     const { steps, finish } = this.beginRestore(chunks)
     for (const _ of steps);
@@ -272,7 +273,7 @@ function* joined(...parts: readonly Iterable<Uint8Array>[]): Iterable<Uint8Array
   for (const part of parts) yield* part
 }
 
-/** Those of older versions end behind the keys. Without users, and without collections, nothing is said of them. */
+/** Snapshots of older versions end after the keys. The sections for users and collections are omitted if empty. */
 function* read({ table, reserved, pages, users, texts }: Parts, chunks: Iterable<Uint8Array>): Iterable<void> {
   const source = new ChunkReader(chunks)
   yield* readTable(table, source)
@@ -303,7 +304,7 @@ interface Parts {
   readonly texts: ScriptTexts
 }
 
-/** Stands before the scripts and the pages in an image, where the number of the users could be. */
+/** This marker precedes the scripts and pages in a snapshot, at the position of the user count. */
 const HAS_MORE = 0xffff_ffff
 const MORE = new Uint8Array(4).fill(0xff)
 
@@ -311,14 +312,14 @@ const MORE = new Uint8Array(4).fill(0xff)
 const HAS_RESERVED = 0xffff_fffe
 const RESERVED = Uint8Array.of(0xfe, 0xff, 0xff, 0xff)
 
-/** The command that ends the fields of a hash whose time is over. */
+/** The command that deletes the expired fields of a hash. Its name is part of the journal format. */
 const END = 'hlapse'
 
 function endFields(key: Uint8Array, timeMs: number, ...options: readonly string[]): Uint8Array {
   return collectionCommand(END, [key], [String(Math.floor(timeMs)), ...options])
 }
 
-/** Makes the commands by which keys expire. */
+/** Builds the commands that delete expired keys and hash fields. */
 class KeyDeadlines implements MachineExpiries {
   readonly #table: Table
   readonly #reserved: Table
@@ -349,7 +350,7 @@ class KeyDeadlines implements MachineExpiries {
     for (let step = 1; step < count; step++) yield null
   }
 
-  /** @param skipped bytes in front of each key */
+  /** @param skipped the number of bytes to skip at the start of each key */
   *#dueIn(
     table: Table,
     timeMs: number,
@@ -359,7 +360,7 @@ class KeyDeadlines implements MachineExpiries {
   ): Iterable<Uint8Array | null> {
     const open = [0]
     for (;;) {
-      // The table may have others at each step.
+      // `table.records` may be replaced between two steps.
       const { records } = table
       const position = records.deadlines.next(open, timeMs)
       if (position < 0) return
@@ -391,7 +392,7 @@ class KeyDeadlines implements MachineExpiries {
   }
 }
 
-/** The keys of an item, but for one that only deletes them. */
+/** The keys that an item accesses; none for deleteExpired and clear, which only delete. */
 function touchedKeys(item: CheckedItem): readonly Uint8Array[] {
   const { code, bytes, keyEnd, end } = item
   if (code === Code.lapse || code === Code.clear) return []

@@ -1,18 +1,18 @@
 import { fromLatin1, latin1 } from '../consensus/execution/bytes.ts'
 
-/** A key and the tag that a look gave: the condition `unchanged`. */
+/** A key with the tag that a stat returned: the condition `unchanged`. */
 export interface WatchedKey {
   readonly key: Uint8Array
   readonly unchanged: Uint8Array
 }
 
-/** Some keys that somebody has read, and will change only if nobody else does before. */
+/** Keys that a client has read, and intends to change only if no other client changes them first. */
 export class KeyWatch {
-  /** At least one of them has changed at this replica, perhaps back to what it was. */
+  /** True if at least one key has changed on this replica, even if it was changed back. */
   hasChanged = false
-  /** Each with one character per byte. */
+  /** The keys as Latin-1 strings. */
   readonly keys: readonly string[]
-  /** Called with each change. It must neither change the store nor throw. */
+  /** Called on each change. The callback must neither change the store nor throw. */
   readonly told: (() => void) | null
 
   constructor(keys: readonly Uint8Array[], told: (() => void) | null = null) {
@@ -24,7 +24,7 @@ export class KeyWatch {
 export class KeyWatches {
   readonly byKey = new Map<string, Set<KeyWatch>>()
 
-  /** From now on it hears of changes, until {@link end}. */
+  /** Notifies the watch of changes until {@link remove} is called. */
   begin(watch: KeyWatch): void {
     for (const key of watch.keys) {
       const watches = this.byKey.get(key)
@@ -41,7 +41,8 @@ export class KeyWatches {
   }
 
   /**
-   * The key, with one character per byte, has been written or removed.
+   * Reports that a key, given as a Latin-1 string, was written or removed.
+   *
    * @param isQuiet only the consumer groups of a stream have changed, which does not count for `hasChanged`
    */
   changed(key: string, isQuiet = false): void {
@@ -51,7 +52,7 @@ export class KeyWatches {
     }
   }
 
-  /** All keys go, of which the table has some. */
+  /** Reports that the table is being cleared: each watched key for which `has` is true counts as changed. */
   cleared(has: (key: Uint8Array) => boolean): void {
     for (const key of this.byKey.keys()) if (has(fromLatin1(key))) this.changed(key)
   }

@@ -5,17 +5,17 @@ import { type Item, NO_STRING, Outcome, type Place, tell, tellValue, writeValue 
 import { LIFETIME_BYTES, LifetimeKind, LookFlag, OnlyIf, OnlyIfDeadline, TAG_BYTES, TIME_BYTES } from './commands.ts'
 import type { Table } from './table.ts'
 
-// Operations that have to do with deadlines.
+// The operations that read or change the expiry time of a key.
 
-/** Stands for a deadline that has passed when it is set: the key is deleted at once. */
+/** Represents an expiry time that has already passed when it is set: the key is deleted immediately. */
 const PASSED = -1
 
 /**
- * The deadline that a lifetime gives to the entry of a key, or to a new one; 0 for none.
+ * The expiry time that the TTL of an item gives to its key; 0 for none.
  *
- * A command may be applied long after its time: its replica was cut off, and later commands came by other replicas. It
- * must not take back what they gave. So for a key that has a lifetime, time never goes back: a lifetime is counted from
- * the latest command that gave it one.
+ * A command may be applied long after it was stamped: its replica was partitioned, and later commands arrived through
+ * other replicas. The delayed command must not undo their renewals. So time never goes backwards for a key with a TTL:
+ * a relative TTL counts from the latest command that set one.
  */
 function deadlineFrom(table: Table, { bytes, keyEnd: at, entry }: Item): number {
   const kind = bytes[at + TIME_BYTES]
@@ -67,7 +67,7 @@ export function expire(table: Table, item: Item, result: ResultBuffer): Outcome 
 function allows(onlyIf: number | undefined, presentMs: number, deadlineMs: number): boolean {
   if (onlyIf === OnlyIfDeadline.none) return presentMs === 0
   if (onlyIf === OnlyIfDeadline.some) return presentMs !== 0
-  // No deadline is later than any.
+  // A key without a TTL counts as expiring infinitely late.
   if (onlyIf === OnlyIfDeadline.someEarlier) return presentMs !== 0 && deadlineMs < presentMs
   const present = presentMs || Number.POSITIVE_INFINITY
   if (onlyIf === OnlyIfDeadline.later) return deadlineMs > present
@@ -89,7 +89,7 @@ function changeDeadline(table: Table, { bytes, keyStart, keyEnd, entry }: Item, 
   }
 }
 
-/** Deletes the key if its deadline is still the one of the command. */
+/** Deletes the key if its expiry time is still the one in the command. */
 export function lapse(table: Table, item: Item, result: ResultBuffer): Outcome {
   const { bytes, keyStart, keyEnd, entry } = item
   if (entry < 0) return tell(Outcome.absent, result)
@@ -119,7 +119,7 @@ export function look(table: Table, item: Item, result: ResultBuffer): Outcome {
   if (isWanted && entry >= 0 && table.records.isCollection(entry)) return tell(Outcome.wrongType, result)
   result.u8(outcome)
   const sentMs = readU64(bytes, keyEnd)
-  // Without a time nobody learns how long the key will live.
+  // Without the agreed time, the result must not suggest a remaining TTL.
   writeU64(time, 0, sentMs === 0 ? 0 : Math.max(sentMs, table.records.stamp(entry)))
   result.bytes(time)
   if (entry < 0) return outcome

@@ -35,23 +35,23 @@ import { add, addFloat, append, clear, increment, moveTo, readStep, setBit, setR
 import type { Table } from './table.ts'
 import { isUserName, readGivenUser } from './users.ts'
 
-/** An operation or a condition: what its payload may be, what it does with its key, and what applies it. */
+/** Describes an operation or a condition: its valid payloads, how it accesses its key, and how it is applied. */
 interface Kind {
-  /** The least size of the payload, and how many more bytes it may have. */
+  /** The minimum payload size, and the maximum number of additional bytes. */
   readonly least: number
   readonly more: number
-  /** Whether it leaves its key as it is. */
+  /** Whether the operation only reads its key. */
   readonly reads: boolean
-  /** Where another key begins in the payload, which it writes, and which reaches to its end; 0 for none. */
+  /** The payload offset of a second key, which is written and extends to the end of the payload; 0 for none. */
   readonly otherAt: number
-  /** Whether a payload of this size, `bytes[start, end)`, can be applied; null if every one can. */
+  /** Validates the payload `bytes[start, end)` after the size check; null if every payload is valid. */
   readonly isRight: ((bytes: Uint8Array, start: number, end: number) => boolean) | null
   /** Writes the result, and returns the outcome. */
   readonly apply: (table: Table, item: Item, result: ResultBuffer) => Outcome
 }
 
 const invalid: Kind['apply'] = (_table, _item, result) => tell(Outcome.invalid, result)
-/** Most timed ones begin with a lifetime. */
+/** Most timed payloads have a TTL after the time. */
 const hasLifetime: Kind['isRight'] = (bytes, start) => (bytes[start + TIME_BYTES] as number) <= LifetimeKind.at
 
 function kind({ least = 0, more = 0, reads = false, otherAt = 0, ...rest }: Partial<Kind>): Kind {
@@ -61,7 +61,7 @@ function kind({ least = 0, more = 0, reads = false, otherAt = 0, ...rest }: Part
 const ANY = Number.POSITIVE_INFINITY
 const SEEDED_BYTES = TIME_BYTES + SEED_BYTES
 
-/** Those without `apply` are applied elsewhere. */
+/** Kinds without `apply` are applied elsewhere. */
 const KINDS: { readonly [code: number]: Kind } = {
   [Code.put]: kind({ more: MAX_VALUE_BYTES }),
   [Code.get]: kind({ reads: true }),
@@ -153,12 +153,12 @@ export function hasValue({ records }: Table, entry: number, bytes: Uint8Array, s
   return equalBytes(records.bytes(entry), records.valueStart(entry), records.valueEnd(entry), bytes, start, end)
 }
 
-/** An item of a command that was checked, with the key that it has. */
+/** An item of a validated command. */
 export interface CheckedItem extends Place {
   readonly code: Code
 }
 
-/** The command itself, or the conditions and operations of a transaction. */
+/** Yields the command itself, or the conditions and operations of a transaction. */
 export function* itemsOf(bytes: Uint8Array, start: number, end: number): Iterable<CheckedItem> {
   const isWhole = !isList(bytes[start] as number)
   for (let at = isWhole ? start : start + TRANSACTION_HEADER_BYTES + 4; at < end; ) {
@@ -169,13 +169,13 @@ export function* itemsOf(bytes: Uint8Array, start: number, end: number): Iterabl
   }
 }
 
-/** A key that an item names, a view. */
+/** A view of a key that an item names. */
 interface NamedKey {
   readonly key: Uint8Array
   readonly isWritten: boolean
 }
 
-/** What such an item names: the keys of a script are its own, and that of clear is a prefix. */
+/** The keys that an item names. A script lists its keys separately, and the key of clear is a prefix. */
 export function keysOf({ code, bytes, keyStart, keyEnd, end }: CheckedItem): readonly NamedKey[] {
   const key = bytes.subarray(keyStart, keyEnd)
   if (code === Code.collection) {
@@ -192,8 +192,8 @@ function keysOfCollection(key: Uint8Array, command: CollectionCommand): readonly
 }
 
 /**
- * Applies one operation, `bytes[start, end)`, writes its result, and returns the outcome. The replica that received it
- * has checked it; what a faulty replica passed on anyway gives `invalid`.
+ * Applies the operation `bytes[start, end)`, writes its result, and returns the outcome. The receiving replica has
+ * validated it; if a faulty replica proposed an invalid one, the outcome is `invalid`.
  */
 export function applyOperation(
   keys: Table,
@@ -209,7 +209,7 @@ export function applyOperation(
   const isKey = keyLength > 0 && keyLength <= MAX_KEY_BYTES
   if (keyEnd > end || (!isKey && code !== Code.clear)) return tell(Outcome.invalid, result)
   const table = isForOneString(code) ? keys.tableFor(bytes, keyStart, keyEnd) : keys
-  // The most frequent ones, for which the rest would be a detour.
+  // Fast path for the most frequent operations.
   if (code === Code.put) {
     table.put(bytes, keyStart, keyEnd, bytes, keyEnd, end)
     return tell(Outcome.done, result)
@@ -228,23 +228,23 @@ function isForOneString(code: number): boolean {
   return code !== Code.collection && code !== Code.rename && code !== Code.copy && code !== Code.clear
 }
 
-/** These do the same whatever the key has. */
+/** The operations that also accept a key that holds a collection. */
 const OF_ANY_TYPE: ReadonlySet<number> = new Set([
   ...[Code.exists, Code.rename, Code.copy, Code.clear, Code.lapse, Code.set, Code.expire, Code.look, Code.collection],
 ])
 
-/** All changes of users write it, so that they have one order: their number is limited. */
+/** All changes of users write this key, so that they are totally ordered: the number of users is limited. */
 const USERS_KEY = new TextEncoder().encode('users')
 
-/** Whatever brings the text of a script writes it, and whatever names one reads it. */
+/** Commands that store a script source write this key, and commands that name one by its SHA-1 read it. */
 const SCRIPTS_KEY = new TextEncoder().encode('scripts')
 
-/** Each may have to look at every key. */
+/** Each clear may have to visit every key. */
 const MAX_CLEARS = 4
 
 /**
- * Checks a whole command of the key-value store, `bytes[start, end)`, so that applying it cannot fail, and adds its
- * keys to `keys`; without `keys` it only checks. The keys of a transaction are those of both branches.
+ * Validates the command `bytes[start, end)`, so that applying it cannot fail, and adds its keys to `keys` unless that
+ * is null. The keys of a transaction are those of both branches.
  *
  * @throws EpaxosError with code `bad_command` or `too_large`
  */
@@ -255,7 +255,7 @@ export function checkCommand(bytes: Uint8Array, start: number, end: number, keys
   else checkItem(bytes, start, end, keys)
 }
 
-/** Whether {@link checkCommand} takes the command. */
+/** Whether {@link checkCommand} accepts the command. */
 export function isCommand(bytes: Uint8Array, start: number, end: number): boolean {
   try {
     checkCommand(bytes, start, end, null)
@@ -327,7 +327,7 @@ function addCollectionKeys(item: CheckedItem, keys: FootprintBuilder | null): vo
   const command = readCollectionCommand(bytes, keyEnd, end) as CollectionCommand
   if (command.isWide) {
     keys.everything()
-    // It only reads the keys that it does not name.
+    // The command only reads the keys that it does not name.
     keys.unchanging++
   }
   for (const { key, isWritten } of keysOfCollection(bytes.subarray(keyStart, keyEnd), command)) {
@@ -338,8 +338,8 @@ function addCollectionKeys(item: CheckedItem, keys: FootprintBuilder | null): vo
 }
 
 /**
- * A script counts as a command that writes all its keys; without any it writes what nobody else does. One that only
- * reads does, too: it may have to run again, and then what was sent behind it must wait.
+ * A script counts as writing all its keys; a script without keys writes a key derived from its seed. This includes
+ * read-only scripts: they may have to be resent, and then the commands pipelined after them must wait.
  */
 function addScriptKeys(bytes: Uint8Array, start: number, end: number, keys: FootprintBuilder | null): void {
   if (keys === null) return
@@ -366,12 +366,12 @@ function tooLarge(what: string): EpaxosError {
   return new EpaxosError(ErrorCode.tooLarge, what)
 }
 
-/** Random numbers for commands, another one each time. */
+/** Generates a different seed for each command, by counting up from a random number. */
 export class Seeds {
   #lo: number
   #hi: number
 
-  /** @param lo 32 random bits, as `hi` */
+  /** @param lo 32 random bits, like `hi` */
   constructor(lo: number, hi: number) {
     this.#lo = lo >>> 0
     this.#hi = hi >>> 0
@@ -386,8 +386,8 @@ export class Seeds {
 }
 
 /**
- * Writes the time into the timed items of a command, `bytes[start, end)`, and a seed where one is wanted. Throws an
- * `EpaxosError` with code `clock` if one of them cannot do without the time.
+ * Writes the time into the timed items of the command `bytes[start, end)`, and a seed into those that need one. Throws
+ * an `EpaxosError` with code `clock` if an item needs the agreed time and it is unknown.
  */
 export function stampCommand(
   bytes: Uint8Array,
@@ -418,7 +418,7 @@ export function stampCommand(
  */
 function needsTime(code: Code, first: number, isInList: boolean): boolean {
   if (isSeeded(code)) return false
-  // The reader of a single look reports the missing time. In a transaction, the other operations would be applied.
+  // The parser of a single stat reports the missing time. In a transaction, the other operations would be applied.
   if (code === Code.look) return isInList && (first & LookFlag.withoutTime) === 0
   return first >= LifetimeKind.after
 }

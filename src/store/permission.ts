@@ -8,11 +8,11 @@ import { readScript } from './script-command.ts'
 import { isCheckedFor, readUser, type Users } from './users.ts'
 
 /**
- * Whether somebody with these roles may do the command `bytes[start, end)` of the key-value store, or ask the query. It
- * is the one place that decides this. What it does not know is for those who may do everything.
+ * Whether a user with these roles may run the command or query `bytes[start, end)`. All authorization of store commands
+ * is decided here. Unknown commands require unrestricted access.
  *
- * @param users who there is: only whoever manages all roles of a user may change him
- * @throws EpaxosError with code `bad_command` or `too_large` for what is no command
+ * @param users the current users: changing a user requires managing all of that user's roles
+ * @throws EpaxosError with code `bad_command` or `too_large` for an invalid command
  */
 export function mayDo(roles: Roles, bytes: Uint8Array, start: number, end: number, users: Users | null): boolean {
   const code = bytes[start] as number
@@ -22,7 +22,7 @@ export function mayDo(roles: Roles, bytes: Uint8Array, start: number, end: numbe
   return true
 }
 
-/** A page, or a step of a scan, has only keys that begin with its prefix. The number of keys is about all of them. */
+/** A page or a scan step returns only keys with its prefix. The sizes query covers all keys. */
 function mayAsk(roles: Roles, bytes: Uint8Array, start: number, end: number): boolean {
   const code = bytes[start]
   const from = start + (code === Query.page ? PAGE_HEADER_BYTES : SCAN_HEADER_BYTES)
@@ -35,7 +35,7 @@ function mayDoItem(roles: Roles, item: CheckedItem, users: Users | null): boolea
   const { code, bytes, keyStart, keyEnd, end } = item
   if (code === Code.script) return mayRun(roles, readScript(bytes, keyEnd, end)?.roles ?? null)
   if (isOfUsers(code)) {
-    // If there are other users when it is executed, this was decided for nothing, and nothing is done.
+    // If the users have changed by the time the command executes, this check is stale, and the command has no effect.
     if (!roles.has(Role.admin) && !(users !== null && isCheckedFor(users.hash, bytes, keyEnd))) return false
     const present = users?.find(latin1(bytes, keyStart, keyEnd))
     const given = code === Code.putUser ? readUser(bytes, keyEnd + EXPECTED_BYTES, end)?.roles : undefined
@@ -46,7 +46,7 @@ function mayDoItem(roles: Roles, item: CheckedItem, users: Users | null): boolea
   return keysOf(item).every(({ key, isWritten }) => roles.has(isWritten ? Role.write : Role.read, key))
 }
 
-/** A script is checked while it runs: it carries the roles with which it does. */
+/** A script is authorized while it runs, against the roles that it carries. The user must hold those roles. */
 function mayRun(roles: Roles, own: Roles | null): boolean {
   if (roles.has(Role.write)) return true
   return own?.grants.every(({ role, prefix }) => roles.has(role, prefix)) ?? false

@@ -1,20 +1,21 @@
 import { hashed, hashKey } from '../consensus/engine/footprint.ts'
 
-/** Places behind the last home, for records that probe beyond it. The tail grows if this is not enough. */
+/** Overflow buckets after the last home bucket, for records that probe past it. The tail grows if necessary. */
 const FIRST_TAIL = 32
 
-// Words of a place.
-/** The handle of the record plus 1; 0 if the place is empty. */
+// The words of a bucket.
+/** The handle of the record plus 1; 0 if the bucket is empty. */
 const HANDLE = 0
 const HASH = 1
 
 /**
- * Where the records of a hash table are. A place is two words: the handle of a record (a number from 0) and its hash,
- * with linear probing. The home of a hash is `hash mod homes`; its place is there or behind, with no empty place
- * between. Probing ends in a tail and does not wrap around, so what lies behind an empty place also has its home there.
+ * An open-addressing index from hashes to records, with linear probing. A bucket is two words: the handle of a record
+ * (a non-negative number) and its hash. The home bucket of a hash is `hash mod homes`; the record is there or after it,
+ * with no empty bucket in between. Probing continues into a tail instead of wrapping around, so a record after an empty
+ * bucket also has its home after that bucket.
  */
 class Places {
-  /** A power of two. */
+  /** The number of home buckets, a power of two. */
   readonly homes: number
   #words: Int32Array
 
@@ -27,16 +28,14 @@ class Places {
     return hash & (this.homes - 1)
   }
 
-  /**
-   * The first place with the hash, from `place` on; `place` is the home of the hash or behind it. -1 if there is none.
-   */
+  /** The first bucket with the hash, starting at `bucket`, which is at or after its home; -1 if there is none. */
   seek(hash: number, place: number): number {
     const words = this.#words
     for (let at = place << 1; words[at] !== 0; at += 2) if (words[at + HASH] === hash) return at >> 1
     return -1
   }
 
-  /** Loads the homes of hashes; see {@link Table.loadAnnounced}. The result has no meaning. */
+  /** Prefetches the home buckets of hashes; see {@link Table.prefetch}. The return value is meaningless. */
   touch(hashes: Int32Array, count: number): number {
     const words = this.#words
     const mask = this.homes - 1
@@ -45,7 +44,7 @@ class Places {
     return sink
   }
 
-  /** The handle at a place that is not empty. */
+  /** The handle in a non-empty bucket. */
   handle(place: number): number {
     return (this.#words[place << 1] as number) - 1
   }
@@ -53,18 +52,18 @@ class Places {
   enter(hash: number, handle: number): void {
     let at = this.home(hash) << 1
     while (this.#words[at] !== 0) at += 2
-    // The last place stays empty: every search ends there.
+    // The last bucket stays empty, so that every search terminates.
     if (at + 2 === this.#words.length) this.#lengthen()
     this.#words[at + HANDLE] = handle + 1
     this.#words[at + HASH] = hash
   }
 
-  /** The record at a place has moved. */
+  /** Updates a bucket whose record has moved. */
   replace(place: number, handle: number): void {
     this.#words[(place << 1) + HANDLE] = handle + 1
   }
 
-  /** Empties a place and moves up the records behind it that probed past it, so that there are no tombstones. */
+  /** Empties a bucket and shifts back the records that probed past it, so that no tombstones are needed. */
   vacate(place: number): void {
     const words = this.#words
     let hole = place << 1
@@ -79,8 +78,8 @@ class Places {
   }
 
   /**
-   * Moves the places from `place` on to `target`: at least `count`, and then up to the end of the last cluster. Returns
-   * the first place that is left.
+   * Moves at least `count` buckets, starting at `bucket`, to `target`, and continues to the end of the last cluster.
+   * Returns the first bucket that was not moved.
    */
   moveTo(target: Places, place: number, count: number): number {
     const words = this.#words
@@ -94,7 +93,7 @@ class Places {
     return at >> 1
   }
 
-  /** Adds the records of one home, without those whose reversed hash is below `from`. */
+  /** Adds the records of one home bucket to `handles`, except those whose reversed hash is below `from`. */
   collectHome(home: number, from: number, handles: number[]): void {
     const words = this.#words
     for (let at = home << 1; words[at] !== 0; at += 2) {
@@ -108,7 +107,7 @@ class Places {
     for (let at = 0; at < words.length; at += 2) if (words[at] !== 0) handles.push((words[at] as number) - 1)
   }
 
-  /** Only many equal hashes, or extremely bad luck, get here. */
+  /** Doubles the tail. Only many equal hashes, or extremely bad luck, make this necessary. */
   #lengthen(): void {
     const words = new Int32Array(2 * this.#words.length - 2 * this.homes)
     words.set(this.#words)
@@ -116,7 +115,7 @@ class Places {
   }
 }
 
-/** A hash with its 32 bits in reverse order, from 0. */
+/** Reverses the 32 bits of a hash. The result is unsigned. */
 export function reversed(hash: number): number {
   let bits = ((hash >>> 1) & 0x55555555) | ((hash & 0x55555555) << 1)
   bits = ((bits >>> 2) & 0x33333333) | ((bits & 0x33333333) << 2)
@@ -125,30 +124,32 @@ export function reversed(hash: number): number {
   return ((bits >>> 16) | (bits << 16)) >>> 0
 }
 
-/** Positions of {@link GrowingPlaces.gather} are below this. */
+/** The exclusive upper bound of the positions of {@link GrowingHashIndex.collect}. */
 export const POSITIONS = 2 ** 32
 
 /**
- * Places moved per record entered. With 1, the old places would be empty just before the new ones are half full. A
- * larger number shortens the time with two arrays, and makes each insert longer: 16 take a microsecond or two.
+ * Buckets rehashed per insert. With 1, the old index would be empty just before the new one is half full. A larger
+ * number shortens the time with two indexes, and slows each insert: 16 buckets take 1 to 2 µs.
  */
 const MOVED_PER_INSERT = 16
 
-/** That a table shrinks to. */
+/** The minimum size to which an index shrinks. */
 const LEAST_HOMES = 128
 
 /**
- * Places that double when they are half full. Each new record moves a few of them, so no put waits for all of them.
- * During the move there are two arrays. The home of a hash in the old array says where the hash belongs: homes before a
- * boundary have moved. The boundary always stops at an empty place, so no record has its home on one side of it and its
- * place on the other.
+ * A hash index that doubles when it is half full. Rehashing is incremental: each insert moves a few buckets, so no put
+ * waits for all of them.
+ *
+ * During rehashing there are two indexes. The home of a hash in the old one decides where the hash belongs: homes
+ * before a boundary have moved. The boundary always stops at an empty bucket, so no record has its home on one side of
+ * it and its bucket on the other.
  */
 export class GrowingPlaces {
   #present: Places
   #former: Places | null = null
   /** The homes below this one have moved. */
   #moved = 0
-  /** Records. */
+  /** The number of records. */
   count = 0
 
   /** @param homes a power of two */
@@ -156,13 +157,13 @@ export class GrowingPlaces {
     this.#present = new Places(homes)
   }
 
-  /** The array in which a hash has its place, if it has one. Valid until the next {@link enter} or {@link vacate}. */
+  /** The index that is responsible for a hash. The result is valid until the next {@link insert} or {@link vacate}. */
   of(hash: number): Places {
     const former = this.#former
     return former !== null && former.home(hash) >= this.#moved ? former : this.#present
   }
 
-  /** Loads the homes of hashes, during a move those in both arrays; see {@link Table.loadAnnounced}. */
+  /** Prefetches the home buckets of hashes, in both indexes during rehashing; see {@link Table.prefetch}. */
   touch(hashes: Int32Array, count: number): number {
     const sink = this.#present.touch(hashes, count)
     return this.#former === null ? sink : sink ^ this.#former.touch(hashes, count)
@@ -175,13 +176,13 @@ export class GrowingPlaces {
     this.count++
   }
 
-  /** @param place in the array {@link of} its hash */
+  /** @param bucket a bucket in the index that {@link of} returns for the hash */
   vacate(hash: number, place: number): void {
     this.of(hash).vacate(place)
     this.count--
   }
 
-  /** In no order. */
+  /** Returns all handles, unordered. */
   handles(): number[] {
     const handles: number[] = []
     this.#former?.collectHandles(handles)
@@ -190,10 +191,9 @@ export class GrowingPlaces {
   }
 
   /**
-   * One step of a walk over all records: adds some handles, and returns the position at which the walk goes on, or
-   * {@link POSITIONS} at its end. The position of a record is its hash with the bits in reverse order. Then the records
-   * of one home follow each other, whatever the number of homes: so a position holds at every replica, and while the
-   * table grows.
+   * Performs one step of a scan over all records: adds some handles, and returns the next position, or {@link
+   * POSITIONS} at the end. The position of a record is its bit-reversed hash. That keeps the records of one home
+   * adjacent whatever the number of homes, so a position is valid on every replica, and while the table grows.
    */
   gather(position: number, handles: number[]): number {
     const former = this.#former
@@ -206,7 +206,7 @@ export class GrowingPlaces {
     return (Math.floor(position / width) + 1) * width
   }
 
-  /** After many removals there are few homes again: then a walk takes as long as there are records. */
+  /** Shrinks the index after many removals, so that a scan takes time proportional to the number of records. */
   shrink(): void {
     while (this.#former !== null) this.#move(this.#former)
     const enough = 2 ** Math.ceil(Math.log2(4 * this.count + LEAST_HOMES))
@@ -231,22 +231,22 @@ export class GrowingPlaces {
 const NOTHING = new Uint8Array(0)
 
 /**
- * The keys of the commands that are probably applied next, in their order: each is hashed once, and its record is
- * looked up once. A command may be left out, and the table may have changed when a key is used.
+ * The keys of the commands that are likely to be applied next, in order. Each key is hashed and looked up only once. A
+ * command may be skipped, and the table may have changed by the time a key is used.
  */
 export class Announced {
   /** The lanes of the hash of each key. */
   lo: Int32Array = new Int32Array(0)
   hi: Int32Array = new Int32Array(0)
-  /** Its record when it was announced, or that of another key with the same `lo`; -1 if there was none. */
+  /** The record of each key at prefetch time, or that of another key with the same `lo`; -1 if there was none. */
   records: Int32Array = new Int32Array(0)
   count = 0
   #starts = new Int32Array(0)
-  /** The array with the keys, which does not change; it is let go with the last key. */
+  /** The immutable array that contains the keys. The reference is dropped after the last key. */
   #bytes: Uint8Array = NOTHING
   #next = 0
 
-  /** Forgets all, and makes room for so many keys. */
+  /** Discards all keys, and allocates space for `count` new ones. */
   begin(bytes: Uint8Array, count: number): void {
     this.#bytes = bytes
     this.count = 0
@@ -258,7 +258,7 @@ export class Announced {
     this.records = new Int32Array(count)
   }
 
-  /** The next key, `bytes[start, end)`. */
+  /** Adds the key `bytes[start, end)`. */
   add(start: number, end: number): void {
     hashKey(this.#bytes, start, end)
     const i = this.count++
@@ -267,7 +267,7 @@ export class Announced {
     this.hi[i] = hashed.hi
   }
 
-  /** The place of the key that begins at `start`, behind those that were found before; -1 if it was not announced. */
+  /** The index of the key at `start`, searching forward from the previous match; -1 if it was not prefetched. */
   find(bytes: Uint8Array, start: number): number {
     if (bytes !== this.#bytes) return -1
     const starts = this.#starts

@@ -13,14 +13,15 @@ const THE_KEY = encoder.encode('transcript')
 const NEWLINE = 0x0a
 
 /**
- * A state machine that only writes down what it executes. A command is one line of UTF-8 text without its line end; its
- * result is the number of the line in ASCII, from 1. All commands interfere, so all replicas write the same transcript.
+ * A state machine that only records the commands that it executes. A command is one line of UTF-8 text without a
+ * newline; its result is the 1-based line number in ASCII. All commands interfere, so all replicas record the same
+ * transcript.
  */
 export class PrintingMachine implements StateMachine {
   readonly #print: (line: string, number: number) => void
   #lines: string[] = []
 
-  /** @param print called for each line when it executes, and after a restore for all lines from 1 on */
+  /** @param print called for each line when it executes, and for all lines after a restore */
   constructor(print: (line: string, number: number) => void = () => {}) {
     this.#print = print
   }
@@ -50,12 +51,12 @@ export class PrintingMachine implements StateMachine {
     return write(this.#lines)
   }
 
-  /** What was printed stays as it is: the number of lines says what the transcript was. */
+  /** Lines never change, so a shallow copy captures the transcript. */
   capture(): IncrementalSnapshot {
     return { chunks: write([...this.#lines]), waitingBytes: 0, release: () => {} }
   }
 
-  /** Throws an `EpaxosError` with code `corrupt`; nothing changes then. */
+  /** Throws an `EpaxosError` with code `corrupt` for an invalid snapshot, and leaves the state unchanged. */
   restore(chunks: Iterable<Uint8Array>): void {
     const source = new ChunkReader(chunks)
     const lines: string[] = []
@@ -68,7 +69,7 @@ export class PrintingMachine implements StateMachine {
   }
 }
 
-/** `u32 count`, and per line `u32 size, text`. */
+/** Encodes the lines: `u32 count`, and `u32 size, text` per line. */
 function write(lines: readonly string[]): Iterable<Uint8Array> {
   const start = new ChunkWriter()
   start.u32(lines.length)

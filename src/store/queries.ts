@@ -4,22 +4,22 @@ import { Outcome, readResult } from './command-results.ts'
 import { type Bytes, MAX_KEY_BYTES } from './commands.ts'
 
 /**
- * Queries of the key-value store: reads of many keys, which never go through the log (`Queries` in
- * execution/machine.ts). As bytes, little-endian:
+ * The queries of the key-value store: multi-key reads that never go through the log (`Queries` in
+ * execution/machine.ts). The encoding is little-endian:
  *
  * | query | bytes |
  * |---|---|
- * | page | u8 code, u8 flags `WITH_…`, u16 length of the prefix, u16 limit, prefix, `after` (the rest) |
- * | scan | u8 code, u8 {@link ScanType}, u16 length of the prefix, u32 cursor, u16 count, prefix |
+ * | page | u8 code, u8 flags `WITH_…`, u16 prefix length, u16 limit, prefix, `after` (the rest) |
+ * | scan | u8 code, u8 {@link ScanType}, u16 prefix length, u32 cursor, u16 count, prefix |
  * | sizes | u8 code |
  *
- * And their results, behind the `u8 outcome` that all results have:
+ * Their results, after the `u8 outcome` that starts every result:
  *
  * | query | bytes |
  * |---|---|
- * | page | u32 whether there are more; per key: u32 its length, u24 length of the value, u8 type or 0, key, value |
- * | scan | u32 cursor; per key: u32 its length, key |
- * | sizes | u32 number of all keys, and 256 of `Table.marked` |
+ * | page | u32 whether there are more; per key: u32 key length, u24 value length, u8 type or 0, key, value |
+ * | scan | u32 cursor; per key: u32 key length, key |
+ * | sizes | u32 total number of keys, and the 256 counts of `Table.marked` |
  */
 export const Query = { page: 0x80, scan: 0x81, sizes: 0x82 } as const
 export type Query = (typeof Query)[keyof typeof Query]
@@ -27,41 +27,43 @@ export type Query = (typeof Query)[keyof typeof Query]
 export const PAGE_HEADER_BYTES = 6
 export const SCAN_HEADER_BYTES = 10
 export const WITH_VALUES = 1
-/** With {@link ScanType}s. Older clients would take one for a part of the length: so they are there only on demand. */
+/**
+ * Requests the {@link ScanType} of each key. It is opt-in, because older clients would read it as part of the length.
+ */
 export const WITH_TYPES = 2
 
-/** Which keys a scan finds: the types of collections follow from `collection` on, in their order. */
+/** The type filter of a scan. The collection types are numbered consecutively from `collection`. */
 export const ScanType = { any: 0, string: 1, collection: 2, none: 0xff } as const
 
-/** Keys of one page, or of one step of a scan, at most. */
+/** The maximum number of keys in a page or a scan step. */
 export const MAX_PAGE_KEYS = 1000
 
 export interface Range {
   readonly prefix?: Bytes
-  /** Only keys behind this one, which need not exist. */
+  /** Returns only keys greater than this one, which need not exist. */
   readonly after?: Bytes
-  /** How many keys, at most: 1 to 1,000, which is the default. A page with large values may have fewer. */
+  /** The maximum number of keys: 1 to 1,000 (the default). A page with large values may have fewer. */
   readonly limit?: number
 }
 
 export interface Entry {
   readonly key: Uint8Array
-  /** Empty if values were not asked for, and for a collection. */
+  /** The value; empty if values were not requested, and for a collection. */
   readonly value: Uint8Array
-  /** The {@link ScanType} of a collection, if types were asked for. */
+  /** The {@link ScanType} of a collection, if types were requested. */
   readonly type?: number
 }
 
 /**
- * Throws an `EpaxosError` with code `bad_command` for a prefix that is there, but undefined: a variable that is not set
- * would stand for all keys.
+ * Throws an `EpaxosError` with code `bad_command` if `prefix` is present but undefined: an unset variable would
+ * otherwise select all keys.
  */
 export function assertPrefix(range: Range): void {
   if (!('prefix' in range) || range.prefix !== undefined) return
   throw new EpaxosError(ErrorCode.badCommand, 'the prefix is undefined: leave it out for all keys')
 }
 
-/** A page of keys, ascending by their bytes. Throws an `EpaxosError` with code `bad_command` or `too_large`. */
+/** Builds a query for a page of keys in byte order. Throws an `EpaxosError` with code `bad_command` or `too_large`. */
 export function pageCommand(
   { prefix = '', after = '', limit = MAX_PAGE_KEYS }: Range = {},
   values = false,
@@ -78,7 +80,7 @@ export function pageCommand(
   return query
 }
 
-/** Views. Throws an `EpaxosError` with code `malformed` for anything but the result of a page. */
+/** Parses the result of a page into views. Throws an `EpaxosError` with code `malformed` if it is invalid. */
 export function readPage(result: Uint8Array): { readonly entries: Entry[]; readonly more: boolean } {
   const bytes = answerOf(result, 4)
   const entries: Entry[] = []
@@ -96,11 +98,11 @@ export function readPage(result: Uint8Array): { readonly entries: Entry[]; reado
 }
 
 /**
- * One step of a walk over all keys, in an order that is the same at all replicas and costs them nothing. A key that is
- * there during the whole walk is met once.
+ * Builds one step of a scan over all keys. The order is the same on all replicas, and needs no extra index. A key that
+ * exists during the whole scan is returned exactly once.
  *
- * @param cursor where the walk goes on, as the last step said; 0 to begin
- * @param count how many keys, at most 1,000: a step may give a few more, or fewer, or none
+ * @param cursor the cursor that the previous step returned; 0 to start
+ * @param count the desired number of keys, at most 1,000: a step may return a few more, fewer, or none
  * @param type a {@link ScanType}
  */
 export function scanCommand(
@@ -123,7 +125,9 @@ export function scanCommand(
   return query
 }
 
-/** The keys as views, and the next cursor: 0 at the end. Throws `malformed` for anything but the result of a scan. */
+/**
+ * Parses the result of a scan: views of the keys, and the next cursor (0 at the end). Throws `malformed` if invalid.
+ */
 export function readScan(result: Uint8Array): { readonly cursor: number; readonly keys: Uint8Array[] } {
   const bytes = answerOf(result, 4)
   const keys: Uint8Array[] = []
@@ -136,12 +140,12 @@ export function readScan(result: Uint8Array): { readonly cursor: number; readonl
   return { cursor: readU32(bytes, 0), keys }
 }
 
-/** How many keys there are. */
+/** Builds a query for the number of keys. */
 export function sizesCommand(): Uint8Array {
   return Uint8Array.of(Query.sizes)
 }
 
-/** `marked[n]`: of all keys, those that begin with the bytes FF n. */
+/** Parses the result of a sizes query. `marked[n]` is the number of keys that start with the bytes FF n. */
 export function readSizes(result: Uint8Array): { readonly all: number; readonly marked: readonly number[] } {
   const bytes = answerOf(result, 4 * 257)
   return { all: readU32(bytes, 0), marked: Array.from({ length: 256 }, (_, n) => readU32(bytes, 4 * n + 4)) }

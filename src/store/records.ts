@@ -7,38 +7,38 @@ const PAGE_BITS = 20
 const UNITS_PER_PAGE = 1 << (PAGE_BITS - UNIT_BITS)
 /** Records of up to this many units share pages; a larger record has an array of its own. */
 const MAX_SHARED_UNITS = 256
-/** The bit in the handle of a record that has an array of its own. */
+/** The handle bit that marks a record with its own array. */
 const ALONE = 0x4000_0000
 const MAX_PAGES = ALONE / UNITS_PER_PAGE
 
 /**
- * Memory for records, in pages: a million small records are a few arrays, not a million objects for the garbage
- * collector. Space is allocated in units of 16 bytes and reused by records with the same number of units. A record is
- * bytes; its beginning can also be read as words.
+ * A slab allocator for records: a million small records are a few arrays, not a million objects for the garbage
+ * collector. Space is allocated in units of 16 bytes and reused by records with the same number of units. A record is a
+ * range of bytes, whose start can also be read as words.
  *
- * A handle is a number from 0 to 2³¹−2: the first unit of the record, counted over all pages; or {@link ALONE} and a
- * number. Records never move, and the place of a record keeps its number of units, used or free: so whoever can tell
- * the size of each place from its contents can walk over all of them ({@link pages}, {@link firstIn}, {@link endOf}).
- * The few units at the end of a page, where the next record did not fit, are lost.
+ * A handle is a number from 0 to 2³¹−2: the first unit of the record, counted over all pages; or {@link ALONE} plus an
+ * index. Records never move, and a block keeps its size whether it is used or free. So a caller that can derive the
+ * size of each block from its contents can iterate over all blocks ({@link pages}, {@link firstIn}, {@link endOf}). The
+ * few units at the end of a page where the next record did not fit are wasted.
  */
 class Slab {
   readonly #pages: Uint8Array[] = []
   readonly #wordPages: Int32Array[] = []
-  /** Of each page, the units that were ever used. */
+  /** The number of units ever used in each page. */
   readonly #used: number[] = []
   /** Freed handles, by number of units. */
   readonly #free: number[][] = Array.from({ length: MAX_SHARED_UNITS + 1 }, () => [])
   readonly #alone: (Uint8Array | null)[] = []
   readonly #freeAlone: number[] = []
 
-  /** Room for `size` bytes, at least 4; the contents are undefined. */
+  /** Allocates `size` bytes, at least 4. The contents are undefined. */
   allocate(size: number): number {
     const units = unitsOf(size)
     if (units > MAX_SHARED_UNITS) return this.#allocateAlone(units)
     return this.#free[units]?.pop() ?? this.#allocateShared(units)
   }
 
-  /** `size` as it was allocated, or another size for which {@link fits} is true. */
+  /** @param size the allocated size, or another size for which {@link fits} is true */
   free(handle: number, size: number): void {
     if (handle >= ALONE) {
       this.#alone[handle ^ ALONE] = null
@@ -53,7 +53,7 @@ class Slab {
     return unitsOf(size) === unitsOf(present)
   }
 
-  /** Whether there is a record, or free space where there was one. */
+  /** Whether the handle refers to a block, used or free. */
   has(handle: number): boolean {
     return handle < ALONE || this.#alone[handle ^ ALONE] !== null
   }
@@ -74,7 +74,7 @@ class Slab {
     return this.#wordPages[handle >>> (PAGE_BITS - UNIT_BITS)] as Int32Array
   }
 
-  /** Loads the first words of records that share pages; see {@link Table.loadAnnounced}. The result has no meaning. */
+  /** Prefetches the first word of records in shared pages; see {@link Table.prefetch}. The result is meaningless. */
   touch(handles: Int32Array, count: number): number {
     const pages = this.#wordPages
     let sink = 0
@@ -91,22 +91,22 @@ class Slab {
     return this.#pages.length
   }
 
-  /** The handle of the first place in a page; that of the next place is as much larger as the place has units. */
+  /** The handle of the first block in a page. Adding the size of a block in units gives the next handle. */
   firstIn(page: number): number {
     return page * UNITS_PER_PAGE
   }
 
-  /** The end of the places in a page. */
+  /** The end of the blocks in a page. */
   endOf(page: number): number {
     return page * UNITS_PER_PAGE + (this.#used[page] as number)
   }
 
-  /** How many handles of records with an array of their own there are, used or free. */
+  /** The number of handles, used or free, for records with their own array. */
   get alone(): number {
     return this.#alone.length
   }
 
-  /** Their i-th handle; -1 if it is free. */
+  /** The i-th handle for a record with its own array; -1 if it is free. */
   aloneAt(i: number): number {
     return this.#alone[i] === null ? -1 : i | ALONE
   }
@@ -142,20 +142,19 @@ function unitsOf(size: number): number {
   return (size + (1 << UNIT_BITS) - 1) >>> UNIT_BITS
 }
 
-// The words at the beginning of a record; the key and the value follow them.
+// The header words of a record. The key and the value follow them.
 /** The length of the key, whether the record is free, and its generation. */
 const HEAD = 0
 /**
- * The length of the value; negative, by the highest bit, if the record has a deadline, and with the next bit if it is
- * part of a collection.
+ * The length of the value. The sign bit is set if the record has a TTL, and the next bit if it is part of a collection.
  */
 const VALUE = 1
-/** What the record adds to the hash of the whole table, two lanes. */
+/** The record's share of the table hash, in two lanes. */
 const SHARE_LO = 2
 const SHARE_HI = 3
 const HEADER_BYTES = 16
 
-// The parts of the head.
+// The bit fields of the HEAD word.
 const KEY_LENGTH_MASK = 0x7ff
 const FREE = 0x800
 const GENERATION_SHIFT = 12
@@ -164,16 +163,16 @@ const GENERATION_MASK = 0xfffff
 const VALUE_LENGTH_MASK = 0x3fff_ffff
 const TIMED = 0x8000_0000 | 0
 const COLLECTION = 0x4000_0000
-/** At the end of the memory of a record with a deadline: its stamp, two words, and its position among the deadlines. */
+/** A record with a TTL ends with three words: its stamp (two words), and its position in the expiry heap. */
 const TIMED_BYTES = 12
 const ENDED = -1
 
-/** The header and the key of a page, in units: a full page has a power of two of bytes behind them. */
+/** The size of the header and key of a page, in units. The rest of a full page is a power of two of bytes. */
 const PAGE_HEAD_UNITS = 3
 
 /**
- * Room for a part of a collection. They grow piece by piece, many at once: with few sizes, the place that one leaves
- * is soon that of another.
+ * Rounds the size of a part of a collection up to a size class. Many parts grow gradually at the same time: with few
+ * size classes, the block that one part frees is soon reused by another.
  */
 function roomy(size: number): number {
   const units = Math.max(1, unitsOf(size) - PAGE_HEAD_UNITS)
@@ -183,18 +182,18 @@ function roomy(size: number): number {
 }
 
 /**
- * The records of a table: each holds a key, its value, and what belongs to them. A record is named by its handle in the
- * slab; its bytes stay where they are until it is freed.
+ * The records of a table: each holds a key, its value, and their metadata. A record is identified by its slab handle,
+ * and its bytes do not move until it is freed.
  *
- * A record has a generation, which images use (table-image.ts): the number of the last image that has it, or that was
- * begun before the record was made.
+ * Incremental snapshots (incremental-snapshot.ts) use the generation of a record: the number of the last snapshot that
+ * contains it, or that started before the record was created.
  */
 export class Records {
-  /** Of the records that have one. */
+  /** The expiry times of the records that have a TTL. */
   readonly deadlines: Deadlines = new Deadlines(this)
   readonly #slab = new Slab()
 
-  /** A new record: the key is copied, and there is room for the value, and on demand for a deadline. */
+  /** Creates a record: copies the key, and reserves space for the value and, if `isTimed`, for an expiry time. */
   make(
     key: Uint8Array,
     start: number,
@@ -219,32 +218,32 @@ export class Records {
     this.#slab.free(record, this.#sizeOf(record))
   }
 
-  /** The record is no longer that of its key, and its deadline ends. It stays readable. */
+  /** Detaches the record from its key, and removes its expiry time. The record stays readable. */
   leave(record: number): void {
     this.endDeadline(record)
     this.#setWord(record, HEAD, this.#word(record, HEAD) | FREE)
   }
 
-  /** A record that was left is that of its key again. */
+  /** Attaches a detached record to its key again. */
   comeBack(record: number): void {
     this.#setWord(record, HEAD, this.#word(record, HEAD) & ~FREE)
   }
 
-  /** Of the record, in ms since 1970; 0 if it has none, and for -1. */
+  /** The expiry time of the record in ms since 1970; 0 if it has none, or if the record is -1. */
   deadline(record: number): number {
     const position = this.#position(record)
     return position < 0 ? 0 : this.deadlines.at(position)
   }
 
-  /** A record that was made with room for it gets a deadline. */
+  /** Sets the expiry time of a record that was created with space for one. */
   setDeadline(record: number, timeMs: number): void {
     this.#setWord(record, VALUE, this.#word(record, VALUE) | TIMED)
     this.deadlines.add(record, timeMs)
   }
 
   /**
-   * The latest time of the commands that gave the record its lifetime, in ms since 1970; 0 for one without a lifetime,
-   * for those from a backup of an older version, and for -1. A command that comes late counts from here.
+   * The latest time of the commands that set the record's TTL, in ms since 1970. The TTL of a delayed command counts
+   * from this time. Returns 0 for a record without a TTL, for one from a backup of an older version, and for -1.
    */
   stamp(record: number): number {
     if (record < 0 || this.#word(record, VALUE) >= 0) return 0
@@ -253,7 +252,7 @@ export class Records {
     return ((words[at + 1] as number) >>> 0) * 2 ** 32 + ((words[at] as number) >>> 0)
   }
 
-  /** Of a record that has a deadline. */
+  /** The record must have an expiry time. */
   setStamp(record: number, timeMs: number): void {
     const words = this.#slab.words(record)
     const at = this.#positionAt(record) - 2
@@ -268,20 +267,19 @@ export class Records {
     this.setPosition(record, ENDED)
   }
 
-  /** For {@link Deadlines}. */
+  /** Called by {@link ExpiryHeap}. */
   setPosition(record: number, position: number): void {
     this.#slab.words(record)[this.#positionAt(record)] = position
   }
 
-  /** Whether its value is that of a collection, or a page of one, and no string. */
+  /** Whether the value is a collection, or a page of one, and not a string. */
   isCollection(record: number): boolean {
     return (this.#word(record, VALUE) & COLLECTION) !== 0
   }
 
   /**
-   * Writes the value, and what the record adds to the hash of the table, if the record has room for the value; returns
-   * whether it has. One with a deadline has none, and that of a string has none for a part of a collection, or the
-   * other way round.
+   * Overwrites the value and the share of the table hash if the value fits in the record, and returns whether it does.
+   * This always fails for a record with a TTL, and between strings and parts of collections.
    */
   setValue(
     record: number,
@@ -313,10 +311,7 @@ export class Records {
     return true
   }
 
-  /**
-   * Whether the record is that of the key. It may have been freed, and be that of another key by now; -1 is that of
-   * none.
-   */
+  /** Whether the record holds the key. The record may be -1, freed, or reused for another key. */
   isOf(record: number, key: Uint8Array, start: number, end: number): boolean {
     if (record < 0 || !this.#slab.has(record)) return false
     const at = this.#slab.offset(record)
@@ -326,7 +321,7 @@ export class Records {
     return equalBytes(this.#slab.bytes(record), keyStart, keyStart + end - start, key, start, end)
   }
 
-  /** Loads the heads of records; see {@link Table.loadAnnounced}. */
+  /** Prefetches the headers of records; see {@link Table.prefetch}. */
   touch(records: Int32Array, count: number): number {
     return this.#slab.touch(records, count)
   }
@@ -335,7 +330,7 @@ export class Records {
     return this.#word(record, HEAD) & KEY_LENGTH_MASK
   }
 
-  /** The array that holds the key and the value, among others. */
+  /** The array that contains the key and the value, possibly among other records. */
   bytes(record: number): Uint8Array {
     return this.#slab.bytes(record)
   }
@@ -353,7 +348,7 @@ export class Records {
     return this.valueStart(record) + (this.#word(record, VALUE) & VALUE_LENGTH_MASK)
   }
 
-  /** Below 0 if the key of the record comes before `key[start, end)`, 0 if it is the same. */
+  /** Negative if the key of the record sorts before `key[start, end)`, 0 if they are equal. */
   compareKey(record: number, key: Uint8Array, start: number, end: number): number {
     return compareBytes(this.bytes(record), this.keyStart(record), this.valueStart(record), key, start, end)
   }
@@ -381,8 +376,8 @@ export class Records {
   }
 
   /**
-   * All places in the order of memory, used or free, as far as there were any when the walk began: the record that is
-   * there, or -1. Records may be made, changed and freed between two steps.
+   * Iterates in memory order over all blocks that existed at the start: yields the record, or -1 for a free block.
+   * Records may be created, changed and freed between two steps.
    */
   *places(): Iterable<number> {
     const slab = this.#slab
@@ -402,13 +397,13 @@ export class Records {
     return (value & COLLECTION) === 0 ? size : roomy(size)
   }
 
-  /** Among the deadlines; {@link ENDED} if it has none. */
+  /** The position of the record in the expiry heap; {@link NOT_IN_HEAP} if it has no expiry time. */
   #position(record: number): number {
     if (record < 0 || this.#word(record, VALUE) >= 0) return ENDED
     return this.#slab.words(record)[this.#positionAt(record)] as number
   }
 
-  /** The last word of its memory, among the words of the slab. */
+  /** The index of the last word of the record, which stores its heap position. */
   #positionAt(record: number): number {
     return (this.#slab.offset(record) >> 2) + 4 * unitsOf(this.#sizeOf(record)) - 1
   }
@@ -422,5 +417,5 @@ export class Records {
   }
 }
 
-/** Generations are numbers below this: the next one after the last is 0. */
+/** Generations wrap around to 0 at this number. */
 export const GENERATIONS = GENERATION_MASK + 1

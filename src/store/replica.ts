@@ -25,8 +25,8 @@ export class Replica<Machine extends StateMachine = StateMachine> extends Consen
   readonly keys: KeyValueMachine | null
 
   /**
-   * Opens the data directory, replays the journal, listens and connects. Resolves when the replica takes part, ready or
-   * not.
+   * Opens the data directory, replays the journal, listens, and connects to the peers. Resolves once the replica
+   * participates in the cluster, which may be before it is ready.
    */
   static override async open<Machine extends StateMachine>(
     options: ReplicaOptions<Machine>,
@@ -36,7 +36,7 @@ export class Replica<Machine extends StateMachine = StateMachine> extends Consen
     return replica
   }
 
-  /** Like {@link open}, but without the start: for servers that want to answer "not ready" in the meantime. */
+  /** Like {@link open}, but does not start the replica, so that a server can respond "not ready" during startup. */
   static override create<Machine extends StateMachine>(options: ReplicaOptions<Machine>): Promise<Replica<Machine>> {
     return ConsensusReplica.assemble(options, (parts) => new Replica<Machine>(parts))
   }
@@ -50,8 +50,9 @@ export class Replica<Machine extends StateMachine = StateMachine> extends Consen
   }
 
   /**
-   * Calls a command of a `jsonMachine`, and resolves with its answer. Rejects with a `CommandError` like {@link
-   * propose}; if the function throws, with code `command_failed` and its message, and nothing has changed.
+   * Calls a command of a `jsonMachine`, and resolves with its result. Rejects with a `CommandError` like {@link
+   * propose}. If the function throws, the error has code `command_failed` and the thrown message, and nothing has
+   * changed.
    */
   async call<Name extends JsonName<Machine>>(
     name: Name,
@@ -68,13 +69,15 @@ export class Replica<Machine extends StateMachine = StateMachine> extends Consen
     return parse(await this.request(group, machine.reads(name) ? 'linearizable' : 'log'))
   }
 
-  // The calls of a key-value store: for a replica whose machine is a `KeyValueStore`. They are those of `Client`.
+  // Sets a key. This call and the following ones require a `KeyValueStore`, and behave like those of `Client`.
 
   async put(key: Bytes, value: Bytes, options: PutOptions = {}): Promise<void> {
     return this.#call(() => calls.put(key, value, options))
   }
 
-  /** The value as text; null if there is none. It is read without the log. */
+  /**
+   * Resolves with the value as text, or null if the key does not exist. The read is linearizable, and bypasses the log.
+   */
   async get(key: Bytes): Promise<string | null> {
     this.#assertKeys()
     const { command, parse } = built(() => calls.get(key))
@@ -100,7 +103,7 @@ export class Replica<Machine extends StateMachine = StateMachine> extends Consen
     return parse(await this.propose(command))
   }
 
-  /** Another machine would take the bytes for a command of its own. */
+  /** Another state machine would misinterpret the bytes as one of its own commands. */
   #assertKeys(): void {
     if (this.#machine instanceof KeyValueMachine) return
     const why = 'this call is for a KeyValueStore: for another state machine there is propose()'

@@ -6,10 +6,10 @@ import type { Users } from './users.ts'
 
 /** What the servers need from a replica: its requests, and read access to the local state of the store. */
 export interface StoreRequests extends Requests {
-  /** Who there is, in the state of this replica; null if its state machine knows no users. */
+  /** The users in the local state; null if the state machine has no users. */
   readonly users: Users | null
 
-  /** Says whether keys change in the state of this replica; null if its machine is no key-value store. */
+  /** Inspects and watches keys in the local state; null if the state machine is not a key-value store. */
   readonly keys: Pick<
     KeyValueMachine,
     'has' | 'progressOf' | 'sizeOf' | 'texts' | 'typeOf' | 'undeliveredOf' | 'watch' | 'unwatch'

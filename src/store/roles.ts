@@ -2,11 +2,11 @@ import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
 import { equalBytes, readU16, writeU16 } from '../consensus/execution/bytes.ts'
 import { nameStart } from './databases.ts'
 
-/** What a user may do with the keys that have a prefix. Each role includes those before it. */
+/** What a user may do with the keys under a prefix. Each role includes the roles before it. */
 export const Role = { read: 1, write: 2, admin: 3 } as const
 export type Role = (typeof Role)[keyof typeof Role]
 
-/** A role for all keys that begin so; an empty prefix stands for everything, not only for keys. */
+/** A role for all keys with a prefix. The empty prefix covers everything, including operations without keys. */
 export interface Grant {
   readonly role: Role
   readonly prefix: Uint8Array
@@ -15,13 +15,13 @@ export interface Grant {
 export const MAX_GRANTS = 32
 export const MAX_PREFIX_BYTES = 256
 
-/** The prefix of everything. */
+/** The empty prefix, which covers everything. */
 export const EVERYTHING: Uint8Array = new Uint8Array(0)
 
-/** All that a user may do. In bytes: `u8 number of grants`, and per grant `u8 role, u16 length of prefix, prefix`. */
+/** All grants of a user. Encoding: `u8 number of grants`, and per grant `u8 role, u16 prefix length, prefix`. */
 export class Roles {
   readonly grants: readonly Grant[]
-  /** What these were read from, or are written as. */
+  /** The encoded grants. */
   readonly bytes: Uint8Array
 
   /** Throws an `EpaxosError` with code `too_large`. */
@@ -30,7 +30,7 @@ export class Roles {
     this.bytes = bytes
   }
 
-  /** Whether the role is given for the key `bytes[start, end)`; or for all keys that begin with these bytes. */
+  /** Whether the role is granted for the key `bytes[start, end)`, and so for all keys with that prefix. */
   has(role: Role, bytes: Uint8Array = EVERYTHING, start = 0, end: number = bytes.length): boolean {
     const from = nameStart(bytes, start, end)
     for (const grant of this.grants) {
@@ -41,7 +41,7 @@ export class Roles {
     return false
   }
 
-  /** Whether whoever has these roles may give the others, and take them away. */
+  /** Whether a user with these roles may grant and revoke `others`. */
   manages(others: Roles): boolean {
     const isAdmin = this.grants.some(({ role }) => role === Role.admin)
     return isAdmin && others.grants.every(({ prefix }) => this.has(Role.admin, prefix))
@@ -51,7 +51,7 @@ export class Roles {
 export const NO_ROLES: Roles = new Roles([])
 export const ALL_ROLES: Roles = new Roles([{ role: Role.admin, prefix: EVERYTHING }])
 
-/** The roles in `bytes[start, end)`; null if that is something else. */
+/** Parses the roles in `bytes[start, end)`; null if they are malformed. */
 export function readRoles(bytes: Uint8Array, start: number, end: number): Roles | null {
   const grants: Grant[] = []
   const count = start < end ? (bytes[start] as number) : Number.POSITIVE_INFINITY
@@ -85,7 +85,7 @@ function written(grants: readonly Grant[]): Uint8Array {
 
 const NAMES: readonly string[] = Object.keys(Role)
 
-/** A role as people write it, `ROLE` or `ROLE:PREFIX`. Throws an `EpaxosError` with code `malformed`. */
+/** Parses `ROLE` or `ROLE:PREFIX`. Throws an `EpaxosError` with code `malformed`. */
 export function parseGrant(text: string): Grant {
   const [, name = '', prefix = ''] = /^(\w+)(?::(.*))?$/s.exec(text) ?? []
   const role = Role[name as keyof typeof Role]
@@ -95,7 +95,7 @@ export function parseGrant(text: string): Grant {
   return { role, prefix: new TextEncoder().encode(prefix) }
 }
 
-/** As {@link parseGrant} reads it. Bytes that are not UTF-8 are shown as U+FFFD. */
+/** The inverse of {@link parseGrant}. Bytes that are not UTF-8 are shown as U+FFFD. */
 export function grantText({ role, prefix }: Grant): string {
   const name = NAMES[role - 1] as string
   return prefix.length === 0 ? name : `${name}:${new TextDecoder().decode(prefix)}`

@@ -14,72 +14,73 @@ import {
 import { type Roles, readRoles } from './roles.ts'
 
 /**
- * The payload of a script, little-endian: the time and a seed for its commands, which the replica fills in that takes
- * it; `u8 flags, u8 database, u16 number of keys, u32 seed of Lua, u32 length of the text`, the text, the keys (`u16
- * length`, bytes) and the arguments (`u32 length`, bytes). With the flag `limited`, the roles of its user stand before
- * the arguments, like one of them. The highest bits of the database are {@link TextForm}, and {@link NO_MEMORY}.
+ * The payload of a script, little-endian: the time and a seed for its commands, both filled in by the receiving
+ * replica; `u8 flags, u8 database, u16 number of keys, u32 Lua seed, u32 text length`; the text; the keys (`u16
+ * length`, bytes); and the arguments (`u32 length`, bytes). With the flag `limited`, the user's roles are encoded as an
+ * extra first argument. The high bits of the database byte hold {@link TextForm} and {@link NO_MEMORY}.
  */
 const FLAGS_AT = TIME_BYTES + SEED_BYTES
 const TEXT_START = FLAGS_AT + 12
 
 const Flag = { everything: 1, readOnly: 2, version3: 4, limited: 8 } as const
 
-/** What stands in the place of the text. */
+/** What the text field of a script command contains. */
 export const TextForm = {
   text: 0,
-  /** The text, which the store keeps from then on: script-texts.ts. */
+  /** The source, which the store also adds to its script cache: script-texts.ts. */
   kept: 0x40,
-  /** The SHA-1 of a text that the store keeps. */
+  /** The SHA-1 of a source in the script cache. */
   name: 0x80,
 } as const
 export type TextForm = (typeof TextForm)[keyof typeof TextForm]
 const DATABASE_MASK = 0x1f
 const NO_MEMORY = 0x20
 
-/** From this bit on the flags have the room of the reply: 0 for the most, n for {@link LEAST_ROOM} · 2ⁿ⁻¹. */
+/** From this bit on, the flags encode the reply budget: 0 for the maximum, n for {@link MIN_REPLY_BUDGET} · 2ⁿ⁻¹. */
 const ROOM_SHIFT = 4
 const LEAST_ROOM = 1024
 
 export const MAX_SCRIPT_REPLY_BYTES: number = MAX_TRANSACTION_RESULT_BYTES
 
-/** The least room that a command can state for a reply of so many bytes. */
+/** The smallest encodable reply budget that fits a reply of this size. */
 export function roomFor(bytes: number): number {
   return Math.min(LEAST_ROOM * 2 ** Math.ceil(Math.log2(Math.max(bytes / LEAST_ROOM, 1))), MAX_SCRIPT_REPLY_BYTES)
 }
 
 export interface Script {
-  /** In Lua 5.1, or its SHA-1. */
+  /** The Lua 5.1 source, or its SHA-1. */
   readonly text: Uint8Array
-  /** By default it is the text, and nothing else. */
+  /** What `text` contains. The default is the source, which is not cached. */
   readonly form?: TextForm
-  /** The keys of the store that it may touch. */
+  /** The store keys that the script may access. */
   readonly keys: readonly Uint8Array[]
   readonly args: readonly Uint8Array[]
-  /** Which of the databases of Redis it begins in. */
+  /** The Redis database in which the script starts. */
   readonly database: number
-  /** Where its random numbers begin: 32 bits. */
+  /** The 32-bit seed of `math.random`. */
   readonly seed: number
-  /** The version of the protocol in which its reply is written. */
+  /** The RESP version of the reply. */
   readonly version: 2 | 3
   readonly isReadOnly: boolean
-  /** Memory is short where it was sent: before it has changed something, it adds nothing. */
+  /** The sending replica is low on memory: the script may not add data unless it has already written something. */
   readonly lacksMemory?: boolean
-  /** Its commands do no more than these allow; null, as by default, if it may do everything. */
+  /** The roles that limit the commands of the script; null (the default) for no limits. */
   readonly roles?: Roles | null
   /**
-   * With a longer reply nothing is done, and the outcome is `cramped`: then {@link roomyScript} can be sent. One that
-   * {@link roomFor} gives; by default the most, beyond which the outcome is `tooLarge`.
+   * The maximum reply size, as returned by {@link replyBudgetFor}. A longer reply rolls the script back with the
+   * outcome `replyTooLarge`; the caller can then resend it with {@link withMaxReplyBudget}. The default is the maximum,
+   * above which the outcome is `tooLarge`.
    */
   readonly room?: number
 }
 
-/** A script on its way through a replica. */
+/** A script as a replica decodes it. */
 export interface SentScript extends Script {
-  /** Ms since 1970; null if the replica that took it did not know the time. */
+  /** The time in ms since 1970; null if the receiving replica did not know the agreed time. */
   readonly nowMs: number | null
-  /** No other command has it, whatever a client sends: the names of pages are made of it. */
+  /** A seed that is unique to this command whatever the client sends. Page names are derived from it. */
   readonly ownSeed: readonly [number, number]
-  /** It may touch any key, so everything waits for it. */
+  /** The script may access any key, so it interferes with all commands. */
   readonly isWide: boolean
   readonly roles: Roles | null
   readonly room: number
@@ -87,8 +88,8 @@ export interface SentScript extends Script {
 }
 
 /**
- * Runs a script. The outcome is `undeclared`, and nothing is changed, if it touches a key that is not among its keys:
- * then {@link wideScript} can be sent. Throws the errors of the other builders.
+ * Builds a command that runs a script. If the script accesses an undeclared key, nothing is changed and the outcome is
+ * `undeclared`; the caller can then resend it with {@link wideScript}. Throws like the other builders.
  */
 export function scriptCommand(script: Script): Uint8Array {
   const { text, keys, database, seed, version, isReadOnly, roles = null } = script
@@ -125,17 +126,19 @@ export function scriptCommand(script: Script): Uint8Array {
   return item(Code.script, EMPTY, payload)
 }
 
-/** The same command; if it is a script, one that may touch any key. */
+/** Returns a copy of a script command that may access any key. Other commands are returned unchanged. */
 export function wideScript(command: Uint8Array): Uint8Array {
   return withFlags(command, (flags) => flags | Flag.everything)
 }
 
-/** The same command; if it is a script, one whose reply may have the most bytes. */
+/** Returns a copy of a script command with the maximum reply budget. Other commands are returned unchanged. */
 export function roomyScript(command: Uint8Array): Uint8Array {
   return withFlags(command, (flags) => flags & ((1 << ROOM_SHIFT) - 1))
 }
 
-/** The same script with its text, which the store keeps; null for another command, or if the text is not known. */
+/**
+ * Replaces the SHA-1 in a script command with the source, to be cached; null for other commands or an unknown SHA-1.
+ */
 export function withText(command: Uint8Array, textOf: (name: Uint8Array) => Uint8Array | undefined): Uint8Array | null {
   const start = ITEM_HEADER_BYTES
   const script = command[0] === Code.script ? readScript(command, start, command.length) : null
@@ -153,7 +156,7 @@ function withFlags(command: Uint8Array, change: (flags: number) => number): Uint
   return changed
 }
 
-/** The script whose payload is `bytes[start, end)`, with views into it; null if it is none. */
+/** Parses the payload `bytes[start, end)` into views; null if it is malformed. */
 export function readScript(bytes: Uint8Array, start: number, end: number): SentScript | null {
   if (end - start < TEXT_START) return null
   const textStart = start + TEXT_START

@@ -3,16 +3,16 @@ import { fromLatin1, latin1 } from '../consensus/execution/bytes.ts'
 import { type ChunkReader, ChunkWriter, type Lanes, lanesOf } from '../consensus/execution/chunks.ts'
 import { MAX_VALUE_BYTES } from './commands.ts'
 
-/** Of all texts; the one that came first goes first. */
+/** The limit for all sources together. The oldest one is evicted first. */
 const MAX_BYTES = 16 << 20
 
-/** The length of a name: a SHA-1. */
+/** The name of a script is its SHA-1. */
 export const NAME_BYTES = 20
 
 /**
- * The texts of scripts, by their SHA-1, in the order in which they came: a script of 40 kB goes through the log once,
- * and then only its name does. Whatever brings a text waits for all others that bring or name one, so all replicas have
- * the same.
+ * The replicated script cache: sources by SHA-1, in insertion order. A 40 kB script goes through the log once, and
+ * afterwards only its SHA-1 does. A command that adds a source interferes with all others that add or name one, so all
+ * replicas have the same cache.
  */
 export class ScriptTexts {
   readonly #texts = new Map<string, Uint8Array>()
@@ -48,12 +48,12 @@ export class ScriptTexts {
     this.hash = { lo: (this.hash.lo + sign * lo) | 0, hi: (this.hash.hi + sign * hi) | 0 }
   }
 
-  /** The part of an image, as they are now: it is read later, while others come. */
+  /** Returns the snapshot section for the current sources. The cache may change while the section is being read. */
   image(): Iterable<Uint8Array> {
     return chunksOf([...this.#texts])
   }
 
-  /** Reads what {@link image} gives. Throws an `EpaxosError` with code `corrupt`. */
+  /** Reads what {@link snapshot} wrote. Throws an `EpaxosError` with code `corrupt`. */
   read(source: ChunkReader): void {
     for (let left = source.u32(); left > 0; left--) {
       const name = source.bytes(NAME_BYTES)
@@ -63,7 +63,7 @@ export class ScriptTexts {
     }
   }
 
-  /** Holds from now on what the others do. */
+  /** Replaces the contents with those of `others`. */
   become(others: ScriptTexts): void {
     this.#texts.clear()
     for (const [name, text] of others.#texts) this.#texts.set(name, text)

@@ -12,49 +12,49 @@ import type { ScriptTexts } from './script-texts.ts'
 import type { Table } from './table.ts'
 import { applyTransaction } from './transaction.ts'
 
-/** How far a script got before it touched the key is not known: the most that one may take. */
+/** How long a script ran before it accessed an undeclared key is unknown, so it is charged the maximum. */
 const UNDECLARED_WORK = 6_000_000
 
 export interface ScriptEnding {
-  /** Valid until the next run. */
+  /** The reply is valid until the next run. */
   readonly reply: Uint8Array
-  /** What it did must be taken back. */
+  /** The script was aborted, and its changes must be rolled back. */
   readonly isCutOff: boolean
-  /** It was cut off because one of its commands needs the time, and the script was stamped without it. */
+  /** The script was aborted because one of its commands needs the agreed time, and it was stamped without it. */
   readonly lacksTime?: boolean
-  /** About how long it took, in ns; the same at every replica. */
+  /** The estimated running time in ns, which is the same on every replica. */
   readonly work: number
 }
 
-/** A script that can run: its text is there, and its SHA-1. */
+/** A script whose source and SHA-1 are both known. */
 export interface FoundScript extends SentScript {
   readonly name: Uint8Array
 }
 
-/** Runs scripts, with no more than their roles allow; it must do the same at every replica. */
+/** Runs scripts within the limits of their roles. An implementation must behave identically on every replica. */
 export interface ScriptRunner {
   /**
-   * @param apply does a command of the store, or answers a scan or a count of its keys. Throws an `EpaxosError` for
-   *   what the store refuses. Pass on whatever else it throws: that ends the script, or the replica
+   * @param apply applies a store command, a scan or a sizes query, and throws an `EpaxosError` if the store refuses it.
+   * The runner must propagate any other error, which aborts the script or stops the replica.
    */
   run(script: FoundScript, apply: (command: Uint8Array) => Applied): ScriptEnding
   /** The SHA-1 of a text. */
   nameOf(text: Uint8Array): Uint8Array
 }
 
-/** What a command of a script did. */
+/** The result and the cost of a command that a script called. */
 export interface Applied {
-  /** Valid until the next one. */
+  /** The result is valid until the next command. */
   readonly result: Uint8Array
-  /** Of values that it read or wrote: a small command may rewrite a large value. The same at every replica. */
+  /** The value bytes read or written, the same on every replica. A small command may rewrite a large value. */
   readonly bytes: number
 }
 
-/** A script touched a key that is not among its keys. */
+/** Thrown when a script accesses a key that it did not declare. */
 class Undeclared extends Error {}
 
 const keys = new FootprintBuilder()
-/** Takes the results of the commands of scripts. */
+/** The buffer for the results of the commands that scripts call. */
 const results = new ResultBuffer()
 const KEPT_BYTES = 64 << 10
 
@@ -80,7 +80,7 @@ export function applyScript(
   if (sent.form === TextForm.kept) texts.keep(name, text)
   const script = { ...sent, text, name }
   const declared = script.isWide ? null : hashesOf(script.keys)
-  // The replica counts on in the first word, for its next commands: the script does so in the other one.
+  // The replica increments the first word for its next commands, so the script increments the other one.
   const seeds = new Seeds(script.ownSeed[1], script.ownSeed[0])
   const apply = (command: Uint8Array) => applyTo(table, command, script, declared, seeds)
   let ending: ScriptEnding | null = null
@@ -98,7 +98,7 @@ export function applyScript(
 
 function tellEnding(ending: ScriptEnding | null, room: number, result: ResultBuffer): Outcome {
   if (ending === null) {
-    // Its client sends it again, and what it has sent behind it must not overtake.
+    // The client resends the script, and the commands pipelined after it must not overtake it.
     result.halt()
     result.addWork(UNDECLARED_WORK)
     return tell(Outcome.undeclared, result)
@@ -142,13 +142,13 @@ function applyTo(
   return { result: results.all.subarray(0, results.end), bytes }
 }
 
-/** A command may walk over so much of a collection; beyond that it counts, however short the answer is. */
+/** A command may traverse this many bytes of a collection for free. The rest is charged, however short the reply is. */
 const FREE_BYTES = 4096
 
-/** Looking at a key takes as long as so many bytes of values. */
+/** Visiting a key costs as much as this many value bytes. */
 const KEY_BYTES = 256
 
-/** Answers a query of queries.ts, which may meet any key. */
+/** Executes a query of queries.ts, which may read any key. */
 function ask(table: Table, query: Uint8Array, declared: ReadonlySet<string> | null): Applied {
   if (declared !== null) throw new Undeclared()
   results.clear(0, KEPT_BYTES)

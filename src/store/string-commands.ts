@@ -19,20 +19,20 @@ import {
 } from './commands.ts'
 import { assertPrefix } from './queries.ts'
 
-// The commands beyond put, get, delete and increment: all that Redis can do with strings and their deadlines. They
-// throw the errors of the other builders.
+// Builders for the remaining Redis string and TTL commands, beyond put, get, delete and increment. They throw the same
+// errors as the builders in commands.ts.
 
 export type { Lifetime }
 
 export interface SetOptions {
   readonly onlyIf?: 'absent' | 'present'
-  /** The key has no deadline if it is left out; `keep`: it has the same as before. */
+  /** When the key expires; `keep` retains its current expiry time. By default the key does not expire. */
   readonly ttl?: Lifetime | 'keep'
-  /** The result has the value that the key had: see `oldValue`. */
+  /** Returns the previous value in the result: see `oldValue`. */
   readonly returnOld?: boolean
 }
 
-/** Puts a value. The outcome is `unmet` if `onlyIf` does not hold: then nothing is changed. */
+/** Sets a key. If `onlyIf` does not hold, nothing is changed and the outcome is `unmet`. */
 export function setCommand(key: Bytes, value: Bytes, options: SetOptions = {}): Uint8Array {
   assertNames('a set', options, ['onlyIf', 'ttl', 'returnOld'])
   const { onlyIf, ttl, returnOld = false } = options
@@ -47,8 +47,8 @@ export function setCommand(key: Bytes, value: Bytes, options: SetOptions = {}): 
 }
 
 /**
- * Changes the deadline of a key; `persist` removes it. A deadline that has passed deletes the key at once. The outcome
- * is `absent`, or `unmet` if `onlyIf` does not hold, or if there was no deadline to remove.
+ * Sets the TTL of a key; `persist` removes it. An expiry time in the past deletes the key immediately. The outcome is
+ * `absent` if the key does not exist, and `unmet` if `onlyIf` does not hold or there was no TTL to remove.
  */
 export function expireCommand(
   key: Bytes,
@@ -71,22 +71,22 @@ export function getAndDeleteCommand(key: Bytes): Uint8Array {
   return item(Code.getAndDelete, key, EMPTY)
 }
 
-/** Whether there is such a key: `done` or `absent`. */
+/** Checks whether a key exists: the outcome is `done` or `absent`. */
 export function existsCommand(key: Bytes): Uint8Array {
   return item(Code.exists, key, EMPTY)
 }
 
-/** Adds the decimal number `by`, for example `-1.5` or `2e3`. The result has up to 17 digits behind the point. */
+/** Adds the decimal number `by`, for example `-1.5` or `2e3`. The result has up to 17 decimal places. */
 export function incrementFloatCommand(key: Bytes, by: string): Uint8Array {
   return item(Code.addFloat, key, valueBytes(by))
 }
 
-/** The result is the new length in ASCII, also that of {@link setRangeCommand}. */
+/** Appends to a value. The result is the new length in ASCII, as for {@link setRangeCommand}. */
 export function appendCommand(key: Bytes, bytes: Bytes): Uint8Array {
   return item(Code.append, key, valueBytes(bytes))
 }
 
-/** Overwrites a part of the value; what is missing before it becomes zeros. No bytes change nothing. */
+/** Overwrites part of a value, padding it with zeros up to `offset`. Empty `bytes` change nothing. */
 export function setRangeCommand(key: Bytes, offset: number, bytes: Bytes): Uint8Array {
   const part = valueBytes(bytes)
   const payload = new Uint8Array(4 + part.length)
@@ -95,7 +95,7 @@ export function setRangeCommand(key: Bytes, offset: number, bytes: Bytes): Uint8
   return item(Code.setRange, key, payload)
 }
 
-/** Bit 0 is the highest of the first byte. The result is the old bit in ASCII. */
+/** Sets a bit. Bit 0 is the most significant bit of the first byte. The result is the old bit in ASCII. */
 export function setBitCommand(key: Bytes, offset: number, bit: 0 | 1): Uint8Array {
   const payload = new Uint8Array(5)
   writeU32(payload, 0, offsetOf(offset))
@@ -103,21 +103,22 @@ export function setBitCommand(key: Bytes, offset: number, bit: 0 | 1): Uint8Arra
   return item(Code.setBit, key, payload)
 }
 
-/** The value and its deadline get another key. The outcome is `unmet` if `to` must be absent and is not. */
+/** Moves the value and its TTL to another key. The outcome is `unmet` if `onlyIfAbsent` is set and `to` exists. */
 export function renameCommand(from: Bytes, to: Bytes, onlyIfAbsent = false): Uint8Array {
   return item(Code.rename, from, flagAndKey(onlyIfAbsent, to))
 }
 
-/** Like {@link renameCommand}, but `from` stays. */
+/** Like {@link renameCommand}, but keeps `from`. */
 export function copyCommand(from: Bytes, to: Bytes, replace = false): Uint8Array {
   return item(Code.copy, from, flagAndKey(!replace, to, TIME_BYTES + SEED_BYTES))
 }
 
 /**
- * Deletes all keys that begin with `prefix`, except those that begin with `except`. Everything waits for it. The result
- * is their number in ASCII. The outcome is `tooLarge`, and none is deleted, if some keys stay and there are more than
- * 20,000 in all. The reserved keys, under `locks/` and `leaders/`, always stay. An `except` of the single byte FF keeps
- * the Redis databases other than 0, but not the keys that begin with FF 00 (databases.ts).
+ * Deletes all keys that start with `prefix`, except those that start with `except`. The command interferes with all
+ * others. The result is the number of deleted keys in ASCII. If some keys would remain and the store has more than
+ * 20,000, nothing is deleted and the outcome is `tooLarge`. The reserved keys, under `locks/` and `leaders/`, always
+ * remain. An `except` of the single byte FF keeps the Redis databases other than 0, but not the keys that start with FF
+ * 00 (databases.ts).
  */
 export function clearCommand(range: { readonly prefix?: Bytes; readonly except?: Bytes } = {}): Uint8Array {
   assertNames('a clearing', range, ['prefix', 'except'])
@@ -126,14 +127,14 @@ export function clearCommand(range: { readonly prefix?: Bytes; readonly except?:
   return item(Code.clear, prefix, except.length === 0 ? EMPTY : keyBytesOf(except))
 }
 
-/** Deletes a key if its deadline is still this one: how keys expire. */
+/** Deletes a key if it still has this expiry time. Replicas propose this command to expire keys. */
 export function lapseCommand(key: Bytes, deadlineMs: number): Uint8Array {
   const payload = new Uint8Array(TIME_BYTES)
   writeU64(payload, 0, deadlineMs)
   return item(Code.lapse, key, payload)
 }
 
-/** Another word would count as `always`. */
+/** Rejects unknown names, which would otherwise be encoded as `always`. */
 function codeOf<Name extends string>(codes: { readonly [name in Name]: number }, name: Name): number {
   if (Object.hasOwn(codes, name)) return codes[name]
   throw new EpaxosError(ErrorCode.badCommand, `onlyIf is ${Object.keys(codes).join(', ')}, not ${name}`)

@@ -9,17 +9,17 @@ import { MARK, type Table } from './table.ts'
 const DECIMAL = /^([+-]?)(\d*)\.?(\d*)(?:e([+-]?\d{1,4}))?$/i
 const INFINITY = /^[+-]?inf(inity)?$/i
 
-/** The result for a sum that is infinite, or larger than any number that is written out. */
+/** The result for a sum that is infinite, or has too many digits to write out. */
 export const INFINITE = 'infinite'
 
-/** Digits behind the point that a sum keeps; the rest is rounded, half to even. */
+/** The decimal places that a sum keeps. The rest is rounded half to even. */
 const DIGITS = 17
 
-/** The longest text that is a number, and the most digits of a sum before the point. */
+/** The maximum length of a number as text, and the maximum number of integer digits of a sum. */
 export const MAX_NUMBER_LENGTH = 255
 const MAX_WHOLE_DIGITS = 309
 
-/** With a higher power of ten any digits are infinite, and with a lower one 0: to count with them would take long. */
+/** Beyond this exponent a number counts as infinite or as 0, because exact arithmetic would be slow. */
 const MAX_SCALE = 600
 
 /** A decimal number, exactly: `digits / 10^scale`. */
@@ -29,8 +29,8 @@ interface Decimal {
 }
 
 /**
- * The sum of two decimal numbers, without an exponent. It is exact, unlike that of floating-point numbers: 0.1 and 0.2
- * are 0.3. Null if one of them is not a number; {@link INFINITE} if the sum has no digits.
+ * Adds two decimal numbers, and formats the sum without an exponent. Unlike floating-point addition it is exact: 0.1 +
+ * 0.2 is 0.3. Returns null if an operand is not a number, and {@link INFINITE} if the sum is out of range.
  */
 export function addDecimals(one: string, other: string): string | null {
   const [a, b] = [parse(one), parse(other)]
@@ -62,7 +62,7 @@ function rounded(number: bigint, places: number): bigint {
   return quotient + (number < 0n ? -1n : 1n)
 }
 
-/** @param number in units of the last digit behind the point */
+/** @param number in units of the last decimal place */
 function write(number: bigint): string {
   const digits = String(number < 0n ? -number : number).padStart(DIGITS + 1, '0')
   const [whole, fraction] = [digits.slice(0, -DIGITS), digits.slice(-DIGITS).replace(/0+$/, '')]
@@ -70,15 +70,15 @@ function write(number: bigint): string {
   return `${number < 0n ? '-' : ''}${whole}${fraction === '' ? '' : `.${fraction}`}`
 }
 
-// Operations that change a part of a value, or move it. A changed value keeps its deadline.
+// The operations that change part of a value, or move it. A changed value keeps its TTL.
 
-/** A key of this one byte is not among {@link Table.marked}. */
+/** {@link Table.marked} does not count the key that consists of this byte alone. */
 const MARK_ALONE = Uint8Array.of(MARK)
 
-/** Looking at so many keys takes about a tenth of a second, in which nothing else happens. */
+/** Visiting this many keys blocks the event loop for about 100 ms. */
 const MAX_LOOKS = 20_000
 
-/** Digits of 2⁵³−1. */
+/** The number of digits of 2⁵³−1. */
 const MAX_DIGITS = 16
 const MINUS = 0x2d
 const ZERO = 0x30
@@ -86,8 +86,8 @@ const ZERO = 0x30
 const INTEGER = /^(0|-?[1-9]\d{0,18})$/
 
 /**
- * The number that a value is: decimal digits, no sign except `-`, no leading zeros, within ±(2⁵³−1). NaN for anything
- * else, and 0 without an entry.
+ * Parses a value as a counter: decimal digits, an optional `-`, no leading zeros, within ±(2⁵³−1). Returns NaN for any
+ * other value, and 0 for an absent key.
  */
 function counterOf({ records }: Table, entry: number): number {
   if (entry < 0) return 0
@@ -134,7 +134,7 @@ export function add(table: Table, item: Item, result: ResultBuffer): Outcome {
   const [low, high] = [readU32(bytes, keyEnd), readU32(bytes, keyEnd + 4) | 0]
   const value = counterOf(table, entry)
   const sum = value + high * 2 ** 32 + low
-  // Mostly all three are small; a step that is not safe gives no safe sum, or an exact one.
+  // Fast path: usually all three are safe integers, and then the sum is exact.
   if (Number.isSafeInteger(value) && Number.isSafeInteger(high * 2 ** 32 + low) && Number.isSafeInteger(sum)) {
     return putText(table, item, String(sum), result)
   }
@@ -186,7 +186,9 @@ export function setBit(table: Table, item: Item, result: ResultBuffer): Outcome 
   return tellText(wasSet ? '1' : '0', result)
 }
 
-/** The other key, `bytes[other, end)`, gets what the key has, or a copy of it. A flag stands before the other key. */
+/**
+ * Moves or copies the value to the target key `bytes[other, end)`. The byte before that key is the only-if-absent flag.
+ */
 export function moveTo(table: Table, item: Item, other: number, isCopy: boolean, result: ResultBuffer): Outcome {
   const { bytes, keyStart, keyEnd, end, entry } = item
   if (end - other > MAX_KEY_BYTES) return tell(Outcome.invalid, result)
@@ -196,7 +198,7 @@ export function moveTo(table: Table, item: Item, other: number, isCopy: boolean,
   if (equalBytes(bytes, keyStart, keyEnd, bytes, other, end)) return tell(Outcome.done, result)
   const { records } = table
   const isCollection = records.isCollection(entry)
-  // What the other key has ends as a whole.
+  // Any previous value of the target key is deleted as a whole.
   if (isCollection) table.makeWay(bytes, other, end)
   let [value, valueStart, valueEnd] = [records.bytes(entry), records.valueStart(entry), records.valueEnd(entry)]
   if (isCollection && isCopy) {
@@ -210,10 +212,10 @@ export function moveTo(table: Table, item: Item, other: number, isCopy: boolean,
 }
 
 /**
- * Removes all keys that begin with the key, except those that begin with the payload, if there is one. Looks at every
- * key only if some of them stay. If these are too many, nothing is removed, and the outcome is `tooLarge`.
- *
- * A payload of only {@link MARK} keeps the databases other than 0, so it does not keep the escaped keys of database 0.
+ * Removes all keys that start with the item's key, except those that start with the payload, if there is one. It visits
+ * every key only if some keys remain; if the table is too large for that, nothing is removed and the outcome is
+ * `tooLarge`. A payload of only {@link MARK} keeps the databases other than 0, so it does not keep the escaped keys of
+ * database 0.
  */
 export function clear(table: Table, item: Place, result: ResultBuffer): Outcome {
   const { bytes, keyStart, keyEnd, end } = item
@@ -222,7 +224,7 @@ export function clear(table: Table, item: Place, result: ResultBuffer): Outcome 
   const keepsDatabases = end - keyEnd === 1 && bytes[keyEnd] === MARK
   const excepted = keyEnd < end ? beginningWith(table, bytes, keyEnd, end) : 0
   const stay = excepted !== null && keepsDatabases ? excepted - (table.marked[0] as number) : excepted
-  // Those that stay may be others than those that begin with the key.
+  // The excepted keys need not be a subset of the keys with the prefix.
   const isKnown = begin !== null && stay !== null && (stay === 0 || keyStart === keyEnd)
   const gone = isKnown ? begin - stay : null
   if (gone === 0) return tellText('0', result)
@@ -249,7 +251,7 @@ export function clear(table: Table, item: Place, result: ResultBuffer): Outcome 
   return tellText(String(count), result)
 }
 
-/** How many keys begin with the bytes; null if the table does not count them. */
+/** The number of keys with this prefix; null if the table does not count them. */
 function beginningWith(table: Table, bytes: Uint8Array, start: number, end: number): number | null {
   if (start === end) return table.size
   if (bytes[start] !== MARK || end - start > 2) return null
@@ -257,7 +259,7 @@ function beginningWith(table: Table, bytes: Uint8Array, start: number, end: numb
   return table.marked.reduce((sum, count) => sum + count, table.find(MARK_ALONE, 0, 1) < 0 ? 0 : 1)
 }
 
-/** Writes a part into a value, which may become longer; the result is its length. */
+/** Writes `part` into a value, extending the value if necessary. The result is the new length. */
 function overwrite(table: Table, item: Item, offset: number, part: Uint8Array, result: ResultBuffer): Outcome {
   const { bytes, keyStart, keyEnd, entry } = item
   if (offset + part.length > MAX_VALUE_BYTES) return tell(Outcome.tooLarge, result)
@@ -267,7 +269,7 @@ function overwrite(table: Table, item: Item, offset: number, part: Uint8Array, r
   return tellText(String(value.length), result)
 }
 
-/** A copy of the value of at least `length` bytes, with zeros behind it. */
+/** Returns a copy of the value, padded with zeros to at least `length` bytes. */
 function longer(table: Table, entry: number, length: number): Uint8Array {
   const present = lengthOf(table, entry)
   const value = new Uint8Array(Math.max(present, length))
@@ -286,7 +288,7 @@ function putText(table: Table, item: Item, text: string, result: ResultBuffer): 
   return Outcome.done
 }
 
-/** The value as text; of a longer one only so much that it shows. */
+/** The value as text, truncated to `max + 1` characters so that a value that is too long stays recognizable. */
 function textOf({ records }: Table, entry: number, most: number): string {
   const start = records.valueStart(entry)
   return latin1(records.bytes(entry), start, Math.min(records.valueEnd(entry), start + most + 1))

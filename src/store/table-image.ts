@@ -3,17 +3,17 @@ import type { IncrementalSnapshot } from '../consensus/execution/machine.ts'
 import { assert } from '../consensus/protocol/assert.ts'
 import type { Records } from './records.ts'
 
-/** Places that are looked at in one step, if nothing is found there. */
+/** The number of blocks that one step visits if they do not fill a chunk. */
 const PLACES_PER_STEP = 4096
 
-/** Part of the length of a key: older versions refuse an image that has deadlines, and take any other. */
+/** A flag in the key length. Older versions reject a snapshot with expiry times, and accept any other. */
 export const HAS_DEADLINE = 0x8000_0000
-/** The same, of a deadline with a stamp: those of older versions have none. */
+/** A flag in the key length: the expiry time has a stamp. Snapshots of older versions have no stamps. */
 export const HAS_STAMP = 0x4000_0000
-/** The same, of a collection, or of a page of one. */
+/** A flag in the key length: the entry is a collection, or a page of one. */
 export const IS_COLLECTION = 0x2000_0000
 
-/** What a table held when an image of it was begun. */
+/** The entry count and the hash of a table at the start of a snapshot. */
 export interface TableTotals {
   readonly count: number
   /** The hash of all entries, two lanes. */
@@ -22,17 +22,17 @@ export interface TableTotals {
 }
 
 /**
- * The entries of a table as of one moment, written while the table goes on changing (copy on update).
+ * A point-in-time snapshot of a table, written while the table keeps changing (copy-on-write).
  *
- * The image walks over the memory of the records and writes each. A record that changes before its turn is written
- * first: the table calls {@link save} before each change. A record that is written, or made later, carries the
- * generation of the image. So each record is written once, at its earliest, and the memory that this takes is what was
- * saved since the last step.
+ * The snapshot iterates over the memory of the records and writes each one. A record that changes before it is reached
+ * is written first: the table calls {@link save} before each change. Records that were written or created later carry
+ * the generation of the snapshot. So each record is written once, before its first change, and the only extra memory is
+ * for the records saved since the last step.
  *
- * The order of the entries is that of memory, with the changed ones between: equal tables give different images, which
+ * Entries appear in memory order, interleaved with the changed ones: equal tables give different snapshots, which
  * restore to equal tables. Format: `u32 count, u32 lo, u32 hi` of the table, and per entry `u32 key length, u32 value
- * length, key, value`. An entry with a deadline has {@link HAS_DEADLINE} in the length of its key, and `u64 deadline`
- * before the key; with {@link HAS_STAMP} `u64 stamp` follows the deadline. {@link IS_COLLECTION} is added, too.
+ * length, key, value`. An entry with a TTL has {@link HAS_EXPIRY} in its key length, and `u64 expiry time` before the
+ * key; with {@link HAS_STAMP}, `u64 stamp` follows the expiry time. The key length may also have {@link IS_COLLECTION}.
  */
 export class TableImage implements IncrementalSnapshot {
   readonly chunks: Iterable<Uint8Array>
@@ -43,7 +43,7 @@ export class TableImage implements IncrementalSnapshot {
   /** Full chunks that were not read yet. */
   #full: Uint8Array[] = []
   #fullBytes = 0
-  /** What is not written yet. */
+  /** The count and the hash of the entries that are not written yet. */
   #left: number
   #lo: number
   #hi: number
@@ -64,7 +64,7 @@ export class TableImage implements IncrementalSnapshot {
     return this.#fullBytes + this.#out.length
   }
 
-  /** The record is about to change, or to be freed. */
+  /** Must be called before a record is changed or freed. */
   save(record: number): void {
     if (this.#records.generation(record) !== this.#generation) this.#write(record)
   }
@@ -89,7 +89,7 @@ export class TableImage implements IncrementalSnapshot {
     this.release()
   }
 
-  /** What is full. An empty chunk if nothing is, so that a step ends all the same. */
+  /** Yields the full chunks, or one empty chunk if there are none, so that the step still ends. */
   *#take(): Iterable<Uint8Array> {
     const full = this.#full
     this.#full = []

@@ -7,10 +7,12 @@ import { HAS_DEADLINE, HAS_STAMP, IS_COLLECTION, writeEntry, writeTotals } from 
 /** Entries that are read in one step: a fraction of a millisecond, unless they are large. */
 const ENTRIES_PER_STEP = 256
 
-/** Those of the pages of collections are a little longer than those of clients. */
+/** The keys of collection pages can be slightly longer than the keys of clients. */
 const LONGEST_KEY_BYTES = 2 * MAX_KEY_BYTES
 
-/** All entries in the format of an image (table-image.ts), ascending by key: equal tables give equal bytes. */
+/**
+ * Writes all entries in the format of incremental-snapshot.ts, sorted by key, so that equal tables give equal bytes.
+ */
 export function writeTable(table: Table): Iterable<Uint8Array> {
   const start = new ChunkWriter()
   writeTotals(table.totals, start)
@@ -18,8 +20,8 @@ export function writeTable(table: Table): Iterable<Uint8Array> {
 }
 
 /**
- * Reads what {@link writeTable} or an image has written, into an empty table. Each step does a small amount of work.
- * Throws an `EpaxosError` with code `corrupt`.
+ * Reads the output of {@link writeTable} or of an incremental snapshot into an empty table. Each step does a small
+ * amount of work. Throws an `EpaxosError` with code `corrupt`.
  */
 export function* readTable(table: Table, source: ChunkReader): Iterable<void> {
   const count = source.u32()

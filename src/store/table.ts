@@ -15,42 +15,42 @@ const FIRST_HOMES = 128
 /** See {@link Table.marked}. */
 export const MARK = 0xff
 
-/** Telling so many keys takes some ten ms. */
+/** Notifying the listener of this many keys takes tens of ms. */
 const MAX_TOLD = 20_000
 
-/** Stands for a record that is not there. */
+/** Represents an absent record. */
 const NONE = -1
 
 const EMPTY: TableTotals = { count: 0, lo: 0, hi: 0 }
 
-/** What an attempt has changed: the records of a key, {@link NONE} where there is none. */
+/** An undo log entry: the records of a key before and after a change, or {@link NONE}. */
 interface Change {
   readonly hash: number
   readonly before: number
-  /** Of `before`; 0 for none. */
+  /** The expiry time of `before`; 0 for none. */
   readonly deadlineMs: number
   readonly after: number
-  /** False for a removal that nobody hears of, and for a quiet {@link Table.put}. */
+  /** False for a silent removal, and for a quiet {@link Table.put}. */
   readonly isTold: boolean
 }
 
-/** What belongs to some of the keys, and is kept elsewhere: the pages of collections. */
+/** Data that belongs to some keys but is stored outside the table: the pages of collections. */
 export interface Annex {
-  /** Bytes of collections over which commands have walked so far. */
+  /** The total number of collection bytes that commands have traversed. */
   readonly walkedBytes: number
-  /** The key `bytes[start, end)` has a collection from now on, or another state of the one that it had. */
+  /** Reports that the key `bytes[start, end)` now holds a collection, or a new state of its collection. */
   begin(bytes: Uint8Array, start: number, end: number, value: Uint8Array, valueStart: number): void
-  /** The key `bytes[start, end)` has no collection any more; another one may have it. */
+  /** Reports that the key `bytes[start, end)` no longer holds its collection, which may have moved to another key. */
   leave(bytes: Uint8Array, start: number, end: number): void
-  /** Nobody has the collection `bytes[start, end)` any more. */
+  /** Reports that no key holds the collection `bytes[start, end)` any more. */
   end(bytes: Uint8Array, start: number, end: number): void
-  /** All keys end. */
+  /** Reports that all keys are deleted. */
   clear(): void
-  /** The same as {@link Table.attempt}. */
+  /** Behaves like {@link Table.attempt}. */
   attempt(work: () => boolean): boolean
 }
 
-/** All that a table holds, which {@link Table.clear} replaces. */
+/** The whole contents of a table, which {@link Table.clear} replaces. */
 interface Contents {
   readonly records: Records
   readonly places: GrowingPlaces
@@ -61,46 +61,47 @@ interface Contents {
 }
 
 /**
- * Keys and values in bytes: a hash table of records in a slab, so that a put makes neither a string nor an object. A
- * put to one of a million keys waits for memory, not for the processor. It touches one place, which names the record,
- * and the record, which holds everything else. The table keeps a hash of all entries that does not depend on their
- * order.
+ * A hash table of byte keys and values. Its records live in a slab, so a put allocates neither a string nor an object.
+ * With a million keys, a put is bound by memory latency, not by the CPU. It touches one bucket, which points to the
+ * record, and the record, which holds everything else. The table maintains an order-independent hash of all entries.
  *
- * Keys are given as ranges of larger arrays, and copied. Only {@link find}, {@link put}, {@link expire} and {@link
- * remove} touch a key. An entry is the handle of its record, a number from 0; the entry and its bytes stay valid until
- * the next change.
+ * Keys are passed as ranges of larger arrays, and copied. Only {@link find}, {@link put}, {@link expire} and {@link
+ * remove} access a key. An entry is the handle of its record, a non-negative number; the entry and its bytes stay valid
+ * until the next change.
  */
 export class Table {
-  /** Called after each change of a key; in an {@link attempt}, at its end. */
+  /** Called after each change of a key. Changes within an {@link attempt} are reported when it commits. */
   changed: ChangeListener | null = null
   annex: Annex | null = null
-  /** They hear of the same. */
+  /** Watches are notified of the same changes as {@link changed}. */
   readonly watches = new KeyWatches()
   /** The table of the reserved keys (reserved-keys.ts), if there is one. It takes part in each {@link attempt}. */
   reserved: Table | null = null
-  /** Null until somebody asks for keys in order. */
+  /** The sorted index; null until keys are first requested in order. */
   order: KeyOrder | null = null
   records = new Records()
-  /** How many keys begin with the bytes FF n, for each n: the Redis port keeps its databases apart by them. */
+  /**
+   * The number of keys that start with the bytes FF n, for each n. The Redis server uses these prefixes for databases.
+   */
   marked: Uint32Array = new Uint32Array(256)
-  /** The keys that are probably used next; see {@link loadAnnounced}. */
+  /** The keys that are likely to be used next; see {@link prefetch}. */
   readonly announced = new Announced()
   places = new GrowingPlaces(FIRST_HOMES)
   /** The low 32 bits of {@link hash}. Only the table changes them. */
   sumLo = 0
   #sumHi = 0
-  /** Of the attempt that is going on: a change, or all that there was before everything was cleared. */
+  /** The undo log of the current attempt: single changes, and the previous contents for each clear. */
   #changes: (Change | Contents)[] | null = null
-  /** Parts of collections that the present attempt has made: they are its own, and can be written again. */
+  /** The collection records that the current attempt created. It may overwrite them in place. */
   #made: Set<number> = new Set()
-  /** Bytes of values that were put so far, and before the outermost attempt. */
+  /** The total value bytes written, and that total at the start of the outermost attempt. */
   writtenBytes = 0
   #triedFrom = 0
-  /** The image that is being written. */
+  /** The snapshot that is being written. */
   #image: TableImage | null = null
-  /** Of the last image. */
+  /** The generation of the latest snapshot. */
   #generation = 0
-  /** Collects what is loaded ahead: without a use the engine would remove the loads. */
+  /** Accumulates the prefetched words: V8 would eliminate the loads if their results were unused. */
   #sink = 0
 
   get size(): number {
@@ -122,7 +123,7 @@ export class Table {
     return isReserved(bytes, start, end) ? this.reserved : this
   }
 
-  /** The entry of a key, or -1. Its hash is in `hashed` afterwards. */
+  /** Returns the entry of a key, or -1. Leaves the hash of the key in `hashed`. */
   find(key: Uint8Array, start: number, end: number): number {
     const { announced } = this
     const known = announced.find(key, start)
@@ -139,11 +140,12 @@ export class Table {
   }
 
   /**
-   * The hash of the value is in `hashed` afterwards.
-   * @param deadlineMs when the key expires, in ms since 1970; 0 for never
-   * @param stampMs see {@link Records.stamp}: that of the key stays if it is later
-   * @param isCollection the value is that of a collection, or a page of one, and no string
-   * @param isQuiet the change of a collection is announced, but does not abort a `WATCH`
+   * Sets a key. Leaves the hash of the value in `hashed`.
+   *
+   * @param expiresAt when the key expires, in ms since 1970; 0 for never
+   * @param stampMs see {@link Records.stamp}; the key keeps its current stamp if that is later
+   * @param isCollection the value is a collection, or a page of one, and not a string
+   * @param isQuiet the change of a collection is reported, but does not abort a `WATCH`
    */
   put(
     bytes: Uint8Array,
@@ -183,7 +185,7 @@ export class Table {
       const record = records.make(bytes, start, end, length, this.#generation, deadlineMs > 0, isCollection)
       records.setValue(record, value, valueStart, valueEnd, shareLo, shareHi, isCollection)
       this.#replace(lo | 0, present, record, !isQuiet)
-      // A later change must not hide in the record of a quiet one.
+      // A later change must not overwrite the record of a quiet one in place, or it would be quiet too.
       if (isCollection && this.#changes !== null && !isQuiet) this.#made.add(record)
       if (deadlineMs > 0) {
         records.setDeadline(record, deadlineMs)
@@ -199,7 +201,7 @@ export class Table {
     }
   }
 
-  /** Changes only the deadline of a key that is there. If it has one, its value does not matter. */
+  /** Changes only the expiry time of an existing key. Replacing one outside an attempt does not copy the value. */
   expire(bytes: Uint8Array, start: number, end: number, deadlineMs: number, stampMs: number): void {
     const { records } = this
     const present = this.find(bytes, start, end)
@@ -233,8 +235,9 @@ export class Table {
   }
 
   /**
-   * Returns whether the key was there.
-   * @param hasMoved another key has its collection now
+   * Returns whether the key existed.
+   *
+   * @param hasMoved the collection of the key has moved to another key
    */
   remove(bytes: Uint8Array, start: number, end: number, hasExpired = false, hasMoved = false): boolean {
     if (!this.#take(bytes, start, end, hasMoved, true)) return false
@@ -242,7 +245,7 @@ export class Table {
     return true
   }
 
-  /** Removes a key that the same command puts anew: nobody hears that it was gone. */
+  /** Removes a key without notifying listeners, because the same command is about to put it again. */
   makeWay(bytes: Uint8Array, start: number, end: number): void {
     this.#take(bytes, start, end, false, false)
   }
@@ -259,25 +262,25 @@ export class Table {
     return true
   }
 
-  /** Removes all keys. That takes no time, however many they are: what held them is left as it is. */
+  /** Removes all keys in constant time, by replacing the data structures. */
   clear(): void {
     this.annex?.clear()
-    // Also if it is taken back: then somebody tries again for nothing.
+    // Watches fire even if the clear is rolled back, which only causes a needless retry.
     this.watches.cleared((key) => this.find(key, 0, key.length) !== NONE)
     const before = this.#contents
     const records = new Records()
     const order = before.order === null ? null : new KeyOrder(records)
     for (const _ of order?.build() ?? []);
     const places = new GrowingPlaces(FIRST_HOMES)
-    // An image that is being written goes on with the records that it began with.
+    // A snapshot in progress continues with the records that it started with.
     this.#contents = { records, places, marked: new Uint32Array(256), order, totals: EMPTY, image: null }
     if (this.#changes !== null) this.#changes.push(before)
     else this.#tellCleared(before)
   }
 
   /**
-   * Rolls back everything that `work` changes if it returns false or throws; returns what it returns. Attempts may be
-   * nested. It copies no value: until the end of the outermost attempt, records are kept as they were.
+   * Runs `work` atomically, and returns its result: its changes are rolled back if it returns false or throws. Attempts
+   * may be nested. No value is copied: the old records are retained until the outermost attempt ends.
    */
   attempt(work: () => boolean): boolean {
     const outer = this.#changes
@@ -294,7 +297,7 @@ export class Table {
       isDone = annex === null ? withReserved() : annex.attempt(withReserved)
       return isDone
     } finally {
-      // What was taken back is free again.
+      // Records that were rolled back are free again.
       if (outer === null || !isDone) this.#made.clear()
       if (this.#made !== made) {
         for (const record of this.#made) made.add(record)
@@ -311,8 +314,8 @@ export class Table {
   }
 
   /**
-   * Touches what the next calls with the announced keys will need: first the places, then the records. No load needs
-   * the result of another load of the same pass, so the processor waits for all of a pass at once.
+   * Loads the memory that the next calls with the prefetched keys will need: first the buckets, then the records. No
+   * load depends on another load of the same pass, so the CPU overlaps their cache misses.
    */
   loadAnnounced(): void {
     const { lo, records, count } = this.announced
@@ -326,7 +329,7 @@ export class Table {
     this.#sink ^= sink ^ this.records.touch(records, count)
   }
 
-  /** All entries, in no order. */
+  /** All entries, unordered. */
   entries(): number[] {
     return this.places.handles()
   }
@@ -341,7 +344,7 @@ export class Table {
     return records.compareKey(a, records.bytes(b), records.keyStart(b), records.valueStart(b))
   }
 
-  /** Begins an image of the table as it is now. There is one at a time. */
+  /** Starts an incremental snapshot of the current state. Only one can be in progress at a time. */
   capture(): TableImage {
     assert(this.#image === null, 'one image of a table is written at a time')
     this.#generation = (this.#generation + 1) % GENERATIONS
@@ -352,7 +355,7 @@ export class Table {
     return image
   }
 
-  /** The place in the array of its hash, or -1. */
+  /** The bucket of a key, in the index that is responsible for its hash; -1 if the key does not exist. */
   #placeOf(hash: number, key: Uint8Array, start: number, end: number): number {
     const places = this.places.of(hash)
     let place = places.seek(hash, places.home(hash))
@@ -360,7 +363,7 @@ export class Table {
     return place
   }
 
-  /** `after` is the record of a key from now on, instead of `before`; {@link NONE} for none. */
+  /** Replaces the record `before` of a key with `after`. Either may be {@link NONE}. */
   #replace(hash: number, before: number, after: number, isTold = true): void {
     this.#move(hash, before, after)
     if (this.#changes !== null) {
@@ -414,7 +417,7 @@ export class Table {
     this.#sumHi = (this.#sumHi + records.shareHi(before)) | 0
   }
 
-  /** The changes of an attempt stay. */
+  /** Commits the changes of the outermost attempt. */
   #settle(changes: readonly (Change | Contents)[]): void {
     this.#changes = null
     let some: Change[] = []
@@ -455,7 +458,9 @@ export class Table {
     this.changed?.(bytes, start, end)
   }
 
-  /** Tells the listener that all these keys are gone. If they are many, that would hold up all others. */
+  /**
+   * Notifies the listener that all these keys are deleted. If that would block for too long, it is detached instead.
+   */
   #tellCleared({ records, places }: Contents): void {
     if (places.count > MAX_TOLD) this.changed = null
     if (this.changed === null) return
@@ -464,9 +469,9 @@ export class Table {
     }
   }
 
-  /** Holds from now on what the other table does, which is of no use afterwards. Who listens, or watches, stays. */
+  /** Takes over the contents of `other`, which must not be used afterwards. The listener and the watches remain. */
   become(other: Table): void {
-    // Any key may have changed, and back.
+    // Any key may have changed, even if it has the same value again.
     this.watches.cleared(() => true)
     this.#generation = other.#generation
     this.#contents = other.#contents
@@ -485,7 +490,7 @@ export class Table {
     this.sumLo = totals.lo
     this.#sumHi = totals.hi
     this.#image = image
-    // They name records of what was there before.
+    // The prefetched handles refer to records of the previous contents.
     this.announced.records.fill(NONE)
   }
 
@@ -504,7 +509,7 @@ export class Table {
   }
 }
 
-/** Mixes the hashes of a key and a value in this order, so that exchanged values change the sum. */
+/** Mixes the hashes of a key and a value asymmetrically, so that swapping two values changes the sum. */
 function scramble(key: number, value: number): number {
   let h = Math.imul(key ^ Math.imul(value, 0x9e3779b1), 0x85ebca6b)
   h = Math.imul(h ^ (h >>> 15), 0xc2b2ae35)
@@ -512,8 +517,8 @@ function scramble(key: number, value: number): number {
 }
 
 /**
- * What a deadline and its stamp add to the share of their key. A key without them has the share that it had before
- * there were any, and one without a stamp that of the versions without stamps.
+ * What an expiry time and its stamp add to the hash share of their key. A key without a TTL or without a stamp keeps
+ * the share that it had in the versions before those features.
  */
 function lifetimeShare(key: number, deadlineMs: number, stampMs: number): number {
   const share = timeShare(key, deadlineMs)

@@ -13,12 +13,12 @@ import { isUnchanged } from './lifetimes.ts'
 import { hasValue, isCommand } from './operations.ts'
 import type { Table } from './table.ts'
 
-/** Small operations can rewrite large values: a transaction writes at most so many bytes. */
+/** The maximum bytes that a transaction writes. Small operations can rewrite large values. */
 const MAX_TRANSACTION_BYTES = 24 << 20
 
 /**
- * Scripts and walks over collections take long: together at most about so many ns. That is as long as the longest
- * script takes, and BullMQ adds a flow of 1,500 jobs in it.
+ * The maximum estimated time, in ns, of all scripts and collection traversals in a transaction. It equals that of the
+ * longest script, and lets BullMQ add a flow of 1,500 jobs.
  */
 const MAX_TRANSACTION_WORK = 256_000_000
 
@@ -26,9 +26,10 @@ const MAX_TRANSACTION_WORK = 256_000_000
 export type ApplyItem = (table: Table, bytes: Uint8Array, start: number, end: number, result: ResultBuffer) => Outcome
 
 /**
- * Applies a transaction or a sequence, `bytes[start, end)`: the conditions choose a branch, and its operations run in
- * order; each sees the effects of those before it. None is applied if one of a transaction fails, if a script of
- * either has to be sent again, or if an operation of either lacks the time: clients retry that as a whole.
+ * Applies the transaction or sequence `bytes[start, end)`. The conditions select a branch, whose operations run in
+ * order; each sees the effects of the earlier ones. Everything is rolled back if an operation of a transaction fails.
+ * Both kinds are also rolled back if a script must be resent or an operation lacks the agreed time: clients retry those
+ * as a whole.
  */
 export function applyTransaction(
   table: Table,
@@ -38,7 +39,7 @@ export function applyTransaction(
   result: ResultBuffer,
   apply: ApplyItem,
 ): void {
-  // The batch may come from a faulty replica, and the walk over a transaction relies on all its sizes.
+  // The batch may come from a faulty replica, and parsing a transaction relies on all its sizes.
   if (!isCommand(bytes, start, end)) return result.u8(Outcome.invalid)
   let at = start + TRANSACTION_HEADER_BYTES
   let succeeded = true

@@ -8,10 +8,10 @@ import { type Credentials, ITERATIONS, KEY_BYTES, MAX_ITERATIONS, MIN_ITERATIONS
 import { type Roles, readRoles } from './roles.ts'
 
 /**
- * The commands that change users. The name of the user stands where others have a key. The payload begins with `u8
- * whether, u32, u32`: the hash of the users for whom somebody has checked that the change is allowed. If there are
- * others when it is executed, nothing is done. That of putUser goes on with `id, salt, u32 iterations, stored key,
- * server key, roles`; without iterations, a user that exists keeps his password.
+ * The commands that change users. The user name takes the place of the key. The payload starts with `u8 isChecked, u32,
+ * u32`: the hash of the users against which the change was authorized. If the users differ when the command executes,
+ * it has no effect. The payload of putUser continues with `id, salt, u32 iterations, stored key, server key, roles`;
+ * with 0 iterations, an existing user keeps the current password.
  */
 export const ID_BYTES = 16
 const SALT_AT = ID_BYTES
@@ -20,24 +20,24 @@ const STORED_AT: number = ITERATIONS_AT + 4
 const SERVER_AT: number = STORED_AT + KEY_BYTES
 const ROLES_AT: number = SERVER_AT + KEY_BYTES
 
-/** Visible ASCII without a colon: names stand before one in `Authorization` lines. */
+/** Visible ASCII without a colon, because a colon ends the name in `Authorization` headers. */
 const NAME = /^[!-9;-~]{1,64}$/
-/** Clients of Redis call themselves so if they know the secret. */
+/** The name that Redis clients use when they authenticate with the cluster secret. */
 export const DEFAULT_USER = 'default'
 
-/** What a putUser says. */
+/** The contents of a putUser command. */
 export interface UserRecord {
-  /** 16 random bytes: another user that gets the name later is somebody else. A user that exists keeps his. */
+  /** 16 random bytes that distinguish this user from a later one with the same name. An existing user keeps its ID. */
   readonly id: Uint8Array
-  /** Null if the password stays as it is. */
+  /** Null keeps the current password. */
   readonly credentials: Credentials | null
   readonly roles: Roles
 }
 
 /**
- * Makes a user, or replaces his password and his roles. The outcome is `absent` if there is no such user whose password
- * could stay, `tooLarge` if there are too many, and `unmet` if the users have another hash than `expected`. Throws an
- * `EpaxosError` with code `bad_command` for a bad name.
+ * Creates a user, or replaces its password and roles. The outcome is `absent` if `credentials` is null and the user
+ * does not exist, `tooLarge` if there are too many users, and `unmet` if the hash of the users is not `expected`.
+ * Throws an `EpaxosError` with code `bad_command` for an invalid name.
  */
 export function putUserCommand(
   name: string,
@@ -64,12 +64,12 @@ function expecting(expected: Lanes | undefined, rest: Uint8Array): Uint8Array {
   return payload
 }
 
-/** Whether the payload at `at` says for which users it was checked. */
+/** Whether the payload at `at` has the hash of the users against which it was authorized. */
 export function isChecked(bytes: Uint8Array, at: number): boolean {
   return bytes[at] !== 0
 }
 
-/** Whether these are the users with this hash. */
+/** Whether the payload at `at` was authorized against the users with this hash. */
 export function isCheckedFor({ lo, hi }: Lanes, bytes: Uint8Array, at: number): boolean {
   return isChecked(bytes, at) && readU32(bytes, at + 1) === lo >>> 0 && readU32(bytes, at + 5) === hi >>> 0
 }
@@ -85,15 +85,15 @@ export function isUserName(name: string): boolean {
 }
 
 /**
- * Like {@link readUser}, for commands: null also if a password has other than {@link ITERATIONS}. With more, each login
- * would keep a replica busy for longer.
+ * Like {@link readUser}, for commands: also returns null if the iteration count is not {@link ITERATIONS}. A higher
+ * count would make each login more expensive for a replica.
  */
 export function readGivenUser(bytes: Uint8Array, start: number, end: number): UserRecord | null {
   const user = readUser(bytes, start, end)
   return (user?.credentials?.iterations ?? ITERATIONS) === ITERATIONS ? user : null
 }
 
-/** What {@link writeUser} has written to `bytes[start, end)`, in bytes of its own; null if it is something else. */
+/** Parses what {@link writeUser} wrote to `bytes[start, end)`, and copies the bytes; null if they are malformed. */
 export function readUser(bytes: Uint8Array, start: number, end: number): UserRecord | null {
   const roles = end - start > ROLES_AT ? readRoles(bytes, start + ROLES_AT, end) : null
   if (roles === null) return null
@@ -106,7 +106,7 @@ export function readUser(bytes: Uint8Array, start: number, end: number): UserRec
   return { id, credentials: { salt: part(SALT_AT, ITERATIONS_AT), iterations, ...keys }, roles }
 }
 
-/** The payload of a putUser behind what is expected, and how a user stands in an image. */
+/** Encodes a user, for snapshots and for the payload of putUser after the expected hash. */
 export function writeUser({ id, credentials, roles }: UserRecord): Uint8Array {
   const payload = new Uint8Array(ROLES_AT + roles.bytes.length)
   payload.set(id)
@@ -122,12 +122,12 @@ export function writeUser({ id, credentials, roles }: UserRecord): Uint8Array {
 
 export const MAX_USERS = 1000
 
-/** Another object after each change of the user. */
+/** An immutable user: each change creates a new object. */
 export interface User extends UserRecord {
   readonly name: string
   readonly credentials: Credentials
   readonly roles: Roles
-  /** {@link UserRecord} in bytes. */
+  /** The encoded {@link UserRecord}. */
   readonly record: Uint8Array
   readonly hash: Lanes
 }
@@ -137,19 +137,19 @@ type ByName = ReadonlyMap<string, User>
 const MAX_RECORD_BYTES = 1 << 14
 
 /**
- * The users of a key-value store: a part of its state that no key leads to. In an image they follow the keys, if there
- * are any: `u32 count, 16 bytes seed`, and per user `u32 length of the name, u32 length of the record, name, record`.
- * Older versions refuse such an image.
+ * The users of a key-value store: replicated state that is not reachable through any key. If there are users, they
+ * follow the keys in a snapshot: `u32 count, 16 bytes seed`, and per user `u32 name length, u32 record length, name,
+ * record`. Older versions reject such a snapshot.
  */
 export class Users {
-  /** By name. Never changed, but replaced: an image goes on with what it began with. */
+  /** The users by name. Each change replaces the map, so a snapshot in progress is not affected. */
   all: ByName = new Map()
   size = 0
-  /** The id of the first user: random, and known to all replicas and nobody else. None without users. */
+  /** The ID of the first user: a random value that only the replicas know. It is empty if there are no users. */
   seed: Uint8Array = new Uint8Array(0)
   /** The sum of the hashes of all users. */
   hash: Lanes = { lo: 0, hi: 0 }
-  /** Another number after each change. */
+  /** Incremented on each change. */
   changes = 0
 
   find(name: string): User | undefined {
@@ -167,12 +167,12 @@ export class Users {
     else result.u8(this.#put(name, readGivenUser(bytes, rest, end)))
   }
 
-  /** The part of an image, of the users as they are now. */
+  /** Returns the snapshot section for the current users. */
   image(): Iterable<Uint8Array> {
     return this.size === 0 ? [] : chunksOf(this.all, this.seed)
   }
 
-  /** Reads what {@link image} gives, behind its first number. Throws an `EpaxosError` with code `corrupt`. */
+  /** Reads what {@link snapshot} wrote after its leading count. Throws an `EpaxosError` with code `corrupt`. */
   read(source: ChunkReader, count: number): void {
     const byName = new Map<string, User>()
     const seed = source.bytes(ID_BYTES)
@@ -189,7 +189,7 @@ export class Users {
     this.#become(byName, seed)
   }
 
-  /** Becomes equal to the others. Users that are the same stay the same objects. */
+  /** Replaces the users with `others`. Unchanged users keep their object identity. */
   replace(others: Users): void {
     const byName = new Map(
       [...others.all].map(([name, user]) => {

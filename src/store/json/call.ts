@@ -4,13 +4,13 @@ import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
 import type { Call } from '../calls.ts'
 import { jsonText } from './text.ts'
 
-// Calls of a machine of functions in bytes, for replicas and clients.
+// The encoding of the calls of a `jsonMachine`, for replicas and clients.
 //
-// A command: u8 0, which begins neither a command of a key-value store nor a query; u64 time in ms since 1970, which
-// the replica fills in (0: it does not know it); and `[name, arguments]` as JSON text.
+// A command is: u8 0, which starts neither a key-value command nor a query; u64 time in ms since 1970, which the
+// replica fills in (0 if it does not know the agreed time); and `[name, arguments]` as JSON text.
 //
-// A result: u8 0, or 255 if the command only reads, and the answer as JSON text, nothing for undefined; or the number
-// of a code, and why nothing was done.
+// A successful result is u8 0 (255 for a read-only command), followed by the returned value as JSON text (empty for
+// undefined). A failed result is the index of an error code, followed by the error message.
 
 const TIME_AT = 1
 const TEXT_AT = 9
@@ -18,12 +18,12 @@ const TEXT_AT = 9
 const DONE = 0
 const READ = 255
 
-/** Why a function did nothing, by number. Never change one. */
+/** The error codes of failed functions. Results store the index, so never reorder them. */
 const CODES = [null, ErrorCode.commandFailed, ErrorCode.tooLarge, ErrorCode.clock] as const
 
 /**
- * What an error says may differ between versions of Node. Replicas compare the length and the first bytes of results
- * (`contentOf` in execution/session.ts): so there are always as many bytes, and the text comes behind the others.
+ * Error messages may differ between Node versions, and replicas compare the length and the first bytes of results
+ * (`contentOf` in execution/session.ts). So a failed result has a fixed size, and the message follows those bytes.
  */
 const REASON_BYTES = 512
 const REASON_AT = 16
@@ -32,9 +32,9 @@ const encoder = new TextEncoder()
 const decoder = new TextDecoder()
 const strictDecoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 
-/** Throws an `EpaxosError` with code `bad_command` for arguments that are no JSON. */
+/** Builds a call. Throws an `EpaxosError` with code `bad_command` if the arguments cannot be represented as JSON. */
 export function jsonCall<Answer>(name: string, args: readonly unknown[]): Call<Answer> {
-  // Whoever passes on an optional argument means none.
+  // Trailing undefined arguments count as omitted.
   const given = args.slice(0, args.findLastIndex((arg) => arg !== undefined) + 1)
   const text = encoder.encode(`[${JSON.stringify(name)},${jsonText(given, `${name}: arguments`)}]`)
   const command = new Uint8Array(TEXT_AT + text.length)
@@ -42,7 +42,7 @@ export function jsonCall<Answer>(name: string, args: readonly unknown[]): Call<A
   return { command, parse: readAnswer<Answer> }
 }
 
-/** The name and the arguments of a command, as copies. Throws an `EpaxosError` with code `bad_command`. */
+/** Parses the name and the arguments of a command. Throws an `EpaxosError` with code `bad_command`. */
 export function readCall(bytes: Uint8Array, start: number, end: number): { name: string; args: unknown[] } {
   try {
     const [name, args] = JSON.parse(strictDecoder.decode(bytes.subarray(start + TEXT_AT, end)))
@@ -53,7 +53,7 @@ export function readCall(bytes: Uint8Array, start: number, end: number): { name:
   throw new EpaxosError(ErrorCode.badCommand, 'this is no call of a jsonMachine: its clients use call(name, …)')
 }
 
-/** 0 if it is not known. */
+/** The time of a command; 0 if the replica did not know the agreed time. */
 export function timeOf(bytes: Uint8Array, start: number): number {
   return readU64(bytes, start + TIME_AT)
 }
@@ -62,13 +62,13 @@ export function writeTime(bytes: Uint8Array, start: number, timeMs: number): voi
   writeU64(bytes, start + TIME_AT, timeMs)
 }
 
-/** @param text the answer as JSON; empty for undefined */
+/** @param text the returned value as JSON; empty for undefined */
 export function writeAnswer(text: Uint8Array, reads: boolean, result: ResultBuffer): void {
   result.u8(reads ? READ : DONE)
   result.bytes(text)
 }
 
-/** @param cause what a function has thrown */
+/** @param cause the value that a function threw */
 export function writeReason(cause: unknown, result: ResultBuffer): void {
   const bytes = new Uint8Array(REASON_BYTES)
   const code = cause instanceof EpaxosError ? CODES.indexOf(cause.code as (typeof CODES)[number]) : 0
@@ -77,7 +77,9 @@ export function writeReason(cause: unknown, result: ResultBuffer): void {
   result.bytes(bytes)
 }
 
-/** Whoever throws a `TypeError` has mostly made a mistake: its name says so. Errors may come from another realm. */
+/**
+ * Includes the error name, since a `TypeError`, for example, usually means a bug. Errors may come from another realm.
+ */
 function messageOf(cause: unknown): string {
   try {
     const { name, message } = cause as Partial<Error>
@@ -88,12 +90,12 @@ function messageOf(cause: unknown): string {
   }
 }
 
-/** Whether the result is the answer of a command that only reads: then the next call of it needs no log. */
+/** Whether the result belongs to a read-only command. If so, the next call of that command can bypass the log. */
 export function isOfRead(result: Uint8Array): boolean {
   return result[0] === READ
 }
 
-/** Throws a `CommandError` if the function did nothing. */
+/** Parses a result. Throws a `CommandError` if the function failed. */
 function readAnswer<Answer>(result: Uint8Array): Answer {
   const code = CODES[result[0] as number] ?? null
   if (code === null) return (result.length === 1 ? undefined : JSON.parse(decoder.decode(result.subarray(1)))) as Answer

@@ -2,7 +2,7 @@ import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
 import { assertNames } from '../../consensus/execution/arguments.ts'
 import type { JsonCommands } from './types.ts'
 
-/** Throws an `EpaxosError` with code `configuration` for what are no commands: callers may have no compiler. */
+/** Validates the commands, for callers in plain JavaScript. Throws an `EpaxosError` with code `configuration`. */
 export function checkCommands(commands: JsonCommands): void {
   const all = typeof commands === 'object' && commands !== null ? Object.entries(commands) : []
   check(all.length > 0, 'a jsonMachine has commands by name: { add: { keys, run } }')

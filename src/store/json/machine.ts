@@ -20,47 +20,50 @@ import { type Ending, keysOf, runCommand } from './run.ts'
 import { assertJson } from './text.ts'
 import type { JsonCommands, JsonRead, JsonUpdate } from './types.ts'
 
-/** A function takes about as long as the copy of so many bytes, and JSON so many times as long as a copy. */
+/** A function call costs about as much as copying this many bytes, and JSON processing `JSON_WORK` times a copy. */
 const FUNCTION_WORK = 16 << 10
 const JSON_WORK = 16
 
-/** Each takes a place on the stack, and a lack of stack would end every replica. */
+/** Each argument takes stack space, and a stack overflow would stop every replica. */
 const MAX_ARGUMENTS = 1024
 
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true })
 
 /**
- * A state machine of functions over keys with JSON values; `Replica.call` calls them by name. They run at every
- * replica, so they use nothing but their values and arguments, which are copies, and `agreedTime`: no clock, no
- * randomness, no file. What a function does never changes, because journals replay old calls: another effect is another
- * command, and the old one stays. Throws an `EpaxosError` with code `configuration`.
+ * Creates a state machine from functions over keys with JSON values. `Replica.call` calls them by name.
+ *
+ * The functions run on every replica, so they must be deterministic: they may use only their values and arguments (both
+ * are copies) and `agreedTime`, and no clock, randomness or file. Never change the behaviour of a function, because
+ * journals replay old calls: add a new command and keep the old one.
+ *
+ * Throws an `EpaxosError` with code `configuration` if a command is invalid.
  */
 export function jsonMachine<Commands extends JsonCommands>(commands: Commands): JsonMachine<Commands> {
   return new JsonMachine(commands)
 }
 
-/** What {@link jsonMachine} makes. */
+/** The state machine that {@link jsonMachine} creates. */
 export class JsonMachine<Commands extends JsonCommands = JsonCommands> implements StateMachine {
-  /** The functions as they were given: a test can call them. */
+  /** The functions as they were passed in, so that a test can call them directly. */
   readonly commands: Commands
   readonly version: number
   readonly names: Readonly<Record<string, number>>
   readonly #byName: ReadonlyMap<string, JsonUpdate | JsonRead>
   readonly #table = new Table()
   readonly queries = new KeyQueries(this.#table)
-  /** Of the cluster. */
+  /** The state machine version that the cluster uses. */
   #version = Number.POSITIVE_INFINITY
 
   constructor(commands: Commands) {
     checkCommands(commands)
     this.commands = commands
-    // An object has names of its own.
+    // A lookup in the object would also find inherited properties such as `toString`.
     this.#byName = new Map(Object.entries(commands))
     this.names = Object.fromEntries(Object.entries(commands).map(([name, { since = 0 }]) => [name, since]))
     this.version = Math.max(...Object.values(this.names))
   }
 
-  /** The same functions, without a state: each replica has its own. */
+  /** Returns an empty machine with the same functions. Each replica needs its own. */
   fresh(): JsonMachine<Commands> {
     return new JsonMachine(this.commands)
   }
@@ -69,7 +72,7 @@ export class JsonMachine<Commands extends JsonCommands = JsonCommands> implement
     return this.fresh()
   }
 
-  /** Whether the command is there, and changes nothing. */
+  /** Whether the command exists and is read-only. */
   reads(name: string): boolean {
     return 'read' in (this.#byName.get(name) ?? {})
   }
@@ -96,7 +99,7 @@ export class JsonMachine<Commands extends JsonCommands = JsonCommands> implement
       throw bad(`${name} needs version ${since} of the state machine, the cluster has ${this.#version}: epaxos upgrade`)
     }
     if (args.length > MAX_ARGUMENTS) throw bad(`${name}: a call has at most ${MAX_ARGUMENTS} arguments: use an array`)
-    // A function that walks over what is too deep would end every replica.
+    // A function that recurses over deeply nested arguments would overflow the stack and stop every replica.
     assertJson(args, `${name}: arguments`)
     for (const key of keysOf(command, args)) {
       if ('run' in command) keys.write(key)
@@ -157,7 +160,7 @@ export class JsonMachine<Commands extends JsonCommands = JsonCommands> implement
     return this.#table.capture()
   }
 
-  /** Throws an `EpaxosError` with code `corrupt`; nothing changes then. */
+  /** Throws an `EpaxosError` with code `corrupt` for an invalid snapshot, and leaves the state unchanged. */
   restore(chunks: Iterable<Uint8Array>): void {
     const { steps, finish } = this.beginRestore(chunks)
     for (const _ of steps);

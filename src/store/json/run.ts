@@ -9,23 +9,23 @@ const MAX_KEYS = 1024
 
 const encoder = new TextEncoder()
 
-/** What a function has done to a key: its value as JSON text, or null if it is deleted. */
+/** A function's change to a key: the new value as JSON text, or null for a deletion. */
 export type Change = readonly [key: Uint8Array, value: Uint8Array | null]
 
 export interface Ending {
-  /** As JSON text; empty for undefined. */
+  /** The returned value as JSON text; empty for undefined. */
   readonly result: Uint8Array
   readonly changes: readonly Change[]
 }
 
-/** The time of the function that runs: 0 if the replica did not know it, null if none runs. */
+/** The time of the running function: 0 if the replica did not know the agreed time, null if no function is running. */
 let timeMs: number | null = null
 
 /**
- * The time on which the replicas agree, in ms since 1970, for the functions of a `jsonMachine`: the same at every
- * replica, where `Date.now()` is not. Of two calls one after the other, the later one may have a time that is some ms
- * earlier. Throws an `EpaxosError`: `clock` while the replica does not know the time, `configuration` outside of such a
- * function.
+ * Returns the time on which the replicas agree, in ms since 1970, for use in the functions of a `jsonMachine`. Unlike
+ * `Date.now()`, it is the same on every replica. It is not monotonic: a later call may see a time that is a few ms
+ * earlier. Throws an `EpaxosError` with code `clock` while the replica does not know the agreed time, and with code
+ * `configuration` outside such a function.
  */
 export function agreedTime(): number {
   if (timeMs === null) {
@@ -36,8 +36,8 @@ export function agreedTime(): number {
 }
 
 /**
- * The keys of a call. Throws an `EpaxosError` with code `bad_command` or `too_large` for what are none, and whatever
- * the function throws.
+ * Returns the keys of a call. Throws an `EpaxosError` with code `bad_command` or `too_large` if they are invalid, and
+ * propagates errors of the `keys` function.
  */
 export function keysOf({ keys }: JsonUpdate | JsonRead, args: readonly unknown[]): Uint8Array[] {
   const named: unknown = keys(...args)
@@ -51,18 +51,18 @@ export function keysOf({ keys }: JsonUpdate | JsonRead, args: readonly unknown[]
     if (typeof key !== 'string') throw bad(`a key is a text, not ${JSON.stringify(key)}: use String(…)`)
     const bytes = encoder.encode(key)
     if (key === '' || bytes.length > MAX_KEY_BYTES) throw bad(`a key has 1 to ${MAX_KEY_BYTES} bytes`)
-    // Two different ones would have the same bytes.
+    // Different strings with unpaired surrogates can have the same UTF-8 encoding.
     if (/\p{Surrogate}/u.test(key)) throw bad('a key has half of a character')
     return bytes
   })
 }
 
 /**
- * Runs the function of a command. It changes nothing itself, so it may throw anything.
+ * Runs the function of a command. This does not change the state, so the function may throw anything.
  *
- * @param values of the keys, as JSON text; undefined where there is none
- * @param args copies, as the function may change them
- * @param atMs the agreed time, 0 if it is not known
+ * @param values the values of the keys as JSON text; undefined for absent keys
+ * @param args copies, because the function may modify them
+ * @param atMs the agreed time, or 0 if it is unknown
  */
 export function runCommand(
   command: JsonUpdate | JsonRead,

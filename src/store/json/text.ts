@@ -1,17 +1,17 @@
 import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
 
-/** So deep may arrays and objects be nested: what can be written can be read everywhere, whatever the stack. */
+/** The maximum nesting depth. It ensures that every replica can parse a stored value, whatever its stack size. */
 const MAX_DEPTH = 1000
 
-/** The value as JSON text. Throws like {@link assertJson}. */
+/** Serializes the value. Throws like {@link assertJson}. */
 export function jsonText(value: unknown, what: string): string {
   assertJson(value, what)
   return JSON.stringify(value)
 }
 
 /**
- * Throws an `EpaxosError` with code `bad_command` for what would come back as something else: NaN, dates, maps,
- * promises, objects of classes, undefined in an array. A property that is undefined is left out.
+ * Throws an `EpaxosError` with code `bad_command` for a value that would not survive a JSON round trip: NaN, dates,
+ * maps, promises, class instances, undefined in an array. An undefined property is allowed, and omitted.
  *
  * @param what names the value in the error
  */
@@ -20,7 +20,7 @@ export function assertJson(value: unknown, what: string): void {
   if (why !== null) throw notJson(`${what}${why}`)
 }
 
-/** Where something in the value is no JSON, and what it is: `.seats[2] is NaN`. Null if all of it is. */
+/** Describes the first part of the value that is not JSON, as in `.seats[2] is NaN`; null if there is none. */
 function whyNotJson(value: unknown, depth: number): string | null {
   if (typeof value === 'number') return Number.isFinite(value) ? null : ` is ${value}`
   if (value === null || typeof value === 'string' || typeof value === 'boolean') return null
@@ -41,11 +41,11 @@ function whyNotList(list: readonly unknown[], depth: number): string | null {
     const why = whyNotJson(list[i], depth - 1)
     if (why !== null) return `[${i}]${why}`
   }
-  // The result of a match has the text and the groups, too.
+  // For example, the result of `RegExp.exec` has the extra properties `input` and `groups`.
   return Object.keys(list).length === list.length ? null : ' is an array with names'
 }
 
-/** Whether it is a promise. Nobody waits for one: its rejection must not end the process. */
+/** Whether the value is a promise. It is never awaited, so its rejection is handled here, or the process would exit. */
 export function isPromise(value: unknown): boolean {
   const isOne = Object.prototype.toString.call(value) === '[object Promise]'
   if (isOne) (value as Promise<unknown>).catch(() => {})
@@ -56,7 +56,7 @@ function notJson(what: string): EpaxosError {
   return new EpaxosError(ErrorCode.badCommand, `${what}: JSON cannot keep that`)
 }
 
-/** Also for an object of another realm, as tests have them. */
+/** Also accepts plain objects from another realm, which some test runners create. */
 function isPlain(value: object): boolean {
   const prototype = Object.getPrototypeOf(value)
   return prototype === null || Object.getPrototypeOf(prototype) === null

@@ -1,14 +1,14 @@
-// What TypeScript knows of a machine of functions, also in a client, which has none of them.
+// The types of a `jsonMachine`. Clients use them too, without importing its functions.
 
-/** Whatever JSON can say, until the author of a function says more. */
+/** Any JSON value, unless the author of a function declares a narrower type. */
 type Any = ReturnType<typeof JSON.parse>
 
 interface JsonCommandBase {
-  /** The keys that the function gets, from the arguments of the call: up to 1,024 different texts. */
+  /** Maps the arguments of a call to the keys that the function receives: up to 1,024 distinct strings. */
   readonly keys: (...args: Any[]) => readonly string[]
   /**
-   * The version of the machine that brought the command, 0 where absent. A command of a later version may be called as
-   * soon as all replicas have it and the cluster has risen (`StateMachine.version`).
+   * The state machine version that introduced the command; 0 by default. A newer command can be called once all
+   * replicas have it and the cluster has been upgraded (`StateMachine.version`).
    */
   readonly since?: number
 }
@@ -16,22 +16,22 @@ interface JsonCommandBase {
 /** A command that may change its keys. */
 export interface JsonUpdate extends JsonCommandBase {
   /**
-   * @param values of the keys, in their order; undefined for a key that is not there
-   * @returns `values`, the new ones in the same order, where undefined deletes the key: without them nothing changes;
-   *   and `result`, with which the call resolves
+   * @param values the values of the keys, in order; undefined for an absent key
+   * @returns `values`: the new values in the same order, where undefined deletes the key; omit it to change nothing.
+   * `result`: the value with which the call resolves.
    */
   readonly run: (values: Any, ...args: Any[]) => { readonly values?: readonly unknown[]; readonly result?: unknown }
 }
 
-/** A command that changes nothing: what the function returns is the result. */
+/** A read-only command. The call resolves with the value that `read` returns. */
 export interface JsonRead extends JsonCommandBase {
   readonly read: (values: Any, ...args: Any[]) => unknown
 }
 
-/** By name. */
+/** The commands of a machine, by name. */
 export type JsonCommands = Readonly<Record<string, JsonUpdate | JsonRead>>
 
-/** Whatever has such commands: a machine, or its type in a client. */
+/** A machine, or its type in a client. */
 interface HasCommands<Commands extends JsonCommands> {
   readonly commands: Commands
 }
@@ -52,7 +52,7 @@ type KeyArguments<Command> = Command extends { readonly keys: (...args: infer Ar
 
 type Anys<List extends unknown[]> = { [At in keyof List]: Any }
 
-/** A function need not take the last arguments: those of the one that takes more. */
+/** The longer of two parameter lists, because `keys` or the function may omit trailing parameters. */
 type Longer<A extends unknown[], B extends unknown[]> = number extends A['length']
   ? A
   : number extends B['length']

@@ -1,4 +1,4 @@
-/** The library `bit` of Lua BitOp, in the order of its names in prelude.ts. Numbers are those of JavaScript: ±2³¹. */
+/** The operations of the `bit` library (Lua BitOp), in the order of their names in prelude.ts, on 32-bit integers. */
 const OPERATIONS: readonly ((first: number, ...rest: number[]) => number)[] = [
   (a) => a,
   (a) => ~a,
@@ -13,12 +13,12 @@ const OPERATIONS: readonly ((first: number, ...rest: number[]) => number)[] = [
   (a) => ((a & 0xff) << 24) | ((a & 0xff00) << 8) | ((a >>> 8) & 0xff00) | (a >>> 24),
 ]
 
-/** How many numbers an operation needs: shifts need two. */
+/** The minimum number of arguments of an operation: shifts and rotations need two. */
 export function neededNumbers(operation: number): number {
   return operation >= 5 && operation <= 9 ? 2 : 1
 }
 
-/** The result of an operation, by its position; a text for the last one, `tohex`. */
+/** Applies the operation with this index. The last one, `tohex`, returns a string. */
 export function bits(operation: number, given: readonly number[]): number | string {
   const numbers = given.map(toBit)
   const [first = 0, digits = 8] = numbers
@@ -34,7 +34,7 @@ export function bits(operation: number, given: readonly number[]): number | stri
 
 const view = new DataView(new ArrayBuffer(8))
 
-/** The lowest 32 bits of the nearest whole number, as Lua BitOp finds them: beyond 2⁵¹ they are others. */
+/** The low 32 bits of the nearest integer, computed as in Lua BitOp: above 2⁵¹ the result is not exact. */
 function toBit(number: number): number {
   view.setFloat64(0, number + 1.5 * 2 ** 52)
   return view.getInt32(4)

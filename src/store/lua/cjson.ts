@@ -1,6 +1,6 @@
 /**
- * The library `cjson` in Lua, with the results and the messages of lua-cjson 2.1 as
- * Redis has it. Written in Lua, it pays for its steps like the script itself.
+ * The `cjson` library, with the results and error messages of lua-cjson 2.1 as bundled with Redis. It is written in
+ * Lua, so its steps are counted like those of the script.
  */
 export const CJSON = String.raw`
 local char, byte, sub, match = string.char, string.byte, string.sub, string.match

@@ -3,49 +3,50 @@ import { bits, neededNumbers } from './bits.ts'
 import { LuaMemory } from './memory.ts'
 import { ReplyReader } from './replies.ts'
 
-/** The functions that scripts call. */
+/** The host functions that scripts call. */
 const Callee = { ask: 0, call: 1, pcall: 2 } as const
-/** What they ask, by the first argument, as prelude.ts numbers it. */
+/** The requests that the first argument selects, numbered as in prelude.ts. */
 const Question = { input: 1, text: 2, name: 3, sha1: 4, speak: 5, bit: 16 } as const
 
-/** The types of Lua that scripts pass. */
+/** The Lua type codes of arguments. */
 const Type = { none: -1, number: 3, string: 4 } as const
 
-/** Steps that a command costs, and each of its arguments; so many bytes of these and of its reply cost one more. */
+/** The steps charged per command and per argument. Argument and reply bytes are charged by `BYTES_PER_STEP`. */
 const COMMAND_STEPS = 50
 const ARGUMENT_STEPS = 10
-/** More of them if it is refused, mostly by an error that is thrown. */
+/** The extra steps for an error reply, which usually involves a thrown exception. */
 const ERROR_STEPS = 2000
 /** Extra steps for a numeric argument that is not a safe integer: formatting its 17 digits takes 1 to 2 µs. */
 const FLOAT_ARGUMENT_STEPS = 300
 const BYTES_PER_STEP = 8
-/** The same for values in the store: some commands look at each byte, others copy and hash it. */
+/** The value bytes read or written per step: some commands inspect each byte, others copy and hash it. */
 export const VALUE_BYTES_PER_STEP = 8
 
-/** What a script runs with. */
+/** The input of a script. */
 export interface Run {
   readonly text: Uint8Array
   /** The SHA-1 of the text. */
   readonly name: Uint8Array
-  /** What compiling takes was paid before. */
+  /** True if the compilation steps have already been charged. */
   readonly isPaid: boolean
   readonly keys: readonly Uint8Array[]
   readonly args: readonly Uint8Array[]
-  /** Where `math.random` begins. */
+  /** The seed of `math.random`. */
   readonly seed: number
-  /** The version of the protocol in which the result is written: 2 or 3. */
+  /** The RESP version of the script's reply: 2 or 3. */
   readonly version: number
   /**
-   * Does a command of Redis. The arguments are valid during the call. Throws to end the script: see `CutOff`.
-   * @param version of the protocol in which the reply is written
+   * Runs a Redis command. The arguments are valid only during the call. Throws to abort the script: see `ScriptAbort`.
+   *
+   * @param version the RESP version of the reply
    */
   call(args: Buffer[], version: number): Called
 }
 
-/** What a command did. */
+/** The reply and the cost of a command that a script called. */
 export interface Called {
   readonly reply: Uint8Array
-  /** Of values that it read or wrote: they cost steps. */
+  /** The value bytes read or written, which are charged as steps. */
   readonly bytes: number
 }
 
@@ -56,12 +57,12 @@ function refused(why: string): Called {
   return { reply: Buffer.from(`-ERR ${why}\r\n`), bytes: 0 }
 }
 
-/** Does what a script calls. Arguments and results are on the stack of Lua. */
+/** Implements the host functions that scripts call. Arguments and results are passed on the Lua stack. */
 export class ScriptHost {
   readonly memory = new LuaMemory((L, called) => this.#answer(L, called))
   readonly #replies = new ReplyReader(this.memory)
   #run: Run | null = null
-  /** The version of the protocol in which the script gets its replies. */
+  /** The RESP version in which the script receives replies. */
   #version = 2
 
   begin(run: Run): void {
@@ -100,14 +101,14 @@ export class ScriptHost {
     }
   }
 
-  /** Ends the script like a trap if its steps are spent. */
+  /** Charges steps, and aborts the script like a trap if none are left. */
   #pay(count: number): void {
     const { steps } = this.memory.lua
     steps.value -= Math.ceil(count)
     if (steps.value < 0) throw new WebAssembly.RuntimeError('no steps are left')
   }
 
-  /** Does the command on the stack, and pushes its reply; returns whether it is an error. */
+  /** Runs the command on the stack, and pushes its reply. Returns whether the reply is an error. */
   #call(L: number, run: Run): boolean {
     const { memory } = this
     const count = memory.lua.lua_gettop(L)
@@ -129,7 +130,7 @@ export class ScriptHost {
     return isError
   }
 
-  /** As a command gets it: a number with all its digits. Null for what is neither a string nor a number. */
+  /** Converts a command argument; a number keeps all its digits. Returns null unless it is a string or a number. */
   #argument(L: number, index: number): Buffer | null {
     const { memory } = this
     const type = memory.lua.lua_type(L, index)
@@ -154,7 +155,7 @@ export class ScriptHost {
     return 1
   }
 
-  /** The result; or nothing, and the position of the argument that is no number. */
+  /** Pushes the result of a bit operation, or nil and the index of the first argument that is not a number. */
   #bits(L: number, operation: number): number {
     const { memory } = this
     const { lua } = memory
@@ -175,7 +176,7 @@ export class ScriptHost {
     return 1
   }
 
-  /** `lua_tonumber` gives 0 for what is no number. */
+  /** Distinguishes a real zero from the 0 that `lua_tonumber` returns for non-numbers. */
   #isZero(L: number, index: number): boolean {
     const type = this.memory.lua.lua_type(L, index)
     if (type !== Type.string) return type === Type.number
@@ -184,7 +185,7 @@ export class ScriptHost {
   }
 }
 
-/** As `%.17g` writes it. */
+/** Formats a number like `%.17g`. */
 export function numberText(number: number): string {
   if (Number.isSafeInteger(number)) return Object.is(number, -0) ? '-0' : String(number)
   if (!Number.isFinite(number)) return Number.isNaN(number) ? '-nan' : number > 0 ? 'inf' : '-inf'

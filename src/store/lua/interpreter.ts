@@ -3,45 +3,45 @@ import { CutOff, type MemoryImage } from './memory.ts'
 import { PRELUDE } from './prelude.ts'
 
 /**
- * Steps of one script: function calls and rounds of loops inside Lua, its library and its garbage collector. They take
- * 1 to 7 ns each, so Lua alone holds a turn for less than 40 ms even on a machine that is three times slower.
- * BullMQ moves 1,000 jobs in one script, and its queue would stand still if that could not end.
+ * The step limit of a script. A step is a function call or a loop iteration inside Lua, its library or its garbage
+ * collector. Steps take 1 to 7 ns each, so pure Lua blocks a turn for less than 40 ms even on a machine that is three
+ * times slower. BullMQ moves 1,000 jobs in one script, and its queue would stall if that exceeded the limit.
  */
 export const SCRIPT_STEPS = 1_500_000
-/** A command that reads and writes more than this ends its script. */
+/** A command that reads and writes more bytes than this aborts its script. */
 export const MAX_VALUES_BYTES: number = VALUE_BYTES_PER_STEP * SCRIPT_STEPS
-/** Making Lua ready takes less. */
+/** An upper bound on the steps that initializing Lua takes. */
 const READY_STEPS = 100_000_000
 
-/** Images of compiled scripts that are kept, in bytes: some hundred. */
+/** The size of the cache of compiled scripts in bytes, enough for several hundred memory snapshots. */
 const KEPT_BYTES = 32 << 20
 
-/** How a script ended. */
+/** The result of running a script. */
 export interface Ending {
-  /** The reply, written for the client; valid until the next run. */
+  /** The RESP reply for the client; valid until the next run. */
   readonly reply: Uint8Array
   readonly steps: number
-  /** It was ended for its length or its depth, or by a command: what it did must be undone. */
+  /** The script hit the step or depth limit, or a command aborted it. Its changes must be rolled back. */
   readonly isCutOff: boolean
 }
 
 /**
- * A script that can run: the memory of Lua in which it is compiled; or why it cannot. And the steps that compiling
- * took: each run counts them, because some replicas have the script compiled already, and others have not.
+ * A compiled script: a snapshot of the Lua memory that contains it, or the compile error. Each run is charged the
+ * compilation steps, because some replicas have the script cached and others do not.
  */
 type Compiled = { readonly steps: number } & ({ readonly image: MemoryImage } | { readonly problem: Uint8Array })
 
 /**
- * Runs scripts. The same script with the same input gives the same reply in the same number of steps everywhere,
- * whatever ran before: each run begins with the same memory.
+ * Runs scripts deterministically. Each run starts from the same memory, so the same script and input give the same
+ * reply in the same number of steps on every replica, whatever ran before.
  */
 export class Interpreter {
   readonly #host = new ScriptHost()
   readonly #memory = this.#host.memory
   readonly #L: number
-  /** `run` and `compile` of prelude.ts are on the stack of Lua. */
+  /** The initialized memory, with `run` and `compile` of prelude.ts on the Lua stack. */
   readonly #ready: MemoryImage
-  /** By the SHA-1 of the text; the last used ones are at the end. */
+  /** An LRU cache by the SHA-1 of the source. The most recently used scripts are at the end. */
   readonly #compiled = new Map<string, Compiled>()
   #keptBytes = 0
 
@@ -56,7 +56,7 @@ export class Interpreter {
     this.#ready = this.#memory.capture()
   }
 
-  /** The memory that the script is compiled in; made if it is not there. */
+  /** Returns the compiled script from the cache, and compiles it if necessary. */
   #find({ text, name }: Pick<Run, 'text' | 'name'>): Compiled {
     const key = textOf(name)
     let compiled = this.#compiled.get(key)
@@ -84,13 +84,13 @@ export class Interpreter {
     return { image: memory.capture(), steps }
   }
 
-  /** What is wrong with the text of a script, as a reply; null if it can run. */
+  /** Returns the compile error of a script as a reply; null if it compiles. */
   check(text: Uint8Array, name: Uint8Array): Uint8Array | null {
     const compiled = this.#find({ text, name })
     return 'problem' in compiled ? compiled.problem : null
   }
 
-  /** Throws what `call` throws; the script has ended then, too. */
+  /** Runs a script. Errors that `call` throws abort the script, and are propagated. */
   run(run: Run): Ending {
     const compiled = this.#find(run)
     const steps = run.isPaid ? 0 : compiled.steps
@@ -100,8 +100,9 @@ export class Interpreter {
   }
 
   /**
-   * Calls the function on top of the stack of Lua.
-   * @param spent steps that the script has taken before
+   * Calls the function on top of the Lua stack.
+   *
+   * @param spent the steps already charged to the script
    */
   #call(run: Run, spent: number): Ending {
     const { lua } = this.#memory
@@ -114,20 +115,20 @@ export class Interpreter {
     } catch (error) {
       const steps = SCRIPT_STEPS - lua.steps.value
       if (error instanceof CutOff) return { reply: error.reply, steps, isCutOff: true }
-      // A trap, which is the same everywhere. Not so the end of the machine's own stack, a RangeError.
+      // A trap is deterministic. An overflow of the native stack (a RangeError) is not, so it is propagated.
       if (!(error instanceof WebAssembly.RuntimeError)) throw error
       const why = steps > SCRIPT_STEPS ? `took more than ${SCRIPT_STEPS} steps` : 'called functions too deeply'
       return { reply: errorOf(`script ended and undone: it ${why}`), steps, isCutOff: true }
     }
   }
 
-  /** The string on top of the stack of Lua; empty if there is none. */
+  /** The string on top of the Lua stack; empty if there is none. */
   #top(): Buffer {
     return this.#memory.text(this.#L, -1) ?? Buffer.alloc(0)
   }
 }
 
-/** A text is compiled before its first run. */
+/** The placeholder input while a script is being compiled. */
 const NO_RUN: Omit<Run, 'text'> = {
   ...{ name: new Uint8Array(0), isPaid: false, keys: [], args: [], seed: 0, version: 2 },
   call: () => {
@@ -139,7 +140,7 @@ function textOf(bytes: Uint8Array): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('latin1')
 }
 
-/** A reply has one line, whatever of the script is in the message. */
+/** Builds an error reply. It must be a single line, even if the message quotes the script. */
 function errorOf(message: string): Buffer {
   return Buffer.from(`-ERR ${message.trim().replaceAll(/[\r\n]+/g, ' ')}\r\n`, 'latin1')
 }

@@ -1,24 +1,24 @@
 import { luaWasm } from './generated/lua-wasm.ts'
 
-/** As scripts/lua/build.mjs has it: where the stack of C ends, and where `sbrk` keeps the end of the heap. */
+/** Addresses from scripts/lua/build.mjs: the bottom of the C stack, and where `sbrk` stores the end of the heap. */
 const STACK_BOTTOM = 20_512
 const HEAP_END = 16_344
-/** Behind the heap is room through which strings pass. */
+/** A buffer after the heap, through which strings are passed to Lua. */
 const PASSAGE = 239 << 16
 const PASSAGE_BYTES = 17 << 16
 
-/** The stack of C ends here; the heap begins. Deeper calls than it holds are the end of a script. */
+/** The top of the C stack, and the start of the heap. A script that overflows this stack is aborted. */
 const STACK_TOP = STACK_BOTTOM + (384 << 10)
 
 /** A pointer to Lua's state, or to bytes. */
 type Pointer = number
 
-/** The functions of Lua's C interface that the host uses; they are described in the manual of Lua 5.1. */
+/** The functions of the Lua C API that the host uses. The Lua 5.1 manual describes them. */
 export interface LuaExports {
   readonly memory: WebAssembly.Memory
-  /** What is left of the budget. Negative: it was spent, and the script ended with a trap. */
+  /** The remaining step budget. It is negative if the budget ran out and the script trapped. */
   readonly steps: WebAssembly.Global<'i32'>
-  /** The stack of C: its end, which grows downwards, and the lowest place that it had. */
+  /** The C stack pointer, which grows downwards, and the lowest value that it has had. */
   readonly stack: WebAssembly.Global<'i32'>
   readonly lowest: WebAssembly.Global<'i32'>
   construct(): void
@@ -40,13 +40,15 @@ export interface LuaExports {
   lua_rawseti(L: Pointer, index: number, at: number): void
 }
 
-/** A memory as of one moment. */
+/** A point-in-time copy of the Lua memory. */
 export interface MemoryImage {
   readonly data: Uint8Array
   readonly heap: Uint8Array
 }
 
-/** Thrown while Lua calls its host: the script ends with this reply, whatever it catches, and must be undone. */
+/**
+ * Thrown by a host function to abort the script with this reply. Lua cannot catch it, and the script is rolled back.
+ */
 export class CutOff extends Error {
   readonly reply: Uint8Array
 
@@ -59,14 +61,14 @@ export class CutOff extends Error {
 let module: WebAssembly.Module | null = null
 const code = () => Buffer.from(luaWasm, 'base64')
 
-/** Compiles Lua in the background; otherwise the first {@link LuaMemory} waits for that. */
+/** Compiles the Lua module in the background. Otherwise the first {@link LuaMemory} compiles it synchronously. */
 export async function compileLua(): Promise<void> {
   module ??= await WebAssembly.compile(code())
 }
 
 /**
- * One Lua with its memory. Whatever runs in it, {@link restore} makes it what it was: so a script finds the same
- * addresses, and takes the same steps, at every replica.
+ * A Lua instance with its memory. {@link restore} resets the memory whatever ran before, so a script sees the same
+ * addresses and takes the same steps on every replica.
  */
 export class LuaMemory {
   readonly lua: LuaExports
@@ -74,8 +76,8 @@ export class LuaMemory {
   readonly #words: Uint32Array
 
   /**
-   * @param call a script calls one of the functions of the host, by its number: the arguments are on the stack. Returns
-   *   the number of results that it pushed; negative to raise the last one as an error
+   * @param call invoked when a script calls the host function with this number, with the arguments on the stack. It
+   * returns the number of results that it pushed, or a negative number to raise the last one as an error.
    */
   constructor(call: (L: Pointer, number: number) => number) {
     module ??= new WebAssembly.Module(code())
@@ -91,7 +93,7 @@ export class LuaMemory {
     return { data: copy(0, STACK_BOTTOM), heap: copy(STACK_TOP, this.#heapEnd) }
   }
 
-  /** Makes the memory that of the image. Only what was used since then is written. */
+  /** Resets the memory to the snapshot. Only the regions that were used are written. */
   restore({ data, heap }: MemoryImage): void {
     const bytes = this.#bytes
     const end = this.#heapEnd
@@ -111,18 +113,18 @@ export class LuaMemory {
     return this.#words[HEAP_END >> 2] as number
   }
 
-  /** A string on the stack of Lua, or a number as text: a view, valid until Lua goes on; null for anything else. */
+  /** A view of a string or number on the Lua stack as text, valid until Lua runs again; null for other types. */
   text(L: Pointer, index: number): Buffer | null {
     const start = this.lua.lua_tolstring(L, index, PASSAGE)
     return start === 0 ? null : this.#bytes.subarray(start, start + (this.#words[PASSAGE >> 2] as number))
   }
 
-  /** Puts a string on the stack of Lua. */
+  /** Pushes a string onto the Lua stack. */
   push(L: Pointer, bytes: Uint8Array): void {
     this.lua.lua_pushlstring(L, this.#pass(bytes), bytes.length)
   }
 
-  /** Puts the function that a text of Lua is on the stack; returns whether it could be compiled. */
+  /** Compiles Lua source and pushes the resulting function. Returns whether it compiled. */
   load(L: Pointer, text: Uint8Array): boolean {
     const start = this.#pass(text)
     this.#bytes[start + text.length] = 0
@@ -130,7 +132,7 @@ export class LuaMemory {
   }
 
   #pass(bytes: Uint8Array): Pointer {
-    // No value is so long, but an error that names one may be.
+    // No value is this long, but an error message that quotes one may be.
     if (bytes.length >= PASSAGE_BYTES) {
       throw new CutOff(Buffer.from(`-ERR script ended and undone: it got a string of ${bytes.length} bytes\r\n`))
     }

@@ -1,6 +1,7 @@
 /**
- * The libraries `cmsgpack` and `struct` in Lua, with the results and the messages of lua-cmsgpack 0.4.0 and struct 0.2
- * as Redis has them. Like cjson.ts, they pay for their steps. `binary` is what both need: numbers as bytes.
+ * The `cmsgpack` and `struct` libraries, with the results and error messages of lua-cmsgpack 0.4.0 and struct 0.2 as
+ * bundled with Redis. As in cjson.ts, they are written in Lua, so their steps are counted. They share the helpers that
+ * convert between numbers and bytes.
  */
 export const PACKING = String.raw`
 local char, byte, sub, reverse, rep = string.char, string.byte, string.sub, string.reverse, string.rep

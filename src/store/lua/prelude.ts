@@ -5,10 +5,10 @@ import { PACKING } from './packing.ts'
 export const MAY_RUN = 'acl_check_cmd'
 
 /**
- * What runs before every script, in Lua: it leaves the functions `run` and `compile`. Scripts see the globals that they
- * have at Redis, except for `collectgarbage` and `gcinfo`. The messages are those of Redis 7.0.
+ * The Lua code that runs before every script, and returns the functions `run` and `compile`. Scripts see the same
+ * globals as in Redis, except for `collectgarbage` and `gcinfo`. The error messages are those of Redis 7.0.
  *
- * The functions of `os` are not those of Lua: they call the host (host.ts).
+ * The `os` functions are not Lua's own: they call the host (host.ts).
  */
 export const PRELUDE = String.raw`
 local host, getinfo = os.execute, debug.getinfo

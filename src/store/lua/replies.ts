@@ -3,8 +3,8 @@ import type { LuaMemory } from './memory.ts'
 const CR = 0x0d
 
 /**
- * Puts replies of Redis commands on the stack of Lua, converted as Redis documents it: errors and statuses are tables
- * with a field `err` or `ok`, and no value is `false`, or `nil` in version 3 of the protocol.
+ * Pushes RESP replies onto the Lua stack, converted as Redis documents it: errors and statuses become tables with a
+ * field `err` or `ok`, and a null reply becomes `false`, or `nil` in RESP3.
  */
 export class ReplyReader {
   readonly #memory: LuaMemory
@@ -61,7 +61,7 @@ export class ReplyReader {
     }
   }
 
-  /** What stands before the next end of a line. */
+  /** Reads up to the next CRLF. */
   #line(): Uint8Array {
     const start = this.#at
     const end = this.#bytes.indexOf(CR, start)
@@ -69,7 +69,7 @@ export class ReplyReader {
     return this.#bytes.subarray(start, end)
   }
 
-  /** As many bytes as the line says. */
+  /** Reads a bulk string whose length is given in `line`. */
   #take(line: Uint8Array): Uint8Array {
     const start = this.#at
     const end = start + Number(latin1(line))
@@ -91,7 +91,7 @@ export class ReplyReader {
     this.#field(L, name, () => this.#memory.push(L, text))
   }
 
-  /** A table with one field. */
+  /** Pushes a table with one field. */
   #field(L: number, name: string, push: () => void): void {
     this.#memory.lua.lua_checkstack(L, 4)
     this.#memory.lua.lua_createtable(L, 0, 1)
@@ -116,7 +116,7 @@ export class ReplyReader {
   }
 }
 
-/** Of a number: so few bytes are read sooner here than by Node.js. */
+/** Decodes the text of a number. For so few bytes, a loop is faster than a call into Node.js. */
 function latin1(bytes: Uint8Array): string {
   let text = ''
   for (const byte of bytes) text += String.fromCharCode(byte)

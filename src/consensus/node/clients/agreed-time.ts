@@ -1,12 +1,12 @@
 import type { Clock } from '../clock.ts'
 import type { Logger } from '../logger.ts'
 
-/** Clocks that differ by more do not agree; and a time that jumps by more is not believed. */
+/** Clocks that differ by more than this disagree, and a larger jump of the agreed time is not trusted. */
 export const TOLERANCE_MS = 200
 
 /**
- * The time differs from the median of all clocks by no more while it is known. So two members differ by twice that; the
- * rest up to 200 ms, on which locks rely, is for what is measured inexactly.
+ * The maximum error of the agreed time relative to the median of all clocks. So two members differ by at most twice
+ * this; the remainder up to 200 ms, the bound on which locks rely, covers measurement errors.
  */
 const MOST_WRONG_MS = 80
 
@@ -19,15 +19,15 @@ const DRIFT = 0.001
 /** The fastest slew that the error bounds allow for, as a fraction of the time. */
 const MAX_SLEW = 0.1
 
-/** What was measured longer ago does not count. */
+/** Older measurements are ignored. */
 const FRESH_MS = 1000
 
-/** After a contradiction the clocks must agree for so long: longer than anything counts that was heard before. */
+/** After a clock jump, the clocks must agree for this long: longer than any earlier measurement stays valid. */
 const SETTLE_MS = 1500
 
 /**
- * What a heartbeat says is as uncertain as half of its round trip, unless that takes as long as others. So the clock of
- * a peer counts after some round trips, or after a short one.
+ * A heartbeat's timestamp is uncertain by half its round trip, unless that round trip is as long as the others. So a
+ * peer's clock is used only after several round trips, or after a short one.
  */
 const ENOUGH_TRIPS = 3
 const SHORT_TRIP_MS = 20
@@ -35,30 +35,30 @@ const SHORT_TRIP_MS = 20
 /** A clock offset that has moved by less than this may be a measurement error: a busy replica reads its clock late. */
 const NOISE_MS = 20
 
-/** Between two measurements while nothing is heard. */
+/** The interval between measurements while no heartbeats arrive. */
 const MEASURE_MS = 50
 
-/** The log says that the time is not known when that has lasted for so long: at a start it is usual. */
+/** An unknown time is logged only after this delay, because it is normal at startup. */
 const TOLD_AFTER_MS = 1000
 
 const TOO_FEW = 'too few members are heard'
 
-/** The clocks of a peer, as ms that they are ahead of the monotonic clock here. */
+/** The clocks of a peer, as offsets in ms from the local monotonic clock. */
 interface Heard {
   wallMs: number
-  /** Null after the link has gone or come back: the peer may be another process. */
+  /** The peer's monotonic clock; null after a disconnect or reconnect, because the peer may be a new process. */
   ownMs: number | null
   atMs: number
   tripMs: number
-  /** Since there is a link. */
+  /** The number of round trips since the link came up. */
   trips: number
-  /** The shortest round trip lately. */
+  /** The shortest recent round trip. */
   shortestMs: number
 }
 
 /**
- * The offset of a wall clock from the monotonic clock here, as far as its movement has been accounted for. Comparing
- * each measurement with the previous one would take a steady slew for noise, however far it gets.
+ * The offset of a wall clock from the local monotonic clock, as far as its movement has been accounted for. Comparing
+ * each measurement with the previous one would mistake a steady slew for noise, however far it gets.
  */
 class Baseline {
   #offsetMs: number | null = null
@@ -87,44 +87,44 @@ export interface AgreedTimeOptions {
 }
 
 /**
- * The time on which the members agree: the median of their wall clocks, so a wrong one among three changes nothing. It
- * goes on with the monotonic clock, and heartbeats measure it again and again.
+ * The time on which the members agree: the median of their wall clocks, so one wrong clock out of three has no effect.
+ * It advances with the monotonic clock, and heartbeats keep remeasuring it.
  *
- * Whoever gives a key a deadline, or says that one has passed, relies on it. So it is not known while too few members
- * are heard; while the clocks of these are so far apart that the time of another member, which hears others, may be a
- * different one; or when a measurement contradicts the time that was known before: then some clock has jumped, perhaps
- * the monotonic one here.
+ * Setting a TTL and expiring a key both rely on it. So the agreed time is unknown:
+ * - while too few members are reachable;
+ * - while their clocks are so far apart that another member, which reaches other peers, may compute a different time;
+ * - after a measurement contradicts the previous time: then a clock has jumped, possibly the local monotonic one.
  *
  * One instance serves all consecutive epochs that have the same members.
  */
 export class AgreedTime {
-  /** Until this time of the monotonic clock, in ms, the last measurement holds; minus infinity if it failed. */
+  /** The last measurement is valid until this monotonic time, in ms; minus infinity if it failed. */
   knownUntilMs = Number.NEGATIVE_INFINITY
   readonly #options: AgreedTimeOptions
-  /** By row. */
+  /** The latest clock sample of each peer, by row. */
   readonly #heard: (Heard | null)[]
-  /** By row. They outlast {@link abandon}: a clock also moves while it is not heard. */
+  /** The baseline of each peer, by row. Baselines outlast {@link abandon}, because an unreachable clock also moves. */
   readonly #baselines: readonly Baseline[]
   readonly #ownBaseline = new Baseline()
-  /** How far it is ahead of the monotonic clock; null if it was never known, or contradicted. */
+  /** The offset of the agreed time from the monotonic clock; null if it was never known, or was contradicted. */
   #aheadMs: number | null = null
-  /** What it may become after a contradiction, and since when the clocks agree about that. */
+  /** The candidate offset after a contradiction, and since when the clocks have agreed on it. */
   #next: { readonly aheadMs: number; readonly sinceMs: number } | null = null
   #wasContradicted = false
-  /** It is as exact as if it had been the median of all clocks then, and they had run apart since. */
+  /** The error bound, as a time: the agreed time is as accurate as if it had been exact then, and had drifted since. */
   #exactMs = Number.NEGATIVE_INFINITY
   /** When a clock was last seen to move beyond {@link DRIFT}. */
   #movedAtMs = Number.NEGATIVE_INFINITY
-  /** How wrong the oldest measurement in use may have become, if it is the clock here that has moved since. */
+  /** The possible error of the oldest measurement in use, if the local clock is the one that has moved since. */
   #staleMs = 0
   /** Why the time was not known at the last measurement; null if it was known. */
   #reason: string | null = TOO_FEW
   #measuredMs = Number.NEGATIVE_INFINITY
-  /** How far the own wall clock is ahead of the monotonic one. */
+  /** The offset of the local wall clock from the monotonic clock. */
   #ownMs: number | null = null
-  /** A majority, with this member, was heard since then. */
+  /** A majority, including this member, has been heard from since this time. */
   #confirmedMs = Number.NEGATIVE_INFINITY
-  /** Since when it is not known; and whether the log says so. */
+  /** Since when the time has been unknown, and whether that was logged. */
   #unknownMs = Number.POSITIVE_INFINITY
   #isTold = false
 
@@ -134,7 +134,7 @@ export class AgreedTime {
     this.#baselines = this.#heard.map(() => new Baseline())
   }
 
-  /** In ms since 1970, a whole number; null if it is not known. */
+  /** The agreed time as an integer in ms since 1970; null if it is unknown. */
   now(): number | null {
     const nowMs = this.#options.clock.now()
     this.#compareOwn(nowMs)
@@ -142,14 +142,14 @@ export class AgreedTime {
     return this.#reason === null ? Math.floor(nowMs + (this.#aheadMs as number)) : null
   }
 
-  /** Whether the time is unknown only because too few members have been heard, as after a start. */
+  /** Whether the time is unknown only because too few clocks have been sampled, as after a start. */
   get isBeingMeasured(): boolean {
     return this.now() === null && this.#reason === TOO_FEW
   }
 
   /**
-   * Deadlines up to here have passed for sure; minus infinity if the time is not known. If the monotonic clock here
-   * jumps forward, this does not follow before a majority says so.
+   * Expiry times up to the returned time have certainly passed; minus infinity if the time is unknown. If the local
+   * monotonic clock jumps forward, the result does not follow until a majority confirms it.
    */
   passed(): number {
     const timeMs = this.now()
@@ -165,7 +165,7 @@ export class AgreedTime {
 
   /** See `WallClocks.heard`. */
   heard(row: number, wallMs: number, ownMs: number, roundTripMs: number): void {
-    // Nobody knows how much of a long way is that of the heartbeat.
+    // With a long round trip, the one-way delay of the heartbeat is too uncertain.
     if (roundTripMs > 2 * TOLERANCE_MS) return
     const nowMs = this.#options.clock.now()
     this.#compareOwn(nowMs)
@@ -173,7 +173,7 @@ export class AgreedTime {
     const said = { wallMs: wallMs - nowMs, ownMs: ownMs - nowMs, atMs: nowMs, tripMs: roundTripMs }
     const driftMs = before === null ? 0 : DRIFT * (nowMs - before.atMs)
     if (Math.abs(said.ownMs - (before?.ownMs ?? said.ownMs)) - driftMs > TOLERANCE_MS + roundTripMs / 2) {
-      // One of the two monotonic clocks has stood still, or jumped: perhaps this one, as when a virtual machine sleeps.
+      // One of the two monotonic clocks has paused or jumped: possibly the local one, as when a VM is suspended.
       this.abandon()
       this.#contradict()
     }
@@ -183,7 +183,7 @@ export class AgreedTime {
     this.#measure(nowMs)
   }
 
-  /** The link to a peer has gone. */
+  /** Called when the link to a peer goes down. */
   lost(row: number): void {
     this.knownUntilMs = Number.NEGATIVE_INFINITY
     const before = this.#heard[row] ?? null
@@ -191,21 +191,21 @@ export class AgreedTime {
   }
 
   /**
-   * The link to a peer is up, perhaps to another process with another monotonic clock. {@link lost} is not enough:
-   * the last heartbeats of the old process arrive on a connection of their own, and may be read after it.
+   * Called when the link to a peer comes up, possibly to a new process with another monotonic clock. {@link lost} is
+   * not enough: the last heartbeats of the old process arrive on a separate connection, and may be read after it.
    */
   linked(row: number): void {
     const before = this.#heard[row] ?? null
     if (before !== null) before.ownMs = null
   }
 
-  /** What was heard before does not count any more. */
+  /** Discards all samples. */
   abandon(): void {
     this.#heard.fill(null)
     this.#measuredMs = this.knownUntilMs = Number.NEGATIVE_INFINITY
   }
 
-  /** If the own clocks part, somebody has set one, or the machine has slept, and the monotonic clock with it. */
+  /** If the two local clocks diverge, the wall clock was set, or the machine was suspended with its monotonic clock. */
   #compareOwn(nowMs: number): void {
     const ownMs = this.#options.clock.wall() - nowMs
     if (Math.abs(ownMs - (this.#ownMs ?? ownMs)) > TOLERANCE_MS) {
@@ -215,7 +215,7 @@ export class AgreedTime {
     this.#ownMs = ownMs
   }
 
-  /** A clock that was set or slewed, here or at a peer, may have moved the median away from the time by as much. */
+  /** A clock that was set or slewed, here or on a peer, may have moved the median by the same amount. */
   #account(baseline: Baseline, offsetMs: number, nowMs: number): void {
     const movedMs = baseline.moved(offsetMs, nowMs)
     if (movedMs === 0) return
@@ -237,7 +237,7 @@ export class AgreedTime {
     }
     this.knownUntilMs = Number.NEGATIVE_INFINITY
     this.#unknownMs = Math.min(this.#unknownMs, nowMs)
-    // Without a majority the replica is not ready, and says that already.
+    // Without a majority the replica is not ready, which is logged already.
     if (this.#isTold || why === TOO_FEW || nowMs - this.#unknownMs < TOLD_AFTER_MS) return
     this.#isTold = true
     logger.warn({ reason: why }, 'the time is not known: no key gets a deadline here, and none expires')
@@ -250,7 +250,7 @@ export class AgreedTime {
     // An even number of clocks has two in the middle, and either may be the wrong one.
     const [lower, upper] = [Math.floor((members - 1) / 2), Math.floor(members / 2)]
     const silent = members - wallsMs.length
-    // The median of all members is one of those between: the silent ones may say anything.
+    // The median of all members lies between these bounds, whatever the clocks of the unreachable members show.
     const [leastMs, mostMs] = [wallsMs[lower - silent], wallsMs[upper]]
     if (leastMs === undefined || mostMs === undefined) return TOO_FEW
     const heardMs = heard.map(({ atMs }) => atMs).sort((a, b) => b - a)
@@ -274,14 +274,16 @@ export class AgreedTime {
     return 'a clock has jumped'
   }
 
-  /** @param leastMs the median of all clocks is not before that, and not after `mostMs` */
+  /** @param minMs the lower bound of the median of all clocks; `maxMs` is the upper bound */
   #follow(aheadMs: number, leastMs: number, mostMs: number, nowMs: number): void {
     const wrongMs = Math.max(aheadMs - leastMs, mostMs - aheadMs) + this.#staleMs
     this.#exactMs = Math.max(this.#exactMs, nowMs - wrongMs / DRIFT)
     this.#aheadMs = aheadMs
   }
 
-  /** The time becomes known, at once at the start, and some time after a contradiction. */
+  /**
+   * Establishes the agreed time: immediately at startup, and only after {@link SETTLE_MS} following a contradiction.
+   */
   #settle(leastMs: number, mostMs: number, nowMs: number): string | null {
     const aheadMs = (leastMs + mostMs) / 2
     if (mostMs - leastMs > 2 * MOST_WRONG_MS) {
@@ -301,7 +303,7 @@ export class AgreedTime {
   }
 }
 
-/** A way takes as long there as back; by as much as this trip took longer than others, one of the two may have. */
+/** Merges a new sample. Delays are assumed to be symmetric, except for the excess over the shortest round trip. */
 function withMore(before: Heard | null, said: Omit<Heard, 'trips' | 'shortestMs'>): Heard {
   if (before === null) return { ...said, trips: 1, shortestMs: said.tripMs }
   const shortestMs = Math.min(said.tripMs, before.shortestMs + DRIFT * (said.atMs - before.atMs))

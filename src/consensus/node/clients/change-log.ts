@@ -4,41 +4,43 @@ import type { Queries } from '../../execution/machine.ts'
 import { CHANGE_HEADER_BYTES, ChangeType, writeChangeHeader } from '../../execution/watch.ts'
 import { ExecutedSet } from '../../protocol/executed.ts'
 
-/** What an instance takes beside its changes. */
+/** The memory overhead per instance, in addition to its changes. */
 const BLOCK_BYTES = 200
 
-/** Changes of one instance, at most: an answer takes them whole, and more than 4 MiB of puts are no instance. */
+/**
+ * The limit for the changes of one instance: a response carries them whole, and an instance has at most 4 MiB of puts.
+ */
 const MAX_BLOCK_BYTES = 7 << 20
 
 const NOTHING = new Uint8Array(0)
 
-/** What an executed instance has changed, in order. */
+/** The changes that an executed instance made, in order. */
 export interface Block {
   readonly row: number
   readonly slot: number
-  /** As in an answer (execution/watch.ts). */
+  /** The changes, encoded as in a watch response (execution/watch.ts). */
   readonly changes: Uint8Array
 }
 
 /**
- * The last changes of keys at one replica, instance by instance, in the order in which they executed here. Instances
- * without a change are in it as well, so that it always knows exactly which have left it.
+ * The recent key changes on one replica, per instance, in local execution order. Instances without changes are
+ * included, so that the log always knows exactly which instances it has evicted.
  */
 export class ChangeLog {
-  /** Which instances have executed before the first block. */
+  /** The instances that executed before the first block. */
   readonly gone: ExecutedSet
-  /** The position of the first block; each block takes one. */
+  /** The position of the first block. Each block takes one position. */
   first = 0
   readonly #blocks: Block[] = []
   #bytes = 0
-  /** Of the present instance. */
+  /** The changes of the instance that is executing. */
   #open = new Uint8Array(1 << 12)
   #openBytes = 0
   #isLost = false
 
   readonly #limitBytes: number
 
-  /** @param executed what has executed so far */
+  /** @param executed the instances that have executed so far */
   constructor(executed: ExecutedSet, limitBytes: number) {
     const { vector } = executed
     this.#limitBytes = limitBytes
@@ -49,17 +51,17 @@ export class ChangeLog {
     )
   }
 
-  /** The position behind the last block. */
+  /** The position after the last block. */
   get end(): number {
     return this.first + this.#blocks.length
   }
 
-  /** @param position from {@link first} and below {@link end} */
+  /** @param position at least {@link first}, and below {@link end} */
   at(position: number): Block {
     return this.#blocks[position - this.first] as Block
   }
 
-  /** The present instance changes a key; without a value it removes it. */
+  /** Records a change by the executing instance. A null value means that the key was removed. */
   changed(
     key: Uint8Array,
     start: number,
@@ -81,7 +83,7 @@ export class ChangeLog {
     this.#openBytes = at + size
   }
 
-  /** The instance has executed. Returns false if its changes were too many: the log has a gap then. */
+  /** Closes the block of an executed instance. Returns false if it had too many changes: the log then has a gap. */
   executed(row: number, slot: number): boolean {
     const changes = this.#openBytes === 0 ? NOTHING : this.#open.slice(0, this.#openBytes)
     this.#openBytes = 0
@@ -91,7 +93,7 @@ export class ChangeLog {
     return !this.#isLost
   }
 
-  /** Many at once: moving the others takes time. */
+  /** Evicts many blocks at once, because shifting the remaining ones is slow. */
   #shorten(): void {
     let count = 0
     for (; this.#bytes > this.#limitBytes * 0.9; count++) {
@@ -110,7 +112,9 @@ export class ChangeLog {
     this.#open = larger
   }
 
-  /** Keeps the last change of each key: an instance that appends to a large value often would take any memory. */
+  /**
+   * Keeps only the last change of each key: repeated appends to a large value would otherwise take unbounded memory.
+   */
   #onlyLast(size: number): void {
     const last = new Map<string, Uint8Array>()
     for (const { key, change } of changesIn(this.#open.subarray(0, this.#openBytes))) {
@@ -123,14 +127,14 @@ export class ChangeLog {
       this.#open.set(change, this.#openBytes)
       this.#openBytes += change.length
     }
-    // So that this is not repeated for each change that follows.
+    // Require half of the space to be free, so that the compaction is not repeated for each following change.
     if (this.#openBytes + size <= MAX_BLOCK_BYTES / 2) return
     this.#isLost = true
     this.#openBytes = 0
   }
 }
 
-/** The changes of a block as views, each with its key. */
+/** Yields views of the changes of a block, each with its key. */
 function* changesIn(block: Uint8Array): Iterable<{ readonly key: Uint8Array; readonly change: Uint8Array }> {
   for (let at = 0; at < block.length; ) {
     const keyStart = at + CHANGE_HEADER_BYTES
@@ -141,7 +145,7 @@ function* changesIn(block: Uint8Array): Iterable<{ readonly key: Uint8Array; rea
   }
 }
 
-/** Adds the changes of a block whose keys begin with the prefix, unless the machine hides them from it. */
+/** Copies the changes of a block whose keys have the prefix, except those that the state machine hides. */
 export function copyChanges(block: Uint8Array, prefix: Uint8Array, out: ChunkWriter, queries?: Queries): void {
   for (let at = 0; at < block.length; ) {
     const keyStart = at + CHANGE_HEADER_BYTES

@@ -17,7 +17,7 @@ import type { StaleReads } from './stale-reads.ts'
 import type { TimeHold } from './time-hold.ts'
 import type { Watches } from './watches.ts'
 
-/** What answers clients in one epoch: parts of its member. */
+/** The parts of a member that serve client requests in one epoch. */
 export interface Answering {
   readonly core: Pick<Core, 'executed' | 'quorums'>
   readonly executor: Pick<Executor, 'unfinished'>
@@ -30,31 +30,31 @@ export interface Answering {
   readonly watches: Watches
   readonly freshness: Freshness
   readonly epoch: number
-  /** Null before the cluster is founded. */
+  /** Null until the cluster is bootstrapped. */
   readonly clusterId: string | null
-  /** Only stale reads are answered: the disk is full. */
+  /** True while the disk is full: only stale reads are served. */
   readonly suspended: boolean
   /** Schedules a turn. */
   arm(): void
 }
 
-/** Whether a replica answers clients, in whichever epoch: null if it does, otherwise why not. */
+/** Why the replica cannot serve clients, in any epoch. Each field is null if it can. */
 interface Willing {
   readonly notReady: string | null
-  /** The same for reads that need no quorum. */
+  /** Like `notReady`, for reads that need no quorum. */
   readonly notReadable: string | null
 }
 
 /**
- * The one way of clients' requests into a replica, over all its epochs. A request is refused here, or goes to the part
- * that answers it. The answer comes back in this order:
+ * The single entry point of client requests into a replica, across all its epochs. A request is refused here, or is
+ * routed to the part that serves it. The response returns in this order:
  *
- * 1. `Executor` has executed an instance of this replica, and gives its results to `Proposals.executed`. Without the
- *    log, the core says that the state may be read, and `Reads` applies the commands to it.
- * 2. `Member` has them answered in its turn, as far as the budget goes: `Proposals.run`, `Reads.run`,
- *    `StaleReads.run`. If the epoch ends before, its successor takes the request over.
- * 3. `AnswerCounts` counts the answer.
- * 4. The front end's `respond` encodes it. At the end of the turn (`Requests.onTurn`) servers send what has gathered.
+ * 1. `Executor` executes an instance of this replica, and passes its results to `Proposals.executed`. For a read that
+ * bypasses the log, the core reports that the state may be read, and `Reads` applies the commands.
+ * 2. `Member` sends the responses in its turn, within the budget: `Proposals.run`, `Reads.run`, `StaleReads.run`. If
+ * the epoch ends first, its successor takes over the request.
+ * 3. `ResponseMetrics` counts the response.
+ * 4. The front end's `respond` encodes it. At the end of the turn (`Requests.onTurn`), the servers flush their output.
  */
 export class ClientRequests {
   readonly answers = new AnswerCounts()
@@ -67,7 +67,7 @@ export class ClientRequests {
     this.#clock = clock
   }
 
-  /** An epoch begins: from now on its member answers. */
+  /** Routes requests to the member of a new epoch from now on. */
   begin(answering: Answering): void {
     this.#answering = answering
   }
@@ -84,7 +84,7 @@ export class ClientRequests {
     if (reason !== null) return counted({ outcome: 'refused', code: ErrorCode.notReady, message: reason })
     const answering = this.#answering as Answering
     const isQuery = !isWatching && answering.reads.asks(group)
-    // Mostly answered before this returns.
+    // A stale read usually responds before this call returns.
     if (consistency === 'stale' && !isWatching && !isQuery) return answering.staleReads.submit(group, counted)
     const nowMs = this.#clock.now()
     const isSteady = nowMs <= answering.time.knownUntilMs && answering.timeHold.heldBytes === 0
@@ -111,7 +111,7 @@ export class ClientRequests {
     const { core, executor, clusterId, epoch } = this.#answering
     if (clusterId === null) return ''
     const frontier = [...core.executed.frontier]
-    // Some of its commands have been applied: reads may have seen them.
+    // Some commands of a partly executed instance have been applied, and reads may have seen them.
     const { unfinished } = executor
     if (unfinished !== null) {
       const { row, slot } = unfinished
@@ -124,14 +124,14 @@ export class ClientRequests {
     return this.#answering?.freshness.ageMs(this.#clock.now()) ?? null
   }
 
-  /** Null if such a request is taken now; otherwise why not. Nobody asks again behind it. */
+  /** Why a request with this consistency is refused now, or null. The later stages do not check this again. */
   #whyNot(consistency: Consistency): string | null {
     if (consistency === 'log' || consistency === 'linearizable') return this.#replica.notReady
     const reason = this.#replica.notReadable
     return reason === null && consistency === 'min' && this.#answering?.suspended === true ? 'the disk is full' : reason
   }
 
-  /** Throws an `EpaxosError` if the request is refused at once; otherwise `respond` is called later. */
+  /** Throws an `EpaxosError` if the request is refused immediately; otherwise `respond` is called later. */
   #giveOrHold(to: Answering, group: Uint8Array, mode: ReadMode, respond: Respond, min: string, nowMs: number): void {
     // A `min` read needs no quorum, and a replica without one would wait for the time in vain.
     const mayHold = mode !== 'min' || this.#replica.notReady === null
@@ -146,31 +146,31 @@ export class ClientRequests {
       if (to.reads.submit(group, nowMs, upTo(to, min), respond)) return
       throw new EpaxosError(ErrorCode.badCommand, 'a min read is of commands that each read one key')
     }
-    // Several keys at once, or of a machine that names no key: only the log orders that. And whoever reads a key whose
-    // time is over ends it there, before he reads.
+    // Only the log can order a read of several keys, or a command that names no key. A read of an expired key also goes
+    // through the log, where the key is deleted first.
     const isQuorumRead = mode !== 'log' && to.expiries.before(group) === null
     if (isQuorumRead && to.reads.submit(group, nowMs, null, respond, mode === 'ordered')) return
     to.proposals.submit(group, nowMs, respond)
   }
 }
 
-/** The same for queries. */
+/** Dispatches a group of queries. Throws an `EpaxosError` if it is refused immediately. */
 function ask(to: Answering, group: Uint8Array, consistency: Consistency, respond: Respond, min: string): void {
   if (consistency === 'log') throw new EpaxosError(ErrorCode.badCommand, 'a query does not go through the log')
   if (to.suspended) throw new EpaxosError(ErrorCode.notReady, 'the disk is full')
   to.reads.query(group, consistency === 'min' ? upTo(to, min) : consistency, respond)
 }
 
-/** What is missing here comes by itself, or the read ends at its deadline. */
+/** Decodes a read token. Instances that are missing here arrive without being requested, or the read times out. */
 function upTo({ clusterId, epoch, core }: Answering, token: string): Vector {
   return decodeToken(token, { clusterId: clusterId ?? '', epoch }, core.quorums.replicas)
 }
 
-/** Counts how groups of commands are answered, and how long those that are done take. */
+/** Counts responses by outcome, and measures the latency of those that are done. */
 class AnswerCounts {
   readonly #durations = new Durations()
   #done = 0
-  // Rates need a 0 before the first one.
+  // Counters start at 0, so that a rate query sees their first increment.
   readonly #refused = new Map<string, number>([
     ['busy', 0],
     ['not_ready', 0],

@@ -7,29 +7,31 @@ import type { PartOptions, TurnPart } from '../turn-part.ts'
 import type { AgreedTime } from './agreed-time.ts'
 import type { Proposals } from './proposals.ts'
 
-/** Who has ended nothing for so long, although something was due, does not: the next member does it instead. */
+/** If a member expires nothing for this long although keys are due, the next member takes over its share. */
 export const GRACE_MS = 500
 
-/** The commands of one round: others wait for it for a moment. */
+/** The number of commands per round. Clients briefly wait for a round. */
 const ROUND = 200
 
-/** Where members are farther apart than this, in ms, there are fewer rounds: then they are larger, up to a limit. */
+/**
+ * Members that are farther apart than this, in ms, complete fewer rounds, so their rounds are larger, up to a limit.
+ */
 const FAR_MS = 25
 const MOST_COMMANDS = 2000
 
-/** Deadlines that are looked at in one turn. */
+/** The maximum number of expiry times that one turn checks. */
 const MOST_LOOKS = 4000
 
 /**
- * After a round the member leaves the processors to others for this part of the time that it took. One that took longer
- * than {@link FAR_MS} has mostly waited itself, for its way or for a majority.
+ * After a round, the member pauses for this fraction of its duration, to leave CPU time for clients. A round that took
+ * longer than {@link FAR_MS} was mostly waiting for the network or for a majority.
  */
 const REST = 0.8
 
-/** The time between two looks while it is the turn of others. */
+/** The interval between checks while the due keys belong to other members. */
 const LOOK_MS = 10
 
-/** Those of a machine that knows no time. */
+/** The expiries of a state machine without TTLs. */
 export const NO_DEADLINES: MachineExpiries = {
   nextMs: Number.POSITIVE_INFINITY,
   due: () => [],
@@ -47,24 +49,24 @@ export interface ExpiriesOptions extends Pick<PartOptions, 'notReady' | 'arm'> {
 }
 
 /**
- * Proposes the end of what is due in the state, such as keys whose deadline has passed: replicas execute commands in
- * different orders, so only a command can end it. If two members propose the same expiry, the second one has no effect.
+ * Proposes the commands that expire keys, or whatever else is due in the state. Replicas execute commands in different
+ * orders, so only a command can expire a key. If two members propose the same expiry, the second one has no effect.
  *
- * Much may be due at one moment. So the members divide it by a hash, and each walks through its part: one round at a
- * time, which waits for nobody else. That leaves room for clients, and more of it the busier the cluster is.
+ * Many keys may be due at once. So the members partition them by hash, and each iterates over its share one round at a
+ * time, independently of the others. That leaves capacity for clients, and more of it the busier the cluster is.
  */
 export class Expiries implements TurnPart {
   readonly #options: ExpiriesOptions
   readonly #group = new GroupReader()
-  /** Nothing is looked for before. */
+  /** The earliest time of the next check. */
   #lookMs = 0
-  /** Something was due at the last look. */
+  /** Whether anything was due at the last check. */
   #isDue = false
-  /** What the present walk has not looked at; null between two walks. */
+  /** The rest of the current iteration; null between two iterations. */
   #walk: Iterator<Uint8Array | null> | null = null
-  /** A round is not answered. */
+  /** Whether a round is in flight. */
   #isRunning = false
-  /** By row: when something that the member has ended was last executed here. */
+  /** When an expiry that each member proposed last executed here, by row. */
   readonly #endedMs: number[]
 
   constructor(options: ExpiriesOptions) {
@@ -84,7 +86,7 @@ export class Expiries implements TurnPart {
     if (this.#isRunning || deadlines.nextMs === Number.POSITIVE_INFINITY || nowMs < this.#lookMs) return
     const passedMs = time.passed()
     const isDue = deadlines.nextMs <= passedMs
-    // Until now nobody had anything to end.
+    // Nothing was due until now, so the grace period of each member starts here.
     if (isDue && !this.#isDue) this.#endedMs.fill(nowMs)
     this.#isDue = isDue
     if (!isDue || notReady() !== null) return
@@ -122,13 +124,13 @@ export class Expiries implements TurnPart {
       arm()
       this.#isRunning = true
     } catch (error) {
-      // Too much is waiting. The next walk finds them again.
+      // The proposal queue is full. The next iteration finds these keys again.
       if (!(error instanceof EpaxosError)) throw error
       this.#lookMs = nowMs + LOOK_MS
     }
   }
 
-  /** Whether this member is the first one, from that of the hash on, that is up and ends what is its part. */
+  /** Whether this member is the first one, starting at the owner of the hash, that is up and expiring its share. */
   #isMine(hash: number, lateMs: number): boolean {
     const { core, members, clock } = this.#options
     for (let i = 0; ; i++) {
@@ -140,7 +142,7 @@ export class Expiries implements TurnPart {
     }
   }
 
-  /** The batch of a member is about to execute. */
+  /** Called before a batch of the member in `row` executes. */
   executes(row: number, commands: Uint8Array): void {
     if (!this.#isDue || commands.length === 0) return
     const group = this.#group
@@ -150,8 +152,8 @@ export class Expiries implements TurnPart {
   }
 
   /**
-   * What must execute before the group of a client: the expiries of what it touches. Null if there is none, or if the
-   * group is malformed.
+   * The expiries that must execute before a client's group, because it accesses their keys. Null if there are none, or
+   * if the group is malformed.
    */
   before(group: Uint8Array): Uint8Array | null {
     const { deadlines, time } = this.#options

@@ -18,15 +18,15 @@ const BATCH_KEYS = MAX_FOOTPRINT_KEYS >>> 4
 const BATCH_WORK = 8 << 20
 
 export interface GatheringOptions extends Pick<PartOptions, 'machine' | 'time'> {
-  /** The parts of the name of a session that is opened here, after so many others. */
+  /** Returns the name parts for a session that is opened here, given the number of sessions opened before. */
   readonly place: (count: number) => NameParts
 }
 
-/** The next batch, in which the groups of clients gather: their bytes, one after the other, and what they touch. */
+/** The batch that is being filled: the concatenated groups of clients, and their footprint. */
 export class Gathering {
-  /** Bytes. */
+  /** The size of the batch in bytes. */
   length = 0
-  /** The cost of its execution, as `Budget` counts it. */
+  /** The execution cost of the batch, as `Budget` counts it. */
   work = 0
   readonly #options: GatheringOptions
   #opened = 0
@@ -40,15 +40,16 @@ export class Gathering {
     this.#options = options
   }
 
-  /** Whether the batch should be taken before a group of so many bytes is added. */
+  /** Whether the batch should be closed before a group of this size is added. */
   isFull(bytes: number): boolean {
     return this.length + bytes > BATCH_BYTES || this.#keys.keys > BATCH_KEYS || this.work > BATCH_WORK
   }
 
   /**
-   * Copies the group behind the gathered ones and checks it there, because the check changes its bytes. Then it is
-   * either added or dropped. Throws what {@link prepareGroup} throws.
-   * @param isStamped the group keeps the time that it has
+   * Copies the group to the end of the batch and validates it there, because validation modifies its bytes. The caller
+   * must then add or drop it. Throws what {@link prepareGroup} throws.
+   *
+   * @param isStamped the group keeps its existing timestamp
    */
   prepare(group: Uint8Array, isStamped = false): PreparedGroup {
     const end = this.length + group.length
@@ -65,7 +66,7 @@ export class Gathering {
     return prepareGroup(copy, machine, this.#keys, isStamped ? null : time)
   }
 
-  /** Adds the group of so many bytes that was prepared last. If it `leads`, it stays in one batch with the next one. */
+  /** Adds the group that was prepared last. If it `leads`, it stays in the same batch as the next group. */
   add({ count }: PreparedGroup, bytes: number, leads = false): void {
     this.length += bytes
     this.work += bytes + count * COMMAND_WORK
@@ -73,12 +74,12 @@ export class Gathering {
     this.#ends.push({ bytes: this.length, writes, reads, work: this.work, leads })
   }
 
-  /** The group that was prepared last is not added. */
+  /** Discards the group that was prepared last. */
   drop(): void {
     this.#keys.rewind(this.#mark)
   }
 
-  /** Returns the batch and where its groups end, and begins the next one. */
+  /** Returns the batch with its group boundaries, and starts the next one. */
   take(): Whole {
     const batch = { footprint: this.#keys.take(), commands: this.#commands.slice(0, this.length) }
     const ends = this.#ends
@@ -90,22 +91,22 @@ export class Gathering {
 }
 
 /**
- * Where a group of a batch ends: in the commands, and in words among the written keys and among those that are only
- * read. `work` is that of all groups up to there.
+ * Where a group ends in its batch: in bytes of commands, and in footprint words of written and of read-only keys.
+ * `work` is the cumulative work up to there.
  */
 export interface GroupEnd {
   readonly bytes: number
   readonly writes: number
   readonly reads: number
   readonly work: number
-  /** The next group must not execute without this one before it. */
+  /** The next group must not execute unless this one executes before it. */
   readonly leads: boolean
 }
 
-/** The engine makes room for an answer per key and replica. */
+/** The engine allocates a result slot per key and replica, so each call passes a limited number of keys. */
 const KEYS_PER_CALL = 1024
 
-/** A group that is alone is not divided: if it is large, it is not worth a look at all its keys. */
+/** A single group is never split, so checking all keys of a large one is not worth the time. */
 const LARGE_GROUP_WORDS = 1 + 2 * 64
 
 const BEGINNING: GroupEnd = { bytes: 0, writes: 0, reads: 0, work: 0, leads: false }
@@ -117,16 +118,16 @@ interface Whole {
 
 interface Part {
   readonly batch: Batch
-  /** Their positions in the whole batch. */
+  /** The indexes of the groups in the original batch. */
   readonly groups: readonly number[]
-  /** It waits for instances of other replicas, so that whatever interferes with it waits, too. */
+  /** The part waits for instances of other replicas, so anything that interferes with it waits too. */
   readonly isHeldUp: boolean
   readonly work: number
 }
 
 /**
- * The keys of the batch, by their lower lanes, that nobody can touch now without a wait: another replica has written
- * them in an instance that has not executed here, or an own instance that `isHeldUp` has.
+ * Returns the keys of the batch (their lower hash lanes) that cannot be accessed without waiting: they are written by
+ * an unexecuted instance of another replica, or by an own instance that `isBlocked`.
  */
 export function keysHeldUp(
   { batch: { footprint }, ends }: Whole,
@@ -148,8 +149,8 @@ export function keysHeldUp(
 }
 
 /**
- * Divides a batch: first what need not wait for others, then what is held up, because it touches one of the keys
- * `held`. What touches a key of a held group before it belongs to these, so that it keeps its order.
+ * Splits a batch into the groups that need not wait, followed by those that access one of the `blocked` keys. A group
+ * that shares a key with an earlier blocked group is blocked too, so that the two keep their order.
  */
 export function divide(whole: Whole, held: ReadonlySet<number>): Part[] {
   const { batch, ends } = whole
@@ -166,7 +167,7 @@ export function divide(whole: Whole, held: ReadonlySet<number>): Part[] {
   return [false, true].map((which) => ({ ...select(whole, isHeld, which), isHeldUp: which }))
 }
 
-/** Whether the group touches one of the keys; then all that it touches are added to them. */
+/** Whether the group accesses one of the keys. If it does, all its keys are added to the set. */
 function touches(whole: Whole, group: number, keys: Set<number>): boolean {
   const { footprint } = whole.batch
   const [written, read] = rangesOf(whole, group, group + 1)
@@ -183,7 +184,7 @@ function hasOne(footprint: Footprint, [start, end]: Range, keys: ReadonlySet<num
   return false
 }
 
-/** Takes over the groups that are held, or the others; neighbours at once. */
+/** Builds a batch from the blocked groups, or from the others. Adjacent groups are copied together. */
 function select(whole: Whole, isHeld: readonly boolean[], which: boolean): Omit<Part, 'isHeldUp'> {
   const { batch, ends } = whole
   const groups: number[] = []
@@ -225,7 +226,7 @@ function before(ends: readonly GroupEnd[], i: number): GroupEnd {
 
 type Range = readonly [start: number, end: number]
 
-/** Where the footprint has what the groups from `first` to before `end` write, and what they only read. */
+/** The footprint ranges of the written and the read-only keys of the groups `[first, end)`. */
 function rangesOf({ batch, ends }: Whole, first: number, end: number): readonly [written: Range, read: Range] {
   const [from, to] = [before(ends, first), before(ends, end)]
   const reads = 1 + 2 * (batch.footprint[0] as number)
@@ -235,10 +236,10 @@ function rangesOf({ batch, ends }: Whole, first: number, end: number): readonly 
   ]
 }
 
-/** Waiting work below this is never too much. In the work of `Budget`. */
+/** Queued work below this amount, in the units of `Budget`, never causes a refusal. */
 const FREE_WORK = 4 << 20
 
-/** The limit of what may be proposed and not executed: at first, at least, and at most. */
+/** The limit on proposed but unexecuted work: its initial, minimum and maximum value. */
 const FIRST_LIMIT = 8 << 20
 const LEAST_LIMIT = 1 << 20
 const MOST_LIMIT = 64 << 20
@@ -250,15 +251,15 @@ const FLIGHT_WEIGHT = 0.25
 const GROWS_BELOW = 0.75
 
 /**
- * Overload control: how much a replica proposes at a time, and when it refuses more. Commands wait in two places:
- * before they are proposed, and from then until they have executed (their flight). A command that was proposed
- * executes, even if its client has given up, so only a short flight keeps the work useful: the limit for the work in
- * flight follows the flight time that it leads to. What waits before that is refused when it would wait too long.
+ * Admission control: how much work a replica has in flight, and when it refuses more. Commands wait in two places: in
+ * the queue before they are proposed, and in flight until they have executed. A proposed command executes even if its
+ * client has given up, so only a short flight time keeps the work useful: the limit on work in flight adapts to the
+ * flight time that it causes. Queued commands are refused if they would wait too long.
  */
 export class Admission {
-  /** A command that has waited this long before its proposal is refused instead: it is certainly not done. */
+  /** A command that has been queued for this long is refused instead of proposed, so it is certainly not applied. */
   readonly longestWaitMs: number
-  /** While the oldest command has waited this long, or a new one would wait this long, new ones are refused. */
+  /** New commands are refused while the oldest one has been queued for this long, or a new one would be. */
   readonly mostWaitMs: number
   readonly #flightMs: number
   #limit = FIRST_LIMIT
@@ -267,14 +268,14 @@ export class Admission {
   #leastFlightMs = Number.POSITIVE_INFINITY
   #loweredMs = Number.NEGATIVE_INFINITY
 
-  /** @param requestTimeoutMs the time after which a command is answered as unknown */
+  /** @param requestTimeoutMs the time after which the outcome of a command is reported as unknown */
   constructor(requestTimeoutMs: number) {
     this.longestWaitMs = requestTimeoutMs / 2
     this.mostWaitMs = requestTimeoutMs / 4
     this.#flightMs = requestTimeoutMs / 8
   }
 
-  /** The work in flight, its limit, and the average flight time: for people. */
+  /** The work in flight, its limit, and the average flight time, for metrics. */
   get load(): { readonly work: number; readonly limit: number; readonly flightMs: number } {
     return { work: this.#running, limit: this.#limit, flightMs: this.#averageFlightMs }
   }
@@ -285,8 +286,8 @@ export class Admission {
   }
 
   /**
-   * Whether a new command must be refused. `oldestMs` is the arrival of the oldest waiting command; `nowMs` if none
-   * waits.
+   * Whether a new command must be refused. `oldestMs` is the arrival time of the oldest queued command, or `nowMs` if
+   * the queue is empty.
    */
   refuses(waitingWork: number, oldestMs: number, nowMs: number): boolean {
     if (nowMs - oldestMs > this.mostWaitMs) return true
@@ -313,12 +314,12 @@ export class Admission {
     else if (wasBusy && flightMs < GROWS_BELOW * this.#targetMs) this.#limit = Math.min(MOST_LIMIT, this.#limit + work)
   }
 
-  /** If replicas are far apart, the shortest flight is long. */
+  /** The target flight time. It is higher for replicas that are far apart, where even the shortest flight is long. */
   get #targetMs(): number {
     return Math.min(Math.max(this.#flightMs, 2 * this.#leastFlightMs), 2 * this.#flightMs)
   }
 
-  /** Only once for everything that was proposed under the same limit. */
+  /** Lowers the limit, but only once for all batches that were proposed under the same limit. */
   #lower(flightMs: number, proposedMs: number, nowMs: number): void {
     if (proposedMs < this.#loweredMs) return
     this.#loweredMs = nowMs

@@ -11,22 +11,24 @@ import type { PartOptions, TurnPart } from '../turn-part.ts'
 import { Admission, divide, Gathering, type GatheringOptions, keysHeldUp } from './gathering.ts'
 import type { UpdateLimits } from './update-limits.ts'
 
-/** Bytes that wait for a proposal; beyond this, commands are refused. */
+/** The maximum bytes queued for proposal. Further commands are refused. */
 export const MAX_WAITING_BYTES = 32 << 20
 
-/** A waiting batch holds what came within this fraction of the longest wait, because it is refused as a whole. */
+/**
+ * A queued batch holds the arrivals of at most this fraction of the queue timeout, because it is refused as a whole.
+ */
 const BATCH_SPAN = 1 / 8
 
 /**
- * One group in flight, with everybody who waits for it. A client that repeats a request joins the first copy, even if
- * that was answered as unknown in the meantime: what was proposed is executed all the same.
+ * One group in flight, with the clients that wait for it. A retried request joins the first copy, even if that one was
+ * reported as unknown in the meantime: a proposed group still executes.
  */
 interface Entry {
   waiters: Respond[]
-  /** The key by which a repetition finds it; null without a session. */
+  /** The key by which a retry finds this entry; null without a session. */
   readonly key: string | null
   deadlineMs: number
-  /** Listeners of clients that were told that the outcome is unknown. They do not keep the group alive. */
+  /** Listeners of clients that received the outcome unknown. They do not keep the group alive. */
   late?: LateListener[]
 }
 
@@ -36,26 +38,26 @@ interface Executed {
 }
 
 interface Gathered {
-  /** Its place among all: what is proposed again keeps it. */
+  /** The sequence number of the batch. A batch that is proposed again keeps it. */
   readonly order: number
   readonly batch: Batch
   readonly entries: Entry[]
-  /** A client's, and not a command of the replicas themselves. */
+  /** True for the commands of clients, false for the internal commands of replicas. */
   readonly ofClients: boolean
-  /** It waits for what other replicas have written, and what touches the same waits for it. */
+  /** The batch waits for writes of other replicas, and batches with the same keys wait for it. */
   readonly isHeldUp: boolean
-  /** The cost of its execution, as `Budget` counts it. */
+  /** The execution cost of the batch, as `Budget` counts it. */
   readonly work: number
   /**
-   * The first turn in which it could have been proposed, in ms; null before. A long turn of this replica does not count
-   * as a wait.
+   * The time in ms of the first turn that could have proposed the batch; null before that turn. So a long turn of this
+   * replica does not count as queueing time.
    */
   sinceMs: number | null
-  /** When it was last proposed, in ms; null for never. */
+  /** When the batch was last proposed, in ms; null if never. */
   proposedMs: number | null
 }
 
-/** A group of a client that has certainly not executed, with everybody who waits for it. */
+/** A client group that has certainly not executed, with the clients that wait for it. */
 export interface VoidGroup {
   readonly group: Uint8Array
   readonly deadlineMs: number
@@ -74,31 +76,30 @@ export interface ProposalsOptions extends GatheringOptions, Pick<PartOptions, 'c
 }
 
 /**
- * Gathers the groups of clients into batches, and answers them when their instances have executed. While `window` own
- * instances are unexecuted, or as many commands as {@link Admission} allows, what arrives gathers in the next batch
- * (protocol.md §6, bounded tails). What would wait there, or has waited, for too long is refused: it is certainly not
- * done.
+ * Batches the groups of clients, and responds when their instances have executed. While `window` own instances are
+ * unexecuted, or {@link Admission} allows no more work, new groups accumulate in the next batch (protocol.md §6,
+ * bounded tails). A group that would wait there too long, or has done so, is refused: it is certainly not applied.
  */
 export class Proposals implements TurnPart {
   readonly #options: ProposalsOptions
   readonly #admission: Admission
   readonly #group = new GroupReader()
   readonly #gathering: Gathering
-  /** Of the gathering groups; and see {@link Gathered.sinceMs}. */
+  /** The entries of the batch that is being filled, and its {@link QueuedBatch.sinceMs}. */
   #entries: Entry[] = []
   #sinceMs: number | null = null
-  /** Closed batches, in their order: those that were proposed before, then the others. */
+  /** The closed batches in order: first those that were proposed before, then the others. */
   #queue: Gathered[] = []
   #closed = 0
   #queuedBytes = 0
   #queuedWork = 0
-  /** By own slot. */
+  /** The batches in flight, by own slot. */
   readonly #running = new Map<number, Gathered>()
   readonly #bySession = new Map<string, Entry>()
-  /** Groups that can be answered, and the first of them that was not. */
+  /** The executed groups, and the index of the first one without a response. */
   readonly #executed: Executed[] = []
   #next = 0
-  /** There are such groups: {@link run} has work to do. */
+  /** Whether executed groups are waiting for their response, so that {@link run} has work to do. */
   pending = false
 
   constructor(options: ProposalsOptions) {
@@ -108,12 +109,12 @@ export class Proposals implements TurnPart {
   }
 
   /**
-   * Takes a group and copies its bytes. Throws an `EpaxosError` for a group that is refused: certainly not done.
-   * Otherwise `respond` is called exactly once, later.
+   * Accepts a group and copies its bytes. Throws an `EpaxosError` if the group is refused, and so certainly not
+   * applied. Otherwise `respond` is called exactly once, later.
    *
-   * @param deadlineMs when it is answered as unknown; the request timeout from now on if absent
-   * @param origin `due`: it ends what is due in the state, and comes from no client. `carried`: the previous epoch has
-   *   stamped it, and it keeps that time, because this epoch may not know the time yet
+   * @param deadlineMs when the outcome is reported as unknown; by default after the request timeout
+   * @param origin `due`: the group contains expiries, and comes from no client. `carried`: the previous epoch has
+   * stamped it, and it keeps that time, because this epoch may not know the agreed time yet
    */
   submit(
     group: Uint8Array,
@@ -124,7 +125,7 @@ export class Proposals implements TurnPart {
   ): void {
     const isDue = origin === 'due'
     if (this.#isTooMuch(group, nowMs) && !this.#isRepetition(group)) throw new EpaxosError(ErrorCode.busy, BUSY)
-    // What is due may be much: clients do not wait for it in one batch.
+    // A round of expiries may be large, so it gets its own batch and does not delay clients.
     if (isDue || (this.#gathering.length > 0 && this.#isFull(group, nowMs))) this.#close()
     const first = this.#options.before?.(group) ?? null
     if (first !== null) {
@@ -154,8 +155,8 @@ export class Proposals implements TurnPart {
   }
 
   /**
-   * Proposes an empty batch that interferes with everything, or with nothing. When it has executed here, everything
-   * before it has, or this replica can write.
+   * Proposes an empty batch that interferes with everything (a barrier), or with nothing. Once it has executed here,
+   * everything before the barrier has executed; or this replica has shown that it can write.
    */
   submitEmpty(interferes: typeof EVERYTHING | 0, respond: Respond): void {
     this.#close()
@@ -163,15 +164,15 @@ export class Proposals implements TurnPart {
   }
 
   /**
-   * Proposes a command of the replicas for their sessions, before everything that waits. It interferes with everything:
-   * every replica has executed the same before it.
+   * Proposes an internal session command ahead of the queue. It interferes with everything, so every replica has
+   * executed the same commands before it.
    */
   submitAlone(commands: Uint8Array, respond: Respond): void {
     this.#queue.unshift(this.#alone(EVERYTHING, commands, respond, -1))
     this.#queuedBytes += commands.length
   }
 
-  /** Whether anything waits for its proposal. */
+  /** Whether anything is waiting to be proposed. */
   get hasWork(): boolean {
     return this.#gathering.length > 0 || this.#queue.length > 0
   }
@@ -189,14 +190,14 @@ export class Proposals implements TurnPart {
     }
   }
 
-  /** Whether the batch of the own instance was made here, of groups that were checked. */
+  /** Whether the batch of an own instance was built here, and so consists of validated groups. */
   isOwn(slot: number, batch: Batch): boolean {
     return this.#running.get(slot)?.batch === batch
   }
 
   /**
-   * The instance has executed: `results` are those of its groups, in order. Clients are answered by {@link run}, the
-   * replica itself at once.
+   * Called when an own instance has executed, with the results of its groups in order. Clients get their responses from
+   * {@link run}; internal commands get theirs immediately.
    */
   executed(slot: number, results: Uint8Array, nowMs: number): void {
     const gathered = this.#running.get(slot)
@@ -218,7 +219,7 @@ export class Proposals implements TurnPart {
     }
   }
 
-  /** Answers groups that have executed, until the budget is spent: a large result takes long to encode. */
+  /** Responds to executed groups until the budget is spent: a large result takes long to encode. */
   run(budget: Budget): void {
     while (this.#next < this.#executed.length && !budget.spent) {
       const { entry, results } = this.#executed[this.#next] as Executed
@@ -235,7 +236,7 @@ export class Proposals implements TurnPart {
     this.#next = 0
   }
 
-  /** The instance became a no-op: its batch was certainly not executed, and is proposed again before younger ones. */
+  /** Called when an own instance became a no-op. Its batch did not execute, and is proposed again before newer ones. */
   rejected(slot: number): void {
     const gathered = this.#running.get(slot)
     if (gathered === undefined) return
@@ -247,7 +248,7 @@ export class Proposals implements TurnPart {
     this.#queuedWork += gathered.work
   }
 
-  /** The instance has executed, but not here, so its results are not known. */
+  /** Called when an own instance has executed only on other replicas, so that its results are unknown here. */
   executedElsewhere(slot: number): void {
     const gathered = this.#running.get(slot)
     if (gathered === undefined) return
@@ -261,14 +262,14 @@ export class Proposals implements TurnPart {
   }
 
   /**
-   * The epoch is closed: returns the groups of clients that have not executed and never will (protocol.md §11), to be
-   * proposed in the next epoch. The replicas' own commands are refused.
+   * Called when the epoch is closed. Returns the client groups that have not executed and never will (protocol.md §11),
+   * to be proposed in the next epoch. Internal commands are refused.
    *
-   * @param here whether it was closed by what executed here: then nothing executes any more. Otherwise what is in
-   *   flight may have executed elsewhere before, and is answered as unknown.
+   * @param here whether local execution closed the epoch, after which nothing else executes. Otherwise the groups in
+   * flight may have executed elsewhere, and their outcome is reported as unknown.
    */
   handOver(here: boolean): VoidGroup[] {
-    // There is no other turn for it.
+    // No later turn will send these responses.
     this.run(UNLIMITED)
     if (!here) for (const slot of [...this.#running.keys()]) this.executedElsewhere(slot)
     this.#close()
@@ -291,19 +292,22 @@ export class Proposals implements TurnPart {
     return groups
   }
 
-  /** Answers what is past its deadline: it may be done, now or later. What was not proposed in time is refused. */
+  /**
+   * Reports requests past their deadline as unknown: they may have been applied, or may still be. Groups that were not
+   * proposed in time are refused.
+   */
   poll(nowMs: number): void {
     this.#shed(nowMs)
     this.#answerEach((entry) => entry.deadlineMs <= nowMs, ErrorCode.timeout, 'not answered in time')
   }
 
-  /** Answers everything that is open, because this replica will learn nothing more about it. */
+  /** Reports all open requests as unknown, because this replica will not learn their outcome. */
   abandon(code: ErrorCode, message: string): void {
     this.#answerEach(() => true, code, message)
     this.#bySession.clear()
   }
 
-  /** What is in flight and what waits, for people. */
+  /** The work in flight and in the queue, for metrics. */
   get load(): Load {
     const { work, limit, flightMs } = this.#admission.load
     return {
@@ -316,7 +320,7 @@ export class Proposals implements TurnPart {
     return this.#running.size + this.#gathering.length + this.#queue.length > 0 ? 0 : Number.POSITIVE_INFINITY
   }
 
-  /** Entries that are neither answered nor given up. */
+  /** The number of entries for which a client is still waiting. */
   get waiting(): number {
     let count = 0
     for (const { waiters } of this.#allEntries()) if (waiters.length > 0) count++
@@ -338,7 +342,7 @@ export class Proposals implements TurnPart {
   #answerEach(which: (entry: Entry) => boolean, code: ErrorCode, message: string): void {
     const given: Entry[] = []
     for (const entry of this.#allEntries()) if (entry.waiters.length > 0 && which(entry)) given.push(entry)
-    // Whoever hears it may ask anew at once.
+    // A client may retry from within its callback, so the entries are collected first.
     for (const entry of given) {
       const onLateResults = (listener: LateListener) => {
         entry.late ??= []
@@ -354,7 +358,7 @@ export class Proposals implements TurnPart {
     for (const respond of waiters) respond(answer)
   }
 
-  /** In the gathered batch, or in the next one if the batch has no room for the keys of the group. */
+  /** Prepares the group in the current batch, or in a new one if its keys do not fit. */
   #prepareSomewhere(group: Uint8Array, isStamped = false): PreparedGroup {
     try {
       return this.#gathering.prepare(group, isStamped)
@@ -366,7 +370,7 @@ export class Proposals implements TurnPart {
     }
   }
 
-  /** A batch of the replicas' own, for which a turn is scheduled. */
+  /** Builds a batch for an internal command, and schedules a turn. */
   #alone(footprint: number, commands: Uint8Array, respond: Respond, order: number): Gathered {
     const { clock, requestTimeoutMs, arm } = this.#options
     arm()
@@ -376,8 +380,8 @@ export class Proposals implements TurnPart {
   }
 
   /**
-   * The gathered groups become a batch. Those that wait for other replicas become a batch of their own: otherwise all
-   * would wait with them, and others for all.
+   * Closes the current batch. Groups that wait for other replicas get a separate batch: otherwise they would delay all
+   * other groups, and in turn everything that interferes with those.
    */
   #close(): void {
     if (this.#gathering.length === 0) return
@@ -402,8 +406,8 @@ export class Proposals implements TurnPart {
   }
 
   /**
-   * Refuses batches that have waited for too long. A batch that was proposed before stays: a copy of its requests may
-   * be done, and protocol.md §4 requires that it is proposed again.
+   * Refuses batches that have been queued for too long. A batch that was proposed before stays: a copy of its requests
+   * may have been applied, and protocol.md §4 requires that it is proposed again.
    */
   #shed(nowMs: number): void {
     const { longestWaitMs } = this.#admission
@@ -432,13 +436,13 @@ export class Proposals implements TurnPart {
     return this.#admission.refuses(this.#queuedWork + this.#gathering.work, oldestMs, nowMs)
   }
 
-  /** Whether the gathered batch must be closed before the group is added. */
+  /** Whether the current batch must be closed before the group is added. */
   #isFull(group: Uint8Array, nowMs: number): boolean {
     if (this.#gathering.isFull(group.length)) return true
     return nowMs - (this.#sinceMs ?? nowMs) > this.#admission.longestWaitMs * BATCH_SPAN
   }
 
-  /** Whether the group joins one that is in flight: that costs nothing. */
+  /** Whether the group is a retry of one in flight. Joining that one costs nothing. */
   #isRepetition(bytes: Uint8Array): boolean {
     if (bytes.length < GROUP_HEADER_BYTES) return false
     const group = this.#group
@@ -451,7 +455,7 @@ const BUSY = 'too many commands are waiting'
 
 const CLOSED = { outcome: 'refused', code: ErrorCode.notReady, message: 'the members have changed' } as const
 
-/** Reads may run any number of times; only updates of a session are looked up. */
+/** Reads may run any number of times, so only the writes of a session are deduplicated. */
 function keyOf({ kind, session, first, count, writeCommands: updates }: PreparedGroup): string | null {
   return kind === GroupKind.commands && updates > 0 && session !== '' ? `${session}:${first}:${count}` : null
 }

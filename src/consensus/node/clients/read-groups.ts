@@ -7,48 +7,48 @@ import { NOTHING, ResultWriter, Status } from '../../execution/results.ts'
 import type { Read } from '../../protocol/open-reads.ts'
 import type { Respond } from '../requests.ts'
 
-/** Commands that wait for their state; beyond it, reads are refused. A fraction of a second of a busy replica. */
+/** The maximum number of waiting reads; more are refused. A busy replica serves this many in a fraction of a second. */
 export const MAX_OPEN_READS = 1 << 16
 
-/** The bytes of all that waits, for each kind of reads. */
+/** The maximum bytes of waiting groups, per kind of read. */
 const MAX_OPEN_BYTES = 32 << 20
 
 /**
- * A group is read in one turn. Once its reads have cost so many bytes, the others are `crowded`: a small command may
- * read many large values.
+ * A group is read in one turn. Once its reads have cost this many bytes, the rest get the status `crowded`: a small
+ * command may read many large values.
  */
 const MAX_GROUP_WORK = 8 << 20
 
-/** A read that its owner gave to the core. */
+/** A read that was submitted to the core. */
 export interface OwnedRead extends Read {
-  /** The state may be read for it. */
+  /** Called when the state is recent enough for the read. */
   finished(): void
 }
 
-/** A group of commands that is not answered. */
+/** A group of reads that is waiting for its response. */
 export interface ReadGroup {
   readonly bytes: Uint8Array
   readonly sinceMs: number
   readonly respond: Respond
   readonly line: Line
-  /** As how many it counts there. */
+  /** How much the group counts towards the limit of its queue. */
   readonly count: number
-  /** What it waits for: by command, or one for all queries. */
+  /** The reads that the group waits for: one per command, or one for all queries. */
   readonly reads: StateRead[]
-  /** Those of them that have not finished. */
+  /** The number of unfinished reads. */
   left: number
   open: boolean
-  /** It has waited for so long that it is answered in part. */
+  /** The group has waited for so long that it gets a partial response. */
   inParts: boolean
   /** The executed prefix before the probe was sent, if the reads must take effect in their order; otherwise null. */
   orderedSince: Vector | null
 }
 
-/** All reads of one key that arrived in one turn, mostly one; or all queries of a turn. */
+/** The reads of one key that arrived in one turn (usually just one), or all queries of a turn. */
 export class StateRead implements OwnedRead {
   readonly lo: number
   readonly hi: number
-  /** The turn in which it arrived. */
+  /** The turn in which the read arrived. */
   readonly turn: number
   readonly everything: boolean
   done = false
@@ -85,7 +85,7 @@ export class StateRead implements OwnedRead {
   }
 }
 
-/** The groups of one kind that are not answered, in the order of their arrival. */
+/** The waiting groups of one kind, in arrival order. */
 export class Line {
   readonly groups = new Set<ReadGroup>()
   readonly #name: string
@@ -98,7 +98,7 @@ export class Line {
     this.#most = most
   }
 
-  /** Takes a group that counts as so many, and copies its bytes. Throws an `EpaxosError` with code `busy`. */
+  /** Adds a group that counts as `count` reads, and copies its bytes. Throws an `EpaxosError` with code `busy`. */
   add(bytes: Uint8Array, sinceMs: number, respond: Respond, count = 1): ReadGroup {
     if (this.#count + count > this.#most || this.#bytes + bytes.length > MAX_OPEN_BYTES) {
       throw new EpaxosError(ErrorCode.busy, `too many ${this.#name} are waiting`)
@@ -129,9 +129,9 @@ export class Line {
   }
 }
 
-/** Applies groups of reads to the state as it is. */
+/** Applies groups of reads to the current state. */
 export class AppliedReads {
-  /** What the reads of the last group have cost, in bytes. */
+  /** The cost of the reads of the last group, in bytes. */
   work = 0
   readonly #machine: StateMachine
   readonly #reader = new GroupReader()
@@ -144,8 +144,8 @@ export class AppliedReads {
   }
 
   /**
-   * Applies the first `count` commands of a group that was opened before. The others are `crowded`, and so are those
-   * that `reads` says are not done.
+   * Applies the first `count` commands of a validated group. The rest get the status `crowded`, as do those whose entry
+   * in `reads` is not done.
    */
   apply(bytes: Uint8Array, reads: readonly StateRead[] | null, count = Number.POSITIVE_INFINITY): Uint8Array {
     const [reader, results] = [this.#reader, this.#results]
@@ -166,7 +166,7 @@ export class AppliedReads {
   }
 }
 
-/** Opens the group, and returns whether the bytes are one group of commands and nothing else. */
+/** Opens the group, and returns whether the bytes are exactly one group of commands. */
 export function isOneGroup(reader: GroupReader, bytes: Uint8Array): boolean {
   reader.open(bytes, 0)
   return reader.kind === GroupKind.commands && reader.end === bytes.length

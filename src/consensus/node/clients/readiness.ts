@@ -3,14 +3,15 @@ import type { PartOptions, TurnPart } from '../turn-part.ts'
 import type { Proposals } from './proposals.ts'
 import type { OwnedRead } from './read-groups.ts'
 
-/** The interval between two checks while nobody asks, and while stale reads are answered. */
+/** The interval between freshness checks while idle, and while stale reads are being served. */
 const IDLE_MS = 1000
 const ASKED_MS = 100
 
 /**
- * When it ends, everything that was answered before it began has executed here. Of a class, so that all have one shape:
- * an object literal with a getter has a new one each time, and with each one the engine threw away the compiled code of
- * the whole turn, which calls {@link finished}.
+ * A quorum read of all keys. When it finishes, every write acknowledged before it started has executed here.
+ *
+ * This is a class so that all instances share one shape. An object literal with a getter has a new shape each time,
+ * which made V8 deoptimize the whole turn, since that calls {@link finished}.
  */
 export class ReadOfAll implements OwnedRead {
   readonly lo = 0
@@ -31,12 +32,13 @@ export class ReadOfAll implements OwnedRead {
 }
 
 /**
- * How old the state of this replica may be. From time to time the replica reads everything by a quorum: when that ends,
- * its state contains whatever was answered anywhere before it began. It costs two small messages per peer.
+ * Bounds the staleness of this replica. The replica periodically does a quorum read of all keys: when that finishes,
+ * its state contains every write acknowledged anywhere before the read started. A check costs two small messages per
+ * peer.
  */
 export class Freshness implements TurnPart {
   readonly #core: Pick<Core, 'bootstrapped' | 'read'>
-  /** When the last check that has ended began, in ms of this replica's clock; null before the first. */
+  /** When the last completed check started, in ms of the local clock; null before the first one. */
   #freshMs: number | null = null
   #begunMs = Number.NEGATIVE_INFINITY
   #running: ReadOfAll | null = null
@@ -47,15 +49,15 @@ export class Freshness implements TurnPart {
   }
 
   /**
-   * The state contains everything that was answered, by any replica, longer ago than this, in ms; null if nothing is
-   * known yet. The time in which the whole machine is suspended does not count.
+   * The state contains every write that any replica acknowledged more than this many ms ago; null before the first
+   * check. Time during which the whole machine is suspended is not counted.
    */
   ageMs(nowMs: number): number | null {
     this.#asked = true
     return this.#freshMs === null ? null : nowMs - this.#freshMs
   }
 
-  /** Unless somebody asks, a check goes with something else that wakes the replica: a heartbeat, for example. */
+  /** Unless the age is being requested, a check waits for something else to wake the replica, such as a heartbeat. */
   get dueMs(): number | undefined {
     return this.#asked ? this.#begunMs + ASKED_MS : undefined
   }
@@ -73,7 +75,7 @@ export class Freshness implements TurnPart {
     this.#core.read([check])
   }
 
-  /** What peers said before does not count any more. */
+  /** Cancels the running check, because earlier responses of peers are no longer valid. */
   abandon(): void {
     if (this.#running !== null) this.#running.wanted = false
     this.#running = null
@@ -82,15 +84,15 @@ export class Freshness implements TurnPart {
 
 interface ReadinessOptions extends PartOptions {
   readonly proposals: Pick<Proposals, 'submitEmpty'>
-  /** Whether this replica takes part in nothing at present. */
+  /** Whether this replica has currently stopped participating. */
   readonly suspended: () => boolean
 }
 
 /**
- * Whether a replica may answer clients. It must be connected to a quorum, and its own instances of before the restart
- * must be decided. Then it reads everything by a quorum, so that all that was answered before has executed here, and
- * tries a write, which needs its journal and a quorum. Nobody waits for either: what conflicted with all commands would
- * hold them up everywhere while this replica has a slow disk, or a slow line.
+ * Decides whether a replica may serve clients. It must be connected to a quorum, and its own instances from before the
+ * restart must be committed. Then it does a quorum read of all keys, so that all acknowledged writes have executed
+ * here, and a trial write, which needs its journal and a quorum. Neither blocks other commands: a barrier would stall
+ * the whole cluster while this replica has a slow disk or a slow network.
  */
 export class Readiness implements TurnPart {
   readonly #options: ReadinessOptions
@@ -103,18 +105,18 @@ export class Readiness implements TurnPart {
     this.#options = options
   }
 
-  /** The journal is replayed. */
+  /** Called after the journal has been replayed. */
   begin(): void {
     this.#slot = this.#options.core.slot
   }
 
-  /** It has been behind: it must catch up once more. */
+  /** Called when the replica has fallen behind, and must catch up again. */
   restart(): void {
     this.abandon()
     this.#stage = 'begins'
   }
 
-  /** What peers said before does not count any more. */
+  /** Cancels the running read, because earlier responses of peers are no longer valid. */
   abandon(): void {
     if (this.#read === null) return
     this.#read.wanted = false
@@ -122,7 +124,7 @@ export class Readiness implements TurnPart {
     this.#stage = 'begins'
   }
 
-  /** Why it is not ready; null if it is ready. */
+  /** Why the replica is not ready; null if it is ready. */
   get reason(): string | null {
     const { core } = this.#options
     if (core.isDiskHung) return 'the disk hangs'
@@ -135,7 +137,7 @@ export class Readiness implements TurnPart {
     return this.reason === null ? Number.POSITIVE_INFINITY : 0
   }
 
-  /** Starts whatever is missing. */
+  /** Starts the readiness check once its preconditions hold. */
   poll(): void {
     const { core, suspended, arm } = this.#options
     if (this.#stage !== 'begins' || suspended() || !core.bootstrapped) return

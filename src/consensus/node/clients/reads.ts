@@ -12,22 +12,22 @@ import type { PartOptions, TurnPart } from '../turn-part.ts'
 import type { VoidGroup } from './proposals.ts'
 import { AppliedReads, isOneGroup, Line, MAX_OPEN_READS, type ReadGroup, StateRead } from './read-groups.ts'
 
-/** Groups of queries that wait, at most. */
+/** The maximum number of waiting groups of queries. */
 const MAX_OPEN_QUERIES = 1 << 12
 
 /**
- * A group whose reads wait for so long is answered in parts: those that are done, and the others as `crowded`, so that
- * one key that somebody is still writing does not hold up the others.
+ * A group that has waited this long gets a partial response: finished reads have results, and the others the status
+ * `crowded`. So one key with a write in flight does not delay the other keys.
  */
 export const PARTS_AFTER_MS = 100
 
-/** How many keys are remembered within a turn, so that reads of one key share everything. */
+/** The size of the cache of keys through which reads of the same key in one turn are coalesced. */
 const LATELY = 1 << 10
 
-/** How much of a turn queries take, and what has to be done for them. */
+/** The time per turn for queries, including their preparation. */
 const QUERIES_MS = 5
 
-/** How new the state must be for a query: as of now, or as of a token, or as it is. */
+/** How recent the state must be for a query: current, at least as recent as a token, or arbitrary. */
 type Needed = 'linearizable' | Vector | 'stale'
 
 interface ReadsOptions extends Pick<PartOptions, 'machine' | 'time' | 'clock' | 'arm' | 'requestTimeoutMs'> {
@@ -40,16 +40,17 @@ export interface CarriedReads extends VoidGroup {
 }
 
 /**
- * Reads without the log (protocol.md §7), from the state of this replica, between two commands of the log: when the
- * core says that the state is new enough for them.
+ * Serves reads that bypass the log (protocol.md §7). They read the local state, between two commands of the log, once
+ * the core reports that the state is recent enough. There are two kinds:
  *
- * - Groups of commands that each read one key. The reads of one turn share one probe, and those of one key everything.
- * - Queries of the machine, which read any number of keys (`Queries`), after a read of everything: the state has
- *   whatever was answered anywhere before the query came. So each key is read linearizably. But two writes that do not
- *   interfere may be seen in opposite orders at two replicas.
+ * - Key reads: groups of commands that each read one key. The reads of one turn share one probe, and reads of the same
+ *   key are coalesced.
+ * - Queries of the state machine, which read any number of keys (`Queries`) after a quorum read of all keys: the state
+ *   contains every write acknowledged before the query arrived. So each key is read linearizably, but two replicas may
+ *   show two non-interfering writes in opposite orders.
  */
 export class Reads implements TurnPart {
-  /** How groups of the first kind ended; `inParts`: because a key took long. */
+  /** Groups of key reads by outcome. `inParts` counts the partial responses that a slow key caused. */
   readonly counts = { answered: 0, inParts: 0, timedOut: 0, abandoned: 0, refused: 0 }
   readonly #options: ReadsOptions
   readonly #reader = new GroupReader()
@@ -58,26 +59,26 @@ export class Reads implements TurnPart {
   /** The lanes of the keys of one group. */
   #lanes = new Uint32Array(64)
   #turn = 0
-  /** What no probe was sent for yet: the keys of this turn, and its queries. */
+  /** The reads without a probe so far: the key reads of this turn, and its queries. */
   #gathered: StateRead[] = []
   #all: StateRead | null = null
-  /** By a part of the hash: the last key that had it, of whichever turn. */
+  /** The latest read of each key, from any turn, indexed by part of its hash. */
   readonly #lately: (StateRead | undefined)[] = new Array(LATELY).fill(undefined)
   #upTo: { readonly read: StateRead; readonly vector: Vector }[] = []
   readonly #keys = new Line('reads', MAX_OPEN_READS)
-  /** Groups that can be answered, and the first of them that was not. */
+  /** The groups that are ready, and the index of the first one without a response. */
   readonly #ready: ReadGroup[] = []
   #next = 0
   readonly #queries = new Line('queries', MAX_OPEN_QUERIES)
   readonly #readyQueries: ReadGroup[] = []
-  /** The group that is being answered, at the next query; null if none was begun. */
+  /** The group of queries that is partly executed; null if there is none. */
   #present: ReadGroup | null = null
   readonly #answering = new GroupReader()
   readonly #answers = new ResultWriter()
   readonly #answerer: Pick<StateMachine, 'apply'> = {
     apply: (bytes, start, end, result) => this.#machineQueries.evaluate(bytes, start, end, result),
   }
-  /** A group waits: turns call this part. */
+  /** Whether a group is waiting, so that turns must call this part. */
   hasWork = false
 
   constructor(options: ReadsOptions) {
@@ -85,7 +86,7 @@ export class Reads implements TurnPart {
     this.#applied = new AppliedReads(options.machine)
   }
 
-  /** Groups of the first kind that are not answered. */
+  /** The number of waiting groups of key reads. */
   get waiting(): number {
     return this.#keys.groups.size
   }
@@ -100,10 +101,10 @@ export class Reads implements TurnPart {
   }
 
   /**
-   * Takes a group, fills in the time, and copies its bytes; then `respond` is called exactly once, later. Returns false
-   * if it is not a group of commands that each read one key and nothing else. Throws an `EpaxosError` for a group that
-   * is refused.
-   * @param upTo the state must contain every instance up to there, and nobody is asked; null to ask a quorum
+   * Accepts a group, stamps it, and copies its bytes; `respond` is then called exactly once, later. Returns false
+   * unless each command of the group only reads one key. Throws an `EpaxosError` if the group is refused.
+   *
+   * @param upTo the state must contain every instance up to this vector, and no peer is asked; null for a quorum read
    * @param isOrdered the reads take effect in their order: see `ReadMode`
    */
   submit(bytes: Uint8Array, nowMs: number, upTo: Vector | null, respond: Respond, isOrdered = false): boolean {
@@ -149,7 +150,7 @@ export class Reads implements TurnPart {
       keys.clear()
       addFootprint(machine, bytes, reader.commandStart, reader.commandEnd, keys)
       if (!keys.isOneRead()) return false
-      // `hashed` stays as it is.
+      // Stamping leaves `hashed` unchanged.
       if (time !== null) addTime(machine, bytes, reader.commandStart, reader.commandEnd, time)
       this.#lanes[2 * reader.index] = hashed.lo
       this.#lanes[2 * reader.index + 1] = hashed.hi
@@ -157,7 +158,7 @@ export class Reads implements TurnPart {
     return true
   }
 
-  /** Most reads of a key in one turn share one; a few may have one of their own. */
+  /** Reads of the same key in one turn share a `StateRead`, unless a cache collision separates them. */
   #keyRead(lo: number, hi: number, group: ReadGroup): StateRead {
     const known = this.#lately[lo % LATELY]
     if (known !== undefined && known.turn === this.#turn && known.lo === lo && known.hi === hi) {
@@ -176,15 +177,15 @@ export class Reads implements TurnPart {
     return read
   }
 
-  /** Whether the group begins with a query: then it must hold nothing else. */
+  /** Whether the group starts with a query. If so, it must contain only queries. */
   asks(group: Uint8Array): boolean {
     const { queries } = this.#options.machine
     return queries?.has(group, GROUP_HEADER_BYTES + (group[5] as number) + 4) === true
   }
 
   /**
-   * Takes a group that {@link asks}, and copies its bytes; then `respond` is called exactly once, later. Throws an
-   * `EpaxosError` for a group that is refused.
+   * Accepts a group of queries, and copies its bytes; `respond` is then called exactly once, later. Throws an
+   * `EpaxosError` if the group is refused.
    */
   query(bytes: Uint8Array, needed: Needed, respond: Respond): void {
     this.#checkQueries(bytes)
@@ -221,7 +222,7 @@ export class Reads implements TurnPart {
     }
   }
 
-  /** In each turn: one probe for everything that has arrived; what arrives from now on needs another one. */
+  /** Sends one probe for all reads that arrived since the last turn. Later reads need a new probe. */
   turn(): void {
     const { core } = this.#options
     const [gathered, all, upTo] = [this.#gathered, this.#all, this.#upTo]
@@ -238,7 +239,7 @@ export class Reads implements TurnPart {
     this.#turn++
   }
 
-  /** Applies the commands of groups that can be answered, until the budget is spent. */
+  /** Applies the commands of ready groups, until the budget is spent. */
   run(budget: Budget): void {
     while (this.pending && !budget.spent) {
       const group = this.#ready[this.#next++] as ReadGroup
@@ -251,7 +252,7 @@ export class Reads implements TurnPart {
       budget.spend((reads.length - 1) * COMMAND_WORK + bytes.length + this.#applied.work)
       respond({ outcome: 'done', results })
     }
-    // While there are always more, those that were answered must go, too.
+    // Under constant load the list never drains, so served groups are also removed once they make up half of it.
     if (this.pending && 2 * this.#next < this.#ready.length) return
     this.#ready.splice(0, this.#next)
     this.#next = 0
@@ -260,13 +261,13 @@ export class Reads implements TurnPart {
 
   /**
    * How many reads of the group may be applied now. A read whose key was not written since the probe takes effect at
-   * the time of the probe. The first other read takes effect later, so the probe is too old for the reads behind it.
+   * the time of the probe. The first other read takes effect later, so the probe is too old for the reads after it.
    */
   #countInOrder({ reads, orderedSince }: ReadGroup): number {
     return orderedSince === null ? reads.length : this.#options.core.countUnwritten(reads, orderedSince) + 1
   }
 
-  /** Answers queries for a while, at the end of a turn: what is answered here is sent with the next one. */
+  /** Executes queries for a time slice at the end of a turn. Their responses are sent with the next turn. */
   background(): void {
     if (this.#readyQueries.length === 0) return
     const { clock, arm } = this.#options
@@ -277,7 +278,7 @@ export class Reads implements TurnPart {
     arm()
   }
 
-  /** Returns whether the group is answered. */
+  /** Continues to execute a group of queries, and returns whether it has responded. */
   #goOn(group: ReadGroup, endMs: number): boolean {
     const { bytes, respond } = group
     const { clock } = this.#options
@@ -313,7 +314,7 @@ export class Reads implements TurnPart {
     for (const group of this.#keys.groups) {
       const waitedMs = nowMs - group.sinceMs
       if (waitedMs < PARTS_AFTER_MS) break
-      // Also one that could be answered, if the epoch is closed: that of the next one has to be read.
+      // A ready group also times out if the epoch is closed, because it must read the state of the next epoch.
       if (waitedMs >= requestTimeoutMs) {
         this.counts.timedOut++
         this.#close(group)
@@ -332,8 +333,8 @@ export class Reads implements TurnPart {
   }
 
   /**
-   * The epoch is closed: the next one has to be asked (protocol.md §11). Returns the groups of the first kind; the
-   * others are refused when the member ends.
+   * Called when the epoch is closed: reads must be repeated in the next one (protocol.md §11). Returns the groups of
+   * key reads; queries are refused when the member stops.
    */
   handOver(): CarriedReads[] {
     const { requestTimeoutMs } = this.#options
@@ -345,10 +346,10 @@ export class Reads implements TurnPart {
     })
   }
 
-  /** Queries are refused: another replica may be asked. */
+  /** Reports key reads as unknown, and refuses queries, so that clients can retry on another replica. */
   abandon(code: ErrorCode, message: string): void {
     this.#forget()
-    // Whoever hears it may ask anew at once: that waits for the next turn.
+    // A client may retry from within its callback. That request waits for the next turn.
     const [keys, queries] = [[...this.#keys.groups], [...this.#queries.groups]]
     for (const group of keys) {
       this.counts.abandoned++

@@ -10,22 +10,22 @@ import type { PartOptions, TurnPart } from '../turn-part.ts'
 import { AppliedReads, isOneGroup, Line, MAX_OPEN_READS } from './read-groups.ts'
 
 interface StaleReadsOptions extends PartOptions {
-  /** Of each turn, and of these reads alone: they starve nobody, and nobody starves them. */
+  /** A separate budget per turn for stale reads, so that they neither starve other work nor are starved by it. */
   readonly budget: Budget
 }
 
 /**
- * Reads from the state of this replica as it is, also while the disk is full. They may see the state between two
- * commands of a batch, never half a command.
+ * Serves reads from the current local state, even while the disk is full. They may see the state between two commands
+ * of a batch, but never a partly applied command.
  */
 export class StaleReads implements TurnPart {
   readonly #options: StaleReadsOptions
   readonly #reader = new GroupReader()
   readonly #keys = new FootprintBuilder()
   readonly #applied: AppliedReads
-  /** Those for which a turn had no time. */
+  /** The groups that did not fit in the budget of their turn. */
   readonly #waiting = new Line('reads', MAX_OPEN_READS)
-  /** Something was asked for since the last {@link run}. */
+  /** Whether a read has arrived since the last {@link run}. */
   hasWork = false
 
   constructor(options: StaleReadsOptions) {
@@ -34,8 +34,8 @@ export class StaleReads implements TurnPart {
   }
 
   /**
-   * Answers a group of commands from the state as it is, at once if the turn still has time for it. An empty group asks
-   * whether the replica is there and ready.
+   * Serves a group of commands from the current state, immediately if the budget of the turn allows. An empty group is
+   * a health check: it asks whether the replica is ready.
    */
   submit(bytes: Uint8Array, respond: Respond): void {
     const { budget, arm } = this.#options
@@ -49,7 +49,7 @@ export class StaleReads implements TurnPart {
     }
   }
 
-  /** A new turn: answers what waits, until the budget is spent. */
+  /** Starts a new turn: serves waiting groups until the budget is spent. */
   run(): void {
     const { budget, arm } = this.#options
     budget.renew()
@@ -82,7 +82,7 @@ export class StaleReads implements TurnPart {
     return this.#applied.apply(bytes, null)
   }
 
-  /** Throws an `EpaxosError` for a command that may not be read here, and fills in the time. */
+  /** Stamps the command. Throws an `EpaxosError` if it is not valid as a stale read. */
   #check(bytes: Uint8Array, start: number, end: number): void {
     const { machine, time } = this.#options
     const keys = this.#keys
@@ -93,8 +93,8 @@ export class StaleReads implements TurnPart {
   }
 
   /**
-   * Applies one command to the state as it is, and returns its result. Throws a `CommandError` (`refused`) if something
-   * is wrong with the command, which must not write, and what the machine throws.
+   * Applies one read-only command to the current state, and returns its result. Throws a `CommandError` (`refused`) if
+   * the command is invalid or writes, and propagates errors of the state machine.
    */
   read(command: Uint8Array): Uint8Array {
     try {
@@ -110,7 +110,7 @@ export class StaleReads implements TurnPart {
     return result.copy()
   }
 
-  /** They have changed nothing: another replica may be asked. */
+  /** Refuses the waiting reads. They have no effects, so clients can retry on another replica. */
   abandon(_: ErrorCode, message: string): void {
     for (const group of [...this.#waiting.groups]) {
       this.#waiting.close(group)

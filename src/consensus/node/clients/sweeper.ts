@@ -18,32 +18,32 @@ export interface SweeperOptions extends Pick<PartOptions, 'notReady'> {
   readonly sessions: SessionTable
   readonly core: Pick<PartOptions['core'], 'id'>
   readonly identity: { readonly members: Pick<PartOptions['identity']['members'], 'epoch' | 'isReadOnly'> }
-  /** How long a session is remembered after its last use, at least. */
+  /** The minimum time for which a session is retained after its last use. */
   readonly lifetimeMs: number
   readonly proposals: Pick<Proposals, 'submitAlone'>
-  /** Hear for which sessions there is no room. */
+  /** The sweeper sets these flags for the kinds of sessions that are over capacity. */
   readonly limits: Pick<UpdateLimits, 'areFull' | 'areCrowded'>
 }
 
-/** The time between sweeps that only end a generation: each makes all commands wait for each other once. */
+/** The interval between sweeps that only end a generation. Each sweep is a barrier for all commands. */
 const GENERATION_MS = 5000
 
 /** Whether the sessions of one kind need a sweep. */
 class Need {
-  /** The minimum that was kept since the last sweep. */
+  /** The minimum usage since the last sweep. */
   #least: SessionUsage = { bytes: 0, numbers: 0, sessions: 0 }
-  /** They were full after the last sweep, and after the one before, too: sweeps make no room. */
+  /** Whether the sessions were full after the last sweep, and after the last two: then sweeps free no capacity. */
   #stayedFull = false
   #inVain = false
 
-  /** @param wasFull what executed behind the sweep may have filled it again */
+  /** @param wasFull whether the sessions were full afterwards; commands after the sweep may have refilled them */
   swept(kept: SessionUsage, wasFull: boolean): void {
     this.#inVain = wasFull && this.#stayedFull
     this.#stayedFull = wasFull
     this.#least = kept
   }
 
-  /** @param isLate the last sweep was some time ago */
+  /** @param isLate at least {@link GENERATION_MS} have passed since the last sweep */
   isDue(kept: SessionLimits, limits: SessionLimits, isLate: boolean): boolean {
     this.#least = {
       bytes: Math.min(this.#least.bytes, kept.bytes),
@@ -56,9 +56,9 @@ class Need {
 }
 
 /**
- * Proposes sweeps of the sessions in time (sessions.ts). Each replica looks at its own table and proposes a sweep of
- * the current generation; if several do, only the first to execute has an effect. Each member also claims that the
- * present tick of the sessions' clock is over, when its own clock says so (age.ts).
+ * Proposes sweeps of the session table when they are due (sessions.ts). Each replica checks its own table and proposes
+ * a sweep of the current generation; if several do, only the first to execute has an effect. Each member also claims
+ * that the current tick of the session clock has elapsed, when its own clock says so (age.ts).
  */
 export class Sweeper implements TurnPart {
   readonly #options: SweeperOptions
@@ -77,7 +77,7 @@ export class Sweeper implements TurnPart {
   poll(nowMs: number): void {
     this.#tellFull()
     const { notReady, identity } = this.#options
-    // A repetition of a request whose session is forgotten would be done once more.
+    // If a session were evicted, a retry of its request would be applied a second time.
     if (notReady() !== null || identity.members.isReadOnly) return
     this.#sweepIfDue(nowMs)
     this.#claimIfOver(nowMs)
@@ -109,12 +109,12 @@ export class Sweeper implements TurnPart {
     this.#sweeping = true
     proposals.submitAlone(encodeSweep(generation), () => {
       this.#sweeping = false
-      // There is room at once.
+      // The freed capacity is available immediately.
       this.#tellFull()
     })
   }
 
-  /** The tick is measured from the execution of its beginning, or from the start of this process. */
+  /** A tick is measured from when its start executed here, or from the start of this process. */
   #claimIfOver(nowMs: number): void {
     const { sessions, core, identity, lifetimeMs, proposals } = this.#options
     const { epoch } = identity.members
@@ -124,7 +124,7 @@ export class Sweeper implements TurnPart {
       this.#tickMs = nowMs
     }
     if (this.#claiming || nowMs - this.#tickMs < lifetimeMs / TTL_TICKS) return
-    // Without sessions nothing has an age.
+    // Without sessions, the clock need not advance.
     if (sessions.size === 0 || sessions.hasClaimed(core.id, epoch)) return
     this.#claiming = true
     proposals.submitAlone(encodeTick(ticks, epoch), () => {

@@ -7,13 +7,13 @@ import type { PartOptions, TurnPart } from '../turn-part.ts'
 import type { AgreedTime } from './agreed-time.ts'
 import { MAX_WAITING_BYTES } from './proposals.ts'
 
-/** Requests wait for the time for at most this long, and for at most half of the request timeout. */
+/** Requests wait for the agreed time for at most this long, and for at most half of the request timeout. */
 export const MAX_HOLD_MS = 1000
 
 /** Requests that ask for the time are held or refused for this long after the first one that finds it unknown. */
 export const REFUSAL_MS = 5000
 
-/** The memory that a held request takes beside its bytes. */
+/** The memory overhead of a held request, in addition to its bytes. */
 const REQUEST_BYTES = 256
 
 interface TimeHoldOptions extends Pick<PartOptions, 'machine' | 'clock' | 'notReady' | 'arm' | 'requestTimeoutMs'> {
@@ -28,13 +28,14 @@ interface HeldRequest {
 
 /**
  * Holds the requests that ask for the agreed time while it is being measured. A replica can be ready before that: after
- * a start, a change of the members or a reconnect, measuring takes up to three heartbeats. Writes that arrive behind a
- * held request are held, too, so that they keep their order.
+ * a start, a membership change or a reconnect, measuring takes up to three heartbeats. Writes that arrive after a held
+ * request are held too, so that they keep their order.
  *
  * After {@link MAX_HOLD_MS}, or if the time is unknown for another reason, these requests are refused with `clock`, and
- * clients retry at another replica: a command that finds out only while it executes that it needs the time would fail
- * for good. If the time is still unknown after {@link REFUSAL_MS}, they go on without it: most commands that ask for
- * it, such as `HSET` or the calls of a `jsonMachine`, never use it. All this starts again once the time has been known.
+ * clients retry on another replica: a command that finds out only while it executes that it needs the time would fail
+ * permanently. If the time is still unknown after {@link REFUSAL_MS}, they proceed without it: most commands that ask
+ * for it, such as `HSET` or the calls of a `jsonMachine`, never use it. The cycle restarts once the time has been
+ * known.
  */
 export class TimeHold implements TurnPart {
   /** The memory that the held requests take, in bytes; 0 if none is held. */
@@ -48,7 +49,7 @@ export class TimeHold implements TurnPart {
     this.#options = options
   }
 
-  /** Whether the group must be given to {@link hold}. Throws an `EpaxosError` if it is invalid, or with `clock`. */
+  /** Whether the group must be passed to {@link hold}. Throws an `EpaxosError` if it is invalid, or with `clock`. */
   mustHold(group: Uint8Array, isLogged: boolean): boolean {
     const { time, clock } = this.#options
     if (this.#held.length > 0 && isLogged) return true
@@ -94,12 +95,12 @@ export class TimeHold implements TurnPart {
     arm()
   }
 
-  /** Held requests were never proposed, so another replica may be asked. */
+  /** Held requests were never proposed, so clients can retry on another replica. */
   abandon(_: ErrorCode, message: string): void {
     for (const { respond } of this.#take()) respond({ outcome: 'refused', code: ErrorCode.notReady, message })
   }
 
-  /** After a refusal that clients retry elsewhere, the requests behind it are refused, too: none may overtake it. */
+  /** After a refusal that clients retry elsewhere, the later requests are refused too: none may overtake it. */
   #release(): void {
     let fence: GroupResponse | null = null
     const refused: [Respond, GroupResponse][] = []
@@ -117,7 +118,7 @@ export class TimeHold implements TurnPart {
         refused.push([respond, refusal])
       }
     }
-    // A client may react at once, and its next request belongs behind all that were held.
+    // A client may react immediately, and its next request belongs after all that were held.
     for (const [respond, refusal] of refused) respond(refusal)
   }
 

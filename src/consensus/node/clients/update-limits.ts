@@ -4,36 +4,39 @@ import type { SessionTable } from '../../execution/sessions.ts'
 import { kindOf } from '../../execution/sweep.ts'
 import type { TurnPart } from '../turn-part.ts'
 
-/** What the log, a refused update and the status say then. */
+/** The message for a nearly full disk, in the log, in the status, and for refused writes. */
 export const NEARLY_FULL = 'the disk is nearly full: updates are refused'
 
 /**
- * Which groups are refused because of what they would change: anything in a read-only epoch, or what needs room on the
- * disk, for a member that is away, or among the sessions. Whoever watches the room sets the fields. Groups that change
- * nothing always pass.
+ * Refuses groups because of what they would change: any write in a read-only epoch, and writes that need space on the
+ * disk, in the backlog for a lagging member, or in the session table. The components that monitor these resources set
+ * the fields. Read-only groups are always accepted.
  */
 export class UpdateLimits {
-  /** While the disk is nearly full, only groups that change nothing are accepted. */
+  /** While the disk is nearly full, only read-only groups are accepted. */
   onlyReads = false
-  /** While much too much is kept for members that are away, larger groups are accepted only if they change nothing. */
+  /**
+   * While the backlog is far above its limit, groups larger than this many bytes are accepted only if they are
+   * read-only.
+   */
   largestUpdate = Number.POSITIVE_INFINITY
-  /** While sessions of a kind keep more than they may, no update of such a session is accepted. */
+  /** While the sessions of a kind exceed their capacity, their writes are refused. */
   readonly areFull = { opened: false, chosen: false }
-  /** While there are too many names of sessions of a kind, nothing is accepted that adds one. */
+  /** While there are too many session names of a kind, groups that would add one are refused. */
   readonly areCrowded = { opened: false, chosen: false }
   readonly #sessions: Pick<SessionTable, 'has' | 'areFinal'>
   readonly #isReadOnly: boolean
 
-  /** @param isReadOnly whether the epoch takes no writes */
+  /** @param isReadOnly whether the epoch refuses writes */
   constructor(sessions: Pick<SessionTable, 'has' | 'areFinal'>, isReadOnly: boolean) {
     this.#sessions = sessions
     this.#isReadOnly = isReadOnly
   }
 
   /**
-   * Throws an `EpaxosError` if the group of so many bytes is refused.
+   * Throws an `EpaxosError` if the group, which has this size, is refused.
    *
-   * @param isDue whether it ends what is due in the state, as keys with a lifetime
+   * @param isDue whether the group contains expiries instead of client commands
    */
   check(group: PreparedGroup, bytes: number, isDue = false): void {
     const isForCommands = group.kind === GroupKind.commands
@@ -55,18 +58,18 @@ export class UpdateLimits {
     }
   }
 
-  /** Whether there may be one more name of a session afterwards, open or closed. */
+  /** Whether the group may add a session name, open or closed. */
   #addsName({ kind, session }: PreparedGroup): boolean {
     return kind === GroupKind.open || (session !== '' && !this.#sessions.has(session))
   }
 
-  /** Whether all that the group would do was done before, and it asks for the results. */
+  /** Whether the group is a retry whose commands were all applied before, so that it only fetches their results. */
   #repeatsOnly({ kind, session, first, count }: PreparedGroup): boolean {
     return kind === GroupKind.commands && session !== '' && this.#sessions.areFinal(session, first, count)
   }
 }
 
-/** Whether sessions may keep more afterwards. */
+/** Whether the group may increase the size of the session table. */
 function fillsSessions({ kind, session }: PreparedGroup): boolean {
   return kind === GroupKind.open || (kind === GroupKind.commands && session !== '')
 }
@@ -74,41 +77,41 @@ function fillsSessions({ kind, session }: PreparedGroup): boolean {
 interface BrakeOptions {
   /** See `MemberOptions.backlogLimitBytes`. */
   readonly limitBytes: number
-  /** What is kept for members that lack much; see `heldBytes`. */
+  /** The size of the backlog that is retained for lagging members. */
   readonly heldBytes: () => number
-  /** From now on updates of more than so many bytes are refused as `busy`; infinite while nothing is slowed. */
+  /** Sets the size above which writes are refused as `busy`; infinite while writes are not throttled. */
   readonly accept: (mostBytes: number) => void
 }
 
 const FREE_LIMITS = 2
 
-/** More than that for a short time is nothing unusual: the epoch is renewed within some seconds, if it may be. */
+/** A brief excess is normal: if an epoch rollover is possible, it happens within a few seconds. */
 const PATIENCE_MS = 5000
 
-/** Beyond that, as much as the limit may be added in this time at first; then in twice the time, and so on. */
+/** While throttled, the backlog may grow by one limit in this time, by the next in twice this time, and so on. */
 const STEP_MS = 60_000
 
 /**
- * Updates are accepted while there is room for so many of their size, in this part of the limit beyond what may be kept
- * now. So those of small clients pass while large ones wait, and nobody waits for long.
+ * A write is accepted if `SHARE` writes of its size fit in the allowed backlog plus 1/`PART` of the limit. So small
+ * writes pass while large ones wait, and no client waits for long.
  */
 const SHARE = 16
 const PART = 8
 
-/** Between two looks. */
+/** The interval between checks. */
 const LOOK_MS = 5
 
 /**
- * Slows updates down while much more than the limit is kept for others, and no epoch is renewed because one of them is
- * just getting the state (`rollover.ts`). What is kept grows more and more slowly, and never stops: the cluster goes on.
+ * Throttles writes while the backlog is far above its limit and no epoch rollover happens, because a member is
+ * receiving a checkpoint (`rollover.ts`). The backlog grows ever more slowly, but writes never stop completely.
  */
 export class Brake implements TurnPart {
   readonly #options: BrakeOptions
-  /** So much may be kept now. */
+  /** The backlog size that is currently allowed. */
   #mostBytes = 0
-  /** Null before the first look. */
+  /** The time of the last check; null before the first one. */
   #lookedMs: number | null = null
-  /** When there was less than {@link FREE_LIMITS}, for the last time, and what was kept when the patience ended. */
+  /** When the backlog was last within {@link FREE_LIMITS} times the limit, and its size when throttling started. */
   #freeMs = 0
   #firstBytes = 0
 

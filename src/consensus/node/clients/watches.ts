@@ -13,38 +13,40 @@ import type { Respond } from '../requests.ts'
 import type { PartOptions, TurnPart } from '../turn-part.ts'
 import { ChangeLog, copyChanges } from './change-log.ts'
 
-/** The log of changes, at most. At 50,000 small writes a second that is some seconds. */
+/** The size limit of the change log. At 50,000 small writes per second, it covers a few seconds. */
 const LOG_BYTES = 32 << 20
 
-/** Questions that wait for changes, at most. */
+/** The maximum number of watch requests that wait for changes. */
 const MAX_WATCHES = 10_000
 
-/** After this time a question is answered although nothing has changed: then its client knows that it was heard. */
+/** After this time a request gets a response even without changes, so that the client knows that the watch is alive. */
 const ANSWER_MS = 5000
 
-/** An answer ends behind the instance, or the key, with which it is longer than this. */
+/** A response ends after the instance or key that makes it longer than this. */
 const ANSWER_BYTES = 256 << 10
 
-/** How much of the log is read at once for one client: some milliseconds, where no key has its prefix. */
+/** The log bytes scanned at a time for one client. This takes a few ms if no key has its prefix. */
 const LOOK_BYTES = 2 << 20
 
-/** What an instance costs there, beside its changes. */
+/** The cost of scanning an instance, in addition to its changes. */
 const BLOCK_WORK = 256
 
-/** A replica makes tokens of a fraction of that. A longer one would make each instance expensive. */
+/** Tokens that replicas issue are much shorter. A longer token would make each instance expensive to check. */
 const MAX_TOKEN_LENGTH = 8192
 
-/** How much of a turn watches take. */
+/** The time per turn for watches. */
 const SLICE_MS = 5
 
-/** Changes are kept for so long after the last question: its client may come from another replica. */
+/** Changes are retained for this long after the last request, because its client may fail over from another replica. */
 const KEEP_MS = 600_000
 
-/** For so long after that, the other replicas hear again and again that somebody watches, by this notice. */
+/**
+ * During that time, the `WATCHED` notice is broadcast at this interval, so that peers know that a client is watching.
+ */
 const TELL_MS = 10_000
 export const WATCHED: Uint8Array = Uint8Array.of(0x57)
 
-/** A replica that starts keeps changes for so long, in case that somebody watches: a few notices may be lost. */
+/** A starting replica retains changes for this long in case a client is watching: a few notices may be lost. */
 const START_MS = 3 * TELL_MS
 
 interface Waiting {
@@ -52,7 +54,7 @@ interface Waiting {
   readonly token: string
   readonly respond: Respond
   readonly sinceMs: number
-  /** Moves on while there is nothing to say. Null until the token was looked up in the log. */
+  /** The cursor advances while there are no matching changes. It is null until the token was looked up in the log. */
   place: WatchPlace | null
 }
 
@@ -62,38 +64,39 @@ export interface WatchesOptions extends Pick<PartOptions, 'machine' | 'clock' | 
   readonly random: () => number
   readonly epoch: number
   readonly clusterId: () => string
-  /** Tells the other members that somebody watches: they call {@link Watches.keep}. */
+  /** Notifies the other members that a client is watching. They call {@link Watches.keep}. */
   readonly tell: () => void
-  /** What the log takes, at most; {@link LOG_BYTES} by default. */
+  /** The size limit of the change log; {@link LOG_BYTES} by default. */
   readonly logBytes?: number
 }
 
 /**
- * Answers those who watch keys (execution/watch.ts) from the last changes at this replica. Replicas execute independent
- * writes in different orders, so a token names exactly the instances whose changes were seen: what has executed here
- * and is not among them comes next. If some of that has left the log, the client gets all keys that there are. For that
- * the state must have everything that the client has seen: no key goes back to an earlier value.
+ * Serves watch requests (execution/watch.ts) from the recent changes on this replica. Replicas execute independent
+ * writes in different orders, so a token names exactly the instances whose changes the client has seen: the other
+ * instances that have executed here come next. If some of those were evicted from the log, the client receives all
+ * current keys instead. For that, the state must contain everything that the client has seen, so that no key reverts to
+ * an earlier value.
  *
- * Nothing is kept unless somebody watches, or may do so: right after a start.
+ * Changes are retained only while a client is watching, or might be, as right after a start.
  */
 export class Watches implements TurnPart {
   readonly #options: WatchesOptions
   #log: ChangeLog | null = null
-  /** Of the log, in tokens. */
+  /** The random name that identifies the current log in tokens. */
   #name = ''
   readonly #waiting = new Set<Waiting>()
-  /** What has executed here, as of a position in the log. */
+  /** The instances that have executed here, cached for one log position. */
   #now: { readonly position: number; readonly executed: Executed } | null = null
-  /** Up to which position all have looked. */
+  /** The log position up to which all waiting requests have been checked. */
   #lookedAt = -1
   dueMs = Number.POSITIVE_INFINITY
-  /** Until then changes are kept, although nobody asks here. */
+  /** Changes are retained until this time, even without local watch requests. */
   #keptMs = Number.NEGATIVE_INFINITY
   #lastAskedMs = Number.NEGATIVE_INFINITY
   #toldMs = Number.NEGATIVE_INFINITY
-  /** The log begins behind the present instance. */
+  /** The log should start after the instance that is executing. */
   #isWanted = false
-  /** Who listened to the machine before. */
+  /** The previous change listener of the state machine. */
   #others: ChangeListener | null = null
   readonly #out = new ChunkWriter()
   readonly #results = new ResultWriter()
@@ -102,12 +105,12 @@ export class Watches implements TurnPart {
     this.#options = options
   }
 
-  /** Whether somebody has watched lately: turns look for what they are to be told. */
+  /** Whether a client has watched recently, so that turns must check for changes to send. */
   get hasWork(): boolean {
     return this.#log !== null
   }
 
-  /** Takes a question; `respond` is called exactly once. Throws an `EpaxosError` for one that is refused. */
+  /** Accepts a watch request; `respond` is called exactly once. Throws an `EpaxosError` if the request is refused. */
   submit(group: Uint8Array, respond: Respond): void {
     const { machine, clock, arm } = this.#options
     const { prefix, token } = decodeWatch(group)
@@ -125,24 +128,24 @@ export class Watches implements TurnPart {
   }
 
   /**
-   * The replica has its checkpoint, and replays its journal next. So the log begins with the checkpoint: those who come
-   * from another replica have seen what is in there.
+   * Called after the checkpoint is loaded and before the journal is replayed. So the log starts at the checkpoint,
+   * whose contents the clients that fail over from another replica have already seen.
    */
   starts(): void {
     this.keep(Number.POSITIVE_INFINITY)
   }
 
-  /** Somebody watches, here or at another replica, or may do so: changes are kept from now on. */
+  /** Retains changes from now on, because a client is watching, or might be, here or on another replica. */
   keep(forMs = KEEP_MS): void {
     const { machine, executor, clock } = this.#options
     this.#keptMs = Math.max(this.#keptMs, clock.now() + forMs)
     if (machine.changed === undefined) return
-    // In the middle of an instance it would lack the changes that came before.
+    // A log that started in the middle of an instance would lack its earlier changes.
     if (this.#log === null && executor.unfinished === null) this.#begin()
     this.#isWanted = this.#log === null
   }
 
-  /** The instance has executed: what the machine has told since the one before belongs to it. */
+  /** Called when an instance has executed. All changes reported since the previous instance belong to it. */
   executed(row: number, slot: number): void {
     if (this.#log === null) {
       if (this.#isWanted) this.keep(0)
@@ -152,7 +155,7 @@ export class Watches implements TurnPart {
     if (!isWhole || this.#options.machine.changed !== this.#listener) this.restart()
   }
 
-  /** The state was replaced, or changes are missing: whoever watches gets all keys. */
+  /** Called when the state was replaced, or changes are missing: all watchers receive all keys. */
   restart(): void {
     if (this.#log === null) return
     this.#end()
@@ -162,10 +165,10 @@ export class Watches implements TurnPart {
   turned(nowMs: number): void {
     const log = this.#log
     if (log === null) return
-    // The first turn after a start.
+    // This is the first turn after a start.
     if (this.#keptMs === Number.POSITIVE_INFINITY) this.#keptMs = nowMs + START_MS
     if (this.#waiting.size === 0 && nowMs > this.#keptMs) return this.#end()
-    // Also while its client is away: a replica that has restarted meanwhile does not know of it.
+    // Broadcast even while the client is disconnected: a replica that has restarted meanwhile does not know of it.
     if (nowMs - this.#toldMs > TELL_MS && nowMs - this.#lastAskedMs < KEEP_MS) {
       this.#toldMs = nowMs
       this.#options.tell()
@@ -180,7 +183,7 @@ export class Watches implements TurnPart {
       const { place, sinceMs } = waiting
       const isIdle = !isNews && place !== null && place.after === null
       if (isIdle && nowMs - sinceMs < ANSWER_MS) continue
-      // The others come first in the next turn.
+      // Move the request to the end, so that the others come first in the next turn.
       this.#waiting.delete(waiting)
       if (!this.#look(waiting, log, nowMs, endMs)) this.#waiting.add(waiting)
       if (clock.now() >= endMs) return this.#comeBack()
@@ -189,7 +192,7 @@ export class Watches implements TurnPart {
   }
 
   abandon(code: ErrorCode, message: string): void {
-    // Otherwise the process was only stopped for a while: the log has no gap.
+    // For other codes the process was only paused, so the log has no gap.
     if (code === ErrorCode.closed) this.#end()
     const waiting = [...this.#waiting]
     this.#waiting.clear()
@@ -220,7 +223,7 @@ export class Watches implements TurnPart {
     this.#log = null
   }
 
-  /** Where the log goes on behind the token. Throws an `EpaxosError` for a wrong one. */
+  /** Returns the log cursor for a token. Throws an `EpaxosError` for an invalid token. */
   #placeOf(token: string, log: ChangeLog): WatchPlace {
     const now = this.#executedAt(log)
     const end = { seen: now, log: this.#name, position: log.end, after: null }
@@ -239,21 +242,21 @@ export class Watches implements TurnPart {
   }
 
   /**
-   * The log lacks something that the client has not seen: it gets all keys that there are. So what has executed here
-   * counts as seen.
+   * Switches a client to a listing of all current keys, because the log lacks changes that it has not seen. Everything
+   * that has executed here then counts as seen.
    */
   #allKeys(seen: Executed, log: ChangeLog): WatchPlace {
     this.#writeMark(ChangeType.compacted)
     return { seen: united(seen, this.#executedAt(log)), log: this.#name, position: log.end, after: NOTHING }
   }
 
-  /** What has executed here: the log has ended there. */
+  /** The instances that have executed here, up to the end of the log. */
   #executedAt(log: ChangeLog): Executed {
     if (this.#now?.position !== log.end) this.#now = { position: log.end, executed: this.#options.core.executed.runs }
     return this.#now.executed
   }
 
-  /** Returns whether the client was answered. */
+  /** Checks a waiting request, and returns whether it has responded. */
   #look(waiting: Waiting, log: ChangeLog, nowMs: number, endMs: number): boolean {
     const { prefix, token, sinceMs, respond } = waiting
     const refuse = ({ code, message }: EpaxosError) => {
@@ -267,7 +270,7 @@ export class Watches implements TurnPart {
       return refuse(error)
     }
     if (!this.#isIn(waiting.place, log)) waiting.place = this.#allKeys(waiting.place.seen, log)
-    // What has happened already is told first.
+    // Output that is already buffered is sent first.
     if (this.#out.length === 0) waiting.place = this.#readOn(prefix, waiting.place, log)
     try {
       if (waiting.place.after !== null) waiting.place = this.#readKeys(prefix, waiting.place, log, endMs)
@@ -276,13 +279,13 @@ export class Watches implements TurnPart {
       this.#out.take()
       return refuse(refusalOf(cause))
     }
-    // The client learns at once from where on it sees everything.
+    // A watch from now responds immediately, so that the client has a token from which it misses nothing.
     if (this.#out.length === 0 && nowMs - sinceMs < ANSWER_MS && token !== FROM_NOW) return false
     this.#answer(waiting.place, respond)
     return true
   }
 
-  /** Reads the log from a place on; returns how far it came. */
+  /** Reads the log from a cursor, and returns the new cursor. */
   #readOn(prefix: Uint8Array, place: WatchPlace, log: ChangeLog): WatchPlace {
     if (place.position === log.end) return place
     const { seen } = place
@@ -292,7 +295,7 @@ export class Watches implements TurnPart {
     for (; position < log.end && left > 0 && this.#out.length < ANSWER_BYTES; position++) {
       const { row, slot, changes } = log.at(position)
       left -= BLOCK_WORK + changes.length
-      // The client has seen it at another replica.
+      // The client has seen this instance on another replica.
       if (has(seen, row, slot)) continue
       read.push({ row, first: slot, count: 1 })
       copyChanges(changes, prefix, this.#out, this.#options.machine.queries)
@@ -303,7 +306,10 @@ export class Watches implements TurnPart {
     return { ...place, position, seen: isAll ? now : united(seen, { prefix: now.prefix.map(() => 0), runs: read }) }
   }
 
-  /** The next keys that there are, if the state has all that the client has seen, and nothing by halves. */
+  /**
+   * Lists the next current keys, if the state contains all that the client has seen, and no instance is partly
+   * executed.
+   */
   #readKeys(prefix: Uint8Array, place: WatchPlace, log: ChangeLog, endMs: number): WatchPlace {
     const { machine, executor, clock } = this.#options
     const isNow = place.position === log.end && contains(this.#executedAt(log), place.seen)
@@ -326,7 +332,7 @@ export class Watches implements TurnPart {
     return { ...place, after: null }
   }
 
-  /** There is more to do, also if nothing happens. */
+  /** Schedules another turn, because work remains even without new changes. */
   #comeBack(): void {
     this.#lookedAt = -1
     this.#options.arm()
