@@ -42,7 +42,7 @@ try {
     await phase('one is away', async () => {
       while (renewals < next) {
         await pause(LOOK_MS)
-        renewals = (await statusAt(staying[0] as string)).renewals
+        renewals = (await statusAt(staying[0] as string)).rollovers
       }
     })
   }
@@ -75,7 +75,7 @@ async function phase(name: string, what: () => Promise<void>): Promise<void> {
   await what()
   isLast = true
   await looks
-  const { renewals } = await statusAt(staying[0] as string)
+  const { rollovers: renewals } = await statusAt(staying[0] as string)
   const seconds = (performance.now() - startedAt) / 1000
   const numbers = [seconds, renewals, held / MIB, memory / MIB, longestMs, puts]
   console.log(name.padEnd(16), ...numbers.map((number) => number.toFixed(number < 100 ? 1 : 0).padStart(8)))

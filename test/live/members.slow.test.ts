@@ -48,7 +48,7 @@ test('a member that stays away keeps its seat, however often the epoch is renewe
       () => ended,
     )
     await cluster.stop(2, 'SIGKILL')
-    await until('three renewals', async () => (await cluster.status(0)).renewals >= 3)
+    await until('three renewals', async () => (await cluster.status(0)).rollovers >= 3)
     cluster.start(2)
     await until('it is ready', () => cluster.isReady(2))
     ended = true

@@ -1,8 +1,8 @@
 import { readU32 } from '../../src/consensus/execution/bytes.ts'
 import { Status as ResultStatus, ResultWriter } from '../../src/consensus/execution/results.ts'
-import { Durations } from '../../src/consensus/metrics/durations.ts'
-import { type Numbers, statusOf } from '../../src/consensus/metrics/numbers.ts'
-import { TABLE } from '../../src/consensus/metrics/table.ts'
+import { DurationHistogram } from '../../src/consensus/metrics/durations.ts'
+import { type Metrics, statusOf } from '../../src/consensus/metrics/metrics.ts'
+import { METRICS } from '../../src/consensus/metrics/table.ts'
 import { SILENT } from '../../src/consensus/node/logger.ts'
 import type {
   Backup,
@@ -146,11 +146,14 @@ export class FakeRequests implements StoreRequests {
     reach: { lastMs: 0, isCut: false },
   }
 
-  metrics(): Numbers {
-    const numbers = Object.entries(TABLE).map(([name, { kind, by }]) => {
-      return [name, kind === 'histogram' ? new Durations() : by === undefined ? 0 : by === 'row' ? [0, 0, 0] : {}]
+  metrics(): Metrics {
+    const numbers = Object.entries(METRICS).map(([name, { kind, by }]) => {
+      return [
+        name,
+        kind === 'histogram' ? new DurationHistogram() : by === undefined ? 0 : by === 'row' ? [0, 0, 0] : {},
+      ]
     })
-    return { ...(Object.fromEntries(numbers) as Numbers), epoch: this.epoch }
+    return { ...(Object.fromEntries(numbers) as Metrics), epoch: this.epoch }
   }
 
   broadcast(): void {}

@@ -2,7 +2,7 @@
 export const BOUNDS_MS = [0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000] as const
 
 /** A histogram of durations. Adding a sample takes nanoseconds. */
-export class Durations {
+export class DurationHistogram {
   /** Samples per bucket, not cumulative. The last entry counts the samples above all bounds. */
   readonly counts: readonly number[] = new Array(BOUNDS_MS.length + 1).fill(0)
   sumMs = 0

@@ -1,22 +1,22 @@
 import { collectDefaultMetrics, Registry } from 'prom-client'
-import { BOUNDS_MS, Durations } from './durations.ts'
-import type { Shown } from './numbers.ts'
-import { type Row, TABLE } from './table.ts'
+import { BOUNDS_MS, DurationHistogram } from './durations.ts'
+import type { AllMetrics } from './metrics.ts'
+import { METRICS, type MetricDefinition } from './table.ts'
 
 /**
  * Process metrics: CPU, memory, event loop, garbage collection. Collection starts with the first scrape, because it
  * wakes the process a hundred times per second.
  */
-let ofProcess: Registry | null = null
+let processRegistry: Registry | null = null
 
 /**
  * Renders the metrics of a replica and its process in the Prometheus text format.
  *
  * @param info the labels of `epaxos_info`
  */
-export async function prometheusText(info: Readonly<Record<string, string>>, numbers: Shown): Promise<string> {
+export async function prometheusText(info: Readonly<Record<string, string>>, numbers: AllMetrics): Promise<string> {
   const metrics = new Map<string, string[]>()
-  const show = (row: Row, value: Shown[keyof Shown], scale = 1) => {
+  const show = (row: MetricDefinition, value: AllMetrics[keyof AllMetrics], scale = 1) => {
     const { name, kind, help } = row
     const lines = metrics.get(name) ?? [`# HELP ${name} ${help}`, `# TYPE ${name} ${kind}`]
     metrics.set(name, [...lines, ...samplesOf(row, value, scale)])
@@ -25,16 +25,16 @@ export async function prometheusText(info: Readonly<Record<string, string>>, num
     { name: 'epaxos_info', kind: 'gauge', help: 'Identity, version and configuration of this replica.', labels: info },
     1,
   )
-  for (const [number, row] of Object.entries(TABLE)) {
-    show(row, numbers[number as keyof Shown], number.endsWith('Ms') ? 1e-3 : 1)
+  for (const [number, row] of Object.entries(METRICS)) {
+    show(row, numbers[number as keyof AllMetrics], number.endsWith('Ms') ? 1e-3 : 1)
   }
-  ofProcess ??= registryOfProcess()
+  processRegistry ??= createProcessRegistry()
   // Two back-to-back scrapes leave no event loop samples to average, which yields NaN.
-  const process = (await ofProcess.metrics()).replaceAll(/^\S+ NaN\n/gim, '')
+  const process = (await processRegistry.metrics()).replaceAll(/^\S+ NaN\n/gim, '')
   return [...[...metrics.values()].map((lines) => lines.join('\n')), process].join('\n\n')
 }
 
-function registryOfProcess(): Registry {
+function createProcessRegistry(): Registry {
   const register = new Registry()
   collectDefaultMetrics({ register })
   // These are gauges, but are named like counters.
@@ -43,14 +43,18 @@ function registryOfProcess(): Registry {
 }
 
 /** An absent value yields no sample, because 0 would trigger an alert. */
-function samplesOf({ name, labels = {}, by = '' }: Row, value: Shown[keyof Shown], scale: number): string[] {
+function samplesOf(
+  { name, labels = {}, by = '' }: MetricDefinition,
+  value: AllMetrics[keyof AllMetrics],
+  scale: number,
+): string[] {
   if (value === null) return []
   if (typeof value === 'number') return [sample(name, labels, value * scale)]
-  if (value instanceof Durations) return samplesOfDurations(name, value)
+  if (value instanceof DurationHistogram) return samplesOfDurations(name, value)
   return Object.entries(value).map(([key, one]) => sample(name, { ...labels, [by]: key }, one * scale))
 }
 
-function samplesOfDurations(name: string, { counts, sumMs }: Durations): string[] {
+function samplesOfDurations(name: string, { counts, sumMs }: DurationHistogram): string[] {
   let count = 0
   const buckets = counts.map((counted, i) => {
     count += counted

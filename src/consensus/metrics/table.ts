@@ -1,5 +1,5 @@
 /** Describes how a metric is exported. */
-export interface Row {
+export interface MetricDefinition {
   /** The Prometheus name. Several entries share a name if their `labels` differ. */
   readonly name: `epaxos_${string}`
   readonly kind: 'counter' | 'gauge' | 'histogram'
@@ -19,7 +19,7 @@ const READ_WAITS = 'Keys of quorum reads that waited for an instance to execute,
  * The metrics that `GET /metrics` exports. Keys that end in `Ms` are exported in seconds. The names are a stable
  * interface. A new metric needs an entry here and a source in `src/consensus/node/member`.
  */
-export const TABLE = {
+export const METRICS = {
   ready: gauge('epaxos_ready', 'Whether the replica is ready to serve clients (1 or 0).'),
   epoch: gauge('epaxos_epoch', 'Current epoch. Each membership change, cluster upgrade or rollover starts a new one.'),
   format: gauge(
@@ -27,7 +27,7 @@ export const TABLE = {
     'Format version that the cluster uses. The binary may support a newer one.',
   ),
   machineVersion: gauge('epaxos_cluster_state_machine_version', 'State machine version that the cluster uses.'),
-  renewals: counter(
+  rollovers: counter(
     'epaxos_epoch_rollovers_total',
     'Epoch rollovers: new epochs with the same members, started because the backlog grew too large.',
   ),
@@ -169,14 +169,14 @@ export const TABLE = {
     'epaxos_client_websockets_dropped_total',
     'Client WebSocket connections closed for a protocol violation or for not reading responses.',
   ),
-} satisfies Record<string, Row>
+} satisfies Record<string, MetricDefinition>
 
-type Details = Omit<Row, 'name' | 'kind' | 'help'>
+type Details = Omit<MetricDefinition, 'name' | 'kind' | 'help'>
 
-function counter(name: Row['name'], help: string, details: Details = {}): Row {
+function counter(name: MetricDefinition['name'], help: string, details: Details = {}): MetricDefinition {
   return { name, kind: 'counter', help, ...details }
 }
 
-function gauge(name: Row['name'], help: string, details: Details = {}): Row {
+function gauge(name: MetricDefinition['name'], help: string, details: Details = {}): MetricDefinition {
   return { name, kind: 'gauge', help, ...details }
 }

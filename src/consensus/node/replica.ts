@@ -2,7 +2,7 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { FORMAT_VERSION } from '../codec/limits.ts'
 import { EpaxosError, ErrorCode } from '../errors.ts'
 import { Watch, type WatchOptions } from '../execution/watch.ts'
-import { type Numbers, statusOf } from '../metrics/numbers.ts'
+import { type Metrics, statusOf } from '../metrics/metrics.ts'
 import { clusterVersionText, isSameClusterVersion, MIN_CLUSTER_VERSION } from '../protocol/cluster-version.ts'
 import type { ChosenServer } from '../transport/server.ts'
 import { VERSION } from '../version.ts'
@@ -328,7 +328,7 @@ export class Replica extends LocalCalls implements Requests {
     }
   }
 
-  #warningsOf({ nearlyFull, full }: Numbers): string[] {
+  #warningsOf({ nearlyFull, full }: Metrics): string[] {
     const isReadOnly = this.#runner.members?.isReadOnly === true
     const refusesUpdates = nearlyFull === 1 && full === 0
     const warnings = [...this.security.warnings, ...(isReadOnly ? [READ_ONLY] : [])]
@@ -351,7 +351,7 @@ export class Replica extends LocalCalls implements Requests {
     ]
   }
 
-  metrics(): Numbers {
+  metrics(): Metrics {
     const certificateUntilMs = this.security.tls?.untilMs ?? null
     return { ...this.#runner.metrics, ...this.#runner.requests.answers.numbers, certificateUntilMs }
   }

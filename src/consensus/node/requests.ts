@@ -1,7 +1,7 @@
 import type { Consistency } from '../codec/client-messages.ts'
 import type { InstanceId } from '../engine/engine.ts'
 import { EpaxosError, type ErrorCode, type Outcome } from '../errors.ts'
-import type { Numbers, StatusNumbers } from '../metrics/numbers.ts'
+import type { Metrics, StatusMetrics } from '../metrics/metrics.ts'
 import type { ClusterVersion } from '../protocol/cluster-version.ts'
 import type { Account, InstanceEvent, KeyReach } from '../trace/events.ts'
 import type { ServerKind } from '../transport/server.ts'
@@ -116,7 +116,7 @@ export type Durability = 'fsync' | 'memory'
 export type EngineKind = 'wasm' | 'reference'
 
 /** The answer of a replica to `GET /status`. */
-export interface Status extends StatusNumbers {
+export interface Status extends StatusMetrics {
   /** Null while it belongs to no cluster: a joiner. */
   readonly id: number | null
   readonly cluster: string
@@ -240,7 +240,7 @@ export interface Requests {
   readonly instances: Instances
 
   /** For `GET /metrics`. */
-  metrics(): Numbers
+  metrics(): Metrics
 
   /**
    * Tells something to the same front end at all other members that are linked, after everything that the replicas have

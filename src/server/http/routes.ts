@@ -1,6 +1,6 @@
 import { readToken } from '../../consensus/codec/token.ts'
 import { CommandError, EpaxosError, ErrorCode } from '../../consensus/errors.ts'
-import type { PortNumbers } from '../../consensus/metrics/numbers.ts'
+import type { PortMetrics } from '../../consensus/metrics/metrics.ts'
 import type { Logger } from '../../consensus/node/logger.ts'
 import { Subscribers } from '../../consensus/node/subscribers.ts'
 import type { StoreRequests } from '../../store/requests.ts'
@@ -55,7 +55,7 @@ interface ClientPort {
   readonly access: Access
   readonly looking: Looking
   readonly logger: Logger
-  numbers(): PortNumbers
+  numbers(): PortMetrics
   /** See `ServeOptions.isPrepared`. */
   isPrepared(): boolean
   /** Marks the connection of this request as authenticated. */

@@ -3,7 +3,7 @@ import { createServer as createTlsServer, type Server as TlsServer } from 'node:
 import type { Socket } from 'node:net'
 import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
 import { assertNames } from '../../consensus/execution/arguments.ts'
-import type { PortNumbers } from '../../consensus/metrics/numbers.ts'
+import type { PortMetrics } from '../../consensus/metrics/metrics.ts'
 import { isLoopback } from '../../consensus/node/identity/addresses.ts'
 import type { Logger } from '../../consensus/node/logger.ts'
 import { SILENT } from '../../consensus/node/logger.ts'
@@ -187,7 +187,7 @@ class ClientPort {
     this.#strangers.close()
   }
 
-  numbers(): PortNumbers {
+  numbers(): PortMetrics {
     const { links: clientLinks, dropped: clientsDropped } = this.#links
     return { connections: this.#connections.size, clientLinks, clientsDropped }
   }

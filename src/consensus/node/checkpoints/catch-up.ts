@@ -104,7 +104,7 @@ export class CatchUp implements TurnPart {
     return this.#giver.busy || this.#options.executor.paused ? 0 : Number.POSITIVE_INFINITY
   }
 
-  get numbers() {
+  get metrics() {
     const { progress } = this.#fetcher
     const { givenBytes, notYet } = this.#giver
     const { receivedBytes = 0, bytes = 0, remainingMs = null } = progress ?? {}

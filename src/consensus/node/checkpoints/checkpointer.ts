@@ -1,7 +1,7 @@
 import type { Engine } from '../../engine/engine.ts'
 import { EpaxosError, ErrorCode } from '../../errors.ts'
 import type { ExecutionSnapshot } from '../../execution/snapshot.ts'
-import type { Numbers } from '../../metrics/numbers.ts'
+import type { Metrics } from '../../metrics/metrics.ts'
 import type { Membership } from '../../protocol/membership.ts'
 import type { CoreSnapshot } from '../../protocol/snapshot.ts'
 import type { CheckpointReader, CheckpointStore, CheckpointWriter } from '../../storage/checkpoints.ts'
@@ -130,7 +130,7 @@ export class Checkpointer implements TurnPart {
     this.#point = { bytes: this.#options.journalWriter.bytes - bytes, instances: 0 }
   }
 
-  get numbers(): Pick<Numbers, 'checkpoints' | 'checkpointFailures' | 'checkpointBytes'> {
+  get metrics(): Pick<Metrics, 'checkpoints' | 'checkpointFailures' | 'checkpointBytes'> {
     return { checkpoints: this.#taken, checkpointFailures: this.#failures, checkpointBytes: this.#lastBytes }
   }
 

@@ -3,8 +3,8 @@ import type { Vector } from '../../engine/engine.ts'
 import { CommandError, EpaxosError, ErrorCode } from '../../errors.ts'
 import type { Executor } from '../../execution/executor.ts'
 import { isWatch } from '../../execution/watch.ts'
-import { Durations } from '../../metrics/durations.ts'
-import type { Numbers } from '../../metrics/numbers.ts'
+import { DurationHistogram } from '../../metrics/durations.ts'
+import type { Metrics } from '../../metrics/metrics.ts'
 import type { Core } from '../../protocol/core.ts'
 import { type Clock, realClock } from '../clock.ts'
 import { type Consistency, type ReadMode, type Respond, refusalBy } from '../requests.ts'
@@ -168,7 +168,7 @@ function upTo({ clusterId, epoch, core }: Answering, token: string): Vector {
 
 /** Counts responses by outcome, and measures the latency of those that are done. */
 class AnswerCounts {
-  readonly #durations = new Durations()
+  readonly #durations = new DurationHistogram()
   #done = 0
   // Counters start at 0, so that a rate query sees their first increment.
   readonly #refused = new Map<string, number>([
@@ -192,7 +192,7 @@ class AnswerCounts {
     }
   }
 
-  get numbers(): Pick<Numbers, 'done' | 'refused' | 'unknown' | 'answerMs'> {
+  get numbers(): Pick<Metrics, 'done' | 'refused' | 'unknown' | 'answerMs'> {
     const [refused, unknown] = [Object.fromEntries(this.#refused), Object.fromEntries(this.#unknown)]
     return { done: this.#done, refused, unknown, answerMs: this.#durations }
   }

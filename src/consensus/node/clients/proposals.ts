@@ -3,7 +3,7 @@ import { EpaxosError, ErrorCode } from '../../errors.ts'
 import { type Budget, UNLIMITED } from '../../execution/batch-execution.ts'
 import { GROUP_HEADER_BYTES, GroupKind, GroupReader, groupSize, type PreparedGroup } from '../../execution/groups.ts'
 import { groupEnd } from '../../execution/results.ts'
-import type { Numbers } from '../../metrics/numbers.ts'
+import type { Metrics } from '../../metrics/metrics.ts'
 import type { Core } from '../../protocol/core.ts'
 import type { Batch } from '../../protocol/messages.ts'
 import type { GroupResponse, LateListener, Respond } from '../requests.ts'
@@ -64,7 +64,7 @@ export interface VoidGroup {
   readonly waiters: readonly Respond[]
 }
 
-export type Load = Pick<Numbers, 'running' | 'runningWork' | 'runningLimit' | 'flightMs' | 'waiting' | 'waitingBytes'>
+export type Load = Pick<Metrics, 'running' | 'runningWork' | 'runningLimit' | 'flightMs' | 'waiting' | 'waitingBytes'>
 
 export interface ProposalsOptions extends GatheringOptions, Pick<PartOptions, 'clock' | 'arm' | 'requestTimeoutMs'> {
   readonly core: Pick<Core, 'id' | 'bootstrapped' | 'propose' | 'unexecutedWriters'>

@@ -2,7 +2,7 @@ import type { Engine } from '../../engine/engine.ts'
 import { loadEngine } from '../../engine/index.ts'
 import { EpaxosError, ErrorCode } from '../../errors.ts'
 import type { SessionTable } from '../../execution/sessions.ts'
-import type { Numbers } from '../../metrics/numbers.ts'
+import type { Metrics } from '../../metrics/metrics.ts'
 import { isSameClusterVersion } from '../../protocol/cluster-version.ts'
 import { addressesOf, Epochs, haveSameMembers, type Membership, rowOf } from '../../protocol/membership.ts'
 import { Refuses } from '../../protocol/messages.ts'
@@ -101,7 +101,7 @@ export class EpochRunner {
   }
 
   /** The numbers of the present epoch's member, or of the last one. */
-  get metrics(): MemberMetrics & Pick<Numbers, 'renewals'> {
+  get metrics(): MemberMetrics & Pick<Metrics, 'renewals'> {
     return { ...(this.#current.member?.metrics ?? NO_MEMBER), renewals: this.#rollovers }
   }
 

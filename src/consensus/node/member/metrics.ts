@@ -1,18 +1,18 @@
-import type { Numbers } from '../../metrics/numbers.ts'
-import { TABLE } from '../../metrics/table.ts'
+import type { Metrics } from '../../metrics/metrics.ts'
+import { METRICS } from '../../metrics/table.ts'
 import { backlogBytes } from './backlog.ts'
 import type { MemberParts } from './member-parts.ts'
 
 /** The numbers of a member, in its epoch. What its clients get is counted outside of it (`AnswerCounts`). */
 export type MemberMetrics = Omit<
-  Numbers,
+  Metrics,
   'done' | 'refused' | 'unknown' | 'answerMs' | 'renewals' | 'certificateUntilMs'
 >
 
 /** @param own what only the member itself knows */
 export function metricsOf(
   { core, executor, time, proposals, reads, drops: dropped, checkpointer, catchUp, space, options }: MemberParts,
-  own: Pick<Numbers, 'ready' | 'replayMs'>,
+  own: Pick<Metrics, 'ready' | 'replayMs'>,
 ): MemberMetrics {
   const { identity, engine, journal } = options
   const { fast, slow, recovered, noop, recoveries, falseSuspicions, deferred, drops } = core.counts
@@ -66,8 +66,8 @@ export function metricsOf(
     journalFileBytes: journal?.fileBytes ?? 0,
     journalValues: journal?.last ?? 0,
     journalWriteMs: tenths(core.writeMs),
-    ...(checkpointer?.numbers ?? { checkpoints: 0, checkpointFailures: 0, checkpointBytes: 0 }),
-    ...(catchUp?.numbers ?? NO_CATCH_UP),
+    ...(checkpointer?.metrics ?? { checkpoints: 0, checkpointFailures: 0, checkpointBytes: 0 }),
+    ...(catchUp?.metrics ?? NO_CATCH_UP),
     ...(space?.metrics ?? { freeBytes: null, nearlyFull: 0, full: 0 }),
   }
 }
@@ -87,7 +87,7 @@ const NO_CATCH_UP = {
 
 /** Those of a replica that waits to become a member. */
 export const NO_MEMBER = {
-  ...Object.fromEntries(Object.keys(TABLE).map((name) => [name, 0])),
+  ...Object.fromEntries(Object.keys(METRICS).map((name) => [name, 0])),
   up: {},
   roundTripMs: {},
   dropped: {},

@@ -1,4 +1,4 @@
-import type { Numbers } from '../../metrics/numbers.ts'
+import type { Metrics } from '../../metrics/metrics.ts'
 import { NEARLY_FULL } from '../clients/update-limits.ts'
 import type { PartOptions, TurnPart } from '../turn-part.ts'
 
@@ -90,7 +90,7 @@ export class SpaceWatch implements TurnPart {
     this.#stop = null
   }
 
-  get metrics(): Pick<Numbers, 'freeBytes' | 'nearlyFull' | 'full'> {
+  get metrics(): Pick<Metrics, 'freeBytes' | 'nearlyFull' | 'full'> {
     return { freeBytes: this.#freeBytes, nearlyFull: Number(this.#nearlyFull), full: Number(this.#full) }
   }
 

@@ -1,24 +1,24 @@
-import type { Durations } from './durations.ts'
-import type { TABLE } from './table.ts'
+import type { DurationHistogram } from './durations.ts'
+import type { METRICS } from './table.ts'
 
 /** One value per label value. */
-export type Each = Readonly<Record<string, number>>
+export type LabeledValues = Readonly<Record<string, number>>
 
 /** The metrics that the client port reports. The replica reports all others. */
-type OfPort = 'connections' | 'clientLinks' | 'clientsDropped'
+type PortMetricName = 'connections' | 'clientLinks' | 'clientsDropped'
 
 /** The metrics that are not a plain number, or that can be absent. */
-interface Special {
-  readonly up: Each
-  readonly roundTripMs: Each
-  readonly dropped: Each
+interface StructuredMetrics {
+  readonly up: LabeledValues
+  readonly roundTripMs: LabeledValues
+  readonly dropped: LabeledValues
   /** By row. */
   readonly committed: readonly number[]
   readonly executed: readonly number[]
-  readonly refused: Each
-  readonly unknown: Each
-  readonly answerMs: Durations
-  readonly reads: Each
+  readonly refused: LabeledValues
+  readonly unknown: LabeledValues
+  readonly answerMs: DurationHistogram
+  readonly reads: LabeledValues
   /** Null without a disk. */
   readonly freeBytes: number | null
   /** Unix time in ms; null without TLS. */
@@ -26,17 +26,19 @@ interface Special {
 }
 
 /** The metrics of a running replica. Counters start with the process; booleans are 1 or 0. */
-export type Numbers = Special & { readonly [N in Exclude<keyof typeof TABLE, OfPort | keyof Special>]: number }
-export type PortNumbers = { readonly [N in OfPort]: number }
+export type Metrics = StructuredMetrics & {
+  readonly [N in Exclude<keyof typeof METRICS, PortMetricName | keyof StructuredMetrics>]: number
+}
+export type PortMetrics = { readonly [N in PortMetricName]: number }
 
-export type Shown = Numbers & PortNumbers
+export type AllMetrics = Metrics & PortMetrics
 
 /** The metrics that `GET /status` includes. */
-export interface StatusNumbers {
+export interface StatusMetrics {
   /** The current epoch. Each membership change, cluster upgrade or rollover starts a new one. */
   readonly epoch: number
   /** Epoch rollovers since the process started: new epochs caused by too large a backlog for a member. */
-  readonly renewals: number
+  readonly rollovers: number
   /** Per row, the slot up to which all instances are committed or executed on this replica. */
   readonly committed: readonly number[]
   readonly executed: readonly number[]
@@ -61,7 +63,7 @@ export interface StatusNumbers {
    * `known` is 1 if the replica knows the agreed time; otherwise it is 0, and the replica cannot set TTLs. `offsetMs`
    * is how far the local clock is ahead of the agreed time.
    */
-  readonly time: { readonly known: number; readonly offMs: number }
+  readonly time: { readonly known: number; readonly offsetMs: number }
   readonly oldestUncommittedMs: number
   /**
    * The number of checkpoints installed from peers since the process started, and the progress of the current fetch:
@@ -81,18 +83,18 @@ export interface StatusNumbers {
   readonly replayMs: number
 }
 
-export function statusOf(numbers: Numbers): StatusNumbers {
-  const { epoch, renewals, committed, executed, oldestUncommittedMs, replayMs } = numbers
+export function statusOf(numbers: Metrics): StatusMetrics {
+  const { epoch, renewals: rollovers, committed, executed, oldestUncommittedMs, replayMs } = numbers
   const { fast, slow, recovered, noop, deferred, commands, cycles } = numbers
   const { journalBytes, journalFileBytes, journalWriteMs, fetchedBytes: receivedBytes, fetchBytes: bytes } = numbers
   const dropped = Object.values(numbers.dropped).reduce((sum, one) => sum + one, 0)
   return {
     epoch,
-    renewals,
+    rollovers,
     counts: { fast, slow, recovered, noop, deferred, dropped, commands, cycles },
     committed,
     executed,
-    time: { known: numbers.timeKnown, offMs: numbers.timeOffMs },
+    time: { known: numbers.timeKnown, offsetMs: numbers.timeOffMs },
     oldestUncommittedMs,
     sessions: { open: numbers.sessions, numbers: numbers.sessionNumbers, bytes: numbers.sessionBytes },
     journalBytes,
