@@ -119,48 +119,48 @@ export function decodeRecords(
     handle(decode(reader, at, end, index), index)
     at = end
   }
-  if (at !== value.length) throw damaged(count, 'bytes after the last record')
+  if (at !== value.length) throw corrupt(count, 'bytes after the last record')
 }
 
 /** Decodes one record of a value, by the index that {@link decodeRecords} reported. Throws `corrupt`. */
 export function decodeRecord(value: Uint8Array, index: number, members: Membership): JournalRecord {
   const reader = new Reader(value, members.quorums.replicas)
-  if (index >= recordCount(reader, members)) throw damaged(index, 'no such record')
+  if (index >= recordCount(reader, members)) throw corrupt(index, 'no such record')
   let at = HEADER_BYTES
   for (let before = 0; before < index; before++) at = recordEnd(reader, at, before)
   return decode(reader, at, recordEnd(reader, at, index), index)
 }
 
 function recordCount({ view }: Reader, { clusterVersion: level }: Membership): number {
-  if (view.byteLength < HEADER_BYTES || view.getUint32(0, true) !== IDENTIFIER) throw damaged(0, 'not a journal value')
+  if (view.byteLength < HEADER_BYTES || view.getUint32(0, true) !== IDENTIFIER) throw corrupt(0, 'not a journal value')
   const version = view.getUint32(4, true)
-  if (version !== level.format) throw damaged(0, `format version ${version} instead of ${level.format}`)
+  if (version !== level.format) throw corrupt(0, `format version ${version} instead of ${level.format}`)
   const count = view.getUint32(8, true)
-  if (count > MAX_RECORDS) throw damaged(0, `invalid record count ${count}`)
+  if (count > MAX_RECORDS) throw corrupt(0, `invalid record count ${count}`)
   return count
 }
 
 function recordEnd({ view }: Reader, at: number, index: number): number {
   const start = at + 4 * RECORD_HEADER_WORDS
-  if (start > view.byteLength) throw damaged(index, 'missing')
+  if (start > view.byteLength) throw corrupt(index, 'missing')
   const size = view.getUint32(at, true)
-  if (size === 0 || size % 4 !== 0 || start + size > view.byteLength) throw damaged(index, `invalid length ${size}`)
+  if (size === 0 || size % 4 !== 0 || start + size > view.byteLength) throw corrupt(index, `invalid length ${size}`)
   return start + size
 }
 
 function decode(reader: Reader, at: number, end: number, index: number): JournalRecord {
   const start = at + 4 * RECORD_HEADER_WORDS
   const flatbuffer = reader.bytes.subarray(start, end)
-  if (crc32(flatbuffer) !== reader.view.getUint32(at + 4, true)) throw damaged(index, 'checksum mismatch')
+  if (crc32(flatbuffer) !== reader.view.getUint32(at + 4, true)) throw corrupt(index, 'checksum mismatch')
   try {
     const record = readRecord(reader, start, end)
     if (record.type === RecordType.acc || record.type === RecordType.com) checkDecision(record)
     return record
   } catch (error) {
-    throw damaged(index, (error as Error).message, error)
+    throw corrupt(index, (error as Error).message, error)
   }
 }
 
-function damaged(index: number, what: string, cause?: unknown): EpaxosError {
+function corrupt(index: number, what: string, cause?: unknown): EpaxosError {
   return new EpaxosError('corrupt', `corrupt record ${index} in a journal value: ${what}`, { cause })
 }

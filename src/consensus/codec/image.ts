@@ -126,7 +126,7 @@ function readPart(reader: ChunkReader, kind: number, members: Membership): Snaps
     case Kind.open:
       return { kind: 'open', record: readRecord(reader, members) }
   }
-  throw damaged(`unknown part kind ${kind}`)
+  throw corrupt(`unknown part kind ${kind}`)
 }
 
 function readHead(reader: ChunkReader, replicas: number): SnapshotHead {
@@ -191,7 +191,7 @@ function readRecord(reader: ChunkReader, members: Membership): InstanceRecord {
   decodeRecords(reader.bytes(size), members, (record) => {
     if ('slot' in record) found = record
   })
-  if (found === null) throw damaged('record does not belong to an instance')
+  if (found === null) throw corrupt('record does not belong to an instance')
   return found
 }
 
@@ -203,9 +203,9 @@ function readVector(reader: ChunkReader, length: number): number[] {
 }
 
 function check(condition: boolean, what: string): asserts condition {
-  if (!condition) throw damaged(what)
+  if (!condition) throw corrupt(what)
 }
 
-function damaged(what: string): EpaxosError {
+function corrupt(what: string): EpaxosError {
   return new EpaxosError(ErrorCode.corrupt, `corrupt protocol snapshot: ${what}`)
 }

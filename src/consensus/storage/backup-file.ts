@@ -144,7 +144,7 @@ export class BackupFile {
       const seal = await scan.frames(progress)
       const digest = await scan.end()
       const file = new BackupFile(path, handle, scan, seal, digest)
-      if (file.reader.chunkCount !== scan.chunks.length) throw damaged(path, 'chunk count does not match the seal')
+      if (file.reader.chunkCount !== scan.chunks.length) throw corrupt(path, 'chunk count does not match the seal')
       return file
     } catch (error) {
       await handle?.close()
@@ -197,13 +197,13 @@ class Scan {
     for (;;) {
       const header = await this.#take(FRAME_HEADER_BYTES)
       const size = readU32(header, 1)
-      if (size > MAX_RECORD_BYTES) throw this.#damaged('a record exceeds the size limit')
+      if (size > MAX_RECORD_BYTES) throw this.#corrupt('a record exceeds the size limit')
       const record = await this.#take(size)
       progress(this.#at, this.size)
       if (this.about === null) this.#readAbout(header[0] as number, record)
       else if (header[0] === FrameKind.seal) return record
       else if (header[0] === FrameKind.chunk) this.#readChunk(record)
-      else throw this.#damaged(`unknown record kind ${header[0]}`)
+      else throw this.#corrupt(`unknown record kind ${header[0]}`)
     }
   }
 
@@ -211,8 +211,8 @@ class Scan {
   async end(): Promise<string> {
     const digest = this.#hash.digest('hex')
     const written = await this.#take(DIGEST_BYTES, false)
-    if (Buffer.from(written).toString('hex') !== digest) throw this.#damaged('digest mismatch')
-    if (this.#at !== this.size) throw this.#damaged('trailing bytes after the digest')
+    if (Buffer.from(written).toString('hex') !== digest) throw this.#corrupt('digest mismatch')
+    if (this.#at !== this.size) throw this.#corrupt('trailing bytes after the digest')
     return digest
   }
 
@@ -228,7 +228,7 @@ class Scan {
 
   #readAbout(kind: number, record: Uint8Array): void {
     const about = kind === FrameKind.about ? (decodeJson(record) as About | string) : 'is missing'
-    if (typeof about === 'string') throw this.#damaged(`its header ${about}`)
+    if (typeof about === 'string') throw this.#corrupt(`its header ${about}`)
     if (!isReadable(about.formatVersion)) {
       throw wrongFormat(this.#path, `format ${about.formatVersion}, but this binary reads ${READABLE}`)
     }
@@ -238,7 +238,7 @@ class Scan {
   #readChunk(record: Uint8Array): void {
     const index = this.chunks.length
     const chunk = decodeChunk(record, BACKUP_NUMBER, index)
-    if (typeof chunk === 'string') throw this.#damaged(`chunk ${index} ${chunk}`)
+    if (typeof chunk === 'string') throw this.#corrupt(`chunk ${index} ${chunk}`)
     this.chunks.push({ at: this.#at - record.length, size: record.length })
   }
 
@@ -256,15 +256,15 @@ class Scan {
   }
 
   #cutShort(): EpaxosError {
-    return this.#damaged(`it is truncated at byte ${this.size}`)
+    return this.#corrupt(`it is truncated at byte ${this.size}`)
   }
 
-  #damaged(what: string): EpaxosError {
-    return damaged(this.#path, what)
+  #corrupt(what: string): EpaxosError {
+    return corrupt(this.#path, what)
   }
 }
 
-function damaged(path: string, what: string): EpaxosError {
+function corrupt(path: string, what: string): EpaxosError {
   return new EpaxosError(ErrorCode.corrupt, `backup ${path} is corrupt: ${what}`)
 }
 

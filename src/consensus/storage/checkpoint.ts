@@ -39,7 +39,7 @@ export class SealedReader implements CheckpointReader {
   constructor(number: number, file: Pick<RecordFile, 'read'>, where: string, closed: () => void) {
     const record = file.read(SEAL_KEY)
     const seal = record === null ? 'is missing' : decodeSeal(record)
-    if (typeof seal === 'string') throw damaged(where, `its seal ${seal}`)
+    if (typeof seal === 'string') throw corrupt(where, `its seal ${seal}`)
     this.number = number
     this.#file = file
     this.#where = where
@@ -69,7 +69,7 @@ export class SealedReader implements CheckpointReader {
   chunk(index: number): Uint8Array {
     if (!this.#open) throw new EpaxosError(ErrorCode.closed, `checkpoint ${this.#where} is closed`)
     const chunk = decodeChunk(this.#file.read(index + 1), this.number, index)
-    if (typeof chunk === 'string') throw damaged(this.#where, `chunk ${index}${this.#sectionOf(index)} ${chunk}`)
+    if (typeof chunk === 'string') throw corrupt(this.#where, `chunk ${index}${this.#sectionOf(index)} ${chunk}`)
     return chunk
   }
 
@@ -90,7 +90,7 @@ export class SealedReader implements CheckpointReader {
   }
 }
 
-function damaged(where: string, what: string): EpaxosError {
+function corrupt(where: string, what: string): EpaxosError {
   return new EpaxosError(ErrorCode.corrupt, `checkpoint ${where} is corrupt: ${what}`)
 }
 

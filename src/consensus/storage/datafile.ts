@@ -116,7 +116,7 @@ export class TreeCheck {
    * @param tree the root record, {@link TREE_BYTES} long
    * @returns what is wrong, or null
    */
-  damageIn(tree: Buffer): string | null {
+  findCorruption(tree: Buffer): string | null {
     const { page, depth } = rootOf(tree)
     if (page === null) return depth === 0 ? null : 'an empty tree has pages'
     return depth > MAX_DEPTH ? 'a tree is too deep' : this.#inPage(page, depth)
@@ -130,8 +130,8 @@ export class TreeCheck {
     const entries = entriesOf(this.#file, number, depth)
     if (entries === null) return overwritten(number)
     for (const entry of entries) {
-      const damage = depth > 1 ? this.#inPage(childOf(entry), depth - 1) : this.#inLeafEntry(entry, number)
-      if (damage) return damage
+      const corruption = depth > 1 ? this.#inPage(childOf(entry), depth - 1) : this.#inLeafEntry(entry, number)
+      if (corruption) return corruption
     }
     return null
   }
@@ -140,7 +140,7 @@ export class TreeCheck {
     if (key.length === 0) return overwritten(number)
     if (flags === 0 && size <= data.length) return null
     if (flags === BIG && BIG_BYTES <= data.length && this.#isRun(data, size)) return null
-    if (flags === TREE && size === TREE_BYTES && size <= data.length) return this.damageIn(data)
+    if (flags === TREE && size === TREE_BYTES && size <= data.length) return this.findCorruption(data)
     return overwritten(number)
   }
 
@@ -215,20 +215,20 @@ export function checkDataFile(what: string, path: string, readOnly = false): voi
     const { pageSize } = newest
     const bytes = (Math.max(newest.lastPage, other.lastPage) + 1) * pageSize
     // No file of this size was ever mapped. Extending the file to it would fail or fill the disk.
-    if (bytes > MAP_BYTES) throw damaged(where, `its meta pages say that it has ${bytes} bytes`)
+    if (bytes > MAP_BYTES) throw corrupt(where, `its meta pages say that it has ${bytes} bytes`)
     const isShort = fstatSync(file).size < bytes
-    if (isShort && readOnly) throw damaged(where, 'it is truncated; start the replica to check whether data is missing')
+    if (isShort && readOnly) throw corrupt(where, 'it is truncated; start the replica to check whether data is missing')
     if (isShort) {
       ftruncateSync(file, bytes)
       fdatasyncSync(file)
     }
     const readPage = (page: number) => read(file, page * pageSize, pageSize)
     if (newest.lastPage < other.lastPage || !isWhole(newest, readPage) || !isWhole(other, readPage))
-      throw damaged(where, 'a meta page was overwritten')
+      throw corrupt(where, 'a meta page was overwritten')
     const check = new TreeCheck({ ...newest, read: readPage })
     for (const tree of newest.trees) {
-      const damage = check.damageIn(tree)
-      if (damage) throw damaged(where, damage)
+      const corruption = check.findCorruption(tree)
+      if (corruption) throw corrupt(where, corruption)
     }
   } finally {
     closeSync(file)
@@ -283,7 +283,7 @@ function isWhole({ trees, transaction, lastPage }: Meta, readPage: (page: number
 export function readMetas(file: number, where: string): readonly [Meta, Meta] {
   const first = readMeta(file, 0, where)
   const second = readMeta(file, first.pageSize, where)
-  if (second.constants !== first.constants) throw damaged(where, 'its meta pages contradict each other')
+  if (second.constants !== first.constants) throw corrupt(where, 'its meta pages contradict each other')
   return first.transaction > second.transaction ? [first, second] : [second, first]
 }
 
@@ -291,14 +291,14 @@ function readMeta(file: number, position: number, where: string): Meta {
   const page = read(file, position, META_BYTES)
   const magic = page.readUInt32LE(Offset.magic)
   if (magic !== MAGIC || (page.readUInt16LE(Offset.flags) & META_FLAG) === 0)
-    throw damaged(where, 'it has no meta page')
+    throw corrupt(where, 'it has no meta page')
   const version = page.readUInt32LE(Offset.version) & 0xffff
-  if (version !== DATA_VERSION) throw damaged(where, `its layout has version ${version}, not ${DATA_VERSION}`)
+  if (version !== DATA_VERSION) throw corrupt(where, `its layout has version ${version}, not ${DATA_VERSION}`)
   const pageSize = page.readUInt32LE(Offset.pageSize)
   const lastPage = Number(page.readBigUInt64LE(Offset.lastPage))
   const isPageSize = pageSize >= 512 && pageSize <= 65536 && (pageSize & (pageSize - 1)) === 0
   if (!isPageSize || lastPage < 1 || lastPage * pageSize > Number.MAX_SAFE_INTEGER) {
-    throw damaged(where, 'its meta page is invalid')
+    throw corrupt(where, 'its meta page is invalid')
   }
   const trees = [Offset.freeTree, Offset.mainTree].map((offset) => page.subarray(offset, offset + TREE_BYTES))
   const constants = [pageSize, page.readUInt16LE(Offset.freeFlags), page.readUInt16LE(Offset.mainFlags)].join()
@@ -312,6 +312,6 @@ export function read(file: number, position: number, bytes: number): Buffer {
   return buffer
 }
 
-export function damaged(where: string, what: string): EpaxosError {
+export function corrupt(where: string, what: string): EpaxosError {
   return new EpaxosError(ErrorCode.corrupt, `${where} is corrupt: ${what}`)
 }

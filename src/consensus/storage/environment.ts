@@ -33,7 +33,7 @@ const ONE_TRANSACTION_PER_TURN = { txnStartThreshold: Number.MAX_SAFE_INTEGER }
  * LMDB's error codes that indicate corruption: MDB_CORRUPTED, MDB_PAGE_NOTFOUND, MDB_INVALID, MDB_VERSION_MISMATCH,
  * MDB_BAD_VALSIZE.
  */
-const DAMAGE_CODES = new Set([-30796, -30797, -30793, -30794, -30781])
+const CORRUPTION_CODES = new Set([-30796, -30797, -30793, -30794, -30781])
 
 /**
  * Opens an LMDB environment with numeric keys and binary values in an existing directory. The writes of one turn of the
@@ -121,8 +121,8 @@ export function owned(value: Uint8Array): Uint8Array {
 export function storageError(what: string, cause: unknown): EpaxosError {
   if (cause instanceof EpaxosError) return cause
   const { code, message } = cause as { code?: unknown; message?: string }
-  const damaged = typeof code === 'number' && DAMAGE_CODES.has(code)
-  return new EpaxosError(damaged ? ErrorCode.corrupt : ErrorCode.storage, `${what}: ${message ?? cause}`, { cause })
+  const corrupt = typeof code === 'number' && CORRUPTION_CODES.has(code)
+  return new EpaxosError(corrupt ? ErrorCode.corrupt : ErrorCode.storage, `${what}: ${message ?? cause}`, { cause })
 }
 
 /** Yields the journal values, converting LMDB and file system errors with {@link storageError}. */

@@ -7,7 +7,7 @@ import {
   BIG,
   checkDataFile,
   childOf,
-  damaged,
+  corrupt,
   type Entry,
   entriesOf,
   type Meta,
@@ -111,7 +111,7 @@ export class DataReader {
       const found = this.#search(key)
       const meta = this.#look()
       if (meta.transaction === this.#meta.transaction) {
-        if (found === null) throw damaged(this.#where, 'a page was overwritten')
+        if (found === null) throw corrupt(this.#where, 'a page was overwritten')
         return found
       }
       this.#meta = meta

@@ -108,8 +108,8 @@ export class Segment implements SegmentHeader {
     const path = join(directory, `${number}`)
     let file = readFileSync(path)
     const header = decodeSegmentHeader(file)
-    if (header === null || header.number !== number) throw damaged(path, 'invalid segment header')
-    if (file.length < header.bytes) throw damaged(path, 'it is truncated')
+    if (header === null || header.number !== number) throw corrupt(path, 'invalid segment header')
+    if (file.length < header.bytes) throw corrupt(path, 'it is truncated')
     const segment = new Segment(path, { ...header, bytes: file.length })
     segment.#index(file)
     if (segment.filling.isFree(file, segment.#end, file.length)) return segment
@@ -118,7 +118,7 @@ export class Segment implements SegmentHeader {
       const end = segment.#end
       file = readFileSync(path)
       segment.#index(file)
-      if (segment.#end === end) throw damaged(path, `invalid frame at offset ${end}, followed by later frames`)
+      if (segment.#end === end) throw corrupt(path, `invalid frame at offset ${end}, followed by later frames`)
     } else if (!isInUse) segment.#checkEnd(file)
     return segment
   }
@@ -156,7 +156,7 @@ export class Segment implements SegmentHeader {
     if (!this.filling.isMarked(file, this.#end + HEADER_BYTES)) return
     const frame = frameAt(file, this, this.#end)
     if (frame === null || !isUnfinished(file, this, frame)) {
-      throw damaged(this.path, `invalid last frame at offset ${this.#end}`)
+      throw corrupt(this.path, `invalid last frame at offset ${this.#end}`)
     }
   }
 
@@ -202,7 +202,7 @@ export class Segment implements SegmentHeader {
     const descriptor = this.#handle?.fd ?? openToRead(this.path)
     try {
       const count = length === 0 ? 0 : readSync(descriptor, bytes, 0, length, position)
-      if (count < length) throw damaged(this.path, 'it is truncated')
+      if (count < length) throw corrupt(this.path, 'it is truncated')
     } finally {
       if (this.#handle === null) {
         closeSync(descriptor)
@@ -335,7 +335,7 @@ function cutShort(written: number, bytes: number): Error {
   return Object.assign(new Error(`only ${written} of ${bytes} bytes were written`), { errno: -constants.errno.ENOSPC })
 }
 
-function damaged(path: string, why: string): EpaxosError {
+function corrupt(path: string, why: string): EpaxosError {
   return new EpaxosError(ErrorCode.corrupt, `journal file ${path} is corrupt: ${why}`)
 }
 

@@ -29,7 +29,7 @@ export interface Subject {
   /** As after kill -9 of the process that has the store open. */
   crash(store: CheckpointStore): Promise<void>
   /** Changes a whole checkpoint: flips a bit, or cuts it off. The store is closed. */
-  damage(random: Random): void
+  corruption(random: Random): void
   /** From now on writes fail, or succeed again. */
   breakDisk?(broken: boolean): void
   remove(): Promise<void>
@@ -243,7 +243,7 @@ export function checkpointCompliance(name: string, create: () => Promise<Subject
       const image = { machine: bytes(random, 300_000), core: bytes(random, 5000) }
       await take(store, image, header(round))
       await store.close()
-      subject.damage(random)
+      subject.corruption(random)
       store = await subject.open()
       try {
         const reader = store.latest() as CheckpointReader

@@ -142,15 +142,15 @@ const verbs: Record<string, (directory: string, argument: string) => Promise<voi
   },
 
   /** Opens copies of a journal, each damaged in another way, uses them, and reports how often each outcome came. */
-  async damage(directory, seed) {
+  async corruption(directory, seed) {
     const original = join(directory, 'original')
     await fillJournal(original)
     const file = await readFile(join(original, 'data.mdb'))
     const outcomes: Record<string, number> = {}
-    for (const [i, damaged] of damagedCopies(file, new Random(Number(seed))).entries()) {
+    for (const [i, corrupt] of damagedCopies(file, new Random(Number(seed))).entries()) {
       const copy = join(directory, `${i}`)
       await mkdir(copy)
-      await writeFile(join(copy, 'data.mdb'), damaged)
+      await writeFile(join(copy, 'data.mdb'), corrupt)
       const outcome = await use(copy)
       outcomes[outcome] = (outcomes[outcome] ?? 0) + 1
       await rm(copy, { recursive: true })
@@ -213,10 +213,10 @@ const verbs: Record<string, (directory: string, argument: string) => Promise<voi
     await store.close()
     const file = await readFile(join(original, '1', 'data.mdb'))
     const outcomes: Record<string, number> = {}
-    for (const [i, damaged] of [...damagedCopies(file, random), ...flippedCopies(file, random)].entries()) {
+    for (const [i, corrupt] of [...damagedCopies(file, random), ...flippedCopies(file, random)].entries()) {
       const copy = join(directory, `${i}`)
       await mkdir(join(copy, '1'), { recursive: true })
-      await writeFile(join(copy, '1', 'data.mdb'), damaged)
+      await writeFile(join(copy, '1', 'data.mdb'), corrupt)
       const outcome = await readCheckpoint(copy, image)
       outcomes[outcome] = (outcomes[outcome] ?? 0) + 1
       await rm(copy, { recursive: true })

@@ -129,7 +129,7 @@ directories('a damaged identity is refused', () =>
     const path = await made(directory)
     const file = join(path, 'identity.json')
     const whole = await readFile(file, 'utf8')
-    const damages = [
+    const problems = [
       '',
       '\0\0\0\0',
       'null',
@@ -139,11 +139,11 @@ directories('a damaged identity is refused', () =>
       whole.slice(0, -20),
       whole.replace(/"incarnation": ".."?/, '"incarnation": "'),
     ]
-    for (const damage of [...damages, whole.replace('"id": 1', '"id": "1"'), whole.replace('"test"', 'null')]) {
-      assert.not.equal(damage, whole)
-      await writeFile(file, damage)
+    for (const corruption of [...problems, whole.replace('"id": 1', '"id": "1"'), whole.replace('"test"', 'null')]) {
+      assert.not.equal(corruption, whole)
+      await writeFile(file, corruption)
       const error = await refusal(path)
-      assert.is(error.code, 'foreign_directory', damage)
+      assert.is(error.code, 'foreign_directory', corruption)
       assert.match(error.message, 'damaged identity.json')
     }
     await writeFile(file, whole)

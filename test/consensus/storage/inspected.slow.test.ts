@@ -83,14 +83,14 @@ for (const kind of JOURNAL_KINDS) {
       withPlace(async (path) => {
         const replica = start(['replica', path, kind])
         await replica.said(20)
-        const damages: string[] = []
+        const problems: string[] = []
         for (let i = 0; i < VISITS; i++) {
           const directory = await InspectedDirectory.open(path)
-          damages.push(...contentsOf(directory).damages)
+          problems.push(...contentsOf(directory).damages)
           directory.close()
         }
         await replica.kill()
-        assert.equal(damages, [])
+        assert.equal(problems, [])
         volume('checkpoints taken while the directory was read', Number(replica.lines.at(-1)))
       }),
     ),

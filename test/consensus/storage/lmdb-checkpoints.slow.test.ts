@@ -27,7 +27,7 @@ checkpointCompliance('lmdb', async () => {
       await store.close()
       path = copy
     },
-    damage: (random) => {
+    corruption: (random) => {
       const names = readdirSync(path)
         .map(Number)
         .sort((a, b) => a - b)
@@ -97,10 +97,10 @@ lmdb('a damaged file is found or does not matter: it never ends the process', ()
     const seed = freshSeed()
     const child = start(['damaged-checkpoints', directory, `${seed}`])
     assert.is(await child.exited(), 0, `seed ${seed}: ${child.errors.join('\n')}`)
-    const { harmless, damaged, ...others } = JSON.parse(child.lines.at(-1) ?? '')
+    const { harmless, damaged: corrupt, ...others } = JSON.parse(child.lines.at(-1) ?? '')
     assert.equal(others, {}, `seed ${seed}`)
-    assert.ok(damaged > 100 && harmless > 20, `${damaged} damaged, ${harmless} harmless, seed ${seed}`)
-    volume('damaged checkpoint files', harmless + damaged)
+    assert.ok(corrupt > 100 && harmless > 20, `${corrupt} damaged, ${harmless} harmless, seed ${seed}`)
+    volume('damaged checkpoint files', harmless + corrupt)
   }),
 )
 

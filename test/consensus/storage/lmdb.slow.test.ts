@@ -93,10 +93,10 @@ lmdb('a damaged file is an error or does not matter: it never ends the process',
     const seed = freshSeed()
     const child = start(['damage', directory, `${seed}`])
     assert.is(await child.exited(), 0, `seed ${seed}: ${child.errors.join('\n')}`)
-    const { usable, damaged, storage, ...others } = JSON.parse(child.lines.at(-1) ?? '')
+    const { usable, damaged: corrupt, storage, ...others } = JSON.parse(child.lines.at(-1) ?? '')
     assert.equal(others, {}, `seed ${seed}`)
-    assert.ok(damaged > 40 && usable > 20, `${damaged} damaged, ${usable} usable, seed ${seed}`)
-    volume('damaged journal files', usable + damaged + (storage ?? 0))
+    assert.ok(corrupt > 40 && usable > 20, `${corrupt} damaged, ${usable} usable, seed ${seed}`)
+    volume('damaged journal files', usable + corrupt + (storage ?? 0))
   }),
 )
 

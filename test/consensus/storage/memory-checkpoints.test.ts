@@ -12,7 +12,7 @@ checkpointCompliance('memory', async () => {
     open: async () => disk.open(),
     count: () => disk.count,
     crash: async () => disk.crash(),
-    damage: (random) => assert.ok(disk.damage(random.next)),
+    corruption: (random) => assert.ok(disk.damage(random.next)),
     breakDisk: (broken) => {
       disk.full = broken
     },

@@ -67,7 +67,7 @@ export function epochStartOf(reader: CheckpointReader): EpochStart | null {
  */
 export function newestEpochStart(store: CheckpointStore): { readonly start: EpochStart; readonly id: number } | null {
   let newest: number | null = null
-  const damages: string[] = []
+  const problems: string[] = []
   for (const number of [...store.whole].reverse()) {
     try {
       const reader = store.read(number)
@@ -81,11 +81,11 @@ export function newestEpochStart(store: CheckpointStore): { readonly start: Epoc
       }
     } catch (error) {
       if (!(error instanceof EpaxosError) || error.code !== ErrorCode.corrupt) throw error
-      damages.push(error.message)
+      problems.push(error.message)
       if (newest === null) break
     }
   }
-  if (damages.length > 0) throw damagedDirectory(damages)
+  if (problems.length > 0) throw corruptDirectory(problems)
   return null
 }
 
@@ -115,6 +115,6 @@ const WHAT_TO_DO =
   'votes and must not be used again: reattach an intact disk of this replica, or replace it with a new member'
 
 /** The error for a data directory that has lost promises made to peers. Lists all problems found. */
-export function damagedDirectory(damages: readonly string[]): EpaxosError {
-  return new EpaxosError(ErrorCode.corrupt, `${damages.join('; ')}. ${WHAT_TO_DO}`)
+export function corruptDirectory(problems: readonly string[]): EpaxosError {
+  return new EpaxosError(ErrorCode.corrupt, `${problems.join('; ')}. ${WHAT_TO_DO}`)
 }

@@ -23,7 +23,7 @@ import { knownTo, type MemberIdentity } from '../../transport/transport.ts'
 import type { Clock } from '../clock.ts'
 import type { Incarnations } from '../identity/incarnations.ts'
 import type { PartOptions } from '../turn-part.ts'
-import { damagedDirectory, type EpochStart, epochStartOf } from './epoch-start.ts'
+import { corruptDirectory, type EpochStart, epochStartOf } from './epoch-start.ts'
 import { inSlices } from './slices.ts'
 import { STATE_SECTIONS } from './write-checkpoint.ts'
 
@@ -55,10 +55,10 @@ export interface Restored {
  */
 export async function restoreCheckpoint(options: RestoreOptions): Promise<Restored> {
   const { store, journal, logger } = options
-  const damages: string[] = []
+  const problems: string[] = []
   for (const number of [...store.whole].reverse()) {
-    const read = await readUndamaged(options, number, (message) => {
-      damages.push(message)
+    const read = await readVerified(options, number, (message) => {
+      problems.push(message)
       logger.error({ error: message }, 'skipping corrupt checkpoint')
     })
     if (read === null) continue
@@ -67,13 +67,13 @@ export async function restoreCheckpoint(options: RestoreOptions): Promise<Restor
     const has = `the journal holds values ${journal.first} to ${journal.last}`
     // A checkpoint is completed only after the values before it are durable, so missing values were lost.
     if (journal.last < header.journal)
-      throw damagedDirectory([...damages, `${has}, but must reach value ${header.journal}`])
+      throw corruptDirectory([...problems, `${has}, but must reach value ${header.journal}`])
     if (journal.first > header.journal + 1) {
-      damages.push(`${has}, but must continue from value ${header.journal}`)
+      problems.push(`${has}, but must continue from value ${header.journal}`)
       break
     }
     if (header.epoch !== options.identity.members.epoch) {
-      damages.push(`the previous checkpoint is from epoch ${header.epoch}`)
+      problems.push(`the previous checkpoint is from epoch ${header.epoch}`)
       reader.close()
       break
     }
@@ -82,14 +82,15 @@ export async function restoreCheckpoint(options: RestoreOptions): Promise<Restor
     takeOver(options, reader)
     state?.finish()
     reader.close()
-    if (damages.length === 0) store.settle(header)
+    if (problems.length === 0) store.settle(header)
     logger.info({ checkpoint: number, journal: header.journal, bytes }, 'restored from a checkpoint')
     return { number: header.journal, bytes, withoutState }
   }
   const { origin, members } = options.identity
   if (journal.first > 1 || origin !== undefined || members.epoch > 0) {
-    if (damages.length === 0) damages.push(`the journal begins with value ${journal.first}, and there is no checkpoint`)
-    throw damagedDirectory(damages)
+    if (problems.length === 0)
+      problems.push(`the journal begins with value ${journal.first}, and there is no checkpoint`)
+    throw corruptDirectory(problems)
   }
   return { number: 0, bytes: 0, withoutState: false }
 }
@@ -125,31 +126,31 @@ async function restoreStateBefore(options: RestoreOptions, reader: CheckpointRea
   })
   await replayJournal(journal, after, members, { ...parts, clock, execute: () => state.execute() }, header.journal)
   if (!state.executor.closed) {
-    throw damagedDirectory([`the journal up to value ${header.journal} does not end epoch ${members.epoch}`])
+    throw corruptDirectory([`the journal up to value ${header.journal} does not end epoch ${members.epoch}`])
   }
   machine.useVersion?.(identity.members.clusterVersion)
   logger.info({ epoch: members.epoch }, 'restored the final state of the previous epoch')
 }
 
 /** A checkpoint whose chunks have all been verified. */
-interface Undamaged {
+interface VerifiedCheckpoint {
   readonly reader: CheckpointReader
   /** The pending state of the machine and the sessions; null if it is not needed or not in the checkpoint. */
   readonly state: IncrementalRestore | null
 }
 
-async function readUndamaged(
+async function readVerified(
   { store, machine, executor, identity, hasState, clock }: RestoreOptions,
   number: number,
-  onDamage: (message: string) => void,
-): Promise<Undamaged | null> {
+  onCorruption: (message: string) => void,
+): Promise<VerifiedCheckpoint | null> {
   let reader: CheckpointReader | null = null
-  let damage: unknown = null
+  let corruption: unknown = null
   function* chunksOf(section: string): Iterable<Uint8Array> {
     try {
       yield* (reader as CheckpointReader).chunks(section)
     } catch (error) {
-      damage = error
+      corruption = error
       throw error
     }
   }
@@ -165,10 +166,10 @@ async function readUndamaged(
     return { reader, state }
   } catch (error) {
     // If the machine rejects intact data, the replica must not start without that data.
-    const isRefused = reader !== null && damage === null
+    const isRefused = reader !== null && corruption === null
     reader?.close()
     if (isRefused || !(error instanceof EpaxosError) || error.code !== ErrorCode.corrupt) throw error
-    onDamage(error.message)
+    onCorruption(error.message)
     return null
   }
 }
