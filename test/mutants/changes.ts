@@ -121,8 +121,8 @@ export const CHANGES: readonly Mutant[] = [
     patches: [
       {
         file: ENTERING,
-        from: 'level: start.members.clusterVersion, members, core, state }',
-        to: 'level: start.members.clusterVersion, members, core, state, journal: 0 }',
+        from: 'clusterVersion: start.members.clusterVersion, members, core, state }',
+        to: 'clusterVersion: start.members.clusterVersion, members, core, state, journal: 0 }',
       },
     ],
     hunter: { by: 'simulator', variant: 'changes' },

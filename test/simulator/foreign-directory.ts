@@ -1,5 +1,5 @@
 import { encodeRecords } from '../../src/consensus/codec/core.ts'
-import { encodeImage } from '../../src/consensus/codec/image.ts'
+import { encodeCoreSnapshot } from '../../src/consensus/codec/core-snapshot.ts'
 import { FORMAT_VERSION } from '../../src/consensus/codec/limits.ts'
 import { SessionTable } from '../../src/consensus/execution/sessions.ts'
 import { captureExecution } from '../../src/consensus/execution/snapshot.ts'
@@ -73,7 +73,8 @@ export async function laterForeignDirectory(world: World, number: number, addres
     'members',
     encodeRecords([{ type: RecordType.start, number: 1, nonce: bytesOf(random) }], OWN_CLUSTER_VERSION),
   )
-  for (const chunk of encodeImage(emptySnapshot(nothing), OWN_CLUSTER_VERSION)) await writer.append('core', chunk)
+  for (const chunk of encodeCoreSnapshot(emptySnapshot(nothing), OWN_CLUSTER_VERSION))
+    await writer.append('core', chunk)
   for (const { name, chunks } of captureExecution(world.workload.machine(), new SessionTable().capture()).sections) {
     for (const chunk of chunks) await writer.append(name, chunk)
   }

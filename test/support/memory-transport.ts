@@ -300,10 +300,30 @@ export class MemoryTransport implements Transport, LinkEnds, NetworkEnd {
       link.break()
       handlers.refused(link.to, answer.refusal, answer.clusterId)
     } else if (await this.#accepts(outgoing, link, answer.welcome, answer.secret)) {
-      const { cluster, epoch, replicas, level, id, incarnation, address, clientUrl, known } = answer.welcome
+      const {
+        cluster,
+        epoch,
+        replicas,
+        clusterVersion: level,
+        id,
+        incarnation,
+        address,
+        clientUrl,
+        known,
+      } = answer.welcome
       outgoing.up = true
       this.#network.options.schedule(STABLE_MS, () => outgoing.link === link && outgoing.backoff.reset())
-      handlers.up(link.to, { cluster, epoch, replicas, level, id, incarnation, address, clientUrl, known })
+      handlers.up(link.to, {
+        cluster,
+        epoch,
+        replicas,
+        clusterVersion: level,
+        id,
+        incarnation,
+        address,
+        clientUrl,
+        known,
+      })
     }
   }
 

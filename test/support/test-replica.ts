@@ -1,4 +1,4 @@
-import { decodeImage, encodeImage } from '../../src/consensus/codec/image.ts'
+import { decodeCoreSnapshot, encodeCoreSnapshot } from '../../src/consensus/codec/core-snapshot.ts'
 import type { Engine, Vector } from '../../src/consensus/engine/engine.ts'
 import { hashed, hashKey } from '../../src/consensus/engine/footprint.ts'
 import { OWN_CLUSTER_VERSION } from '../../src/consensus/protocol/cluster-version.ts'
@@ -87,7 +87,7 @@ export class TestReplica {
       readBatch: options.memory === true ? null : (number, index) => this.#readBatch(number, index),
     })
     if (checkpoint !== undefined) {
-      for (const part of decodeImage(checkpoint.image, members(options.replicas))) this.core.restore(part)
+      for (const part of decodeCoreSnapshot(checkpoint.image, members(options.replicas))) this.core.restore(part)
       this.#executeReplayed()
     }
     const from = checkpoint?.number ?? 0
@@ -125,7 +125,7 @@ export class TestReplica {
           number,
           executed,
           head: image.head,
-          image: [...encodeImage(image, OWN_CLUSTER_VERSION)],
+          image: [...encodeCoreSnapshot(image, OWN_CLUSTER_VERSION)],
         }),
     }
   }
@@ -143,7 +143,7 @@ export class TestReplica {
     }
     this.#journal = []
     this.#checkpoints = [
-      { number: 0, executed: [], head: part.head, image: [...encodeImage(image, OWN_CLUSTER_VERSION)] },
+      { number: 0, executed: [], head: part.head, image: [...encodeCoreSnapshot(image, OWN_CLUSTER_VERSION)] },
     ]
     this.start()
   }
@@ -151,7 +151,11 @@ export class TestReplica {
   /** What a peer gets of it: a checkpoint as of now. */
   image(): PeerImage {
     const image = this.core.snapshot()
-    return { head: image.head, executed: [...this.executed], chunks: [...encodeImage(image, OWN_CLUSTER_VERSION)] }
+    return {
+      head: image.head,
+      executed: [...this.executed],
+      chunks: [...encodeCoreSnapshot(image, OWN_CLUSTER_VERSION)],
+    }
   }
 
   /** Whether it contains what has executed here. */
@@ -170,7 +174,7 @@ export class TestReplica {
 
   /** Replaces what it has executed, as the driver does with the state. */
   installImage({ chunks, executed }: PeerImage): InstallResult {
-    const installed = this.core.install(decodeImage(chunks, members(this.cluster.options.replicas)))
+    const installed = this.core.install(decodeCoreSnapshot(chunks, members(this.cluster.options.replicas)))
     this.executed = [...executed]
     this.flush()
     return installed

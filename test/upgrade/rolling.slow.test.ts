@@ -227,7 +227,7 @@ test('a program that is two formats ahead names the version to run first', () =>
       encodeRecords([{ type: RecordType.start, number: 1, nonce: new Uint8Array(16) }], OWN_CLUSTER_VERSION),
     )
     await journal.close()
-    await between.raise({ ...OWN_CLUSTER_VERSION, format: NEXT_FORMAT })
+    await between.raiseVersion({ ...OWN_CLUSTER_VERSION, format: NEXT_FORMAT })
     await between.close()
     const ahead = copyWith([
       { file: CONSTANTS, from: `FORMAT_VERSION = ${FORMAT_VERSION}\n`, to: `FORMAT_VERSION = ${NEXT_FORMAT + 1}\n` },

@@ -131,10 +131,11 @@ export function decodeRecord(value: Uint8Array, index: number, members: Membersh
   return decode(reader, at, recordEnd(reader, at, index), index)
 }
 
-function recordCount({ view }: Reader, { clusterVersion: level }: Membership): number {
+function recordCount({ view }: Reader, { clusterVersion }: Membership): number {
   if (view.byteLength < HEADER_BYTES || view.getUint32(0, true) !== IDENTIFIER) throw corrupt(0, 'not a journal value')
   const version = view.getUint32(4, true)
-  if (version !== level.format) throw corrupt(0, `format version ${version} instead of ${level.format}`)
+  if (version !== clusterVersion.format)
+    throw corrupt(0, `format version ${version} instead of ${clusterVersion.format}`)
   const count = view.getUint32(8, true)
   if (count > MAX_RECORDS) throw corrupt(0, `invalid record count ${count}`)
   return count

@@ -55,7 +55,7 @@ export async function assemble<Made>(options: ReplicaOptions, construct: (parts:
     // Before the directory knows who it is.
     if (disk.isNew) await assertOwnMachine(asked)
     const newest = newestEpochStart(disk.checkpoints)
-    const { owner, foundingLevel } = disk.directory
+    const { owner, initialVersion: foundingLevel } = disk.directory
     const self = disk.isNew ? asked : selfByDirectory(resolved, owner, newest, foundingLevel)
     if (self.members !== null) disk.directory.assertReads(self.members.clusterVersion)
     if (self.differs)

@@ -164,7 +164,7 @@ export class DataDirectory {
   async belongTo(owner: Owner, isNew: boolean): Promise<void> {
     const { id, replicas, addresses = [] } = owner
     const { id: before, replicas: size, addresses: known = [] } = this.owner
-    const level = isNew ? firstLevel(owner) : this.level
+    const level = isNew ? initialVersionOf(owner) : this.level
     const isSame = id === before && replicas === size && isSameClusterVersion(level, this.level)
     if (isSame && addresses.join() === known.join()) return
     await this.#write({ ...this.owner, id, replicas, addresses, ...versionsOf(level) })
@@ -176,7 +176,7 @@ export class DataDirectory {
   }
 
   /** The cluster version of epoch 0. */
-  get foundingLevel(): ClusterVersion {
+  get initialVersion(): ClusterVersion {
     return this.owner.level ?? this.level
   }
 
@@ -192,10 +192,10 @@ export class DataDirectory {
    * @param joins the replica is joining a cluster, so the version that it would have bootstrapped with no longer
    *   applies
    */
-  async raise(level: ClusterVersion, joins = false): Promise<void> {
+  async raiseVersion(level: ClusterVersion, joins = false): Promise<void> {
     const needed = joins ? level : maxClusterVersion([this.level, level])
     if (isSameClusterVersion(needed, this.level)) return
-    await this.#write({ ...this.owner, ...versionsOf(needed), level: this.foundingLevel })
+    await this.#write({ ...this.owner, ...versionsOf(needed), level: this.initialVersion })
   }
 
   async #write(identity: IdentityFile): Promise<void> {
@@ -272,7 +272,7 @@ function isIdentity(value: Partial<Record<keyof IdentityFile, unknown>> | null):
     Number.isSafeInteger(value.replicas) &&
     Number.isSafeInteger(value.formatVersion) &&
     (value.machineVersion === undefined || Number.isSafeInteger(value.machineVersion)) &&
-    (value.level === undefined || isLevel(value.level)) &&
+    (value.level === undefined || isClusterVersion(value.level)) &&
     typeof value.incarnation === 'string' &&
     /^[0-9a-f]{32}$/.test(value.incarnation) &&
     (value.addresses === undefined || isAddresses(value.addresses, value.replicas)) &&
@@ -280,7 +280,7 @@ function isIdentity(value: Partial<Record<keyof IdentityFile, unknown>> | null):
   )
 }
 
-function isLevel(value: unknown): boolean {
+function isClusterVersion(value: unknown): boolean {
   const { format, machine } = (value ?? {}) as Partial<ClusterVersion>
   return Number.isSafeInteger(format) && Number.isSafeInteger(machine)
 }
@@ -308,7 +308,7 @@ async function create(path: string, owner: Owner, kind: JournalKind, origin?: st
   const incarnation = randomBytes(16).toString('hex')
   const identity = {
     ...owner,
-    ...versionsOf(firstLevel(owner)),
+    ...versionsOf(initialVersionOf(owner)),
     incarnation,
     ...(origin === undefined ? {} : { origin }),
   }
@@ -317,7 +317,7 @@ async function create(path: string, owner: Owner, kind: JournalKind, origin?: st
 }
 
 /** A learner adopts the version of the cluster, which may be older than that of its binary. */
-function firstLevel(owner: Owner): ClusterVersion {
+function initialVersionOf(owner: Owner): ClusterVersion {
   return owner.id === JOINER ? MIN_CLUSTER_VERSION : clusterVersionOf(owner)
 }
 

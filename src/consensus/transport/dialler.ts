@@ -330,14 +330,24 @@ export class Dialler {
   }
 
   #onUp(link: OutgoingLink, welcome: Welcome): void {
-    const { cluster, epoch, replicas, level, id, incarnation, address, clientUrl, known } = welcome
+    const { cluster, epoch, replicas, clusterVersion: level, id, incarnation, address, clientUrl, known } = welcome
     link.cancelTimer()
     this.#reported = ''
     link.stage = 'up'
     link.cancelTimer = this.#options.schedule(PING_INTERVAL_MS, () => this.#ping(link))
     link.cancelStable = this.#options.schedule(STABLE_MS, () => this.#backoff.reset())
     this.#open = link
-    this.#handlers.up(id, { cluster, epoch, replicas, level, id, incarnation, address, clientUrl, known })
+    this.#handlers.up(id, {
+      cluster,
+      epoch,
+      replicas,
+      clusterVersion: level,
+      id,
+      incarnation,
+      address,
+      clientUrl,
+      known,
+    })
   }
 
   /** Counts pings rather than time, so that a long turn of this process is not blamed on the peer. */

@@ -16,7 +16,7 @@ export function claimOf({ members, ...own }: Identity, standing: Standing, as: n
     return { ...identity, ...standing, ...nothing, id: as }
   }
   const { epoch, clusterVersion: level, quorums } = members
-  return { ...identity, epoch, level, replicas: quorums.replicas, ...standing }
+  return { ...identity, epoch, clusterVersion: level, replicas: quorums.replicas, ...standing }
 }
 
 /**
@@ -84,8 +84,10 @@ function mismatch(own: Identity, theirs: Claim, rowMatches: boolean): Refusal | 
   // A replica that does not support the other's cluster version can neither participate nor follow. Initial members
   // must start at the same version.
   const isKnown =
-    supports(knownTo(own), theirs.level) && supports(theirs.known, own.members?.clusterVersion ?? MIN_CLUSTER_VERSION)
-  if (!isKnown || (members !== null && !isSameClusterVersion(members.clusterVersion, theirs.level))) return 'version'
+    supports(knownTo(own), theirs.clusterVersion) &&
+    supports(theirs.known, own.members?.clusterVersion ?? MIN_CLUSTER_VERSION)
+  if (!isKnown || (members !== null && !isSameClusterVersion(members.clusterVersion, theirs.clusterVersion)))
+    return 'version'
   if (otherCommands(own, theirs) !== '') return 'commands'
   if (members !== null && theirs.replicas !== members.quorums.replicas) return 'replicas'
   if (!rowMatches) return 'row'

@@ -170,8 +170,19 @@ const REASONS: readonly string[] = [
 type Fields = Readonly<Record<string, unknown>>
 
 function writtenClaim(claim: Claim): Fields {
-  const { cluster, epoch, replicas, level, id, incarnation, address, clientUrl, durable = true, origin = null } = claim
-  const { start, earlier, journal, clusterId, founded, known, risesByItself = true } = claim
+  const {
+    cluster,
+    epoch,
+    replicas,
+    clusterVersion: level,
+    id,
+    incarnation,
+    address,
+    clientUrl,
+    durable = true,
+    origin = null,
+  } = claim
+  const { start, earlier, journal, clusterId, founded, known, autoUpgrade: risesByItself = true } = claim
   return {
     version: level.format,
     cluster,
@@ -252,9 +263,9 @@ function readClaim(fields: Fields): Claim {
 
 function readParts(fields: Fields): Claim {
   return {
-    level: readLevel(fields, 'version', 'machineVersion'),
-    known: readLevel(fields, 'knownFormat', 'knownMachine'),
-    risesByItself: flag(fields, 'risesByItself'),
+    clusterVersion: readClusterVersion(fields, 'version', 'machineVersion'),
+    known: readClusterVersion(fields, 'knownFormat', 'knownMachine'),
+    autoUpgrade: flag(fields, 'risesByItself'),
     cluster: text(fields, 'cluster'),
     epoch: wholeNumber(fields, 'epoch'),
     replicas: wholeNumber(fields, 'replicas'),
@@ -307,7 +318,7 @@ function readProof(fields: Fields): Proved {
   return { said, proof: fields.proof === null ? null : hexadecimal(fields, 'proof', PROOF_BYTES) }
 }
 
-function readLevel(fields: Fields, format: string, machine: string): ClusterVersion {
+function readClusterVersion(fields: Fields, format: string, machine: string): ClusterVersion {
   return { format: wholeNumber(fields, format), machine: wholeNumber(fields, machine) }
 }
 

@@ -30,7 +30,7 @@ export interface Identity {
   /** The commands of its state machine: see `StateMachine.names`. */
   readonly names?: Readonly<Record<string, number>>
   /** False if the cluster is upgraded only on an operator's request. Defaults to true. */
-  readonly risesByItself?: boolean
+  readonly autoUpgrade?: boolean
   /** False for durability "memory", where the membership can never change. Defaults to true. */
   readonly durable?: boolean
   /**
@@ -56,7 +56,7 @@ export interface Announcement extends Omit<Identity, 'members'> {
   /** The number of members in the epoch; 0 for a learner. */
   readonly replicas: number
   /** The cluster version of the epoch; for a learner, the lowest one that its binary supports. */
-  readonly level: ClusterVersion
+  readonly clusterVersion: ClusterVersion
 }
 
 /** The part of a handshake that, unlike the {@link Identity}, can change while a replica runs. */

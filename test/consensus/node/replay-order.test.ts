@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { encodeRecords } from '../../../src/consensus/codec/core.ts'
-import { decodeImage, encodeImage } from '../../../src/consensus/codec/image.ts'
+import { decodeCoreSnapshot, encodeCoreSnapshot } from '../../../src/consensus/codec/core-snapshot.ts'
 import { INCARNATION_BYTES } from '../../../src/consensus/codec/limits.ts'
 import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
 import { replayJournal, StateOnly } from '../../../src/consensus/node/checkpoints/restore.ts'
@@ -58,7 +58,7 @@ async function stateAfter(journal: Journal, number: number, replicas: number, im
   const state = new StateOnly({
     ...{ members: members(replicas), row: 1, engine: wasmEngine.make(replicas), machine, readBatch: null },
   })
-  if (image !== undefined) for (const part of decodeImage(image, members(replicas))) state.core.restore(part)
+  if (image !== undefined) for (const part of decodeCoreSnapshot(image, members(replicas))) state.core.restore(part)
   const parts = { core: state.core, incarnations: { restore: () => {} }, clock: realClock }
   const execute = () => {
     state.execute()
@@ -133,7 +133,7 @@ test('executes what a checkpoint holds as committed before the journal behind it
   cluster.deliverAll(({ message }) => message.type === MessageType.preAcceptOk)
   assert.equal(one.executed, [])
   const number = one.journal.length
-  const chunks = [...encodeImage(one.core.snapshot(), OWN_CLUSTER_VERSION)]
+  const chunks = [...encodeCoreSnapshot(one.core.snapshot(), OWN_CLUSTER_VERSION)]
   const disk = newDisk()
   const journal = disk.open()
   for (const records of one.journal) journal.append(encodeRecords(records, OWN_CLUSTER_VERSION))

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { decodeImage, encodeImage } from '../../../src/consensus/codec/image.ts'
+import { decodeCoreSnapshot, encodeCoreSnapshot } from '../../../src/consensus/codec/core-snapshot.ts'
 import { OWN_CLUSTER_VERSION } from '../../../src/consensus/protocol/cluster-version.ts'
 import { Core } from '../../../src/consensus/protocol/core.ts'
 import { Instance } from '../../../src/consensus/protocol/instance.ts'
@@ -29,7 +29,7 @@ function comeBack(id: number, replicas: number, image: Uint8Array[] | null, jour
     ...{ id, members: members(replicas), engine, timing: DEFAULT_TIMING, random: () => 0.5, start: 1 },
     readBatch: () => null,
   })
-  if (image !== null) for (const part of decodeImage(image, members(replicas))) core.restore(part)
+  if (image !== null) for (const part of decodeCoreSnapshot(image, members(replicas))) core.restore(part)
   journal.forEach((records, i) => {
     for (const [index, record] of records.entries()) core.replay(record as InstanceRecord, i + 1, index)
   })
@@ -71,7 +71,9 @@ function someRun(seed: number, { make }: EngineMaker): { cluster: Cluster; taken
     else if (choice < 0.3) {
       const image = replica.core.snapshot()
       const number = replica.journal.length
-      reading.push(() => taken.push({ id: replica.id, number, chunks: [...encodeImage(image, OWN_CLUSTER_VERSION)] }))
+      reading.push(() =>
+        taken.push({ id: replica.id, number, chunks: [...encodeCoreSnapshot(image, OWN_CLUSTER_VERSION)] }),
+      )
     } else if (choice < 0.35) reading.shift()?.()
     else if (choice < 0.45) nudge(random, cluster, replica)
     else if (cluster.messages.length > 0) {
@@ -102,7 +104,7 @@ for (const maker of engineMakers) {
       const replicas = cluster.replicas.length
       for (const { id, number, chunks } of taken) {
         const { journal } = cluster.replica(id)
-        for (const part of decodeImage(chunks, members(replicas))) {
+        for (const part of decodeCoreSnapshot(chunks, members(replicas))) {
           if (part.kind === 'executed') assert.ok(part.executed.batchNumber <= number, 'a place that may be given anew')
         }
         for (let length = number; length <= journal.length; length++) {
@@ -201,7 +203,7 @@ test('a batch that was accepted once, and then as a no-op, stays in the index', 
   const about = { type: MessageType.accept, epoch: 0, row: 0, slot: 1, deps: none } as const
   replica.receive(2, { ...about, ballot: 3, command: CommandKind.batch, batch: batch('γ', 'a') })
   replica.receive(3, { ...about, ballot: 4, command: CommandKind.noop, batch: null })
-  const chunks = [...encodeImage(replica.core.snapshot(), OWN_CLUSTER_VERSION)]
+  const chunks = [...encodeCoreSnapshot(replica.core.snapshot(), OWN_CLUSTER_VERSION)]
   const { core, engine } = comeBack(1, 5, chunks, [], maker as EngineMaker)
   assert.is(describe(core, 0, 1), describe(replica.core, 0, 1))
   assert.equal(engine.conflicts(1, 1, batch('δ', 'a').footprint, none), [{ row: 0, slot: 1 }])
@@ -212,7 +214,7 @@ test('an image that is cut off, or not of this number of replicas, is damaged', 
   const { taken } = someRun(3, maker as EngineMaker)
   const [{ chunks } = { chunks: [] }] = taken
   const bytes = Buffer.concat(chunks)
-  const read = (image: Uint8Array, replicas: number) => () => [...decodeImage([image], members(replicas))]
+  const read = (image: Uint8Array, replicas: number) => () => [...decodeCoreSnapshot([image], members(replicas))]
   const replicas = bytes.readUInt32LE(8)
   read(bytes, replicas)()
   throws(read(bytes, replicas + 1), 'corrupt')

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { decodeImage, encodeImage } from '../../../src/consensus/codec/image.ts'
+import { decodeCoreSnapshot, encodeCoreSnapshot } from '../../../src/consensus/codec/core-snapshot.ts'
 import type { EpaxosError } from '../../../src/consensus/errors.ts'
 import { ChangeSums } from '../../../src/consensus/protocol/change-sums.ts'
 import { OWN_CLUSTER_VERSION } from '../../../src/consensus/protocol/cluster-version.ts'
@@ -164,7 +164,7 @@ test('a checkpoint holds the sums, and the changes of slots behind a gap', () =>
   const { core } = coreOf(2)
   for (const slot of [1, 3]) execute(core, slot)
   const installing = coreOf(2).core
-  installing.install(decodeImage(encodeImage(core.snapshot(), OWN_CLUSTER_VERSION), members(2)))
+  installing.install(decodeCoreSnapshot(encodeCoreSnapshot(core.snapshot(), OWN_CLUSTER_VERSION), members(2)))
   for (const one of [core, installing]) execute(one, 2)
   assert.is(installing.row(1).sums.upTo(3), core.row(1).sums.upTo(3) ?? 'no sum')
 })

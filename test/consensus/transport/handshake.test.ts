@@ -276,9 +276,9 @@ test('an identity, peers or an address that cannot be is a wrong configuration',
  */
 const CLAIMS: readonly Claim[] = [
   {
-    level: { format: 11, machine: 2 },
+    clusterVersion: { format: 11, machine: 2 },
     known: { format: 12, machine: 3 },
-    risesByItself: false,
+    autoUpgrade: false,
     cluster: 'Zürich',
     id: 4,
     epoch: 5,
@@ -294,7 +294,7 @@ const CLAIMS: readonly Claim[] = [
     founded: true,
   },
   {
-    level: MIN_CLUSTER_VERSION,
+    clusterVersion: MIN_CLUSTER_VERSION,
     known: MIN_CLUSTER_VERSION,
     cluster: 'local',
     id: 0,
@@ -312,7 +312,7 @@ const CLAIMS: readonly Claim[] = [
     founded: false,
   },
   {
-    level: MIN_CLUSTER_VERSION,
+    clusterVersion: MIN_CLUSTER_VERSION,
     known: MIN_CLUSTER_VERSION,
     cluster: 'local',
     id: 9,

@@ -1,4 +1,4 @@
-import { decodeImage } from '../../codec/image.ts'
+import { decodeCoreSnapshot } from '../../codec/core-snapshot.ts'
 import { MAX_RUNS } from '../../codec/limits.ts'
 import { EpaxosError, ErrorCode } from '../../errors.ts'
 import type { IncrementalRestore } from '../../execution/machine.ts'
@@ -200,7 +200,7 @@ export class CatchUp implements TurnPart {
     const { executor, identity, checkpointer, failed, arm } = this.#options
     checkHeader(reader, identity)
     const read = executor.beginRestore((section) => reader.chunks(section))
-    await this.#inSlices(decodeImage(reader.chunks('core'), identity.members))
+    await this.#inSlices(decodeCoreSnapshot(reader.chunks('core'), identity.members))
     await this.#inSlices(read.steps)
     // A checkpoint in progress would hold the state from before the install.
     checkpointer.stop()
@@ -216,7 +216,7 @@ export class CatchUp implements TurnPart {
 
   #replace(reader: CheckpointReader, read: IncrementalRestore): void {
     const { core, identity, proposals, watches } = this.#options
-    const installed = core.install(decodeImage(reader.chunks('core'), identity.members))
+    const installed = core.install(decodeCoreSnapshot(reader.chunks('core'), identity.members))
     read.finish()
     watches.restart()
     for (const slot of installed.executedElsewhere) proposals.executedElsewhere(slot)

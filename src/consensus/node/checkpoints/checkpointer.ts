@@ -51,7 +51,7 @@ interface Writing {
   readonly writer: CheckpointWriter
   /** The checkpoint covers the journal up to this value. */
   readonly number: number
-  readonly image: CoreSnapshot
+  readonly snapshot: CoreSnapshot
   readonly execution: ExecutionSnapshot
   readonly slices: Iterator<Piece, undefined>
   readonly sinceMs: number
@@ -342,21 +342,27 @@ export class Checkpointer implements TurnPart {
   #begin(nowMs: number): void {
     const { core, executor, incarnations, identity, epochStart: start, journal, journalWriter } = this.#options
     const { store, limits, clock } = this.#options
-    const { clusterVersion: level } = identity.members
-    const image = core.snapshot()
+    const { clusterVersion } = identity.members
+    const snapshot = core.snapshot()
     let writer: CheckpointWriter
     try {
-      writer = store.begin(headerOf({ ...identity, level }, journal.last, image.head))
+      writer = store.begin(headerOf({ ...identity, clusterVersion }, journal.last, snapshot.head))
     } catch (error) {
-      image.release()
+      snapshot.release()
       return this.#tellFailure(error as Error)
     }
     const execution = executor.capture()
-    const contents = { level, start, members: incarnations.snapshot(), core: image, state: execution.sections }
+    const contents = {
+      level: clusterVersion,
+      start,
+      members: incarnations.snapshot(),
+      core: snapshot,
+      state: execution.sections,
+    }
     this.#writing = {
       writer,
       number: journal.last,
-      image,
+      snapshot,
       execution,
       slices: slicesOf(contents, limits, clock),
       sinceMs: nowMs,
@@ -424,7 +430,7 @@ export class Checkpointer implements TurnPart {
   }
 }
 
-function release({ image, execution }: Writing): void {
-  image.release()
+function release({ snapshot, execution }: Writing): void {
+  snapshot.release()
   execution.release()
 }

@@ -71,19 +71,19 @@ export async function restoreBackup(options: RestoreBackupOptions): Promise<Rest
     const { about, digest, bytes, reader } = backup
     // Placeholder addresses suffice, because addresses may change with each start.
     const addresses = Array.from({ length: replicas }, (_, row) => `replica-${row}:1`)
-    const [written, level] = [clusterVersionOf(reader.header), knownWith(machine)]
-    if (!supports(level, written)) {
+    const [written, clusterVersion] = [clusterVersionOf(reader.header), knownWith(machine)]
+    if (!supports(clusterVersion, written)) {
       throw new EpaxosError(
         ErrorCode.wrongFormat,
-        `the backup requires ${clusterVersionText(written)}, but this binary supports only ${clusterVersionText(level)}`,
+        `the backup requires ${clusterVersionText(written)}, but this binary supports only ${clusterVersionText(clusterVersion)}`,
       )
     }
-    const members = initialMembership(addresses, { clusterVersion: level })
+    const members = initialMembership(addresses, { clusterVersion })
     const state = new StateOnly({ members, row: id, engine: await loadEngine({ replicas }), machine, readBatch: null })
     state.end(0)
     machine.useVersion?.(written)
     state.executor.restore((section) => reader.chunks(section))
-    machine.useVersion?.(level)
+    machine.useVersion?.(clusterVersion)
     state.executor.sessions.resetClaims()
     const owner = { cluster, id, replicas, ...machineIn(machine) }
     const fill = (path: string) => writeOnly(path, cluster, id, members.clusterVersion, state)
@@ -99,12 +99,18 @@ async function writeOnly(
   path: string,
   cluster: string,
   id: number,
-  level: ClusterVersion,
+  clusterVersion: ClusterVersion,
   { core, executor }: StateOnly,
 ): Promise<void> {
   const store = await openCheckpoints(path)
   try {
-    const contents = { level, start: null, members: [], core: core.snapshot(), state: executor.capture().sections }
+    const contents = {
+      level: clusterVersion,
+      start: null,
+      members: [],
+      core: core.snapshot(),
+      state: executor.capture().sections,
+    }
     await writeCheckpoint({ ...contents, store, cluster, id, journal: 0, clock: realClock, goesOn: () => {} })
   } finally {
     await store.close()

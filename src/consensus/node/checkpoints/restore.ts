@@ -1,5 +1,5 @@
 import { decodeRecord, decodeRecords } from '../../codec/core.ts'
-import { decodeImage } from '../../codec/image.ts'
+import { decodeCoreSnapshot } from '../../codec/core-snapshot.ts'
 import type { Engine } from '../../engine/engine.ts'
 import { EpaxosError, ErrorCode } from '../../errors.ts'
 import { Executor } from '../../execution/executor.ts'
@@ -176,10 +176,10 @@ async function readVerified(
 
 function checkHeader({ header }: CheckpointReader, identity: MemberIdentity): void {
   const { cluster, id } = identity
-  const [known, level] = [knownTo(identity), clusterVersionOf(header)]
-  if (!supports(known, level)) {
-    const levels = `it uses ${clusterVersionText(level)}, but this binary supports ${clusterVersionText(known)}`
-    throw new EpaxosError(ErrorCode.outdated, `the checkpoint needs a newer version: ${levels}`)
+  const [known, clusterVersion] = [knownTo(identity), clusterVersionOf(header)]
+  if (!supports(known, clusterVersion)) {
+    const versions = `it uses ${clusterVersionText(clusterVersion)}, but this binary supports ${clusterVersionText(known)}`
+    throw new EpaxosError(ErrorCode.outdated, `the checkpoint needs a newer version: ${versions}`)
   }
   if (header.cluster === cluster && header.id === id) return
   const whose = `replica ${header.id} of cluster ${header.cluster} in epoch ${header.epoch}`
@@ -192,7 +192,7 @@ function takeOver({ identity, core, incarnations }: RestoreOptions, reader: Chec
   decodeRecords(Buffer.concat([...reader.chunks('members')]), members, (record) => {
     if (!('epoch' in record)) incarnations.restore(record)
   })
-  for (const part of decodeImage(reader.chunks('core'), members)) core.restore(part)
+  for (const part of decodeCoreSnapshot(reader.chunks('core'), members)) core.restore(part)
 }
 
 interface Replaying {

@@ -113,7 +113,7 @@ async function readState(directory: DataDirectory, machine: StateMachine, journa
   const founders = () =>
     initialMembership(
       Array.from({ length: replicas }, (_, row) => `replica-${row}:1`),
-      { clusterVersion: directory.foundingLevel },
+      { clusterVersion: directory.initialVersion },
     )
   const members = newest?.start.members ?? founders()
   directory.assertReads(members.clusterVersion)
@@ -159,12 +159,12 @@ async function readState(directory: DataDirectory, machine: StateMachine, journa
 }
 
 function survivorOf({ core, executor }: StateOnly, about: About, id: number, journal: number): Survivor {
-  const image = core.snapshot()
-  const { epoch, executed, beyond } = image.head
+  const snapshot = core.snapshot()
+  const { epoch, executed, beyond } = snapshot.head
   const { formatVersion, machineVersion = 0, cluster } = about
   const header = { formatVersion, machineVersion, cluster, id, epoch, journal, executed, beyond }
-  const mayBeLost = lostOf(image.parts())
-  image.release()
+  const mayBeLost = lostOf(snapshot.parts())
+  snapshot.release()
   const execution = executor.capture()
   function* pieces(): Iterable<Uint8Array> {
     const encoder = new BackupEncoder()

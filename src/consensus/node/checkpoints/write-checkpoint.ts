@@ -1,5 +1,5 @@
 import { encodeRecords } from '../../codec/core.ts'
-import { encodeImage } from '../../codec/image.ts'
+import { encodeCoreSnapshot } from '../../codec/core-snapshot.ts'
 import type { ExecutionSnapshot } from '../../execution/snapshot.ts'
 import { type ClusterVersion, versionsOf } from '../../protocol/cluster-version.ts'
 import type { MemberRecord } from '../../protocol/records.ts'
@@ -17,7 +17,7 @@ const SLICE_MS = 5
 /** What a checkpoint holds: its sections, in this order. */
 export interface Contents {
   /** The cluster version of the epoch. */
-  readonly level: ClusterVersion
+  readonly clusterVersion: ClusterVersion
   /** How the epoch began; null for epoch 0. */
   readonly start: EpochStart | null
   /** The recorded starts of all members; null if this section is written last. */
@@ -33,10 +33,10 @@ export interface Contents {
 /** Some bytes of a section. */
 export type Piece = readonly [section: string, bytes: Uint8Array]
 
-function* piecesOf({ level, start, members, core, state }: Contents): Generator<Piece> {
+function* piecesOf({ clusterVersion, start, members, core, state }: Contents): Generator<Piece> {
   if (start !== null) yield [EPOCH_SECTION, encodeEpochStart(start)]
-  if (members !== null) yield ['members', encodeRecords(members, level)]
-  for (const chunk of encodeImage(core, level)) yield ['core', chunk]
+  if (members !== null) yield ['members', encodeRecords(members, clusterVersion)]
+  for (const chunk of encodeCoreSnapshot(core, clusterVersion)) yield ['core', chunk]
   for (const { name, chunks } of state ?? []) for (const chunk of chunks) yield [name, chunk]
 }
 
@@ -67,11 +67,11 @@ export function* slicesOf(contents: Contents, limits: CheckpointLimits, clock: C
 
 /** @param journal the checkpoint holds the effects of the journal's values up to this number */
 export function headerOf(
-  { cluster, id, level }: Pick<WriteOptions, 'cluster' | 'id' | 'level'>,
+  { cluster, id, clusterVersion }: Pick<WriteOptions, 'cluster' | 'id' | 'level'>,
   journal: number,
   { epoch, executed, beyond }: SnapshotHead,
 ): CheckpointHeader {
-  return { ...versionsOf(level), cluster, id, epoch, journal, executed, beyond }
+  return { ...versionsOf(clusterVersion), cluster, id, epoch, journal, executed, beyond }
 }
 
 export interface WriteOptions extends Contents {
@@ -113,7 +113,7 @@ export async function writeCheckpoint(options: WriteOptions): Promise<void> {
       end = clock.now() + SLICE_MS
     }
     const last = await seal?.()
-    if (last !== undefined) await writer.append('members', encodeRecords(last.members, options.level))
+    if (last !== undefined) await writer.append('members', encodeRecords(last.members, options.clusterVersion))
     await writer.finish(last?.journal)
   } catch (error) {
     await writer.abandon()
@@ -130,10 +130,17 @@ export interface FirstCheckpointOptions extends Omit<WriteOptions, keyof Content
 
 /** Writes the first checkpoint of an epoch, on a replica that has the initial state of the epoch (protocol.md §11). */
 export async function writeFirstCheckpoint({ execution, ...options }: FirstCheckpointOptions): Promise<void> {
-  const { epoch, clusterVersion: level, quorums } = options.start.members
+  const { epoch, clusterVersion, quorums } = options.start.members
   const core = emptySnapshot(emptySnapshotHead(epoch, quorums.replicas))
   try {
-    await writeCheckpoint({ ...options, level, members: null, core, state: execution?.sections ?? null, journal: 0 })
+    await writeCheckpoint({
+      ...options,
+      clusterVersion,
+      members: null,
+      core,
+      state: execution?.sections ?? null,
+      journal: 0,
+    })
   } finally {
     execution?.release()
   }

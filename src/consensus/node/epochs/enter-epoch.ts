@@ -1,5 +1,5 @@
 import { decodeRecords } from '../../codec/core.ts'
-import { decodeImage } from '../../codec/image.ts'
+import { decodeCoreSnapshot } from '../../codec/core-snapshot.ts'
 import type { Membership } from '../../protocol/membership.ts'
 import { type MemberRecord, type PeerRecord, RecordType, type StartRecord } from '../../protocol/records.ts'
 import type { SnapshotHead, SnapshotPart } from '../../protocol/snapshot.ts'
@@ -27,9 +27,9 @@ export async function enterEpoch({ reader, records, ...options }: EnterEpochOpti
   // These read, and throw if a later epoch has made the checkpoint needless: before there is anything to abandon.
   const given = Buffer.concat([...reader.chunks('members')])
   const members = knownOfMembers(given, reader.header.id, start.members, id, records)
-  const core = executedOnly(decodeImage(reader.chunks('core'), start.members), start.members, id)
+  const core = executedOnly(decodeCoreSnapshot(reader.chunks('core'), start.members), start.members, id)
   const state = STATE_SECTIONS.map((name) => ({ name, chunks: reader.chunks(name) }))
-  await writeCheckpoint({ ...options, level: start.members.clusterVersion, members, core, state })
+  await writeCheckpoint({ ...options, clusterVersion: start.members.clusterVersion, members, core, state })
 }
 
 /**

@@ -129,7 +129,7 @@ export class EpochLinks {
 
   /** See `Identity.risesByItself`. */
   risesByItself(id: number): boolean {
-    return this.#claims.get(id)?.risesByItself ?? true
+    return this.#claims.get(id)?.autoUpgrade ?? true
   }
 
   /** False for a peer with durability "memory", as far as that is known. */

@@ -79,7 +79,7 @@ export function makeReconfiguration(context: RunnerContext): Reconfiguration {
 export function makeUpgrade(context: RunnerContext): Upgrade {
   const { options, runner, current, links } = context
   const { upgradeAfterMs: afterMs = UPGRADE_AFTER_MS, clock, logger } = options
-  const { risesByItself = true } = options.identity
+  const { autoUpgrade: risesByItself = true } = options.identity
   const known = knownTo(options.identity)
   const { needs = { level: known, raise: async () => {} } } = options
   return new Upgrade({

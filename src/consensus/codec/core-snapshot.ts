@@ -32,27 +32,27 @@ const WHOLE = 4
 const BALLOTED = 8
 
 /** Encodes the whole snapshot, then releases it. The caller may consume the chunks over many turns. */
-export function* encodeImage(
-  image: Pick<CoreSnapshot, 'head' | 'parts' | 'release'>,
-  level: ClusterVersion,
+export function* encodeCoreSnapshot(
+  snapshot: Pick<CoreSnapshot, 'head' | 'parts' | 'release'>,
+  clusterVersion: ClusterVersion,
 ): Generator<Uint8Array> {
   const writer = new ChunkWriter()
   writer.u32(IDENTIFIER)
-  writer.u32(level.format)
-  writer.u32(image.head.dropped.length)
+  writer.u32(clusterVersion.format)
+  writer.u32(snapshot.head.dropped.length)
   try {
-    for (const part of image.parts()) {
-      writePart(writer, part, level)
+    for (const part of snapshot.parts()) {
+      writePart(writer, part, clusterVersion)
       if (writer.full) yield writer.take()
     }
   } finally {
-    image.release()
+    snapshot.release()
   }
   writer.u8(Kind.end)
   yield writer.take()
 }
 
-function writePart(writer: ChunkWriter, part: SnapshotPart, level: ClusterVersion): void {
+function writePart(writer: ChunkWriter, part: SnapshotPart, clusterVersion: ClusterVersion): void {
   writer.u8(Kind[part.kind])
   switch (part.kind) {
     case 'head':
@@ -60,7 +60,7 @@ function writePart(writer: ChunkWriter, part: SnapshotPart, level: ClusterVersio
     case 'executed':
       return writeExecuted(writer, part.executed)
     case 'open': {
-      const value = encodeRecords([part.record], level)
+      const value = encodeRecords([part.record], clusterVersion)
       writer.u32(value.length)
       writer.bytes(value)
     }
@@ -107,7 +107,7 @@ function writeVector(writer: ChunkWriter, vector: Vector): void {
 }
 
 /** Decodes a snapshot, regardless of chunk boundaries. Throws an `EpaxosError` with code `corrupt`. */
-export function* decodeImage(chunks: Iterable<Uint8Array>, members: Membership): Generator<SnapshotPart> {
+export function* decodeCoreSnapshot(chunks: Iterable<Uint8Array>, members: Membership): Generator<SnapshotPart> {
   const { replicas } = members.quorums
   const reader = new ChunkReader(chunks)
   check(reader.u32() === IDENTIFIER, 'wrong identifier')
