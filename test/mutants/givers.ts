@@ -35,12 +35,12 @@ export const GIVERS: readonly Mutant[] = [
   },
   {
     name: 'a peer that does not begin to answer is asked for the state for seconds',
-    patches: [{ file: FETCHER, from: ' : BEGIN_MS\n', to: ' : 8 * SILENCE_MS\n' }],
+    patches: [{ file: FETCHER, from: ' : FIRST_RESPONSE_MS\n', to: ' : 8 * SILENCE_MS\n' }],
     hunter: { by: 'story', story: 'a peer that is stopped when it is asked for the state is left soon' },
   },
   {
     name: 'what a peer has given is thrown away when its link closes for a moment',
-    patches: [{ file: FETCHER, from: '? RETURN_MS : 0)', to: '? 0 : 0)' }],
-    hunter: { by: 'test', file: 'consensus/node/silent-givers.test.ts' },
+    patches: [{ file: FETCHER, from: '? RECONNECT_MS : 0)', to: '? 0 : 0)' }],
+    hunter: { by: 'test', file: 'consensus/node/silent-senders.test.ts' },
   },
 ]

@@ -11,9 +11,9 @@ export const INSTALLS: readonly Mutant[] = [
     name: 'an install unites what has executed here with the checkpoint: union instead of replace',
     patches: [
       {
-        file: 'consensus/node/checkpoints/checkpoint-giver.ts',
-        from: '    if (isWhole && contains(executedBy(newest.header), needed)) return',
-        to: '    if (isWhole) return',
+        file: 'consensus/node/checkpoints/checkpoint-sender.ts',
+        from: '    if (hasState && contains(executedBy(newest.header), needed)) return',
+        to: '    if (hasState) return',
       },
       {
         file: 'consensus/node/checkpoints/catch-up.ts',

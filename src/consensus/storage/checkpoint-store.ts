@@ -127,7 +127,7 @@ export class FileCheckpoints implements CheckpointStore {
   }
 
   #receiverOf(origin: CheckpointOrigin, file: RecordFile): ChunkReceiver {
-    const where = `${this.#where}/received from replica ${origin.giver}`
+    const where = `${this.#where}/received from replica ${origin.sender}`
     return new ChunkReceiver(origin, file, where, async () => {
       this.#receiver = null
       await this.#files.removeReceived()

@@ -99,7 +99,7 @@ export interface CheckpointWriter {
 /** Identifies a peer's checkpoint. The same origin always has the same bytes. */
 export interface CheckpointOrigin {
   /** The id of the replica that took it. */
-  readonly giver: number
+  readonly sender: number
   /** Its {@link CheckpointReader.number} there. */
   readonly number: number
 }

@@ -39,14 +39,14 @@ export async function openCheckpoints(directory: string): Promise<CheckpointStor
   }
 }
 
-function nameOf({ giver, number }: CheckpointOrigin): string {
-  return `received-${giver}-${number}`
+function nameOf({ sender, number }: CheckpointOrigin): string {
+  return `received-${sender}-${number}`
 }
 
 /** Returns null if the name is not that of a received checkpoint. */
 function originOf(name: string): CheckpointOrigin | null {
-  const [, giver, number] = /^received-(\d+)-(\d+)$/.exec(name) ?? []
-  return giver === undefined ? null : { giver: Number(giver), number: Number(number) }
+  const [, sender, number] = /^received-(\d+)-(\d+)$/.exec(name) ?? []
+  return sender === undefined ? null : { sender: Number(sender), number: Number(number) }
 }
 
 class Folders implements RecordFiles {

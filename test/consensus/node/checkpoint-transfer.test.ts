@@ -12,7 +12,7 @@ const test = suite('a checkpoint from one replica to another')
 
 test('it arrives whole, with progress, and nothing of it stays on the disk', async () => {
   const world = new World()
-  await world.givers[0]?.take()
+  await world.senders[0]?.take()
   assert.is(world.fetcher.progress, null)
   const progress: number[] = []
   await world.until(() => {
@@ -24,12 +24,12 @@ test('it arrives whole, with progress, and nothing of it stays on the disk', asy
   assert.ok(progress.length > 3 && progress.every((share, i) => share >= (progress[i - 1] ?? 0)), `${progress}`)
   assert.is(world.disk.count, 0)
   assert.is(world.installs, 1)
-  assert.ok((world.givers[0]?.giver.givenBytes ?? 0) > 900_000)
+  assert.ok((world.senders[0]?.sender.sentBytes ?? 0) > 900_000)
 })
 
 test('a slow link keeps a chunk or two at the giver, whatever was asked for', async () => {
   const world = new World()
-  await world.givers[0]?.take()
+  await world.senders[0]?.take()
   world.linkBytes = 10_000
   await world.until(() => world.installed !== null)
   expectInstalled(world)
@@ -39,15 +39,15 @@ test('a slow link keeps a chunk or two at the giver, whatever was asked for', as
 test('a checkpoint that lacks what the asker has executed is not given, and a newer one is wanted', async () => {
   const world = new World()
   world.executed = { prefix: [12, 5, 1], runs: [{ row: 0, first: 20, count: 4 }] }
-  for (const giver of world.givers) await giver.take()
+  for (const sender of world.senders) await sender.take()
   for (let step = 0; step < 200; step++) await world.step()
   assert.is(world.installed, null)
   assert.ok(
-    world.givers.every(({ wanted, giver }) => wanted > 0 && giver.notYet > 0),
+    world.senders.every(({ wanted, sender }) => wanted > 0 && sender.notYet > 0),
     'both were asked',
   )
-  await world.givers[1]?.take()
-  await world.givers[1]?.take()
+  await world.senders[1]?.take()
+  await world.senders[1]?.take()
   await world.until(() => world.installed !== null)
   assert.is(world.installed?.machine?.[0], 3)
 })
@@ -55,11 +55,11 @@ test('a checkpoint that lacks what the asker has executed is not given, and a ne
 test('a checkpoint without what the asker lacks is not given either', async () => {
   const world = new World()
   world.lacking = { row: 0, slot: 15 }
-  for (const giver of world.givers) await giver.take()
+  for (const sender of world.senders) await sender.take()
   for (let step = 0; step < 200; step++) await world.step()
   assert.is(world.installed, null)
-  assert.ok(world.givers.every(({ wanted }) => wanted > 0))
-  await world.givers[0]?.take()
+  assert.ok(world.senders.every(({ wanted }) => wanted > 0))
+  await world.senders[0]?.take()
   await world.until(() => world.installed !== null)
   assert.is(world.installed?.machine?.[0], 2)
 })
@@ -67,12 +67,12 @@ test('a checkpoint without what the asker lacks is not given either', async () =
 test('what has arrived is used after a kill, also when the giver has a newer one by then', async () => {
   const world = new World()
   const size = 8_000_000
-  for (const giver of world.givers) await giver.take(size)
+  for (const sender of world.senders) await sender.take(size)
   world.linkBytes = 200_000
   await world.until(() => (world.fetcher.progress?.receivedBytes ?? 0) > 0.7 * size)
-  const given = () => world.givers.reduce((sum, { giver }) => sum + giver.givenBytes, 0)
+  const given = () => world.senders.reduce((sum, { sender }) => sum + sender.sentBytes, 0)
   const before = given()
-  for (const giver of world.givers) await giver.take(size)
+  for (const sender of world.senders) await sender.take(size)
   world.kill()
   await world.until(() => world.installed !== null)
   assert.is(world.installed?.machine?.[0], 1, 'the one that had begun')
@@ -82,8 +82,8 @@ test('what has arrived is used after a kill, also when the giver has a newer one
 test('a giver that cannot read its checkpoint is passed over, and damage here is fetched again', async () => {
   const world = new World()
   const random = new Random(3)
-  for (const giver of world.givers) await giver.take()
-  for (let i = 0; i < 40; i++) world.givers[0]?.disk.damage(random.next)
+  for (const sender of world.senders) await sender.take()
+  for (let i = 0; i < 40; i++) world.senders[0]?.disk.damage(random.next)
   let damaged = false
   await world.until(() => {
     const { receivedBytes = 0 } = world.fetcher.progress ?? {}
@@ -106,15 +106,15 @@ test('whatever is lost, killed, restarted or taken meanwhile: it ends with a che
     world.executed = { prefix: executedAt(lead).executed, runs: runsOf(0, executedAt(lead).beyond[0] as number[]) }
     for (let step = 0; step < 400 && world.installed === null; step++) {
       await world.step()
-      if (random.chance(0.02)) await random.pick(world.givers).take()
-      if (random.chance(0.02)) random.pick(world.givers).restart()
+      if (random.chance(0.02)) await random.pick(world.senders).take()
+      if (random.chance(0.02)) random.pick(world.senders).restart()
       if (random.chance(0.03)) {
         kills++
         world.kill()
       }
     }
     world.loss = 0
-    for (let taken = 0; taken <= lead; taken++) for (const giver of world.givers) await giver.take()
+    for (let taken = 0; taken <= lead; taken++) for (const sender of world.senders) await sender.take()
     await world.until(() => world.installed !== null)
     expectInstalled(world)
   }
@@ -123,7 +123,7 @@ test('whatever is lost, killed, restarted or taken meanwhile: it ends with a che
 
 test('a chunk of another checkpoint is none of this one', async () => {
   const world = new World()
-  await world.givers[0]?.take()
+  await world.senders[0]?.take()
   world.linkBytes = 20_000
   await world.until(() => (world.fetcher.progress?.receivedBytes ?? 0) > 0)
   for (let chunk = 1; chunk < 9; chunk++) {
@@ -138,10 +138,10 @@ test('a chunk of another checkpoint is none of this one', async () => {
 
 test('a seal that comes twice, or late, does not begin anew', async () => {
   const world = new World()
-  const [giver] = world.givers as [Giver, Giver]
-  await giver.take()
-  await giver.take()
-  const seal = (giver.store.latest() as CheckpointReader).seal
+  const [sender] = world.senders as [Giver, Giver]
+  await sender.take()
+  await sender.take()
+  const seal = (sender.store.latest() as CheckpointReader).seal
   world.linkBytes = 20_000
   let most = 0
   await world.until(() => {
@@ -158,38 +158,38 @@ test('a seal that comes twice, or late, does not begin anew', async () => {
 
 test('one that arrived before a restart is not installed if more has executed here since', async () => {
   const world = new World()
-  for (const giver of world.givers) await giver.take()
+  for (const sender of world.senders) await sender.take()
   await world.until(() => (world.fetcher.progress?.receivedBytes ?? 0) > 800_000)
   world.executed = { prefix: [12, 5, 1], runs: [] }
   world.kill()
   for (let step = 0; step < 100; step++) await world.step()
   assert.is(world.installed, null)
-  for (const giver of world.givers) await giver.take()
+  for (const sender of world.senders) await sender.take()
   await world.until(() => world.installed !== null)
   assert.is(world.installed?.machine?.[0], 2)
 })
 
 test('a giver keeps two checkpoints for their askers at most, and for a time only', async () => {
   const world = new World()
-  const [giver] = world.givers as [Giver, Giver]
+  const [sender] = world.senders as [Giver, Giver]
   const needed = { lacking: world.lacking, executed: world.executed }
   const ask = { type: MessageType.checkpointAsk, epoch: 0, ...needed, number: 0, chunk: 0, count: 1 }
   for (let row = 1; row <= 5; row++) {
-    await giver.take()
-    giver.giver.receive(row, ask, plus(needed.executed, needed.lacking), 0)
+    await sender.take()
+    sender.sender.receive(row, ask, plus(needed.executed, needed.lacking), 0)
     for (let turn = 0; turn < 5; turn++) await nextTurn()
-    assert.ok(giver.disk.count <= 2, `${giver.disk.count} checkpoints after ${row} askers`)
+    assert.ok(sender.disk.count <= 2, `${sender.disk.count} checkpoints after ${row} askers`)
   }
-  await giver.take()
-  await giver.take()
-  giver.giver.poll(60_000)
+  await sender.take()
+  await sender.take()
+  sender.sender.poll(60_000)
   for (let turn = 0; turn < 5; turn++) await nextTurn()
-  assert.is(giver.disk.count, 1)
+  assert.is(sender.disk.count, 1)
 })
 
 test('it ends without one when the replica is not behind any more', async () => {
   const world = new World()
-  await world.givers[0]?.take()
+  await world.senders[0]?.take()
   world.linkBytes = 20_000
   await world.until(() => (world.fetcher.progress?.receivedBytes ?? 0) > 0)
   world.behind = false
@@ -201,7 +201,7 @@ test('it ends without one when the replica is not behind any more', async () => 
 
 test('what has arrived is used, although its giver is gone when the last chunk comes', async () => {
   const world = new World()
-  await world.givers[0]?.take(8_000_000)
+  await world.senders[0]?.take(8_000_000)
   world.linkBytes = 400_000
   world.up = [1]
   await world.until(() => (world.fetcher.progress?.receivedBytes ?? 0) > 7_999_000)

@@ -1,6 +1,6 @@
 import * as assert from 'uvu/assert'
 import { CheckpointFetcher } from '../../../src/consensus/node/checkpoints/checkpoint-fetcher.ts'
-import { CheckpointGiver, executedBy } from '../../../src/consensus/node/checkpoints/checkpoint-giver.ts'
+import { CheckpointSender, executedBy } from '../../../src/consensus/node/checkpoints/checkpoint-sender.ts'
 import { SILENT } from '../../../src/consensus/node/logger.ts'
 import { contains, type Executed, plus } from '../../../src/consensus/protocol/executed.ts'
 import { type CheckpointMessage, MessageType } from '../../../src/consensus/protocol/messages.ts'
@@ -22,7 +22,7 @@ export function imageAt(n: number, size = 900_000): Image {
 export class Giver {
   readonly disk = new MemoryCheckpoints({ schedule: (written) => setImmediate(written) })
   store: CheckpointStore
-  giver: CheckpointGiver
+  sender: CheckpointSender
   taken = 0
   wanted = 0
   /** How much it says is written of the checkpoint that an asker waits for. */
@@ -36,7 +36,7 @@ export class Giver {
     this.#world = world
     this.#row = row
     this.store = this.disk.open()
-    this.giver = this.#make()
+    this.sender = this.#make()
   }
 
   async take(size?: number): Promise<void> {
@@ -47,11 +47,11 @@ export class Giver {
   restart(): void {
     this.disk.crash()
     this.store = this.disk.open()
-    this.giver = this.#make()
+    this.sender = this.#make()
   }
 
-  #make(): CheckpointGiver {
-    return new CheckpointGiver({
+  #make(): CheckpointSender {
+    return new CheckpointSender({
       store: this.store,
       epoch: 0,
       logger: SILENT,
@@ -68,7 +68,7 @@ export class Giver {
 
 /** Replica 0 fetches from the others. */
 export class World {
-  readonly givers: Giver[] = [new Giver(this, 1), new Giver(this, 2)]
+  readonly senders: Giver[] = [new Giver(this, 1), new Giver(this, 2)]
   readonly disk = new MemoryCheckpoints({ schedule: (written) => setImmediate(written) })
   store: CheckpointStore
   fetcher: CheckpointFetcher
@@ -129,10 +129,10 @@ export class World {
   async step(): Promise<void> {
     this.nowMs += POLL_MS
     this.fetcher.poll(this.nowMs, this.behind)
-    for (const { giver, stopped } of this.givers) {
+    for (const { sender, stopped } of this.senders) {
       if (stopped) continue
-      giver.poll(this.nowMs)
-      giver.background()
+      sender.poll(this.nowMs)
+      sender.background()
     }
     const inFlight = this.#inFlight
     this.#inFlight = []
@@ -165,8 +165,8 @@ export class World {
     if (!this.up.includes(from + to)) return
     if (message.type === MessageType.checkpointChunk) this.arrivedBytes += message.bytes.length
     if (message.type !== MessageType.checkpointAsk) return this.fetcher.receive(from, message)
-    const { giver, stopped } = this.givers[to - 1] as Giver
-    if (!stopped) giver.receive(from, message, plus(message.executed, message.lacking), this.nowMs)
+    const { sender, stopped } = this.senders[to - 1] as Giver
+    if (!stopped) sender.receive(from, message, plus(message.executed, message.lacking), this.nowMs)
   }
 
   #make(): CheckpointFetcher {
@@ -175,7 +175,7 @@ export class World {
       epoch: 0,
       logger: SILENT,
       send: (row, message) => this.send(0, row, message),
-      givers: () => this.up,
+      senders: () => this.up,
       needed: () => ({ lacking: this.lacking, executed: this.executed }),
       isUseful: (header) => contains(executedBy(header), plus(this.executed, this.lacking)),
       hasSpace: () => true,

@@ -15,8 +15,8 @@ async function checkpointOf(image: Image, of = header(1)): Promise<CheckpointRea
   return store.latest() as CheckpointReader
 }
 
-async function receiveRest(receiver: CheckpointReceiver, giver: CheckpointReader, upTo = giver.chunkCount) {
-  while (receiver.received < upTo) await receiver.append(giver.chunk(receiver.received))
+async function receiveRest(receiver: CheckpointReceiver, sender: CheckpointReader, upTo = sender.chunkCount) {
+  while (receiver.received < upTo) await receiver.append(sender.chunk(receiver.received))
 }
 
 /** What every checkpoint store promises of one that comes from a peer. */
@@ -24,13 +24,13 @@ export function receivingTests(test: Test): void {
   test('a checkpoint of a peer is received chunk by chunk, and is not the latest', async (subject) => {
     const random = new Random(freshSeed())
     const image = { machine: bytes(random, 3_000_000), core: text('core'), none: new Uint8Array(0) }
-    const giver = await checkpointOf(image, header(77))
+    const sender = await checkpointOf(image, header(77))
     const store = await subject.open()
     assert.is(store.received(), null)
-    const receiver = await store.receive({ giver: 2, number: giver.number }, giver.seal)
+    const receiver = await store.receive({ sender: 2, number: sender.number }, sender.seal)
     assert.equal(receiver.header, header(77))
-    assert.equal([receiver.received, receiver.chunkCount, receiver.bytes], [0, giver.chunkCount, 3_000_004])
-    await receiveRest(receiver, giver)
+    assert.equal([receiver.received, receiver.chunkCount, receiver.bytes], [0, sender.chunkCount, 3_000_004])
+    await receiveRest(receiver, sender)
     const reader = receiver.read()
     same(imageOf(reader), image, 'received')
     reader.close()
@@ -46,23 +46,23 @@ export function receivingTests(test: Test): void {
     const seed = freshSeed()
     const random = new Random(seed)
     const image = { machine: bytes(random, 6_000_000), sessions: bytes(random, 300_000) }
-    const giver = await checkpointOf(image)
+    const sender = await checkpointOf(image)
     let store = await subject.open()
-    const origin = { giver: 0, number: giver.number }
-    let receiver = await store.receive(origin, giver.seal)
-    for (let upTo = 0; upTo < giver.chunkCount; upTo += 1 + random.below(16)) {
-      await receiveRest(receiver, giver, upTo)
+    const origin = { sender: 0, number: sender.number }
+    let receiver = await store.receive(origin, sender.seal)
+    for (let upTo = 0; upTo < sender.chunkCount; upTo += 1 + random.below(16)) {
+      await receiveRest(receiver, sender, upTo)
       const before = receiver.received
       if (random.chance(0.5)) await subject.crash(store)
       else await store.close()
       store = await subject.open()
       const again = store.received()
-      if (again === null) receiver = await store.receive(origin, giver.seal)
+      if (again === null) receiver = await store.receive(origin, sender.seal)
       else receiver = again
       assert.ok(receiver.received <= before && receiver.received >= before - 32, `${before}, seed ${seed}`)
       assert.equal(receiver.origin, origin)
     }
-    await receiveRest(receiver, giver)
+    await receiveRest(receiver, sender)
     await store.close()
     store = await subject.open()
     const whole = store.received() as CheckpointReceiver
@@ -75,11 +75,11 @@ export function receivingTests(test: Test): void {
     const store = await subject.open()
     const first = await checkpointOf({ machine: new Uint8Array(2_000_000) })
     const second = await checkpointOf({ machine: text('second') }, header(2))
-    const old = await store.receive({ giver: 1, number: 5 }, first.seal)
+    const old = await store.receive({ sender: 1, number: 5 }, first.seal)
     await receiveRest(old, first, 9)
     await take(store, { machine: text('own') })
     assert.is(store.received()?.received, 9)
-    const receiver = await store.receive({ giver: 2, number: 5 }, second.seal)
+    const receiver = await store.receive({ sender: 2, number: 5 }, second.seal)
     await rejects(old.append(first.chunk(9)), 'closed')
     await receiveRest(receiver, second)
     assert.equal(imageOf(receiver.read()), { machine: text('second') })
@@ -90,32 +90,32 @@ export function receivingTests(test: Test): void {
 
   test('what is no seal, or no chunk of the checkpoint, is refused', async (subject) => {
     const store = await subject.open()
-    const giver = await checkpointOf({ machine: new Uint8Array(200_000) })
-    const flipped = giver.seal.slice()
+    const sender = await checkpointOf({ machine: new Uint8Array(200_000) })
+    const flipped = sender.seal.slice()
     flipped[20] = (flipped[20] as number) ^ 1
-    await rejects(store.receive({ giver: 1, number: 1 }, flipped), 'malformed')
-    await rejects(store.receive({ giver: 1, number: 1 }, new Uint8Array(0)), 'malformed')
-    const receiver = await store.receive({ giver: 1, number: 1 }, giver.seal)
+    await rejects(store.receive({ sender: 1, number: 1 }, flipped), 'malformed')
+    await rejects(store.receive({ sender: 1, number: 1 }, new Uint8Array(0)), 'malformed')
+    const receiver = await store.receive({ sender: 1, number: 1 }, sender.seal)
     await rejects(receiver.append(new Uint8Array(0)), 'malformed')
     await rejects(receiver.append(new Uint8Array(1 << 20)), 'malformed')
-    await receiveRest(receiver, giver)
-    await rejects(receiver.append(giver.chunk(0)), 'malformed')
+    await receiveRest(receiver, sender)
+    await rejects(receiver.append(sender.chunk(0)), 'malformed')
     await store.close()
-    await rejects(receiver.append(giver.chunk(0)), 'closed')
+    await rejects(receiver.append(sender.chunk(0)), 'closed')
   })
 
   test('a disk that fails while it is received is reported', async (subject) => {
     if (subject.breakDisk === undefined) return
     const store = await subject.open()
-    const giver = await checkpointOf({ machine: new Uint8Array(5_000_000) })
+    const sender = await checkpointOf({ machine: new Uint8Array(5_000_000) })
     subject.breakDisk(true)
-    await rejects(store.receive({ giver: 1, number: 1 }, giver.seal), 'storage')
+    await rejects(store.receive({ sender: 1, number: 1 }, sender.seal), 'storage')
     assert.is(store.received(), null)
     subject.breakDisk(false)
-    const receiver = await store.receive({ giver: 1, number: 1 }, giver.seal)
-    await receiveRest(receiver, giver, 3)
+    const receiver = await store.receive({ sender: 1, number: 1 }, sender.seal)
+    await receiveRest(receiver, sender, 3)
     subject.breakDisk(true)
-    await rejects(receiveRest(receiver, giver), 'storage')
+    await rejects(receiveRest(receiver, sender), 'storage')
     await receiver.discard()
     subject.breakDisk(false)
     assert.is(subject.count(), 0)

@@ -10,7 +10,7 @@ import type { CheckpointReader, CheckpointReceiver, CheckpointStore } from '../.
 import type { MemberIdentity } from '../../transport/transport.ts'
 import type { PartOptions, TurnPart } from '../turn-part.ts'
 import { CheckpointFetcher } from './checkpoint-fetcher.ts'
-import { CheckpointGiver, executedBy } from './checkpoint-giver.ts'
+import { CheckpointSender, executedBy } from './checkpoint-sender.ts'
 import type { Checkpointer } from './checkpointer.ts'
 import { inSlices } from './slices.ts'
 
@@ -27,7 +27,7 @@ export interface CatchUpOptions extends PartOptions {
     add(messages: readonly { readonly to: number; readonly message: CheckpointMessage }[]): void
     unsentBytes(row: number): number
   }
-  readonly listener: { asked(peer: number, ask: CheckpointAsk): void; jumps(): void }
+  readonly listener: { asked(peer: number, ask: CheckpointAsk): void; skipsAhead(): void }
   readonly readiness: { restart(): void }
   readonly watches: { restart(): void }
   readonly proposals: { executedElsewhere(slot: number): void }
@@ -40,7 +40,7 @@ export interface CatchUpOptions extends PartOptions {
  */
 export class CatchUp implements TurnPart {
   readonly #options: CatchUpOptions
-  readonly #giver: CheckpointGiver
+  readonly #sender: CheckpointSender
   readonly #fetcher: CheckpointFetcher
   /** Chunks that peers requested are still unsent, so turns must call this part. */
   hasWork = false
@@ -58,7 +58,7 @@ export class CatchUp implements TurnPart {
       frames.add([{ to, message }])
       arm()
     }
-    this.#giver = new CheckpointGiver({
+    this.#sender = new CheckpointSender({
       store,
       epoch,
       logger,
@@ -78,7 +78,7 @@ export class CatchUp implements TurnPart {
       logger,
       send,
       failed: options.failed,
-      givers: () => core.peersWithCheckpoint.filter((row) => core.alive(row)),
+      senders: () => core.peersWithCheckpoint.filter((row) => core.alive(row)),
       needed: (row) => {
         const lacking = core.lackingFrom(row)
         return lacking === null ? null : { lacking, executed: coarse(this.#executed, MAX_RUNS) }
@@ -101,16 +101,16 @@ export class CatchUp implements TurnPart {
   }
 
   get dueMs(): number {
-    return this.#giver.busy || this.#options.executor.paused ? 0 : Number.POSITIVE_INFINITY
+    return this.#sender.busy || this.#options.executor.paused ? 0 : Number.POSITIVE_INFINITY
   }
 
   get metrics() {
     const { progress } = this.#fetcher
-    const { givenBytes, notYet } = this.#giver
+    const { sentBytes, notYet } = this.#sender
     const { receivedBytes = 0, bytes = 0, remainingMs = null } = progress ?? {}
     return {
       checkpointsInstalled: this.#installed,
-      checkpointGivenBytes: givenBytes,
+      checkpointGivenBytes: sentBytes,
       checkpointsNotYet: notYet,
       fetchedBytes: receivedBytes,
       fetchBytes: bytes,
@@ -119,15 +119,15 @@ export class CatchUp implements TurnPart {
   }
 
   receive(row: number, message: CheckpointMessage): void {
-    if (message.type === MessageType.checkpointAsk) this.#give(row, message)
+    if (message.type === MessageType.checkpointAsk) this.#onRequest(row, message)
     else this.#fetcher.receive(row, message)
   }
 
-  #give(row: number, ask: CheckpointAsk): void {
+  #onRequest(row: number, ask: CheckpointAsk): void {
     const { identity, listener } = this.#options
     listener.asked((identity.members.members[row] as MemberInfo).id, ask)
-    this.#giver.receive(row, ask, plus(ask.executed, ask.lacking), this.#options.clock.now())
-    this.hasWork = this.#giver.busy
+    this.#sender.receive(row, ask, plus(ask.executed, ask.lacking), this.#options.clock.now())
+    this.hasWork = this.#sender.busy
   }
 
   /** The link to the peer has closed. */
@@ -137,13 +137,13 @@ export class CatchUp implements TurnPart {
 
   /** Runs after the frames of a turn are sent, so checkpoint chunks leave with the next turn. */
   background(): void {
-    this.#giver.background()
-    this.hasWork = this.#giver.busy
+    this.#sender.background()
+    this.hasWork = this.#sender.busy
   }
 
   poll(nowMs: number): void {
     const { executor } = this.#options
-    this.#giver.poll(nowMs)
+    this.#sender.poll(nowMs)
     const isBehind = this.#isBehind
     if (isBehind) this.#hold(true)
     // The request includes the executed set, so a component in progress must finish first.
@@ -159,7 +159,7 @@ export class CatchUp implements TurnPart {
     executor.paused = held
     if (!held) return arm()
     readiness.restart()
-    listener.jumps()
+    listener.skipsAhead()
   }
 
   /** The peers are in a later epoch: stops fetching checkpoints of this one. */
@@ -169,7 +169,7 @@ export class CatchUp implements TurnPart {
 
   stop(): void {
     this.#stopped = true
-    this.#giver.stop()
+    this.#sender.stop()
   }
 
   get #isBehind(): boolean {

@@ -13,24 +13,24 @@ import type { Logger } from '../logger.ts'
 const WINDOW = 16
 
 /** If a peer has not responded by then, the next one is asked too. The first to respond becomes the sender. */
-const BEGIN_MS = 500
+const FIRST_RESPONSE_MS = 500
 
 /** A sender that stalls for this long is asked again. After `MAX_SILENCES` retries, another peer is asked. */
 const SILENCE_MS = 1000
 const MAX_SILENCES = 2
 
 /** On links where a chunk takes longer than that, the timeout grows by up to this factor. */
-const MOST_PATIENCE = 16
+const MAX_TIMEOUT_FACTOR = 16
 
 /** How long to wait for a closed link to reconnect, in order to keep a partly fetched checkpoint. */
-const RETURN_MS = 500
+const RECONNECT_MS = 500
 
 /** The retry delays after a peer had no recent enough checkpoint, and after a local disk error. */
 const NOT_YET_MS = 500
 const REFUSED_MS = 10_000
 
 /** The interval between progress log lines. */
-const TELL_MS = 5000
+const LOG_INTERVAL_MS = 5000
 
 interface FetchProgress {
   readonly receivedBytes: number
@@ -47,7 +47,7 @@ export interface FetcherOptions {
   readonly logger: Logger
   readonly send: (row: number, message: CheckpointMessage) => void
   /** The rows of the peers that are up and may have a checkpoint. */
-  readonly givers: () => readonly number[]
+  readonly senders: () => readonly number[]
   /** What the checkpoint of the peer in the row must contain; null if it need not be asked. */
   readonly needed: (row: number) => Needed | null
   readonly isUseful: (header: CheckpointHeader) => boolean
@@ -82,16 +82,16 @@ export class CheckpointFetcher {
   readonly #retried = new Set<number>()
   /** A disk write or the installation is in progress. */
   #busy = false
-  #heardMs = 0
+  #lastActivityMs = 0
   /** Whether the current peer has started to send. */
   #begun = false
   #silences = 0
   /** The factor by which the timeout for a stalled sender is extended. */
-  #patience = 1
+  #timeoutFactor = 1
   /** The last peer that had no checkpoint yet, and its write progress; null once a peer is sending. */
-  #writes: { readonly row: number; readonly percent: number } | null = null
+  #awaitedWriter: { readonly row: number; readonly percent: number } | null = null
   #askAtMs = 0
-  #toldMs = Number.NEGATIVE_INFINITY
+  #loggedMs = Number.NEGATIVE_INFINITY
   /** When the transfer started or resumed, and how many chunks had been received by then. */
   #since = { ms: 0, received: 0 }
   #nowMs = 0
@@ -105,26 +105,26 @@ export class CheckpointFetcher {
     const receiver = this.#receiver
     if (!this.active || receiver === null) return null
     const { received, chunkCount, bytes } = receiver
-    const come = received - this.#since.received
-    const remainingMs = come === 0 ? null : ((chunkCount - received) * (this.#nowMs - this.#since.ms)) / come
+    const newChunks = received - this.#since.received
+    const remainingMs = newChunks === 0 ? null : ((chunkCount - received) * (this.#nowMs - this.#since.ms)) / newChunks
     return { receivedBytes: chunkCount === 0 ? 0 : Math.round((received / chunkCount) * bytes), bytes, remainingMs }
   }
 
   /** Describes what this replica is waiting for; null if there is no fetch. */
   get waitsFor(): string | null {
     if (!this.active) return null
-    const { givers, idOf } = this.#options
+    const { senders, idOf } = this.#options
     const receiver = this.#receiver
     if (receiver !== null && (this.#begun || receiver.received === receiver.chunkCount)) {
-      const progress = inWords(this.progress as FetchProgress)
-      return `fetching a checkpoint from replica ${receiver.origin.giver} (${progress})`
+      const progress = formatProgress(this.progress as FetchProgress)
+      return `fetching a checkpoint from replica ${receiver.origin.sender} (${progress})`
     }
-    if (this.#writes !== null) {
-      const { row, percent } = this.#writes
+    if (this.#awaitedWriter !== null) {
+      const { row, percent } = this.#awaitedWriter
       return `waiting for replica ${idOf(row)} to write a checkpoint (${percent} %)`
     }
     if (this.#row >= 0) return `requesting a checkpoint from replica ${idOf(this.#row)}`
-    return givers().length === 0 ? 'no replica that has a checkpoint is connected' : 'a checkpoint is needed'
+    return senders().length === 0 ? 'no replica that has a checkpoint is connected' : 'a checkpoint is needed'
   }
 
   /**
@@ -142,12 +142,12 @@ export class CheckpointFetcher {
     // A chunk may have arrived between the last write and the end of that work.
     if (this.#canWrite) return this.#work(() => this.#write())
     if (this.#row < 0 && nowMs >= this.#askAtMs) this.#choose()
-    else if (this.#row >= 0 && nowMs - this.#heardMs > this.#mostSilentMs) this.#onSilence()
-    this.#tell()
+    else if (this.#row >= 0 && nowMs - this.#lastActivityMs > this.#timeoutMs) this.#onSilence()
+    this.#logProgress()
   }
 
-  get #mostSilentMs(): number {
-    return this.#begun ? SILENCE_MS * this.#patience : BEGIN_MS
+  get #timeoutMs(): number {
+    return this.#begun ? SILENCE_MS * this.#timeoutFactor : FIRST_RESPONSE_MS
   }
 
   /** The first chunk that has not arrived. */
@@ -165,7 +165,7 @@ export class CheckpointFetcher {
   /** The link to the peer has closed. The next peer is asked, unless this one reconnects in time. */
   down(row: number): void {
     if (row !== this.#row) return
-    this.#leave(this.#hasBegunWith(row) && this.#next > 1 ? RETURN_MS : 0)
+    this.#switchPeer(this.#hasBegunWith(row) && this.#next > 1 ? RECONNECT_MS : 0)
     this.#lastRow = row - 1
   }
 
@@ -177,7 +177,7 @@ export class CheckpointFetcher {
       if (!this.#isLate(row, message)) return
       this.#row = this.#lastRow = row
     }
-    this.#heard()
+    this.#markActivity()
     if (chunk === 0) return this.#onSeal(number, bytes)
     if (this.#hasBegunWith(row) && number === this.#receiver?.origin.number) this.#onChunk(chunk, bytes)
   }
@@ -186,7 +186,7 @@ export class CheckpointFetcher {
   #onChunk(chunk: number, bytes: Uint8Array): void {
     if (chunk < this.#next) {
       // A second copy of a retried chunk shows that the link was slow, and had lost nothing.
-      if (this.#retried.delete(chunk)) this.#bePatient()
+      if (this.#retried.delete(chunk)) this.#extendTimeout()
       return
     }
     if (chunk >= this.#asked) return
@@ -197,36 +197,36 @@ export class CheckpointFetcher {
 
   #onNotYet(row: number, { percent }: NotYet): void {
     if (row !== this.#row) return
-    this.#writes = { row, percent }
-    this.#leave(NOT_YET_MS)
+    this.#awaitedWriter = { row, percent }
+    this.#switchPeer(NOT_YET_MS)
   }
 
   /** Whether this is a late response from a peer that was asked earlier, while no other peer has started to send. */
   #isLate(row: number, { number, chunk }: CheckpointChunk): boolean {
-    if (this.#begun || this.#busy || !this.#options.givers().includes(row)) return false
-    const goesOn = this.#hasBegunWith(row) && number === this.#receiver?.origin.number
-    return chunk === (goesOn ? this.#next : 0)
+    if (this.#begun || this.#busy || !this.#options.senders().includes(row)) return false
+    const resumes = this.#hasBegunWith(row) && number === this.#receiver?.origin.number
+    return chunk === (resumes ? this.#next : 0)
   }
 
   /** Whether the chunks received so far came from this peer. */
   #hasBegunWith(row: number): boolean {
-    return this.#receiver !== null && this.#receiver.origin.giver === this.#options.idOf(row)
+    return this.#receiver !== null && this.#receiver.origin.sender === this.#options.idOf(row)
   }
 
-  #bePatient(): void {
-    this.#patience = Math.min(2 * this.#patience, MOST_PATIENCE)
+  #extendTimeout(): void {
+    this.#timeoutFactor = Math.min(2 * this.#timeoutFactor, MAX_TIMEOUT_FACTOR)
   }
 
   #begin(): void {
-    const { logger, givers, idOf, store } = this.#options
-    logger.warn({ peers: givers().map(idOf) }, 'replica is behind; fetching a checkpoint from a peer')
+    const { logger, senders, idOf, store } = this.#options
+    logger.warn({ peers: senders().map(idOf) }, 'replica is behind; fetching a checkpoint from a peer')
     this.active = true
-    this.#patience = 1
-    this.#writes = null
+    this.#timeoutFactor = 1
+    this.#awaitedWriter = null
     this.#receiver = store.received()
     // The peer whose checkpoint began to arrive before a restart comes first.
-    const origin = this.#receiver?.origin.giver
-    this.#lastRow = (givers().find((row) => idOf(row) === origin) ?? 0) - 1
+    const origin = this.#receiver?.origin.sender
+    this.#lastRow = (senders().find((row) => idOf(row) === origin) ?? 0) - 1
     this.#askAtMs = this.#nowMs
   }
 
@@ -251,8 +251,8 @@ export class CheckpointFetcher {
   }
 
   #choose(): void {
-    const inOrder = [...this.#options.givers()].sort((a, b) => a - b)
-    const row = inOrder.find((giver) => giver > this.#lastRow) ?? inOrder[0]
+    const inOrder = [...this.#options.senders()].sort((a, b) => a - b)
+    const row = inOrder.find((sender) => sender > this.#lastRow) ?? inOrder[0]
     if (row !== undefined) this.#ask(row)
   }
 
@@ -265,7 +265,7 @@ export class CheckpointFetcher {
   }
 
   #restart(): void {
-    this.#heardMs = this.#nowMs
+    this.#lastActivityMs = this.#nowMs
     const receiver = this.#receiver
     if (receiver === null || !this.#hasBegunWith(this.#row)) return this.#send(0, 0, 1)
     this.#asked = this.#next
@@ -286,12 +286,12 @@ export class CheckpointFetcher {
   #send(number: number, chunk: number, count: number): void {
     const { epoch, send } = this.#options
     const needed = this.#options.needed(this.#row)
-    if (needed === null) return this.#leave(0)
+    if (needed === null) return this.#switchPeer(0)
     send(this.#row, { type: MessageType.checkpointAsk, epoch, ...needed, number, chunk, count })
   }
 
-  #heard(): void {
-    this.#heardMs = this.#nowMs
+  #markActivity(): void {
+    this.#lastActivityMs = this.#nowMs
     this.#silences = 0
   }
 
@@ -300,12 +300,12 @@ export class CheckpointFetcher {
       this.#retried.add(this.#next)
       return this.#restart()
     }
-    if (this.#begun) this.#bePatient()
-    this.#leave(0)
+    if (this.#begun) this.#extendTimeout()
+    this.#switchPeer(0)
   }
 
   /** Switches to another peer after `ms`. Received chunks are kept. */
-  #leave(ms: number): void {
+  #switchPeer(ms: number): void {
     this.#row = -1
     this.#begun = false
     this.#askAtMs = this.#nowMs + ms
@@ -313,18 +313,18 @@ export class CheckpointFetcher {
 
   #onSeal(number: number, seal: Uint8Array): void {
     if (this.#busy) return
-    const giver = this.#options.idOf(this.#row)
+    const sender = this.#options.idOf(this.#row)
     const { origin } = this.#receiver ?? {}
     // A duplicate or stale seal: checkpoint numbers only increase.
-    if (origin?.giver === giver && number <= origin.number) return
+    if (origin?.sender === sender && number <= origin.number) return
     this.#begun = true
-    this.#writes = null
+    this.#awaitedWriter = null
     this.#work(async () => {
       this.#detach()
-      this.#receiver = await this.#options.store.receive({ giver, number }, seal)
+      this.#receiver = await this.#options.store.receive({ sender, number }, seal)
       // Space is needed for the received chunks, and then for a local checkpoint.
       if (!this.#options.hasSpace(2 * this.#receiver.bytes)) throw noSpace(this.#receiver.bytes)
-      if (!this.#options.isUseful(this.#receiver.header)) this.#leave(NOT_YET_MS)
+      if (!this.#options.isUseful(this.#receiver.header)) this.#switchPeer(NOT_YET_MS)
       else if (this.#row >= 0) this.#restart()
     })
   }
@@ -334,7 +334,7 @@ export class CheckpointFetcher {
     for (let chunk = receiver.received + 1; this.#unwritten.has(chunk); chunk++) {
       await receiver.append(this.#unwritten.get(chunk) as Uint8Array)
       this.#unwritten.delete(chunk)
-      this.#heard()
+      this.#markActivity()
       if (this.#row >= 0) this.#askMore()
     }
   }
@@ -343,7 +343,7 @@ export class CheckpointFetcher {
     const { isUseful, install, logger } = this.#options
     if (!isUseful(receiver.header)) {
       await this.#drop(receiver)
-      return this.#leave(NOT_YET_MS)
+      return this.#switchPeer(NOT_YET_MS)
     }
     await install(receiver)
     logger.info({ bytes: receiver.bytes }, 'installed checkpoint from peer')
@@ -362,7 +362,7 @@ export class CheckpointFetcher {
       .catch((error: unknown) => this.#onError(error as Error))
       .finally(() => {
         this.#busy = false
-        this.#heardMs = this.#nowMs
+        this.#lastActivityMs = this.#nowMs
       })
   }
 
@@ -374,13 +374,13 @@ export class CheckpointFetcher {
     if (!isForeign && code !== ErrorCode.storage) return failed(error)
     logger.error({ error: error.message }, 'failed to fetch checkpoint from peer; will retry')
     if (this.#receiver !== null) await this.#drop(this.#receiver)
-    this.#leave(isForeign ? 0 : REFUSED_MS)
+    this.#switchPeer(isForeign ? 0 : REFUSED_MS)
   }
 
-  #tell(): void {
+  #logProgress(): void {
     const { waitsFor, progress } = this
-    if (waitsFor === null || this.#nowMs - this.#toldMs < TELL_MS) return
-    this.#toldMs = this.#nowMs
+    if (waitsFor === null || this.#nowMs - this.#loggedMs < LOG_INTERVAL_MS) return
+    this.#loggedMs = this.#nowMs
     this.#options.logger.info({ ...progress }, waitsFor)
   }
 }
@@ -389,7 +389,7 @@ function noSpace(bytes: number): EpaxosError {
   return new EpaxosError(ErrorCode.storage, `not enough disk space for a peer's checkpoint of ${bytes} bytes`)
 }
 
-function inWords({ receivedBytes, bytes, remainingMs }: FetchProgress): string {
+function formatProgress({ receivedBytes, bytes, remainingMs }: FetchProgress): string {
   const percent = bytes === 0 ? 100 : Math.floor((100 * receivedBytes) / bytes)
   const size = `${percent} % of ${(bytes / 1e6).toFixed(1)} MB`
   return remainingMs === null ? size : `${size}, ${Math.ceil(remainingMs / 1000)} s left`

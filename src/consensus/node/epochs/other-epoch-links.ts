@@ -14,7 +14,7 @@ import {
 import type { CheckpointHeader, CheckpointReader, CheckpointStore } from '../../storage/checkpoints.ts'
 import type { Claim, Transport } from '../../transport/transport.ts'
 import { CheckpointFetcher, type Needed } from '../checkpoints/checkpoint-fetcher.ts'
-import { CheckpointGiver } from '../checkpoints/checkpoint-giver.ts'
+import { CheckpointSender } from '../checkpoints/checkpoint-sender.ts'
 import type { Clock } from '../clock.ts'
 import type { Logger } from '../logger.ts'
 
@@ -75,7 +75,7 @@ interface Later {
  */
 export class OtherEpochLinks {
   readonly #options: OtherEpochLinksOptions
-  readonly #sender: CheckpointGiver
+  readonly #sender: CheckpointSender
   /** By peer, while it may be sent to: what it said of itself. */
   readonly #peers = new Map<number, Claim>()
   #later: Later | null = null
@@ -89,7 +89,7 @@ export class OtherEpochLinks {
   constructor(options: OtherEpochLinksOptions) {
     const { store, epoch, logger, transport } = options
     this.#options = options
-    this.#sender = new CheckpointGiver({
+    this.#sender = new CheckpointSender({
       store,
       epoch,
       logger,
@@ -185,7 +185,7 @@ export class OtherEpochLinks {
       failed,
       needed: () => ANY_CHECKPOINT,
       send: (peer, message) => this.send(peer, message),
-      givers: () => [...this.#peers].filter(([, claim]) => claim.epoch === epoch).map(([peer]) => peer),
+      senders: () => [...this.#peers].filter(([, claim]) => claim.epoch === epoch).map(([peer]) => peer),
       isUseful: (header: CheckpointHeader) => header.epoch === epoch,
       idOf: (peer) => peer,
       install: async (checkpoint) => {

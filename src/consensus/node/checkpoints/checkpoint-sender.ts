@@ -6,15 +6,15 @@ import type { Logger } from '../logger.ts'
 import type { TurnPart } from '../turn-part.ts'
 
 /** How many checkpoints stay pinned for receivers even if newer ones exist. Each takes disk space. */
-const MAX_KEPT = 2
+const MAX_PINNED = 2
 
 /** A checkpoint is unpinned after this long without a request. */
-const KEPT_MS = 30_000
+const PINNED_MS = 30_000
 
 /** No chunk is read for a link with more unsent bytes than this, so at most two chunks queue there. */
 const LINK_BYTES = 64 << 10
 
-export interface GiverOptions {
+export interface SenderOptions {
   readonly store: CheckpointStore
   readonly epoch: number
   readonly logger: Logger
@@ -28,7 +28,7 @@ export interface GiverOptions {
 }
 
 /** The chunks that a peer has requested and not yet received. Chunk 0 is the seal. */
-interface Request {
+interface ChunkRequest {
   readonly reader: CheckpointReader
   next: number
   end: number
@@ -39,17 +39,17 @@ interface Request {
  * and each turn reads and sends one chunk per peer, if its link has capacity. A slow peer therefore costs only a few
  * words of memory, plus the disk space of an older checkpoint.
  */
-export class CheckpointGiver implements TurnPart {
-  readonly #options: GiverOptions
-  readonly #requests = new Map<number, Request>()
+export class CheckpointSender implements TurnPart {
+  readonly #options: SenderOptions
+  readonly #requests = new Map<number, ChunkRequest>()
   /** The pinned checkpoints by number, least recently requested first. */
-  readonly #kept = new Map<number, { readonly reader: CheckpointReader; askedMs: number }>()
+  readonly #pinned = new Map<number, { readonly reader: CheckpointReader; requestedMs: number }>()
   /** The bytes sent since the start. */
-  givenBytes = 0
+  sentBytes = 0
   /** The requests deferred with NotYet since the start. */
   notYet = 0
 
-  constructor(options: GiverOptions) {
+  constructor(options: SenderOptions) {
     this.#options = options
   }
 
@@ -60,14 +60,14 @@ export class CheckpointGiver implements TurnPart {
 
   /** Whether a checkpoint is still pinned because a peer may request more of it. */
   get isOpen(): boolean {
-    return this.busy || this.#kept.size > 0
+    return this.busy || this.#pinned.size > 0
   }
 
   /** @param needed what must be in the checkpoint */
   receive(row: number, ask: CheckpointAsk, needed: Executed, nowMs: number): void {
     if (ask.epoch !== this.#options.epoch) return
     const reader = this.#attempt(() => this.#readerFor(ask, needed, nowMs))
-    if (reader === null) return this.#answerNotYet(row, needed)
+    if (reader === null) return this.#respondNotYet(row, needed)
     // A peer that switches to another checkpoint needs its seal first.
     const isSame = ask.number === reader.number
     const next = isSame ? ask.chunk : 0
@@ -92,37 +92,38 @@ export class CheckpointGiver implements TurnPart {
   poll(nowMs: number): void {
     // A link that was full may have capacity again.
     if (this.#requests.size > 0) this.#options.arm()
-    for (const [number, { askedMs }] of this.#kept) if (nowMs - askedMs > KEPT_MS) this.#forget(number)
+    for (const [number, { requestedMs }] of this.#pinned) if (nowMs - requestedMs > PINNED_MS) this.#unpin(number)
   }
 
   stop(): void {
-    for (const number of [...this.#kept.keys()]) this.#forget(number)
+    for (const number of [...this.#pinned.keys()]) this.#unpin(number)
   }
 
   /** Returns the checkpoint that the peer started with, or the newest; null if neither contains `needed`. */
   #readerFor(ask: CheckpointAsk, needed: Executed, nowMs: number): CheckpointReader | null {
-    const kept = this.#kept.get(ask.number)
-    if (kept !== undefined && contains(executedBy(kept.reader.header), needed)) return this.#keep(kept.reader, nowMs)
+    const pinned = this.#pinned.get(ask.number)
+    if (pinned !== undefined && contains(executedBy(pinned.reader.header), needed))
+      return this.#pin(pinned.reader, nowMs)
     const newest = this.#options.store.latest()
     if (newest === null) return null
-    const isWhole = newest.header.withoutState !== true
-    if (isWhole && contains(executedBy(newest.header), needed)) return this.#keep(newest, nowMs)
+    const hasState = newest.header.withoutState !== true
+    if (hasState && contains(executedBy(newest.header), needed)) return this.#pin(newest, nowMs)
     newest.close()
     return null
   }
 
-  #answerNotYet(row: number, needed: Executed): void {
+  #respondNotYet(row: number, needed: Executed): void {
     const { epoch, send, wanted } = this.#options
     this.notYet++
     this.#requests.delete(row)
     send(row, { type: MessageType.notYet, epoch, percent: wanted(row, needed) })
   }
 
-  #send(row: number, request: Request): CheckpointReader {
+  #send(row: number, request: ChunkRequest): CheckpointReader {
     const { reader } = request
     const chunk = request.next++
     const bytes = chunk === 0 ? reader.seal : reader.chunk(chunk - 1)
-    this.givenBytes += bytes.length
+    this.sentBytes += bytes.length
     const { epoch, send } = this.#options
     send(row, { type: MessageType.checkpointChunk, epoch, number: reader.number, chunk, bytes })
     return reader
@@ -139,20 +140,20 @@ export class CheckpointGiver implements TurnPart {
     }
   }
 
-  #keep(reader: CheckpointReader, nowMs: number): CheckpointReader {
-    const kept = this.#kept.get(reader.number)
-    if (kept !== undefined && kept.reader !== reader) reader.close()
-    const entry = { reader: kept?.reader ?? reader, askedMs: nowMs }
-    this.#kept.delete(reader.number)
-    this.#kept.set(reader.number, entry)
-    const [oldest] = this.#kept.keys()
-    if (this.#kept.size > MAX_KEPT) this.#forget(oldest as number)
+  #pin(reader: CheckpointReader, nowMs: number): CheckpointReader {
+    const pinned = this.#pinned.get(reader.number)
+    if (pinned !== undefined && pinned.reader !== reader) reader.close()
+    const entry = { reader: pinned?.reader ?? reader, requestedMs: nowMs }
+    this.#pinned.delete(reader.number)
+    this.#pinned.set(reader.number, entry)
+    const [oldest] = this.#pinned.keys()
+    if (this.#pinned.size > MAX_PINNED) this.#unpin(oldest as number)
     return entry.reader
   }
 
-  #forget(number: number): void {
-    const reader = this.#kept.get(number)?.reader
-    this.#kept.delete(number)
+  #unpin(number: number): void {
+    const reader = this.#pinned.get(number)?.reader
+    this.#pinned.delete(number)
     for (const [row, request] of this.#requests) if (request.reader === reader) this.#requests.delete(row)
     reader?.close()
   }

@@ -10,8 +10,8 @@ const SIZE = 4_000_000
 
 async function begun(size = SIZE): Promise<{ world: World; one: Giver; two: Giver }> {
   const world = new World()
-  const [one, two] = world.givers as [Giver, Giver]
-  for (const giver of world.givers) await giver.take(size)
+  const [one, two] = world.senders as [Giver, Giver]
+  for (const sender of world.senders) await sender.take(size)
   return { world, one, two }
 }
 
@@ -24,7 +24,7 @@ async function half(world: World): Promise<void> {
 /** How long it takes until the second one gives, in ms. */
 async function untilNext(world: World, two: Giver): Promise<number> {
   const sinceMs = world.nowMs
-  await world.until(() => two.giver.givenBytes > 0)
+  await world.until(() => two.sender.sentBytes > 0)
   return world.nowMs - sinceMs
 }
 
@@ -66,7 +66,7 @@ test('it goes on where it was if its link is back soon; otherwise the next one g
     world.up = [1, 2]
     await world.until(() => world.installed !== null)
     expectInstalled(world, SIZE)
-    assert.is(two.giver.givenBytes > 0, awayMs === 1000)
+    assert.is(two.sender.sentBytes > 0, awayMs === 1000)
     if (awayMs === 200) assert.ok(world.arrivedBytes < 1.3 * SIZE, `${world.arrivedBytes} bytes came`)
   }
 })
@@ -77,7 +77,7 @@ test('it is kept if it is slow and gets further, and is not asked for everything
   world.linkBytes = 1600
   await world.until(() => world.installed !== null, 10_000)
   expectInstalled(world, 2_000_000)
-  assert.is(two.giver.givenBytes, 0)
+  assert.is(two.sender.sentBytes, 0)
   assert.ok(world.arrivedBytes < 1.3 * 2_000_000, `${world.arrivedBytes} bytes came`)
 })
 
@@ -132,7 +132,7 @@ test('one silence doubles the timeout once, however many chunks arrive twice aft
 
 test('it says who writes the checkpoint that it waits for, and how far that is', async () => {
   const world = new World()
-  const [one, two] = world.givers as [Giver, Giver]
+  const [one, two] = world.senders as [Giver, Giver]
   world.up = [2]
   two.percent = 37
   for (let step = 0; step < 10; step++) await world.step()
