@@ -1,9 +1,9 @@
 import {
-  type Asked,
   ClientMessageType,
   decodeFromServer,
   encodeRequest,
   type FromServer,
+  type ReadOptions,
   type Response,
   ResponseOutcome,
   type Welcome,
@@ -213,7 +213,7 @@ export class Connection {
    * @param asked how it is answered; by default through the log, without a token
    * @throws EpaxosError with code `too_large` for a group beyond 4 MiB, `closed` if the link is closed
    */
-  send(group: Uint8Array, respond: (answer: GroupAnswer) => void, asked: Asked = {}): void {
+  send(group: Uint8Array, respond: (answer: GroupAnswer) => void, asked: ReadOptions = {}): void {
     if (this.#closed) throw new EpaxosError(ErrorCode.closed, 'the link is closed')
     const id = this.#nextId()
     const request = encodeRequest(id, group, asked)

@@ -8,7 +8,7 @@ import { FORMAT_VERSION } from '../../src/consensus/codec/limits.ts'
 import { readSurvivor } from '../../src/consensus/node/checkpoints/survivor.ts'
 import { OWN_CLUSTER_VERSION } from '../../src/consensus/protocol/cluster-version.ts'
 import { type MemberRecord, RecordType } from '../../src/consensus/protocol/records.ts'
-import { DataDirectory, JOINER } from '../../src/consensus/storage/directory.ts'
+import { DataDirectory, LEARNER_ID } from '../../src/consensus/storage/directory.ts'
 import { DEFAULT_JOURNAL, JOURNAL_KINDS, type Journal, type JournalKind } from '../../src/consensus/storage/journal.ts'
 import { openCheckpoints } from '../../src/consensus/storage/lmdb-checkpoints.ts'
 import { KeyValueMachine } from '../../src/store/key-value.ts'
@@ -198,7 +198,7 @@ test('a journal that does not go on where the checkpoint ends is damage', () =>
 test('the directory of a joiner has nothing', () =>
   withFolder(async (folder) => {
     const joiner = join(folder, 'joiner')
-    const owner = { ...OWNER, id: JOINER, replicas: 0 }
+    const owner = { ...OWNER, id: LEARNER_ID, replicas: 0 }
     await (await DataDirectory.open(joiner, owner)).close()
     const empty = await inspect(joiner)
     assert.equal([empty.code, empty.stderr], [0, ''])

@@ -274,7 +274,7 @@ test('a fetched checkpoint that a later epoch has made needless leaves no unfini
   }
   const entered = enterEpoch({
     ...{ reader: { header, number: 1, chunks } as unknown as CheckpointReader, start, store, cluster: '', id: 0 },
-    ...{ records: [], journal: 0, clock: realClock, goesOn: () => {} },
+    ...{ records: [], journal: 0, clock: realClock, throwIfAborted: () => {} },
   })
   assert.match(await entered.catch((error) => error.message), 'it is gone')
   await store.begin(header).abandon()

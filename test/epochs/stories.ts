@@ -349,7 +349,7 @@ async function cutInTime(): Promise<void> {
   await world.run(10)
   // The checkpoint that becomes due takes long.
   zero.addedDiskMs = 50
-  void ask(zero, `a k ${'y'.repeat(world.checkpointLimits.leastBytes)}`)
+  void ask(zero, `a k ${'y'.repeat(world.checkpointLimits.minBytes)}`)
   await world.run(1)
   for (const id of [1, 2]) world.network.heal(id, 0)
   assert.is(await settled(world, ask(two, 'a m x')), '1')

@@ -58,12 +58,14 @@ export const CHECKPOINTS: readonly Mutant[] = [
   },
   {
     name: 'more executes between the barrier of a backup and its checkpoint',
-    patches: [{ file: 'consensus/node/checkpoints/cuts.ts', from: '      executor.atPoint = true\n', to: '' }],
+    patches: [
+      { file: 'consensus/node/checkpoints/backup-barrier.ts', from: '      executor.atPoint = true\n', to: '' },
+    ],
     hunter: { by: 'test', file: 'consensus/node/cuts.test.ts' },
   },
   {
     name: 'another checkpoint is being written when the barrier of a backup executes',
-    patches: [{ file: CHECKPOINTER, from: ' && !this.#cuts.onTheWay', to: '' }],
+    patches: [{ file: CHECKPOINTER, from: ' && !this.#backupBarrier.inFlight', to: '' }],
     hunter: { by: 'story', story: 'a backup is of one moment, although another checkpoint was due just before' },
   },
   {

@@ -136,7 +136,7 @@ export const DURABILITY: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/storage/segment.ts',
-        from: 'if (frame === null || !isUnfinished(file, this, frame)) {',
+        from: 'if (frame === null || !isTorn(file, this, frame)) {',
         to: 'if (frame === null) {',
       },
     ],

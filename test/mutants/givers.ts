@@ -20,7 +20,7 @@ export const GIVERS: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/node/checkpoints/checkpointer.ts',
-        from: '    if (writing.goOn !== null) this.#goOnInTime(writing)\n',
+        from: '    if (writing.resume !== null) this.#resumeAfterThrottle(writing)\n',
         to: '',
       },
     ],

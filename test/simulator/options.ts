@@ -308,7 +308,7 @@ export function withRelay(options: Options): Options {
       lostOk: 0,
       deaf: 0,
     },
-    checkpoints: { ...options.checkpoints, leastBytes: 100, sliceBytes: 1 << 20, bytesPerMs: 1000, longFactor: 0 },
+    checkpoints: { ...options.checkpoints, minBytes: 100, sliceBytes: 1 << 20, bytesPerMs: 1000, longFactor: 0 },
     clockRates: ids.map(() => 1),
     firstStarts: ids.map(() => 0),
     faults: [
@@ -428,11 +428,11 @@ function drawDisk(random: Random): DiskOptions {
 
 function drawCheckpoints(random: Random): CheckpointLimits {
   return {
-    leastBytes: random.pick([100, 500, 3000, 20_000]),
+    minBytes: random.pick([100, 500, 3000, 20_000]),
     sliceBytes: random.pick([1, 1000, 1 << 20]),
     sliceMs: 1,
     bytesPerMs: random.pick([10, 1000]),
-    leastInstances: random.pick([Number.POSITIVE_INFINITY, 20]),
+    minInstances: random.pick([Number.POSITIVE_INFINITY, 20]),
     longFactor: 4,
   }
 }

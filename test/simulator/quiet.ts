@@ -42,7 +42,7 @@ export function quietOptions(replicas: number, quiet: Quiet = {}): Options {
       mostBufferedBytes: MAX_BACKPRESSURE_BYTES,
     },
     disk: { leastMs: 0.2, mostMs: 1.2, keeps: true },
-    checkpoints: { leastBytes: 4000, leastInstances: 40, sliceBytes: 1000, sliceMs: 3, longFactor: 4, bytesPerMs },
+    checkpoints: { minBytes: 4000, minInstances: 40, sliceBytes: 1000, sliceMs: 3, longFactor: 4, bytesPerMs },
     space: { nearlyFullBytes: 50_000, fullBytes: 20_000 },
     ...{ clockRates: ids.map(() => 1), faults: [], backups: [], firstStarts: ids.map(() => 0), survivors: ids },
   }

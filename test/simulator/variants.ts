@@ -23,7 +23,7 @@ export function withAbsences(options: Options): Options {
   return {
     ...options,
     clients: { ...clients, operations: 4 * clients.operations, thinkMs: Math.min(clients.thinkMs, 50) },
-    checkpoints: { ...checkpoints, leastBytes: 100 },
+    checkpoints: { ...checkpoints, minBytes: 100 },
     network: { ...network, lostCommit: Math.max(network.lostCommit, random.pick([0, 0.2])) },
     faults: [...options.faults, ...absences],
   }

@@ -40,8 +40,8 @@ export class WatchedCheckpoints implements CheckpointStore {
     this.#watch = watch
   }
 
-  get whole(): readonly number[] {
-    return this.#inner.whole
+  get complete(): readonly number[] {
+    return this.#inner.complete
   }
 
   latest(): CheckpointReader | null {

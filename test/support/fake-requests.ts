@@ -143,7 +143,7 @@ export class FakeRequests implements StoreRequests {
     observe: () => () => {},
     account: () => null,
     touching: () => [],
-    reach: { lastMs: 0, isCut: false },
+    reach: { lastMs: 0, isTruncated: false },
   }
 
   metrics(): Metrics {

@@ -110,7 +110,7 @@ export class MemoryCheckpoints {
     const numbers = () => [...files].filter(([, { whole }]) => whole).map(([number]) => number)
     const written = (effect: () => void) => this.#written(isAlive, effect)
     return {
-      get whole() {
+      get complete() {
         return numbers().sort((a, b) => a - b)
       },
       create: (number) => {
@@ -119,7 +119,7 @@ export class MemoryCheckpoints {
         return new Records(file, written, isAlive)
       },
       open: (number) => new Records(files.get(number) as File, written, isAlive),
-      makeWhole: (number) => {
+      markComplete: (number) => {
         const file = files.get(number) as File
         file.becomingWhole = true
         return written(() => {

@@ -52,14 +52,14 @@ const encoder = new TextEncoder()
 const writer = new Writer()
 
 /** How a request is to be served; by default through the log, without a token. */
-export type Asked = Partial<Pick<Request, 'consistency' | 'min' | 'tokens' | 'ordered'>>
+export type ReadOptions = Partial<Pick<Request, 'consistency' | 'min' | 'tokens' | 'ordered'>>
 
 /**
  * Returns the size-prefixed message, ready for `frame`. The caller owns the bytes. Throws `too_large` if the group or
  * the token exceeds its limit.
  */
-export function encodeRequest(id: number, group: Uint8Array, asked: Asked = {}): Uint8Array {
-  const { consistency = 'log', min = '', tokens = false, ordered = false } = asked
+export function encodeRequest(id: number, group: Uint8Array, options: ReadOptions = {}): Uint8Array {
+  const { consistency = 'log', min = '', tokens = false, ordered = false } = options
   writer.start()
   if (ordered) writer.begin(min === '' ? ORDERED : ORDERED_WITH_TOKEN)
   else writer.begin(min === '' ? REQUEST : REQUEST_WITH_TOKEN)

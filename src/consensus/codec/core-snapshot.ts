@@ -28,7 +28,7 @@ const Kind = { end: 0, head: 1, executed: 2, open: 3 } as const
 const NOOP = 1
 const INDEXED = 2
 /** The part includes its batch, and the footprint is that of the batch. */
-const WHOLE = 4
+const HAS_BATCH = 4
 const BALLOTED = 8
 
 /** Encodes the whole snapshot, then releases it. The caller may consume the chunks over many turns. */
@@ -99,7 +99,7 @@ function writeExecuted(writer: ChunkWriter, part: ExecutedPart): void {
 
 function flagsOf({ isNoop, footprint, batch, voteBallot }: ExecutedPart): number {
   const indexed = footprint === null && batch === null ? 0 : INDEXED
-  return (isNoop ? NOOP : 0) | indexed | (batch === null ? 0 : WHOLE) | (voteBallot === 0 ? 0 : BALLOTED)
+  return (isNoop ? NOOP : 0) | indexed | (batch === null ? 0 : HAS_BATCH) | (voteBallot === 0 ? 0 : BALLOTED)
 }
 
 function writeVector(writer: ChunkWriter, vector: Vector): void {
@@ -137,10 +137,10 @@ function readHead(reader: ChunkReader, replicas: number): SnapshotHead {
   const executed = readVector(reader, replicas)
   const beyond = executed.map(() => readVector(reader, reader.u32()))
   for (const [row, slots] of beyond.entries()) {
-    const isRising = slots.every(
+    const isAscending = slots.every(
       (slot, i) => slot > (i === 0 ? (executed[row] as number) + 1 : (slots[i - 1] as number)),
     )
-    check(isRising, 'slots are not in ascending order')
+    check(isAscending, 'slots are not in ascending order')
   }
   check(
     dropped.every((slot, row) => slot <= (executed[row] as number)),
@@ -161,7 +161,7 @@ function readExecuted(reader: ChunkReader, replicas: number): ExecutedPart {
   const voteBallot = flags & BALLOTED ? reader.u64() : 0
   const deps = isNoop ? new Array<number>(replicas).fill(0) : readVector(reader, replicas)
   const footprint = flags & INDEXED ? readFootprint(reader) : null
-  const commands = flags & WHOLE ? readCommands(reader) : null
+  const commands = flags & HAS_BATCH ? readCommands(reader) : null
   check(row < replicas && slot > 0, 'invalid row or slot')
   check((isNoop && commands === null) || footprint !== null, 'a batch without a footprint')
   const batch = commands === null || footprint === null ? null : { footprint, commands }

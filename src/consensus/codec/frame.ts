@@ -57,12 +57,12 @@ export function epochOf(bytes: Uint8Array): number | null {
 }
 
 /** Concatenates the parts, leaving `headerBytes` free at the front. */
-function joined(parts: readonly Uint8Array[], room: number): Uint8Array {
-  let size = room
+function joined(parts: readonly Uint8Array[], headerBytes: number): Uint8Array {
+  let size = headerBytes
   for (const part of parts) size += part.length
   if (size > MAX_FRAME_BYTES) throw tooLarge('frame size', size, MAX_FRAME_BYTES)
   const bytes = new Uint8Array(size)
-  let at = room
+  let at = headerBytes
   for (const part of parts) {
     bytes.set(part, at)
     at += part.length

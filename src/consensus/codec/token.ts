@@ -13,12 +13,12 @@ const TOKEN = /^([0-9a-f]{8})-(0|[1-9]\d{0,9})-((?:0|[1-9]\d{0,15})(?:\.(?:0|[1-
 /** The length of the cluster id prefix, which detects tokens from other clusters. */
 const CLUSTER_DIGITS = 8
 
-interface Place {
+interface ClusterEpoch {
   readonly clusterId: string
   readonly epoch: number
 }
 
-export function encodeToken({ clusterId, epoch }: Place, frontier: Vector): string {
+export function encodeToken({ clusterId, epoch }: ClusterEpoch, frontier: Vector): string {
   return `${clusterId.slice(0, CLUSTER_DIGITS)}-${epoch}-${frontier.join('.')}`
 }
 
@@ -26,7 +26,7 @@ export function encodeToken({ clusterId, epoch }: Place, frontier: Vector): stri
  * Returns the slots that a replica must have executed to satisfy the token. Throws an `EpaxosError`: `malformed` for
  * anything but a token of this cluster, `not_ready` for a token from a later epoch.
  */
-export function decodeToken(token: string, { clusterId, epoch }: Place, rows: number): Vector {
+export function decodeToken(token: string, { clusterId, epoch }: ClusterEpoch, rows: number): Vector {
   const read = readToken(token, clusterId)
   if (read.epoch > epoch)
     throw new EpaxosError(ErrorCode.notReady, 'the token is from a later epoch than this replica has reached')
@@ -64,7 +64,7 @@ export function union(a: string, b: string): string {
 }
 
 /** The position of a watch. */
-export interface WatchPlace {
+export interface WatchPosition {
   /** The exact set of instances whose changes the watch has seen. */
   readonly seen: Executed
   /** The change log that the watch has read, and its position there: a shortcut while it stays on the same replica. */
@@ -86,7 +86,10 @@ const CHANGES = new RegExp(
     `([0-9a-f]{8})-(${SLOT})-(k(?:[0-9a-f]{2}){0,1024})?$`,
 )
 
-export function encodeWatchToken({ clusterId, epoch }: Place, { seen, log, position, after }: WatchPlace): string {
+export function encodeWatchToken(
+  { clusterId, epoch }: ClusterEpoch,
+  { seen, log, position, after }: WatchPosition,
+): string {
   const runs = seen.runs.map(({ row, first, count }) => `${row}:${first}+${count}`).join(',')
   const key = after === null ? '' : `k${hexOf(after)}`
   return `${clusterId.slice(0, CLUSTER_DIGITS)}-${epoch}-${seen.prefix.join('.')}-${runs}-${log}-${position}-${key}`
@@ -97,7 +100,11 @@ export function encodeWatchToken({ clusterId, epoch }: Place, { seen, log, posit
  * from a backup of that one. Throws an `EpaxosError`: `malformed` for anything but a watch token, `not_ready` for a
  * token from a later epoch.
  */
-export function decodeWatchToken(token: string, { clusterId, epoch }: Place, rows: number): WatchPlace | null {
+export function decodeWatchToken(
+  token: string,
+  { clusterId, epoch }: ClusterEpoch,
+  rows: number,
+): WatchPosition | null {
   const [, cluster, epochText, prefixes = '', runs = '', log = '', position, key] = CHANGES.exec(token) ?? []
   if (cluster === undefined) throw new EpaxosError(ErrorCode.malformed, 'invalid token: not a watch token')
   if (cluster !== clusterId.slice(0, CLUSTER_DIGITS)) return null

@@ -62,7 +62,7 @@ export async function assemble<Made>(options: ReplicaOptions, construct: (parts:
       logger.info(logFieldsOf(self), 'ignoring id, peers and join options that differ from the data directory')
     assertSecretIfExposed(self.listen, secret)
     const security = await securityOf(resolved, self)
-    if (newest === null) await disk.directory.belongTo(ownerOf(resolved, self), disk.isNew)
+    if (newest === null) await disk.directory.setOwner(ownerOf(resolved, self), disk.isNew)
     const isSameSize = (self.members?.quorums.replicas ?? 1) === engine.replicas
     const own = isSameSize ? engine : await makeEngine(resolved, self.members)
     const epochStart = newest?.start ?? null
@@ -142,5 +142,5 @@ function makeEngine({ engine }: ResolvedOptions, members: Membership | null): Pr
 
 /** A checkpoint, the next one, and the journal between them must fit on a small disk as well. */
 function checkpointLimits({ totalBytes }: DiskSpace): CheckpointLimits {
-  return { ...CHECKPOINT_LIMITS, leastBytes: Math.min(CHECKPOINT_LIMITS.leastBytes, totalBytes / 16) }
+  return { ...CHECKPOINT_LIMITS, minBytes: Math.min(CHECKPOINT_LIMITS.minBytes, totalBytes / 16) }
 }

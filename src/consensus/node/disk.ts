@@ -21,8 +21,8 @@ export async function openDisk(directory: DataDirectory): Promise<Disk> {
     opened.unshift(journal)
     const checkpoints = await openCheckpoints(directory.checkpointsPath)
     opened.unshift(checkpoints)
-    const space = await DiskSpace.of(directory.path, directory.keptWith(journal))
-    const isNew = journal.last === 0 && checkpoints.whole.length === 0
+    const space = await DiskSpace.of(directory.path, directory.requiredFiles(journal))
+    const isNew = journal.last === 0 && checkpoints.complete.length === 0
     return { directory, journal, checkpoints, space, isNew }
   } catch (error) {
     for (const one of opened) await one.close()

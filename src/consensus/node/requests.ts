@@ -3,7 +3,7 @@ import type { InstanceId } from '../engine/engine.ts'
 import { EpaxosError, type ErrorCode, type Outcome } from '../errors.ts'
 import type { Metrics, StatusMetrics } from '../metrics/metrics.ts'
 import type { ClusterVersion } from '../protocol/cluster-version.ts'
-import type { Account, InstanceEvent, KeyReach } from '../trace/events.ts'
+import type { InstanceEvent, InstanceReport, KeyCoverage } from '../trace/events.ts'
 import type { ServerKind } from '../transport/server.ts'
 import type { Security } from './security.ts'
 
@@ -159,11 +159,11 @@ export interface Instances {
   /** How many instances have executed while somebody looked, and were not among them. */
   readonly skipped: number
   /** What is known of an instance of the present epoch; null at a replica that takes no part. */
-  account(row: number, slot: number): Account | null
+  account(row: number, slot: number): InstanceReport | null
   /** The last instances that touch the key, the newest first: at most `most`, of some thousand that are remembered. */
   touching(key: Uint8Array, max: number): readonly InstanceId[]
   /** How far {@link touching} looks back. */
-  readonly reach: KeyReach
+  readonly reach: KeyCoverage
 }
 
 /** What a front end (HTTP, the WebSocket of clients, the library) needs of a replica: it sees nothing else of it. */

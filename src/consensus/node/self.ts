@@ -2,7 +2,7 @@ import { createServer } from 'node:net'
 import { EpaxosError, ErrorCode } from '../errors.ts'
 import type { ClusterVersion } from '../protocol/cluster-version.ts'
 import { addressesOf, initialMembership, type MemberInfo, type Membership } from '../protocol/membership.ts'
-import { JOINER, type Owner } from '../storage/directory.ts'
+import { LEARNER_ID, type Owner } from '../storage/directory.ts'
 import { type Address, listen, parseAddress } from '../transport/links.ts'
 import { type EpochStart, peersIn } from './checkpoints/epoch-start.ts'
 import { formatAddress } from './identity/addresses.ts'
@@ -14,7 +14,7 @@ export type Placement = Pick<ResolvedOptions, 'id' | 'peers' | 'listen'>
 
 /** Who a replica is. */
 export interface LocalNode {
-  /** Null for a joiner, whose id is {@link JOINER}. */
+  /** Null for a joiner, whose id is {@link LEARNER_ID}. */
   readonly members: Membership | null
   readonly id: number
   /** Where it listens for the other replicas. */
@@ -27,7 +27,7 @@ export interface LocalNode {
 
 /** As the options say: the directory belongs to nobody yet. `level`: at which it founds. */
 export function selfByOptions({ id, peers, listen }: Placement, level: ClusterVersion): LocalNode {
-  if (id === null) return { members: null, id: JOINER, listen, peers: new Map(), differs: false }
+  if (id === null) return { members: null, id: LEARNER_ID, listen, peers: new Map(), differs: false }
   const members = initialMembership(peers.map(formatAddress), { clusterVersion: level })
   return { members, id, listen, peers: addressesOf(members), differs: false }
 }
@@ -50,7 +50,7 @@ export function selfByDirectory(
 ): LocalNode {
   if (newest !== null) return memberOf(options, newest)
   const { id, replicas } = owner
-  if (id === JOINER) return selfByOptions({ id: null, peers: [], listen: options.listen }, level)
+  if (id === LEARNER_ID) return selfByOptions({ id: null, peers: [], listen: options.listen }, level)
   const isSameSize = options.peers.length === replicas
   const addresses = isSameSize ? options.peers.map(formatAddress) : owner.addresses
   if (addresses === undefined) {

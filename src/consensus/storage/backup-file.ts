@@ -16,7 +16,7 @@ import { storageError } from './environment.ts'
  * ```
  * "EPXBACK" and the version of this layout, 8 bytes
  * frames: u8 kind, u32 size, the record
- *   about   one: u32 checksum, JSON ({@link About})
+ *   about   one: u32 checksum, JSON ({@link BackupInfo})
  *   chunk   any number: as in a checkpoint (checkpoint-format.ts)
  *   seal    one: as in a checkpoint
  * SHA-256 of all that comes before, 32 bytes: the **digest**
@@ -39,7 +39,7 @@ export const DIGEST_BYTES = 32
 export const BACKUP_NUMBER = 1
 
 /** Describes where a backup comes from. The seal has a further header (checkpoints.ts). */
-export interface About extends StoredVersions {
+export interface BackupInfo extends StoredVersions {
   readonly cluster: string
   /** Null if the cluster was never bootstrapped. */
   readonly clusterId: string | null
@@ -54,7 +54,7 @@ export class BackupEncoder {
   readonly #sections: { readonly name: string; chunks: number; bytes: number }[] = []
   #chunks = 0
 
-  begin(about: About): Uint8Array {
+  begin(about: BackupInfo): Uint8Array {
     return this.#hashed(Buffer.concat([MAGIC, frame(FrameKind.about, encodeJson(about))]))
   }
 
@@ -81,7 +81,7 @@ export class BackupEncoder {
   }
 }
 
-export function backupSize(about: About, { header, sections }: Seal): number {
+export function backupSize(about: BackupInfo, { header, sections }: Seal): number {
   const chunkHeader = FRAME_HEADER_BYTES + encodeChunk(0, 0, new Uint8Array(0)).length
   const ends = MAGIC.length + 2 * FRAME_HEADER_BYTES + DIGEST_BYTES
   const sum = (of: (section: CheckpointSection) => number) => sections.reduce((total, one) => total + of(one), 0)
@@ -110,7 +110,7 @@ export type Progress = (bytes: number, ofBytes: number) => void
 /** A backup file that has been read completely and verified. */
 export class BackupFile {
   readonly path: string
-  readonly about: About
+  readonly about: BackupInfo
   /** Identifies the backup: its SHA-256, in hexadecimal. */
   readonly digest: string
   readonly bytes: number
@@ -120,7 +120,7 @@ export class BackupFile {
 
   private constructor(path: string, handle: FileHandle, scan: Scan, seal: Uint8Array, digest: string) {
     this.path = path
-    this.about = scan.about as About
+    this.about = scan.about as BackupInfo
     this.digest = digest
     this.bytes = scan.size
     this.#handle = handle
@@ -158,11 +158,11 @@ export class BackupFile {
   }
 
   /** Rereads a record from the file; the reader verifies chunks again. Returns null if there is no such record. */
-  #read(place: Place | undefined): Uint8Array | null {
-    if (place === undefined) return null
-    const record = new Uint8Array(place.size)
+  #read(location: FileRange | undefined): Uint8Array | null {
+    if (location === undefined) return null
+    const record = new Uint8Array(location.size)
     try {
-      const bytes = readSync(this.#handle.fd, record, 0, place.size, place.at)
+      const bytes = readSync(this.#handle.fd, record, 0, location.size, location.at)
       return record.subarray(0, bytes)
     } catch (error) {
       throw storageError(`failed to read ${this.path}`, error)
@@ -170,7 +170,7 @@ export class BackupFile {
   }
 }
 
-interface Place {
+interface FileRange {
   readonly at: number
   readonly size: number
 }
@@ -178,8 +178,8 @@ interface Place {
 /** Reads frames in order. */
 class Scan {
   readonly size: number
-  readonly chunks: Place[] = []
-  about: About | null = null
+  readonly chunks: FileRange[] = []
+  about: BackupInfo | null = null
   readonly #path: string
   readonly #handle: FileHandle
   readonly #hash: Hash = createHash('sha256')
@@ -227,7 +227,7 @@ class Scan {
   }
 
   #readAbout(kind: number, record: Uint8Array): void {
-    const about = kind === FrameKind.about ? (decodeJson(record) as About | string) : 'is missing'
+    const about = kind === FrameKind.about ? (decodeJson(record) as BackupInfo | string) : 'is missing'
     if (typeof about === 'string') throw this.#corrupt(`its header ${about}`)
     if (!isReadable(about.formatVersion)) {
       throw wrongFormat(this.#path, `format ${about.formatVersion}, but this binary reads ${READABLE}`)

@@ -25,9 +25,9 @@ export const RECORD_BYTES = RECORD_HEADER_BYTES + CHUNK_BYTES
  *
  * @param buffer a large enough buffer to reuse; by default a new one is allocated
  */
-export function encodeChunk(number: number, index: number, chunk: Uint8Array, room?: Uint8Array): Uint8Array {
+export function encodeChunk(number: number, index: number, chunk: Uint8Array, buffer?: Uint8Array): Uint8Array {
   const size = RECORD_HEADER_BYTES + chunk.length
-  const record = room?.subarray(0, size) ?? new Uint8Array(size)
+  const record = buffer?.subarray(0, size) ?? new Uint8Array(size)
   writeU32(record, 4, index)
   writeU64(record, 8, number)
   record.set(chunk, RECORD_HEADER_BYTES)
@@ -131,13 +131,13 @@ export interface NumberedRecord {
 /** The files of a store, by checkpoint number. */
 export interface RecordFiles {
   /** The numbers of the complete checkpoints, ascending. */
-  readonly whole: readonly number[]
+  readonly complete: readonly number[]
   /** Creates the file of an unfinished checkpoint. */
   create(number: number): RecordFile
   /** Opens a complete checkpoint for reading. */
   open(number: number): RecordFile
   /** Marks a file, whose records are synced, as complete. Resolves when that is durable. */
-  makeWhole(number: number): Promise<void>
+  markComplete(number: number): Promise<void>
   /** Removes a closed file, complete or not. Never rejects: leftovers are removed at the next start. */
   remove(number: number): Promise<void>
   /** The origin of the checkpoint being received; null if there is none. Only one is received at a time. */

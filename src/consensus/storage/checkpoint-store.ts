@@ -33,16 +33,16 @@ export class FileCheckpoints implements CheckpointStore {
   constructor(files: RecordFiles, where: string) {
     this.#files = files
     this.#where = where
-    this.#lastNumber = files.whole.at(-1) ?? 0
+    this.#lastNumber = files.complete.at(-1) ?? 0
   }
 
-  get whole(): readonly number[] {
-    return this.#files.whole
+  get complete(): readonly number[] {
+    return this.#files.complete
   }
 
   latest(): CheckpointReader | null {
     this.#assertOpen()
-    const newest = this.whole.at(-1)
+    const newest = this.complete.at(-1)
     return newest === undefined ? null : this.read(newest)
   }
 
@@ -60,7 +60,7 @@ export class FileCheckpoints implements CheckpointStore {
 
   settle({ withoutState }: CheckpointHeader): void {
     if (withoutState === true) return
-    this.#needed = this.whole.at(-1) ?? 0
+    this.#needed = this.complete.at(-1) ?? 0
     this.#removeOld()
   }
 
@@ -73,7 +73,7 @@ export class FileCheckpoints implements CheckpointStore {
       number,
       file: this.#files.create(number),
       sealed: async () => {
-        await this.#files.makeWhole(number)
+        await this.#files.markComplete(number)
         this.#writer = null
         this.settle(header)
       },
@@ -148,7 +148,7 @@ export class FileCheckpoints implements CheckpointStore {
 
   /** Removes obsolete checkpoints. One that is being read stays until its readers are closed. */
   #removeOld(): void {
-    for (const number of this.whole.filter((other) => other < this.#needed)) {
+    for (const number of this.complete.filter((other) => other < this.#needed)) {
       const opened = this.#opened.get(number)
       if ((opened?.readers ?? 0) > 0) continue
       this.#opened.delete(number)

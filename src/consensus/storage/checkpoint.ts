@@ -101,12 +101,12 @@ function corrupt(where: string, what: string): EpaxosError {
 const GROUP_BYTES = 1 << 20
 
 /** Batches records into groups and writes them to a file. */
-class Groups {
+class GroupWriter {
   readonly #file: RecordFile
-  #gathered: NumberedRecord[] = []
+  #pending: NumberedRecord[] = []
   #bytes = 0
   /** Reusable chunk buffers. Allocating new ones would dominate garbage collection. */
-  readonly #rooms: Uint8Array[] = []
+  readonly #freeBuffers: Uint8Array[] = []
   /** The write in progress. Its failure is reported to the caller that awaits it. */
   writing: Promise<void> = Promise.resolve()
 
@@ -116,12 +116,12 @@ class Groups {
 
   /** Adds a copy of a chunk. */
   chunk(number: number, index: number, chunk: Uint8Array): void {
-    const room = this.#rooms.pop() ?? new Uint8Array(RECORD_BYTES)
-    this.record(index + 1, encodeChunk(number, index, chunk, room))
+    const buffer = this.#freeBuffers.pop() ?? new Uint8Array(RECORD_BYTES)
+    this.record(index + 1, encodeChunk(number, index, chunk, buffer))
   }
 
   record(key: number, record: Uint8Array): void {
-    this.#gathered.push({ key, record })
+    this.#pending.push({ key, record })
     this.#bytes += record.length
   }
 
@@ -140,8 +140,8 @@ class Groups {
   }
 
   #write(): void {
-    const group = this.#gathered
-    this.#gathered = []
+    const group = this.#pending
+    this.#pending = []
     this.#bytes = 0
     if (group.length > 0) this.writing = this.#file.write(group).then(() => this.#reuse(group))
     // Reported by the next call that waits for it.
@@ -150,7 +150,8 @@ class Groups {
 
   #reuse(group: readonly NumberedRecord[]): void {
     for (const { record } of group) {
-      if (record.buffer.byteLength === RECORD_BYTES) this.#rooms.push(new Uint8Array(record.buffer as ArrayBuffer))
+      if (record.buffer.byteLength === RECORD_BYTES)
+        this.#freeBuffers.push(new Uint8Array(record.buffer as ArrayBuffer))
     }
   }
 }
@@ -171,13 +172,13 @@ export class SealingWriter implements CheckpointWriter {
   readonly #sections: { readonly name: string; chunks: number; bytes: number }[] = []
   #chunks = 0
   bytes = 0
-  readonly #groups: Groups
+  readonly #groups: GroupWriter
   #finishing: Promise<void> | null = null
   #abandoning: Promise<void> | null = null
 
   constructor(options: WriterOptions) {
     this.#options = options
-    this.#groups = new Groups(options.file)
+    this.#groups = new GroupWriter(options.file)
   }
 
   async append(section: string, bytes: Uint8Array): Promise<void> {
@@ -249,7 +250,7 @@ export class ChunkReceiver implements CheckpointReceiver {
   readonly #gone: () => Promise<void>
   readonly #reader: SealedReader
   received: number
-  readonly #groups: Groups
+  readonly #groups: GroupWriter
   #closed = false
   #discarding: Promise<void> | null = null
 
@@ -261,7 +262,7 @@ export class ChunkReceiver implements CheckpointReceiver {
   constructor(origin: CheckpointOrigin, file: RecordFile, where: string, gone: () => Promise<void>) {
     this.origin = origin
     this.#file = file
-    this.#groups = new Groups(file)
+    this.#groups = new GroupWriter(file)
     this.#where = where
     this.#gone = gone
     this.#reader = this.#open()

@@ -46,8 +46,8 @@ export interface CheckpointStore {
    */
   latest(): CheckpointReader | null
   /** The numbers of the complete checkpoints, ascending. A crash may have left the previous one behind. */
-  readonly whole: readonly number[]
-  /** Like {@link latest}, for a checkpoint of {@link whole}. */
+  readonly complete: readonly number[]
+  /** Like {@link latest}, for a checkpoint of {@link complete}. */
   read(number: number): CheckpointReader
   /**
    * Reports that the newest checkpoint has been verified, so that earlier ones are removed. If it has no state, they

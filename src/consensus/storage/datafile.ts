@@ -62,16 +62,16 @@ export function entriesOf(file: PageFile, number: bigint, depth: number): Entry[
   const page = file.read(Number(number))
   const lower = page.readUInt16LE(PageOffset.lower)
   const upper = page.readUInt16LE(PageOffset.upper)
-  const room = page.length - PAGE_HEADER_BYTES
+  const capacity = page.length - PAGE_HEADER_BYTES
   const isPage =
     page.readBigUInt64LE(PageOffset.number) === number &&
     transactionOf(page) <= file.transaction &&
     (page.readUInt16LE(PageOffset.flags) & KIND) === (depth === 1 ? LEAF : BRANCH)
-  if (!isPage || lower < 2 || lower % 2 !== 0 || lower > upper || upper > room) return null
+  if (!isPage || lower < 2 || lower % 2 !== 0 || lower > upper || upper > capacity) return null
   const entries: Entry[] = []
   for (let i = 0; i < lower; i += 2) {
     const offset = page.readUInt16LE(PAGE_HEADER_BYTES + i)
-    if (offset < upper || offset + NODE_HEADER_BYTES > room) return null
+    if (offset < upper || offset + NODE_HEADER_BYTES > capacity) return null
     const start = PAGE_HEADER_BYTES + offset
     const key = start + NODE_HEADER_BYTES
     const data = key + page.readUInt16LE(start + NodeOffset.keyBytes)
@@ -223,7 +223,7 @@ export function checkDataFile(what: string, path: string, readOnly = false): voi
       fdatasyncSync(file)
     }
     const readPage = (page: number) => read(file, page * pageSize, pageSize)
-    if (newest.lastPage < other.lastPage || !isWhole(newest, readPage) || !isWhole(other, readPage))
+    if (newest.lastPage < other.lastPage || !isIntact(newest, readPage) || !isIntact(other, readPage))
       throw corrupt(where, 'a meta page was overwritten')
     const check = new TreeCheck({ ...newest, read: readPage })
     for (const tree of newest.trees) {
@@ -272,7 +272,7 @@ function writeNewestMeta(path: string, other: 0n | 1n): void {
  * number, so a corrupt number would silently roll back the last transaction or revive old trees. The check works
  * because each transaction writes its number into the roots of both trees, and LMDB preserves those of the last two.
  */
-function isWhole({ trees, transaction, lastPage }: Meta, readPage: (page: number) => Buffer): boolean {
+function isIntact({ trees, transaction, lastPage }: Meta, readPage: (page: number) => Buffer): boolean {
   return trees.every((tree) => {
     const { page } = rootOf(tree)
     return page === null || (page <= lastPage && transactionOf(readPage(Number(page))) === transaction)

@@ -20,13 +20,13 @@ import { type DiskJournal, FileJournal } from './file-journal.ts'
 import { makeDirectory, syncDirectory, UNFINISHED, writeAtomically } from './files.ts'
 import { DEFAULT_JOURNAL, type JournalKind } from './journal.ts'
 import { DATA_FILE, LmdbJournal } from './lmdb.ts'
-import { DirectoryLock, LOCK_FOLDER, PREPARED_LOCK_FOLDER } from './lock.ts'
+import { DirectoryLock, LOCK_DIRECTORY, PREPARED_LOCK_DIRECTORY } from './lock.ts'
 import { hasSegments } from './segment.ts'
-import { DiskSpace, type Kept, whyNoSpace } from './space.ts'
+import { DiskSpace, type RequiredFiles, whyNoSpace } from './space.ts'
 
 const IDENTITY_FILE = 'identity.json'
 /** The id of a replica that is not a member yet. */
-export const JOINER = -1
+export const LEARNER_ID = -1
 
 export const JOURNAL = 'journal'
 export const CHECKPOINTS = 'checkpoints'
@@ -161,7 +161,7 @@ export class DataDirectory {
    * @param isNew the directory has never been used, so it takes the version of this binary even if an older one created
    *   it
    */
-  async belongTo(owner: Owner, isNew: boolean): Promise<void> {
+  async setOwner(owner: Owner, isNew: boolean): Promise<void> {
     const { id, replicas, addresses = [] } = owner
     const { id: before, replicas: size, addresses: known = [] } = this.owner
     const level = isNew ? initialVersionOf(owner) : this.level
@@ -222,7 +222,7 @@ export class DataDirectory {
   }
 
   /** The files that must stay in place while the journal and the checkpoints are open. */
-  keptWith(journal: DiskJournal): Kept {
+  requiredFiles(journal: DiskJournal): RequiredFiles {
     const others = [join(this.path, IDENTITY_FILE), this.checkpointsPath]
     return { open: () => journal.file, noSpace: () => journal.noSpace, others }
   }
@@ -239,8 +239,8 @@ async function refuseForeign(path: string): Promise<void> {
   if (names.includes(RESTORING)) throw foreign(path, 'holds an incomplete restore: run epaxos restore again')
   if (names.includes(IDENTITY_FILE)) return
   const ours = (name: string) =>
-    [LOCK_FOLDER, JOURNAL, NEW_JOURNAL, 'lost+found'].includes(name) ||
-    name.startsWith(PREPARED_LOCK_FOLDER) ||
+    [LOCK_DIRECTORY, JOURNAL, NEW_JOURNAL, 'lost+found'].includes(name) ||
+    name.startsWith(PREPARED_LOCK_DIRECTORY) ||
     name.startsWith(UNFINISHED)
   const other = names.find((name) => !ours(name))
   if (other !== undefined) throw foreign(path, `is not empty and does not belong to a replica: it contains ${other}`)
@@ -291,7 +291,8 @@ function isAddresses(value: unknown, replicas: unknown): boolean {
 
 /** Checks, before anything is written, that the directory is unused, or holds only an unfinished restore. */
 async function refuseUsed(path: string): Promise<void> {
-  const isEmpty = (name: string) => [LOCK_FOLDER, 'lost+found'].includes(name) || name.startsWith(PREPARED_LOCK_FOLDER)
+  const isEmpty = (name: string) =>
+    [LOCK_DIRECTORY, 'lost+found'].includes(name) || name.startsWith(PREPARED_LOCK_DIRECTORY)
   const names = await readdir(path)
   const used = names.find((name) => !isEmpty(name))
   if (used === undefined || names.includes(RESTORING)) return
@@ -318,7 +319,7 @@ async function create(path: string, owner: Owner, kind: JournalKind, origin?: st
 
 /** A learner adopts the version of the cluster, which may be older than that of its binary. */
 function initialVersionOf(owner: Owner): ClusterVersion {
-  return owner.id === JOINER ? MIN_CLUSTER_VERSION : clusterVersionOf(owner)
+  return owner.id === LEARNER_ID ? MIN_CLUSTER_VERSION : clusterVersionOf(owner)
 }
 
 async function writeIdentity(path: string, identity: IdentityFile): Promise<void> {

@@ -93,7 +93,7 @@ export function checkAddressSpace(what: string, freeBytes: number): void {
  * Throws ENOSPC if a transaction with `bytes` of values might not fit. A failed transaction can corrupt the memory of
  * the process, so none is started without enough space.
  */
-export function assertRoom(path: string, bytes: number): void {
+export function assertFreeSpace(path: string, bytes: number): void {
   let free = Number.POSITIVE_INFINITY
   try {
     free = sizesOf(statfsSync(path)).free

@@ -6,7 +6,7 @@ import { readable, storageError } from './environment.ts'
 import { makeDirectory, syncDirectory } from './files.ts'
 import type { Journal, JournalKind } from './journal.ts'
 import { type Numbered, readSegments, removeOthers, Segment } from './segment.ts'
-import { frameBytes, type Group, UNIT_BYTES } from './segment-format.ts'
+import { frameBytes, type JournalGroup, UNIT_BYTES } from './segment-format.ts'
 import { DiskSpace, type OpenFile, whyNoSpace } from './space.ts'
 
 /** A larger group would delay its first value too long. A single value may exceed this size. */
@@ -59,7 +59,7 @@ export abstract class DiskJournal implements Journal {
 
   protected abstract readonly size: number
   /** Calls `done` asynchronously when the group is durable, or with the error. */
-  protected abstract write(group: Group, done: (error: unknown) => void): void
+  protected abstract write(group: JournalGroup, done: (error: unknown) => void): void
   /** Yields the durable values in `[from, to)`. The caller owns their bytes. */
   protected abstract values(from: number, to: number): Iterable<Numbered>
   /** The total size of all values before `number`, which must be durable or the first non-durable one. */
@@ -67,7 +67,7 @@ export abstract class DiskJournal implements Journal {
   protected abstract closeFiles(): Promise<void>
 
   /** Called by subclass constructors to resume after the last stored value. */
-  protected goOn(last: number, trim: number, cut: number): void {
+  protected resumeAt(last: number, trim: number, cut: number): void {
     this.#durable = last
     this.#offset = this.#durableOffset = this.offsetOf(last + 1)
     this.#firstOffset = this.offsetOf(trim)
@@ -191,14 +191,14 @@ export abstract class DiskJournal implements Journal {
   }
 
   /** Retries use the same bytes, so a crash during a retry leaves nothing that a single attempt could not. */
-  #write(group: Group): void {
+  #write(group: JournalGroup): void {
     this.write(group, (error) => {
       if (error === null) this.#written(group)
       else this.#refused(error, group)
     })
   }
 
-  #written({ values, trim, cut }: Group): void {
+  #written({ values, trim, cut }: JournalGroup): void {
     this.noSpace = null
     this.#pending.splice(0, values.length)
     this.#durable += values.length
@@ -213,7 +213,7 @@ export abstract class DiskJournal implements Journal {
   }
 
   /** A journal that is closing does not retry. */
-  #refused(error: unknown, group: Group): void {
+  #refused(error: unknown, group: JournalGroup): void {
     this.noSpace = whyNoSpace(error)
     if (this.#closing === null && (this.noSpace !== null || isOutOfDescriptors(error))) {
       setTimeout(() => this.#write(group), RETRY_MS)
@@ -322,7 +322,7 @@ export class FileJournal extends DiskJournal {
     this.#isCertain = isNew
     const { next, last } = this.#current
     this.#trim = last?.trim ?? 1
-    this.goOn(next - 1, this.#trim, last?.cut ?? 1)
+    this.resumeAt(next - 1, this.#trim, last?.cut ?? 1)
   }
 
   get #current(): Segment {
@@ -362,10 +362,10 @@ export class FileJournal extends DiskJournal {
     await this.#current.close()
   }
 
-  protected write(group: Group, done: (error: unknown) => void): void {
+  protected write(group: JournalGroup, done: (error: unknown) => void): void {
     const bytes = frameBytes(group.values)
     const segment = this.#current
-    if (!this.#isCertain || !segment.hasRoomFor(bytes)) {
+    if (!this.#isCertain || !segment.hasSpaceFor(bytes)) {
       this.#prepareFor(group, bytes).then(() => this.write(group, done), done)
       return
     }
@@ -379,14 +379,14 @@ export class FileJournal extends DiskJournal {
     })
   }
 
-  async #prepareFor({ first, offset }: Group, bytes: number): Promise<void> {
+  async #prepareFor({ first, offset }: JournalGroup, bytes: number): Promise<void> {
     if (!this.#isCertain) {
       await this.#current.writeAgain()
       // A file may be removed only after its trim point is durable.
       await removeOthers(this.#directory, this.#segments)
       this.#isCertain = true
     }
-    if (this.#current.hasRoomFor(bytes)) return
+    if (this.#current.hasSpaceFor(bytes)) return
     // Retry a failed preallocation: space or descriptors may be available by now.
     this.#next = (this.#next ?? this.#prepare()).catch(() => this.#prepare())
     const next = await this.#next

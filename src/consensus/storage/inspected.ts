@@ -67,7 +67,7 @@ export class DataReader {
     this.#where = `${what} ${path}`
     this.#database = database
     this.#file = openSync(path, 'r')
-    this.#meta = this.#look()
+    this.#meta = this.#readMeta()
   }
 
   close(): void {
@@ -100,16 +100,16 @@ export class DataReader {
   #largeValue(key: number, entry: Entry): Buffer | null {
     const start = Number(entry.data.readBigUInt64LE(0)) * this.#meta.pageSize + LARGE_HEADER_BYTES
     const value = read(this.#file, start, entry.size)
-    const place = (found: Entry | undefined) => found?.data.toString('latin1', 0, LARGE_HEADER_BYTES)
+    const location = (found: Entry | undefined) => found?.data.toString('latin1', 0, LARGE_HEADER_BYTES)
     const [now] = this.#leafFrom(key)
-    return now?.key === key && place(now.entry) === place(entry) ? value : null
+    return now?.key === key && location(now.entry) === location(entry) ? value : null
   }
 
   /** The records from a key on that are in one leaf; none if there are no more. */
   #leafFrom(key: number): Found[] {
     for (;;) {
       const found = this.#search(key)
-      const meta = this.#look()
+      const meta = this.#readMeta()
       if (meta.transaction === this.#meta.transaction) {
         if (found === null) throw corrupt(this.#where, 'a page was overwritten')
         return found
@@ -119,7 +119,7 @@ export class DataReader {
     }
   }
 
-  #look(): Meta {
+  #readMeta(): Meta {
     return readMetas(this.#file, this.#where)[0]
   }
 
@@ -225,13 +225,13 @@ export class InspectedDirectory {
 
   /** The numbers of the complete checkpoints, ascending. */
   get checkpoints(): readonly number[] {
-    const folder = join(this.path, CHECKPOINTS)
-    const names = existsSync(folder) ? readdirSync(folder) : []
+    const directory = join(this.path, CHECKPOINTS)
+    const names = existsSync(directory) ? readdirSync(directory) : []
     // A running replica removes the data file of a checkpoint before its directory.
-    const isWhole = (name: string) =>
-      /^[1-9]\d*$/.test(name) && !(this.inUse && !existsSync(join(folder, name, DATA_FILE)))
+    const isIntact = (name: string) =>
+      /^[1-9]\d*$/.test(name) && !(this.inUse && !existsSync(join(directory, name, DATA_FILE)))
     return names
-      .filter(isWhole)
+      .filter(isIntact)
       .map(Number)
       .sort((a, b) => a - b)
   }

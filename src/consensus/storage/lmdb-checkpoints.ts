@@ -8,7 +8,7 @@ import type { NumberedRecord, RecordFile, RecordFiles } from './checkpoint-forma
 import { FileCheckpoints } from './checkpoint-store.ts'
 import type { CheckpointOrigin, CheckpointStore } from './checkpoints.ts'
 import { checkDataFile } from './datafile.ts'
-import { assertRoom, checkAddressSpace, openEnvironment, owned, reasonOf, storageError } from './environment.ts'
+import { assertFreeSpace, checkAddressSpace, openEnvironment, owned, reasonOf, storageError } from './environment.ts'
 import { makeDirectory, syncDirectory } from './files.ts'
 
 /** The name prefix of an incomplete checkpoint. */
@@ -33,7 +33,7 @@ export async function openCheckpoints(directory: string): Promise<CheckpointStor
     // A process may have been killed after renaming a checkpoint but before the rename was durable.
     await syncDirectory(path)
     await syncDirectory(dirname(path))
-    return new FileCheckpoints(new Folders(path, names), path)
+    return new FileCheckpoints(new CheckpointDirectories(path, names), path)
   } catch (error) {
     throw storageError(`failed to open the checkpoints in ${path}`, error)
   }
@@ -49,19 +49,19 @@ function originOf(name: string): CheckpointOrigin | null {
   return sender === undefined ? null : { sender: Number(sender), number: Number(number) }
 }
 
-class Folders implements RecordFiles {
+class CheckpointDirectories implements RecordFiles {
   readonly #path: string
-  readonly #whole: Set<number>
+  readonly #complete: Set<number>
   received: CheckpointOrigin | null
 
   constructor(path: string, names: readonly string[]) {
     this.#path = path
-    this.#whole = new Set(names.filter((name) => /^[1-9]\d*$/.test(name)).map(Number))
+    this.#complete = new Set(names.filter((name) => /^[1-9]\d*$/.test(name)).map(Number))
     this.received = names.map(originOf).find((origin) => origin !== null) ?? null
   }
 
-  get whole(): readonly number[] {
-    return [...this.#whole].sort((a, b) => a - b)
+  get complete(): readonly number[] {
+    return [...this.#complete].sort((a, b) => a - b)
   }
 
   create(number: number): RecordFile {
@@ -90,19 +90,19 @@ class Folders implements RecordFiles {
     }
   }
 
-  async makeWhole(number: number): Promise<void> {
+  async markComplete(number: number): Promise<void> {
     try {
       await syncDirectory(this.#unfinished(number))
       await rename(this.#unfinished(number), this.#finished(number))
       await syncDirectory(this.#path)
-      this.#whole.add(number)
+      this.#complete.add(number)
     } catch (error) {
       throw storageError(`failed to finish checkpoint ${this.#finished(number)}`, error)
     }
   }
 
   async remove(number: number): Promise<void> {
-    const path = this.#whole.delete(number) ? this.#finished(number) : this.#unfinished(number)
+    const path = this.#complete.delete(number) ? this.#finished(number) : this.#unfinished(number)
     await rm(path, { recursive: true }).catch(() => {})
   }
 
@@ -134,7 +134,7 @@ class Environment implements RecordFile {
 
   async write(records: readonly NumberedRecord[]): Promise<void> {
     try {
-      assertRoom(
+      assertFreeSpace(
         this.#path,
         records.reduce((sum, { record }) => sum + record.length, 0),
       )

@@ -5,7 +5,7 @@ import { EpaxosError, ErrorCode } from '../errors.ts'
 import { freeAddressSpace } from '../system/limits.ts'
 import { checkDataFile, replaceRefusedMeta, writeMetaAgain } from './datafile.ts'
 import {
-  assertRoom,
+  assertFreeSpace,
   checkAddressSpace,
   openEnvironment,
   owned,
@@ -16,7 +16,7 @@ import {
 import { DiskJournal, failureOf } from './file-journal.ts'
 import { makeDirectory, syncDirectory } from './files.ts'
 import type { Numbered } from './segment.ts'
-import type { Group } from './segment-format.ts'
+import type { JournalGroup } from './segment-format.ts'
 import { type OpenFile, openFile } from './space.ts'
 
 /** The name of LMDB's data file. */
@@ -45,7 +45,7 @@ interface Stats {
  * Each entry stores the total bytes of all values before it in LMDB's version field, so {@link bytes} is known at the
  * start without reading the journal.
  *
- * A transaction waits until there is space for it ({@link assertRoom}). Any failure is fatal to the journal, even if
+ * A transaction waits until there is space for it ({@link assertFreeSpace}). Any failure is fatal to the journal, even if
  * another process took the space first or a quota is exceeded. LMDB itself does not prevent two processes from writing.
  */
 export class LmdbJournal extends DiskJournal {
@@ -105,7 +105,7 @@ export class LmdbJournal extends DiskJournal {
       const [last = 0] = this.#values.getKeys({ reverse: true, limit: 1 })
       const cut = this.#values.get(CUT_KEY)
       if (cut !== undefined) this.#cut = Number(Buffer.from(cut).readBigUInt64LE())
-      this.goOn(last, this.#first, this.#cut)
+      this.resumeAt(last, this.#first, this.#cut)
     } catch (error) {
       void this.#environment.close()
       throw error
@@ -151,18 +151,18 @@ export class LmdbJournal extends DiskJournal {
     await this.#environment.close()
   }
 
-  protected write(group: Group, done: (error: unknown) => void): void {
+  protected write(group: JournalGroup, done: (error: unknown) => void): void {
     this.#commit(group).then(() => done(null), done)
   }
 
-  async #commit({ values, first, offset, trim, cut }: Group): Promise<void> {
-    const room = () =>
-      assertRoom(
+  async #commit({ values, first, offset, trim, cut }: JournalGroup): Promise<void> {
+    const checkSpace = () =>
+      assertFreeSpace(
         this.#path,
         values.reduce((sum, { length }) => sum + length, 0),
       )
-    room()
-    this.#forgetReaders()
+    checkSpace()
+    this.#clearStaleReaders()
     // All writes of one turn form one transaction. The async wrappers turn synchronous errors into rejections.
     const put = async (number: number, value: Uint8Array, before: number) => this.#values.put(number, value, before)
     const remove = async (number: number) => this.#values.remove(number)
@@ -181,13 +181,13 @@ export class LmdbJournal extends DiskJournal {
     try {
       await Promise.all(writes)
     } catch (error) {
-      throw await this.#failed(error, room)
+      throw await this.#failed(error, checkSpace)
     }
     this.#first = trim
     this.#cut = cut
   }
 
-  async #failed(rejection: unknown, room: () => void): Promise<EpaxosError> {
+  async #failed(rejection: unknown, checkSpace: () => void): Promise<EpaxosError> {
     const reason = await reasonOf(rejection)
     try {
       replaceRefusedMeta(this.file.path)
@@ -196,14 +196,14 @@ export class LmdbJournal extends DiskJournal {
     }
     try {
       // LMDB reports an I/O error if only some of its pages fit on the disk.
-      room()
+      checkSpace()
       return failureOf(reason)
     } catch (noSpace) {
       return failureOf(noSpace)
     }
   }
 
-  #forgetReaders(): void {
+  #clearStaleReaders(): void {
     const nowMs = performance.now()
     if (nowMs < this.#readersMs) return
     this.#readersMs = nowMs + READERS_MS

@@ -8,8 +8,8 @@ import { EpaxosError, ErrorCode } from '../errors.ts'
 import { syncDirectory } from './files.ts'
 
 /** The directory of the lock's generations, and the prefix of temporary directories that are renamed to it. */
-export const LOCK_FOLDER = 'lock'
-export const PREPARED_LOCK_FOLDER = '.lock-'
+export const LOCK_DIRECTORY = 'lock'
+export const PREPARED_LOCK_DIRECTORY = '.lock-'
 
 /** The prefix of sockets that have no generation yet. */
 const STARTING = 'starting-'
@@ -64,8 +64,10 @@ export class DirectoryLock {
   static async acquire(directory: string): Promise<DirectoryLock> {
     const path = resolve(directory)
     try {
-      await makeFolder(path)
-      return new DirectoryLock(await withShortPath(join(path, LOCK_FOLDER), (folder) => acquireIn(folder, path)))
+      await makeLockDirectory(path)
+      return new DirectoryLock(
+        await withShortPath(join(path, LOCK_DIRECTORY), (lockDirectory) => acquireIn(lockDirectory, path)),
+      )
     } catch (error) {
       if (error instanceof EpaxosError) throw error
       throw new EpaxosError(ErrorCode.storage, `failed to lock ${path}: ${(error as Error).message}`, {
@@ -81,41 +83,41 @@ export class DirectoryLock {
 
 /** Whether a process that is running holds the lock of the directory. */
 export async function isLocked(directory: string): Promise<boolean> {
-  const folder = join(resolve(directory), LOCK_FOLDER)
-  const numbers = await generations(folder).catch(() => [])
+  const lockDirectory = join(resolve(directory), LOCK_DIRECTORY)
+  const numbers = await generations(lockDirectory).catch(() => [])
   if (numbers.length === 0) return false
-  const holder = withShortPath(folder, (short) => holderOf(join(short, `${Math.max(...numbers)}`)))
+  const holder = withShortPath(lockDirectory, (short) => holderOf(join(short, `${Math.max(...numbers)}`)))
   // Without permission to connect to the socket, assume that the lock is held.
   return (await holder.catch(() => 'alive')) === 'alive'
 }
 
-async function acquireIn(folder: string, path: string): Promise<Server> {
+async function acquireIn(lockDirectory: string, path: string): Promise<Server> {
   for (let round = 0; round < MAX_ROUNDS; round++) {
-    const current = Math.max(...(await generations(folder)))
-    const holder = await holderOf(join(folder, `${current}`))
+    const current = Math.max(...(await generations(lockDirectory)))
+    const holder = await holderOf(join(lockDirectory, `${current}`))
     if (holder === 'alive')
       throw new EpaxosError(
         ErrorCode.locked,
         `${path} is in use by another process, or by another replica in this process: stop it, or choose another directory`,
       )
-    const server = holder === 'dead' ? await takeOver(folder, current) : null
+    const server = holder === 'dead' ? await takeOver(lockDirectory, current) : null
     if (server) return server
   }
   throw new EpaxosError(ErrorCode.locked, `too many processes are trying to lock ${path} at once`)
 }
 
 /** Steps 2 to 4; null if another process was faster. */
-async function takeOver(folder: string, current: number): Promise<Server | null> {
-  const starting = join(folder, `${STARTING}${randomBytes(6).toString('hex')}`)
+async function takeOver(lockDirectory: string, current: number): Promise<Server | null> {
+  const starting = join(lockDirectory, `${STARTING}${randomBytes(6).toString('hex')}`)
   const server = await listen(starting)
-  const own = join(folder, `${current + 1}`)
+  const own = join(lockDirectory, `${current + 1}`)
   const linked = await succeeds(link(starting, own), 'EEXIST', 'ENOENT')
   await succeeds(unlink(starting), 'ENOENT')
   if (linked) {
-    await syncDirectory(folder)
-    const isNext = await succeeds(stat(join(folder, `${current}`)), 'ENOENT')
-    if (isNext && Math.max(...(await generations(folder))) === current + 1) {
-      await removeLower(folder, current)
+    await syncDirectory(lockDirectory)
+    const isNext = await succeeds(stat(join(lockDirectory, `${current}`)), 'ENOENT')
+    if (isNext && Math.max(...(await generations(lockDirectory))) === current + 1) {
+      await removeLower(lockDirectory, current)
       return server
     }
     await succeeds(unlink(own), 'ENOENT')
@@ -125,30 +127,30 @@ async function takeOver(folder: string, current: number): Promise<Server | null>
 }
 
 /** Atomically creates the lock directory with generation 0 in it. A rename never replaces a non-empty directory. */
-async function makeFolder(path: string): Promise<void> {
-  const folder = join(path, LOCK_FOLDER)
-  if ((await succeeds(stat(folder), 'ENOENT')) && (await readdir(folder)).length > 0) return
-  const prepared = join(path, `${PREPARED_LOCK_FOLDER}${randomBytes(6).toString('hex')}`)
+async function makeLockDirectory(path: string): Promise<void> {
+  const lockDirectory = join(path, LOCK_DIRECTORY)
+  if ((await succeeds(stat(lockDirectory), 'ENOENT')) && (await readdir(lockDirectory)).length > 0) return
+  const prepared = join(path, `${PREPARED_LOCK_DIRECTORY}${randomBytes(6).toString('hex')}`)
   await mkdir(prepared, { mode: 0o700 })
   await writeFile(join(prepared, '0'), '')
   await syncDirectory(prepared)
-  if (!(await succeeds(rename(prepared, folder), 'ENOTEMPTY', 'EEXIST'))) await rm(prepared, { recursive: true })
+  if (!(await succeeds(rename(prepared, lockDirectory), 'ENOTEMPTY', 'EEXIST'))) await rm(prepared, { recursive: true })
   await syncDirectory(path)
 }
 
-async function generations(folder: string): Promise<number[]> {
-  return (await readdir(folder)).filter((name) => /^\d+$/.test(name)).map(Number)
+async function generations(lockDirectory: string): Promise<number[]> {
+  return (await readdir(lockDirectory)).filter((name) => /^\d+$/.test(name)).map(Number)
 }
 
 /**
  * Removes the generations up to `highest`, the lowest first, and the leftovers of processes that died while they
  * started.
  */
-async function removeLower(folder: string, highest: number): Promise<void> {
-  const lower = (await generations(folder)).filter((generation) => generation <= highest).sort((a, b) => a - b)
-  for (const generation of lower) await succeeds(unlink(join(folder, `${generation}`)), 'ENOENT')
-  for (const name of await readdir(folder)) {
-    if (name.startsWith(STARTING)) await succeeds(unlink(join(folder, name)), 'ENOENT')
+async function removeLower(lockDirectory: string, highest: number): Promise<void> {
+  const lower = (await generations(lockDirectory)).filter((generation) => generation <= highest).sort((a, b) => a - b)
+  for (const generation of lower) await succeeds(unlink(join(lockDirectory, `${generation}`)), 'ENOENT')
+  for (const name of await readdir(lockDirectory)) {
+    if (name.startsWith(STARTING)) await succeeds(unlink(join(lockDirectory, name)), 'ENOENT')
   }
 }
 
@@ -192,17 +194,17 @@ function listen(path: string): Promise<Server> {
  * Calls `use` with a path to the directory that is short enough for sockets: its own path, or a temporary alias. On
  * Linux the alias is the path of an open descriptor, because a service may have no writable place for a symlink.
  */
-async function withShortPath<T>(folder: string, use: (folder: string) => Promise<T>): Promise<T> {
-  const longest = join(folder, `${STARTING}${'0'.repeat(12)}`)
-  if (Buffer.byteLength(longest) <= MAX_SOCKET_PATH_BYTES) return use(folder)
+async function withShortPath<T>(lockDirectory: string, use: (lockDirectory: string) => Promise<T>): Promise<T> {
+  const longest = join(lockDirectory, `${STARTING}${'0'.repeat(12)}`)
+  if (Buffer.byteLength(longest) <= MAX_SOCKET_PATH_BYTES) return use(lockDirectory)
   if (existsSync(DESCRIPTORS)) {
-    const handle = await open(folder)
+    const handle = await open(lockDirectory)
     return await use(join(DESCRIPTORS, `${handle.fd}`)).finally(() => handle.close())
   }
   const temporary = await mkdtemp(join(tmpdir(), 'epaxos-'))
   try {
     const short = join(temporary, 'l')
-    await symlink(folder, short)
+    await symlink(lockDirectory, short)
     return await use(short)
   } finally {
     await rm(temporary, { recursive: true })

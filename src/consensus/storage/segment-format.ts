@@ -28,7 +28,7 @@ const MARK_BYTES = 8
 const MAGIC = 'epj1'
 
 /** The pattern that fills free space: eight random bytes, repeated. Each segment has its own. */
-export class Filling {
+export class FillPattern {
   readonly bytes: Uint8Array
   /**
    * Ends each header and each frame. It differs from the pattern in every bit, so one flipped bit cannot confuse them.
@@ -74,15 +74,15 @@ export interface SegmentHeader {
   readonly number: number
   /** The minimum size of the file. */
   readonly bytes: number
-  readonly filling: Filling
+  readonly pattern: FillPattern
 }
 
-export function encodeSegmentHeader({ number, bytes, filling }: SegmentHeader): Buffer {
+export function encodeSegmentHeader({ number, bytes, pattern }: SegmentHeader): Buffer {
   const header = Buffer.alloc(HEADER_BYTES)
   header.write(MAGIC, 4, 'latin1')
   header.writeUInt32LE(number, 8)
   header.writeUInt32LE(bytes, 12)
-  header.set(filling.bytes, 16)
+  header.set(pattern.bytes, 16)
   header.writeUInt32LE(crc32(header.subarray(4)))
   return header
 }
@@ -92,11 +92,11 @@ export function decodeSegmentHeader(file: Buffer): SegmentHeader | null {
   const header = file.subarray(0, HEADER_BYTES)
   if (header.length < HEADER_BYTES || crc32(header.subarray(4)) !== header.readUInt32LE()) return null
   if (header.toString('latin1', 4, 8) !== MAGIC) return null
-  const filling = new Filling(Uint8Array.from(header.subarray(16, 16 + MARK_BYTES)))
-  return { number: header.readUInt32LE(8), bytes: header.readUInt32LE(12), filling }
+  const pattern = new FillPattern(Uint8Array.from(header.subarray(16, 16 + MARK_BYTES)))
+  return { number: header.readUInt32LE(8), bytes: header.readUInt32LE(12), pattern }
 }
 
-interface Numbers {
+interface FrameCounters {
   /** The number of the first value, or of the next one if there is none. */
   readonly first: number
   /** The total size of all earlier values, since the journal was created. */
@@ -108,12 +108,12 @@ interface Numbers {
 }
 
 /** The contents of one write. */
-export interface Group extends Numbers {
+export interface JournalGroup extends FrameCounters {
   readonly values: readonly Uint8Array[]
 }
 
 /** The fields of a frame header. */
-export interface Frame extends Numbers {
+export interface Frame extends FrameCounters {
   /** The offset of the frame in its segment. */
   readonly position: number
   readonly count: number
@@ -136,7 +136,7 @@ export function encodeFrame(segment: SegmentHeader, frame: Frame, values: readon
     at = head.writeUInt32LE(length, at)
     used += length
   }
-  const pieces = [head, ...values, segment.filling.end(frame.bytes - used)]
+  const pieces = [head, ...values, segment.pattern.end(frame.bytes - used)]
   let checksum = crc32(head.subarray(HEADER_BYTES))
   for (const piece of pieces.slice(1)) checksum = crc32(piece, checksum)
   head.writeUInt32LE(checksum, 4)
@@ -148,7 +148,7 @@ export function encodeFrame(segment: SegmentHeader, frame: Frame, values: readon
   head.writeDoubleLE(frame.offset, 32)
   head.writeDoubleLE(frame.trim, 40)
   head.writeDoubleLE(frame.cut, 48)
-  head.set(segment.filling.mark, 56)
+  head.set(segment.pattern.mark, 56)
   head.writeUInt32LE(crc32(head.subarray(4, HEADER_BYTES)))
   return pieces
 }
@@ -157,9 +157,9 @@ export function encodeFrame(segment: SegmentHeader, frame: Frame, values: readon
  * Decodes the frame header at `position`; null if none was written there. A header includes its position and a secret
  * mark, so no value can pass for one.
  */
-export function frameAt(file: Buffer, { number, filling }: SegmentHeader, position: number): Frame | null {
+export function frameAt(file: Buffer, { number, pattern }: SegmentHeader, position: number): Frame | null {
   const end = position + HEADER_BYTES
-  if (end > file.length || filling.mark.compare(file, end - MARK_BYTES, end) !== 0) return null
+  if (end > file.length || pattern.mark.compare(file, end - MARK_BYTES, end) !== 0) return null
   if (crc32(file.subarray(position + 4, end)) !== file.readUInt32LE(position)) return null
   if (file.readUInt32LE(position + 8) !== number || file.readUInt32LE(position + 12) !== position) return null
   return {
@@ -174,19 +174,19 @@ export function frameAt(file: Buffer, { number, filling }: SegmentHeader, positi
 }
 
 /** Whether the body of a frame matches its checksum. */
-export function isWhole(file: Buffer, { position, bytes }: Frame): boolean {
+export function isIntact(file: Buffer, { position, bytes }: Frame): boolean {
   const end = position + bytes
   return end <= file.length && crc32(file.subarray(position + HEADER_BYTES, end)) === file.readUInt32LE(position + 4)
 }
 
 /** Whether a frame is torn: one of its sectors, or its trailer, was never written. */
-export function isUnfinished(file: Buffer, { filling }: SegmentHeader, { position, bytes }: Frame): boolean {
+export function isTorn(file: Buffer, { pattern }: SegmentHeader, { position, bytes }: Frame): boolean {
   const end = position + bytes
   if (end > file.length) return false
-  if (!filling.isMarked(file, end)) return true
+  if (!pattern.isMarked(file, end)) return true
   const firstSector = Math.ceil(position / SECTOR_BYTES) * SECTOR_BYTES
   for (let at = firstSector; at + SECTOR_BYTES <= end; at += SECTOR_BYTES) {
-    if (filling.isFree(file, at, at + SECTOR_BYTES)) return true
+    if (pattern.isFree(file, at, at + SECTOR_BYTES)) return true
   }
   return false
 }

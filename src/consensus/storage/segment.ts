@@ -18,13 +18,13 @@ import {
   decodeSegmentHeader,
   encodeFrame,
   encodeSegmentHeader,
-  Filling,
+  FillPattern,
   type Frame,
   frameAt,
-  type Group,
   HEADER_BYTES,
-  isUnfinished,
-  isWhole,
+  isIntact,
+  isTorn,
+  type JournalGroup,
   type SegmentHeader,
   UNIT_BYTES,
 } from './segment-format.ts'
@@ -51,7 +51,7 @@ export interface Numbered {
 export class Segment implements SegmentHeader {
   readonly path: string
   readonly number: number
-  readonly filling: Filling
+  readonly pattern: FillPattern
   /** The number of its first value, or of the next one while it has none. */
   first = 0
   /** The header of its last frame. */
@@ -69,10 +69,10 @@ export class Segment implements SegmentHeader {
   #isFlushed = false
   #file: OpenFile | null = null
 
-  private constructor(path: string, { number, bytes, filling }: SegmentHeader) {
+  private constructor(path: string, { number, bytes, pattern }: SegmentHeader) {
     this.path = path
     this.number = number
-    this.filling = filling
+    this.pattern = pattern
     this.bytes = bytes
   }
 
@@ -83,7 +83,7 @@ export class Segment implements SegmentHeader {
    */
   static async create(directory: string, number: number, bytes: number, isFlushed: boolean): Promise<Segment> {
     const unfinished = join(directory, `${UNFINISHED}${number}`)
-    const segment = new Segment(join(directory, `${number}`), { number, bytes, filling: new Filling() })
+    const segment = new Segment(join(directory, `${number}`), { number, bytes, pattern: new FillPattern() })
     try {
       await segment.#open(unfinished, isFlushed, flags.O_CREAT | flags.O_TRUNC)
       await segment.#put(encodeSegmentHeader(segment), 0)
@@ -112,7 +112,7 @@ export class Segment implements SegmentHeader {
     if (file.length < header.bytes) throw corrupt(path, 'it is truncated')
     const segment = new Segment(path, { ...header, bytes: file.length })
     segment.#index(file)
-    if (segment.filling.isFree(file, segment.#end, file.length)) return segment
+    if (segment.pattern.isFree(file, segment.#end, file.length)) return segment
     if (segment.#isFollowed(file)) {
       // If the file is being written, its end was read later than the rest, so read it again.
       const end = segment.#end
@@ -136,7 +136,7 @@ export class Segment implements SegmentHeader {
   #index(file: Buffer): void {
     for (;;) {
       const frame = frameAt(file, this, this.#end)
-      if (frame === null || !isWhole(file, frame)) return
+      if (frame === null || !isIntact(file, frame)) return
       const lengths = frame.position + HEADER_BYTES
       const values = Array.from({ length: frame.count }, (_, i) => ({ length: file.readUInt32LE(lengths + 4 * i) }))
       this.#add(frame, values)
@@ -153,9 +153,9 @@ export class Segment implements SegmentHeader {
 
   /** The last intact frame may be followed by a torn write, but not by a corrupt frame. */
   #checkEnd(file: Buffer): void {
-    if (!this.filling.isMarked(file, this.#end + HEADER_BYTES)) return
+    if (!this.pattern.isMarked(file, this.#end + HEADER_BYTES)) return
     const frame = frameAt(file, this, this.#end)
-    if (frame === null || !isUnfinished(file, this, frame)) {
+    if (frame === null || !isTorn(file, this, frame)) {
       throw corrupt(this.path, `invalid last frame at offset ${this.#end}`)
     }
   }
@@ -251,19 +251,19 @@ export class Segment implements SegmentHeader {
 
   /** Extends the file for a frame that is larger than a segment. */
   async extendFor(bytes: number): Promise<void> {
-    if (this.hasRoomFor(bytes)) return
+    if (this.hasSpaceFor(bytes)) return
     const length = this.#end + bytes
     await this.#fill(this.bytes, length)
     this.bytes = length
   }
 
-  hasRoomFor(bytes: number): boolean {
+  hasSpaceFor(bytes: number): boolean {
     return this.#end + bytes <= this.bytes
   }
 
   /** Durably fills a range with the pattern. */
   async #fill(from: number, to: number): Promise<void> {
-    const free = Buffer.alloc(Math.min(FILL_BYTES, to - from), this.filling.bytes)
+    const free = Buffer.alloc(Math.min(FILL_BYTES, to - from), this.pattern.bytes)
     for (let at = from; at < to; at += free.length) await this.#put(free.subarray(0, to - at), at)
   }
 
@@ -279,7 +279,7 @@ export class Segment implements SegmentHeader {
   }
 
   /** Writes the next frame, of size `bytes`. Calls `done` asynchronously when it is durable, or with the error. */
-  write({ values, first, offset, trim, cut }: Group, bytes: number, done: (error: Error | null) => void): void {
+  write({ values, first, offset, trim, cut }: JournalGroup, bytes: number, done: (error: Error | null) => void): void {
     const { fd } = this.#handle as FileHandle
     const frame: Frame = { position: this.#end, count: values.length, bytes, first, offset, trim, cut }
     const written = () => {

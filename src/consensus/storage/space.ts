@@ -25,7 +25,7 @@ export interface OpenFile {
 }
 
 /** The files that must stay in place while a process uses a directory. */
-export interface Kept {
+export interface RequiredFiles {
   /** The file currently being written. */
   readonly open: () => OpenFile
   /** Why the last write ran out of space; null if it did not. */
@@ -52,24 +52,24 @@ export class DiskSpace {
   readonly nearlyFullBytes: number
   readonly fullBytes: number
   readonly #directory: string
-  readonly #kept: Kept | null
+  readonly #required: RequiredFiles | null
 
   /** @throws EpaxosError `storage` if the directory is gone or cannot be reached */
-  static async of(directory: string, kept: Kept | null = null): Promise<DiskSpace> {
-    return new DiskSpace(directory, (await sizes(directory)).total, kept)
+  static async of(directory: string, required: RequiredFiles | null = null): Promise<DiskSpace> {
+    return new DiskSpace(directory, (await sizes(directory)).total, required)
   }
 
-  private constructor(directory: string, totalBytes: number, kept: Kept | null) {
+  private constructor(directory: string, totalBytes: number, required: RequiredFiles | null) {
     this.#directory = directory
-    this.#kept = kept
+    this.#required = required
     this.totalBytes = totalBytes
     this.nearlyFullBytes = Math.min(NEARLY_FULL_BYTES, totalBytes / 4)
     this.fullBytes = Math.min(FULL_BYTES, totalBytes / 8)
   }
 
-  /** See {@link Kept.noSpace}. */
+  /** See {@link RequiredFiles.noSpace}. */
   get noSpace(): string | null {
-    return this.#kept?.noSpace() ?? null
+    return this.#required?.noSpace() ?? null
   }
 
   /**
@@ -80,15 +80,15 @@ export class DiskSpace {
    *   then be lost when this process exits
    */
   async free(): Promise<number> {
-    if (this.#kept !== null) {
-      await this.#checkFile(this.#kept)
-      await Promise.all(this.#kept.others.map(inodeOf))
+    if (this.#required !== null) {
+      await this.#checkFile(this.#required)
+      await Promise.all(this.#required.others.map(inodeOf))
     }
     const { free } = await sizes(this.#directory)
     return this.noSpace === null ? free : 0
   }
 
-  async #checkFile({ open }: Kept): Promise<void> {
+  async #checkFile({ open }: RequiredFiles): Promise<void> {
     const file = open()
     try {
       if ((await inodeOf(file.path)) !== file.inode) {

@@ -33,23 +33,28 @@ export interface InstanceEvent {
 }
 
 /** The parts of an event that the core does not know. */
-export type Seen = Pick<InstanceEvent, 'atMs' | 'replica' | 'component' | 'commands' | 'keys'>
+export type EventContext = Pick<InstanceEvent, 'atMs' | 'replica' | 'component' | 'commands' | 'keys'>
 
 /** The event for a call of `CoreOptions.progress`. */
-export function eventOf(instance: Instance, phase: InstanceStep, path: CommitPath | null, seen: Seen): InstanceEvent {
+export function eventOf(
+  instance: Instance,
+  phase: InstanceStep,
+  path: CommitPath | null,
+  seen: EventContext,
+): InstanceEvent {
   const { row, slot, ballot, command, deps } = instance
   return { ...seen, row, slot, phase, ballot, deps: command === CommandKind.noop ? [] : (deps ?? []), path }
 }
 
 /** One replica's report about one instance. */
-export interface Account {
+export interface InstanceReport {
   /** The row of the replica. */
   readonly replica: number
   /**
    * `open`: not yet executed here. `truncated`: executed by all members, and removed here. `unknown`: this replica does
    * not know the instance.
    */
-  readonly standing: 'open' | 'executed' | 'forgotten' | 'unheard'
+  readonly state: 'open' | 'executed' | 'forgotten' | 'unheard'
   /** The events in order. `atMs` is 0 for a step that is older than the recorded history. */
   readonly events: readonly InstanceEvent[]
   /** The instance that blocks this one here, or blocked it longest; empty if there is none or it is unknown. */
@@ -57,9 +62,9 @@ export interface Account {
 }
 
 /** How complete a replica's record of the keys of recent instances is. */
-export interface KeyReach {
+export interface KeyCoverage {
   /** The keys are known for all instances of the last `lastMs` ms. */
   readonly lastMs: number
   /** Whether one of those batches had too many keys to record them all. */
-  readonly isCut: boolean
+  readonly isTruncated: boolean
 }

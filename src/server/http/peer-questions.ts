@@ -1,6 +1,6 @@
 import { randomInt } from 'node:crypto'
 import { MAX_NOTICE_BYTES } from '../../consensus/node/requests.ts'
-import type { Account } from '../../consensus/trace/events.ts'
+import type { InstanceReport } from '../../consensus/trace/events.ts'
 import type { StoreRequests } from '../../store/requests.ts'
 import type { Lives } from '../../tools/dashboard/life.ts'
 import { fieldsOf, keyPart, malformed } from './request.ts'
@@ -168,7 +168,7 @@ export async function livesOf(replica: StoreRequests, peers: PeerQuestions, aske
       const accounts = [replica.instances.account(row, slot)]
       const { answers, silent: missing } = await peers.ask({ what: 'life', epoch, row, slot } satisfies LifeQuestion)
       for (const id of missing) silent.add(id)
-      for (const [id, account] of answers as ReadonlyMap<number, Account | null>) {
+      for (const [id, account] of answers as ReadonlyMap<number, InstanceReport | null>) {
         if (account === null) silent.add(id)
         else accounts.push(account)
       }
@@ -180,7 +180,7 @@ export async function livesOf(replica: StoreRequests, peers: PeerQuestions, aske
 }
 
 /** Returns null for an invalid query, and for one about another epoch, whose rows and slots mean other instances. */
-export function accountFor(replica: StoreRequests, question: unknown): Account | null {
+export function accountFor(replica: StoreRequests, question: unknown): InstanceReport | null {
   const { what, epoch, row, slot } = question as LifeQuestion
   if (what !== 'life' || epoch !== replica.members().epoch) return null
   const isOne = Number.isSafeInteger(row) && Number.isSafeInteger(slot) && slot > 0

@@ -1,4 +1,4 @@
-import type { Account, InstanceEvent, KeyReach, Phase } from '../../consensus/trace/events.ts'
+import type { InstanceEvent, InstanceReport, KeyCoverage, Phase } from '../../consensus/trace/events.ts'
 
 /** The answer to `GET /instances/ROW.SLOT` and to `GET /instances?key=KEY`. */
 export interface Lives {
@@ -6,11 +6,11 @@ export interface Lives {
   /** The ids of the members, by row. */
   readonly members: readonly number[]
   /** The last one first. */
-  readonly instances: readonly { readonly instance: string; readonly accounts: readonly Account[] }[]
+  readonly instances: readonly { readonly instance: string; readonly accounts: readonly InstanceReport[] }[]
   /** The ids of the members that did not answer. */
   readonly silent: readonly number[]
   /** Of the replica that was asked for a key; null if it was asked for an instance. */
-  readonly reach: KeyReach | null
+  readonly reach: KeyCoverage | null
 }
 
 /** A shorter wait is not worth a sentence. */
@@ -36,7 +36,7 @@ export type Life = ReturnType<typeof lifeOf>
  * @param accounts of the replicas that have said anything
  * @param idOf the id of the replica that has this row
  */
-export function lifeOf(title: string, accounts: readonly Account[], idOf = (row: number) => row) {
+export function lifeOf(title: string, accounts: readonly InstanceReport[], idOf = (row: number) => row) {
   const events = accounts.flatMap((account) => account.events)
   const known = events.filter(({ atMs }) => atMs > 0)
   const firstMs = Math.min(...known.map(({ atMs }) => atMs))
@@ -51,8 +51,8 @@ export function lifeOf(title: string, accounts: readonly Account[], idOf = (row:
   return { title, sentences: [...storyOf(events, idOf), ...waits], replicas }
 }
 
-function whyNothing(accounts: readonly Account[]): string {
-  return accounts.some(({ standing }) => standing === 'forgotten')
+function whyNothing(accounts: readonly InstanceReport[]): string {
+  return accounts.some(({ state: standing }) => standing === 'forgotten')
     ? 'It has executed everywhere, so long ago that no replica remembers more of it.'
     : 'No replica has heard of it.'
 }
@@ -76,7 +76,7 @@ function dependenciesOf({ row: own, deps }: InstanceEvent): string {
   return `It comes after earlier commands for the same keys, up to ${named.join(' and ')}.`
 }
 
-function waitOf({ events, standing, waitsFor }: Account, id: number): string[] {
+function waitOf({ events, state: standing, waitsFor }: InstanceReport, id: number): string[] {
   const timeOf = (phase: Phase) => events.find((event) => event.phase === phase)?.atMs ?? 0
   const [committedMs, executedMs] = [timeOf('committed'), timeOf('executed')]
   const what = waitsFor === '' ? 'what it depends on' : waitsFor
@@ -87,7 +87,7 @@ function waitOf({ events, standing, waitsFor }: Account, id: number): string[] {
   return [`At replica ${id} it waited ${msText(executedMs - committedMs)} for ${what}.`]
 }
 
-export function reachText({ lastMs, isCut }: KeyReach): string {
+export function reachText({ lastMs, isTruncated: isCut }: KeyCoverage): string {
   const cut = isCut ? ', but not all keys of the largest batches' : ''
   return `This replica remembers the keys of the last ${msText(lastMs)}${cut}.`
 }

@@ -29,7 +29,7 @@ const REPLICAS = 3
 const LAGGARD = 2
 
 function limitsOf(id: number): CheckpointLimits {
-  return id === LAGGARD ? { ...LIMITS, leastBytes: 2 ** 30 } : LIMITS
+  return id === LAGGARD ? { ...LIMITS, minBytes: 2 ** 30 } : LIMITS
 }
 
 class Trio {

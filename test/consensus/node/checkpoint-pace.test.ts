@@ -31,8 +31,8 @@ async function opened(leastBytes: number, leastInstances: number) {
     ...{ identity, startNonce: new Uint8Array(16), engine: new ReferenceEngine(1), machine: new KeyValueMachine() },
     ...{ journal: new MemoryDisk({ schedule }).open(), checkpoints: checkpoints.open() },
     checkpointLimits: {
-      leastBytes,
-      leastInstances,
+      minBytes: leastBytes,
+      minInstances: leastInstances,
       sliceBytes: 4000,
       sliceMs: 3,
       bytesPerMs: BYTES_PER_MS,

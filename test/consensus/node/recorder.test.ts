@@ -66,7 +66,7 @@ test('a replica says how far back it knows the keys of all instances', () => {
   // Large batches need the space of others.
   const many = Array.from({ length: 20_000 }, (_, i) => `m${i}`)
   for (let slot = 20_001; slot <= 20_100; slot++) propose(slot, ...many)
-  assert.equal([recorder.reach.isCut, recorder.reach.lastMs < 100], [true, true])
+  assert.equal([recorder.reach.isTruncated, recorder.reach.lastMs < 100], [true, true])
 })
 
 test('an instance is shown with all its steps or not at all, 1,000 in a second', () => {

@@ -4,7 +4,7 @@ import { encodeRecords } from '../../../src/consensus/codec/core.ts'
 import { decodeCoreSnapshot, encodeCoreSnapshot } from '../../../src/consensus/codec/core-snapshot.ts'
 import { INCARNATION_BYTES } from '../../../src/consensus/codec/limits.ts'
 import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
-import { replayJournal, StateOnly } from '../../../src/consensus/node/checkpoints/restore.ts'
+import { OfflineReplica, replayJournal } from '../../../src/consensus/node/checkpoints/restore.ts'
 import { realClock } from '../../../src/consensus/node/clock.ts'
 import { EpochRunner } from '../../../src/consensus/node/epochs/epoch-runner.ts'
 import { SILENT } from '../../../src/consensus/node/logger.ts'
@@ -55,7 +55,7 @@ const valueIn = (machine: KeyValueMachine, key: string) =>
 /** The state after a replay of the journal behind value `number`, from this image of the core, if any. */
 async function stateAfter(journal: Journal, number: number, replicas: number, image?: readonly Uint8Array[]) {
   const machine = new KeyValueMachine()
-  const state = new StateOnly({
+  const state = new OfflineReplica({
     ...{ members: members(replicas), row: 1, engine: wasmEngine.make(replicas), machine, readBatch: null },
   })
   if (image !== undefined) for (const part of decodeCoreSnapshot(image, members(replicas))) state.core.restore(part)

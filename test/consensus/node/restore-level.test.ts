@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { ReferenceEngine } from '../../../src/consensus/engine/index.ts'
-import { restoreCheckpoint, StateOnly } from '../../../src/consensus/node/checkpoints/restore.ts'
+import { OfflineReplica, restoreCheckpoint } from '../../../src/consensus/node/checkpoints/restore.ts'
 import { writeFirstCheckpoint } from '../../../src/consensus/node/checkpoints/write-checkpoint.ts'
 import { realClock } from '../../../src/consensus/node/clock.ts'
 import { SILENT } from '../../../src/consensus/node/logger.ts'
@@ -22,11 +22,17 @@ test('is one that the program serves, also where the state is that of the epoch 
   const journal = new MemoryDisk().open()
   await writeFirstCheckpoint({
     ...{ start: { clusterId: '0'.repeat(32), members, previous }, execution: null, store, cluster: 'lists', id: 0 },
-    ...{ clock: realClock, goesOn: () => {}, seal: async () => ({ members: [], journal: 0 }) },
+    ...{ clock: realClock, throwIfAborted: () => {}, seal: async () => ({ members: [], journal: 0 }) },
   })
   const machine = new ListMachine()
   const makeEngine = async () => new ReferenceEngine(1)
-  const { core, executor } = new StateOnly({ members, row: 0, engine: await makeEngine(), machine, readBatch: null })
+  const { core, executor } = new OfflineReplica({
+    members,
+    row: 0,
+    engine: await makeEngine(),
+    machine,
+    readBatch: null,
+  })
   const restored = restoreCheckpoint({
     ...{ core, executor, machine, store, journal, makeEngine, clock: realClock, logger: SILENT, hasState: false },
     identity: { cluster: 'lists', members, id: 0, incarnation, address: '', clientUrl: '' },

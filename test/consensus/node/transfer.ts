@@ -7,7 +7,7 @@ import { type CheckpointMessage, MessageType } from '../../../src/consensus/prot
 import type { CheckpointReceiver, CheckpointStore } from '../../../src/consensus/storage/checkpoints.ts'
 import { MemoryCheckpoints } from '../../support/memory-checkpoints.ts'
 import { Random } from '../../support/random.ts'
-import { header, type Image, imageOf, take } from '../storage/checkpoint-images.ts'
+import { header, type Image, imageOf, take } from '../storage/checkpoint-samples.ts'
 import { nextTurn, text } from '../storage/compliance.ts'
 
 const POLL_MS = 25

@@ -4,14 +4,14 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { FORMAT_VERSION } from '../../../src/consensus/codec/limits.ts'
 import { EpaxosError } from '../../../src/consensus/errors.ts'
-import { type About, BackupEncoder, BackupFile, backupSize } from '../../../src/consensus/storage/backup-file.ts'
+import { BackupEncoder, BackupFile, type BackupInfo, backupSize } from '../../../src/consensus/storage/backup-file.ts'
 import { NewFile } from '../../../src/consensus/storage/new-file.ts'
 import { withFolder } from '../../support/cli.ts'
 import { throws } from '../../support/throws.ts'
 
 const test = suite('the file of a backup')
 
-const ABOUT: About = {
+const ABOUT: BackupInfo = {
   formatVersion: FORMAT_VERSION,
   cluster: 'local',
   clusterId: 'ab'.repeat(16),
@@ -33,7 +33,7 @@ const CHUNKS = [
   ['sessions', Uint8Array.of(4)],
 ] as const
 
-function encoded(about: About = ABOUT): Buffer {
+function encoded(about: BackupInfo = ABOUT): Buffer {
   const encoder = new BackupEncoder()
   const chunks = CHUNKS.map(([section, bytes]) => encoder.chunk.bind(encoder, section, bytes))
   return Buffer.concat([encoder.begin(about), ...chunks.map((chunk) => chunk()), encoder.end(HEADER)])

@@ -5,6 +5,7 @@ import type { CheckpointReader, CheckpointStore } from '../../../src/consensus/s
 import { freshSeed, Random } from '../../support/random.ts'
 import { rejects, throws } from '../../support/throws.ts'
 import { volume } from '../../support/volumes.ts'
+import { receivingTests } from './checkpoint-receiving.ts'
 import {
   bytes,
   expectLatest,
@@ -17,8 +18,7 @@ import {
   same,
   sameBytes,
   take,
-} from './checkpoint-images.ts'
-import { receivingTests } from './checkpoint-receiving.ts'
+} from './checkpoint-samples.ts'
 import { text } from './compliance.ts'
 
 /** A place that keeps checkpoints: the store is opened again and again on it, within one test. */
@@ -176,9 +176,9 @@ export function checkpointCompliance(name: string, create: () => Promise<Subject
     await take(store, { machine: text('two') }, header(2))
     await subject.crash(store)
     store = await subject.open()
-    assert.is(store.whole.length, 2)
+    assert.is(store.complete.length, 2)
     expectLatest(store, 2, 'two')
-    const before = store.read(store.whole[0] as number)
+    const before = store.read(store.complete[0] as number)
     assert.equal(imageOf(before), { machine: text('one') })
     before.close()
     store.settle(header(2))
@@ -199,7 +199,7 @@ export function checkpointCompliance(name: string, create: () => Promise<Subject
     assert.is(newest.header.withoutState, true)
     newest.close()
     store.settle(newest.header)
-    const before = store.read(store.whole[0] as number)
+    const before = store.read(store.complete[0] as number)
     assert.equal(imageOf(before), { machine: text('two') })
     before.close()
     await take(store, { machine: text('five') }, header(5))

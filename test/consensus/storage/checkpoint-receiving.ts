@@ -4,7 +4,7 @@ import { MemoryCheckpoints } from '../../support/memory-checkpoints.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { rejects } from '../../support/throws.ts'
 import type { Subject } from './checkpoint-compliance.ts'
-import { bytes, expectLatest, header, type Image, imageOf, same, take } from './checkpoint-images.ts'
+import { bytes, expectLatest, header, type Image, imageOf, same, take } from './checkpoint-samples.ts'
 import { text } from './compliance.ts'
 
 type Test = (title: string, body: (subject: Subject) => Promise<void>) => void

@@ -18,7 +18,7 @@ import { LmdbJournal } from '../../../src/consensus/storage/lmdb.ts'
 import { openCheckpoints } from '../../../src/consensus/storage/lmdb-checkpoints.ts'
 import { DirectoryLock } from '../../../src/consensus/storage/lock.ts'
 import { Random } from '../../support/random.ts'
-import { header, imageOf, take } from './checkpoint-images.ts'
+import { header, imageOf, take } from './checkpoint-samples.ts'
 import { failureCompliance, watchDurable } from './compliance.ts'
 import { owner, testValue } from './processes.ts'
 

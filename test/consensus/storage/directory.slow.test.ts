@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { EpaxosError } from '../../../src/consensus/errors.ts'
-import { DataDirectory, JOINER, type Owner } from '../../../src/consensus/storage/directory.ts'
+import { DataDirectory, LEARNER_ID, type Owner } from '../../../src/consensus/storage/directory.ts'
 import { JOURNAL_KINDS } from '../../../src/consensus/storage/journal.ts'
 import { LmdbJournal } from '../../../src/consensus/storage/lmdb.ts'
 import { DiskSpace, NEARLY_FULL_BYTES } from '../../../src/consensus/storage/space.ts'
@@ -108,12 +108,12 @@ directories('it keeps its owner, whoever opens it, until it is given to another 
     const addresses = ['a:1', 'b:1', 'c:1']
     const ownerAfter = async (by: Owner, next?: Owner): Promise<unknown> => {
       const data = await DataDirectory.open(path, by)
-      if (next !== undefined) await data.belongTo(next, false)
+      if (next !== undefined) await data.setOwner(next, false)
       await data.close()
       const { id, replicas } = data.owner
       return [id, replicas, data.owner.addresses]
     }
-    assert.equal(await ownerAfter({ ...owner, id: JOINER, replicas: 0 }), [1, 3, undefined])
+    assert.equal(await ownerAfter({ ...owner, id: LEARNER_ID, replicas: 0 }), [1, 3, undefined])
     assert.equal(await ownerAfter(owner, { ...owner, addresses }), [1, 3, addresses])
     assert.equal(await ownerAfter({ ...owner, id: 0, replicas: 1 }), [1, 3, addresses])
     await writeFile(

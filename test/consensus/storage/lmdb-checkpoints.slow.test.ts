@@ -11,7 +11,7 @@ import { tear } from '../../support/tear.ts'
 import { throws } from '../../support/throws.ts'
 import { volume } from '../../support/volumes.ts'
 import { checkpointCompliance } from './checkpoint-compliance.ts'
-import { header, imageOf, take } from './checkpoint-images.ts'
+import { header, imageOf, take } from './checkpoint-samples.ts'
 import { text } from './compliance.ts'
 import { withDirectory } from './processes.ts'
 

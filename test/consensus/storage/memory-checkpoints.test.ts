@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { MemoryCheckpoints } from '../../support/memory-checkpoints.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { checkpointCompliance } from './checkpoint-compliance.ts'
-import { header, take } from './checkpoint-images.ts'
+import { header, take } from './checkpoint-samples.ts'
 import { nextTurn, text } from './compliance.ts'
 
 checkpointCompliance('memory', async () => {

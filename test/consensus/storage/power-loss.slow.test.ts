@@ -89,7 +89,7 @@ for (const [where, before, last, segmentBytes] of LAST_WRITES) {
       const { position, bytes } = written.last as Frame
       const after = files.get(name) as Buffer
       const end = position + bytes
-      const free = Buffer.alloc(after.length, written.filling.bytes)
+      const free = Buffer.alloc(after.length, written.pattern.bytes)
       const crash = (...lost: readonly [from: number, to: number][]) => {
         const file = Buffer.from(after)
         for (const [from, to] of lost) free.copy(file, Math.max(from, position), Math.max(from, position), to)
@@ -182,7 +182,7 @@ test('what was trimmed and cut off counts only as far as the values reached the 
     journal.cut(4)
     await watch.reached(3)
     await journal.close()
-    const [{ path, filling, last }] = readSegments(directory, false) as [Segment]
+    const [{ path, pattern: filling, last }] = readSegments(directory, false) as [Segment]
     const { position, first } = last as Frame
     assert.is(first, 3)
     const file = readFileSync(path)

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { BroadcastListener, Instances } from '../../../src/consensus/node/requests.ts'
-import type { Account } from '../../../src/consensus/trace/events.ts'
+import type { InstanceReport } from '../../../src/consensus/trace/events.ts'
 import { readPage, shownStatus } from '../../../src/server/http/looking.ts'
 import { livesOf, PeerQuestions } from '../../../src/server/http/peer-questions.ts'
 import { FakeRequests, fakeMember } from '../../support/fake-requests.ts'
@@ -57,7 +57,7 @@ test('a member that fails at a question answers null, and goes on', async () => 
 })
 
 test('while the members change, what was known before is told, and who went on counts as silent', async () => {
-  const account = (row: number): Account => ({ replica: row, standing: 'unheard', events: [], waitsFor: '' })
+  const account = (row: number): InstanceReport => ({ replica: row, state: 'unheard', events: [], waitsFor: '' })
   const { own, peers } = asking((id) => {
     // One member is left: the row of the question is no more.
     own.enter(1, [fakeMember(0)])

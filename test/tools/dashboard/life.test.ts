@@ -1,16 +1,20 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { Account, Phase } from '../../../src/consensus/trace/events.ts'
+import type { InstanceReport, Phase } from '../../../src/consensus/trace/events.ts'
 import { lifeOf } from '../../../src/tools/dashboard/life.ts'
 import { told } from './events.ts'
 
 const test = suite('the life of an instance')
 
-function account(replica: number, times: Partial<Record<Phase, number>>, more: Partial<Account> = {}): Account {
+function account(
+  replica: number,
+  times: Partial<Record<Phase, number>>,
+  more: Partial<InstanceReport> = {},
+): InstanceReport {
   const events = Object.entries(times).map(([phase, atMs]) =>
     told('1.8', { replica, phase: phase as Phase, atMs, deps: [5, 7, 0], commands: 2, keys: ['x'] }),
   )
-  return { replica, standing: 'executed', events, waitsFor: '', ...more }
+  return { replica, state: 'executed', events, waitsFor: '', ...more }
 }
 
 test('it says who proposed it, how it was decided, and who waited how long for what', () => {
@@ -30,14 +34,14 @@ test('it says who proposed it, how it was decided, and who waited how long for w
 })
 
 test('one that is open says what it waits for', () => {
-  const open = account(2, { preaccepted: 1000, committed: 1020 }, { standing: 'open', waitsFor: '0.5' })
+  const open = account(2, { preaccepted: 1000, committed: 1020 }, { state: 'open', waitsFor: '0.5' })
   assert.ok(lifeOf('1.8', [open]).sentences.includes('At replica 2 it waits for 0.5.'))
-  const young = account(2, { preaccepted: 1000 }, { standing: 'open' })
+  const young = account(2, { preaccepted: 1000 }, { state: 'open' })
   assert.ok(lifeOf('1.8', [young]).sentences.includes('It is not decided yet.'))
 })
 
 test('one that is forgotten, and one that never was, get a clear answer', () => {
-  const nothing = (standing: Account['standing']) => lifeOf('1.8', [account(0, {}, { standing })]).sentences
+  const nothing = (standing: InstanceReport['state']) => lifeOf('1.8', [account(0, {}, { state: standing })]).sentences
   assert.equal(nothing('forgotten'), ['It has executed everywhere, so long ago that no replica remembers more of it.'])
   assert.equal(nothing('unheard'), ['No replica has heard of it.'])
 })

@@ -8,14 +8,14 @@ import type { CheckpointReader, CheckpointStore, CheckpointWriter } from '../../
 import type { Journal } from '../../storage/journal.ts'
 import type { Incarnations } from '../identity/incarnations.ts'
 import type { PartOptions, TurnPart } from '../turn-part.ts'
-import { type Barrier, Cuts, WantedCheckpoints } from './cuts.ts'
+import { BackupBarrier, CheckpointRequests, type ProposeBarrier } from './backup-barrier.ts'
 import type { EpochStart } from './epoch-start.ts'
 import { restoreCheckpoint } from './restore.ts'
 import type { CheckpointLimits } from './write-checkpoint.ts'
 import { headerOf, type Piece, slicesOf } from './write-checkpoint.ts'
 
 /** The speedup for a checkpoint that a caller or a peer is waiting for. */
-const HASTE = 4
+const AWAITED_SPEEDUP = 4
 
 /** An unthrottled write rate, in bytes per ms. */
 const FULL_SPEED = Number.MAX_SAFE_INTEGER
@@ -37,7 +37,7 @@ export interface CheckpointerOptions extends PartOptions {
   readonly limits: CheckpointLimits
   /** See {@link restoreCheckpoint}. */
   readonly hasState: boolean
-  readonly barrier: Barrier
+  readonly barrier: ProposeBarrier
 }
 
 /** The counters of this replica at the time a checkpoint started. */
@@ -47,7 +47,7 @@ interface Point {
   readonly instances: number
 }
 
-interface Writing {
+interface CheckpointInProgress {
   readonly writer: CheckpointWriter
   /** The checkpoint covers the journal up to this value. */
   readonly number: number
@@ -64,7 +64,7 @@ interface Writing {
   /** The last slice is still being written, or no slices remain. */
   waits: boolean
   /** Ends the current throttling pause; null if there is none. */
-  goOn: (() => void) | null
+  resume: (() => void) | null
 }
 
 /**
@@ -74,9 +74,9 @@ interface Writing {
  */
 export class Checkpointer implements TurnPart {
   readonly #options: CheckpointerOptions
-  readonly #wanted = new WantedCheckpoints()
-  readonly #cuts: Cuts
-  #writing: Writing | null = null
+  readonly #wanted = new CheckpointRequests()
+  readonly #backupBarrier: BackupBarrier
+  #writing: CheckpointInProgress | null = null
   /** The counters at the last checkpoint. */
   #point: Point = { bytes: 0, instances: 0 }
   #lastBytes = 0
@@ -101,7 +101,11 @@ export class Checkpointer implements TurnPart {
 
   constructor(options: CheckpointerOptions) {
     this.#options = options
-    this.#cuts = new Cuts({ executor: options.executor, barrier: options.barrier, take: () => this.take() })
+    this.#backupBarrier = new BackupBarrier({
+      executor: options.executor,
+      barrier: options.barrier,
+      take: () => this.take(),
+    })
   }
 
   /** Restores everything from the last checkpoint, if there is one; returns its number in the journal, or 0. */
@@ -116,7 +120,7 @@ export class Checkpointer implements TurnPart {
   /** The size of the last checkpoint with state. The next one will not be much smaller. */
   #bytesWithState(): number {
     const { store, journal } = this.#options
-    for (const number of [...store.whole].reverse()) {
+    for (const number of [...store.complete].reverse()) {
       const reader = store.read(number)
       const { header, bytes } = reader
       reader.close()
@@ -143,8 +147,8 @@ export class Checkpointer implements TurnPart {
   }
 
   /** Like {@link take}, but at a consistent cut of the cluster (backup-barrier.ts). Also rejects with `not_ready`. */
-  takeCut(): Promise<CheckpointReader> {
-    return this.#want(this.#cuts)
+  takeForBackup(): Promise<CheckpointReader> {
+    return this.#want(this.#backupBarrier)
   }
 
   #want(wanted: { want(): Promise<CheckpointReader> }): Promise<CheckpointReader> {
@@ -162,7 +166,7 @@ export class Checkpointer implements TurnPart {
     this.#allow(writing)
     writing.isAwaited = true
     // A large slice may have caused a pause of minutes.
-    if (writing.goOn !== null) this.#goOnInTime(writing)
+    if (writing.resume !== null) this.#resumeAfterThrottle(writing)
   }
 
   /**
@@ -170,9 +174,9 @@ export class Checkpointer implements TurnPart {
    *
    * @param wouldNewHelp whether a checkpoint that starts now would help the peer
    */
-  neededByPeer(isNewOfUse: boolean): number {
+  neededByPeer(wouldNewHelp: boolean): number {
     this.hasten()
-    if (!this.busy && isNewOfUse) {
+    if (!this.busy && wouldNewHelp) {
       this.take().then(
         (reader) => reader.close(),
         // The peer asks again.
@@ -209,9 +213,9 @@ export class Checkpointer implements TurnPart {
 
   /** Called in each turn before the effects of the core are taken. Decides whether a checkpoint starts at its end. */
   turn(nowMs: number): void {
-    if (this.#mayBegin) this.#cuts.turn()
+    if (this.#mayBegin) this.#backupBarrier.turn()
     this.#flushed = this.#isDue(nowMs)
-    this.hasWork = this.#flushed || this.busy || this.#cuts.waits
+    this.hasWork = this.#flushed || this.busy || this.#backupBarrier.waits
     // Flushing aligns the snapshot with the journal, so a replay never repeats what the snapshot holds.
     if (this.#flushed) this.#options.core.flushLazyRecords()
     else this.#options.executor.atPoint = false
@@ -241,29 +245,29 @@ export class Checkpointer implements TurnPart {
     writing.waits = true
     if (slice === undefined) return this.#finish(writing)
     writing.writer.append(...slice).then(
-      () => this.#goOnInTime(writing),
+      () => this.#resumeAfterThrottle(writing),
       (error) => this.#giveUp(writing, error as Error),
     )
   }
 
-  #goOnInTime(writing: Writing): void {
+  #resumeAfterThrottle(writing: CheckpointInProgress): void {
     const { clock } = this.#options
     this.#allow(writing)
     const pauseMs = (writing.writer.bytes - 2 * this.#grownBytes - writing.allowedBytes) / this.#bytesPerMs(writing)
-    const goOn = () => {
+    const resume = () => {
       // A newer pause has replaced this one.
-      if (writing.goOn !== goOn) return
-      writing.goOn = null
+      if (writing.resume !== resume) return
+      writing.resume = null
       writing.waits = false
       this.#options.arm()
     }
-    writing.goOn = goOn
-    if (pauseMs < 1) goOn()
-    else clock.after(pauseMs, goOn)
+    writing.resume = resume
+    if (pauseMs < 1) resume()
+    else clock.after(pauseMs, resume)
   }
 
   /** Adds the bytes that the throttle has allowed since the last call. */
-  #allow(writing: Writing): void {
+  #allow(writing: CheckpointInProgress): void {
     const nowMs = this.#options.clock.now()
     writing.allowedBytes += (nowMs - writing.pacedMs) * this.#bytesPerMs(writing)
     writing.pacedMs = nowMs
@@ -273,15 +277,15 @@ export class Checkpointer implements TurnPart {
    * Without state on disk, this replica cannot bring any peer into its epoch. If the quorum depends on the waiting
    * peers, no client is served until the checkpoint is written, so it is not throttled.
    */
-  #bytesPerMs({ isAwaited }: Writing): number {
+  #bytesPerMs({ isAwaited }: CheckpointInProgress): number {
     const { bytesPerMs } = this.#options.limits
     if (!isAwaited) return bytesPerMs
-    return this.#lacksState ? FULL_SPEED : HASTE * bytesPerMs
+    return this.#lacksState ? FULL_SPEED : AWAITED_SPEEDUP * bytesPerMs
   }
 
   /** Aborts the checkpoint in progress, because the disk needs the space or the replica is stopping. */
   stop(): void {
-    this.#cuts.giveUp()
+    this.#backupBarrier.giveUp()
     this.#wanted.failed(ErrorCode.closed, 'the checkpoint was aborted')
     this.#abandon()
   }
@@ -306,14 +310,14 @@ export class Checkpointer implements TurnPart {
   }
 
   get #mayBegin(): boolean {
-    return !this.#ended && this.#writing === null && this.#abandoning === null && !this.#cuts.onTheWay
+    return !this.#ended && this.#writing === null && this.#abandoning === null && !this.#backupBarrier.inFlight
   }
 
   #isDue(nowMs: number): boolean {
     const { limits, hasSpace } = this.#options
     if (!this.#mayBegin || (!this.#wanted.any && !this.#isGrown(nowMs))) return false
     // For a requested checkpoint, a tighter size estimate is good enough.
-    const moreBytes = this.#wanted.any ? Math.min(this.#grownBytes, limits.leastBytes) : limits.leastBytes
+    const moreBytes = this.#wanted.any ? Math.min(this.#grownBytes, limits.minBytes) : limits.minBytes
     const fits = hasSpace(this.#lastBytes + moreBytes)
     if (!fits) this.#wanted.failed(ErrorCode.diskFull, 'not enough disk space')
     return fits
@@ -331,12 +335,12 @@ export class Checkpointer implements TurnPart {
     const grownBytes = this.#grownBytes
     if (grownBytes >= this.#dueBytes) return true
     const { executor, limits } = this.#options
-    if (this.#lastBytes > limits.leastBytes || grownBytes < this.#lastBytes / 2) return false
-    return executor.counts.instances - this.#point.instances >= limits.leastInstances
+    if (this.#lastBytes > limits.minBytes || grownBytes < this.#lastBytes / 2) return false
+    return executor.counts.instances - this.#point.instances >= limits.minInstances
   }
 
   get #dueBytes(): number {
-    return Math.max(this.#options.limits.leastBytes, this.#lastBytes)
+    return Math.max(this.#options.limits.minBytes, this.#lastBytes)
   }
 
   #begin(nowMs: number): void {
@@ -349,7 +353,7 @@ export class Checkpointer implements TurnPart {
       writer = store.begin(headerOf({ ...identity, clusterVersion }, journal.last, snapshot.head))
     } catch (error) {
       snapshot.release()
-      return this.#tellFailure(error as Error)
+      return this.#reportFailure(error as Error)
     }
     const execution = executor.capture()
     const contents = {
@@ -371,14 +375,14 @@ export class Checkpointer implements TurnPart {
       allowedBytes: 0,
       pacedMs: nowMs,
       waits: false,
-      goOn: null,
+      resume: null,
     }
     this.#wanted.begun()
     this.#point = { bytes: journalWriter.bytes, instances: executor.counts.instances }
     this.#options.arm()
   }
 
-  #finish(writing: Writing): void {
+  #finish(writing: CheckpointInProgress): void {
     // Journal numbers must never be reused, so the values that the snapshot covers must be durable first.
     this.#options.core.afterDurable(writing.number, () => {
       if (this.#writing !== writing) return
@@ -389,7 +393,7 @@ export class Checkpointer implements TurnPart {
     })
   }
 
-  #finished(writing: Writing): void {
+  #finished(writing: CheckpointInProgress): void {
     const { clock, logger, store } = this.#options
     release(writing)
     const nowMs = clock.now()
@@ -405,13 +409,13 @@ export class Checkpointer implements TurnPart {
     this.#wanted.finished(() => store.latest() as CheckpointReader)
   }
 
-  #giveUp(writing: Writing, error: Error): void {
+  #giveUp(writing: CheckpointInProgress, error: Error): void {
     if (this.#writing !== writing) return
     this.#abandon()
-    this.#tellFailure(error)
+    this.#reportFailure(error)
   }
 
-  #tellFailure({ message }: Error): void {
+  #reportFailure({ message }: Error): void {
     this.#wanted.failed(ErrorCode.storage, message)
     this.#failures++
     this.#retryMs = this.#options.clock.now() + RETRY_MS
@@ -430,7 +434,7 @@ export class Checkpointer implements TurnPart {
   }
 }
 
-function release({ snapshot, execution }: Writing): void {
+function release({ snapshot, execution }: CheckpointInProgress): void {
   snapshot.release()
   execution.release()
 }

@@ -68,7 +68,7 @@ export function epochStartOf(reader: CheckpointReader): EpochStart | null {
 export function newestEpochStart(store: CheckpointStore): { readonly start: EpochStart; readonly id: number } | null {
   let newest: number | null = null
   const problems: string[] = []
-  for (const number of [...store.whole].reverse()) {
+  for (const number of [...store.complete].reverse()) {
     try {
       const reader = store.read(number)
       try {
@@ -93,28 +93,28 @@ export function newestEpochStart(store: CheckpointStore): { readonly start: Epoc
 export function peersIn(start: EpochStart, id: number): ReadonlyMap<number, string> {
   const peers = new Map(addressesOf(start.members))
   const taken = new Set(peers.values())
-  for (const { id: leaver, address } of leaversOf(start)) if (!taken.has(address)) peers.set(leaver, address)
+  for (const { id: removedId, address } of removedMembers(start)) if (!taken.has(address)) peers.set(removedId, address)
   peers.delete(id)
   return peers
 }
 
 /** The members of the previous epoch that are not members of this one. */
-function leaversOf({ members, previous }: EpochStart): MemberInfo[] {
+function removedMembers({ members, previous }: EpochStart): MemberInfo[] {
   return previous.members.filter(({ id }) => rowOf(members, id) < 0)
 }
 
 /** The member whose directory has the incarnation; null if there is none. */
 export function memberWith({ members }: Membership, incarnation: Uint8Array): MemberInfo | null {
-  return members.find((member) => Buffer.compare(member.incarnation ?? NOBODY, incarnation) === 0) ?? null
+  return members.find((member) => Buffer.compare(member.incarnation ?? NO_INCARNATION, incarnation) === 0) ?? null
 }
 
-const NOBODY = new Uint8Array(0)
+const NO_INCARNATION = new Uint8Array(0)
 
-const WHAT_TO_DO =
+const REMEDY =
   'No acknowledged write is lost as long as a majority of the other replicas have intact disks. This directory lacks ' +
   'votes and must not be used again: reattach an intact disk of this replica, or replace it with a new member'
 
 /** The error for a data directory that has lost promises made to peers. Lists all problems found. */
 export function corruptDirectory(problems: readonly string[]): EpaxosError {
-  return new EpaxosError(ErrorCode.corrupt, `${problems.join('; ')}. ${WHAT_TO_DO}`)
+  return new EpaxosError(ErrorCode.corrupt, `${problems.join('; ')}. ${REMEDY}`)
 }

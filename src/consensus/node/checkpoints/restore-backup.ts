@@ -5,7 +5,7 @@ import type { StateMachine } from '../../execution/machine.ts'
 import { type ClusterVersion, clusterVersionOf, clusterVersionText, supports } from '../../protocol/cluster-version.ts'
 import { initialMembership } from '../../protocol/membership.ts'
 import { MAX_REPLICAS } from '../../protocol/quorums.ts'
-import { type About, BackupFile, type Progress } from '../../storage/backup-file.ts'
+import { BackupFile, type BackupInfo, type Progress } from '../../storage/backup-file.ts'
 import type { CheckpointHeader } from '../../storage/checkpoints.ts'
 import { DataDirectory } from '../../storage/directory.ts'
 import { DEFAULT_JOURNAL, JOURNAL_KINDS, type JournalKind } from '../../storage/journal.ts'
@@ -13,7 +13,7 @@ import { openCheckpoints } from '../../storage/lmdb-checkpoints.ts'
 import { realClock } from '../clock.ts'
 import { isClusterName } from '../identity/cluster-name.ts'
 import { knownWith, machineIn } from '../identity/own-directory.ts'
-import { StateOnly } from './restore.ts'
+import { OfflineReplica } from './restore.ts'
 import { writeCheckpoint } from './write-checkpoint.ts'
 
 export interface RestoreBackupOptions {
@@ -41,7 +41,7 @@ const SPARE_BYTES = 1 << 20
 
 /** Describes a restored backup. */
 export interface RestoredBackup {
-  readonly about: About
+  readonly about: BackupInfo
   readonly header: CheckpointHeader
   /** Identifies the backup. Members bootstrap a cluster together only if they all have the same digest. */
   readonly digest: string
@@ -79,7 +79,13 @@ export async function restoreBackup(options: RestoreBackupOptions): Promise<Rest
       )
     }
     const members = initialMembership(addresses, { clusterVersion })
-    const state = new StateOnly({ members, row: id, engine: await loadEngine({ replicas }), machine, readBatch: null })
+    const state = new OfflineReplica({
+      members,
+      row: id,
+      engine: await loadEngine({ replicas }),
+      machine,
+      readBatch: null,
+    })
     state.end(0)
     machine.useVersion?.(written)
     state.executor.restore((section) => reader.chunks(section))
@@ -100,7 +106,7 @@ async function writeOnly(
   cluster: string,
   id: number,
   clusterVersion: ClusterVersion,
-  { core, executor }: StateOnly,
+  { core, executor }: OfflineReplica,
 ): Promise<void> {
   const store = await openCheckpoints(path)
   try {
@@ -111,7 +117,7 @@ async function writeOnly(
       core: core.snapshot(),
       state: executor.capture().sections,
     }
-    await writeCheckpoint({ ...contents, store, cluster, id, journal: 0, clock: realClock, goesOn: () => {} })
+    await writeCheckpoint({ ...contents, store, cluster, id, journal: 0, clock: realClock, throwIfAborted: () => {} })
   } finally {
     await store.close()
   }

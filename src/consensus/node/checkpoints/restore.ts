@@ -56,7 +56,7 @@ export interface Restored {
 export async function restoreCheckpoint(options: RestoreOptions): Promise<Restored> {
   const { store, journal, logger } = options
   const problems: string[] = []
-  for (const number of [...store.whole].reverse()) {
+  for (const number of [...store.complete].reverse()) {
     const read = await readVerified(options, number, (message) => {
       problems.push(message)
       logger.error({ error: message }, 'skipping corrupt checkpoint')
@@ -110,10 +110,17 @@ async function restoreStateBefore(options: RestoreOptions, reader: CheckpointRea
   const engine = await makeEngine(members)
   const row = rowOf(members, identity.id)
   const { sessions } = executor
-  const state = new StateOnly({ members, row, engine, machine, sessions, readBatch: batchReader(journal, members) })
+  const state = new OfflineReplica({
+    members,
+    row,
+    engine,
+    machine,
+    sessions,
+    readBatch: batchReader(journal, members),
+  })
   const incarnations = { restore: () => {} }
   const before = {
-    whole: store.whole.filter((other) => other < number),
+    whole: store.complete.filter((other) => other < number),
     read: store.read.bind(store),
     settle: () => {},
   }
@@ -195,7 +202,7 @@ function takeOver({ identity, core, incarnations }: RestoreOptions, reader: Chec
   for (const part of decodeCoreSnapshot(reader.chunks('core'), members)) core.restore(part)
 }
 
-interface Replaying {
+interface ReplayTarget {
   readonly core: Core
   readonly incarnations: Pick<Incarnations, 'restore'>
   readonly clock: Clock
@@ -214,7 +221,7 @@ export async function replayJournal(
   journal: Journal,
   after: number,
   members: Membership,
-  { core, incarnations, clock, execute }: Replaying,
+  { core, incarnations, clock, execute }: ReplayTarget,
   upTo = journal.last,
 ): Promise<number> {
   const pause = () => new Promise<void>((resolve) => clock.soon(resolve))
@@ -228,7 +235,7 @@ export async function replayJournal(
     decodeRecords(value, members, (record, index) => {
       if (!('epoch' in record)) incarnations.restore(record)
       else if (record.epoch === members.epoch) core.replay(record, number, index)
-      else throw ofEpoch(record.epoch, number, members)
+      else throw wrongEpoch(record.epoch, number, members)
     })
     // Instances that had executed everywhere before the next value was written may have been truncated. Later instances
     // then need not depend on them (protocol.md §10), and only the journal order says which comes first.
@@ -241,12 +248,12 @@ export async function replayJournal(
 }
 
 /** Each epoch starts with a checkpoint, so a replay never crosses an epoch boundary. */
-function ofEpoch(epoch: number, number: number, members: Membership): EpaxosError {
+function wrongEpoch(epoch: number, number: number, members: Membership): EpaxosError {
   const state = `the state before it is from epoch ${members.epoch}`
   return new EpaxosError(ErrorCode.corrupt, `journal value ${number} is from epoch ${epoch}, but ${state}`)
 }
 
-export interface StateOnlyOptions {
+export interface OfflineReplicaOptions {
   readonly members: Membership
   readonly row: number
   readonly engine: Engine
@@ -257,11 +264,11 @@ export interface StateOnlyOptions {
 }
 
 /** The core and executor of an offline replica: the state in its data directory, without links or clients. */
-export class StateOnly {
+export class OfflineReplica {
   readonly core: Core
   readonly executor: Executor
 
-  constructor({ members, row, engine, machine, sessions, readBatch }: StateOnlyOptions) {
+  constructor({ members, row, engine, machine, sessions, readBatch }: OfflineReplicaOptions) {
     machine.useVersion?.(members.clusterVersion)
     this.core = new Core({ id: row, members, engine, random: Math.random, timing: DEFAULT_TIMING, start: 1, readBatch })
     this.executor = new Executor({

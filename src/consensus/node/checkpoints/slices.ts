@@ -20,12 +20,12 @@ const SLICE_MS = 5
  *
  * @param throwIfAborted called between turns; throws if the task is no longer needed
  */
-export async function inSlices(steps: Iterable<unknown>, clock: Clock, goesOn = () => {}): Promise<void> {
+export async function inSlices(steps: Iterable<unknown>, clock: Clock, throwIfAborted = () => {}): Promise<void> {
   let end = clock.now() + SLICE_MS
   for (const _ of steps) {
     if (clock.now() < end) continue
     await new Promise<void>((resolve) => clock.soon(resolve))
-    goesOn()
+    throwIfAborted()
     end = clock.now() + SLICE_MS
   }
 }

@@ -8,7 +8,7 @@ import { versionsOf } from '../../protocol/cluster-version.ts'
 import { initialMembership, type Membership, rowOf } from '../../protocol/membership.ts'
 import { RecordType } from '../../protocol/records.ts'
 import type { SnapshotPart } from '../../protocol/snapshot.ts'
-import { type About, BackupEncoder } from '../../storage/backup-file.ts'
+import { BackupEncoder, type BackupInfo } from '../../storage/backup-file.ts'
 import type { CheckpointHeader, CheckpointStore } from '../../storage/checkpoints.ts'
 import { DataDirectory, readIdentity } from '../../storage/directory.ts'
 import { storageError } from '../../storage/environment.ts'
@@ -20,7 +20,7 @@ import { Incarnations } from '../identity/incarnations.ts'
 import { knownWith, machineIn } from '../identity/own-directory.ts'
 import { SILENT } from '../logger.ts'
 import { newestEpochStart } from './epoch-start.ts'
-import { batchReader, replayJournal, restoreCheckpoint, StateOnly } from './restore.ts'
+import { batchReader, OfflineReplica, replayJournal, restoreCheckpoint } from './restore.ts'
 
 /** The instances that a data directory knows of but that are not in its state, as `row.slot`. */
 export interface MayBeLost {
@@ -32,7 +32,7 @@ export interface MayBeLost {
 
 /** The state that one replica has on its disk. */
 export interface Survivor {
-  readonly about: About
+  readonly about: BackupInfo
   readonly header: CheckpointHeader
   readonly mayBeLost: MayBeLost
   /** The bytes of a backup of this state. Can be iterated once. */
@@ -86,8 +86,8 @@ export async function readSurvivor(path: string, machine: StateMachine, takenAt:
     throw storageError(`failed to read ${path}`, error)
   })
   if (identity === null) throw new EpaxosError(ErrorCode.foreignDirectory, `${path} is not a replica's data directory`)
-  const { cluster, id: founder, replicas } = identity
-  const directory = await DataDirectory.open(path, { cluster, id: founder, replicas, ...machineIn(machine) })
+  const { cluster, id: initialId, replicas } = identity
+  const directory = await DataDirectory.open(path, { cluster, id: initialId, replicas, ...machineIn(machine) })
   let journal: Journal | null = null
   let store: CheckpointStore | null = null
   try {
@@ -105,7 +105,7 @@ export async function readSurvivor(path: string, machine: StateMachine, takenAt:
 }
 
 async function readState(directory: DataDirectory, machine: StateMachine, journal: Journal, store: CheckpointStore) {
-  const { cluster, id: founder, replicas, incarnation, origin } = directory.owner
+  const { cluster, id: initialId, replicas, incarnation, origin } = directory.owner
   const newest = newestEpochStart(store)
   if (newest === null && replicas === 0) {
     throw new EpaxosError(ErrorCode.foreignDirectory, 'the directory belongs to a replica that was never a member')
@@ -117,11 +117,11 @@ async function readState(directory: DataDirectory, machine: StateMachine, journa
     )
   const members = newest?.start.members ?? founders()
   directory.assertReads(members.clusterVersion)
-  const id = newest?.id ?? founder
+  const id = newest?.id ?? initialId
   const engine = await loadEngine({ replicas: members.quorums.replicas })
   // A replica that was removed has a state, too.
   const row = Math.max(0, rowOf(members, id))
-  const state = new StateOnly({ members, row, engine, machine, readBatch: batchReader(journal, members) })
+  const state = new OfflineReplica({ members, row, engine, machine, readBatch: batchReader(journal, members) })
   const { core, executor } = state
   const bytes = Buffer.from(incarnation, 'hex')
   const incarnations = new Incarnations({
@@ -137,7 +137,7 @@ async function readState(directory: DataDirectory, machine: StateMachine, journa
     bootstrapped() {},
   })
   // Keep the previous checkpoint too: this directory may be the only copy left.
-  const kept = { whole: store.whole, read: (number: number) => store.read(number), settle: () => {} }
+  const kept = { whole: store.complete, read: (number: number) => store.read(number), settle: () => {} }
   const restored = origin === undefined ? {} : { origin }
   const identity = {
     cluster,
@@ -158,7 +158,7 @@ async function readState(directory: DataDirectory, machine: StateMachine, journa
   return { state, members, clusterId: incarnations.standing.clusterId, id }
 }
 
-function survivorOf({ core, executor }: StateOnly, about: About, id: number, journal: number): Survivor {
+function survivorOf({ core, executor }: OfflineReplica, about: BackupInfo, id: number, journal: number): Survivor {
   const snapshot = core.snapshot()
   const { epoch, executed, beyond } = snapshot.head
   const { formatVersion, machineVersion = 0, cluster } = about
@@ -170,7 +170,7 @@ function survivorOf({ core, executor }: StateOnly, about: About, id: number, jou
     const encoder = new BackupEncoder()
     yield encoder.begin(about)
     for (const { name, chunks } of execution.sections) {
-      for (const chunk of pieced(coalesced(chunks))) yield encoder.chunk(name, chunk)
+      for (const chunk of splitChunks(coalesced(chunks))) yield encoder.chunk(name, chunk)
     }
     yield encoder.end(header)
   }
@@ -191,7 +191,7 @@ function lostOf(parts: Iterable<SnapshotPart>): MayBeLost {
   return { committed: [...committed], undecided: [...undecided] }
 }
 
-function* pieced(chunks: Iterable<Uint8Array>): Iterable<Uint8Array> {
+function* splitChunks(chunks: Iterable<Uint8Array>): Iterable<Uint8Array> {
   for (const chunk of chunks) {
     for (let at = 0; at < chunk.length; at += MAX_CHUNK_BYTES) yield chunk.subarray(at, at + MAX_CHUNK_BYTES)
   }

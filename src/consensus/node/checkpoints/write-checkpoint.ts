@@ -82,13 +82,13 @@ export interface WriteOptions extends Contents {
   /** The checkpoint holds the effects of the journal's values up to this number, which must be durable. */
   readonly journal: number
   /** Called after everything else is written. Resolves with the data that was unknown at the start. */
-  readonly seal?: () => Promise<Seal>
+  readonly seal?: () => Promise<FinalFields>
   readonly clock: Clock
   /** Throws if the checkpoint is no longer needed. */
-  readonly goesOn: () => void
+  readonly throwIfAborted: () => void
 }
 
-export interface Seal extends Pick<WriteOptions, 'journal'> {
+export interface FinalFields extends Pick<WriteOptions, 'journal'> {
   readonly members: readonly MemberRecord[]
 }
 
@@ -98,7 +98,7 @@ export interface Seal extends Pick<WriteOptions, 'journal'> {
  * error of `throwIfAborted`.
  */
 export async function writeCheckpoint(options: WriteOptions): Promise<void> {
-  const { store, core, state, journal, seal, clock, goesOn } = options
+  const { store, core, state, journal, seal, clock, throwIfAborted } = options
   const writer = store.begin({
     ...headerOf(options, journal, core.head),
     ...(state === null && { withoutState: true }),
@@ -107,7 +107,7 @@ export async function writeCheckpoint(options: WriteOptions): Promise<void> {
     let end = clock.now() + SLICE_MS
     for (const piece of piecesOf(options)) {
       await writer.append(...piece)
-      goesOn()
+      throwIfAborted()
       if (clock.now() < end) continue
       await new Promise<void>((resolve) => clock.soon(resolve))
       end = clock.now() + SLICE_MS
@@ -125,7 +125,7 @@ export interface FirstCheckpointOptions extends Omit<WriteOptions, keyof Content
   readonly start: EpochStart
   /** The final state of the previous epoch; null as in {@link Contents.state}. This function releases it. */
   readonly execution: ExecutionSnapshot | null
-  readonly seal: () => Promise<Seal>
+  readonly seal: () => Promise<FinalFields>
 }
 
 /** Writes the first checkpoint of an epoch, on a replica that has the initial state of the epoch (protocol.md §11). */
@@ -149,12 +149,12 @@ export async function writeFirstCheckpoint({ execution, ...options }: FirstCheck
 /** When a checkpoint is taken, and how much of it is written in a turn. */
 export interface CheckpointLimits {
   /** A checkpoint is due when the journal has grown by this much, or by the size of the last one if that is larger. */
-  readonly leastBytes: number
+  readonly minBytes: number
   /**
-   * If the last checkpoint is at most {@link leastBytes}, the next is also due after this many executed instances, once
+   * If the last checkpoint is at most {@link minBytes}, the next is also due after this many executed instances, once
    * the journal has grown by half the size of the last one. Replay time then depends more on instances than bytes.
    */
-  readonly leastInstances: number
+  readonly minInstances: number
   /** A slice ends when either limit is reached. */
   readonly sliceBytes: number
   readonly sliceMs: number
@@ -171,8 +171,8 @@ export interface CheckpointLimits {
 }
 
 export const CHECKPOINT_LIMITS: CheckpointLimits = {
-  leastBytes: 64 << 20,
-  leastInstances: 2000,
+  minBytes: 64 << 20,
+  minInstances: 2000,
   sliceBytes: 64 << 10,
   sliceMs: 3,
   bytesPerMs: 4 << 10,

@@ -1,4 +1,4 @@
-import { decodeWatchToken, encodeWatchToken, type WatchPlace } from '../../codec/token.ts'
+import { decodeWatchToken, encodeWatchToken, type WatchPosition } from '../../codec/token.ts'
 import { EpaxosError, ErrorCode } from '../../errors.ts'
 import { ChunkWriter } from '../../execution/chunks.ts'
 import type { Executor } from '../../execution/executor.ts'
@@ -55,7 +55,7 @@ interface Waiting {
   readonly respond: Respond
   readonly sinceMs: number
   /** The cursor advances while there are no matching changes. It is null until the token was looked up in the log. */
-  place: WatchPlace | null
+  place: WatchPosition | null
 }
 
 export interface WatchesOptions extends Pick<PartOptions, 'machine' | 'clock' | 'arm'> {
@@ -224,7 +224,7 @@ export class Watches implements TurnPart {
   }
 
   /** Returns the log cursor for a token. Throws an `EpaxosError` for an invalid token. */
-  #placeOf(token: string, log: ChangeLog): WatchPlace {
+  #placeOf(token: string, log: ChangeLog): WatchPosition {
     const now = this.#executedAt(log)
     const end = { seen: now, log: this.#name, position: log.end, after: null }
     if (token === FROM_NOW) return end
@@ -237,7 +237,7 @@ export class Watches implements TurnPart {
     return this.#allKeys(given.seen, log)
   }
 
-  #isIn({ log: name, position }: WatchPlace, log: ChangeLog): boolean {
+  #isIn({ log: name, position }: WatchPosition, log: ChangeLog): boolean {
     return name === this.#name && position >= log.first && position <= log.end
   }
 
@@ -245,7 +245,7 @@ export class Watches implements TurnPart {
    * Switches a client to a listing of all current keys, because the log lacks changes that it has not seen. Everything
    * that has executed here then counts as seen.
    */
-  #allKeys(seen: Executed, log: ChangeLog): WatchPlace {
+  #allKeys(seen: Executed, log: ChangeLog): WatchPosition {
     this.#writeMark(ChangeType.compacted)
     return { seen: united(seen, this.#executedAt(log)), log: this.#name, position: log.end, after: NOTHING }
   }
@@ -286,7 +286,7 @@ export class Watches implements TurnPart {
   }
 
   /** Reads the log from a cursor, and returns the new cursor. */
-  #readOn(prefix: Uint8Array, place: WatchPlace, log: ChangeLog): WatchPlace {
+  #readOn(prefix: Uint8Array, place: WatchPosition, log: ChangeLog): WatchPosition {
     if (place.position === log.end) return place
     const { seen } = place
     const read: SlotRange[] = []
@@ -310,7 +310,7 @@ export class Watches implements TurnPart {
    * Lists the next current keys, if the state contains all that the client has seen, and no instance is partly
    * executed.
    */
-  #readKeys(prefix: Uint8Array, place: WatchPlace, log: ChangeLog, endMs: number): WatchPlace {
+  #readKeys(prefix: Uint8Array, place: WatchPosition, log: ChangeLog, endMs: number): WatchPosition {
     const { machine, executor, clock } = this.#options
     const isNow = place.position === log.end && contains(this.#executedAt(log), place.seen)
     if (!isNow || executor.unfinished !== null || this.#out.length >= ANSWER_BYTES) return place
@@ -351,7 +351,7 @@ export class Watches implements TurnPart {
     out.bytes(value)
   }
 
-  #answer(place: WatchPlace, respond: Respond): void {
+  #answer(place: WatchPosition, respond: Respond): void {
     const { epoch, clusterId } = this.#options
     const token = encodeWatchToken({ epoch, clusterId: clusterId() }, place)
     const results = this.#results

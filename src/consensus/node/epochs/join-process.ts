@@ -130,7 +130,7 @@ export class JoinProcess {
       cluster,
       id,
       clock,
-      goesOn: () => this.#assertRunning(),
+      throwIfAborted: () => this.#assertRunning(),
       seal: async () => ({ members, journal: journal?.last ?? 0 }),
     })
     this.#assertRunning()

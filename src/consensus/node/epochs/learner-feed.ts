@@ -228,7 +228,7 @@ export class LearnerFeed implements ExecutionListener {
     const known = this.#firsts.get(number)
     if (known !== undefined) return known
     const { store } = this.#options
-    if (this.#checkpoint === 0 || number < this.#checkpoint || !store.whole.includes(number)) return null
+    if (this.#checkpoint === 0 || number < this.#checkpoint || !store.complete.includes(number)) return null
     const reader = store.read(number)
     const first = this.#firstLackingIn(reader.header)
     reader.close()

@@ -18,7 +18,7 @@ export function assertOwnDirectory(
   checkpoints: CheckpointStore | undefined,
 ): void {
   if (members === null) {
-    if ((journal?.last ?? 0) + (checkpoints?.whole.length ?? 0) === 0) return
+    if ((journal?.last ?? 0) + (checkpoints?.complete.length ?? 0) === 0) return
     const message = 'this replica was a member, but its checkpoint is corrupt or missing: replace it with a new replica'
     throw new EpaxosError(ErrorCode.corrupt, message)
   }

@@ -10,7 +10,7 @@ import type { Journal } from '../../storage/journal.ts'
 import { knownTo } from '../../transport/transport.ts'
 import type { Checkpointer } from '../checkpoints/checkpointer.ts'
 import type { EpochStart } from '../checkpoints/epoch-start.ts'
-import { type Seal, writeFirstCheckpoint } from '../checkpoints/write-checkpoint.ts'
+import { type FinalFields, writeFirstCheckpoint } from '../checkpoints/write-checkpoint.ts'
 import type { VoidGroup } from '../clients/proposals.ts'
 import type { CarriedReads } from '../clients/reads.ts'
 import { type Respond, refusalBy } from '../requests.ts'
@@ -131,7 +131,7 @@ export class EpochEnd {
           id,
           clock,
           seal: () => this.#seal(start),
-          goesOn: () => this.#assertRunning(),
+          throwIfAborted: () => this.#assertRunning(),
         })
       } catch (error) {
         this.#member.freeze(false)
@@ -152,11 +152,11 @@ export class EpochEnd {
     // What was installed is in no checkpoint of this replica yet, and never in its journal.
     if (core.durably.isBlocked) return false
     if (rowOf(members, identity.id) < 0) return false
-    return store.whole.length > 0 || identity.members.epoch === 0
+    return store.complete.length > 0 || identity.members.epoch === 0
   }
 
   /** Nothing of the closed epoch may come into the journal any more. */
-  async #seal({ members }: EpochStart): Promise<Seal> {
+  async #seal({ members }: EpochStart): Promise<FinalFields> {
     const { incarnations, options } = this.#member
     this.#member.freeze(true)
     const { last: journal } = options.journal as Journal

@@ -5,7 +5,7 @@ import { versionsOf } from '../../protocol/cluster-version.ts'
 import { type MemberInfo, type Membership, rowOf } from '../../protocol/membership.ts'
 import { type AnyMessage, isCoreMessage, isLogMessage, MessageType, type Notice } from '../../protocol/messages.ts'
 import type { MemberRecord } from '../../protocol/records.ts'
-import { type About, BackupEncoder, backupSize } from '../../storage/backup-file.ts'
+import { BackupEncoder, type BackupInfo, backupSize } from '../../storage/backup-file.ts'
 import type { CheckpointReader } from '../../storage/checkpoints.ts'
 import type { Checkpointer } from '../checkpoints/checkpointer.ts'
 import { replayJournal } from '../checkpoints/restore.ts'
@@ -46,7 +46,7 @@ export class StateCopies {
     const { cluster, members } = options.identity
     const { replicas } = members.quorums
     const about = { ...versionsOf(members.clusterVersion), cluster, clusterId: handshakes.clusterId, replicas, takenAt }
-    return backupOf(await checkpointer.takeCut(), about)
+    return backupOf(await checkpointer.takeForBackup(), about)
   }
 
   get #checkpointer(): Checkpointer {
@@ -56,8 +56,8 @@ export class StateCopies {
   }
 }
 
-/** @param reader a checkpoint that is one moment of the cluster: {@link Checkpointer.takeCut} */
-function backupOf(reader: CheckpointReader, about: About): Backup {
+/** @param reader a checkpoint that is one moment of the cluster: {@link Checkpointer.takeForBackup} */
+function backupOf(reader: CheckpointReader, about: BackupInfo): Backup {
   const { header } = reader
   // The rest belongs to one replica of the old cluster.
   const sections = reader.sections.filter(({ name }) => STATE_SECTIONS.includes(name))

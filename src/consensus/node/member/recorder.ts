@@ -9,11 +9,11 @@ import type { Instance } from '../../protocol/instance.ts'
 import { type Batch, CommandKind } from '../../protocol/messages.ts'
 import { type BatchText, batchText } from '../../trace/batch-text.ts'
 import {
-  type Account,
   type CommitPath,
   eventOf,
   type InstanceEvent,
-  type KeyReach,
+  type InstanceReport,
+  type KeyCoverage,
   PHASES,
   type Phase,
 } from '../../trace/events.ts'
@@ -174,7 +174,7 @@ export class Recorder {
     return (time.now() ?? clock.wall()) - clock.now()
   }
 
-  account(row: number, slot: number): Account {
+  account(row: number, slot: number): InstanceReport {
     const { core, options } = this.#member
     const [replica, { engine, machine }] = [core.id, options]
     const hasExecuted = core.executed.has(row, slot)
@@ -183,16 +183,16 @@ export class Recorder {
     const instance = core.instance(row, slot)
     if (isRecorded) {
       const waitsFor = hasExecuted ? this.#waitedFor(at) : instance?.committed ? nameOf(engine.blocker(row, slot)) : ''
-      return { replica, standing: hasExecuted ? 'executed' : 'open', events: this.#eventsAt(at, instance), waitsFor }
+      return { replica, state: hasExecuted ? 'executed' : 'open', events: this.#eventsAt(at, instance), waitsFor }
     }
-    if (hasExecuted) return { replica, standing: 'forgotten', events: [], waitsFor: '' }
+    if (hasExecuted) return { replica, state: 'forgotten', events: [], waitsFor: '' }
     if (instance === undefined || (instance.phase === 0 && instance.ballot === 0)) {
-      return { replica, standing: 'unheard', events: [], waitsFor: '' }
+      return { replica, state: 'unheard', events: [], waitsFor: '' }
     }
     const phase = (['recovering', 'preaccepted', 'accepted', 'committed'] as const)[instance.phase]
     const text = instance.batch === null ? NO_TEXT : batchText(machine, instance.batch.commands)
     const events = [eventOf(instance, phase, null, { ...text, replica, atMs: 0, component: 0 })]
-    return { replica, standing: 'open', events, waitsFor: instance.committed ? nameOf(engine.blocker(row, slot)) : '' }
+    return { replica, state: 'open', events, waitsFor: instance.committed ? nameOf(engine.blocker(row, slot)) : '' }
   }
 
   #eventsAt(at: number, instance: Instance | undefined): InstanceEvent[] {
@@ -271,13 +271,13 @@ export class Recorder {
   }
 
   /** How far {@link touching} looks back. */
-  get reach(): KeyReach {
+  get reach(): KeyCoverage {
     let sinceMs = this.#completeSinceMs
     for (let at = 0; at < this.#entries.length; at += this.#fields) {
       const trail = this.#entries[at + At.trail] as number
       if (trail >= 0 && !this.#trail.has(trail)) sinceMs = Math.max(sinceMs, this.#entries[at + At.begun] as number)
     }
-    return { lastMs: Math.round(this.#member.options.clock.now() - sinceMs), isCut: this.#trail.hasCut }
+    return { lastMs: Math.round(this.#member.options.clock.now() - sinceMs), isTruncated: this.#trail.hasCut }
   }
 }
 
@@ -429,7 +429,7 @@ export class CurrentInstances extends InstanceObservers implements Instances {
     this.#recorder = recorder
   }
 
-  account(row: number, slot: number): Account | null {
+  account(row: number, slot: number): InstanceReport | null {
     return this.#recorder()?.account(row, slot) ?? null
   }
 
@@ -437,7 +437,7 @@ export class CurrentInstances extends InstanceObservers implements Instances {
     return this.#recorder()?.touching(key, max) ?? []
   }
 
-  get reach(): KeyReach {
-    return this.#recorder()?.reach ?? { lastMs: 0, isCut: false }
+  get reach(): KeyCoverage {
+    return this.#recorder()?.reach ?? { lastMs: 0, isTruncated: false }
   }
 }

@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { EpaxosError } from '../../../src/consensus/errors.ts'
 import type { Executor } from '../../../src/consensus/execution/executor.ts'
-import { type Barrier, Cuts } from '../../../src/consensus/node/checkpoints/cuts.ts'
+import { BackupBarrier, type ProposeBarrier } from '../../../src/consensus/node/checkpoints/backup-barrier.ts'
 import type { CheckpointReader } from '../../../src/consensus/storage/checkpoints.ts'
 
 const test = suite('checkpoints as of one moment')
@@ -10,9 +10,9 @@ const test = suite('checkpoints as of one moment')
 /** `barriers`: those that were proposed. `taken`: whether the executor stood still, for each checkpoint. */
 function made() {
   const executor = { atPoint: false }
-  const barriers: Parameters<Barrier>[0][] = []
+  const barriers: Parameters<ProposeBarrier>[0][] = []
   const taken: boolean[] = []
-  const cuts = new Cuts({
+  const cuts = new BackupBarrier({
     executor: executor as Executor,
     barrier: (ended) => barriers.push(ended),
     take: async () => {
@@ -33,9 +33,9 @@ test('they begin when their barrier executes, and the executor stands still', as
   const { cuts, barriers, taken } = made()
   const asked = [codeOf(cuts.want()), codeOf(cuts.want())]
   cuts.turn()
-  assert.equal([barriers.length, taken, cuts.onTheWay], [1, [], true])
+  assert.equal([barriers.length, taken, cuts.inFlight], [1, [], true])
   barriers[0]?.(null)
-  assert.equal([taken, cuts.onTheWay], [[true, true], false])
+  assert.equal([taken, cuts.inFlight], [[true, true], false])
   assert.equal(await Promise.all(asked), ['done', 'done'])
 })
 

@@ -6,16 +6,16 @@ import type { CheckpointReader } from '../../storage/checkpoints.ts'
  * Proposes an empty batch that conflicts with everything. Calls back once: with null as soon as it has executed here,
  * or with the reason why it may never execute.
  */
-export type Barrier = (ended: (problem: string | null) => void) => void
+export type ProposeBarrier = (ended: (problem: string | null) => void) => void
 
-interface Waiting {
+interface Waiter {
   resolve(reader: CheckpointReader | Promise<CheckpointReader>): void
   reject(error: EpaxosError): void
 }
 
-export interface CutsOptions {
+export interface BackupBarrierOptions {
   readonly executor: Executor
-  readonly barrier: Barrier
+  readonly barrier: ProposeBarrier
   /** See `Checkpointer.take`. */
   readonly take: () => Promise<CheckpointReader>
 }
@@ -29,13 +29,13 @@ export interface CutsOptions {
  * everything: when its component ends, every replica has executed the same set, and no command in the set was sent
  * after the response to a command outside it. The checkpoint therefore starts there, before the next component.
  */
-export class Cuts {
-  readonly #options: CutsOptions
-  #waiting: Waiting[] = []
+export class BackupBarrier {
+  readonly #options: BackupBarrierOptions
+  #waiting: Waiter[] = []
   /** A barrier is in flight. No other checkpoint may start, because it would block the one after the barrier. */
-  onTheWay = false
+  inFlight = false
 
-  constructor(options: CutsOptions) {
+  constructor(options: BackupBarrierOptions) {
     this.#options = options
   }
 
@@ -54,9 +54,9 @@ export class Cuts {
     // A checkpoint whose barrier has executed must start before the next barrier is proposed.
     if (this.#waiting.length === 0 || executor.atPoint) return
     const waiting = this.#waiting.splice(0)
-    this.onTheWay = true
+    this.inFlight = true
     barrier((problem) => {
-      this.onTheWay = false
+      this.inFlight = false
       if (problem !== null) return refuse(waiting, `failed to commit the backup barrier: ${problem}`)
       executor.atPoint = true
       for (const { resolve } of waiting) resolve(take())
@@ -69,15 +69,15 @@ export class Cuts {
   }
 }
 
-function refuse(waiting: readonly Waiting[], message: string): void {
+function refuse(waiting: readonly Waiter[], message: string): void {
   for (const { reject } of waiting) reject(new EpaxosError(ErrorCode.notReady, message))
 }
 
 /** The pending requests for a checkpoint that starts after the request. */
-export class WantedCheckpoints {
+export class CheckpointRequests {
   /** Requests that arrived after the checkpoint in progress had started. */
-  #waiting: Waiting[] = []
-  #begun: Waiting[] = []
+  #waiting: Waiter[] = []
+  #begun: Waiter[] = []
 
   /** Whether a checkpoint should begin. */
   get any(): boolean {
