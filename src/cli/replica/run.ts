@@ -4,9 +4,9 @@ import type { Logger } from '../../consensus/node/logger.ts'
 import type { ReplicaOptions } from '../../consensus/node/options.ts'
 import { UPGRADE_AFTER_MS } from '../../consensus/node/requests.ts'
 import { MAX_REPLICAS } from '../../consensus/protocol/quorums.ts'
-import { DESCRIPTORS_TO_LOAD, descriptorLimit, descriptorsForStrangers } from '../../consensus/system/limits.ts'
+import { DESCRIPTORS_TO_LOAD, descriptorLimit, descriptorsForUnauthenticated } from '../../consensus/system/limits.ts'
 import { type Address, parseAddress } from '../../consensus/transport/links.ts'
-import { MAX_STRANGERS } from '../../consensus/transport/listener.ts'
+import { MAX_UNAUTHENTICATED } from '../../consensus/transport/listener.ts'
 import { serveClients } from '../../server/http/server.ts'
 import { ReplicaExit, replicaExit } from '../../server/outcomes.ts'
 import { serveRedis } from '../../server/redis/index.ts'
@@ -232,7 +232,7 @@ const MIN_CLIENTS = 8
  */
 export function clientConnections(limit: number, replicas: number): number {
   const leftAt = (limit: number) => {
-    const strangers = 2 * descriptorsForStrangers(MAX_STRANGERS, limit)
+    const strangers = 2 * descriptorsForUnauthenticated(MAX_UNAUTHENTICATED, limit)
     return limit < DESCRIPTORS_TO_LOAD ? 0 : limit - OWN - PER_PEER * (replicas - 1) - strangers
   }
   if (leftAt(limit) >= MIN_CLIENTS) return leftAt(limit)

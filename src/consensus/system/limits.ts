@@ -4,7 +4,7 @@ import { devNull } from 'node:os'
 /** The limits of this process (`ulimit`). Infinity if there is no limit, or if the system does not say. */
 
 /** With a lower limit, peers that connect at the same time would evict each other. */
-const MIN_STRANGERS = 8
+const MIN_UNAUTHENTICATED = 8
 
 /**
  * The file descriptors needed to load the program: Node.js 20 opens many modules at once. 88 were enough when this was
@@ -21,8 +21,8 @@ export function descriptorLimit(): number {
  * How many descriptors unauthenticated connections on one port may use, at most `wanted`. This keeps descriptors
  * available for peers and files.
  */
-export function descriptorsForStrangers(wanted: number, limit = descriptorLimit()): number {
-  return Math.min(wanted, Math.max(MIN_STRANGERS, Math.floor(limit / 8)))
+export function descriptorsForUnauthenticated(wanted: number, limit = descriptorLimit()): number {
+  return Math.min(wanted, Math.max(MIN_UNAUTHENTICATED, Math.floor(limit / 8)))
 }
 
 /** Whether the process, or the system, has no descriptor left at this moment. Takes some microseconds. */

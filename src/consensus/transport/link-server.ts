@@ -17,7 +17,7 @@ export interface LinkSocket {
   /** Whether the peer's certificate is valid for the host. */
   speaksFor(host: string): boolean
   /** Marks the link as authenticated, which exempts it from the limits on unauthenticated connections. */
-  settle(): void
+  markAuthenticated(): void
   /** Closes after everything sent, with a WebSocket status code. */
   end(code: number): void
   /** Closes at once. */
@@ -51,7 +51,7 @@ export interface LinkServerOptions extends LinkOptions {
    * The maximum number of unauthenticated links and, if the server can see them, connections. Beyond it, the oldest is
    * closed.
    */
-  readonly maxStrangers: number
+  readonly maxUnauthenticated: number
   /** How long a connection may take to send its upgrade request. */
   readonly requestMs: number
   /** Null for links without TLS. With it, the other side must have a certificate of a replica. */

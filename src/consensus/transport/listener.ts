@@ -1,5 +1,5 @@
 import { rowOf } from '../protocol/membership.ts'
-import { descriptorsForStrangers } from '../system/limits.ts'
+import { descriptorsForUnauthenticated } from '../system/limits.ts'
 import type { Credentials } from '../tls/credentials.ts'
 import type { Schedule } from './backoff.ts'
 import {
@@ -30,7 +30,7 @@ import { type Claim, type Identity, MAX_FRAME_BYTES, type Refusal, type Transpor
  * Links that may be open without being admitted. Each can hold one unfinished frame, so their number bounds that
  * memory.
  */
-export const MAX_STRANGERS = 64
+export const MAX_UNAUTHENTICATED = 64
 
 /** The accepting side sends only the handshake, pings and pongs; unsent bytes beyond this close the link. */
 const MAX_ANSWER_BACKPRESSURE_BYTES = 64 << 10
@@ -103,7 +103,7 @@ export class Listener {
       maxUnsentBytes: MAX_ANSWER_BACKPRESSURE_BYTES,
       silentMs: SILENT_LINK_MS,
       pings: false,
-      maxStrangers: descriptorsForStrangers(MAX_STRANGERS),
+      maxUnauthenticated: descriptorsForUnauthenticated(MAX_UNAUTHENTICATED),
       requestMs: HANDSHAKE_TIMEOUT_MS,
       tls,
     }
@@ -242,7 +242,7 @@ export class Listener {
     if (other !== undefined) this.#hangUp(other)
     link.stage = 'admitted'
     link.peer = peer
-    link.socket.settle()
+    link.socket.markAuthenticated()
     this.#admitted.set(peer, link)
     if (this.#cancelPings === null) this.#pingLater()
     link.socket.send(welcomeText(this.#claim(to), peer, nonces, this.#options.secret))

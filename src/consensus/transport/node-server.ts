@@ -7,7 +7,7 @@ import { isForServers } from '../tls/certificate.ts'
 import type { LinkServer, LinkServerHandlers, LinkServerOptions } from './link-server.ts'
 import type { Address } from './links.ts'
 import { listen } from './links.ts'
-import { Strangers, watchHandshakes } from './strangers.ts'
+import { UnauthenticatedConnections, watchHandshakes } from './unauthenticated.ts'
 import { WsLinks } from './ws-links.ts'
 
 /** A valid upgrade request is far smaller. */
@@ -33,7 +33,7 @@ export class NodeServer implements LinkServer {
   readonly #server: Server | TlsServer
   #endHandshakes = () => {}
   readonly #links: WsLinks
-  readonly #strangers: Strangers<Socket>
+  readonly #unauthenticated: UnauthenticatedConnections<Socket>
   /** Connections that have received a response, or whose close is reported elsewhere. */
   readonly #reported = new WeakSet<Socket>()
   #closed = false
@@ -41,12 +41,12 @@ export class NodeServer implements LinkServer {
   constructor(options: LinkServerOptions, handlers: LinkServerHandlers) {
     this.#options = options
     this.#handlers = handlers
-    this.#strangers = new Strangers({
-      limit: options.maxStrangers,
+    this.#unauthenticated = new UnauthenticatedConnections({
+      limit: options.maxUnauthenticated,
       graceMs: 0,
       evict: (connection) => connection.destroy(),
     })
-    this.#links = new WsLinks(options, (connection) => this.#strangers.delete(connection))
+    this.#links = new WsLinks(options, (connection) => this.#unauthenticated.delete(connection))
     this.#server = this.#createServer()
     this.#server.on('request', (request, response) => this.#onRequest(request, response))
     this.#server.on('upgrade', (request, connection, head) => this.#onUpgrade(request, connection as Socket, head))
@@ -71,7 +71,7 @@ export class NodeServer implements LinkServer {
     const server = createTlsServer({ ...limits, ...asking, ...tls.options, ...NO_TICKETS })
     tls.serve(server, NO_TICKETS)
     this.#endHandshakes = watchHandshakes(server, {
-      strangers: this.#strangers,
+      unauthenticated: this.#unauthenticated,
       opened: (connection) => this.#onHandshake(connection),
       failed: (why) => this.#drop(why),
     })
@@ -107,13 +107,13 @@ export class NodeServer implements LinkServer {
     this.#links.close()
     this.#server.closeAllConnections()
     this.#endHandshakes()
-    this.#strangers.close()
+    this.#unauthenticated.close()
   }
 
   #onConnection(connection: Socket): void {
-    this.#strangers.add(connection, connection.remoteAddress ?? '')
+    this.#unauthenticated.add(connection, connection.remoteAddress ?? '')
     connection.once('close', () => {
-      this.#strangers.delete(connection)
+      this.#unauthenticated.delete(connection)
       if (!this.#reported.has(connection)) this.#drop('connection closed without a request')
     })
   }

@@ -7,11 +7,11 @@ import type {
   us_socket_context_t,
   WebSocket,
 } from 'uWebSockets.js'
-import { descriptorsAreOut, descriptorsForStrangers } from '../system/limits.ts'
+import { descriptorsAreOut, descriptorsForUnauthenticated } from '../system/limits.ts'
 import type { LinkEvents, LinkServer, LinkServerHandlers, LinkServerOptions, LinkSocket } from './link-server.ts'
 import { type Address, cannotListen } from './links.ts'
 import { NodeServer } from './node-server.ts'
-import { Strangers } from './strangers.ts'
+import { UnauthenticatedConnections } from './unauthenticated.ts'
 
 /** By default the port is shared with any other process that binds it, and connections would be split between them. */
 const EXCLUSIVE = 1
@@ -48,11 +48,11 @@ class UwsLink implements LinkSocket {
   readonly remoteAddress: string
   socket: WebSocket<Carrier> | null = null
   events: LinkEvents | null = null
-  readonly #strangers: Strangers<UwsLink>
+  readonly #unauthenticated: UnauthenticatedConnections<UwsLink>
 
-  constructor(remoteAddress: string, strangers: Strangers<UwsLink>) {
+  constructor(remoteAddress: string, unauthenticated: UnauthenticatedConnections<UwsLink>) {
     this.remoteAddress = remoteAddress
-    this.#strangers = strangers
+    this.#unauthenticated = unauthenticated
   }
 
   get bufferedBytes(): number {
@@ -72,8 +72,8 @@ class UwsLink implements LinkSocket {
     return false
   }
 
-  settle(): void {
-    this.#strangers.delete(this)
+  markAuthenticated(): void {
+    this.#unauthenticated.delete(this)
   }
 
   end(code: number): void {
@@ -89,7 +89,7 @@ class UwsLink implements LinkSocket {
     const { socket } = this
     this.socket = null
     this.events = null
-    this.#strangers.delete(this)
+    this.#unauthenticated.delete(this)
     return socket
   }
 }
@@ -108,8 +108,8 @@ export class UwsServer implements LinkServer {
   readonly #options: LinkServerOptions
   #handlers: LinkServerHandlers
   readonly #app: TemplatedApp
-  readonly #strangers: Strangers<UwsLink>
-  readonly #maxAsking = descriptorsForStrangers(MAX_ASKING)
+  readonly #unauthenticated: UnauthenticatedConnections<UwsLink>
+  readonly #maxAsking = descriptorsForUnauthenticated(MAX_ASKING)
   #asking = 0
   #closed = false
   /** Null before the port is open, and after another server took it over. */
@@ -123,8 +123,8 @@ export class UwsServer implements LinkServer {
     this.#uws = uws
     this.#options = options
     this.#handlers = handlers
-    this.#strangers = new Strangers({
-      limit: options.maxStrangers,
+    this.#unauthenticated = new UnauthenticatedConnections({
+      limit: options.maxUnauthenticated,
       graceMs: 0,
       evict: (link) => {
         const { events } = link
@@ -174,7 +174,7 @@ export class UwsServer implements LinkServer {
     clearInterval(this.#descriptorCheck)
     this.#app.close()
     this.#successor?.close()
-    this.#strangers.close()
+    this.#unauthenticated.close()
     this.#handlers = NOBODY
   }
 
@@ -233,7 +233,7 @@ export class UwsServer implements LinkServer {
     if (request.getHeader('origin') !== '') return this.#reject(response, '403 Forbidden', 'link from a browser')
     const address = new TextDecoder().decode(response.getRemoteAddressAsText())
     response.upgrade<Carrier>(
-      { link: new UwsLink(address, this.#strangers) },
+      { link: new UwsLink(address, this.#unauthenticated) },
       request.getHeader('sec-websocket-key'),
       request.getHeader('sec-websocket-protocol'),
       request.getHeader('sec-websocket-extensions'),
@@ -246,14 +246,14 @@ export class UwsServer implements LinkServer {
     this.#asking--
     link.socket = socket
     link.events = this.#handlers.opened(link)
-    this.#strangers.add(link, link.remoteAddress)
+    this.#unauthenticated.add(link, link.remoteAddress)
   }
 
   #onClose(link: UwsLink, reason: string): void {
     const { events } = link
     link.socket = null
     link.events = null
-    this.#strangers.delete(link)
+    this.#unauthenticated.delete(link)
     events?.closed(reason)
   }
 }

@@ -6,7 +6,7 @@ import { namesHost } from '../tls/certificate.ts'
 import type { LinkEvents, LinkOptions, LinkSocket } from './link-server.ts'
 
 /** The bytes that an unauthenticated link may send, whatever its frame headers announce. Any handshake is smaller. */
-export const MAX_STRANGER_BYTES = 64 << 10
+export const MAX_UNAUTHENTICATED_BYTES = 64 << 10
 
 /** The number of liveness checks per idle timeout. */
 const LOOKS = 4
@@ -38,7 +38,7 @@ class WsLink implements LinkSocket {
     socket.on('error', (error) => this.#onError(error))
     socket.on('close', (_, reason) => this.#onClose(reason.toString()))
     connection.on('drain', () => this.events?.drained?.())
-    connection.on('data', this.#onStrangersData)
+    connection.on('data', this.#onUnauthenticatedData)
   }
 
   get isSecure(): boolean {
@@ -65,9 +65,9 @@ class WsLink implements LinkSocket {
     return certificate !== undefined && namesHost(certificate, host)
   }
 
-  settle(): void {
-    this.#connection.off('data', this.#onStrangersData)
-    this.#links.settled(this.#connection)
+  markAuthenticated(): void {
+    this.#connection.off('data', this.#onUnauthenticatedData)
+    this.#links.authenticated(this.#connection)
   }
 
   end(code: number): void {
@@ -91,8 +91,8 @@ class WsLink implements LinkSocket {
     else if (this.#links.options.pings && this.#silentLooks >= LOOKS / 2) this.ping()
   }
 
-  readonly #onStrangersData = () => {
-    if (this.#connection.bytesRead <= MAX_STRANGER_BYTES) return
+  readonly #onUnauthenticatedData = () => {
+    if (this.#connection.bytesRead <= MAX_UNAUTHENTICATED_BYTES) return
     this.#error ||= 'too much data before authentication'
     this.#socket?.terminate()
   }
@@ -142,14 +142,14 @@ export class WsLinks {
   readonly options: LinkOptions
   readonly #links = new Set<WsLink>()
   readonly #server: WebSocketServer
-  readonly #onSettled: (connection: Socket) => void
+  readonly #onAuthenticated: (connection: Socket) => void
   #timer: NodeJS.Timeout | null = null
   #problem: string | null = null
 
-  /** @param onSettled called when the link of a connection has authenticated */
-  constructor(options: LinkOptions, onSettled: (connection: Socket) => void) {
+  /** @param onAuthenticated called when the link of a connection has authenticated */
+  constructor(options: LinkOptions, onAuthenticated: (connection: Socket) => void) {
     this.options = options
-    this.#onSettled = onSettled
+    this.#onAuthenticated = onAuthenticated
     this.#server = new WebSocketServer({
       noServer: true,
       clientTracking: false,
@@ -193,8 +193,8 @@ export class WsLinks {
     }
   }
 
-  settled(connection: Socket): void {
-    this.#onSettled(connection)
+  authenticated(connection: Socket): void {
+    this.#onAuthenticated(connection)
   }
 
   left(link: WsLink): void {

@@ -249,7 +249,7 @@ export class ClientLinks {
     link.stage = 'admitted'
     link.principal = principal
     link.endListening = this.#accounts.onEnd(principal, () => this.#drop(link, 'user was changed or removed'))
-    link.socket.settle()
+    link.socket.markAuthenticated()
     link.socket.send(this.#welcome(proof))
   }
 

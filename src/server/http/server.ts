@@ -9,7 +9,7 @@ import type { Logger } from '../../consensus/node/logger.ts'
 import { SILENT } from '../../consensus/node/logger.ts'
 import { secretBytes } from '../../consensus/node/options.ts'
 import { listen } from '../../consensus/transport/links.ts'
-import { Strangers, watchHandshakes } from '../../consensus/transport/strangers.ts'
+import { UnauthenticatedConnections, watchHandshakes } from '../../consensus/transport/unauthenticated.ts'
 import { WsLinks } from '../../consensus/transport/ws-links.ts'
 import { assertServable, type StoreRequests } from '../../store/requests.ts'
 import { Accounts } from '../auth/accounts.ts'
@@ -136,7 +136,7 @@ class ClientPort {
   readonly #server: Server | TlsServer
   #endHandshakes = () => {}
   readonly #connections = new Map<Socket, HttpConnection>()
-  readonly #strangers = new Strangers<Socket>({
+  readonly #strangers = new UnauthenticatedConnections<Socket>({
     limit: MAX_STRANGERS,
     graceMs: STRANGER_GRACE_MS,
     evict: (connection) => connection.destroy(),
@@ -239,7 +239,7 @@ class ClientPort {
     const server = createTlsServer({ ...options, ...handshakes, ...tls.options })
     tls.serve(server)
     this.#endHandshakes = watchHandshakes(server, {
-      strangers: this.#strangers,
+      unauthenticated: this.#strangers,
       hasRoom: (shaking) => !this.#isFull(shaking + 1) || this.#makeRoom(),
       opened: (socket) => this.#onConnection(socket),
       failed: (why, isGone) => isGone || this.#links.note(why),

@@ -7,7 +7,7 @@ import { secretBytes } from '../../consensus/node/options.ts'
 import { Subscribers } from '../../consensus/node/subscribers.ts'
 import { type Runtime, systemRuntime } from '../../consensus/runtime.ts'
 import { listen } from '../../consensus/transport/links.ts'
-import { Strangers, watchHandshakes } from '../../consensus/transport/strangers.ts'
+import { UnauthenticatedConnections, watchHandshakes } from '../../consensus/transport/unauthenticated.ts'
 import { assertServable, type StoreRequests } from '../../store/requests.ts'
 import type { Principal } from '../auth/accounts.ts'
 import { Accounts } from '../auth/accounts.ts'
@@ -119,9 +119,9 @@ export class RedisPort implements Port, RedisServer {
   readonly #out = new Reply()
   readonly #server: Server
   #endHandshakes = () => {}
-  readonly #strangers: Strangers<Session>
+  readonly #strangers: UnauthenticatedConnections<Session>
   /** Connections whose TLS handshake is in progress. */
-  readonly #shaking = new Strangers<Socket>({
+  readonly #shaking = new UnauthenticatedConnections<Socket>({
     limit: MAX_STRANGERS,
     graceMs: STRANGER_GRACE_MS,
     evict: (socket) => socket.destroy(),
@@ -152,7 +152,7 @@ export class RedisPort implements Port, RedisServer {
     this.#maxConnections = maxConnections ?? Number.POSITIVE_INFINITY
     this.#logger = logger
     this.#keyspace = new KeyspaceEvents(replica, this.channels, () => this.#flush(), logger, runtime)
-    this.#strangers = new Strangers({
+    this.#strangers = new UnauthenticatedConnections({
       limit: MAX_STRANGERS,
       graceMs: STRANGER_GRACE_MS,
       evict: ({ wire }) => wire.close(),
@@ -169,7 +169,7 @@ export class RedisPort implements Port, RedisServer {
     const server = createTlsServer({ ...sockets, handshakeTimeout: HANDSHAKE_TIMEOUT_MS, ...tls.options })
     tls.serve(server)
     this.#endHandshakes = watchHandshakes(server, {
-      strangers: this.#shaking,
+      unauthenticated: this.#shaking,
       hasRoom: (shaking) => !this.#isFull(shaking) || this.#shaking.evictOne() || this.#strangers.evictOne(),
       opened: (socket) => this.accept(socket),
       failed: (why, isGone) => isGone || this.#warn({ reason: why }, 'TLS handshake with Redis client failed'),

@@ -14,7 +14,7 @@ import { freshSeed, Random } from '../../support/random.ts'
 import { until } from '../../support/until.ts'
 import { rounds, volume } from '../../support/volumes.ts'
 import { message, messageTypes } from '../codec/samples.ts'
-import { Stranger } from '../transport/stranger.ts'
+import { Stranger } from '../transport/raw-peer.ts'
 import { laterStartOf } from './impostor.ts'
 
 /** Replicas 0 and 2 are sound; replica 1 says whatever its format has room for. */

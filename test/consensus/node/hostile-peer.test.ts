@@ -12,7 +12,7 @@ import { Replica } from '../../../src/store/replica.ts'
 import { freePorts } from '../../support/ports.ts'
 import { serverSuite } from '../../support/servers.ts'
 import { until } from '../../support/until.ts'
-import { Stranger } from '../transport/stranger.ts'
+import { Stranger } from '../transport/raw-peer.ts'
 import { laterStartOf } from './impostor.ts'
 
 const test = serverSuite('a replica with a faulty peer')

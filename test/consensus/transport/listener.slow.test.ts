@@ -3,11 +3,11 @@ import { once } from 'node:events'
 import { connect } from 'node:net'
 import * as assert from 'uvu/assert'
 import { FORMAT_VERSION } from '../../../src/consensus/codec/limits.ts'
-import { descriptorsForStrangers } from '../../../src/consensus/system/limits.ts'
+import { descriptorsForUnauthenticated } from '../../../src/consensus/system/limits.ts'
 import type { Schedule } from '../../../src/consensus/transport/backoff.ts'
 import { helloText, MAX_HANDSHAKE_BYTES, newNonce } from '../../../src/consensus/transport/handshake.ts'
 import { PING_INTERVAL_MS } from '../../../src/consensus/transport/links.ts'
-import { MAX_STRANGERS } from '../../../src/consensus/transport/listener.ts'
+import { MAX_UNAUTHENTICATED } from '../../../src/consensus/transport/listener.ts'
 import { MAX_FRAME_BYTES, type Verdict } from '../../../src/consensus/transport/transport.ts'
 import { MAX_ASKING } from '../../../src/consensus/transport/uws-server.ts'
 import { WebSocketTransport } from '../../../src/consensus/transport/websocket.ts'
@@ -16,8 +16,8 @@ import { serverSuite } from '../../support/servers.ts'
 import { until } from '../../support/until.ts'
 import { volume } from '../../support/volumes.ts'
 import { claimOf, identityOf, Observer } from './observer.ts'
+import { Stranger } from './raw-peer.ts'
 import { SimulatedTime } from './simulated-time.ts'
-import { Stranger } from './stranger.ts'
 
 const test = serverSuite('peer port')
 
@@ -251,7 +251,7 @@ function inTwoPackets(port: number, bytes: Buffer, cut: number): Promise<string>
 test('of strangers beyond the limit the oldest goes, and a member comes in at once', () =>
   withVictim(async ({ port, seen }) => {
     const strangers: Stranger[] = []
-    for (let n = 0; n < MAX_STRANGERS + 6; n++) {
+    for (let n = 0; n < MAX_UNAUTHENTICATED + 6; n++) {
       const stranger = new Stranger(port)
       strangers.push(stranger)
       await stranger.challenged()
@@ -263,18 +263,18 @@ test('of strangers beyond the limit the oldest goes, and a member comes in at on
     const member = await new Stranger(port).greet(friend, 0, secret)
     assert.ok(performance.now() - startedAt < 1000, 'at the first try')
     await (strangers[6] as Stranger).hungUp()
-    for (let n = 0; n < MAX_STRANGERS; n++) await new Stranger(port).challenged()
+    for (let n = 0; n < MAX_UNAUTHENTICATED; n++) await new Stranger(port).challenged()
     assert.not(member.closed, 'who was admitted is no stranger')
     member.socket.terminate()
     for (const stranger of strangers) stranger.socket.terminate()
-    await until(() => seen.drops.length >= MAX_STRANGERS + 6, 'the drops')
-    volume('hostile links', 2 * MAX_STRANGERS + 6)
+    await until(() => seen.drops.length >= MAX_UNAUTHENTICATED + 6, 'the drops')
+    volume('hostile links', 2 * MAX_UNAUTHENTICATED + 6)
   }))
 
 test('connections that ask for nothing, however many, keep no member out and end no link', () =>
   withVictim(async ({ port, seen }) => {
     const linked = await new Stranger(port).greet(friend, 0, secret)
-    const count = descriptorsForStrangers(MAX_ASKING) + 200
+    const count = descriptorsForUnauthenticated(MAX_ASKING) + 200
     const silent = Array.from({ length: count }, () => connect(port, '127.0.0.1').on('error', () => {}))
     await until(() => seen.drops.length > 0, 'the limit')
     const startedAt = performance.now()

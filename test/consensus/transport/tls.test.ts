@@ -3,15 +3,15 @@ import { connect, type Socket } from 'node:net'
 import { type ConnectionOptions, connect as connectTls, type TLSSocket } from 'node:tls'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { descriptorsForStrangers } from '../../../src/consensus/system/limits.ts'
+import { descriptorsForUnauthenticated } from '../../../src/consensus/system/limits.ts'
 import { Credentials, type TlsFiles } from '../../../src/consensus/tls/credentials.ts'
-import { MAX_STRANGERS } from '../../../src/consensus/transport/listener.ts'
+import { MAX_UNAUTHENTICATED } from '../../../src/consensus/transport/listener.ts'
 import { WebSocketTransport } from '../../../src/consensus/transport/websocket.ts'
 import { TestAuthority, validFor } from '../../support/certificates.ts'
 import { freePorts, peersAt } from '../../support/ports.ts'
 import { until } from '../../support/until.ts'
 import { claimOf, identityOf, Observer } from './observer.ts'
-import { Stranger } from './stranger.ts'
+import { Stranger } from './raw-peer.ts'
 
 const test = suite('The port of the other replicas, with TLS')
 
@@ -158,7 +158,7 @@ for (const version of ['TLSv1.2', 'TLSv1.3'] as const) {
 
 test('handshakes that do not end keep no replica out, and are cut off', () =>
   withVictim(async ({ port, seen }) => {
-    const limit = descriptorsForStrangers(MAX_STRANGERS)
+    const limit = descriptorsForUnauthenticated(MAX_UNAUTHENTICATED)
     const idle = Array.from({ length: limit + 5 }, () => connect(port, '127.0.0.1'))
     const ends = idle.map(endOf)
     await until(() => seen.drops.length >= 5, 'room for others')

@@ -13,7 +13,7 @@ import { frame } from '../../../src/consensus/codec/frame.ts'
 import { CLIENT_VERSION, OLDEST_CLIENT_VERSION } from '../../../src/consensus/codec/limits.ts'
 import { encodeExpire, encodeGroup } from '../../../src/consensus/execution/groups.ts'
 import { ResultReader } from '../../../src/consensus/execution/results.ts'
-import { MAX_STRANGER_BYTES } from '../../../src/consensus/transport/ws-links.ts'
+import { MAX_UNAUTHENTICATED_BYTES } from '../../../src/consensus/transport/ws-links.ts'
 import { MAX_IN_FLIGHT_BYTES, MAX_UNSENT_BYTES } from '../../../src/server/http/client-links.ts'
 import { MAX_STRANGERS } from '../../../src/server/http/server.ts'
 import { getCommand, incrementCommand, putCommand } from '../../../src/store/commands.ts'
@@ -239,7 +239,7 @@ test('a stranger that sends much before it has said who it is is hung up on', as
   const stranger = await Stranger.open(replicas.url(0))
   const head = Buffer.from([0x82, 0xff, 0, 0, 0, 0, 0, 0xff, 0, 0, 1, 2, 3, 4])
   const socket = (stranger.socket as unknown as { _socket: Socket })._socket
-  socket.write(Buffer.concat([head, Buffer.alloc(2 * MAX_STRANGER_BYTES)]))
+  socket.write(Buffer.concat([head, Buffer.alloc(2 * MAX_UNAUTHENTICATED_BYTES)]))
   await stranger.hungUp()
 })
 

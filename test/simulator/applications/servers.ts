@@ -98,7 +98,7 @@ export class Servers {
         send: (message) => end.send(message as Uint8Array),
         ping: () => {},
         speaksFor: () => false,
-        settle: () => {},
+        markAuthenticated: () => {},
         end: close,
         close,
       })

@@ -2,14 +2,14 @@ import type { Server, Socket } from 'node:net'
 import type { TLSSocket } from 'node:tls'
 
 /** `T` is any connection that can be identified and closed. */
-export interface StrangersOptions<T> {
+export interface UnauthenticatedOptions<T> {
   readonly limit: number
   /** The minimum age for eviction, which gives a connection time to authenticate during a flood. 0 evicts at once. */
   readonly graceMs: number
-  evict(stranger: T): void
+  evict(connection: T): void
 }
 
-interface Stranger {
+interface Arrival {
   readonly address: string
   readonly since: number
 }
@@ -19,32 +19,32 @@ interface Stranger {
  * connection from the address with the most connections is evicted. So a peer that authenticates promptly always gets
  * in, and one address cannot crowd out the others.
  */
-export class Strangers<T> {
-  readonly #options: StrangersOptions<T>
+export class UnauthenticatedConnections<T> {
+  readonly #options: UnauthenticatedOptions<T>
   /** Oldest first. */
-  readonly #strangers = new Map<T, Stranger>()
+  readonly #unauthenticated = new Map<T, Arrival>()
   readonly #countOf = new Map<string, number>()
   #timer: NodeJS.Timeout | null = null
 
-  constructor(options: StrangersOptions<T>) {
+  constructor(options: UnauthenticatedOptions<T>) {
     this.#options = options
   }
 
-  has(stranger: T): boolean {
-    return this.#strangers.has(stranger)
+  has(connection: T): boolean {
+    return this.#unauthenticated.has(connection)
   }
 
-  add(stranger: T, address: string): void {
-    this.#strangers.set(stranger, { address, since: performance.now() })
+  add(connection: T, address: string): void {
+    this.#unauthenticated.set(connection, { address, since: performance.now() })
     this.#countOf.set(address, (this.#countOf.get(address) ?? 0) + 1)
     this.#trim()
   }
 
   /** Removes a connection that has closed or authenticated. Returns false if it was not tracked. */
-  delete(stranger: T): boolean {
-    const entry = this.#strangers.get(stranger)
+  delete(connection: T): boolean {
+    const entry = this.#unauthenticated.get(connection)
     if (entry === undefined) return false
-    this.#strangers.delete(stranger)
+    this.#unauthenticated.delete(connection)
     const count = this.#countOf.get(entry.address) as number
     if (count === 1) this.#countOf.delete(entry.address)
     else this.#countOf.set(entry.address, count - 1)
@@ -53,7 +53,7 @@ export class Strangers<T> {
 
   /** Evicts one connection, regardless of the limit. Returns false if there is none. */
   evictOne(): boolean {
-    const oldest = this.#oldestOfMost()
+    const oldest = this.#oldestOfBusiestAddress()
     if (oldest === null) return false
     this.delete(oldest)
     this.#options.evict(oldest)
@@ -63,15 +63,15 @@ export class Strangers<T> {
   close(): void {
     if (this.#timer !== null) clearTimeout(this.#timer)
     this.#timer = null
-    this.#strangers.clear()
+    this.#unauthenticated.clear()
     this.#countOf.clear()
   }
 
   #trim(): void {
     const { limit, graceMs } = this.#options
-    while (this.#strangers.size > limit) {
-      const oldest = this.#oldestOfMost() as T
-      const waitMs = (this.#strangers.get(oldest) as Stranger).since + graceMs - performance.now()
+    while (this.#unauthenticated.size > limit) {
+      const oldest = this.#oldestOfBusiestAddress() as T
+      const waitMs = (this.#unauthenticated.get(oldest) as Arrival).since + graceMs - performance.now()
       if (waitMs > 0) return this.#trimIn(waitMs)
       this.evictOne()
     }
@@ -87,17 +87,18 @@ export class Strangers<T> {
     }, waitMs).unref()
   }
 
-  #oldestOfMost(): T | null {
-    let most = 0
-    for (const count of this.#countOf.values()) most = Math.max(most, count)
-    for (const [stranger, { address }] of this.#strangers) if (this.#countOf.get(address) === most) return stranger
+  #oldestOfBusiestAddress(): T | null {
+    let maxCount = 0
+    for (const count of this.#countOf.values()) maxCount = Math.max(maxCount, count)
+    for (const [connection, { address }] of this.#unauthenticated)
+      if (this.#countOf.get(address) === maxCount) return connection
     return null
   }
 }
 
 export interface TlsHandshakesOptions {
   /** Counts connections from their first byte. */
-  readonly strangers: Strangers<Socket>
+  readonly unauthenticated: UnauthenticatedConnections<Socket>
   /** Whether one more connection fits, given the number of handshakes in progress. */
   readonly hasRoom?: (shaking: number) => boolean
   /** Called when the handshake completes, with the socket for the decrypted stream. */
@@ -115,7 +116,7 @@ const PLAIN = new Set(['ERR_SSL_HTTP_REQUEST', 'ERR_SSL_WRONG_VERSION_NUMBER', '
  * Returns a function that closes the connections still in their handshake, which would keep the server from closing.
  */
 export function watchHandshakes(server: Server, options: TlsHandshakesOptions): () => void {
-  const { strangers, hasRoom = () => true, opened, failed } = options
+  const { unauthenticated, hasRoom = () => true, opened, failed } = options
   const shaking = new Map<string, Socket>()
   server.on('connection', (socket: Socket) => {
     socket.on('error', () => {})
@@ -125,9 +126,9 @@ export function watchHandshakes(server: Server, options: TlsHandshakesOptions): 
     }
     const ends = endsOf(socket)
     shaking.set(ends, socket)
-    strangers.add(socket, socket.remoteAddress ?? '')
+    unauthenticated.add(socket, socket.remoteAddress ?? '')
     socket.once('close', () => {
-      strangers.delete(socket)
+      unauthenticated.delete(socket)
       if (shaking.get(ends) === socket) shaking.delete(ends)
     })
   })
@@ -135,7 +136,7 @@ export function watchHandshakes(server: Server, options: TlsHandshakesOptions): 
     const ends = endsOf(socket)
     const below = shaking.get(ends)
     shaking.delete(ends)
-    if (below !== undefined) strangers.delete(below)
+    if (below !== undefined) unauthenticated.delete(below)
     opened(socket)
   })
   server.on('tlsClientError', ({ code = '', message }: NodeJS.ErrnoException, socket: TLSSocket) => {

@@ -1,13 +1,13 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { Strangers } from '../../../src/consensus/transport/strangers.ts'
+import { UnauthenticatedConnections } from '../../../src/consensus/transport/unauthenticated.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('strangers')
 
 function open(limit: number, graceMs = 0) {
   const evicted: string[] = []
-  const strangers = new Strangers<string>({ limit, graceMs, evict: (name) => evicted.push(name) })
+  const strangers = new UnauthenticatedConnections<string>({ limit, graceMs, evict: (name) => evicted.push(name) })
   return { strangers, evicted }
 }
 
