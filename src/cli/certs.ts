@@ -2,7 +2,7 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { isIP } from 'node:net'
 import { join } from 'node:path'
 import { makeDirectory } from '../consensus/storage/files.ts'
-import { type Issued, issue, newAuthority, type Validity } from '../consensus/tls/authority.ts'
+import { createCa, type Issued, issue, type Validity } from '../consensus/tls/ca.ts'
 import type { certs } from './commands.ts'
 import { complain } from './complain.ts'
 import { Exit } from './output.ts'
@@ -23,7 +23,7 @@ export async function runCerts({ settings, positionals }: Given<typeof certs.fla
   const names = machines.map(namesOf)
   try {
     makeDirectory(folder)
-    const authority = await pair(folder, 'ca', () => newAuthority('epaxos authority', validFor(AUTHORITY_DAYS)))
+    const authority = await pair(folder, 'ca', () => createCa('epaxos authority', validFor(AUTHORITY_DAYS)))
     for (const own of names) {
       const all = [...new Set([...own, ...LOCAL])]
       // An address of IPv6 has colons, which not every system allows in names of files.

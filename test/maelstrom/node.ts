@@ -11,7 +11,13 @@ import { realClock } from '../../src/consensus/node/clock.ts'
 import { EpochRunner } from '../../src/consensus/node/epochs/epoch-runner.ts'
 import { initialMembership } from '../../src/consensus/protocol/membership.ts'
 import { MAX_REPLICAS } from '../../src/consensus/protocol/quorums.ts'
-import { helloText, readAnswer, readHello, type Welcome, welcomeText } from '../../src/consensus/transport/handshake.ts'
+import {
+  helloText,
+  readHello,
+  readResponse,
+  type Welcome,
+  welcomeText,
+} from '../../src/consensus/transport/handshake.ts'
 import { claimOf, refusalOfDialled, refusalOfDialler } from '../../src/consensus/transport/handshake-rules.ts'
 import type { Claim, Identity, Transport, TransportHandlers } from '../../src/consensus/transport/transport.ts'
 import { KeyValueMachine } from '../../src/store/key-value.ts'
@@ -277,7 +283,7 @@ class MaelstromTransport implements Transport {
   }
 
   async #onWelcome(from: number, text: string): Promise<void> {
-    const welcome = readAnswer(Buffer.from(text)) as Welcome
+    const welcome = readResponse(Buffer.from(text)) as Welcome
     const refusal = welcome.type === 'welcome' ? refusalOfDialled(this.#options.identity, welcome, from) : 'row'
     if (refusal !== null) throw new Error(`another ${refusal}`)
     const verdict = await this.#handlers?.admit(from, welcome, true, this.#options.identity.id)
@@ -297,7 +303,7 @@ class MaelstromTransport implements Transport {
 
   #claim(): Claim {
     const { identity } = this.#options
-    return claimOf(identity, (this.#handlers as TransportHandlers).standing(), identity.id)
+    return claimOf(identity, (this.#handlers as TransportHandlers).handshakeState(), identity.id)
   }
 }
 

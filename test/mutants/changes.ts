@@ -279,7 +279,7 @@ export const CHANGES: readonly Mutant[] = [
           "    if (!isSame(incarnation, claim.incarnation)) return 'amnesiac'\n" +
           '    const known = this.#known.get(peer)\n    // A',
         to:
-          "    if (!isJoiner(claim) && !isSame(incarnation, claim.incarnation)) return 'amnesiac'\n" +
+          "    if (!isLearner(claim) && !isSame(incarnation, claim.incarnation)) return 'amnesiac'\n" +
           '    const known = this.#known.get(peer)\n    // A',
       },
     ],

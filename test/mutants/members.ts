@@ -122,7 +122,7 @@ export const MEMBERS: readonly Mutant[] = [
     patches: [
       {
         file: INCARNATIONS,
-        from: "    if (claim.founded && claim.clusterId !== this.#clusterId) return 'foreign'\n",
+        from: "    if (claim.bootstrapped && claim.clusterId !== this.#clusterId) return 'foreign'\n",
         to: '',
       },
     ],

@@ -5,7 +5,7 @@ import type { Member } from '../../src/consensus/node/member/member.ts'
 import { type Membership, rowOf } from '../../src/consensus/protocol/membership.ts'
 import { MessageType } from '../../src/consensus/protocol/messages.ts'
 import type { CheckpointHeader, CheckpointStore } from '../../src/consensus/storage/checkpoints.ts'
-import type { Claim, Standing, Transport } from '../../src/consensus/transport/transport.ts'
+import type { Claim, HandshakeState, Transport } from '../../src/consensus/transport/transport.ts'
 import { isSame } from './directory.ts'
 import type { Life, LifeHandlers } from './life.ts'
 import { Violation } from './violation.ts'
@@ -267,7 +267,7 @@ export class LifeWatch {
     })
   }
 
-  #claims({ start }: Standing): void {
+  #claims({ start }: HandshakeState): void {
     const { directory, id, kind } = this.#life.boot
     if (kind !== 'own') this.#world.epochs.stranger(start.nonce)
     // Who tries to found a cluster although there is one takes no part in anything.

@@ -4,9 +4,9 @@ import type { Membership } from '../../src/consensus/protocol/membership.ts'
 import type { AnyMessage } from '../../src/consensus/protocol/messages.ts'
 import type {
   Claim,
+  HandshakeState,
   Identity,
   Refusal,
-  Standing,
   Transport,
   TransportHandlers,
   Verdict,
@@ -25,7 +25,7 @@ export interface TransportWatch {
   overflowed(): void
   received(from: number, messages: readonly AnyMessage[], bytes: Uint8Array): void
   /** It tells a peer who it is. */
-  claims(standing: Standing): void
+  claims(standing: HandshakeState): void
   /** It welcomes the peer, or believes its welcome. */
   admits(peer: number, claim: Claim): void
   refused(reason: Refusal): void
@@ -76,8 +76,8 @@ export class WatchedTransport implements Transport {
         })
         return true
       },
-      standing: () => {
-        const standing = handlers.standing()
+      handshakeState: () => {
+        const standing = handlers.handshakeState()
         if (!this.#isAlone) watch.claims(standing)
         return standing
       },

@@ -8,13 +8,7 @@ import {
   type X509CertificateCreateParams,
   X509CertificateGenerator,
 } from '@peculiar/x509'
-import {
-  type Issued,
-  type IssueOptions,
-  issue,
-  newAuthority,
-  type Validity,
-} from '../../src/consensus/tls/authority.ts'
+import { createCa, type Issued, type IssueOptions, issue, type Validity } from '../../src/consensus/tls/ca.ts'
 import type { TlsFiles } from '../../src/consensus/tls/credentials.ts'
 
 const DAY_MS = 86_400_000
@@ -38,7 +32,7 @@ export class TestAuthority {
   }
 
   static async make(): Promise<TestAuthority> {
-    return new TestAuthority(await newAuthority('authority of a test', validFor(100)))
+    return new TestAuthority(await createCa('authority of a test', validFor(100)))
   }
 
   /** The certificate of a replica at these hosts, unless the options say otherwise. */

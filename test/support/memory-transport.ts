@@ -2,13 +2,13 @@ import { EpaxosError } from '../../src/consensus/errors.ts'
 import { addressesOf } from '../../src/consensus/protocol/membership.ts'
 import { AGAIN_MS, Backoff, STABLE_MS } from '../../src/consensus/transport/backoff.ts'
 import {
+  announcedId,
   checkIdentity,
   claimOf,
-  misfit,
+  describeRefusal,
+  probeError,
   refusalOfDialled,
   refusalOfDialler,
-  saidId,
-  wrongDirectory,
 } from '../../src/consensus/transport/handshake-rules.ts'
 import {
   type Claim,
@@ -123,7 +123,7 @@ export class MemoryTransport implements Transport, LinkEnds, NetworkEnd {
   }
 
   dial(peer: number, address: string, as?: number): void {
-    const said = saidId(this.#identity, peer, as)
+    const said = announcedId(this.#identity, peer, as)
     const before = this.#outgoing.get(peer)
     if (this.#closed || (before?.address === address && before.as === said)) return
     const outgoing = this.#newOutgoing(peer, address, said)
@@ -135,7 +135,7 @@ export class MemoryTransport implements Transport, LinkEnds, NetworkEnd {
 
   async probe(address: string, id: number): Promise<Claim> {
     if (this.#handlers === null || this.#closed) throw new EpaxosError('closed', 'the transport is not running')
-    const from = saidId(this.#identity, id)
+    const from = announcedId(this.#identity, id)
     const { options } = this.#network
     const unreachable = (why: string) => new EpaxosError('unreachable', `no replica answers at ${address}: ${why}`)
     return await new Promise<Claim>((resolve, reject) => {
@@ -150,9 +150,9 @@ export class MemoryTransport implements Transport, LinkEnds, NetworkEnd {
       options.schedule(SILENCE_MS, () => end(unreachable(`no answer within ${SILENCE_MS} ms`)))
       this.#reach(link, address, (answer) => {
         if (answer === null) return end(unreachable('the connection closed during the handshake'))
-        if ('refusal' in answer) return end(misfit(address, 'refuses this one', answer.refusal))
+        if ('refusal' in answer) return end(probeError(address, 'refuses this one', answer.refusal))
         const refusal = this.#refusalOf(answer.welcome, answer.secret, id)
-        if (refusal !== null) return end(misfit(address, 'does not fit', refusal))
+        if (refusal !== null) return end(probeError(address, 'does not fit', refusal))
         resolve(answer.welcome)
         end(unreachable('it has answered'))
       })
@@ -259,8 +259,8 @@ export class MemoryTransport implements Transport, LinkEnds, NetworkEnd {
 
   /** The same checks in the same order as the listener. */
   async answer(link: MemoryLink, claim: Claim, secret: Uint8Array | null): Promise<Answer> {
-    const standing = (this.#handlers as TransportHandlers).standing()
-    let refusal = refusalOfDialler(this.#identity, standing, claim, link.to)
+    const handshakeState = (this.#handlers as TransportHandlers).handshakeState()
+    let refusal = refusalOfDialler(this.#identity, handshakeState, claim, link.to)
     if (refusal === null && !sameBytes(secret, this.#secret)) refusal = 'secret'
     if (refusal === null) {
       this.#answering.add(link)
@@ -338,7 +338,7 @@ export class MemoryTransport implements Transport, LinkEnds, NetworkEnd {
       link.break()
       return false
     }
-    return this.#giveUp(link, verdict === null ? 'not judged' : wrongDirectory(verdict))
+    return this.#giveUp(link, verdict === null ? 'not judged' : describeRefusal(verdict))
   }
 
   /** Why the answer of a replica is not accepted, before its directory is checked. */
@@ -348,7 +348,7 @@ export class MemoryTransport implements Transport, LinkEnds, NetworkEnd {
 
   #claim(as: number): Claim {
     const handlers = this.#handlers as TransportHandlers
-    return claimOf(this.#identity, handlers.standing(), as)
+    return claimOf(this.#identity, handlers.handshakeState(), as)
   }
 
   /** The next message of a handshake, unless the link broke meanwhile. */

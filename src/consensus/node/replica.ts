@@ -352,7 +352,7 @@ export class Replica extends LocalCalls implements Requests {
   }
 
   metrics(): Metrics {
-    const certificateUntilMs = this.security.tls?.untilMs ?? null
+    const certificateUntilMs = this.security.tls?.expiresAtMs ?? null
     return { ...this.#runner.metrics, ...this.#runner.requests.answers.numbers, certificateUntilMs }
   }
 

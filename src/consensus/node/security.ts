@@ -33,7 +33,7 @@ export class Security {
 
   /** Its part of `GET /status`. */
   get status(): { readonly certificateUntil: string | null; readonly warnings: readonly string[] } {
-    const certificateUntil = this.tls === null ? null : new Date(this.tls.untilMs).toISOString()
+    const certificateUntil = this.tls === null ? null : new Date(this.tls.expiresAtMs).toISOString()
     return { certificateUntil, warnings: this.warnings }
   }
 
@@ -78,7 +78,7 @@ export class Security {
 
   get #expiry(): string | null {
     if (this.tls === null) return null
-    const { untilMs, lifetimeMs } = this.tls
+    const { expiresAtMs: untilMs, validityMs: lifetimeMs } = this.tls
     const leftMs = untilMs - Date.now()
     if (leftMs > Math.min(lifetimeMs * LATE_PART, LATE_DAYS * DAY_MS)) return null
     const when = new Date(untilMs).toISOString()

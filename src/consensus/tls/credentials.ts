@@ -33,9 +33,9 @@ interface Loaded {
   readonly options: SecureContextOptions
   readonly context: SecureContext
   /** Why the certificate is outside its validity period; null if it is valid now. */
-  readonly untimely: string | null
-  readonly untilMs: number
-  readonly lifetimeMs: number
+  readonly validityError: string | null
+  readonly expiresAtMs: number
+  readonly validityMs: number
 }
 
 /** The certificate, key and CAs of a replica, used by all its ports and by its links to peers. */
@@ -72,13 +72,13 @@ export class Credentials {
   }
 
   /** When the certificate, an intermediate or the CA expires, whichever is first. */
-  get untilMs(): number {
-    return this.#loaded.untilMs
+  get expiresAtMs(): number {
+    return this.#loaded.expiresAtMs
   }
 
   /** The length of the validity period of the certificate that expires first. */
-  get lifetimeMs(): number {
-    return this.#loaded.lifetimeMs
+  get validityMs(): number {
+    return this.#loaded.validityMs
   }
 
   /** The options for a `node:tls` or `node:https` server. */
@@ -104,8 +104,9 @@ export class Credentials {
       // Newer files are being read.
       if (this.#stamp !== stamp) return
       // The certificate may become valid without another change to the files.
-      if (loaded.untimely !== null) this.#stamp = ''
-      if (loaded.untimely !== null) throw new EpaxosError('configuration', `the new certificate ${loaded.untimely}`)
+      if (loaded.validityError !== null) this.#stamp = ''
+      if (loaded.validityError !== null)
+        throw new EpaxosError('configuration', `the new certificate ${loaded.validityError}`)
       this.refusal = null
       this.#loaded = loaded
     } catch (error) {
@@ -144,23 +145,23 @@ async function load(files: TlsFiles, host: string): Promise<Loaded> {
   const key = readPem(files.key, 'key')
   const ca = readPem(files.ca, 'CA certificate')
   const chain = certificatesIn(cert, 'certificate')
-  const authorities = certificatesIn(ca, 'CA certificate')
+  const caCertificates = certificatesIn(ca, 'CA certificate')
   const options = { cert, key, ca, ...TLS_VERSIONS }
   const context = contextOf(options)
   const { server, client } = await tryHandshake(options, host)
-  const objection = server ?? client
-  const untimely = UNTIMELY.get(objection) ?? null
-  if (objection !== null && untimely === null) {
-    const why = whyNot(objection, server === null, chain[0] as X509Certificate, host)
+  const verifyError = server ?? client
+  const validityError = VALIDITY_ERRORS.get(verifyError) ?? null
+  if (verifyError !== null && validityError === null) {
+    const why = whyNot(verifyError, server === null, chain[0] as X509Certificate, host)
     throw new EpaxosError('configuration', `invalid certificate for this replica: ${why}`)
   }
-  const last = await lastValid(chain, authorities, (cert, ca) => tryHandshake({ ...options, cert, ca }, host))
-  const untilMs = Date.parse(last.validTo)
-  return { options, context, untimely, untilMs, lifetimeMs: untilMs - Date.parse(last.validFrom) }
+  const last = await lastValid(chain, caCertificates, (cert, ca) => tryHandshake({ ...options, cert, ca }, host))
+  const expiresAtMs = Date.parse(last.validTo)
+  return { options, context, validityError, expiresAtMs, validityMs: expiresAtMs - Date.parse(last.validFrom) }
 }
 
 /** The verification errors that depend only on the current time. */
-const UNTIMELY = new Map<string | null, string>([
+const VALIDITY_ERRORS = new Map<string | null, string>([
   ['CERT_HAS_EXPIRED', 'or its CA has expired'],
   ['CERT_NOT_YET_VALID', 'is not valid yet'],
 ])
@@ -171,33 +172,33 @@ const UNTIMELY = new Map<string | null, string>([
  */
 async function lastValid(
   chain: readonly X509Certificate[],
-  authorities: readonly X509Certificate[],
-  judge: (cert: string, ca: string[]) => Promise<Judged>,
+  caCertificates: readonly X509Certificate[],
+  judge: (cert: string, ca: string[]) => Promise<Verification>,
 ): Promise<X509Certificate> {
   const own = chain[0] as X509Certificate
   const endOf = ({ validTo }: X509Certificate) => Date.parse(validTo)
-  const others = [...chain.slice(1), ...authorities].filter((one) => endOf(one) < endOf(own))
+  const others = [...chain.slice(1), ...caCertificates].filter((one) => endOf(one) < endOf(own))
   for (const one of [own, ...others.sort((a, b) => endOf(b) - endOf(a))]) {
     if (endOf(one) <= Date.now()) return one
     const left = (all: readonly X509Certificate[]) => all.filter((other) => endOf(other) >= endOf(one)).map(String)
-    const { server } = await judge(left(chain).join('\n'), left(authorities))
+    const { server } = await judge(left(chain).join('\n'), left(caCertificates))
     if (server === null || server === 'CERT_NOT_YET_VALID') return one
   }
   return own
 }
 
-function whyNot(objection: string, isOfClient: boolean, certificate: X509Certificate, host: string): string {
-  if (objection === 'ERR_TLS_CERT_ALTNAME_INVALID') {
+function whyNot(verifyError: string, isOfClient: boolean, certificate: X509Certificate, host: string): string {
+  if (verifyError === 'ERR_TLS_CERT_ALTNAME_INVALID') {
     return `it is valid for ${certificate.subjectAltName ?? 'no host'}, but peers reach this replica at ${host}`
   }
-  if (objection === 'INVALID_PURPOSE') {
+  if (verifyError === 'INVALID_PURPOSE') {
     const whom = isOfClient
       ? 'client authentication, which a replica needs to connect to its peers'
       : 'server authentication'
     return `its extended key usage does not allow ${whom}`
   }
-  const isStranger = /UNABLE_TO|SELF_SIGNED/.test(objection)
-  return isStranger ? `it is not signed by the given CA (${objection})` : `OpenSSL rejects it (${objection})`
+  const isUnknownIssuer = /UNABLE_TO|SELF_SIGNED/.test(verifyError)
+  return isUnknownIssuer ? `it is not signed by the given CA (${verifyError})` : `OpenSSL rejects it (${verifyError})`
 }
 
 /** OpenSSL's own check of the key, and that it belongs to the certificate. */
@@ -211,7 +212,7 @@ function contextOf(options: SecureContextOptions): SecureContext {
 }
 
 /** The result of mutual verification with the same files: OpenSSL or Node.js error codes, or null on success. */
-interface Judged {
+interface Verification {
   /** The client's verdict on the server certificate. */
   readonly server: string | null
   /** The server's verdict on the client certificate. */
@@ -224,7 +225,7 @@ interface Judged {
  * handshake fails.
  * @param host the host that the certificate must be valid for
  */
-async function tryHandshake(options: SecureContextOptions, host: string): Promise<Judged> {
+async function tryHandshake(options: SecureContextOptions, host: string): Promise<Verification> {
   const [there, back] = [new PassThrough(), new PassThrough()]
   const [near, far] = [
     Duplex.from({ readable: back, writable: there }),
@@ -238,7 +239,7 @@ async function tryHandshake(options: SecureContextOptions, host: string): Promis
       [TLSSocket],
       unknown,
     ]
-    return { server: objectionOf(client), client: objectionOf(accepted) }
+    return { server: verifyErrorOf(client), client: verifyErrorOf(accepted) }
   } catch (error) {
     const { reason = 'unknown' } = error as { reason?: string }
     throw new EpaxosError(
@@ -251,7 +252,7 @@ async function tryHandshake(options: SecureContextOptions, host: string): Promis
 }
 
 /** Despite its types, Node.js returns a code string, except for a host name mismatch, where it returns an error. */
-function objectionOf({ authorized, authorizationError }: TLSSocket): string | null {
+function verifyErrorOf({ authorized, authorizationError }: TLSSocket): string | null {
   if (authorized) return null
   const error = authorizationError as unknown as string | NodeJS.ErrnoException
   return typeof error === 'string' ? error : (error.code ?? error.message)

@@ -11,20 +11,20 @@ import {
   needsProof,
   newNonce,
   type Refused,
-  readAnswer,
+  readResponse,
   refusalIsProved,
   type Welcome,
   welcomeIsProved,
 } from './handshake.ts'
-import { claimOf, refusalOfDialled, wrongDirectory } from './handshake-rules.ts'
+import { claimOf, describeRefusal, refusalOfDialled } from './handshake-rules.ts'
 import { HANDSHAKE_TIMEOUT_MS, PING_INTERVAL_MS, peerUrl } from './links.ts'
 import { LOOK_UP_LATE, type NetLookup } from './resolver.ts'
 import {
+  type HandshakeState,
   type Identity,
   MAX_BACKPRESSURE_BYTES,
   MAX_FRAME_BYTES,
   type Refusal,
-  type Standing,
   type TransportHandlers,
 } from './transport.ts'
 
@@ -70,7 +70,7 @@ export function dialPeer({ address, lookup, tls }: Dialled): WebSocket {
 }
 
 /** Callbacks for the outcome of a handshake on the dialling side. */
-interface Answers {
+interface HandshakeCallbacks {
   /** @param refusal why this side refuses the responding replica; null if it does not */
   welcome(welcome: Welcome, refusal: Refusal | null): void
   /** @param isProved false if the refusal requires proof of the secret and lacks it */
@@ -84,41 +84,41 @@ interface Answers {
 export function greet(
   socket: WebSocket,
   { identity, as, peer, secret }: Dialled,
-  standing: () => Standing,
-  answers: Answers,
+  handshakeState: () => HandshakeState,
+  callbacks: HandshakeCallbacks,
 ): (data: RawData, binary: boolean) => void {
   let nonces: Nonces | null = null
-  let isAnswered = false
+  let hasResponse = false
   return (data, binary) => {
     if (binary) throw new EpaxosError(ErrorCode.malformed, 'unexpected frame on an outgoing link')
-    const answer = readAnswer(data as Buffer)
-    if (isAnswered || (answer.type === 'challenge') !== (nonces === null)) {
-      throw new EpaxosError(ErrorCode.malformed, `handshake: unexpected ${answer.type}`)
+    const response = readResponse(data as Buffer)
+    if (hasResponse || (response.type === 'challenge') !== (nonces === null)) {
+      throw new EpaxosError(ErrorCode.malformed, `handshake: unexpected ${response.type}`)
     }
-    if (answer.type === 'challenge') {
-      nonces = { challenge: answer.nonce, hello: newNonce() }
-      return socket.send(helloText(claimOf(identity, standing(), as), peer, nonces, secret))
+    if (response.type === 'challenge') {
+      nonces = { challenge: response.nonce, hello: newNonce() }
+      return socket.send(helloText(claimOf(identity, handshakeState(), as), peer, nonces, secret))
     }
-    isAnswered = true
+    hasResponse = true
     const said = nonces as Nonces
-    if (answer.type === 'refusal') {
-      const isProved = refusalIsProved(answer, said, secret)
+    if (response.type === 'refusal') {
+      const isProved = refusalIsProved(response, said, secret)
       // The details are logged, and an unauthenticated sender could put anything there.
-      return answers.refusal(isProved ? answer : { ...answer, details: '' }, isProved || !needsProof(answer))
+      return callbacks.refusal(isProved ? response : { ...response, details: '' }, isProved || !needsProof(response))
     }
-    const isProved = welcomeIsProved(answer, as, said, secret)
-    answers.welcome(answer, refusalOfDialled(identity, answer, peer) ?? (isProved ? null : 'secret'))
+    const isProved = welcomeIsProved(response, as, said, secret)
+    callbacks.welcome(response, refusalOfDialled(identity, response, peer) ?? (isProved ? null : 'secret'))
   }
 }
 
 /** Fewer bytes in flight are not worth a ping. */
-const MUCH_BYTES = 64 << 10
+const MIN_TRACKED_BYTES = 64 << 10
 
 /** A ping that is this much slower than the fastest one is queued behind frames, or the peer is busy. */
 const LATE_MS = 250
 
 /** The assumed round-trip time until one has been measured. */
-const FAR_MS = 250
+const DEFAULT_ROUND_TRIP_MS = 250
 
 /**
  * Tracks the bytes in flight on a link. The kernel accepts megabytes at once, which take many seconds on a slow network
@@ -131,7 +131,7 @@ class Arrivals {
   #arrived = 0
   #fastestMs = Number.POSITIVE_INFINITY
   /** The bytes sent before the outstanding ping, and its send time in ms; null if no ping is outstanding. */
-  #asked: { readonly sent: number; readonly atMs: number } | null = null
+  #outstanding: { readonly sent: number; readonly atMs: number } | null = null
 
   /** @param ping sends a ping after all frames sent so far */
   constructor(ping: () => void) {
@@ -140,22 +140,22 @@ class Arrivals {
 
   sent(bytes: number): void {
     this.#sent += bytes
-    if (this.#sent - this.#arrived >= MUCH_BYTES) this.ask()
+    if (this.#sent - this.#arrived >= MIN_TRACKED_BYTES) this.sendPing()
   }
 
   /** Sends a ping; returns false if one is already outstanding. */
-  ask(): boolean {
-    if (this.#asked !== null) return false
-    this.#asked = { sent: this.#sent, atMs: performance.now() }
+  sendPing(): boolean {
+    if (this.#outstanding !== null) return false
+    this.#outstanding = { sent: this.#sent, atMs: performance.now() }
     this.#ping()
     return true
   }
 
   /** Called when the pong arrives. */
-  answered(): void {
-    if (this.#asked === null) return
-    const { sent, atMs } = this.#asked
-    this.#asked = null
+  onPong(): void {
+    if (this.#outstanding === null) return
+    const { sent, atMs } = this.#outstanding
+    this.#outstanding = null
     this.#fastestMs = Math.min(this.#fastestMs, performance.now() - atMs)
     this.#arrived = sent
     this.sent(0)
@@ -163,10 +163,10 @@ class Arrivals {
 
   /** The bytes in flight; 0 if there are few, or if they are arriving at the usual speed. */
   get lateBytes(): number {
-    const onTheirWay = this.#sent - this.#arrived
-    if (this.#asked === null || onTheirWay < MUCH_BYTES) return 0
-    const usualMs = this.#fastestMs === Number.POSITIVE_INFINITY ? FAR_MS : this.#fastestMs
-    return performance.now() - this.#asked.atMs > usualMs + LATE_MS ? onTheirWay : 0
+    const inFlight = this.#sent - this.#arrived
+    if (this.#outstanding === null || inFlight < MIN_TRACKED_BYTES) return 0
+    const usualMs = this.#fastestMs === Number.POSITIVE_INFINITY ? DEFAULT_ROUND_TRIP_MS : this.#fastestMs
+    return performance.now() - this.#outstanding.atMs > usualMs + LATE_MS ? inFlight : 0
   }
 }
 
@@ -179,10 +179,10 @@ const FRAME = { binary: true, compress: false } as const
 const ARRIVED = 'arrived'
 
 /** Dial errors that an operator can fix: too few file descriptors, or a host name that does not resolve. */
-const MENDABLE = new Set(['EMFILE', 'ENFILE', 'ENOTFOUND', 'EAI_AGAIN', LOOK_UP_LATE])
+const FIXABLE = new Set(['EMFILE', 'ENFILE', 'ENOTFOUND', 'EAI_AGAIN', LOOK_UP_LATE])
 
 /** Matches the error codes for an invalid certificate, or for a peer without TLS. */
-const OF_TLS = /CERT|SSL|TLS|SIGNATURE|EPROTO/
+const TLS_ERROR = /CERT|SSL|TLS|SIGNATURE|EPROTO/
 
 interface DiallerOptions extends Dialled {
   /** Jitter, in [0, 1). */
@@ -218,10 +218,10 @@ export class Dialler {
   /** The link while frames may be sent. */
   #open: OutgoingLink | null = null
   #cancelRedial: (() => void) | null = null
-  /** The code of the last error of {@link MENDABLE} that was reported, since the link was last up. */
+  /** The code of the last error of {@link FIXABLE} that was reported, since the link was last up. */
   #reported = ''
   /** The current redial delay must not be shortened. */
-  #patient = false
+  #fixedDelay = false
   #onClosed: (() => void) | null = null
 
   /** Throws an `EpaxosError` with code `configuration` for an address that cannot be dialled. */
@@ -255,7 +255,7 @@ export class Dialler {
     const link = new OutgoingLink(socket)
     link.cancelTimer = schedule(HANDSHAKE_TIMEOUT_MS, () => socket.terminate())
     this.#link = link
-    const take = greet(socket, this.#options, () => this.#handlers.standing(), {
+    const onMessage = greet(socket, this.#options, () => this.#handlers.handshakeState(), {
       welcome: (welcome, refusal) => void this.#onWelcome(link, welcome, refusal),
       refusal: ({ reason, clusterId, details }, isProved) => {
         if (!isProved) return this.#drop(link, 'handshake: refusal without proof of the secret')
@@ -266,14 +266,14 @@ export class Dialler {
     socket.on('message', (data, binary) => {
       if (link.ended) return
       try {
-        take(data, binary)
+        onMessage(data, binary)
       } catch (error) {
         this.#drop(link, (error as Error).message)
       }
     })
     socket.on('pong', (said) => {
       link.silentPings = 0
-      if (said.length > 0) link.arrivals.answered()
+      if (said.length > 0) link.arrivals.onPong()
     })
     socket.on('ping', () => {
       // A peer that pings is alive, but may not be receiving. Its pings count only while this side's pings are queued
@@ -286,7 +286,7 @@ export class Dialler {
 
   /** The peer is known to be up: shortens the current redial delay to the minimum. */
   hurry(): void {
-    if (this.#cancelRedial === null || this.#patient) return
+    if (this.#cancelRedial === null || this.#fixedDelay) return
     this.#cancelRedial()
     this.#backoff.reset()
     this.#redial(this.#backoff.pause())
@@ -322,7 +322,7 @@ export class Dialler {
       if (verdict === 'again') {
         link.again = true
         this.#end(link)
-      } else if (verdict !== 'yes') throw new Error(wrongDirectory(verdict))
+      } else if (verdict !== 'yes') throw new Error(describeRefusal(verdict))
       else if (!link.ended && link.socket.readyState === WebSocket.OPEN) this.#onUp(link, welcome)
     } catch (error) {
       this.#drop(link, `rejected handshake response from the address of replica ${peer}: ${(error as Error).message}`)
@@ -357,7 +357,7 @@ export class Dialler {
       return
     }
     link.silentPings++
-    if (!link.arrivals.ask()) link.socket.ping()
+    if (!link.arrivals.sendPing()) link.socket.ping()
     link.cancelTimer = this.#options.schedule(PING_INTERVAL_MS, () => this.#ping(link))
   }
 
@@ -388,10 +388,10 @@ export class Dialler {
     if (this.#onClosed !== null) return
     const { code = '' } = error
     const message = reasonOf(error)
-    const unruly = code.startsWith('WS_ERR_') || message.startsWith('Unexpected server response')
-    const mendable = (MENDABLE.has(code) || OF_TLS.test(code)) && code !== this.#reported
-    if (mendable) this.#reported = code
-    if (unruly || mendable) this.#handlers.dropped('link', `link to replica ${this.#options.peer}: ${message}`)
+    const isViolation = code.startsWith('WS_ERR_') || message.startsWith('Unexpected server response')
+    const isFixable = (FIXABLE.has(code) || TLS_ERROR.test(code)) && code !== this.#reported
+    if (isFixable) this.#reported = code
+    if (isViolation || isFixable) this.#handlers.dropped('link', `link to replica ${this.#options.peer}: ${message}`)
   }
 
   #onClose(link: OutgoingLink): void {
@@ -401,7 +401,7 @@ export class Dialler {
     this.#open = null
     if (link.stage === 'up') this.#handlers.down(this.#options.peer)
     if (this.#onClosed !== null) return this.#onClosed()
-    this.#patient = link.again
+    this.#fixedDelay = link.again
     this.#redial(link.again ? AGAIN_MS : this.#backoff.pause())
   }
 

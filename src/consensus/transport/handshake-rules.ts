@@ -1,7 +1,7 @@
 import { EpaxosError, ErrorCode } from '../errors.ts'
 import { isSameClusterVersion, MIN_CLUSTER_VERSION, supports } from '../protocol/cluster-version.ts'
 import { type Membership, rowOf } from '../protocol/membership.ts'
-import { type Claim, type Identity, knownTo, type Refusal, type Standing } from './transport.ts'
+import { type Claim, type HandshakeState, type Identity, knownTo, type Refusal } from './transport.ts'
 
 /**
  * Builds the claim that a replica sends in a handshake. A learner claims no cluster, and uses the id by which the other
@@ -9,14 +9,14 @@ import { type Claim, type Identity, knownTo, type Refusal, type Standing } from 
  *
  * @param as the id that a learner announces
  */
-export function claimOf({ members, ...own }: Identity, standing: Standing, as: number): Claim {
+export function claimOf({ members, ...own }: Identity, handshakeState: HandshakeState, as: number): Claim {
   const identity = { durable: true, risesByItself: true, ...own, known: knownTo({ members, ...own }) }
   if (members === null) {
     const nothing = { epoch: 0, replicas: 0, level: MIN_CLUSTER_VERSION, clusterId: null, founded: false }
-    return { ...identity, ...standing, ...nothing, id: as }
+    return { ...identity, ...handshakeState, ...nothing, id: as }
   }
   const { epoch, clusterVersion: level, quorums } = members
-  return { ...identity, epoch, clusterVersion: level, replicas: quorums.replicas, ...standing }
+  return { ...identity, epoch, clusterVersion: level, replicas: quorums.replicas, ...handshakeState }
 }
 
 /**
@@ -37,19 +37,19 @@ export function checkIdentity({ id, members }: Identity, peers: ReadonlyMap<numb
  * Returns the id that a replica announces when it dials a peer. Throws an `EpaxosError` with code `configuration` if
  * that is the peer's id, or if a learner has none.
  */
-export function saidId({ id, members }: Identity, peer: number, as = -1): number {
-  const said = members === null ? as : id
-  if (Number.isSafeInteger(said) && said >= 0 && said !== peer) return said
-  throw new EpaxosError(ErrorCode.configuration, `replica ${peer} cannot be dialled as replica ${said}`)
+export function announcedId({ id, members }: Identity, peer: number, as = -1): number {
+  const announced = members === null ? as : id
+  if (Number.isSafeInteger(announced) && announced >= 0 && announced !== peer) return announced
+  throw new EpaxosError(ErrorCode.configuration, `replica ${peer} cannot be dialled as replica ${announced}`)
 }
 
 /** Whether the peer belongs to a bootstrapped cluster other than the one that this replica is still bootstrapping. */
-export function isOtherCluster(own: Standing, theirs: Claim): boolean {
-  return theirs.founded && !own.founded && theirs.clusterId !== own.clusterId
+export function isOtherCluster(own: HandshakeState, theirs: Claim): boolean {
+  return theirs.bootstrapped && !own.bootstrapped && theirs.clusterId !== own.clusterId
 }
 
 /** Whether a claim is that of a learner, which belongs to no cluster. */
-export function isJoiner({ replicas }: Pick<Claim, 'replicas'>): boolean {
+export function isLearner({ replicas }: Pick<Claim, 'replicas'>): boolean {
   return replicas === 0
 }
 
@@ -57,9 +57,15 @@ export function isJoiner({ replicas }: Pick<Claim, 'replicas'>): boolean {
  * Why an incoming link is refused, before the secret and the directory are checked; null if it is not refused. A
  * learner or a replica from another epoch need not be a member here: `admit` decides.
  */
-export function refusalOfDialler(own: Identity, standing: Standing, dialler: Claim, dialled: number): Refusal | null {
+export function refusalOfDialler(
+  own: Identity,
+  handshakeState: HandshakeState,
+  dialler: Claim,
+  dialled: number,
+): Refusal | null {
   // A replica that is still bootstrapping must learn of any cluster that considers it a member.
-  if (isOtherCluster(standing, dialler)) return mismatch({ ...own, members: null }, dialler, dialler.id !== dialled)
+  if (isOtherCluster(handshakeState, dialler))
+    return mismatch({ ...own, members: null }, dialler, dialler.id !== dialled)
   const isMeant = own.members === null || dialled === own.id
   const members = sharedMembers(own, dialler)
   // A removed replica is in the epoch that removed it.
@@ -68,13 +74,13 @@ export function refusalOfDialler(own: Identity, standing: Standing, dialler: Cla
 }
 
 /** Why the replica that responded at the address of `dialled` is refused; null if it is not. */
-export function refusalOfDialled(own: Identity, answered: Claim, dialled: number): Refusal | null {
-  return mismatch(own, answered, answered.id === dialled)
+export function refusalOfDialled(own: Identity, responder: Claim, dialled: number): Refusal | null {
+  return mismatch(own, responder, responder.id === dialled)
 }
 
 /** The members of the epoch that both replicas are in; null if their epochs differ, or if one is a learner. */
 function sharedMembers({ members }: Identity, theirs: Claim): Membership | null {
-  return members === null || isJoiner(theirs) || theirs.epoch !== members.epoch ? null : members
+  return members === null || isLearner(theirs) || theirs.epoch !== members.epoch ? null : members
 }
 
 /** Always in this order, so that every implementation gives the same reason. */
@@ -115,7 +121,7 @@ export function otherCommands(own: Identity, theirs: Claim): string {
 }
 
 /** Describes a refusal reason for logs and error messages. */
-export function wrongDirectory(refusal: Refusal): string {
+export function describeRefusal(refusal: Refusal): string {
   if (refusal === 'foreign') return 'cluster id mismatch'
   if (refusal === 'certificate') return 'the certificate is not valid for the host of its address'
   if (refusal === 'amnesiac') return 'incarnation mismatch: its data directory was replaced'
@@ -130,14 +136,14 @@ export function wrongDirectory(refusal: Refusal): string {
  * The error for a probed candidate member that is incompatible with this replica or refuses it. A row mismatch means
  * that the candidate already has a row, so it is already a member.
  */
-export function misfit(
+export function probeError(
   address: string,
   verb: 'is incompatible' | 'refused this replica',
   reason: Refusal,
 ): EpaxosError {
   const code = CODES[reason] ?? ErrorCode.badChange
   const isMember = reason === 'row'
-  const why = isMember ? 'is already a member, and is not waiting to join' : `${verb}: ${wrongDirectory(reason)}`
+  const why = isMember ? 'is already a member, and is not waiting to join' : `${verb}: ${describeRefusal(reason)}`
   return new EpaxosError(code, `the replica at ${address} ${why}`)
 }
 

@@ -12,7 +12,7 @@ import {
 import { EpaxosError } from '../errors.ts'
 import { type ClusterVersion, FORMAT_VERSION, OLDEST_MEMBER_FORMAT } from '../protocol/cluster-version.ts'
 import { MAX_ADDRESS_BYTES } from '../protocol/membership-bytes.ts'
-import { isJoiner } from './handshake-rules.ts'
+import { isLearner } from './handshake-rules.ts'
 import { peerUrl } from './links.ts'
 import type { Claim, Refusal } from './transport.ts'
 
@@ -37,7 +37,7 @@ export interface Challenge {
 interface Proved {
   readonly proof: string | null
   /** The text before the proof. */
-  readonly said: string
+  readonly signedText: string
 }
 
 /** `to` is the id that was dialled: a proof made for one replica is worthless at another. */
@@ -105,23 +105,27 @@ export function refusalText(
 }
 
 /** Whether the dialler knows the secret; if there is no secret, that it sends no proof. */
-export function helloIsProved({ said, nonce, proof }: Hello, challenge: string, secret: Uint8Array | null): boolean {
-  return same(proof, proofOf(said, { challenge, hello: nonce }, secret))
+export function helloIsProved(
+  { signedText, nonce, proof }: Hello,
+  challenge: string,
+  secret: Uint8Array | null,
+): boolean {
+  return same(proof, proofOf(signedText, { challenge, hello: nonce }, secret))
 }
 
 /** Whether the replica that `dialler` dialled knows the secret. */
 export function welcomeIsProved(
-  { said, proof }: Welcome,
+  { signedText, proof }: Welcome,
   dialler: number,
   nonces: Nonces,
   secret: Uint8Array | null,
 ): boolean {
-  return same(proof, proofOf(said, nonces, secret, dialler))
+  return same(proof, proofOf(signedText, nonces, secret, dialler))
 }
 
 /** Whether a refusal comes from a replica that knows the secret. */
-export function refusalIsProved({ said, proof }: Refused, nonces: Nonces, secret: Uint8Array | null): boolean {
-  return same(proof, proofOf(said, nonces, secret))
+export function refusalIsProved({ signedText, proof }: Refused, nonces: Nonces, secret: Uint8Array | null): boolean {
+  return same(proof, proofOf(signedText, nonces, secret))
 }
 
 /**
@@ -136,19 +140,19 @@ export function needsProof({ reason }: Refused): boolean {
 export function readHello(bytes: Uint8Array): Hello | ForeignHello {
   const fields = readFields(bytes)
   if (fields.type !== 'hello') throw malformed('not a hello')
-  const version = wholeNumber(fields, 'version')
+  const version = integer(fields, 'version')
   if (version < OLDEST_MEMBER_FORMAT || version > FORMAT_VERSION) return { type: 'foreign', version }
   return {
     type: 'hello',
     ...readClaim(fields),
-    to: wholeNumber(fields, 'to'),
+    to: integer(fields, 'to'),
     nonce: hexadecimal(fields, 'nonce', NONCE_BYTES),
     ...readProof(fields),
   }
 }
 
 /** Reads the message of the replica that was dialled. Throws an `EpaxosError` with code `malformed`. */
-export function readAnswer(bytes: Uint8Array): Challenge | Welcome | Refused {
+export function readResponse(bytes: Uint8Array): Challenge | Welcome | Refused {
   const fields = readFields(bytes)
   switch (fields.type) {
     case 'challenge':
@@ -182,7 +186,7 @@ function writtenClaim(claim: Claim): Fields {
     durable = true,
     origin = null,
   } = claim
-  const { start, earlier, journal, clusterId, founded, known, autoUpgrade: risesByItself = true } = claim
+  const { start, earlier, journal, clusterId, bootstrapped: founded, known, autoUpgrade: risesByItself = true } = claim
   return {
     version: level.format,
     cluster,
@@ -215,8 +219,8 @@ const LAST = /^(?:null|"[^"]*")\}$/
 
 /** Serializes a message, with its proof at the end. For `dialler`, see {@link proofOf}. */
 function proved(fields: Fields, nonces: Nonces, secret: Uint8Array | null, dialler?: number): string {
-  const said = JSON.stringify(fields).slice(0, -1)
-  return `${said}${PROOF}${JSON.stringify(proofOf(said, nonces, secret, dialler))}}`
+  const signedText = JSON.stringify(fields).slice(0, -1)
+  return `${signedText}${PROOF}${JSON.stringify(proofOf(signedText, nonces, secret, dialler))}}`
 }
 
 /**
@@ -224,9 +228,9 @@ function proved(fields: Fields, nonces: Nonces, secret: Uint8Array | null, diall
  *
  * @param dialler the id of the replica that a welcome is addressed to
  */
-function proofOf(said: string, nonces: Nonces, secret: Uint8Array | null, dialler = -1): string | null {
+function proofOf(signedText: string, nonces: Nonces, secret: Uint8Array | null, dialler = -1): string | null {
   if (secret === null) return null
-  const all = JSON.stringify(['epaxos', nonces.challenge, nonces.hello, dialler, said])
+  const all = JSON.stringify(['epaxos', nonces.challenge, nonces.hello, dialler, signedText])
   return createHmac('sha256', secret).update(all).digest('hex')
 }
 
@@ -250,13 +254,13 @@ function readFields(bytes: Uint8Array): Fields {
   const end = text.lastIndexOf(PROOF)
   // Fields after the proof would take effect without being authenticated.
   if (end >= 0 && !LAST.test(text.slice(end + PROOF.length))) throw malformed('the proof is not at the end')
-  return { ...value, said: text.slice(0, Math.max(0, end)) }
+  return { ...value, signedText: text.slice(0, Math.max(0, end)) }
 }
 
 function readClaim(fields: Fields): Claim {
   const claim = readParts(fields)
-  const { epoch, clusterId, founded } = claim
-  if (isJoiner(claim) && (epoch !== 0 || clusterId !== null || founded))
+  const { epoch, clusterId, bootstrapped: founded } = claim
+  if (isLearner(claim) && (epoch !== 0 || clusterId !== null || founded))
     throw malformed('a learner must not claim a cluster')
   return claim
 }
@@ -267,19 +271,19 @@ function readParts(fields: Fields): Claim {
     known: readClusterVersion(fields, 'knownFormat', 'knownMachine'),
     autoUpgrade: flag(fields, 'risesByItself'),
     cluster: text(fields, 'cluster'),
-    epoch: wholeNumber(fields, 'epoch'),
-    replicas: wholeNumber(fields, 'replicas'),
-    id: wholeNumber(fields, 'id'),
+    epoch: integer(fields, 'epoch'),
+    replicas: integer(fields, 'replicas'),
+    id: integer(fields, 'id'),
     incarnation: bytes(fields, 'incarnation', INCARNATION_BYTES),
     address: address(fields),
     clientUrl: short(fields, 'clientUrl', MAX_URL_BYTES),
     durable: flag(fields, 'durable'),
     ...(fields.origin === null ? {} : { origin: hexadecimal(fields, 'origin', ORIGIN_BYTES) }),
-    start: { number: wholeNumber(fields, 'start'), nonce: bytes(fields, 'startNonce', START_NONCE_BYTES) },
+    start: { number: integer(fields, 'start'), nonce: bytes(fields, 'startNonce', START_NONCE_BYTES) },
     earlier: readEarlier(fields),
-    journal: wholeNumber(fields, 'journal'),
+    journal: integer(fields, 'journal'),
     clusterId: readClusterId(fields),
-    founded: flag(fields, 'founded'),
+    bootstrapped: flag(fields, 'founded'),
     ...(fields.names === undefined ? {} : { names: readNames(fields.names) }),
   }
 }
@@ -314,12 +318,12 @@ function readReason(fields: Fields): Refusal {
 }
 
 function readProof(fields: Fields): Proved {
-  const said = text(fields, 'said')
-  return { said, proof: fields.proof === null ? null : hexadecimal(fields, 'proof', PROOF_BYTES) }
+  const signedText = text(fields, 'said')
+  return { signedText, proof: fields.proof === null ? null : hexadecimal(fields, 'proof', PROOF_BYTES) }
 }
 
 function readClusterVersion(fields: Fields, format: string, machine: string): ClusterVersion {
-  return { format: wholeNumber(fields, format), machine: wholeNumber(fields, machine) }
+  return { format: integer(fields, format), machine: integer(fields, machine) }
 }
 
 function text(fields: Fields, name: string): string {
@@ -329,10 +333,10 @@ function text(fields: Fields, name: string): string {
 }
 
 /** Reads a string of limited size, because receivers forward it in formats with that limit. */
-function short(fields: Fields, name: string, mostBytes: number): string {
+function short(fields: Fields, name: string, maxBytes: number): string {
   const value = text(fields, name)
   const size = Buffer.byteLength(value)
-  if (size > mostBytes) throw malformed(`${name} has ${size} bytes, the limit is ${mostBytes}`)
+  if (size > maxBytes) throw malformed(`${name} has ${size} bytes, the limit is ${maxBytes}`)
   return value
 }
 
@@ -358,7 +362,7 @@ function bytes(fields: Fields, name: string, byteLength: number): Uint8Array {
   return Uint8Array.from(Buffer.from(hexadecimal(fields, name, byteLength), 'hex'))
 }
 
-function wholeNumber(fields: Fields, name: string): number {
+function integer(fields: Fields, name: string): number {
   const value = fields[name]
   if (!Number.isSafeInteger(value) || (value as number) < 0) throw malformed(`${name} must be a non-negative integer`)
   return value as number

@@ -15,7 +15,7 @@ export interface LinkSocket {
   /** Whether the link uses TLS. Between replicas, this implies that the peer has presented a certificate. */
   readonly isSecure: boolean
   /** Whether the peer's certificate is valid for the host. */
-  speaksFor(host: string): boolean
+  certificateCovers(host: string): boolean
   /** Marks the link as authenticated, which exempts it from the limits on unauthenticated connections. */
   markAuthenticated(): void
   /** Closes after everything sent, with a WebSocket status code. */

@@ -33,7 +33,7 @@ import { type Claim, type Identity, MAX_FRAME_BYTES, type Refusal, type Transpor
 export const MAX_UNAUTHENTICATED = 64
 
 /** The accepting side sends only the handshake, pings and pongs; unsent bytes beyond this close the link. */
-const MAX_ANSWER_BACKPRESSURE_BYTES = 64 << 10
+const MAX_RESPONSE_BACKPRESSURE_BYTES = 64 << 10
 
 /**
  * A link that delivers some bytes between two pings, but fewer than this, carries only heartbeats and has no backlog. A
@@ -100,7 +100,7 @@ export class Listener {
     const options = {
       path: PEER_PATH,
       maxMessageBytes: MAX_FRAME_BYTES,
-      maxUnsentBytes: MAX_ANSWER_BACKPRESSURE_BYTES,
+      maxUnsentBytes: MAX_RESPONSE_BACKPRESSURE_BYTES,
       silentMs: SILENT_LINK_MS,
       pings: false,
       maxUnauthenticated: descriptorsForUnauthenticated(MAX_UNAUTHENTICATED),
@@ -192,7 +192,7 @@ export class Listener {
     const { challenge } = link
     if (hello.type === 'foreign') return { nonces: { challenge, hello: '' }, refusal: 'version' }
     const unproved = helloIsProved(hello, challenge, this.#options.secret) ? null : 'secret'
-    const refusal = refusalOfDialler(this.#identity, this.#handlers.standing(), hello, hello.to) ?? unproved
+    const refusal = refusalOfDialler(this.#identity, this.#handlers.handshakeState(), hello, hello.to) ?? unproved
     return { nonces: { challenge, hello: hello.nonce }, refusal: refusal ?? this.#whyNotNamed(link, hello) }
   }
 
@@ -214,7 +214,7 @@ export class Listener {
     const hosts = (members?.members ?? []).map((member) => parseAddress(member.address).host)
     const known = members === null ? undefined : hosts[rowOf(members, id)]
     const host = known ?? (address === '' ? '' : parseAddress(address).host)
-    if (!socket.speaksFor(host)) return 'certificate'
+    if (!socket.certificateCovers(host)) return 'certificate'
     if (members === null || epoch <= members.epoch || [...hosts, ...this.#options.namedHosts].includes(host))
       return null
     const what = `replica ${id} announced a later epoch from a host that belongs to no member: ${host}`
@@ -251,7 +251,7 @@ export class Listener {
 
   /** @param as the id by which this replica was dialled; a learner has no other */
   #claim(as: number): Claim {
-    return claimOf(this.#identity, this.#handlers.standing(), as)
+    return claimOf(this.#identity, this.#handlers.handshakeState(), as)
   }
 
   #refuse(link: IncomingLink, reason: Refusal, nonces: Nonces, details = ''): void {
@@ -259,7 +259,7 @@ export class Listener {
     this.#handlers.dropped('refused', `link refused: ${details === '' ? reason : `${reason}: ${details}`}`)
     link.socket.send(refusalText(reason, this.#claim(-1).clusterId, nonces, this.#options.secret, details))
     const { socket } = link
-    this.#forget(link)
+    this.#detach(link)
     socket.end(1000)
   }
 
@@ -271,14 +271,14 @@ export class Listener {
 
   #hangUp(link: IncomingLink): void {
     const socket = link.socket
-    this.#forget(link)
+    this.#detach(link)
     socket?.close()
   }
 
   #onClose(link: IncomingLink, reason: string): void {
     if (link.socket === null) return
     const { stage, peer } = link
-    this.#forget(link)
+    this.#detach(link)
     // The server itself closes a link that violates the WebSocket protocol, and reports the reason.
     if (reason !== '' && stage === 'admitted') this.#handlers.dropped('link', `link from replica ${peer}: ${reason}`)
     else if (stage === 'challenged' && this.#server !== null) {
@@ -287,7 +287,7 @@ export class Listener {
   }
 
   /** From here on the socket of the link is not touched, and nothing more is reported about it. */
-  #forget(link: IncomingLink): void {
+  #detach(link: IncomingLink): void {
     if (link.socket === null) return
     link.socket = null
     link.cancelTimeout()

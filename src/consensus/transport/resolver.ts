@@ -18,8 +18,8 @@ export type LookUp = (host: string) => Promise<readonly HostAddress[]>
 export const MAX_LOOK_UPS = 2
 
 /** How long a dial waits for a lookup, with and without cached addresses. */
-export const KNOWN_PATIENCE_MS = 250
-export const FIRST_PATIENCE_MS = 2000
+export const CACHED_TIMEOUT_MS = 250
+export const FIRST_TIMEOUT_MS = 2000
 
 /** The error code for a dial whose lookup timed out. */
 export const LOOK_UP_LATE = 'LOOK_UP_LATE'
@@ -67,10 +67,10 @@ export class Resolver {
     name.pending ??= this.#refresh(host, name)
     const isKnown = name.known.length > 0
     // The caller has already waited for a lookup that was in progress before.
-    if (!isKnown || !wasPending) await this.#atMost(isKnown ? KNOWN_PATIENCE_MS : FIRST_PATIENCE_MS, name.pending)
+    if (!isKnown || !wasPending) await this.#atMost(isKnown ? CACHED_TIMEOUT_MS : FIRST_TIMEOUT_MS, name.pending)
     if (name.known.length > 0) return name.known
     if (name.failure !== null) throw name.failure
-    const late = new Error(`DNS lookup of ${host} timed out after ${FIRST_PATIENCE_MS} ms`)
+    const late = new Error(`DNS lookup of ${host} timed out after ${FIRST_TIMEOUT_MS} ms`)
     throw Object.assign(late, { code: LOOK_UP_LATE })
   }
 

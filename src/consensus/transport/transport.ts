@@ -60,7 +60,7 @@ export interface Announcement extends Omit<Identity, 'members'> {
 }
 
 /** The part of a handshake that, unlike the {@link Identity}, can change while a replica runs. */
-export interface Standing {
+export interface HandshakeState {
   readonly start: Start
   /**
    * The nonce prefixes of earlier starts, latest first: `EARLIER_START_BYTES` each, for at most `MAX_EARLIER_STARTS`. A
@@ -72,11 +72,11 @@ export interface Standing {
   /** The hash of the incarnations of all members, 32 hexadecimal digits; null until all are durably known. */
   readonly clusterId: string | null
   /** Every member has recorded all members, so this replica participates (protocol.md §9). */
-  readonly founded: boolean
+  readonly bootstrapped: boolean
 }
 
 /** Everything that a replica announces about itself in a handshake. */
-export interface Claim extends Announcement, Standing {}
+export interface Claim extends Announcement, HandshakeState {}
 
 /**
  * Why a peer refuses a link. These values are sent on the wire.
@@ -115,7 +115,7 @@ export interface TransportHandlers {
    */
   frame(from: number, bytes: Uint8Array): boolean
   /** Returns the current state that this replica announces in handshakes. */
-  standing(): Standing
+  handshakeState(): HandshakeState
   /**
    * Decides whether to admit a peer that has passed the transport's own checks, in either direction. `dialled` means
    * that this side dialled, and the claim is from the peer's welcome. `as` is the id by which the peer knows this

@@ -100,7 +100,7 @@ export interface TlsHandshakesOptions {
   /** Counts connections from their first byte. */
   readonly unauthenticated: UnauthenticatedConnections<Socket>
   /** Whether one more connection fits, given the number of handshakes in progress. */
-  readonly hasRoom?: (shaking: number) => boolean
+  readonly hasCapacity?: (handshaking: number) => boolean
   /** Called when the handshake completes, with the socket for the decrypted stream. */
   readonly opened: (socket: TLSSocket) => void
   /** Called when the handshake fails. `isGone` means that the client closed the connection, as health checks do. */
@@ -116,26 +116,26 @@ const PLAIN = new Set(['ERR_SSL_HTTP_REQUEST', 'ERR_SSL_WRONG_VERSION_NUMBER', '
  * Returns a function that closes the connections still in their handshake, which would keep the server from closing.
  */
 export function watchHandshakes(server: Server, options: TlsHandshakesOptions): () => void {
-  const { unauthenticated, hasRoom = () => true, opened, failed } = options
-  const shaking = new Map<string, Socket>()
+  const { unauthenticated, hasCapacity = () => true, opened, failed } = options
+  const handshaking = new Map<string, Socket>()
   server.on('connection', (socket: Socket) => {
     socket.on('error', () => {})
-    if (!hasRoom(shaking.size)) {
+    if (!hasCapacity(handshaking.size)) {
       socket.destroy()
       return
     }
     const ends = endsOf(socket)
-    shaking.set(ends, socket)
+    handshaking.set(ends, socket)
     unauthenticated.add(socket, socket.remoteAddress ?? '')
     socket.once('close', () => {
       unauthenticated.delete(socket)
-      if (shaking.get(ends) === socket) shaking.delete(ends)
+      if (handshaking.get(ends) === socket) handshaking.delete(ends)
     })
   })
   server.on('secureConnection', (socket: TLSSocket) => {
     const ends = endsOf(socket)
-    const below = shaking.get(ends)
-    shaking.delete(ends)
+    const below = handshaking.get(ends)
+    handshaking.delete(ends)
     if (below !== undefined) unauthenticated.delete(below)
     opened(socket)
   })
@@ -147,7 +147,7 @@ export function watchHandshakes(server: Server, options: TlsHandshakesOptions): 
       failed(isGone ? 'connection closed during the TLS handshake' : `TLS handshake failed: ${code || message}`, isGone)
   })
   return () => {
-    for (const socket of [...shaking.values()]) socket.destroy()
+    for (const socket of [...handshaking.values()]) socket.destroy()
   }
 }
 

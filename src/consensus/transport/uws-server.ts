@@ -21,7 +21,7 @@ const EXCLUSIVE = 1
  * does not report which is the oldest. Beyond this number the new one is closed, and another server takes over the
  * port, because the library would spin once descriptors run out.
  */
-export const MAX_ASKING = 1024
+export const MAX_AWAITING_REQUEST = 1024
 
 /** The pause before the next try to take over the port. */
 const TAKE_OVER_MS = 100
@@ -68,7 +68,7 @@ class UwsLink implements LinkSocket {
     this.socket?.ping()
   }
 
-  speaksFor(): boolean {
+  certificateCovers(): boolean {
     return false
   }
 
@@ -95,7 +95,7 @@ class UwsLink implements LinkSocket {
 }
 
 /** The library retains the callbacks of a closed app forever, so they must no longer reference the replica. */
-const NOBODY: LinkServerHandlers = { opened: () => ({ message() {}, closed() {} }), dropped() {} }
+const NO_HANDLERS: LinkServerHandlers = { opened: () => ({ message() {}, closed() {} }), dropped() {} }
 
 /**
  * Links over uWebSockets.js. The library sends some responses itself (505 for a request line split across packets), and
@@ -109,15 +109,15 @@ export class UwsServer implements LinkServer {
   #handlers: LinkServerHandlers
   readonly #app: TemplatedApp
   readonly #unauthenticated: UnauthenticatedConnections<UwsLink>
-  readonly #maxAsking = descriptorsForUnauthenticated(MAX_ASKING)
-  #asking = 0
+  readonly #maxAwaitingRequest = descriptorsForUnauthenticated(MAX_AWAITING_REQUEST)
+  #awaitingRequest = 0
   #closed = false
   /** Null before the port is open, and after another server took it over. */
   #listening: Listening | null = null
   #successor: NodeServer | null = null
   #descriptorCheck: NodeJS.Timeout | undefined
   /** The number of rejected and reported requests whose connections have not closed yet. */
-  #answered = 0
+  #rejected = 0
 
   constructor(uws: typeof UWebSockets, options: LinkServerOptions, handlers: LinkServerHandlers) {
     this.#uws = uws
@@ -175,7 +175,7 @@ export class UwsServer implements LinkServer {
     this.#app.close()
     this.#successor?.close()
     this.#unauthenticated.close()
-    this.#handlers = NOBODY
+    this.#handlers = NO_HANDLERS
   }
 
   #checkDescriptors(): void {
@@ -208,22 +208,22 @@ export class UwsServer implements LinkServer {
 
   /** Counts only connections that never became links: an upgraded connection is not reported as closed. */
   #onConnection(response: HttpResponse, change: number): void {
-    this.#asking += change
+    this.#awaitingRequest += change
     if (this.#closed) return
     if (change > 0) {
-      if (this.#asking <= this.#maxAsking) return
-      this.#answered++
+      if (this.#awaitingRequest <= this.#maxAwaitingRequest) return
+      this.#rejected++
       this.#handlers.dropped('connection limit exceeded')
       response.close()
       setImmediate(() => this.#handOver('too many idle connections'))
       return
     }
-    if (this.#answered > 0) this.#answered--
+    if (this.#rejected > 0) this.#rejected--
     else this.#handlers.dropped('connection closed without a request')
   }
 
   #reject(response: HttpResponse, status: string, why: string): void {
-    this.#answered++
+    this.#rejected++
     this.#handlers.dropped(why)
     response.writeStatus(status).end('', true)
   }
@@ -243,7 +243,7 @@ export class UwsServer implements LinkServer {
 
   #onOpen(socket: WebSocket<Carrier>): void {
     const { link } = socket.getUserData()
-    this.#asking--
+    this.#awaitingRequest--
     link.socket = socket
     link.events = this.#handlers.opened(link)
     this.#unauthenticated.add(link, link.remoteAddress)

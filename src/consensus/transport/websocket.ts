@@ -6,12 +6,12 @@ import type { Credentials } from '../tls/credentials.ts'
 import { type Schedule, systemSchedule } from './backoff.ts'
 import { type Dialled, Dialler, dialPeer, greet } from './dialler.ts'
 import { helloText, newNonce, readHello } from './handshake.ts'
-import { checkIdentity, claimOf, misfit, saidId } from './handshake-rules.ts'
+import { announcedId, checkIdentity, claimOf, probeError } from './handshake-rules.ts'
 import { type Address, HANDSHAKE_TIMEOUT_MS, peerUrl } from './links.ts'
 import { Listener } from './listener.ts'
 import { type LookUp, type NetLookup, netLookup, Resolver } from './resolver.ts'
 import { type ChosenServer, chooseServer, secureServer } from './server.ts'
-import type { Claim, Identity, Standing, Transport, TransportHandlers } from './transport.ts'
+import type { Claim, HandshakeState, Identity, Transport, TransportHandlers } from './transport.ts'
 
 /** A single handshake with the replica at an address, without keeping the link; see {@link Transport.probe}. */
 export class Probe {
@@ -23,7 +23,7 @@ export class Probe {
   #reject: (error: EpaxosError) => void = () => {}
 
   /** Throws an `EpaxosError` with code `configuration` for an address that cannot be dialled. */
-  constructor(dialled: Dialled, standing: () => Standing) {
+  constructor(dialled: Dialled, handshakeState: () => HandshakeState) {
     const { address, schedule } = dialled
     const unreachable = (why: string) =>
       this.end(new EpaxosError(ErrorCode.unreachable, `no replica responded at ${address}: ${why}`))
@@ -31,20 +31,22 @@ export class Probe {
     this.#socket = socket
     this.claim = new Promise((resolve, reject) => {
       this.#reject = reject
-      const take = greet(socket, dialled, standing, {
-        welcome: ({ type: _type, said: _said, proof: _proof, ...claim }, refusal) => {
-          if (refusal !== null) return this.end(misfit(address, 'is incompatible', refusal))
+      const onMessage = greet(socket, dialled, handshakeState, {
+        welcome: ({ type: _type, signedText: _said, proof: _proof, ...claim }, refusal) => {
+          if (refusal !== null) return this.end(probeError(address, 'is incompatible', refusal))
           resolve(claim)
           socket.terminate()
         },
         refusal: ({ reason }, isProved) =>
           this.end(
-            isProved ? misfit(address, 'refused this replica', reason) : misfit(address, 'is incompatible', 'secret'),
+            isProved
+              ? probeError(address, 'refused this replica', reason)
+              : probeError(address, 'is incompatible', 'secret'),
           ),
       })
       socket.on('message', (data, binary) => {
         try {
-          take(data, binary)
+          onMessage(data, binary)
         } catch (error) {
           unreachable((error as Error).message)
         }
@@ -112,7 +114,7 @@ export class WebSocketTransport implements Transport {
   #diallers = new Map<number, Dialler>()
   readonly #probes = new Set<Probe>()
   /** The sockets that are closing. They report no further events. */
-  readonly #leaving = new Set<Promise<void>>()
+  readonly #closing = new Set<Promise<void>>()
   #listener: Listener | null = null
   #handlers: TransportHandlers | null = null
   #stage: 'new' | 'running' | 'closed' = 'new'
@@ -169,7 +171,7 @@ export class WebSocketTransport implements Transport {
   }
 
   dial(peer: number, address: string, as?: number): void {
-    const route = { address, as: saidId(this.#identity, peer, as) }
+    const route = { address, as: announcedId(this.#identity, peer, as) }
     peerUrl(address)
     const before = this.#routes.get(peer)
     if (this.#isClosed || (before?.address === address && before.as === route.as)) return
@@ -186,10 +188,10 @@ export class WebSocketTransport implements Transport {
     const handlers = this.#handlers
     if (handlers === null || this.#stage !== 'running') throw new EpaxosError('closed', 'the transport is not running')
     const identity = this.#identity
-    saidId(identity, id)
+    announcedId(identity, id)
     const { secret, tls = null } = this.#options
     const options = { identity, as: identity.id, secret, tls, lookup: this.#lookup, schedule: this.#schedule }
-    const probe = new Probe({ ...options, peer: id, address }, () => handlers.standing())
+    const probe = new Probe({ ...options, peer: id, address }, () => handlers.handshakeState())
     this.#probes.add(probe)
     this.#awaitEnd(probe.closed)
     return await probe.claim.finally(() => this.#probes.delete(probe))
@@ -203,7 +205,7 @@ export class WebSocketTransport implements Transport {
       this.#endProbes(new EpaxosError('closed', 'the replica is being closed'))
       this.#hangUp()
     }
-    await Promise.all(this.#leaving)
+    await Promise.all(this.#closing)
   }
 
   /** A method, because handlers and other callers change the stage meanwhile. */
@@ -231,8 +233,8 @@ export class WebSocketTransport implements Transport {
   }
 
   #awaitEnd(end: Promise<void>): void {
-    this.#leaving.add(end)
-    void end.then(() => this.#leaving.delete(end))
+    this.#closing.add(end)
+    void end.then(() => this.#closing.delete(end))
   }
 }
 
@@ -241,7 +243,7 @@ export class WebSocketTransport implements Transport {
  */
 function routesOf(identity: Identity, peers: ReadonlyMap<number, string>): Map<number, Route> {
   checkIdentity(identity, peers)
-  assertSayable(identity)
+  assertAnnounceable(identity)
   const routes = new Map<number, Route>()
   for (const [peer, address] of peers) {
     if (peer === identity.id) continue
@@ -255,15 +257,20 @@ function routesOf(identity: Identity, peers: ReadonlyMap<number, string>): Map<n
 const systemResolver = new Resolver((host) => lookup(host, { all: true }), systemSchedule)
 
 /** Checks that peers can parse this replica's hello. */
-function assertSayable(identity: Identity): void {
-  const standing = {
+function assertAnnounceable(identity: Identity): void {
+  const handshakeState = {
     start: { number: 1, nonce: new Uint8Array(START_NONCE_BYTES) },
     journal: 1,
     earlier: new Uint8Array(MAX_EARLIER_STARTS * EARLIER_START_BYTES),
     clusterId: '0'.repeat(2 * CLUSTER_ID_BYTES),
     founded: false,
   }
-  const text = helloText(claimOf(identity, standing, 0), 0, { challenge: '', hello: newNonce() }, new Uint8Array(1))
+  const text = helloText(
+    claimOf(identity, handshakeState, 0),
+    0,
+    { challenge: '', hello: newNonce() },
+    new Uint8Array(1),
+  )
   try {
     readHello(new TextEncoder().encode(text))
   } catch (cause) {

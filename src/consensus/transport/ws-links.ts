@@ -9,7 +9,7 @@ import type { LinkEvents, LinkOptions, LinkSocket } from './link-server.ts'
 export const MAX_UNAUTHENTICATED_BYTES = 64 << 10
 
 /** The number of liveness checks per idle timeout. */
-const LOOKS = 4
+const CHECKS_PER_TIMEOUT = 4
 
 /** How long the other side has to acknowledge a close frame. */
 const END_MS = 1000
@@ -25,7 +25,7 @@ class WsLink implements LinkSocket {
   #socket: WebSocket | null
   events: LinkEvents | null = null
   #bytesRead = 0
-  #silentLooks = 0
+  #silentChecks = 0
   #error = ''
 
   constructor(socket: WebSocket, connection: Socket, links: WsLinks) {
@@ -60,7 +60,7 @@ class WsLink implements LinkSocket {
     if (this.#socket?.readyState === WebSocket.OPEN) this.#socket.ping()
   }
 
-  speaksFor(host: string): boolean {
+  certificateCovers(host: string): boolean {
     const certificate = this.#connection instanceof TLSSocket ? this.#connection.getPeerX509Certificate() : undefined
     return certificate !== undefined && namesHost(certificate, host)
   }
@@ -83,12 +83,12 @@ class WsLink implements LinkSocket {
   }
 
   /** Checks liveness: pings a link that has been idle, and closes it if it stays idle. */
-  look(): void {
+  checkLiveness(): void {
     const { bytesRead } = this.#connection
-    this.#silentLooks = bytesRead === this.#bytesRead ? this.#silentLooks + 1 : 0
+    this.#silentChecks = bytesRead === this.#bytesRead ? this.#silentChecks + 1 : 0
     this.#bytesRead = bytesRead
-    if (this.#silentLooks > LOOKS) this.#cutOff()
-    else if (this.#links.options.pings && this.#silentLooks >= LOOKS / 2) this.ping()
+    if (this.#silentChecks > CHECKS_PER_TIMEOUT) this.#cutOff()
+    else if (this.#links.options.pings && this.#silentChecks >= CHECKS_PER_TIMEOUT / 2) this.ping()
   }
 
   readonly #onUnauthenticatedData = () => {
@@ -178,7 +178,7 @@ export class WsLinks {
     this.#server.handleUpgrade(request, connection, head, (socket) => {
       const link = new WsLink(socket, connection, this)
       this.#links.add(link)
-      this.#timer ??= setInterval(() => this.#look(), this.options.silentMs / LOOKS).unref()
+      this.#timer ??= setInterval(() => this.#checkLiveness(), this.options.silentMs / CHECKS_PER_TIMEOUT).unref()
       link.events = opened(link)
     })
     return this.#problem
@@ -204,7 +204,7 @@ export class WsLinks {
     this.#timer = null
   }
 
-  #look(): void {
-    for (const link of [...this.#links]) link.look()
+  #checkLiveness(): void {
+    for (const link of [...this.#links]) link.checkLiveness()
   }
 }

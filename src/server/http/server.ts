@@ -240,7 +240,7 @@ class ClientPort {
     tls.serve(server)
     this.#endHandshakes = watchHandshakes(server, {
       unauthenticated: this.#strangers,
-      hasRoom: (shaking) => !this.#isFull(shaking + 1) || this.#makeRoom(),
+      hasCapacity: (shaking) => !this.#isFull(shaking + 1) || this.#makeRoom(),
       opened: (socket) => this.#onConnection(socket),
       failed: (why, isGone) => isGone || this.#links.note(why),
     })

@@ -170,7 +170,7 @@ export class RedisPort implements Port, RedisServer {
     tls.serve(server)
     this.#endHandshakes = watchHandshakes(server, {
       unauthenticated: this.#shaking,
-      hasRoom: (shaking) => !this.#isFull(shaking) || this.#shaking.evictOne() || this.#strangers.evictOne(),
+      hasCapacity: (shaking) => !this.#isFull(shaking) || this.#shaking.evictOne() || this.#strangers.evictOne(),
       opened: (socket) => this.accept(socket),
       failed: (why, isGone) => isGone || this.#warn({ reason: why }, 'TLS handshake with Redis client failed'),
     })

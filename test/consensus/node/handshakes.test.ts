@@ -67,7 +67,7 @@ test('a refusal is logged once, however often the peer is dialled', async () => 
   const [{ refused, admit }] = started as [TransportHandlers]
   for (let i = 0; i < 3; i++) refused(0, 'unknown', CLUSTER)
   assert.equal(ofJoiner, ['connection refused by peer'])
-  await admit(0, claimOf(0, 3, { clusterId: CLUSTER, founded: true }), true, 0)
+  await admit(0, claimOf(0, 3, { clusterId: CLUSTER, bootstrapped: true }), true, 0)
   refused(0, 'unknown', CLUSTER)
   assert.is(ofJoiner.length, 2, 'it was welcomed in between')
   await joiner.close()

@@ -77,7 +77,7 @@ class Subject {
   /** Knows 1 and 2, and is founded. */
   async found(): Promise<string> {
     for (const id of [1, 2]) assert.is(await this.admits(claimOf(id, 3), true), 'again')
-    const { clusterId } = this.incarnations.standing
+    const { clusterId } = this.incarnations.handshakeState
     assert.ok(clusterId)
     for (const id of [1, 2]) assert.is(await this.admits(claimOf(id, 3, { clusterId }), true), 'yes')
     assert.is(this.founded, 1)
@@ -107,12 +107,12 @@ test('the cluster has a name when all are durably known, and is founded when all
   const { incarnations } = subject
   assert.equal(incarnations.missing, [1, 2])
   assert.is(await subject.admits(claimOf(1, 3), true), 'again')
-  assert.is(incarnations.standing.clusterId, null)
+  assert.is(incarnations.handshakeState.clusterId, null)
   const second = incarnations.admit(2, claimOf(2, 3), false)
-  assert.is(incarnations.standing.clusterId, null, 'the record of 2 is not durable yet')
+  assert.is(incarnations.handshakeState.clusterId, null, 'the record of 2 is not durable yet')
   await subject.sync()
   assert.is(await second, 'yes')
-  const { clusterId } = incarnations.standing
+  const { clusterId } = incarnations.handshakeState
   assert.match(clusterId ?? '', /^[0-9a-f]{32}$/)
   assert.is(await subject.admits(claimOf(1, 3, { clusterId }), false), 'yes')
   assert.equal(incarnations.missing, [1, 2], 'what a dialler names says nothing of its welcome')
@@ -120,7 +120,7 @@ test('the cluster has a name when all are durably known, and is founded when all
   assert.is(await subject.admits(claimOf(1, 3, { clusterId }), true), 'yes')
   assert.equal([incarnations.missing, subject.founded], [[2], 0])
   assert.is(await subject.admits(claimOf(2, 3, { clusterId }), true), 'yes')
-  assert.equal([incarnations.missing, subject.founded, incarnations.standing.founded], [[], 1, true])
+  assert.equal([incarnations.missing, subject.founded, incarnations.handshakeState.bootstrapped], [[], 1, true])
 })
 
 test('members that begin with the states of different backups have no common name: they are not founded', async () => {
@@ -133,15 +133,15 @@ test('members that begin with the states of different backups have no common nam
   for (const id of [1, 2]) await subject.admits(claimOf(id, 3), true)
   const clusterId = await new Subject('b'.repeat(64)).found()
   for (const id of [1, 2]) assert.is(await subject.admits(claimOf(id, 3, { clusterId }), true), 'again')
-  assert.is(await subject.admits(claimOf(1, 3, { clusterId, founded: true })), 'foreign')
+  assert.is(await subject.admits(claimOf(1, 3, { clusterId, bootstrapped: true })), 'foreign')
   assert.is(subject.founded, 0)
 })
 
 test('who hears of the founding from one member needs nothing from the others', async () => {
   const subject = new Subject()
   for (const id of [1, 2]) await subject.admits(claimOf(id, 3))
-  const { clusterId } = subject.incarnations.standing
-  assert.is(await subject.admits(claimOf(1, 3, { clusterId, founded: true })), 'yes')
+  const { clusterId } = subject.incarnations.handshakeState
+  assert.is(await subject.admits(claimOf(1, 3, { clusterId, bootstrapped: true })), 'yes')
   assert.is(subject.founded, 1)
   const other = new Subject()
   for (const id of [1, 2]) await other.admits(claimOf(id, 3))
@@ -158,7 +158,7 @@ test('all of it survives a restart, and nothing that was not durable', async () 
   const subject = new Subject()
   const clusterId = await subject.found()
   subject.restart()
-  assert.equal([subject.founded, subject.incarnations.standing.clusterId], [2, clusterId])
+  assert.equal([subject.founded, subject.incarnations.handshakeState.clusterId], [2, clusterId])
   assert.is(await subject.admits(claimOf(1, 3, { incarnation: nonce(50) })), 'amnesiac')
   const half = new Subject()
   void half.incarnations.admit(1, claimOf(1, 3), false)
@@ -171,13 +171,13 @@ test('each start has a number one above the last, and says where it stands in th
   const first = subject.incarnations.start()
   await subject.sync()
   await first
-  assert.equal(subject.incarnations.standing.start, { number: 1, nonce: nonce(99) })
-  assert.is(subject.incarnations.standing.journal, 1)
+  assert.equal(subject.incarnations.handshakeState.start, { number: 1, nonce: nonce(99) })
+  assert.is(subject.incarnations.handshakeState.journal, 1)
   subject.restart()
   const second = subject.incarnations.start()
   await subject.sync()
   await second
-  assert.equal([subject.incarnations.standing.start.number, subject.incarnations.standing.journal], [2, 2])
+  assert.equal([subject.incarnations.handshakeState.start.number, subject.incarnations.handshakeState.journal], [2, 2])
 })
 
 test('another incarnation is refused for ever, and so is a founded one that names another cluster', async () => {
@@ -185,9 +185,12 @@ test('another incarnation is refused for ever, and so is a founded one that name
   const clusterId = await subject.found()
   for (const dialled of [true, false]) {
     assert.is(await subject.admits(claimOf(1, 3, { incarnation: nonce(50) }), dialled), 'amnesiac')
-    assert.is(await subject.admits(claimOf(1, 3, { clusterId: 'f'.repeat(32), founded: true }), dialled), 'foreign')
+    assert.is(
+      await subject.admits(claimOf(1, 3, { clusterId: 'f'.repeat(32), bootstrapped: true }), dialled),
+      'foreign',
+    )
     const fresh = new Subject()
-    assert.is(await fresh.admits(claimOf(1, 3, { clusterId, founded: true }), dialled), 'foreign')
+    assert.is(await fresh.admits(claimOf(1, 3, { clusterId, bootstrapped: true }), dialled), 'foreign')
     assert.equal(fresh.journal, [], 'a stranger leaves no trace')
   }
 })
@@ -203,7 +206,7 @@ test('a later start is admitted and ends the earlier one; an earlier one, and it
   const subject = new Subject()
   const clusterId = await subject.found()
   const say = (number: number, fill: number, journal: number) =>
-    subject.admits(claimOf(1, 3, { ...startOf(number, fill, journal), clusterId, founded: true }))
+    subject.admits(claimOf(1, 3, { ...startOf(number, fill, journal), clusterId, bootstrapped: true }))
   subject.superseded.length = 0
   assert.is(await say(2, 20, 10), 'yes')
   assert.equal(subject.superseded, [1])
@@ -226,7 +229,7 @@ test('of two starts that are being admitted at a time the later one is', async (
   const say = (number: number, fill: number) =>
     subject.incarnations.admit(
       1,
-      claimOf(1, 3, { ...startOf(number, fill, 10 * number), clusterId, founded: true }),
+      claimOf(1, 3, { ...startOf(number, fill, 10 * number), clusterId, bootstrapped: true }),
       false,
     )
   const [earlier, later] = [say(2, 20), say(3, 30)]
@@ -237,7 +240,7 @@ test('of two starts that are being admitted at a time the later one is', async (
 test('a start is refused if a later one was heard while the founding was written down', async () => {
   const subject = new Subject()
   for (const id of [1, 2]) await subject.admits(claimOf(id, 3), true)
-  const { clusterId } = subject.incarnations.standing
+  const { clusterId } = subject.incarnations.handshakeState
   const welcome = subject.incarnations.admit(1, claimOf(1, 3, { clusterId }), true)
   await new Promise((resolve) => setImmediate(resolve))
   const later = subject.incarnations.admit(1, claimOf(1, 3, { ...startOf(2, 20, 10), clusterId }), false)
@@ -253,7 +256,7 @@ test('an older copy is refused however often it starts', async () => {
     const started = one.incarnations.start()
     await one.sync()
     await started
-    return { ...claimOf(1, 3), ...one.incarnations.standing }
+    return { ...claimOf(1, 3), ...one.incarnations.handshakeState }
   }
   for (let i = 0; i < 3; i++) assert.is(await subject.admits(await says(original)), 'yes')
   const copy = original.copy()
@@ -273,9 +276,9 @@ test('the image of a checkpoint restores starts, peers and the founding, also wh
   const restored = new Subject()
   for (const record of image) restored.incarnations.restore(record)
   restored.incarnations.restored()
-  const { start, earlier, founded } = restored.incarnations.standing
+  const { start, earlier, bootstrapped: founded } = restored.incarnations.handshakeState
   assert.equal([start.number, earlier.length, founded], [2, EARLIER_START_BYTES, true])
-  assert.is(restored.incarnations.standing.clusterId, clusterId)
+  assert.is(restored.incarnations.handshakeState.clusterId, clusterId)
   assert.is(await restored.admits({ ...claimOf(1, 3, { clusterId }), ...startOf(2, 7, 17) }), 'copy', 'it had said 17')
 
   const early = new Subject()
@@ -283,10 +286,10 @@ test('the image of a checkpoint restores starts, peers and the founding, also wh
   const waiting = new Subject()
   for (const record of early.incarnations.snapshot()) waiting.incarnations.restore(record)
   waiting.incarnations.restored()
-  assert.ok(waiting.incarnations.standing.clusterId, 'PEER was given to the journal')
+  assert.ok(waiting.incarnations.handshakeState.clusterId, 'PEER was given to the journal')
   assert.equal(waiting.incarnations.missing, [1, 2])
   for (let i = 0; i < 3; i++) await early.sync()
-  const named = early.incarnations.standing.clusterId as string
+  const named = early.incarnations.handshakeState.clusterId as string
   void early.incarnations.admit(1, claimOf(1, 3, { clusterId: named }), true)
   await new Promise((resolve) => setImmediate(resolve))
   const met = early.incarnations.snapshot().filter(({ type }) => type === RecordType.met)
@@ -299,8 +302,8 @@ test('a start that the journal repeats after the checkpoint counts once', () => 
   const restored = new Subject()
   for (const record of [...image, ...image]) restored.incarnations.restore(record)
   restored.incarnations.restored()
-  assert.equal(restored.incarnations.standing.start.number, 2)
-  assert.is(restored.incarnations.standing.earlier.length, EARLIER_START_BYTES)
+  assert.equal(restored.incarnations.handshakeState.start.number, 2)
+  assert.is(restored.incarnations.handshakeState.earlier.length, EARLIER_START_BYTES)
 })
 
 test.run()

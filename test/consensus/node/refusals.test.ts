@@ -6,7 +6,7 @@ import { standingOf } from '../transport/observer.ts'
 const test = suite('refusals')
 
 const [OURS, OTHERS] = ['a'.repeat(32), 'b'.repeat(32)]
-const member = standingOf({ clusterId: OURS, founded: true })
+const member = standingOf({ clusterId: OURS, bootstrapped: true })
 const fresh = standingOf()
 
 test('a member ends when more than f members of its own cluster refuse it at present, and not before', () => {

@@ -6,7 +6,7 @@ import { type Claim, MAX_FRAME_BYTES, type Refusal } from '../../../src/consensu
 import { volume } from '../../support/volumes.ts'
 import { becomeTests, dialTests } from './become.ts'
 import { type Fabric, type Member, type Node, numbered, withFabric, withPair } from './fabric.ts'
-import { joinerTests, probeTests } from './joiners.ts'
+import { joinerTests, probeTests } from './learners.ts'
 import { identityOf, membersIn, Observer, standingOf } from './observer.ts'
 
 /** What every {@link Transport} does, whatever its implementation. */
@@ -255,7 +255,7 @@ function directoryTests(test: Test, newFabric: () => Promise<Fabric>): void {
       withFabric(newFabric, async (fabric, open) => {
         const [own, secret] = [identityOf(0, 2), Uint8Array.of(1, 2)]
         const a = await open({ identity: own, secret })
-        a.seen.says = standingOf({ clusterId, founded: true })
+        a.seen.says = standingOf({ clusterId, bootstrapped: true })
         a.seen.admit = async () => reason
         const b = await open({ identity: identityOf(1, 2), secret })
         await fabric.until(() => b.seen.refusals.length > 1 && a.seen.drops.length > 1, 'refusals, again and again')
@@ -278,7 +278,7 @@ function directoryTests(test: Test, newFabric: () => Promise<Fabric>): void {
         start: { number: 2, nonce: new Uint8Array(16) },
         journal: 5,
         clusterId,
-        founded: true,
+        bootstrapped: true,
       })
       const before = heard.length
       a.transport.drop(1)
@@ -288,7 +288,7 @@ function directoryTests(test: Test, newFabric: () => Promise<Fabric>): void {
       )
       for (const [claim] of heard.slice(before)) {
         assert.equal(
-          [claim.start, claim.journal, claim.clusterId, claim.founded],
+          [claim.start, claim.journal, claim.clusterId, claim.bootstrapped],
           [b.seen.says.start, 5, clusterId, true],
         )
       }

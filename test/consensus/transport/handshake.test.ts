@@ -13,8 +13,8 @@ import {
   MAX_HANDSHAKE_BYTES,
   newNonce,
   type Refused,
-  readAnswer,
   readHello,
+  readResponse,
   refusalIsProved,
   refusalText,
   type Welcome,
@@ -35,7 +35,7 @@ const bytes = (text: string) => new TextEncoder().encode(text)
 const secret = bytes('a secret that is long enough')
 const nonces = { challenge: newNonce(), hello: newNonce() }
 const CLUSTER_ID = '0123456789abcdef'.repeat(2)
-const own = claimOf(1, 3, { cluster: 'Zürich', epoch: 4, clusterId: CLUSTER_ID, founded: true })
+const own = claimOf(1, 3, { cluster: 'Zürich', epoch: 4, clusterId: CLUSTER_ID, bootstrapped: true })
 
 function isMalformed(read: () => unknown): boolean {
   try {
@@ -49,14 +49,14 @@ function isMalformed(read: () => unknown): boolean {
 
 test('what is written is read, and proved by the secret alone', () => {
   const hello = readHello(bytes(helloText(own, 2, nonces, secret))) as Hello
-  const { type: _, said: _said, to, nonce, proof, ...identity } = hello
+  const { type: _, signedText: _said, to, nonce, proof, ...identity } = hello
   assert.equal([identity, to, nonce, proof?.length], [own, 2, nonces.hello, 64])
   assert.ok(helloIsProved(hello, nonces.challenge, secret))
-  const welcome = readAnswer(bytes(welcomeText(own, 2, nonces, secret))) as Welcome
+  const welcome = readResponse(bytes(welcomeText(own, 2, nonces, secret))) as Welcome
   assert.ok(welcomeIsProved(welcome, 2, nonces, secret))
-  const refusal = readAnswer(bytes(refusalText('amnesiac', CLUSTER_ID, nonces, secret))) as Refused
+  const refusal = readResponse(bytes(refusalText('amnesiac', CLUSTER_ID, nonces, secret))) as Refused
   assert.ok(refusalIsProved(refusal, nonces, secret))
-  assert.equal(readAnswer(bytes(challengeText(nonces.challenge))), { type: 'challenge', nonce: nonces.challenge })
+  assert.equal(readResponse(bytes(challengeText(nonces.challenge))), { type: 'challenge', nonce: nonces.challenge })
   for (const other of [null, bytes('another')]) {
     assert.not(helloIsProved(hello, nonces.challenge, other))
     assert.not(welcomeIsProved(welcome, 2, nonces, other))
@@ -86,11 +86,11 @@ test('a proof holds for one link, one receiver, one kind of message and one cont
     'the proof comes last',
   )
   assert.not(helloIsProved({ ...hello, proof: null }, nonces.challenge, secret))
-  const welcome = readAnswer(bytes(welcomeText(own, 2, nonces, secret))) as Welcome
+  const welcome = readResponse(bytes(welcomeText(own, 2, nonces, secret))) as Welcome
   assert.not(welcomeIsProved(welcome, 1, nonces, secret), 'it is for another replica')
-  assert.not(welcomeIsProved({ ...welcome, said: hello.said, proof: hello.proof }, 2, nonces, secret))
-  const refusal = readAnswer(bytes(refusalText('row', CLUSTER_ID, nonces, secret))) as Refused
-  assert.not(refusalIsProved({ ...refusal, said: refusal.said.replace('row', 'copy') }, nonces, secret))
+  assert.not(welcomeIsProved({ ...welcome, signedText: hello.signedText, proof: hello.proof }, 2, nonces, secret))
+  const refusal = readResponse(bytes(refusalText('row', CLUSTER_ID, nonces, secret))) as Refused
+  assert.not(refusalIsProved({ ...refusal, signedText: refusal.signedText.replace('row', 'copy') }, nonces, secret))
 })
 
 test('fields that only a later version knows are skipped, and the proof covers them', () => {
@@ -111,7 +111,7 @@ test('the commands of a machine are versions by name, and a refusal says in a fe
     assert.ok(isMalformed(() => readHello(said(wrong))))
   }
   const refusal = refusalText('commands', null, nonces, secret, 'x'.repeat(MAX_HANDSHAKE_BYTES))
-  assert.is((readAnswer(bytes(refusal)) as Refused).details.length, 500)
+  assert.is((readResponse(bytes(refusal)) as Refused).details.length, 500)
 })
 
 test('a client URL has at most as many bytes as a welcome to clients has room for', () => {
@@ -120,7 +120,7 @@ test('a client URL has at most as many bytes as a welcome to clients has room fo
   assert.ok(isMalformed(() => readHello(said('x'.repeat(MAX_URL_BYTES + 1)))))
   assert.ok(isMalformed(() => readHello(said('ü'.repeat(MAX_URL_BYTES / 2 + 1)))))
   const welcome = welcomeText(claimOf(1, 3, { clientUrl: 'x'.repeat(MAX_URL_BYTES + 1) }), 2, nonces, secret)
-  assert.ok(isMalformed(() => readAnswer(bytes(welcome))))
+  assert.ok(isMalformed(() => readResponse(bytes(welcome))))
 })
 
 test('an address is one that can be dialled, or empty, and not too long', () => {
@@ -146,7 +146,7 @@ test('an address is one that can be dialled, or empty, and not too long', () => 
       address,
     )
     const welcome = bytes(welcomeText(claimOf(1, 3, { address }), 2, nonces, secret))
-    assert.ok(isMalformed(() => readAnswer(welcome)))
+    assert.ok(isMalformed(() => readResponse(welcome)))
   }
 })
 
@@ -198,11 +198,11 @@ test('fields that lack or are of another type are malformed', () => {
       wrong,
     )
     assert.ok(
-      isMalformed(() => readAnswer(bytes(wrong))),
+      isMalformed(() => readResponse(bytes(wrong))),
       wrong,
     )
   }
-  assert.ok(isMalformed(() => readAnswer(bytes('{"type":"refusal","reason":"mood","proof":null}'))))
+  assert.ok(isMalformed(() => readResponse(bytes('{"type":"refusal","reason":"mood","proof":null}'))))
   const noUtf8 = bytes(text)
   noUtf8[text.indexOf('127.0.0.1')] = 0xff
   assert.ok(isMalformed(() => readHello(noUtf8)))
@@ -229,7 +229,7 @@ test('mutated texts are malformed or unproved, and never throw anything else', (
       if (hello.type === 'hello') assert.not(helloIsProved(hello, nonces.challenge, secret), where)
     })
     isMalformed(() => {
-      const answer = readAnswer(mutated)
+      const answer = readResponse(mutated)
       if (answer.type === 'welcome') assert.not(welcomeIsProved(answer, 2, nonces, secret), where)
       if (answer.type === 'refusal') assert.not(refusalIsProved(answer, nonces, secret), where)
     })
@@ -291,7 +291,7 @@ const CLAIMS: readonly Claim[] = [
     start: { number: 7, nonce: new Uint8Array(16).fill(8) },
     earlier: new Uint8Array(16).fill(9),
     journal: 10,
-    founded: true,
+    bootstrapped: true,
   },
   {
     clusterVersion: MIN_CLUSTER_VERSION,
@@ -309,7 +309,7 @@ const CLAIMS: readonly Claim[] = [
     start: { number: 1, nonce: new Uint8Array(16).fill(2) },
     earlier: new Uint8Array(0),
     journal: 0,
-    founded: false,
+    bootstrapped: false,
   },
   {
     clusterVersion: MIN_CLUSTER_VERSION,
@@ -322,7 +322,7 @@ const CLAIMS: readonly Claim[] = [
     address: '10.0.0.1:1',
     clientUrl: '',
     clusterId: null,
-    founded: false,
+    bootstrapped: false,
     start: { number: 2, nonce: new Uint8Array(16).fill(4) },
     earlier: new Uint8Array(0),
     journal: 3,
@@ -346,7 +346,7 @@ test('the texts are the same in all programs with this format version', () => {
       const [hello, welcome] = [helloText(claim, 2, nonces, key), welcomeText(claim, 2, nonces, key)]
       // They are read as well: a program that writes what it does not read talks to nobody.
       assert.is((readHello(bytes(hello)) as Hello).id, claim.id)
-      assert.is((readAnswer(bytes(welcome)) as Welcome).id, claim.id)
+      assert.is((readResponse(bytes(welcome)) as Welcome).id, claim.id)
       digest.update(hello).update(welcome)
     }
     for (const reason of REASONS) digest.update(refusalText(reason, CLUSTER_ID, nonces, key))

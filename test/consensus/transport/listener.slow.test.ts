@@ -9,7 +9,7 @@ import { helloText, MAX_HANDSHAKE_BYTES, newNonce } from '../../../src/consensus
 import { PING_INTERVAL_MS } from '../../../src/consensus/transport/links.ts'
 import { MAX_UNAUTHENTICATED } from '../../../src/consensus/transport/listener.ts'
 import { MAX_FRAME_BYTES, type Verdict } from '../../../src/consensus/transport/transport.ts'
-import { MAX_ASKING } from '../../../src/consensus/transport/uws-server.ts'
+import { MAX_AWAITING_REQUEST } from '../../../src/consensus/transport/uws-server.ts'
 import { WebSocketTransport } from '../../../src/consensus/transport/websocket.ts'
 import { freePorts, isFree, peersAt } from '../../support/ports.ts'
 import { serverSuite } from '../../support/servers.ts'
@@ -274,7 +274,7 @@ test('of strangers beyond the limit the oldest goes, and a member comes in at on
 test('connections that ask for nothing, however many, keep no member out and end no link', () =>
   withVictim(async ({ port, seen }) => {
     const linked = await new Stranger(port).greet(friend, 0, secret)
-    const count = descriptorsForUnauthenticated(MAX_ASKING) + 200
+    const count = descriptorsForUnauthenticated(MAX_AWAITING_REQUEST) + 200
     const silent = Array.from({ length: count }, () => connect(port, '127.0.0.1').on('error', () => {}))
     await until(() => seen.drops.length > 0, 'the limit')
     const startedAt = performance.now()

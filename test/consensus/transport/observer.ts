@@ -3,11 +3,11 @@ import { claimOf as claimed } from '../../../src/consensus/transport/handshake-r
 import type {
   Announcement,
   Claim,
+  HandshakeState,
   Identity,
   LinkDrop,
   MemberIdentity,
   Refusal,
-  Standing,
   TransportHandlers,
   Verdict,
 } from '../../../src/consensus/transport/transport.ts'
@@ -25,7 +25,7 @@ export class Observer implements TransportHandlers {
   /** Incarnations at first contact. */
   readonly known = new Map<number, string>()
   /** What it says of itself. */
-  says: Standing = standingOf()
+  says: HandshakeState = standingOf()
   /** Called with each frame after it was recorded; returns whether it is whole. */
   onFrame: (from: number, bytes: Uint8Array) => boolean = () => true
   /** Peers whose link is up. */
@@ -39,7 +39,7 @@ export class Observer implements TransportHandlers {
     return this.onFrame(from, bytes)
   }
 
-  standing(): Standing {
+  handshakeState(): HandshakeState {
     return this.says
   }
 
@@ -101,9 +101,9 @@ export function membersIn(epoch: number, replicas: number): Membership {
   )
 }
 
-export function standingOf(changes: Partial<Standing> = {}): Standing {
+export function standingOf(changes: Partial<HandshakeState> = {}): HandshakeState {
   const start = { number: 1, nonce: new Uint8Array(16).fill(7) }
-  return { start, earlier: new Uint8Array(0), journal: 1, clusterId: null, founded: false, ...changes }
+  return { start, earlier: new Uint8Array(0), journal: 1, clusterId: null, bootstrapped: false, ...changes }
 }
 
 /** As {@link identityOf}, with all that a handshake says. */

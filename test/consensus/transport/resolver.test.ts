@@ -2,9 +2,9 @@ import { createServer } from 'node:net'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import {
-  FIRST_PATIENCE_MS,
+  CACHED_TIMEOUT_MS,
+  FIRST_TIMEOUT_MS,
   type HostAddress,
-  KNOWN_PATIENCE_MS,
   type LookUp,
   MAX_LOOK_UPS,
   Resolver,
@@ -72,10 +72,10 @@ function newResolver() {
 test('dials of one name share one lookup, also when it takes longer than they wait', async () => {
   const { time, servers, dial } = newResolver()
   const dials = [dial('a'), dial('a')]
-  await time.pass(FIRST_PATIENCE_MS)
+  await time.pass(FIRST_TIMEOUT_MS)
   for (const { error } of dials) assert.match(error as string, /lookup of a timed out after 2000 ms/)
   const later = dial('a')
-  await time.pass(FIRST_PATIENCE_MS - 1)
+  await time.pass(FIRST_TIMEOUT_MS - 1)
   assert.equal([servers.asked, later], [['a'], {}])
   servers.one('a').answer('10.0.0.1')
   await time.pass(0)
@@ -91,7 +91,7 @@ test('the last result is used while the next lookup is slow, silent or fails, an
   assert.equal(first.addresses, ['10.0.0.1'])
 
   const slow = dial('a')
-  await time.pass(KNOWN_PATIENCE_MS - 1)
+  await time.pass(CACHED_TIMEOUT_MS - 1)
   assert.equal(slow, {})
   await time.pass(1)
   assert.equal(slow.addresses, ['10.0.0.1'])
@@ -130,7 +130,7 @@ test('no more lookups are in progress than leave threads for the disk, and each 
   const hosts = ['a', 'b', 'c', 'd', 'e', 'f']
   for (let round = 0; round < 5; round++) {
     for (const host of hosts) dial(host)
-    await time.pass(FIRST_PATIENCE_MS)
+    await time.pass(FIRST_TIMEOUT_MS)
   }
   assert.equal(servers.asked, hosts.slice(0, MAX_LOOK_UPS))
   while (servers.open.length > 0) {

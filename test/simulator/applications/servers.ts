@@ -97,7 +97,7 @@ export class Servers {
         isSecure: false,
         send: (message) => end.send(message as Uint8Array),
         ping: () => {},
-        speaksFor: () => false,
+        certificateCovers: () => false,
         markAuthenticated: () => {},
         end: close,
         close,

@@ -155,7 +155,7 @@ async function readState(directory: DataDirectory, machine: StateMachine, journa
   await replayJournal(journal, number, members, { ...parts, execute: () => state.execute() })
   incarnations.restored()
   state.end(journal.last)
-  return { state, members, clusterId: incarnations.standing.clusterId, id }
+  return { state, members, clusterId: incarnations.handshakeState.clusterId, id }
 }
 
 function survivorOf({ core, executor }: OfflineReplica, about: BackupInfo, id: number, journal: number): Survivor {

@@ -7,14 +7,14 @@ import {
   Refuses,
   type VersionRequired,
 } from '../../protocol/messages.ts'
-import { isJoiner, isOtherCluster } from '../../transport/handshake-rules.ts'
+import { isLearner, isOtherCluster } from '../../transport/handshake-rules.ts'
 import type {
   Announcement,
   Claim,
+  HandshakeState,
   Identity,
   MemberTransport,
   Refusal,
-  Standing,
   Transport,
   TransportHandlers,
   Verdict,
@@ -83,7 +83,7 @@ export class EpochLinks {
   /** For the transport. */
   readonly handlers: TransportHandlers = {
     frame: (from, bytes) => this.#receive(from, bytes),
-    standing: () => this.#standing,
+    handshakeState: () => this.#handshakeState,
     admit: (peer, claim, dialled, as) => this.#admit(peer, claim, dialled, as),
     refused: (...refusal) => this.#refused(...refusal),
     up: (peer, identity) => this.#up(peer, identity),
@@ -149,17 +149,17 @@ export class EpochLinks {
     this.#taken.clear()
   }
 
-  get #standing(): Standing {
+  get #handshakeState(): HandshakeState {
     const { leaving, member } = this.#options.current
-    const current = leaving?.standing ?? member?.handshakes.standing
+    const current = leaving?.handshakeState ?? member?.handshakes.handshakeState
     if (current !== undefined) return current
     const start = { number: 1, nonce: this.#options.startNonce }
-    return { start, earlier: new Uint8Array(0), journal: 0, clusterId: null, founded: false }
+    return { start, earlier: new Uint8Array(0), journal: 0, clusterId: null, bootstrapped: false }
   }
 
   async #admit(peer: number, claim: Claim, dialled: boolean, as: number): Promise<Verdict> {
     await this.#options.current.beginning
-    if (!dialled && isOtherCluster(this.#standing, claim)) {
+    if (!dialled && isOtherCluster(this.#handshakeState, claim)) {
       this.#options.known(claim, as)
       // It may give way, which ends this link.
       await this.#options.current.beginning
@@ -170,7 +170,7 @@ export class EpochLinks {
     if (verdict !== 'yes') return verdict
     if (claim.epoch > (identity.members?.epoch ?? claim.epoch)) this.#taken.add(peer)
     // Another one has become this member: links of the joiner would take the place of those of the member.
-    else if (isJoiner(claim) && this.#taken.has(peer)) return 'row'
+    else if (isLearner(claim) && this.#taken.has(peer)) return 'row'
     if (claim.durable === false) this.#memoryOnly.add(peer)
     if (dialled) {
       this.#claims.set(peer, claim)
@@ -201,11 +201,11 @@ export class EpochLinks {
     if (leaving !== null) return leaving.admit(peer, claim, dialled)
     if (member !== null) return member.handshakes.admit(peer, claim, dialled)
     // A joiner believes whoever knows the secret: what it fetches must name it.
-    return Promise.resolve(claim.founded && claim.clusterId !== null ? 'yes' : 'foreign')
+    return Promise.resolve(claim.bootstrapped && claim.clusterId !== null ? 'yes' : 'foreign')
   }
 
   /** Whether a replica that links would not be dialled otherwise: one of the two needs a checkpoint of the other. */
-  #isGuest({ id, founded, address }: Claim): boolean {
+  #isGuest({ id, bootstrapped: founded, address }: Claim): boolean {
     const { members } = this.#options.current.identity
     return address !== '' && founded && (members === null || rowOf(members, id) < 0)
   }

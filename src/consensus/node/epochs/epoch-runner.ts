@@ -160,7 +160,7 @@ export class EpochRunner {
       else if (this.isLeaving) await this.#leave(this.#options.startNonce)
       this.#current.otherEpochs = makeOtherEpochLinks(this.#context)
       const mayBootstrap = this.#options.bootstrapGuard?.initialMember !== null
-      const isNamed = this.#current.member !== null && this.#current.member.handshakes.standing.clusterId !== null
+      const isNamed = this.#current.member !== null && this.#current.member.handshakes.handshakeState.clusterId !== null
       if (!mayBootstrap && this.#current.member !== null && !isNamed) await this.#wait()
       await transport.start(this.#links.handlers)
       this.#bootstrapGuard?.begin(this.#current.member === null)

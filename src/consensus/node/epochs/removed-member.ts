@@ -3,7 +3,7 @@ import type { Epochs } from '../../protocol/membership.ts'
 import type { MemberRecord } from '../../protocol/records.ts'
 import type { CheckpointStore } from '../../storage/checkpoints.ts'
 import type { Journal } from '../../storage/journal.ts'
-import type { Claim, Identity, Refusal, Standing, Verdict } from '../../transport/transport.ts'
+import type { Claim, HandshakeState, Identity, Refusal, Verdict } from '../../transport/transport.ts'
 import type { EpochStart } from '../checkpoints/epoch-start.ts'
 import { Incarnations } from '../identity/incarnations.ts'
 import type { Logger } from '../logger.ts'
@@ -75,8 +75,8 @@ export class RemovedMember {
     logger.warn({ epoch }, 'this replica was removed; it keeps running until a quorum of the new members has its state')
   }
 
-  get standing(): Standing {
-    return this.#incarnations.standing
+  get handshakeState(): HandshakeState {
+    return this.#incarnations.handshakeState
   }
 
   async admit(peer: number, claim: Claim, dialled: boolean): Promise<Verdict | Refusal> {

@@ -1,6 +1,6 @@
 import { EpaxosError, ErrorCode } from '../../errors.ts'
 import { type Membership, rowOf } from '../../protocol/membership.ts'
-import type { Claim, Refusal, Standing, Verdict } from '../../transport/transport.ts'
+import type { Claim, HandshakeState, Refusal, Verdict } from '../../transport/transport.ts'
 import type { Logger } from '../logger.ts'
 import type { TurnPart } from '../turn-part.ts'
 import type { Incarnations } from './incarnations.ts'
@@ -48,8 +48,8 @@ export class Handshakes implements TurnPart {
     return this.#refusals.describe((peer) => this.#nameOf(peer))
   }
 
-  get standing(): Standing {
-    return this.#options.incarnations.standing
+  get handshakeState(): HandshakeState {
+    return this.#options.incarnations.handshakeState
   }
 
   /** See `TransportHandlers.admit`. */
@@ -69,7 +69,7 @@ export class Handshakes implements TurnPart {
     }
     if (!this.#refusals.refused(peer, reason, clusterId, details)) return
     logger.warn({ peer, reason, clusterId }, `connection refused by peer: ${meaningOf(reason, clusterId, details)}`)
-    const why = mayWait && !this.standing.founded ? null : this.#refusals.fatalReason(this.standing)
+    const why = mayWait && !this.handshakeState.bootstrapped ? null : this.#refusals.fatalReason(this.handshakeState)
     if (why !== null) this.#options.failed(new EpaxosError(ErrorCode.refusedByPeers, why))
   }
 
@@ -150,7 +150,7 @@ export class Refusals {
   }
 
   /** Why this replica must end for good; null if it need not. */
-  fatalReason({ clusterId, founded }: Standing): string | null {
+  fatalReason({ clusterId, bootstrapped: founded }: HandshakeState): string | null {
     const refusers = founded ? this.#byOwn(clusterId) : this.#bySome()
     if (refusers === null) return null
     const whole = refusers.map(([, { reason }]) => reason)

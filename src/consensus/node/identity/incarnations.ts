@@ -2,8 +2,8 @@ import { createHash } from 'node:crypto'
 import { CLUSTER_ID_BYTES, EARLIER_START_BYTES, MAX_EARLIER_STARTS } from '../../codec/limits.ts'
 import { type Membership, rowOf } from '../../protocol/membership.ts'
 import { type MemberRecord, type PeerRecord, RecordType, type Start } from '../../protocol/records.ts'
-import { isJoiner } from '../../transport/handshake-rules.ts'
-import type { Claim, Identity, Refusal, Standing, Verdict } from '../../transport/transport.ts'
+import { isLearner } from '../../transport/handshake-rules.ts'
+import type { Claim, HandshakeState, Identity, Refusal, Verdict } from '../../transport/transport.ts'
 
 export interface IncarnationsOptions {
   readonly id: number
@@ -117,13 +117,13 @@ export class Incarnations {
     return this.#bootstrapped
   }
 
-  get standing(): Standing {
+  get handshakeState(): HandshakeState {
     return {
       start: this.#start,
       earlier: this.#earlier,
       journal: this.#startedAt,
       clusterId: this.#clusterId,
-      founded: this.#bootstrapped,
+      bootstrapped: this.#bootstrapped,
     }
   }
 
@@ -161,10 +161,10 @@ export class Incarnations {
     if (claim.epoch > epoch) return this.#refusalOfLater(peer, claim)
     if (epoch > 0) return this.#refusalInLater(peer, claim)
     // Nobody joins a founding: an epoch of members that joined names them.
-    if (isJoiner(claim)) return 'unknown'
+    if (isLearner(claim)) return 'unknown'
     // All members welcomed a founded member, and each of them knew all members: a replica that does not know them, or
     // knows others, is not a member.
-    if (claim.founded && claim.clusterId !== this.#clusterId) return 'foreign'
+    if (claim.bootstrapped && claim.clusterId !== this.#clusterId) return 'foreign'
     const known = this.#known.get(peer)
     if (known === undefined) return null
     if (!isSame(known.incarnation, claim.incarnation)) return 'amnesiac'
@@ -173,7 +173,7 @@ export class Incarnations {
 
   /** The peer is in a later epoch: whoever it is, it must be of this cluster, and nobody who is known otherwise. */
   #refusalOfLater(peer: number, claim: Claim): Refusal | null {
-    if (!claim.founded || claim.clusterId === null || claim.clusterId !== this.#clusterId) return 'foreign'
+    if (!claim.bootstrapped || claim.clusterId === null || claim.clusterId !== this.#clusterId) return 'foreign'
     const incarnation = this.#incarnationOf(peer)
     if (incarnation !== null && !isSame(incarnation, claim.incarnation)) return 'amnesiac'
     const known = this.#known.get(peer)
@@ -183,21 +183,21 @@ export class Incarnations {
   /** This replica is in a later epoch than the first one, and the peer is in the same one or an earlier one. */
   #refusalInLater(peer: number, claim: Claim): Refusal | null {
     const incarnation = this.#incarnationOf(peer)
-    const isOurs = claim.founded && claim.clusterId === this.#clusterId
+    const isOurs = claim.bootstrapped && claim.clusterId === this.#clusterId
     if (claim.clusterId !== null && claim.clusterId !== this.#clusterId) return 'foreign'
     // A replica that was removed may fetch what tells it so. Nobody else is let in without being a member.
     if (incarnation === null) return isOurs && peer < this.#options.members.nextId ? null : 'unknown'
     if (!isSame(incarnation, claim.incarnation)) return 'amnesiac'
     const known = this.#known.get(peer)
     // A directory that has begun to take part is not one that waits to join: that would be an earlier copy of it.
-    if (isJoiner(claim)) return known === undefined ? null : 'copy'
-    if (!claim.founded && claim.epoch > 0) return 'foreign'
+    if (isLearner(claim)) return known === undefined ? null : 'copy'
+    if (!claim.bootstrapped && claim.epoch > 0) return 'foreign'
     return known !== undefined && this.#isOlder(known, claim) ? 'copy' : null
   }
 
   /** Nothing of what the peer says counts: nothing has to be known about it. */
   #isGuest(peer: number, claim: Claim): boolean {
-    return isJoiner(claim) || (this.#options.members.epoch + claim.epoch > 0 && this.#incarnationOf(peer) === null)
+    return isLearner(claim) || (this.#options.members.epoch + claim.epoch > 0 && this.#incarnationOf(peer) === null)
   }
 
   /** Of a member; null if it is none, or is not known yet. */
@@ -241,7 +241,7 @@ export class Incarnations {
     this.#pending.set(id, written)
   }
 
-  async #meetBy(peer: number, { founded: bootstrapped, clusterId }: Claim, dialled: boolean): Promise<void> {
+  async #meetBy(peer: number, { bootstrapped, clusterId }: Claim, dialled: boolean): Promise<void> {
     if (bootstrapped) await this.#meet(this.#peers)
     else if (dialled && clusterId !== null && clusterId === this.#clusterId) await this.#meet([peer])
   }

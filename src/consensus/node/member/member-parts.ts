@@ -175,7 +175,7 @@ export abstract class MemberParts {
       before: (group) => this.expiries.before(group),
       place: (count) => {
         const { slot } = this.core
-        const place = `${this.incarnations.standing.clusterId} ${row} ${members.epoch} ${slot} ${count}`
+        const place = `${this.incarnations.handshakeState.clusterId} ${row} ${members.epoch} ${slot} ${count}`
         const tail = createHmac('sha256', options.startNonce).update(place).digest().subarray(0, 8)
         return { row, slot, count, epoch: members.epoch, tail }
       },
@@ -186,7 +186,7 @@ export abstract class MemberParts {
       ...parts,
       random,
       epoch: members.epoch,
-      clusterId: () => this.incarnations.standing.clusterId ?? '',
+      clusterId: () => this.incarnations.handshakeState.clusterId ?? '',
       tell: () => this.frames.notify(WATCHED),
     })
     this.timeHold = new TimeHold({ ...parts, time: this.time })

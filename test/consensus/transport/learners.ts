@@ -26,7 +26,7 @@ export function joinerTests(test: Test, newFabric: NewFabric): void {
     withFabric(newFabric, async (fabric, open) => {
       const members = membersIn(1, 2)
       const joiner = await open({ identity: joinerAt(fabric.address(4)), address: 4 })
-      joiner.seen.says = standingOf({ clusterId: 'c'.repeat(32), founded: true })
+      joiner.seen.says = standingOf({ clusterId: 'c'.repeat(32), bootstrapped: true })
       const at = (id: number) => ({ ...identityOf(id, 2, { members, address: fabric.address(id) }) })
       const nodes = [await open({ identity: at(0) }), await open({ identity: at(1) })] as const
       await fabric.until(() => nodes.every(({ seen }) => seen.linked.size === 1), 'the links of the members')

@@ -40,7 +40,7 @@ export interface IssueOptions extends Validity {
 }
 
 /** Creates a self-signed CA. */
-export async function newAuthority(name: string, validity: Validity): Promise<Issued> {
+export async function createCa(name: string, validity: Validity): Promise<Issued> {
   const keys = await newKeys()
   const cert = await X509CertificateGenerator.createSelfSigned({
     ...validity,
@@ -59,11 +59,11 @@ export async function newAuthority(name: string, validity: Validity): Promise<Is
 
 /**
  * Issues a certificate and its key. The certificate never outlives the CA. Throws an `EpaxosError` with code
- * `configuration` for a CA that {@link newAuthority} did not create.
+ * `configuration` for a CA that {@link createCa} did not create.
  */
-export async function issue(authority: Issued, options: IssueOptions): Promise<Issued> {
+export async function issue(ca: Issued, options: IssueOptions): Promise<Issued> {
   const { names, notBefore, notAfter, usages = ['server', 'client'] } = options
-  const { issuer, signingKey } = await signerOf(authority)
+  const { issuer, signingKey } = await signerOf(ca)
   const keys = await newKeys()
   const extensions: Extension[] = [
     new BasicConstraintsExtension(false, undefined, true),
