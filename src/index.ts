@@ -6,11 +6,11 @@ export * from './consensus/index.ts'
 export { type ClientServer, type ServeOptions, serveClients } from './server/http/server.ts'
 export { type RedisOptions, type RedisServer, serveRedis } from './server/redis/server.ts'
 export { KeyValueStore } from './server/redis/store.ts'
-export type { OperationResult, PutOptions, TransactionAnswer } from './store/calls.ts'
+export type { OperationResult, PutOptions, TransactionResponse } from './store/calls.ts'
 export {
   type CommandResult,
-  Outcome as ResultOutcome,
   oldValue,
+  ResultOutcome,
   readResult,
   readTransactionResult,
   type TransactionResult,
@@ -29,7 +29,7 @@ export {
 } from './store/commands.ts'
 export { type JsonMachine, jsonMachine } from './store/json/machine.ts'
 export { agreedTime } from './store/json/run.ts'
-export type { JsonCommands, JsonRead, JsonUpdate } from './store/json/types.ts'
+export type { JsonCommands, JsonRead, JsonWrite } from './store/json/types.ts'
 export { Replica } from './store/replica.ts'
 export type { StoreRequests } from './store/requests.ts'
-export { type Lifetime, type SetOptions, setCommand } from './store/string-commands.ts'
+export { type SetOptions, setCommand, type Ttl } from './store/string-commands.ts'

@@ -2,8 +2,8 @@ import { CommandError, ErrorCode } from '../consensus/errors.ts'
 import { assertBytes, assertNames, built } from '../consensus/execution/arguments.ts'
 import type { Watch, WatchOptions } from '../consensus/execution/watch.ts'
 import * as calls from '../store/calls.ts'
-import { done, type PutOptions, type TransactionAnswer, utf8 } from '../store/calls.ts'
-import { Outcome, readResult, remainingMs } from '../store/command-results.ts'
+import { done, type PutOptions, type TransactionResponse, utf8 } from '../store/calls.ts'
+import { ResultOutcome, readResult, remainingMs } from '../store/command-results.ts'
 import {
   type Bytes,
   compareAndSetCommand,
@@ -12,8 +12,8 @@ import {
   type Operation,
   type Transaction,
 } from '../store/commands.ts'
-import { isOfRead, jsonCall } from '../store/json/call.ts'
-import type { JsonAnswer, JsonArguments, JsonName } from '../store/json/types.ts'
+import { isReadResult, jsonCall } from '../store/json/call.ts'
+import type { JsonArguments, JsonName, JsonResult } from '../store/json/types.ts'
 import { type Entry, MAX_PAGE_KEYS, pageCommand, readPage } from '../store/queries.ts'
 import { expireCommand } from '../store/string-commands.ts'
 import { Hash, List, MemberSet, SortedSet, Stream } from './collections.ts'
@@ -111,7 +111,7 @@ export class Client<Machine = unknown> {
   async expire(key: Bytes, ttlMs: number | null): Promise<boolean> {
     return this.#update(() => ({
       command: expireCommand(key, ttlMs === null ? 'persist' : { inMs: ttlMs }),
-      parse: (result) => done(result).outcome !== Outcome.absent,
+      parse: (result) => done(result).outcome !== ResultOutcome.absent,
     }))
   }
 
@@ -142,7 +142,7 @@ export class Client<Machine = unknown> {
   async compareAndSet(key: Bytes, expected: Bytes | null, value: Bytes): Promise<boolean> {
     return this.#update(() => ({
       command: compareAndSetCommand(key, expected, value),
-      parse: (result) => done(result).outcome === Outcome.done,
+      parse: (result) => done(result).outcome === ResultOutcome.done,
     }))
   }
 
@@ -150,7 +150,7 @@ export class Client<Machine = unknown> {
    * Does `then` if all conditions hold, `else` otherwise, atomically over all keys. Rejects like {@link increment};
    * nothing changes then.
    */
-  async transaction(transaction: Transaction): Promise<TransactionAnswer> {
+  async transaction(transaction: Transaction): Promise<TransactionResponse> {
     const { command, parse } = this.#built(() => calls.transaction(transaction))
     const reads = branches(transaction).every((operation) => 'get' in operation || 'ttl' in operation)
     return this.#pipeline.execute(command, reads, LOG, parse)
@@ -249,14 +249,14 @@ export class Client<Machine = unknown> {
   async call<Name extends JsonName<Machine>>(
     name: Name,
     ...args: JsonArguments<Machine, Name>
-  ): Promise<JsonAnswer<Machine, Name>> {
+  ): Promise<JsonResult<Machine, Name>> {
     if (!this.#pipeline.links.otherMachine) {
       throw new CommandError(ErrorCode.badCommand, 'refused', 'this call is for a jsonMachine, not a key-value store')
     }
-    const { command, parse } = built(() => jsonCall<JsonAnswer<Machine, Name>>(name, args))
+    const { command, parse } = built(() => jsonCall<JsonResult<Machine, Name>>(name, args))
     const reads = this.#reading.has(name)
     return this.#pipeline.execute(command, reads, reads ? this.#how({}) : LOG, (result) => {
-      if (isOfRead(result)) this.#reading.add(name)
+      if (isReadResult(result)) this.#reading.add(name)
       return parse(result)
     })
   }

@@ -6,7 +6,7 @@ export { CommandError, EpaxosError, ErrorCode, type Outcome } from '../consensus
 export { encodeGroup, type GroupOptions } from '../consensus/execution/groups.ts'
 export { ResultReader, Status as ResultStatus } from '../consensus/execution/results.ts'
 export type { Change, Watch, WatchOptions } from '../consensus/execution/watch.ts'
-export type { OperationResult, PutOptions, TransactionAnswer } from '../store/calls.ts'
+export type { OperationResult, PutOptions, TransactionResponse } from '../store/calls.ts'
 export type { Bytes, Condition, Operation, Transaction } from '../store/commands.ts'
 export type { Entry, Range } from '../store/queries.ts'
 export type { Client } from './client.ts'

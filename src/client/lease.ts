@@ -4,7 +4,7 @@ import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
 import { built } from '../consensus/execution/arguments.ts'
 import type { Watch } from '../consensus/execution/watch.ts'
 import type { Runtime, Timer } from '../consensus/runtime.ts'
-import type { TransactionAnswer } from '../store/calls.ts'
+import type { TransactionResponse } from '../store/calls.ts'
 import type { Transaction } from '../store/commands.ts'
 
 /**
@@ -37,7 +37,7 @@ export function keyOf(kind: 'locks' | 'leaders' | 'limits', name: string): strin
 export interface LeaseStore {
   get(key: string): Promise<string | null>
   ttl(key: string): Promise<number | null>
-  transaction(transaction: Transaction): Promise<TransactionAnswer>
+  transaction(transaction: Transaction): Promise<TransactionResponse>
   watch(prefix: string): Watch
 }
 

@@ -1,6 +1,6 @@
 import { CommandError, ErrorCode } from '../consensus/errors.ts'
 import { assertNames, built } from '../consensus/execution/arguments.ts'
-import type { TransactionAnswer } from '../store/calls.ts'
+import type { TransactionResponse } from '../store/calls.ts'
 import type { Transaction } from '../store/commands.ts'
 import { keyOf } from './lease.ts'
 
@@ -26,7 +26,7 @@ export interface Allowance {
  * replica. Those that are refused count, too, which does no harm: the window ends when it ends.
  */
 export async function rateLimit(
-  store: { transaction(transaction: Transaction): Promise<TransactionAnswer> },
+  store: { transaction(transaction: Transaction): Promise<TransactionResponse> },
   name: string,
   asked: RateLimit,
 ): Promise<Allowance> {

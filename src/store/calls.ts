@@ -3,7 +3,7 @@ import { assertNames } from '../consensus/execution/arguments.ts'
 import {
   type CommandResult,
   failureOf,
-  Outcome,
+  ResultOutcome,
   readResult,
   readTransactionResult,
   remainingMs,
@@ -44,7 +44,7 @@ export type OperationResult =
   /** `ttlMs` is Infinity if the key has no TTL, and null if the key does not exist. */
   | { readonly ttlMs: number | null }
 
-export interface TransactionAnswer {
+export interface TransactionResponse {
   /** True if all conditions held and `then` was applied; false if `else` was applied. */
   readonly succeeded: boolean
   /** One result per operation of the applied branch. */
@@ -67,20 +67,20 @@ export function get(key: Bytes): Call<string | null> {
     command: getCommand(key),
     parse: (result) => {
       const { outcome, value } = done(result)
-      return outcome === Outcome.absent ? null : utf8(value)
+      return outcome === ResultOutcome.absent ? null : utf8(value)
     },
   }
 }
 
 export function remove(key: Bytes): Call<boolean> {
-  return { command: deleteCommand(key), parse: (result) => done(result).outcome === Outcome.done }
+  return { command: deleteCommand(key), parse: (result) => done(result).outcome === ResultOutcome.done }
 }
 
 export function increment(key: Bytes, by?: number): Call<number> {
   return { command: incrementCommand(key, by), parse: (result) => Number(utf8(done(result).value)) }
 }
 
-export function transaction(asked: Transaction): Call<TransactionAnswer> {
+export function transaction(asked: Transaction): Call<TransactionResponse> {
   return {
     command: transactionCommand(asked),
     parse: (bytes) => {
@@ -95,14 +95,14 @@ export function transaction(asked: Transaction): Call<TransactionAnswer> {
 
 function operationResult(operation: Operation, result: CommandResult): OperationResult {
   if ('put' in operation) return { ok: true }
-  if ('delete' in operation) return { deleted: result.outcome === Outcome.done }
+  if ('delete' in operation) return { deleted: result.outcome === ResultOutcome.done }
   if ('increment' in operation) return { number: Number(utf8(result.value)) }
   if ('ttl' in operation) return { ttlMs: remainingMs(result) }
   return { value: found(result) }
 }
 
 function found({ outcome, value }: CommandResult): Uint8Array | null {
-  return outcome === Outcome.absent ? null : value.slice()
+  return outcome === ResultOutcome.absent ? null : value.slice()
 }
 
 /** Parses a result whose outcome is done, absent or unmet. Throws a `CommandError` for any other outcome. */

@@ -14,7 +14,7 @@ import type { Table } from './table.ts'
  *
  * A failed transaction has a `u16` payload instead: the index of the failed operation in its branch.
  */
-export const Outcome = {
+export const ResultOutcome = {
   done: 0,
   /** The key does not exist. */
   absent: 1,
@@ -34,7 +34,7 @@ export const Outcome = {
   /** A script accessed an undeclared key. Nothing was changed, and the rest of its group was refused. */
   undeclared: 7,
   /** The reply of a script exceeds its reply budget. The effects are those of `undeclared`. */
-  cramped: 8,
+  replyTooLarge: 8,
   /** A string command was applied to a key that holds a collection. Nothing was changed. */
   wrongType: 9,
   /** A script was sent by its SHA-1, and the store does not have its source. The effects are those of `undeclared`. */
@@ -45,7 +45,7 @@ export const Outcome = {
    */
   noTime: 11,
 } as const
-export type Outcome = (typeof Outcome)[keyof typeof Outcome]
+export type Outcome = (typeof ResultOutcome)[keyof typeof ResultOutcome]
 
 export const MAX_TRANSACTION_RESULT_BYTES = 4 << 20
 
@@ -75,14 +75,14 @@ const NO_VALUE = new Uint8Array(0)
  */
 export function readResult(result: Uint8Array): CommandResult {
   const outcome = result[0]
-  if (outcome === undefined || outcome > Outcome.noTime) throw malformed()
+  if (outcome === undefined || outcome > ResultOutcome.noTime) throw malformed()
   return { outcome: outcome as Outcome, value: result.length === 1 ? NO_VALUE : result.subarray(1) }
 }
 
 /** Parses the result of a transaction. Throws an `EpaxosError` with code `malformed` if it is invalid. */
 export function readTransactionResult(result: Uint8Array): TransactionResult {
   const { outcome } = readResult(result)
-  if (outcome !== Outcome.done) {
+  if (outcome !== ResultOutcome.done) {
     return { outcome, succeeded: false, results: [], failedAt: result.length >= 3 ? readU16(result, 1) : -1 }
   }
   if (result.length < 2) throw malformed()
@@ -138,7 +138,7 @@ export function timeOfLook({ value }: CommandResult): number | null {
 export function readLook(result: CommandResult): Look | null {
   const nowMs = timeOfLook(result)
   const { outcome, value } = result
-  if (outcome !== Outcome.done) return null
+  if (outcome !== ResultOutcome.done) return null
   const end = TIME_BYTES + TAG_BYTES
   if (value.length < end) throw malformed()
   const deadlineMs = readU64(value, TIME_BYTES) || null
@@ -165,12 +165,16 @@ export function remainingMs(result: CommandResult): number | null {
 
 /** Whether a script was rolled back and must be resent in another form. */
 export function isHalted(outcome: Outcome): boolean {
-  return outcome === Outcome.undeclared || outcome === Outcome.cramped || outcome === Outcome.unknownScript
+  return (
+    outcome === ResultOutcome.undeclared ||
+    outcome === ResultOutcome.replyTooLarge ||
+    outcome === ResultOutcome.unknownScript
+  )
 }
 
 /** Whether a command failed for a reason other than an unmet condition. */
 export function isFailure(outcome: Outcome): boolean {
-  return outcome > Outcome.absent && outcome !== Outcome.unmet
+  return outcome > ResultOutcome.absent && outcome !== ResultOutcome.unmet
 }
 
 /**
@@ -184,15 +188,18 @@ export function failureOf(outcome: Outcome, where = ''): CommandError | null {
 }
 
 const FAILURES: { readonly [outcome in Outcome]?: readonly [code: ErrorCode, why: string] } = {
-  [Outcome.notCounter]: [ErrorCode.notCounter, 'the value is no counter, or the sum is beyond ±(2^53-1)'],
-  [Outcome.overflow]: [ErrorCode.notCounter, 'the sum is beyond 64 bits'],
-  [Outcome.tooLarge]: [ErrorCode.tooLarge, 'the value, the results or the work of the transaction would be too large'],
-  [Outcome.cramped]: [ErrorCode.tooLarge, 'the value or the results would be too large'],
-  [Outcome.undeclared]: [ErrorCode.badCommand, 'the script touches a key that it does not declare'],
-  [Outcome.invalid]: [ErrorCode.badCommand, 'the command cannot be applied'],
-  [Outcome.unknownScript]: [ErrorCode.badCommand, 'the store does not keep the text of the script'],
-  [Outcome.noTime]: [ErrorCode.clock, 'the replica does not know the time'],
-  [Outcome.wrongType]: [ErrorCode.wrongType, 'the key has a collection, and no string'],
+  [ResultOutcome.notCounter]: [ErrorCode.notCounter, 'the value is no counter, or the sum is beyond ±(2^53-1)'],
+  [ResultOutcome.overflow]: [ErrorCode.notCounter, 'the sum is beyond 64 bits'],
+  [ResultOutcome.tooLarge]: [
+    ErrorCode.tooLarge,
+    'the value, the results or the work of the transaction would be too large',
+  ],
+  [ResultOutcome.replyTooLarge]: [ErrorCode.tooLarge, 'the value or the results would be too large'],
+  [ResultOutcome.undeclared]: [ErrorCode.badCommand, 'the script touches a key that it does not declare'],
+  [ResultOutcome.invalid]: [ErrorCode.badCommand, 'the command cannot be applied'],
+  [ResultOutcome.unknownScript]: [ErrorCode.badCommand, 'the store does not keep the text of the script'],
+  [ResultOutcome.noTime]: [ErrorCode.clock, 'the replica does not know the time'],
+  [ResultOutcome.wrongType]: [ErrorCode.wrongType, 'the key has a collection, and no string'],
 }
 
 function malformed(): EpaxosError {
@@ -228,18 +235,18 @@ export function tell(outcome: Outcome, result: ResultBuffer): Outcome {
 }
 
 export function tellText(text: string, result: ResultBuffer): Outcome {
-  result.u8(Outcome.done)
+  result.u8(ResultOutcome.done)
   result.text(text)
-  return Outcome.done
+  return ResultOutcome.done
 }
 
 /** Writes the value of an entry as the result, or `absent` if the entry is -1. */
 export function tellValue(table: Table, entry: number, result: ResultBuffer): Outcome {
-  if (entry < 0) return tell(Outcome.absent, result)
-  if (table.records.isCollection(entry)) return tell(Outcome.wrongType, result)
-  result.u8(Outcome.done)
+  if (entry < 0) return tell(ResultOutcome.absent, result)
+  if (table.records.isCollection(entry)) return tell(ResultOutcome.wrongType, result)
+  result.u8(ResultOutcome.done)
   writeValue(table, entry, result)
-  return Outcome.done
+  return ResultOutcome.done
 }
 
 export function writeValue({ records }: Table, entry: number, result: ResultBuffer): void {

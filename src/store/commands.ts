@@ -124,7 +124,7 @@ export const LifetimeKind = {
 export type LifetimeKind = (typeof LifetimeKind)[keyof typeof LifetimeKind]
 
 /** When a key expires: `inMs` milliseconds after the command, or at the time `atMs` in ms since 1970. */
-export type Lifetime = { readonly inMs: number } | { readonly atMs: number }
+export type Ttl = { readonly inMs: number } | { readonly atMs: number }
 
 export const OnlyIf = { always: 0, absent: 1, present: 2 } as const
 /** A condition on the current expiry time of a key. A key without a TTL counts as expiring infinitely late. */
@@ -340,7 +340,7 @@ function operationItem(operation: Operation): Uint8Array {
 }
 
 /** @param ttl null to keep the current expiry time */
-export function writeLifetime(payload: Uint8Array, ttl: Lifetime | 'persist' | null): void {
+export function writeLifetime(payload: Uint8Array, ttl: Ttl | 'persist' | null): void {
   if (ttl === null) payload[TIME_BYTES] = LifetimeKind.kept
   else if (ttl !== 'persist') {
     const ms = 'inMs' in ttl ? ttl.inMs : ttl.atMs

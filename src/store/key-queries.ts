@@ -3,7 +3,7 @@ import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
 import { compareBytes, equalBytes, readU16, readU32 } from '../consensus/execution/bytes.ts'
 import type { EntryListener, Queries } from '../consensus/execution/machine.ts'
 import type { ResultBuffer } from '../consensus/execution/result-buffer.ts'
-import { Outcome } from './command-results.ts'
+import { ResultOutcome } from './command-results.ts'
 import { MAX_KEY_BYTES } from './commands.ts'
 import { KeyOrder } from './key-order.ts'
 import { POSITIONS, reversed } from './places.ts'
@@ -43,7 +43,7 @@ export class KeyQueries implements Queries {
 
   evaluate(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
     const table = this.#table
-    result.u8(Outcome.done)
+    result.u8(ResultOutcome.done)
     if (bytes[start] === Query.page) this.#page(bytes, start, end, result)
     else if (bytes[start] === Query.scan) scan(table, bytes, start, end, result)
     else writeSizes(table, result)
@@ -113,7 +113,7 @@ function writeSizes(table: Table, result: ResultBuffer): void {
  * step visits as many keys as it may return, whatever their prefix. Returns the number of keys visited.
  */
 export function answerScript(table: Table, query: Uint8Array, result: ResultBuffer): number {
-  result.u8(Outcome.done)
+  result.u8(ResultOutcome.done)
   if (query[0] === Query.sizes) {
     writeSizes(table, result)
     return 0

@@ -1,7 +1,7 @@
 import { equalBytes, readU64, writeU32, writeU64 } from '../consensus/execution/bytes.ts'
 import type { ResultBuffer } from '../consensus/execution/result-buffer.ts'
 import { contentHash } from './collections/collection.ts'
-import { type Item, NO_STRING, Outcome, type Place, tell, tellValue, writeValue } from './command-results.ts'
+import { type Item, NO_STRING, type Place, ResultOutcome, tell, tellValue, writeValue } from './command-results.ts'
 import { LIFETIME_BYTES, LifetimeKind, LookFlag, OnlyIf, OnlyIfDeadline, TAG_BYTES, TIME_BYTES } from './commands.ts'
 import type { Table } from './table.ts'
 
@@ -33,9 +33,9 @@ export function set(table: Table, item: Item, result: ResultBuffer): Outcome {
   const { bytes, keyStart, keyEnd, end, entry } = item
   const onlyIf = bytes[keyEnd + LIFETIME_BYTES]
   const isMet = onlyIf === OnlyIf.always || entry < 0 === (onlyIf === OnlyIf.absent)
-  const outcome = isMet ? Outcome.done : Outcome.unmet
+  const outcome = isMet ? ResultOutcome.done : ResultOutcome.unmet
   const returnsOld = entry >= 0 && bytes[keyEnd + LIFETIME_BYTES + 1] === 1
-  if (returnsOld && table.records.isCollection(entry)) return tell(Outcome.wrongType, result)
+  if (returnsOld && table.records.isCollection(entry)) return tell(ResultOutcome.wrongType, result)
   result.u8(outcome)
   if (returnsOld) {
     result.u8(1)
@@ -53,15 +53,15 @@ export function set(table: Table, item: Item, result: ResultBuffer): Outcome {
 
 export function expire(table: Table, item: Item, result: ResultBuffer): Outcome {
   const { bytes, keyEnd, entry } = item
-  if (entry < 0) return tell(Outcome.absent, result)
+  if (entry < 0) return tell(ResultOutcome.absent, result)
   const presentMs = table.records.deadline(entry)
   const isPersist = bytes[keyEnd + TIME_BYTES] === LifetimeKind.endless
   const deadlineMs = deadlineFrom(table, item)
   if ((isPersist && presentMs === 0) || !allows(bytes[keyEnd + LIFETIME_BYTES], presentMs, deadlineMs)) {
-    return tell(Outcome.unmet, result)
+    return tell(ResultOutcome.unmet, result)
   }
   changeDeadline(table, item, deadlineMs)
-  return tell(Outcome.done, result)
+  return tell(ResultOutcome.done, result)
 }
 
 function allows(onlyIf: number | undefined, presentMs: number, deadlineMs: number): boolean {
@@ -92,11 +92,11 @@ function changeDeadline(table: Table, { bytes, keyStart, keyEnd, entry }: Item, 
 /** Deletes the key if its expiry time is still the one in the command. */
 export function lapse(table: Table, item: Item, result: ResultBuffer): Outcome {
   const { bytes, keyStart, keyEnd, entry } = item
-  if (entry < 0) return tell(Outcome.absent, result)
+  if (entry < 0) return tell(ResultOutcome.absent, result)
   const deadlineMs = table.records.deadline(entry)
-  if (deadlineMs === 0 || deadlineMs !== readU64(bytes, keyEnd)) return tell(Outcome.unmet, result)
+  if (deadlineMs === 0 || deadlineMs !== readU64(bytes, keyEnd)) return tell(ResultOutcome.unmet, result)
   table.remove(bytes, keyStart, keyEnd, true)
-  return tell(Outcome.done, result)
+  return tell(ResultOutcome.done, result)
 }
 
 const tag = new Uint8Array(TAG_BYTES)
@@ -114,9 +114,9 @@ function tagOf(table: Table, entry: number): Uint8Array {
 
 export function look(table: Table, item: Item, result: ResultBuffer): Outcome {
   const { bytes, keyEnd, entry } = item
-  const outcome = entry < 0 ? Outcome.absent : Outcome.done
+  const outcome = entry < 0 ? ResultOutcome.absent : ResultOutcome.done
   const isWanted = ((bytes[keyEnd + TIME_BYTES] as number) & LookFlag.value) !== 0
-  if (isWanted && entry >= 0 && table.records.isCollection(entry)) return tell(Outcome.wrongType, result)
+  if (isWanted && entry >= 0 && table.records.isCollection(entry)) return tell(ResultOutcome.wrongType, result)
   result.u8(outcome)
   const sentMs = readU64(bytes, keyEnd)
   // Without the agreed time, the result must not suggest a remaining TTL.

@@ -4,7 +4,7 @@ import { equalBytes, latin1, readU16, readU32, writeU32, writeU64 } from '../con
 import type { ResultBuffer } from '../consensus/execution/result-buffer.ts'
 import { type CollectionCommand, readCollectionCommand } from './collection-command.ts'
 import { applyCollection, isCollectionCommand, writtenKeys } from './collections/apply.ts'
-import { type Item, Outcome, type Place, tell, tellValue } from './command-results.ts'
+import { type Item, type Place, ResultOutcome, tell, tellValue } from './command-results.ts'
 import {
   ABSENT,
   Code,
@@ -50,7 +50,7 @@ interface Kind {
   readonly apply: (table: Table, item: Item, result: ResultBuffer) => Outcome
 }
 
-const invalid: Kind['apply'] = (_table, _item, result) => tell(Outcome.invalid, result)
+const invalid: Kind['apply'] = (_table, _item, result) => tell(ResultOutcome.invalid, result)
 /** Most timed payloads have a TTL after the time. */
 const hasLifetime: Kind['isRight'] = (bytes, start) => (bytes[start + TIME_BYTES] as number) <= LifetimeKind.at
 
@@ -94,7 +94,7 @@ const KINDS: { readonly [code: number]: Kind } = {
   }),
   [Code.exists]: kind({
     reads: true,
-    apply: (_, { entry }, result) => tell(entry < 0 ? Outcome.absent : Outcome.done, result),
+    apply: (_, { entry }, result) => tell(entry < 0 ? ResultOutcome.absent : ResultOutcome.done, result),
   }),
   [Code.rename]: kind({
     ...{ least: 2, more: MAX_KEY_BYTES - 1, otherAt: 1 },
@@ -139,12 +139,12 @@ function compareAndSet(table: Table, item: Item, result: ResultBuffer): Outcome 
   const { bytes, keyStart, keyEnd, end, entry } = item
   const expectedStart = keyEnd + 4
   const expectedEnd = expectedStart + expectedLength(bytes, keyEnd)
-  if (expectedEnd > end) return tell(Outcome.invalid, result)
+  if (expectedEnd > end) return tell(ResultOutcome.invalid, result)
   const isMet =
     readU32(bytes, keyEnd) === ABSENT ? entry < 0 : hasValue(table, entry, bytes, expectedStart, expectedEnd)
-  if (!isMet) return tell(Outcome.unmet, result)
+  if (!isMet) return tell(ResultOutcome.unmet, result)
   table.put(bytes, keyStart, keyEnd, bytes, expectedEnd, end)
-  return tell(Outcome.done, result)
+  return tell(ResultOutcome.done, result)
 }
 
 /** Whether there is an entry, and its value is `bytes[start, end)`. */
@@ -207,19 +207,21 @@ export function applyOperation(
   const keyLength = readU16(bytes, start + 2)
   const keyEnd = keyStart + keyLength
   const isKey = keyLength > 0 && keyLength <= MAX_KEY_BYTES
-  if (keyEnd > end || (!isKey && code !== Code.clear)) return tell(Outcome.invalid, result)
+  if (keyEnd > end || (!isKey && code !== Code.clear)) return tell(ResultOutcome.invalid, result)
   const table = isForOneString(code) ? keys.tableFor(bytes, keyStart, keyEnd) : keys
   // Fast path for the most frequent operations.
   if (code === Code.put) {
     table.put(bytes, keyStart, keyEnd, bytes, keyEnd, end)
-    return tell(Outcome.done, result)
+    return tell(ResultOutcome.done, result)
   }
   if (code === Code.get) return tellValue(table, table.find(bytes, keyStart, keyEnd), result)
-  if (code === Code.delete) return tell(table.remove(bytes, keyStart, keyEnd) ? Outcome.done : Outcome.absent, result)
+  if (code === Code.delete)
+    return tell(table.remove(bytes, keyStart, keyEnd) ? ResultOutcome.done : ResultOutcome.absent, result)
   const known = KINDS[code]
-  if (known === undefined || end - keyEnd < known.least) return tell(Outcome.invalid, result)
+  if (known === undefined || end - keyEnd < known.least) return tell(ResultOutcome.invalid, result)
   const entry = table.find(bytes, keyStart, keyEnd)
-  if (entry >= 0 && table.records.isCollection(entry) && !OF_ANY_TYPE.has(code)) return tell(Outcome.wrongType, result)
+  if (entry >= 0 && table.records.isCollection(entry) && !OF_ANY_TYPE.has(code))
+    return tell(ResultOutcome.wrongType, result)
   return known.apply(table, { bytes, keyStart, keyEnd, end, entry }, result)
 }
 

@@ -1,6 +1,6 @@
 import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
 import { readU32, writeU16, writeU32 } from '../consensus/execution/bytes.ts'
-import { Outcome, readResult } from './command-results.ts'
+import { ResultOutcome, readResult } from './command-results.ts'
 import { type Bytes, MAX_KEY_BYTES } from './commands.ts'
 
 /**
@@ -169,7 +169,7 @@ function keyCount(name: string, given: number): number {
 
 function answerOf(result: Uint8Array, least: number): Uint8Array {
   const { outcome, value } = readResult(result)
-  if (outcome !== Outcome.done || value.length < least) throw malformed()
+  if (outcome !== ResultOutcome.done || value.length < least) throw malformed()
   return value
 }
 

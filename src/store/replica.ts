@@ -5,12 +5,12 @@ import type { StateMachine } from '../consensus/execution/machine.ts'
 import type { ReplicaParts } from '../consensus/node/assemble.ts'
 import type { ReplicaOptions } from '../consensus/node/options.ts'
 import { Replica as ConsensusReplica } from '../consensus/node/replica.ts'
-import type { PutOptions, TransactionAnswer } from './calls.ts'
+import type { PutOptions, TransactionResponse } from './calls.ts'
 import * as calls from './calls.ts'
 import type { Bytes, Transaction } from './commands.ts'
 import { jsonCall } from './json/call.ts'
 import { JsonMachine } from './json/machine.ts'
-import type { JsonAnswer, JsonArguments, JsonName } from './json/types.ts'
+import type { JsonArguments, JsonName, JsonResult } from './json/types.ts'
 import { KeyValueMachine } from './key-value.ts'
 import type { StoreRequests } from './requests.ts'
 import type { Users } from './users.ts'
@@ -57,13 +57,13 @@ export class Replica<Machine extends StateMachine = StateMachine> extends Consen
   async call<Name extends JsonName<Machine>>(
     name: Name,
     ...args: JsonArguments<Machine, Name>
-  ): Promise<JsonAnswer<Machine, Name>> {
+  ): Promise<JsonResult<Machine, Name>> {
     const machine = this.#machine
     if (!(machine instanceof JsonMachine)) {
       throw new CommandError(ErrorCode.badCommand, 'refused', 'this call is for a jsonMachine')
     }
     const { group, parse } = built(() => {
-      const { command, parse } = jsonCall<JsonAnswer<Machine, Name>>(name, args)
+      const { command, parse } = jsonCall<JsonResult<Machine, Name>>(name, args)
       return { group: encodeGroup([command]), parse }
     })
     return parse(await this.request(group, machine.reads(name) ? 'linearizable' : 'log'))
@@ -93,7 +93,7 @@ export class Replica<Machine extends StateMachine = StateMachine> extends Consen
     return this.#call(() => calls.increment(key, by))
   }
 
-  async transaction(transaction: Transaction): Promise<TransactionAnswer> {
+  async transaction(transaction: Transaction): Promise<TransactionResponse> {
     return this.#call(() => calls.transaction(transaction))
   }
 

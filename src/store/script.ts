@@ -2,7 +2,7 @@ import { EVERYTHING, FootprintBuilder } from '../consensus/engine/footprint.ts'
 import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
 import { readU16 } from '../consensus/execution/bytes.ts'
 import { ResultBuffer } from '../consensus/execution/result-buffer.ts'
-import { Outcome, tell } from './command-results.ts'
+import { ResultOutcome, tell } from './command-results.ts'
 import { ITEM_HEADER_BYTES, isList } from './commands.ts'
 import { answerScript } from './key-queries.ts'
 import { applyOperation, checkCommand, Seeds, stampCommand } from './operations.ts'
@@ -68,13 +68,13 @@ export function applyScript(
 ): Outcome {
   const sent = readScript(bytes, start + ITEM_HEADER_BYTES + readU16(bytes, start + 2), end)
   if (sent === null || runner === null) {
-    result.u8(Outcome.invalid)
-    return Outcome.invalid
+    result.u8(ResultOutcome.invalid)
+    return ResultOutcome.invalid
   }
   const text = sent.form === TextForm.name ? texts.find(sent.text) : sent.text
   if (text === undefined) {
     result.halt(false)
-    return tell(Outcome.unknownScript, result)
+    return tell(ResultOutcome.unknownScript, result)
   }
   const name = sent.form === TextForm.name ? sent.text : runner.nameOf(text)
   if (sent.form === TextForm.kept) texts.keep(name, text)
@@ -101,18 +101,18 @@ function tellEnding(ending: ScriptEnding | null, room: number, result: ResultBuf
     // The client resends the script, and the commands pipelined after it must not overtake it.
     result.halt()
     result.addWork(UNDECLARED_WORK)
-    return tell(Outcome.undeclared, result)
+    return tell(ResultOutcome.undeclared, result)
   }
   result.addWork(ending.work)
-  if (ending.lacksTime === true) return tell(Outcome.noTime, result)
+  if (ending.lacksTime === true) return tell(ResultOutcome.noTime, result)
   if (ending.reply.length > room) {
-    if (room === MAX_SCRIPT_REPLY_BYTES) return tell(Outcome.tooLarge, result)
+    if (room === MAX_SCRIPT_REPLY_BYTES) return tell(ResultOutcome.tooLarge, result)
     result.halt(false)
-    return tell(Outcome.cramped, result)
+    return tell(ResultOutcome.replyTooLarge, result)
   }
-  result.u8(Outcome.done)
+  result.u8(ResultOutcome.done)
   result.bytes(ending.reply)
-  return Outcome.done
+  return ResultOutcome.done
 }
 
 function applyTo(

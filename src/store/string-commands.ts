@@ -8,12 +8,12 @@ import {
   item,
   keyBytesOf,
   LIFETIME_BYTES,
-  type Lifetime,
   OnlyIf,
   OnlyIfDeadline,
   putCommand,
   SEED_BYTES,
   TIME_BYTES,
+  type Ttl,
   valueBytes,
   writeLifetime,
 } from './commands.ts'
@@ -22,12 +22,12 @@ import { assertPrefix } from './queries.ts'
 // Builders for the remaining Redis string and TTL commands, beyond put, get, delete and increment. They throw the same
 // errors as the builders in commands.ts.
 
-export type { Lifetime }
+export type { Ttl }
 
 export interface SetOptions {
   readonly onlyIf?: 'absent' | 'present'
   /** When the key expires; `keep` retains its current expiry time. By default the key does not expire. */
-  readonly ttl?: Lifetime | 'keep'
+  readonly ttl?: Ttl | 'keep'
   /** Returns the previous value in the result: see `oldValue`. */
   readonly returnOld?: boolean
 }
@@ -52,7 +52,7 @@ export function setCommand(key: Bytes, value: Bytes, options: SetOptions = {}): 
  */
 export function expireCommand(
   key: Bytes,
-  ttl: Lifetime | 'persist',
+  ttl: Ttl | 'persist',
   onlyIf: keyof typeof OnlyIfDeadline = 'always',
 ): Uint8Array {
   const payload = new Uint8Array(LIFETIME_BYTES + 1)
@@ -61,7 +61,7 @@ export function expireCommand(
   return item(Code.expire, key, payload)
 }
 
-export function getAndExpireCommand(key: Bytes, ttl: Lifetime | 'persist'): Uint8Array {
+export function getAndExpireCommand(key: Bytes, ttl: Ttl | 'persist'): Uint8Array {
   const payload = new Uint8Array(LIFETIME_BYTES)
   writeLifetime(payload, ttl)
   return item(Code.getAndExpire, key, payload)

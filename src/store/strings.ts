@@ -1,7 +1,7 @@
 import { copyBytes, equalBytes, latin1, readU32 } from '../consensus/execution/bytes.ts'
 import type { ResultBuffer } from '../consensus/execution/result-buffer.ts'
 import { copyCollection } from './collections/copy.ts'
-import { type Item, Outcome, type Place, tell, tellText } from './command-results.ts'
+import { type Item, type Place, ResultOutcome, tell, tellText } from './command-results.ts'
 import { MAX_KEY_BYTES, MAX_VALUE_BYTES, STEP_BYTES } from './commands.ts'
 import { reservedPrefixOf } from './reserved-keys.ts'
 import { MARK, type Table } from './table.ts'
@@ -116,9 +116,9 @@ export function readStep(bytes: Uint8Array, at: number): number {
 /** Adds to a counter within ±(2⁵³−1). */
 export function increment(table: Table, item: Item, result: ResultBuffer): Outcome {
   const { bytes, keyEnd, end, entry } = item
-  if (end - keyEnd !== STEP_BYTES) return tell(Outcome.invalid, result)
+  if (end - keyEnd !== STEP_BYTES) return tell(ResultOutcome.invalid, result)
   const sum = Math.max(counterOf(table, entry), floorOf(table, item)) + readStep(bytes, keyEnd)
-  return Number.isSafeInteger(sum) ? putText(table, item, String(sum), result) : tell(Outcome.notCounter, result)
+  return Number.isSafeInteger(sum) ? putText(table, item, String(sum), result) : tell(ResultOutcome.notCounter, result)
 }
 
 /** The token floor that applies to a reserved key (reserved-keys.ts); −∞ if there is none, and for other keys. */
@@ -140,17 +140,17 @@ export function add(table: Table, item: Item, result: ResultBuffer): Outcome {
   }
   const text = entry < 0 ? '0' : textOf(table, entry, 20)
   const number = INTEGER.test(text) ? BigInt(text) : null
-  if (number === null || number !== BigInt.asIntN(64, number)) return tell(Outcome.notCounter, result)
+  if (number === null || number !== BigInt.asIntN(64, number)) return tell(ResultOutcome.notCounter, result)
   const large = number + (BigInt(high) << 32n) + BigInt(low)
-  if (large !== BigInt.asIntN(64, large)) return tell(Outcome.overflow, result)
+  if (large !== BigInt.asIntN(64, large)) return tell(ResultOutcome.overflow, result)
   return putText(table, item, String(large), result)
 }
 
 export function addFloat(table: Table, item: Item, result: ResultBuffer): Outcome {
   const { bytes, keyEnd, end, entry } = item
   const sum = addDecimals(entry < 0 ? '0' : textOf(table, entry, 256), latin1(bytes, keyEnd, end))
-  if (sum === null) return tell(Outcome.notCounter, result)
-  if (sum === INFINITE) return tell(Outcome.overflow, result)
+  if (sum === null) return tell(ResultOutcome.notCounter, result)
+  if (sum === INFINITE) return tell(ResultOutcome.overflow, result)
   return putText(table, item, sum, result)
 }
 
@@ -171,7 +171,7 @@ export function setBit(table: Table, item: Item, result: ResultBuffer): Outcome 
   const { bytes, keyStart, keyEnd, entry } = item
   const offset = readU32(bytes, keyEnd)
   const at = offset >>> 3
-  if (at >= MAX_VALUE_BYTES) return tell(Outcome.tooLarge, result)
+  if (at >= MAX_VALUE_BYTES) return tell(ResultOutcome.tooLarge, result)
   const { records } = table
   const bit = 0x80 >>> (offset & 7)
   const exists = at < lengthOf(table, entry)
@@ -191,11 +191,11 @@ export function setBit(table: Table, item: Item, result: ResultBuffer): Outcome 
  */
 export function moveTo(table: Table, item: Item, other: number, isCopy: boolean, result: ResultBuffer): Outcome {
   const { bytes, keyStart, keyEnd, end, entry } = item
-  if (end - other > MAX_KEY_BYTES) return tell(Outcome.invalid, result)
-  if (entry < 0) return tell(Outcome.absent, result)
+  if (end - other > MAX_KEY_BYTES) return tell(ResultOutcome.invalid, result)
+  if (entry < 0) return tell(ResultOutcome.absent, result)
   const isTaken = bytes[other - 1] === 1 && table.find(bytes, other, end) >= 0
-  if (isTaken) return tell(Outcome.unmet, result)
-  if (equalBytes(bytes, keyStart, keyEnd, bytes, other, end)) return tell(Outcome.done, result)
+  if (isTaken) return tell(ResultOutcome.unmet, result)
+  if (equalBytes(bytes, keyStart, keyEnd, bytes, other, end)) return tell(ResultOutcome.done, result)
   const { records } = table
   const isCollection = records.isCollection(entry)
   // Any previous value of the target key is deleted as a whole.
@@ -208,7 +208,7 @@ export function moveTo(table: Table, item: Item, other: number, isCopy: boolean,
   const [deadlineMs, stampMs] = [records.deadline(entry), records.stamp(entry)]
   table.put(bytes, other, end, value, valueStart, valueEnd, deadlineMs, stampMs, isCollection)
   if (!isCopy) table.remove(bytes, keyStart, keyEnd, false, isCollection)
-  return tell(Outcome.done, result)
+  return tell(ResultOutcome.done, result)
 }
 
 /**
@@ -232,7 +232,7 @@ export function clear(table: Table, item: Place, result: ResultBuffer): Outcome 
     table.clear()
     return tellText(String(size), result)
   }
-  if (size > MAX_LOOKS) return tell(Outcome.tooLarge, result)
+  if (size > MAX_LOOKS) return tell(ResultOutcome.tooLarge, result)
   const { records } = table
   const begins = (record: number, start: number, until: number) => {
     const at = records.keyStart(record)
@@ -262,7 +262,7 @@ function beginningWith(table: Table, bytes: Uint8Array, start: number, end: numb
 /** Writes `part` into a value, extending the value if necessary. The result is the new length. */
 function overwrite(table: Table, item: Item, offset: number, part: Uint8Array, result: ResultBuffer): Outcome {
   const { bytes, keyStart, keyEnd, entry } = item
-  if (offset + part.length > MAX_VALUE_BYTES) return tell(Outcome.tooLarge, result)
+  if (offset + part.length > MAX_VALUE_BYTES) return tell(ResultOutcome.tooLarge, result)
   const value = longer(table, entry, offset + part.length)
   value.set(part, offset)
   table.put(bytes, keyStart, keyEnd, value, 0, value.length, table.records.deadline(entry))
@@ -283,9 +283,9 @@ function putText(table: Table, item: Item, text: string, result: ResultBuffer): 
   const value = new Uint8Array(text.length)
   for (let i = 0; i < text.length; i++) value[i] = text.charCodeAt(i)
   table.put(bytes, keyStart, keyEnd, value, 0, value.length, table.records.deadline(entry))
-  result.u8(Outcome.done)
+  result.u8(ResultOutcome.done)
   result.bytes(value)
-  return Outcome.done
+  return ResultOutcome.done
 }
 
 /** The value as text, truncated to `max + 1` characters so that a value that is too long stays recognizable. */

@@ -4,7 +4,7 @@ import {
   isFailure,
   isHalted,
   MAX_TRANSACTION_RESULT_BYTES,
-  Outcome,
+  ResultOutcome,
   TRANSACTION_RESULT_HEADER_BYTES,
   writeFailedTransaction,
 } from './command-results.ts'
@@ -40,7 +40,7 @@ export function applyTransaction(
   apply: ApplyItem,
 ): void {
   // The batch may come from a faulty replica, and parsing a transaction relies on all its sizes.
-  if (!isCommand(bytes, start, end)) return result.u8(Outcome.invalid)
+  if (!isCommand(bytes, start, end)) return result.u8(ResultOutcome.invalid)
   let at = start + TRANSACTION_HEADER_BYTES
   let succeeded = true
   for (let left = readU16(bytes, start + 2); left > 0; left--) {
@@ -49,28 +49,28 @@ export function applyTransaction(
     at = next
   }
   const isSequence = bytes[start] === Code.sequence
-  if (isSequence && !succeeded) return result.u8(Outcome.unmet)
+  if (isSequence && !succeeded) return result.u8(ResultOutcome.unmet)
   let operations = readU16(bytes, start + 4)
   if (!succeeded) {
     for (; operations > 0; operations--) at = itemEnd(bytes, at)
     operations = readU16(bytes, start + 6)
   }
-  let outcome: Outcome = Outcome.done
+  let outcome: Outcome = ResultOutcome.done
   const { work } = result
   let failedAt = 0
   result.restart()
-  result.u8(Outcome.done)
+  result.u8(ResultOutcome.done)
   result.u8(succeeded ? 1 : 0)
   const isDone = table.attempt(() => {
     for (; failedAt < operations; failedAt++, at = itemEnd(bytes, at)) {
       const size = result.written
       result.u32(0)
       outcome = apply(table, bytes, at + 4, itemEnd(bytes, at), result)
-      if (isHalted(outcome) || outcome === Outcome.noTime || (isFailure(outcome) && !isSequence)) return false
+      if (isHalted(outcome) || outcome === ResultOutcome.noTime || (isFailure(outcome) && !isSequence)) return false
       result.patchU32(size, result.written - size - 4)
       const isTooMuch = table.attemptBytes > MAX_TRANSACTION_BYTES || result.work - work > MAX_TRANSACTION_WORK
       if (!isTooMuch && result.written - TRANSACTION_RESULT_HEADER_BYTES <= MAX_TRANSACTION_RESULT_BYTES) continue
-      outcome = Outcome.tooLarge
+      outcome = ResultOutcome.tooLarge
       return false
     }
     return true

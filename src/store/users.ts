@@ -2,7 +2,7 @@ import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
 import { equalBytes, latin1, readU16, readU32, writeU32 } from '../consensus/execution/bytes.ts'
 import { type ChunkReader, ChunkWriter, inChunks, type Lanes, lanesOf } from '../consensus/execution/chunks.ts'
 import type { ResultBuffer } from '../consensus/execution/result-buffer.ts'
-import { Outcome } from './command-results.ts'
+import { ResultOutcome } from './command-results.ts'
 import { Code, EMPTY, EXPECTED_BYTES, ITEM_HEADER_BYTES, item } from './commands.ts'
 import { type Credentials, ITERATIONS, KEY_BYTES, MAX_ITERATIONS, MIN_ITERATIONS, SALT_BYTES } from './credentials.ts'
 import { type Roles, readRoles } from './roles.ts'
@@ -161,8 +161,8 @@ export class Users {
     const keyEnd = start + ITEM_HEADER_BYTES + readU16(bytes, start + 2)
     const name = keyEnd <= end ? latin1(bytes, start + ITEM_HEADER_BYTES, keyEnd) : ''
     const rest = keyEnd + EXPECTED_BYTES
-    if (!isUserName(name) || rest > end) result.u8(Outcome.invalid)
-    else if (isChecked(bytes, keyEnd) && !isCheckedFor(this.hash, bytes, keyEnd)) result.u8(Outcome.unmet)
+    if (!isUserName(name) || rest > end) result.u8(ResultOutcome.invalid)
+    else if (isChecked(bytes, keyEnd) && !isCheckedFor(this.hash, bytes, keyEnd)) result.u8(ResultOutcome.unmet)
     else if (bytes[start] === Code.deleteUser) result.u8(this.#delete(name))
     else result.u8(this.#put(name, readGivenUser(bytes, rest, end)))
   }
@@ -203,22 +203,22 @@ export class Users {
   }
 
   #put(name: string, given: UserRecord | null): Outcome {
-    if (given === null) return Outcome.invalid
+    if (given === null) return ResultOutcome.invalid
     const present = this.all.get(name)
     const credentials = given.credentials ?? present?.credentials
-    if (credentials === undefined) return Outcome.absent
-    if (present === undefined && this.size >= MAX_USERS) return Outcome.tooLarge
+    if (credentials === undefined) return ResultOutcome.absent
+    if (present === undefined && this.size >= MAX_USERS) return ResultOutcome.tooLarge
     const user = userOf(name, { id: present?.id ?? given.id, credentials, roles: given.roles })
     const byName = new Map(this.all).set(name, user)
     this.#become(byName, this.size === 0 ? given.id : this.seed)
-    return Outcome.done
+    return ResultOutcome.done
   }
 
   #delete(name: string): Outcome {
     const byName = new Map(this.all)
-    if (!byName.delete(name)) return Outcome.absent
+    if (!byName.delete(name)) return ResultOutcome.absent
     this.#become(byName, byName.size === 0 ? new Uint8Array(0) : this.seed)
-    return Outcome.done
+    return ResultOutcome.done
   }
 
   #become(byName: ByName, seed: Uint8Array): void {

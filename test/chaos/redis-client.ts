@@ -1,15 +1,15 @@
 import { connect, type Socket } from 'node:net'
 import { CommandError } from '../../src/consensus/errors.ts'
-import { Outcome } from '../../src/store/command-results.ts'
+import { ResultOutcome } from '../../src/store/command-results.ts'
 import { endOf } from '../server/redis/conversation.ts'
 import type { KeyValueAsk } from '../simulator/workload-key-value.ts'
 
 /** A replica that is stopped answers nothing: whatever it was asked may be done. */
 const TIMEOUT_MS = 3000
 
-const DONE = `${Outcome.done}:`
-const ABSENT = `${Outcome.absent}:`
-const UNMET = `${Outcome.unmet}:`
+const DONE = `${ResultOutcome.done}:`
+const ABSENT = `${ResultOutcome.absent}:`
+const UNMET = `${ResultOutcome.unmet}:`
 
 /** Asks one replica as clients of Redis do; one command is in flight. It dials again when its connection has ended. */
 export class RedisClient {
@@ -36,7 +36,7 @@ export class RedisClient {
     if ('get' in operation) return wordsOf(await this.send('get', operation.get))
     if ('delete' in operation) return (await this.send('del', operation.delete)) === ':1' ? DONE : ABSENT
     const reply = await this.send('incrby', operation.increment, String(operation.by))
-    return reply.startsWith(':') ? `${DONE}${reply.slice(1)}` : `${Outcome.notCounter}:`
+    return reply.startsWith(':') ? `${DONE}${reply.slice(1)}` : `${ResultOutcome.notCounter}:`
   }
 
   close(): void {

@@ -4,7 +4,7 @@ import * as assert from 'uvu/assert'
 import { Elapsed, Lease, type LeaseStore, leaseKeys } from '../../src/client/lease.ts'
 import { Leases } from '../../src/client/leases.ts'
 import { systemRuntime } from '../../src/consensus/runtime.ts'
-import type { TransactionAnswer } from '../../src/store/calls.ts'
+import type { TransactionResponse } from '../../src/store/calls.ts'
 import type { Transaction } from '../../src/store/commands.ts'
 import { until } from '../support/until.ts'
 
@@ -34,13 +34,13 @@ class OneLock implements LeaseStore {
     this.#delayMs = delayMs
   }
 
-  async transaction({ then = [] }: Transaction): Promise<TransactionAnswer> {
+  async transaction({ then = [] }: Transaction): Promise<TransactionResponse> {
     if (then.some((operation) => 'increment' in operation)) this.isTaken = true
     if (then.some((operation) => 'delete' in operation && String(operation.delete).endsWith('/holder'))) {
       this.isTaken = false
     }
     if (this.#delayMs > 0) await pause(this.#delayMs)
-    return { succeeded: true, results: [{ number: 1 }] } as unknown as TransactionAnswer
+    return { succeeded: true, results: [{ number: 1 }] } as unknown as TransactionResponse
   }
 
   async get(): Promise<null> {

@@ -1,7 +1,7 @@
 import {
   type CommandResult,
   isFailure,
-  Outcome,
+  ResultOutcome,
   readResult,
   readTransactionResult,
 } from '../../src/store/command-results.ts'
@@ -99,7 +99,7 @@ function read(key: string): Request {
     command: getCommand(key),
     answer: (result) => {
       const { outcome, value } = readResult(result)
-      if (outcome === Outcome.absent) throw noKey(key)
+      if (outcome === ResultOutcome.absent) throw noKey(key)
       return { type: 'read_ok', value: JSON.parse(decoder.decode(value)) as Json }
     },
   }
@@ -121,7 +121,7 @@ function compareAndSet(body: Body): Request {
     answer: (result) => {
       const { succeeded, results } = readTransactionResult(result)
       if (succeeded) return { type: 'cas_ok' }
-      if (results[0]?.outcome === Outcome.absent) throw noKey(key)
+      if (results[0]?.outcome === ResultOutcome.absent) throw noKey(key)
       const found = decoder.decode(results[0]?.value)
       throw new MaelstromError(MaelstromCode.preconditionFailed, `expected ${from}, but had ${found}`)
     },
@@ -153,7 +153,7 @@ function transaction({ txn }: Body): Request {
     answer: (bytes) => {
       const { outcome, succeeded, results } = readTransactionResult(bytes)
       if (!succeeded) {
-        const why = outcome === Outcome.unmet ? 'it appends to what is no list' : 'it reads or writes too much'
+        const why = outcome === ResultOutcome.unmet ? 'it appends to what is no list' : 'it reads or writes too much'
         throw new MaelstromError(MaelstromCode.abort, why)
       }
       if (results.some(({ outcome }) => isFailure(outcome))) {
@@ -178,8 +178,8 @@ function isStep(step: Json): boolean {
 
 /** Of the results for a key and for its list, one is absent. */
 function valueIn(own: CommandResult | undefined, list: CommandResult | undefined): Json {
-  if (own?.outcome === Outcome.done) return JSON.parse(decoder.decode(own.value)) as Json
-  return list?.outcome === Outcome.done ? JSON.parse(`[${decoder.decode(list.value).slice(0, -1)}]`) : null
+  if (own?.outcome === ResultOutcome.done) return JSON.parse(decoder.decode(own.value)) as Json
+  return list?.outcome === ResultOutcome.done ? JSON.parse(`[${decoder.decode(list.value).slice(0, -1)}]`) : null
 }
 
 function textOf(body: Body, name: string): string {

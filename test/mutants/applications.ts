@@ -8,7 +8,7 @@ function mutant(name: string, variant: Variant, ...patches: Patch[]): Mutant {
 export const APPLICATIONS: readonly Mutant[] = [
   mutant('application: a MULTI goes on after a command that lacks the time', 'no time', {
     file: 'store/collections/apply.ts',
-    from: '  if (work.lacksTime) return tell(Outcome.noTime, result)\n',
+    from: '  if (work.lacksTime) return tell(ResultOutcome.noTime, result)\n',
     to: '',
   }),
   mutant('application: EXEC relies on what its own replica has seen of the watched keys', 'transactions', {
@@ -80,7 +80,7 @@ export const APPLICATIONS: readonly Mutant[] = [
   }),
   mutant('application: a jsonMachine stores only the first change of a call', 'json', {
     file: 'store/json/machine.ts',
-    from: 'of ending?.changes ?? []) {',
-    to: 'of ending?.changes.slice(0, 1) ?? []) {',
+    from: 'of effects?.changes ?? []) {',
+    to: 'of effects?.changes.slice(0, 1) ?? []) {',
   }),
 ]

@@ -17,7 +17,7 @@ export const LIFETIMES: readonly Mutant[] = [
     patches: [
       {
         file: 'store/lifetimes.ts',
-        from: '  if (deadlineMs === 0 || deadlineMs !== readU64(bytes, keyEnd)) return tell(Outcome.unmet, result)\n',
+        from: '  if (deadlineMs === 0 || deadlineMs !== readU64(bytes, keyEnd)) return tell(ResultOutcome.unmet, result)\n',
         to: '',
       },
     ],

@@ -10,7 +10,7 @@ import {
   replicaExit,
   UNKNOWN_STATUS,
 } from '../../src/server/outcomes.ts'
-import { failureOf, Outcome } from '../../src/store/command-results.ts'
+import { failureOf, ResultOutcome } from '../../src/store/command-results.ts'
 
 const test = suite('what outcomes mean outside of the library')
 
@@ -59,12 +59,15 @@ test('a result that had no room is refused only for a read, which can be sent ag
 })
 
 test('what the key-value store did not do is certainly not done', () => {
-  const codes = [Outcome.notCounter, Outcome.tooLarge, Outcome.invalid].map((outcome) => failureOf(outcome))
+  const codes = [ResultOutcome.notCounter, ResultOutcome.tooLarge, ResultOutcome.invalid].map((outcome) =>
+    failureOf(outcome),
+  )
   assert.equal(
     codes.map((error) => `${error?.code} ${error?.outcome}`),
     ['not_counter refused', 'too_large refused', 'bad_command refused'],
   )
-  for (const outcome of [Outcome.done, Outcome.absent, Outcome.unmet]) assert.is(failureOf(outcome), null)
+  for (const outcome of [ResultOutcome.done, ResultOutcome.absent, ResultOutcome.unmet])
+    assert.is(failureOf(outcome), null)
 })
 
 test.run()

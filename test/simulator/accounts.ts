@@ -1,4 +1,4 @@
-import { NO_TAG, Outcome, readLook, readResult, readTransactionResult } from '../../src/store/command-results.ts'
+import { NO_TAG, ResultOutcome, readLook, readResult, readTransactionResult } from '../../src/store/command-results.ts'
 import { getCommand, incrementCommand, lookCommand, putCommand, sequenceCommand } from '../../src/store/commands.ts'
 import { wideScript } from '../../src/store/script-command.ts'
 import { clearCommand } from '../../src/store/string-commands.ts'
@@ -57,7 +57,7 @@ export class Accounts implements Play {
     return {
       command,
       heard: (result) => {
-        if (readResult(result).outcome === Outcome.undeclared) {
+        if (readResult(result).outcome === ResultOutcome.undeclared) {
           this.#world.counters.add('scripts taken back')
           return this.#transfer(wideScript(command))
         }
@@ -110,7 +110,7 @@ export class Accounts implements Play {
         this.#open--
       },
       heard: (result) => {
-        const isDone = readTransactionResult(result).outcome === Outcome.done
+        const isDone = readTransactionResult(result).outcome === ResultOutcome.done
         this.#open--
         if (isDone) this.#done++
         this.#world.counters.add(isDone ? 'watched keys unchanged' : 'watched keys changed')

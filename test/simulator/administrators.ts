@@ -1,5 +1,5 @@
 import type { Lanes } from '../../src/consensus/execution/chunks.ts'
-import { Outcome, readResult } from '../../src/store/command-results.ts'
+import { ResultOutcome, readResult } from '../../src/store/command-results.ts'
 import { getCommand } from '../../src/store/commands.ts'
 import { ITERATIONS } from '../../src/store/credentials.ts'
 import { ALL_ROLES, parseGrant, Roles } from '../../src/store/roles.ts'
@@ -37,8 +37,8 @@ export class Administrators implements Play {
       command: putUserCommand(random.pick(USERS), credentials, random.pick(ROLES), users, bytes(ID_BYTES)),
       heard: (result) => {
         const { outcome } = readResult(result)
-        if (outcome === Outcome.unmet) this.#world.counters.add('changes of users that came too late')
-        else if (outcome === Outcome.done) this.#done(users)
+        if (outcome === ResultOutcome.unmet) this.#world.counters.add('changes of users that came too late')
+        else if (outcome === ResultOutcome.done) this.#done(users)
         else throw new Violation('Users', `a change has the outcome ${outcome}`)
         return null
       },

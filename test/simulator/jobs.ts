@@ -1,5 +1,5 @@
 import { collectionCommand } from '../../src/store/collection-command.ts'
-import { Outcome, readResult } from '../../src/store/command-results.ts'
+import { ResultOutcome, readResult } from '../../src/store/command-results.ts'
 import { wideScript } from '../../src/store/script-command.ts'
 import type { Random } from '../support/random.ts'
 import { replyOf, script } from './scripts.ts'
@@ -43,7 +43,7 @@ export class Jobs implements Play {
         this.#open -= count
       },
       heard: (result) => {
-        if (readResult(result).outcome === Outcome.undeclared) return this.#take(wideScript(command), count)
+        if (readResult(result).outcome === ResultOutcome.undeclared) return this.#take(wideScript(command), count)
         this.#open -= count
         for (const job of jobsIn(result)) {
           if (this.#taken.has(job)) throw new Violation('Jobs', `${job} was taken twice`)

@@ -1,4 +1,4 @@
-import { Outcome } from '../../src/store/command-results.ts'
+import { ResultOutcome } from '../../src/store/command-results.ts'
 import type { Condition, Operation, Transaction } from '../../src/store/commands.ts'
 import type { Model } from '../linearizability/history.ts'
 import type { KeyValueAsk, KeyValueInput } from './workload-key-value.ts'
@@ -31,8 +31,8 @@ function apply(state: State, input: KeyValueInput): Step {
     case 'operation':
       return operate(state, input.operation)
     case 'cas':
-      if ((state.get(input.key) ?? null) !== input.from) return { state, output: `${Outcome.unmet}:` }
-      return { state: changed(state, input.key, input.to), output: `${Outcome.done}:` }
+      if ((state.get(input.key) ?? null) !== input.from) return { state, output: `${ResultOutcome.unmet}:` }
+      return { state: changed(state, input.key, input.to), output: `${ResultOutcome.done}:` }
     case 'transaction':
       return transact(state, input.transaction)
   }
@@ -40,23 +40,23 @@ function apply(state: State, input: KeyValueInput): Step {
 
 function operate(state: State, operation: Operation): Step {
   if ('put' in operation) {
-    return { state: changed(state, String(operation.put), String(operation.value)), output: `${Outcome.done}:` }
+    return { state: changed(state, String(operation.put), String(operation.value)), output: `${ResultOutcome.done}:` }
   }
   if ('get' in operation) {
     const value = state.get(String(operation.get))
-    return { state, output: value === undefined ? `${Outcome.absent}:` : `${Outcome.done}:${value}` }
+    return { state, output: value === undefined ? `${ResultOutcome.absent}:` : `${ResultOutcome.done}:${value}` }
   }
   if ('delete' in operation) {
     const key = String(operation.delete)
-    if (!state.has(key)) return { state, output: `${Outcome.absent}:` }
-    return { state: changed(state, key, null), output: `${Outcome.done}:` }
+    if (!state.has(key)) return { state, output: `${ResultOutcome.absent}:` }
+    return { state: changed(state, key, null), output: `${ResultOutcome.done}:` }
   }
   if ('ttl' in operation) throw new Error('the model knows no time')
   const key = String(operation.increment)
   const before = state.get(key) ?? '0'
-  if (!/^(0|-?[1-9][0-9]*)$/.test(before)) return { state, output: `${Outcome.notCounter}:` }
+  if (!/^(0|-?[1-9][0-9]*)$/.test(before)) return { state, output: `${ResultOutcome.notCounter}:` }
   const after = String(Number(before) + (operation.by ?? 1))
-  return { state: changed(state, key, after), output: `${Outcome.done}:${after}` }
+  return { state: changed(state, key, after), output: `${ResultOutcome.done}:${after}` }
 }
 
 function transact(state: State, transaction: Transaction): Step {
@@ -66,7 +66,8 @@ function transact(state: State, transaction: Transaction): Step {
   const outputs: string[] = []
   for (const [position, operation] of branch.entries()) {
     const { state: next, output } = operate(now, operation)
-    if (output === `${Outcome.notCounter}:`) return { state, output: `failed ${Outcome.notCounter} at ${position}` }
+    if (output === `${ResultOutcome.notCounter}:`)
+      return { state, output: `failed ${ResultOutcome.notCounter} at ${position}` }
     outputs.push(output)
     now = next
   }

@@ -1,4 +1,4 @@
-import { Outcome, readResult, readTransactionResult } from '../../src/store/command-results.ts'
+import { ResultOutcome, readResult, readTransactionResult } from '../../src/store/command-results.ts'
 import { sequenceCommand } from '../../src/store/commands.ts'
 import { existsCommand, setCommand } from '../../src/store/string-commands.ts'
 import type { Random } from '../support/random.ts'
@@ -60,7 +60,7 @@ export class Locks implements Play {
         ? script(TAKE, [lock], [owner, String(inMs)])
         : setCommand(lock, owner, { onlyIf: 'absent', ttl: { inMs } }),
       heard: (result) => {
-        if (isScript ? replyOf(result) !== ':1' : readResult(result).outcome !== Outcome.done) return null
+        if (isScript ? replyOf(result) !== ':1' : readResult(result).outcome !== ResultOutcome.done) return null
         counters.add('locks taken')
         return this.#took({ lock, owner, inMs, awaitsLate: false, answeredMs: time.now, untilMs }, random)
       },
@@ -133,7 +133,7 @@ export class Locks implements Play {
       command: sequenceCommand(LOCKS.map(existsCommand)),
       heard: (result) => {
         const { results } = readTransactionResult(result)
-        const late = LOCKS.filter((_, i) => results[i]?.outcome !== Outcome.absent)
+        const late = LOCKS.filter((_, i) => results[i]?.outcome !== ResultOutcome.absent)
         if (late.length > 0) throw new Violation('Lifetimes', `${late} should have expired long ago`)
         this.#checkLeases()
         return null

@@ -1,5 +1,5 @@
 import { KeyValueStore } from '../../src/server/redis/store.ts'
-import { Outcome, readResult, readTransactionResult } from '../../src/store/command-results.ts'
+import { ResultOutcome, readResult, readTransactionResult } from '../../src/store/command-results.ts'
 import {
   type Condition,
   compareAndSetCommand,
@@ -111,7 +111,7 @@ function command(input: KeyValueInput): Uint8Array {
 function output(input: KeyValueInput, result: Uint8Array): string {
   if (input.f !== 'transaction') return resultText(readResult(result))
   const { outcome, succeeded, results, failedAt } = readTransactionResult(result)
-  if (outcome !== Outcome.done) return `failed ${outcome} at ${failedAt}`
+  if (outcome !== ResultOutcome.done) return `failed ${outcome} at ${failedAt}`
   return `${succeeded ? 'then' : 'else'} ${results.map(resultText).join(' ')}`
 }
 

@@ -4,7 +4,7 @@ import * as assert from 'uvu/assert'
 import { FootprintBuilder } from '../../src/consensus/engine/footprint.ts'
 import { EpaxosError, ErrorCode } from '../../src/consensus/errors.ts'
 import type { StateMachine } from '../../src/consensus/execution/machine.ts'
-import { Outcome, readResult, readTransactionResult } from '../../src/store/command-results.ts'
+import { ResultOutcome, readResult, readTransactionResult } from '../../src/store/command-results.ts'
 import {
   compareAndSetCommand,
   deleteCommand,
@@ -23,20 +23,20 @@ import { encodeStep, Model, randomStep, type Step, text } from './support.ts'
 
 const test = suite('key-value machine')
 
-const outcomeNames = Object.fromEntries(Object.entries(Outcome).map(([name, outcome]) => [outcome, name]))
+const outcomeNames = Object.fromEntries(Object.entries(ResultOutcome).map(([name, outcome]) => [outcome, name]))
 
 /** A result in words, as the model returns it. */
 function describe(step: Step, result: Uint8Array): string {
   if ('transaction' in step) {
     const { outcome, succeeded, results, failedAt } = readTransactionResult(result)
-    if (outcome !== Outcome.done) return `${outcomeNames[outcome]} at ${failedAt}`
+    if (outcome !== ResultOutcome.done) return `${outcomeNames[outcome]} at ${failedAt}`
     return `${succeeded} ${JSON.stringify(results.map(describeOne))}`
   }
   return describeOne(readResult(result))
 }
 
 function describeOne({ outcome, value }: { outcome: Outcome; value: Uint8Array }): string {
-  return outcome === Outcome.done ? `done ${text(value)}` : (outcomeNames[outcome] as string)
+  return outcome === ResultOutcome.done ? `done ${text(value)}` : (outcomeNames[outcome] as string)
 }
 
 function run(machine: StateMachine, command: Uint8Array): string {
@@ -160,7 +160,7 @@ test('a transaction with an operation that cannot be done changes nothing', () =
       }),
     ),
   )
-  assert.is(result.outcome, Outcome.notCounter)
+  assert.is(result.outcome, ResultOutcome.notCounter)
   assert.is(result.failedAt, 3)
   assert.is(machine.stateHash?.(), before)
   assert.is(run(machine, getCommand('a')), 'done old')
@@ -172,7 +172,7 @@ test('a transaction whose results are too large changes nothing', () => {
   run(machine, putCommand('large', new Uint8Array(MAX_VALUE_BYTES)))
   const gets = Array.from({ length: 5 }, () => ({ get: 'large' }))
   const result = readTransactionResult(apply(machine, transactionCommand({ then: [{ put: 'a', value: '' }, ...gets] })))
-  assert.is(result.outcome, Outcome.tooLarge)
+  assert.is(result.outcome, ResultOutcome.tooLarge)
   assert.is(run(machine, getCommand('a')), 'absent')
 })
 
@@ -304,7 +304,7 @@ test('a key that no snapshot would hold is not entered, whoever let it pass', ()
   const machine = new KeyValueMachine()
   for (const length of [0, 1025]) {
     const command = Uint8Array.of(1, 0, length & 255, length >> 8, ...new Uint8Array(length))
-    assert.equal(apply(machine, command), Uint8Array.of(Outcome.invalid))
+    assert.equal(apply(machine, command), Uint8Array.of(ResultOutcome.invalid))
   }
   assert.is(machine.size, 0)
 })
@@ -319,7 +319,7 @@ test('changed bytes are refused or are another command, and even unvalidated one
   for (let i = 0; i < total; i++) {
     const command = mutate(encodeStep(randomStep(random, 6)), random)
     if (codeOf(() => footprint(validated, command, new FootprintBuilder())) === 'no error') {
-      assert.is.not(apply(validated, command)[0], Outcome.invalid, `seed ${seed}, command ${i}`)
+      assert.is.not(apply(validated, command)[0], ResultOutcome.invalid, `seed ${seed}, command ${i}`)
     } else {
       refused++
     }

@@ -4,7 +4,7 @@ import * as assert from 'uvu/assert'
 import { fromLatin1, latin1 } from '../../src/consensus/execution/bytes.ts'
 import type { StateMachine } from '../../src/consensus/execution/machine.ts'
 import { collectionCommand } from '../../src/store/collection-command.ts'
-import { Outcome, readResult } from '../../src/store/command-results.ts'
+import { ResultOutcome, readResult } from '../../src/store/command-results.ts'
 import {
   getCommand,
   incrementCommand,
@@ -71,7 +71,7 @@ test('writes to reserved keys count toward the limit of a transaction', () => {
   const store = new KeyValueMachine()
   apply(store, putCommand(TOKEN, 'x'.repeat(MAX_VALUE_BYTES - 100)))
   const appends = sequenceCommand(new Array(30).fill(appendCommand(TOKEN, 'x')))
-  assert.is(readResult(apply(store, appends)).outcome, Outcome.tooLarge)
+  assert.is(readResult(apply(store, appends)).outcome, ResultOutcome.tooLarge)
 })
 
 test('reserved keys are in the state hash and in snapshots, and a restore replaces them', () => {

@@ -1,4 +1,4 @@
-import { type CommandResult, Outcome, readLook } from '../../src/store/command-results.ts'
+import { type CommandResult, ResultOutcome, readLook } from '../../src/store/command-results.ts'
 import { getCommand, incrementCommand, lookCommand, MAX_VALUE_BYTES, putCommand } from '../../src/store/commands.ts'
 import {
   appendCommand,
@@ -8,12 +8,12 @@ import {
   expireCommand,
   getAndDeleteCommand,
   getAndExpireCommand,
-  type Lifetime,
   lapseCommand,
   renameCommand,
   setBitCommand,
   setCommand,
   setRangeCommand,
+  type Ttl,
 } from '../../src/store/string-commands.ts'
 import type { Random } from '../support/random.ts'
 
@@ -37,13 +37,13 @@ export interface Action {
 }
 
 const KEYS = ['a', 'b', 'abc', 'x'.repeat(300)]
-const { done, absent, unmet, notCounter, overflow, tooLarge } = Outcome
+const { done, absent, unmet, notCounter, overflow, tooLarge } = ResultOutcome
 
 const latin1 = (value: string) => Buffer.from(value, 'latin1')
 export const text = (bytes: Uint8Array): string => Buffer.from(bytes).toString('latin1')
 
 /** The deadline that a lifetime gives to an entry, or to a new one; -1 if it has passed. */
-function deadlineOf(ttl: Lifetime | 'persist', nowMs: number, entry: Entry | undefined): number {
+function deadlineOf(ttl: Ttl | 'persist', nowMs: number, entry: Entry | undefined): number {
   if (ttl === 'persist') return 0
   if ('atMs' in ttl) return ttl.atMs > nowMs ? ttl.atMs : -1
   return ttl.inMs > 0 ? Math.max(nowMs, entry?.stampMs ?? 0) + ttl.inMs : -1
@@ -67,7 +67,7 @@ export function randomAction(random: Random, nowMs: number): Action {
   const other = random.pick(KEYS)
   const value = anyValue(random)
   const atMs = nowMs + random.below(40) - 10
-  const ttl: Lifetime | 'persist' = random.pick([{ inMs: random.below(30) }, { atMs }, 'persist'] as const)
+  const ttl: Ttl | 'persist' = random.pick([{ inMs: random.below(30) }, { atMs }, 'persist'] as const)
   const get = (entries: Entries): readonly [Outcome, string] => {
     const entry = entries.get(key)
     return entry === undefined ? [absent, ''] : [done, entry.value]

@@ -6,8 +6,8 @@ import type { StateMachine } from '../../src/consensus/execution/machine.ts'
 import {
   isFailure,
   NO_TAG,
-  Outcome,
   oldValue,
+  ResultOutcome,
   readLook,
   readResult,
   readTransactionResult,
@@ -102,7 +102,7 @@ test('random operations, alone, in sequences and in transactions, do what a plai
         entries = before
         counts.undone++
       } else {
-        assert.is(outcome, Outcome.done, why)
+        assert.is(outcome, ResultOutcome.done, why)
         const said = results.map((result, j) => [result.outcome, actions[j]?.read?.(result) ?? text(result.value)])
         assert.equal(said, expected, why)
         counts.sequences++
@@ -231,12 +231,12 @@ test('a sequence whose conditions do not hold does nothing; a failure in one is 
   run(machine, putCommand('text', 'x'))
   const operations = [putCommand('a', '1'), incrementCommand('text', 1n), incrementCommand('a', 1n)]
   const unmet = readTransactionResult(apply(machine, sequenceCommand(operations, [{ key: 'text', equals: 'y' }])))
-  assert.equal([unmet.outcome, unmet.results.length], [Outcome.unmet, 0])
+  assert.equal([unmet.outcome, unmet.results.length], [ResultOutcome.unmet, 0])
   assert.is(run(machine, getCommand('a')), '1 ')
   const { results } = readTransactionResult(apply(machine, sequenceCommand(operations)))
   assert.equal(
     results.map(({ outcome }) => outcome),
-    [Outcome.done, Outcome.notCounter, Outcome.done],
+    [ResultOutcome.done, ResultOutcome.notCounter, ResultOutcome.done],
   )
   assert.is(run(machine, getCommand('a')), '0 2')
 })
@@ -247,7 +247,7 @@ test('small operations do not rewrite large values without end in one transactio
   const hash = machine.stateHash()
   const bits = Array.from({ length: 100 }, (_, i) => setBitCommand('large', i, 1))
   const { outcome, failedAt } = readTransactionResult(apply(machine, sequenceCommand(bits)))
-  assert.equal([outcome, failedAt], [Outcome.tooLarge, 24])
+  assert.equal([outcome, failedAt], [ResultOutcome.tooLarge, 24])
   assert.is(machine.stateHash(), hash)
 })
 
@@ -280,11 +280,14 @@ test('all keys are cleared at once, beside an image, a watch and keys in order; 
   const put = putCommand('large', 'x'.repeat(MAX_VALUE_BYTES))
   assert.is(
     readResult(apply(store, sequenceCommand([...clearAll, ...failing, put, ...large]))).outcome,
-    Outcome.tooLarge,
+    ResultOutcome.tooLarge,
   )
   assert.is(store.stateHash(), before)
   store.changed = (bytes, start, end, value) => void (value === null && gone.push(latin1(bytes, start, end)))
-  assert.is(readResult(apply(store, sequenceCommand([...clearAll, putCommand('new', '1')]))).outcome, Outcome.done)
+  assert.is(
+    readResult(apply(store, sequenceCommand([...clearAll, putCommand('new', '1')]))).outcome,
+    ResultOutcome.done,
+  )
   assert.equal([store.size, gone.length, table.looks], [1, 300, 0])
   const restored = new KeyValueMachine()
   restored.restore(chunks)
@@ -307,12 +310,12 @@ test('all keys are cleared at once also behind other changes of a sequence, whic
     ...[putCommand('c', 'again'), clearCommand(), putCommand('e', '1'), putCommand('e', '2')],
   ]
   const large = [putCommand('large', 'x'.repeat(MAX_VALUE_BYTES)), ...new Array(5).fill(getCommand('large'))]
-  assert.is(readResult(apply(store, sequenceCommand([...steps, ...large]))).outcome, Outcome.tooLarge)
+  assert.is(readResult(apply(store, sequenceCommand([...steps, ...large]))).outcome, ResultOutcome.tooLarge)
   assert.equal([store.stateHash(), store.size, store.expiries.nextMs], [before, 3, 5001])
   const told: string[] = []
   store.changed = (bytes, start, end, value, from, to) =>
     void told.push(`${latin1(bytes, start, end)} ${value ? latin1(value, from, to) : 'gone'}`)
-  assert.is(readResult(apply(store, sequenceCommand(steps))).outcome, Outcome.done)
+  assert.is(readResult(apply(store, sequenceCommand(steps))).outcome, ResultOutcome.done)
   const last = new Map(told.map((change) => change.split(' ') as [string, string]))
   assert.equal([...last].sort(), [
     ['a', 'gone'],
@@ -331,7 +334,7 @@ test('some of very many keys are not cleared at one moment', () => {
   const store = new KeyValueMachine()
   for (let i = 0; i < 20_001; i++) apply(store, putCommand(`k${i}`, ''))
   const before = store.stateHash()
-  assert.is(readResult(apply(store, clearCommand({ prefix: 'k1' }))).outcome, Outcome.tooLarge)
+  assert.is(readResult(apply(store, clearCommand({ prefix: 'k1' }))).outcome, ResultOutcome.tooLarge)
   assert.is(store.stateHash(), before)
   apply(store, deleteCommand('k0'))
   assert.is(text(readResult(apply(store, clearCommand({ prefix: 'k1' }))).value), '11111')
@@ -355,7 +358,7 @@ test('keys that were announced before all are cleared are looked up anew', () =>
   const results = ranges.map(([start, end]) => readResult(applyPart(store, bytes, start, end) as Uint8Array))
   assert.equal(
     results.map(({ outcome }) => outcome),
-    [Outcome.done, Outcome.done, Outcome.absent, Outcome.done, Outcome.done],
+    [ResultOutcome.done, ResultOutcome.done, ResultOutcome.absent, ResultOutcome.done, ResultOutcome.done],
   )
   assert.is(store.size, 2)
 })

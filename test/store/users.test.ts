@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { FootprintBuilder } from '../../src/consensus/engine/footprint.ts'
-import { Outcome } from '../../src/store/command-results.ts'
+import { ResultOutcome } from '../../src/store/command-results.ts'
 import { getCommand, putCommand, sequenceCommand } from '../../src/store/commands.ts'
 import {
   answerProof,
@@ -35,31 +35,35 @@ function restored(chunks: Iterable<Uint8Array>): KeyValueMachine {
 test('a user is made, changed and deleted, and no key leads to him', () => {
   const store = new KeyValueMachine()
   const empty = store.stateHash()
-  assert.is(apply(store, put('ann', 'read:a/', 'write:b/'))[0], Outcome.done)
+  assert.is(apply(store, put('ann', 'read:a/', 'write:b/'))[0], ResultOutcome.done)
   assert.is(store.size, 0)
-  for (const key of ['ann', 'users', 'user:ann']) assert.is(apply(store, getCommand(key))[0], Outcome.absent)
+  for (const key of ['ann', 'users', 'user:ann']) assert.is(apply(store, getCommand(key))[0], ResultOutcome.absent)
   const ann = store.users.find('ann')
   assert.is.not(store.stateHash(), empty)
-  assert.is(apply(store, putUserCommand('ann', null, rolesOf('admin')))[0], Outcome.done)
+  assert.is(apply(store, putUserCommand('ann', null, rolesOf('admin')))[0], ResultOutcome.done)
   const changed = store.users.find('ann')
   assert.equal([changed?.id, changed?.credentials], [ann?.id, ann?.credentials], 'he is the same, with his password')
   assert.equal(changed?.roles.grants, ALL_ROLES.grants)
-  assert.is(apply(store, putUserCommand('bob', null, ALL_ROLES))[0], Outcome.absent, 'he has no password that stays')
-  assert.is(apply(store, deleteUserCommand('ann'))[0], Outcome.done)
-  assert.is(apply(store, deleteUserCommand('ann'))[0], Outcome.absent)
+  assert.is(
+    apply(store, putUserCommand('bob', null, ALL_ROLES))[0],
+    ResultOutcome.absent,
+    'he has no password that stays',
+  )
+  assert.is(apply(store, deleteUserCommand('ann'))[0], ResultOutcome.done)
+  assert.is(apply(store, deleteUserCommand('ann'))[0], ResultOutcome.absent)
   assert.is(store.stateHash(), empty)
 })
 
 test('a change is done only for the users for whom it was checked', () => {
   const store = new KeyValueMachine()
   const none = store.users.hash
-  assert.is(apply(store, putUserCommand('ann', CREDENTIALS, ALL_ROLES, none))[0], Outcome.done)
-  assert.is(apply(store, putUserCommand('bob', CREDENTIALS, ALL_ROLES, none))[0], Outcome.unmet)
-  assert.is(apply(store, put('bob', 'admin'))[0], Outcome.done)
+  assert.is(apply(store, putUserCommand('ann', CREDENTIALS, ALL_ROLES, none))[0], ResultOutcome.done)
+  assert.is(apply(store, putUserCommand('bob', CREDENTIALS, ALL_ROLES, none))[0], ResultOutcome.unmet)
+  assert.is(apply(store, put('bob', 'admin'))[0], ResultOutcome.done)
   const both = store.users.hash
-  assert.is(apply(store, deleteUserCommand('bob', both))[0], Outcome.done)
+  assert.is(apply(store, deleteUserCommand('bob', both))[0], ResultOutcome.done)
   const hash = store.stateHash()
-  assert.is(apply(store, deleteUserCommand('ann', both))[0], Outcome.unmet, 'they remove each other at once')
+  assert.is(apply(store, deleteUserCommand('ann', both))[0], ResultOutcome.unmet, 'they remove each other at once')
   assert.is(store.stateHash(), hash)
 })
 
@@ -99,9 +103,9 @@ test('all changes of users have one order, and their number has a limit', () => 
     return [...keys.take()]
   }
   assert.equal(footprint(put('ann', 'read')), footprint(deleteUserCommand('bob')))
-  for (let i = 0; i < MAX_USERS; i++) assert.is(apply(store, put(`u${i}`, 'read'))[0], Outcome.done)
-  assert.is(apply(store, put('more', 'read'))[0], Outcome.tooLarge)
-  assert.is(apply(store, put('u7', 'admin'))[0], Outcome.done)
+  for (let i = 0; i < MAX_USERS; i++) assert.is(apply(store, put(`u${i}`, 'read'))[0], ResultOutcome.done)
+  assert.is(apply(store, put('more', 'read'))[0], ResultOutcome.tooLarge)
+  assert.is(apply(store, put('u7', 'admin'))[0], ResultOutcome.done)
 })
 
 test('bad names, roles and places are refused before they are proposed', () => {
@@ -117,7 +121,7 @@ test('bad names, roles and places are refused before they are proposed', () => {
   const few = putUserCommand('ann', { ...CREDENTIALS, iterations: 1000 }, ALL_ROLES)
   throws(check(few), 'bad_command')
   few.fill(0, 5)
-  assert.is(apply(store, few)[0], Outcome.invalid, 'a faulty replica may pass on anything')
+  assert.is(apply(store, few)[0], ResultOutcome.invalid, 'a faulty replica may pass on anything')
 })
 
 test('all passwords that commands bring have the same number of rounds; those of an image may differ', () => {
@@ -125,7 +129,7 @@ test('all passwords that commands bring have the same number of rounds; those of
   for (const iterations of [100_000, ITERATIONS - 1, ITERATIONS + 1, 10_000_000]) {
     const command = putUserCommand('ann', { ...CREDENTIALS, iterations }, ALL_ROLES)
     throws(() => store.footprint(command, 0, command.length, new FootprintBuilder()), 'bad_command')
-    assert.is(apply(store, command)[0], Outcome.invalid)
+    assert.is(apply(store, command)[0], ResultOutcome.invalid)
   }
   apply(store, put('ann', 'read'))
   const image = Buffer.concat([...store.snapshot()])

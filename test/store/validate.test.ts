@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { FootprintBuilder } from '../../src/consensus/engine/footprint.ts'
 import { ErrorCode } from '../../src/consensus/errors.ts'
-import { Outcome, readResult } from '../../src/store/command-results.ts'
+import { ResultOutcome, readResult } from '../../src/store/command-results.ts'
 import {
   compareAndSetCommand,
   deleteCommand,
@@ -50,7 +50,10 @@ test('limits: a key has 1 to 1024 bytes, a value up to 1 MiB, a transaction up t
   const keys = new FootprintBuilder()
   const longest = new Uint8Array(MAX_KEY_BYTES).fill(107)
   footprint(machine, putCommand(longest, new Uint8Array(MAX_VALUE_BYTES)), keys)
-  assert.is(readResult(apply(machine, putCommand(longest, new Uint8Array(MAX_VALUE_BYTES)))).outcome, Outcome.done)
+  assert.is(
+    readResult(apply(machine, putCommand(longest, new Uint8Array(MAX_VALUE_BYTES)))).outcome,
+    ResultOutcome.done,
+  )
   assert.is(readResult(apply(machine, getCommand(longest))).value.length, MAX_VALUE_BYTES)
 
   throws(() => getCommand(''), ErrorCode.badCommand)
@@ -88,7 +91,7 @@ test('a transaction has conditions first, then operations without compare-and-se
   ]
   for (const command of wrong) {
     throws(() => check(command), ErrorCode.badCommand)
-    assert.equal(apply(machine, command), Uint8Array.of(Outcome.invalid))
+    assert.equal(apply(machine, command), Uint8Array.of(ResultOutcome.invalid))
   }
 })
 

@@ -2,7 +2,7 @@ import { EpaxosError } from '../../consensus/errors.ts'
 import type { Change } from '../../consensus/execution/watch.ts'
 import { peerAddress } from '../../consensus/node/identity/addresses.ts'
 import { type ChangeRequest, MAX_MEMBER_ID } from '../../consensus/node/requests.ts'
-import { type CommandResult, Outcome, remainingMs, type TransactionResult } from '../../store/command-results.ts'
+import { type CommandResult, ResultOutcome, remainingMs, type TransactionResult } from '../../store/command-results.ts'
 import type { Condition, Operation, Transaction } from '../../store/commands.ts'
 import { repeatedName } from '../json.ts'
 import { checkedKey, malformed } from './request.ts'
@@ -115,9 +115,9 @@ export function transactionJson(transaction: Transaction, { succeeded, results }
 
 function resultJson(operation: Operation, { outcome, value }: CommandResult): Fields {
   if ('put' in operation) return { ok: true }
-  if ('delete' in operation) return { deleted: outcome === Outcome.done }
+  if ('delete' in operation) return { deleted: outcome === ResultOutcome.done }
   if ('increment' in operation) return { number: Number(text(value)) }
-  if (outcome === Outcome.absent) return { absent: true }
+  if (outcome === ResultOutcome.absent) return { absent: true }
   // In JSON, infinity is null.
   if ('ttl' in operation) return { ttlMs: remainingMs({ outcome, value }) }
   return jsonBytes('value', value)

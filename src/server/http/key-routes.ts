@@ -11,7 +11,7 @@ import {
   type CommandResult,
   failureOf,
   type Look,
-  Outcome,
+  ResultOutcome,
   readLook,
   readResult,
   readTransactionResult,
@@ -105,7 +105,7 @@ export function getValue(key: Uint8Array, call: Call): void {
   const { reply, head } = call
   read(lookCommand(key, { value: true }), consistencyOf(head.query), call, (result) => {
     const answer = readResult(result)
-    if (answer.outcome !== Outcome.done) return refuseOutcome(reply, answer.outcome)
+    if (answer.outcome !== ResultOutcome.done) return refuseOutcome(reply, answer.outcome)
     const look = readLook(answer) as Look
     const headers = headersOf(look)
     for (const [name, value] of Object.entries(headers)) reply.mark(name, value)
@@ -163,7 +163,7 @@ function submitIf(condition: Condition, operation: Operation, call: Call): void 
 }
 
 function answerBare(reply: Reply, { outcome }: CommandResult): void {
-  if (outcome === Outcome.done) reply.noContent()
+  if (outcome === ResultOutcome.done) reply.noContent()
   else refuseOutcome(reply, outcome)
 }
 
@@ -175,7 +175,7 @@ export function increment(key: Uint8Array, call: Call): void {
     if (!Number.isSafeInteger(step)) throw malformed('invalid increment: must be an integer within ±(2^53-1)')
     submit(incrementCommand(key, step), call, (result) => {
       const { outcome, value } = readResult(result)
-      if (outcome === Outcome.done) reply.send(ContentType.text, value)
+      if (outcome === ResultOutcome.done) reply.send(ContentType.text, value)
       else refuseOutcome(reply, outcome)
     })
   })
@@ -188,7 +188,7 @@ export function transact(call: Call): void {
     submit(transactionCommand(transaction), call, (result) => {
       const read = readTransactionResult(result)
       const { outcome, failedAt } = read
-      if (outcome === Outcome.done) reply.json(transactionJson(transaction, read))
+      if (outcome === ResultOutcome.done) reply.json(transactionJson(transaction, read))
       else
         refuseOutcome(reply, outcome, failedAt < 0 ? '' : `: operation ${failedAt} of the branch; nothing was changed`)
     })

@@ -2,7 +2,7 @@ import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
 import type { Lanes } from '../../consensus/execution/chunks.ts'
 import { encodeGroup } from '../../consensus/execution/groups.ts'
 import type { Logger } from '../../consensus/node/logger.ts'
-import { Outcome, readResult } from '../../store/command-results.ts'
+import { ResultOutcome, readResult } from '../../store/command-results.ts'
 import { type Credentials, ITERATIONS, KEY_BYTES, SALT_BYTES } from '../../store/credentials.ts'
 import { sizesCommand } from '../../store/queries.ts'
 import { grantText, parseGrant, Roles } from '../../store/roles.ts'
@@ -43,13 +43,13 @@ export function changeUser(name: string, call: Call, accounts: Accounts, logger:
       accounts.checkChange(name, roles)
       submit(command(replica.users?.hash), call, (result) => {
         const { outcome } = readResult(result)
-        if (outcome === Outcome.done) {
+        if (outcome === ResultOutcome.done) {
           const about = { user: name, by: principal.name, method: head.method.toUpperCase() }
           logger.info(about, 'user change applied for client')
           reply.noContent()
-        } else if (outcome === Outcome.unmet)
+        } else if (outcome === ResultOutcome.unmet)
           reply.refuse(ErrorCode.badChange, 'users were changed concurrently; retry')
-        else if (outcome === Outcome.tooLarge)
+        else if (outcome === ResultOutcome.tooLarge)
           reply.refuse(ErrorCode.tooLarge, `too many users: the limit is ${MAX_USERS}`)
         else reply.refuse(ErrorCode.notFound, 'user not found')
       })

@@ -2,7 +2,7 @@ import { latin1 } from '../../consensus/execution/bytes.ts'
 import { encodeGroup } from '../../consensus/execution/groups.ts'
 import { ResultReader, Status } from '../../consensus/execution/results.ts'
 import type { GroupResponse } from '../../consensus/node/requests.ts'
-import { type CommandResult, Outcome, readResult, readTransactionResult } from '../../store/command-results.ts'
+import { type CommandResult, ResultOutcome, readResult, readTransactionResult } from '../../store/command-results.ts'
 import { Code, MAX_VALUE_BYTES } from '../../store/commands.ts'
 import type { StoreRequests } from '../../store/requests.ts'
 import { MAX_SCRIPT_REPLY_BYTES, roomyScript, wideScript, withText } from '../../store/script-command.ts'
@@ -181,11 +181,11 @@ export function commandOf({ command, operations }: Plan): Uint8Array | undefined
 /** Writes the reply, or returns the follow-up plan that must run first. */
 export function write(plan: Plan, result: Uint8Array, out: Reply): Plan | null {
   const isOne = plan.command === undefined
-  if (result[0] === Outcome.undeclared) {
+  if (result[0] === ResultOutcome.undeclared) {
     plan.repeated?.(isOne ? 0 : readTransactionResult(result).failedAt)
     return { ...plan, operations: plan.operations.map(wideScript) }
   }
-  if (result[0] === Outcome.unknownScript) {
+  if (result[0] === ResultOutcome.unknownScript) {
     const brought = new Set<string>()
     const textOf = (name: Uint8Array) => {
       const key = latin1(name)
@@ -199,20 +199,20 @@ export function write(plan: Plan, result: Uint8Array, out: Reply): Plan | null {
     out.error('NOSCRIPT No matching script. Please use EVAL.')
     return null
   }
-  if (result[0] === Outcome.noTime) {
+  if (result[0] === ResultOutcome.noTime) {
     fail(plan, NO_TIME, out)
     return null
   }
-  if (result[0] === Outcome.cramped) {
+  if (result[0] === ResultOutcome.replyTooLarge) {
     return { ...plan, operations: plan.operations.map(roomyScript), room: MAX_SCRIPT_REPLY_BYTES }
   }
   const { outcome, results } = isOne
-    ? { outcome: Outcome.done, results: [readResult(result)] }
+    ? { outcome: ResultOutcome.done, results: [readResult(result)] }
     : readTransactionResult(result)
-  const next = outcome === Outcome.done ? (plan.more?.(result, results) ?? null) : null
+  const next = outcome === ResultOutcome.done ? (plan.more?.(result, results) ?? null) : null
   if (next !== null) return next
-  if (outcome === Outcome.done) replyOf(plan, results, out, result)
-  else if (outcome === Outcome.unmet && plan.unmet !== undefined) plan.unmet(out)
+  if (outcome === ResultOutcome.done) replyOf(plan, results, out, result)
+  else if (outcome === ResultOutcome.unmet && plan.unmet !== undefined) plan.unmet(out)
   else fail(plan, failed(outcome), out)
   return null
 }

@@ -1,6 +1,6 @@
 import { isOutOfMemory } from '../../consensus/errors.ts'
 import { GROUP_HEADER_BYTES, MAX_GROUP_BYTES } from '../../consensus/execution/groups.ts'
-import { type CommandResult, Outcome } from '../../store/command-results.ts'
+import { type CommandResult, ResultOutcome } from '../../store/command-results.ts'
 import { type Condition, sequenceCommand } from '../../store/commands.ts'
 import { failed } from './refusals.ts'
 import type { Reply } from './reply.ts'
@@ -123,8 +123,8 @@ export function writing(operations: readonly Uint8Array[], reply: Plan['reply'],
 export function replyOf(plan: Plan, results: readonly CommandResult[], out: Reply, result: Uint8Array = NOTHING): void {
   const { length } = out
   try {
-    const isWrong = results.length === 1 && results[0]?.outcome === Outcome.wrongType && plan.ofAnyType !== true
-    if (isWrong) out.error(failed(Outcome.wrongType))
+    const isWrong = results.length === 1 && results[0]?.outcome === ResultOutcome.wrongType && plan.ofAnyType !== true
+    if (isWrong) out.error(failed(ResultOutcome.wrongType))
     else plan.reply(out, results, result)
   } catch (error) {
     if (out.isReplicated && isOutOfMemory(error)) throw error

@@ -1,7 +1,7 @@
 import { latin1, readU16 } from '../../consensus/execution/bytes.ts'
 import { type CollectionCommand, collectionCommand, readCollectionCommand } from '../../store/collection-command.ts'
 import { shown } from '../../store/collections/work.ts'
-import { Outcome } from '../../store/command-results.ts'
+import { ResultOutcome } from '../../store/command-results.ts'
 import { ITEM_HEADER_BYTES, MAX_VALUE_BYTES } from '../../store/commands.ts'
 import { textsOf } from './reply.ts'
 
@@ -39,7 +39,7 @@ export function isPop(name: string): boolean {
  * @param result its result; the commands do not share its memory
  */
 export function inverseOf(pop: Uint8Array, result: Uint8Array): Uint8Array[] {
-  const texts = result[0] === Outcome.done ? textsOf(result.subarray(1)) : []
+  const texts = result[0] === ResultOutcome.done ? textsOf(result.subarray(1)) : []
   if (texts.length === 0) return []
   const keyEnd = ITEM_HEADER_BYTES + readU16(pop, 2)
   const { name, others, args } = readCollectionCommand(pop, keyEnd, pop.length) as CollectionCommand

@@ -4,7 +4,7 @@ import { onlyResult, ResultReader, Status } from '../../consensus/execution/resu
 import type { Logger } from '../../consensus/node/logger.ts'
 import type { GroupResponse } from '../../consensus/node/requests.ts'
 import type { Runtime, Timer } from '../../consensus/runtime.ts'
-import { Outcome } from '../../store/command-results.ts'
+import { ResultOutcome } from '../../store/command-results.ts'
 import type { StoreRequests } from '../../store/requests.ts'
 import { inverseOf } from './pops.ts'
 
@@ -105,7 +105,7 @@ export class PutBacks {
       const { status, result } = results
       if (status === Status.refused) return false
       if (status === Status.expired) expired.push(command)
-      else if (result.length > 0 && (result[0] !== Outcome.done || latin1(result, 1, 2) === '-')) failed++
+      else if (result.length > 0 && (result[0] !== ResultOutcome.done || latin1(result, 1, 2) === '-')) failed++
     }
     this.#batch = null
     this.#warn(failed, 'the key holds another type now')

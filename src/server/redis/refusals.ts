@@ -1,7 +1,7 @@
 import { type EpaxosError, ErrorCode } from '../../consensus/errors.ts'
 import { errorOf, type Status } from '../../consensus/execution/results.ts'
 import type { GroupResponse } from '../../consensus/node/requests.ts'
-import { failureOf, Outcome } from '../../store/command-results.ts'
+import { failureOf, ResultOutcome } from '../../store/command-results.ts'
 
 /** The RESP error prefixes that Redis clients act on; all other codes use `ERR`. */
 const WORDS: { readonly [code in ErrorCode]?: string } = {
@@ -42,8 +42,8 @@ function unknown(message: string): string {
 
 /** The RESP error for a command that failed in the store. */
 export function failed(outcome: Outcome): string {
-  if (outcome === Outcome.notCounter) return 'ERR value is not an integer or out of range'
-  if (outcome === Outcome.wrongType) return 'WRONGTYPE Operation against a key holding the wrong kind of value'
-  if (outcome === Outcome.overflow) return 'ERR increment or decrement would overflow'
+  if (outcome === ResultOutcome.notCounter) return 'ERR value is not an integer or out of range'
+  if (outcome === ResultOutcome.wrongType) return 'WRONGTYPE Operation against a key holding the wrong kind of value'
+  if (outcome === ResultOutcome.overflow) return 'ERR increment or decrement would overflow'
   return `ERR ${failureOf(outcome)?.message ?? 'no such key'}`
 }

@@ -1,6 +1,6 @@
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
 import { type CollectionCommand, readCollectionCommand } from '../collection-command.ts'
-import { type Item, MAX_TRANSACTION_RESULT_BYTES, Outcome, tell } from '../command-results.ts'
+import { type Item, MAX_TRANSACTION_RESULT_BYTES, ResultOutcome, tell } from '../command-results.ts'
 import type { Table } from '../table.ts'
 import { Answer, TooMuch } from './answer.ts'
 import { FIELD_LIFETIMES } from './field-lifetimes.ts'
@@ -108,7 +108,7 @@ export function applyCollection(table: Table, item: Item, result: ResultBuffer):
   const { bytes, keyStart, keyEnd, end } = item
   const command = readCollectionCommand(bytes, keyEnd, end)
   const operation = operationOf(command)
-  if (command === null || operation === undefined) return tell(Outcome.invalid, result)
+  if (command === null || operation === undefined) return tell(ResultOutcome.invalid, result)
   scratch.clear()
   const keys = [bytes.subarray(keyStart, keyEnd), ...command.others]
   const pages = table.annex as Pages
@@ -121,10 +121,10 @@ export function applyCollection(table: Table, item: Item, result: ResultBuffer):
     // The command may read the time after its first change.
     table.attempt(() => run(operation, work, command.version))
   } else run(operation, work, command.version)
-  if (work.lacksTime) return tell(Outcome.noTime, result)
-  result.u8(Outcome.done)
+  if (work.lacksTime) return tell(ResultOutcome.noTime, result)
+  result.u8(ResultOutcome.done)
   result.bytes(answer.written)
-  return Outcome.done
+  return ResultOutcome.done
 }
 
 /** Returns whether it was done; otherwise the answer says why not. */

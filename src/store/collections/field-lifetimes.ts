@@ -17,7 +17,7 @@ export const MAX_REMOVED = 2000
 export const PASSED = -1
 
 /** The TTL that a command gives to fields. */
-export interface Ttl {
+export interface FieldTtl {
   /** The time since 1970 if `isTime`, and otherwise a duration. */
   readonly ms: number
   readonly isTime: boolean
@@ -146,7 +146,7 @@ export function removeField(hash: Collection, key: Uint8Array): boolean {
  * The expiry time that a TTL gives to a field, or {@link PASSED}. As for keys (../lifetimes.ts), a duration counts from
  * the latest command that gave the field a TTL, so a delayed command does not undo a later renewal.
  */
-export function deadlineOf(work: Work, hash: Collection, key: Uint8Array, { ms, isTime }: Ttl): number {
+export function deadlineOf(work: Work, hash: Collection, key: Uint8Array, { ms, isTime }: FieldTtl): number {
   const nowMs = isTime ? work.nowMs : Math.max(work.nowMs, stampOf(hash, key))
   const deadlineMs = isTime ? ms : nowMs + ms
   // The field must not count as one of those that have expired already.
@@ -208,14 +208,14 @@ interface FieldOptions {
   /** Empty if there is none. */
   readonly condition: string
   /** Null if the command sets none. */
-  readonly ttl: Ttl | null
+  readonly ttl: FieldTtl | null
   /** The command has `PERSIST` or `KEEPTTL`. */
   readonly stays: boolean
 }
 
 /** The options of `HGETEX` and `HSETEX`, in any order, with `FIELDS` among them. */
 export function fieldOptions(work: Work, conditions: readonly string[], stay: 'PERSIST' | 'KEEPTTL'): FieldOptions {
-  let ttl: Ttl | null = null
+  let ttl: FieldTtl | null = null
   let stays = false
   const lifetime = (word: string, at: number): number => {
     if (word !== stay && !/^(EX|PX)(AT)?$/.test(word)) return 0
@@ -308,7 +308,7 @@ function tell(work: Work, shown: (deadlineMs: number, stampMs: number) => number
 }
 
 /** Reads the TTL in an argument. */
-function ttlAt(work: Work, at: number, unitMs: number, isTime: boolean): Ttl {
+function ttlAt(work: Work, at: number, unitMs: number, isTime: boolean): FieldTtl {
   const given = work.number(at)
   if (given < 0) throw new Refused('ERR invalid expire time, must be >= 0')
   if (given * unitMs > 2 ** 46) throw new Refused(`ERR invalid expire time in '${work.name}' command`)

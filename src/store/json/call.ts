@@ -33,13 +33,13 @@ const decoder = new TextDecoder()
 const strictDecoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 
 /** Builds a call. Throws an `EpaxosError` with code `bad_command` if the arguments cannot be represented as JSON. */
-export function jsonCall<Answer>(name: string, args: readonly unknown[]): Call<Answer> {
+export function jsonCall<Result>(name: string, args: readonly unknown[]): Call<Result> {
   // Trailing undefined arguments count as omitted.
   const given = args.slice(0, args.findLastIndex((arg) => arg !== undefined) + 1)
   const text = encoder.encode(`[${JSON.stringify(name)},${jsonText(given, `${name}: arguments`)}]`)
   const command = new Uint8Array(TEXT_AT + text.length)
   command.set(text, TEXT_AT)
-  return { command, parse: readAnswer<Answer> }
+  return { command, parse: parseResult<Result> }
 }
 
 /** Parses the name and the arguments of a command. Throws an `EpaxosError` with code `bad_command`. */
@@ -63,13 +63,13 @@ export function writeTime(bytes: Uint8Array, start: number, timeMs: number): voi
 }
 
 /** @param text the returned value as JSON; empty for undefined */
-export function writeAnswer(text: Uint8Array, reads: boolean, result: ResultBuffer): void {
+export function writeSuccess(text: Uint8Array, reads: boolean, result: ResultBuffer): void {
   result.u8(reads ? READ : DONE)
   result.bytes(text)
 }
 
 /** @param cause the value that a function threw */
-export function writeReason(cause: unknown, result: ResultBuffer): void {
+export function writeFailure(cause: unknown, result: ResultBuffer): void {
   const bytes = new Uint8Array(REASON_BYTES)
   const code = cause instanceof EpaxosError ? CODES.indexOf(cause.code as (typeof CODES)[number]) : 0
   bytes[0] = Math.max(1, code)
@@ -91,14 +91,14 @@ function messageOf(cause: unknown): string {
 }
 
 /** Whether the result belongs to a read-only command. If so, the next call of that command can bypass the log. */
-export function isOfRead(result: Uint8Array): boolean {
+export function isReadResult(result: Uint8Array): boolean {
   return result[0] === READ
 }
 
 /** Parses a result. Throws a `CommandError` if the function failed. */
-function readAnswer<Answer>(result: Uint8Array): Answer {
+function parseResult<Result>(result: Uint8Array): Result {
   const code = CODES[result[0] as number] ?? null
-  if (code === null) return (result.length === 1 ? undefined : JSON.parse(decoder.decode(result.subarray(1)))) as Answer
+  if (code === null) return (result.length === 1 ? undefined : JSON.parse(decoder.decode(result.subarray(1)))) as Result
   const end = result.indexOf(0, REASON_AT)
   const why = decoder.decode(result.subarray(REASON_AT, end < 0 ? result.length : end))
   throw new CommandError(code, 'refused', why)

@@ -13,12 +13,12 @@ import type { ClusterVersion } from '../../consensus/protocol/cluster-version.ts
 import { KeyQueries } from '../key-queries.ts'
 import { Table } from '../table.ts'
 import { readTable, writeTable } from '../table-snapshot.ts'
-import { readCall, timeOf, writeAnswer, writeReason, writeTime } from './call.ts'
+import { readCall, timeOf, writeFailure, writeSuccess, writeTime } from './call.ts'
 import { checkCommands } from './check.ts'
 import { imitatesLackOfMemory } from './imitation.ts'
-import { type Ending, keysOf, runCommand } from './run.ts'
+import { type CallEffects, keysOf, runCommand } from './run.ts'
 import { assertJson } from './text.ts'
-import type { JsonCommands, JsonRead, JsonUpdate } from './types.ts'
+import type { JsonCommands, JsonRead, JsonWrite } from './types.ts'
 
 /** A function call costs about as much as copying this many bytes, and JSON processing `JSON_WORK` times a copy. */
 const FUNCTION_WORK = 16 << 10
@@ -48,7 +48,7 @@ export class JsonMachine<Commands extends JsonCommands = JsonCommands> implement
   readonly commands: Commands
   readonly version: number
   readonly names: Readonly<Record<string, number>>
-  readonly #byName: ReadonlyMap<string, JsonUpdate | JsonRead>
+  readonly #byName: ReadonlyMap<string, JsonWrite | JsonRead>
   readonly #table = new Table()
   readonly queries = new KeyQueries(this.#table)
   /** The state machine version that the cluster uses. */
@@ -120,7 +120,7 @@ export class JsonMachine<Commands extends JsonCommands = JsonCommands> implement
       throw new EpaxosError(ErrorCode.outdated, why)
     }
     let work = end - start
-    const run = (given: unknown[]): Ending => {
+    const run = (given: unknown[]): CallEffects => {
       const keys = keysOf(command, given)
       const values = keys.map((key) => this.#textOf(key))
       for (const text of values) work += text?.length ?? 0
@@ -128,20 +128,20 @@ export class JsonMachine<Commands extends JsonCommands = JsonCommands> implement
       const copies = readCall(bytes, start, end).args
       return runCommand(command, keys, values, copies, timeOf(bytes, start))
     }
-    let ending: Ending | null = null
+    let effects: CallEffects | null = null
     try {
-      ending = run(args)
+      effects = run(args)
     } catch (error) {
       // Other replicas may have enough memory, so a real lack of it must not become a result.
       if (isOutOfMemory(error) && !imitatesLackOfMemory(() => run(readCall(bytes, start, end).args))) throw error
-      writeReason(error, result)
+      writeFailure(error, result)
     }
-    for (const [key, value] of ending?.changes ?? []) {
+    for (const [key, value] of effects?.changes ?? []) {
       if (value === null) table.remove(key, 0, key.length)
       else table.put(key, 0, key.length, value, 0, value.length)
       work += value?.length ?? 0
     }
-    if (ending !== null) writeAnswer(ending.result, 'read' in command, result)
+    if (effects !== null) writeSuccess(effects.result, 'read' in command, result)
     result.addWork(FUNCTION_WORK + JSON_WORK * work)
   }
 

@@ -3,7 +3,7 @@ import { assertNames } from '../../consensus/execution/arguments.ts'
 import { NOTHING } from '../../consensus/execution/result-buffer.ts'
 import { MAX_KEY_BYTES, MAX_VALUE_BYTES } from '../commands.ts'
 import { isPromise, jsonText } from './text.ts'
-import type { JsonRead, JsonUpdate } from './types.ts'
+import type { JsonRead, JsonWrite } from './types.ts'
 
 const MAX_KEYS = 1024
 
@@ -12,7 +12,7 @@ const encoder = new TextEncoder()
 /** A function's change to a key: the new value as JSON text, or null for a deletion. */
 export type Change = readonly [key: Uint8Array, value: Uint8Array | null]
 
-export interface Ending {
+export interface CallEffects {
   /** The returned value as JSON text; empty for undefined. */
   readonly result: Uint8Array
   readonly changes: readonly Change[]
@@ -39,7 +39,7 @@ export function agreedTime(): number {
  * Returns the keys of a call. Throws an `EpaxosError` with code `bad_command` or `too_large` if they are invalid, and
  * propagates errors of the `keys` function.
  */
-export function keysOf({ keys }: JsonUpdate | JsonRead, args: readonly unknown[]): Uint8Array[] {
+export function keysOf({ keys }: JsonWrite | JsonRead, args: readonly unknown[]): Uint8Array[] {
   const named: unknown = keys(...args)
   if (isPromise(named) || !Array.isArray(named)) throw bad(`keys returns an array of texts, not ${typeof named}`)
   if (named.length > MAX_KEYS) throw new EpaxosError(ErrorCode.tooLarge, `a call has at most ${MAX_KEYS} keys`)
@@ -65,12 +65,12 @@ export function keysOf({ keys }: JsonUpdate | JsonRead, args: readonly unknown[]
  * @param atMs the agreed time, or 0 if it is unknown
  */
 export function runCommand(
-  command: JsonUpdate | JsonRead,
+  command: JsonWrite | JsonRead,
   keys: readonly Uint8Array[],
   values: readonly (string | undefined)[],
   args: readonly unknown[],
   atMs: number,
-): Ending {
+): CallEffects {
   const copies = values.map((text) => (text === undefined ? undefined : JSON.parse(text)))
   let returned: unknown
   timeMs = atMs

@@ -14,7 +14,7 @@ interface JsonCommandBase {
 }
 
 /** A command that may change its keys. */
-export interface JsonUpdate extends JsonCommandBase {
+export interface JsonWrite extends JsonCommandBase {
   /**
    * @param values the values of the keys, in order; undefined for an absent key
    * @returns `values`: the new values in the same order, where undefined deletes the key; omit it to change nothing.
@@ -29,7 +29,7 @@ export interface JsonRead extends JsonCommandBase {
 }
 
 /** The commands of a machine, by name. */
-export type JsonCommands = Readonly<Record<string, JsonUpdate | JsonRead>>
+export type JsonCommands = Readonly<Record<string, JsonWrite | JsonRead>>
 
 /** A machine, or its type in a client. */
 interface HasCommands<Commands extends JsonCommands> {
@@ -46,7 +46,7 @@ type FunctionOf<Command> = Command extends { readonly run: infer Run }
     ? Read
     : never
 
-type Behind<Run> = Run extends (values: Any, ...args: infer Args) => unknown ? Args : never
+type ArgumentsAfterValues<Run> = Run extends (values: Any, ...args: infer Args) => unknown ? Args : never
 
 type KeyArguments<Command> = Command extends { readonly keys: (...args: infer Args) => unknown } ? Args : never
 
@@ -62,16 +62,16 @@ type Longer<A extends unknown[], B extends unknown[]> = number extends A['length
       : B
 
 export type JsonArguments<Machine, Name extends JsonName<Machine>> = Longer<
-  Behind<FunctionOf<CommandsOf<Machine>[Name]>>,
+  ArgumentsAfterValues<FunctionOf<CommandsOf<Machine>[Name]>>,
   KeyArguments<CommandsOf<Machine>[Name]>
 >
 
-export type JsonAnswer<Machine, Name extends JsonName<Machine>> = Answer<CommandsOf<Machine>[Name]>
+export type JsonResult<Machine, Name extends JsonName<Machine>> = ResultOf<CommandsOf<Machine>[Name]>
 
-type Answer<Command> = Command extends { readonly read: (...args: Any[]) => infer Returned }
+type ResultOf<Command> = Command extends { readonly read: (...args: Any[]) => infer Returned }
   ? Returned
   : Command extends { readonly run: (...args: Any[]) => infer Returned }
-    ? AnswerIn<Returned>
+    ? ResultIn<Returned>
     : never
 
-type AnswerIn<Returned> = Returned extends { readonly result?: infer Given } ? Given : undefined
+type ResultIn<Returned> = Returned extends { readonly result?: infer Given } ? Given : undefined

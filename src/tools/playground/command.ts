@@ -3,7 +3,7 @@ import { encodeGroup, prepareGroup } from '../../consensus/execution/groups.ts'
 import { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
 import { onlyResult } from '../../consensus/execution/results.ts'
 import type { Batch } from '../../consensus/protocol/messages.ts'
-import { Outcome, readResult } from '../../store/command-results.ts'
+import { ResultOutcome, readResult } from '../../store/command-results.ts'
 import { getCommand, incrementCommand, putCommand } from '../../store/commands.ts'
 import type { KeyValueMachine } from '../../store/key-value.ts'
 
@@ -49,8 +49,8 @@ function bytesOf(command: Command): Uint8Array {
 /** What the client reads in the results of its batch. */
 export function answerOf(results: Uint8Array): string {
   const { outcome, value } = readResult(onlyResult(results))
-  if (outcome === Outcome.absent) return 'no such key'
-  if (outcome === Outcome.notCounter) return 'not a number'
+  if (outcome === ResultOutcome.absent) return 'no such key'
+  if (outcome === ResultOutcome.notCounter) return 'not a number'
   return value.length === 0 ? 'done' : new TextDecoder().decode(value)
 }
 
@@ -61,5 +61,5 @@ export function valueIn(machine: KeyValueMachine, key: string): string | null {
   result.begin()
   machine.apply(command, 0, command.length, result)
   const { outcome, value } = readResult(result.copy())
-  return outcome === Outcome.done ? new TextDecoder().decode(value) : null
+  return outcome === ResultOutcome.done ? new TextDecoder().decode(value) : null
 }

@@ -68,7 +68,7 @@ class Commands {
   readonly #key = () => this.#random.pick(KEYS)
   readonly #value = () => this.#random.pick(VALUES)
 
-  #lifetime(): strings.Lifetime {
+  #lifetime(): strings.Ttl {
     const ms = 1 + this.#random.below(300)
     return this.#random.chance(0.5) ? { inMs: ms } : { atMs: this.nowMs + ms - 20 }
   }

@@ -5,7 +5,7 @@ import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
 import { onlyResult } from '../../../src/consensus/execution/results.ts'
 import { Expiries, NO_DEADLINES } from '../../../src/consensus/node/clients/expiries.ts'
 import type { Consistency, Respond } from '../../../src/consensus/node/requests.ts'
-import { Outcome, readResult } from '../../../src/store/command-results.ts'
+import { ResultOutcome, readResult } from '../../../src/store/command-results.ts'
 import { getCommand, incrementCommand, putCommand } from '../../../src/store/commands.ts'
 import { existsCommand, setCommand } from '../../../src/store/string-commands.ts'
 import { WALL_MS } from '../../simulator/process.ts'
@@ -39,7 +39,7 @@ async function ask(
       if (answer.outcome !== 'done') said = answer.code
       else {
         const { outcome, value } = readResult(onlyResult(answer.results))
-        said = `${Object.keys(Outcome)[outcome]} ${Buffer.from(value)}`.trim()
+        said = `${Object.keys(ResultOutcome)[outcome]} ${Buffer.from(value)}`.trim()
       }
     }),
   )
@@ -198,7 +198,7 @@ test('a lock that expires never has two holders while the clock of a replica jum
         return
       }
       knowing.add(replica)
-      if (readResult(onlyResult(answer.results)).outcome === Outcome.done) {
+      if (readResult(onlyResult(answer.results)).outcome === ResultOutcome.done) {
         holders.push({ sentMs, answeredMs: time.now })
       }
     })

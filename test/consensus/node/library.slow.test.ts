@@ -11,7 +11,7 @@ import { SILENT } from '../../../src/consensus/node/logger.ts'
 import type { Status } from '../../../src/consensus/node/requests.ts'
 import { getCommand, putCommand, readResult } from '../../../src/index.ts'
 import { serveClients } from '../../../src/server/http/server.ts'
-import { Outcome } from '../../../src/store/command-results.ts'
+import { ResultOutcome } from '../../../src/store/command-results.ts'
 import { KeyValueMachine } from '../../../src/store/key-value.ts'
 import { PrintingMachine } from '../../../src/store/printing.ts'
 import { Replica } from '../../../src/store/replica.ts'
@@ -42,7 +42,7 @@ test('a command that is proposed right after the start is done', async () => {
   const open = (id: number) => Replica.open({ id, peers, durability: 'memory', machine: new KeyValueMachine() })
   const replicas = await Promise.all([0, 1, 2].map(open))
   const results = await Promise.all(replicas.map((replica) => replica.propose(putCommand('greeting', 'hello'))))
-  for (const result of results) assert.is(readResult(result).outcome, Outcome.done)
+  for (const result of results) assert.is(readResult(result).outcome, ResultOutcome.done)
   await Promise.all(replicas.map((replica) => replica.close()))
 })
 
@@ -62,7 +62,7 @@ test('a command is the one that it was when it was proposed', async () => {
   const proposed = replica.propose(command)
   command.set(putCommand('b', '2'))
   await proposed
-  assert.is(readResult(replica.readStale(getCommand('a'))).outcome, Outcome.done)
+  assert.is(readResult(replica.readStale(getCommand('a'))).outcome, ResultOutcome.done)
   await replica.close()
 })
 

@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { VirtualCluster } from '../../../bench/virtual-cluster.ts'
 import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
 import { onlyResult } from '../../../src/consensus/execution/results.ts'
-import { Outcome, readResult } from '../../../src/store/command-results.ts'
+import { ResultOutcome, readResult } from '../../../src/store/command-results.ts'
 import { setCommand } from '../../../src/store/string-commands.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { volume } from '../../support/volumes.ts'
@@ -86,7 +86,8 @@ class Campaign {
     const command = setCommand(lock, String(client), { onlyIf: 'absent', ttl: { inMs } })
     replica.submit(encodeGroup([command]), (answer) => {
       if (answer.outcome !== 'done') this.refused++
-      else if (readResult(onlyResult(answer.results)).outcome === Outcome.done) this.#took(client, lock, sentMs + inMs)
+      else if (readResult(onlyResult(answer.results)).outcome === ResultOutcome.done)
+        this.#took(client, lock, sentMs + inMs)
       time.after(0, end)
     })
   }

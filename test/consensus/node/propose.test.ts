@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { connect } from '../../../src/client/index.ts'
 import { CONSISTENCIES } from '../../../src/consensus/codec/client-messages.ts'
 import type { CommandError } from '../../../src/consensus/errors.ts'
-import { Outcome, readResult } from '../../../src/store/command-results.ts'
+import { ResultOutcome, readResult } from '../../../src/store/command-results.ts'
 import { getCommand, incrementCommand, putCommand } from '../../../src/store/commands.ts'
 import { faultyReads } from '../../support/faulty-reads.ts'
 import { Replicas } from '../../support/replicas.ts'
@@ -24,7 +24,7 @@ test('a request number too far beyond the acknowledged one is not done, and unkn
   const session = { session: 'far', first: 2 ** 20 + 1, acknowledged: 0 }
   const refusal = await replica.propose(putCommand('far', 'x'), session).catch((error) => error)
   assert.is(codeAndOutcome(refusal), 'busy unknown')
-  assert.is(readResult(await replica.propose(getCommand('far'))).outcome, Outcome.absent)
+  assert.is(readResult(await replica.propose(getCommand('far'))).outcome, ResultOutcome.absent)
 })
 
 test('a request is done once, and unknown when it comes again after it was acknowledged', async () => {

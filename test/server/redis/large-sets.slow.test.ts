@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { ResultBuffer } from '../../../src/consensus/execution/result-buffer.ts'
 import { collectionCommand } from '../../../src/store/collection-command.ts'
-import { Outcome, readTransactionResult } from '../../../src/store/command-results.ts'
+import { ResultOutcome, readTransactionResult } from '../../../src/store/command-results.ts'
 import { sequenceCommand } from '../../../src/store/commands.ts'
 import { apply } from '../../support/apply.ts'
 import { Random } from '../../support/random.ts'
@@ -123,7 +123,7 @@ test('a walk over a collection counts as work: a turn ends after it, and a trans
   assert.ok(result.work >= 1_000_000, `${result.work}`)
   const outcomeOf = (count: number) =>
     readTransactionResult(apply(alone.store, sequenceCommand(Array(count).fill(search)))).outcome
-  assert.equal([outcomeOf(50), outcomeOf(100)], [Outcome.done, Outcome.tooLarge])
+  assert.equal([outcomeOf(50), outcomeOf(100)], [ResultOutcome.done, ResultOutcome.tooLarge])
 })
 
 test.run()

@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { FootprintBuilder } from '../../../src/consensus/engine/footprint.ts'
 import { RedisScripts } from '../../../src/server/redis/script-runner.ts'
 import { KeyValueStore } from '../../../src/server/redis/store.ts'
-import { Outcome } from '../../../src/store/command-results.ts'
+import { ResultOutcome } from '../../../src/store/command-results.ts'
 import { deleteCommand, ITEM_HEADER_BYTES, putCommand } from '../../../src/store/commands.ts'
 import { Role, Roles } from '../../../src/store/roles.ts'
 import {
@@ -43,8 +43,8 @@ function run(store: KeyValueStore, text: string, given: Given = {}): string {
   const sent = isWide ? wideScript(command) : command
   store.stamp(sent, 0, sent.length, () => nowMs)
   const result = Buffer.from(apply(store, sent))
-  if (result[0] === Outcome.undeclared) return 'undeclared'
-  if (result[0] === Outcome.noTime) return 'no time'
+  if (result[0] === ResultOutcome.undeclared) return 'undeclared'
+  if (result[0] === ResultOutcome.noTime) return 'no time'
   const reply = result.toString('latin1', 1).replaceAll('\r\n', ' ').trim()
   return reply.replace(/ script: .*\.$/, '')
 }

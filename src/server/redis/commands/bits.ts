@@ -1,4 +1,4 @@
-import { Outcome } from '../../../store/command-results.ts'
+import { ResultOutcome } from '../../../store/command-results.ts'
 import { getCommand, MAX_VALUE_BYTES } from '../../../store/commands.ts'
 import { setBitCommand } from '../../../store/string-commands.ts'
 import type { Call, CommandGroup } from '../call.ts'
@@ -42,7 +42,9 @@ function bitAt(value: Uint8Array, at: number): number {
 function getBit(call: Call): Plan {
   const offset = call.number(2, 0, MAX_OFFSET, NO_OFFSET)
   return reading([getCommand(call.key(1))], MAX_VALUE_BYTES, (out, [result]) => {
-    out.integer(result?.outcome === Outcome.done && offset < 8 * result.value.length ? bitAt(result.value, offset) : 0)
+    out.integer(
+      result?.outcome === ResultOutcome.done && offset < 8 * result.value.length ? bitAt(result.value, offset) : 0,
+    )
   })
 }
 
@@ -68,7 +70,7 @@ function bitCount(call: Call): Plan {
   if (call.count === 3) throw new Refusal(SYNTAX)
   const range = rangeOf(call, 2)
   return reading([getCommand(call.key(1))], MAX_VALUE_BYTES, (out, [result]) => {
-    const value = result?.outcome === Outcome.done ? result.value : new Uint8Array(0)
+    const value = result?.outcome === ResultOutcome.done ? result.value : new Uint8Array(0)
     const [first, last] = range(value.length)
     let count = 0
     for (let at = first; at <= last; ) {
@@ -86,7 +88,7 @@ function bitPos(call: Call): Plan {
   const range = rangeOf(call, 3)
   const hasEnd = call.count > 4
   return reading([getCommand(call.key(1))], MAX_VALUE_BYTES, (out, [result]) => {
-    if (result?.outcome !== Outcome.done) return out.integer(bit === 1 ? -1 : 0)
+    if (result?.outcome !== ResultOutcome.done) return out.integer(bit === 1 ? -1 : 0)
     const { value } = result
     const [first, last] = range(value.length)
     const skipped = bit === 1 ? 0 : 0xff

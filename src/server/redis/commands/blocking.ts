@@ -1,7 +1,7 @@
 import { latin1 } from '../../../consensus/execution/bytes.ts'
 import type { Timer } from '../../../consensus/runtime.ts'
 import { collectionCommand } from '../../../store/collection-command.ts'
-import { type CommandResult, Outcome } from '../../../store/command-results.ts'
+import { type CommandResult, ResultOutcome } from '../../../store/command-results.ts'
 import type { Call, Command, CommandGroup } from '../call.ts'
 import { checkKeys } from '../permission.ts'
 import { answer, type Plan, Refusal, refused, SYNTAX } from '../plan.ts'
@@ -129,7 +129,7 @@ function blockingRead(command: Command, call: Call): Plan | null {
   // Resolve `$` to the current last entry.
   const last = collectionCommand('xlast', keys, [], 2)
   const more = (_: Uint8Array, [result]: readonly CommandResult[]) => {
-    const ids = result?.outcome === Outcome.done ? textsOf(result.value) : []
+    const ids = result?.outcome === ResultOutcome.done ? textsOf(result.value) : []
     if (ids.length < places.length) return null
     const args = [...call.args]
     for (const [i, place] of places.entries()) if (isOpen(place)) args[place + places.length] = ids[i] as Buffer
@@ -208,7 +208,7 @@ class Wait implements Waiter {
           this.#call.port.putBacks.add(this.#attempt.operations[0] as Uint8Array, bytes)
           return this.#ending
         }
-        const head = result?.outcome === Outcome.done ? headOf(result.value) : ''
+        const head = result?.outcome === ResultOutcome.done ? headOf(result.value) : ''
         const isRefused = this.#hasWaited && this.type === 'stream' && head.startsWith('-')
         // `XREAD` keeps waiting for a stream, even if the key holds another type in the meantime.
         const isEmpty = /^(\*-1|\$-1|_)/.test(head) || (isRefused && this.#attempt.reads)

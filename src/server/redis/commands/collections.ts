@@ -1,6 +1,6 @@
 import { collectionCommand } from '../../../store/collection-command.ts'
 import { MAX_TAKEN_BYTES, takesSeveral } from '../../../store/collections/apply.ts'
-import { type CommandResult, Outcome } from '../../../store/command-results.ts'
+import { type CommandResult, ResultOutcome } from '../../../store/command-results.ts'
 import { MAX_KEY_BYTES, MAX_VALUE_BYTES } from '../../../store/commands.ts'
 import type { Call, Command, CommandGroup } from '../call.ts'
 import type { Args } from '../parser.ts'
@@ -379,6 +379,6 @@ function without(args: Args, places: ReadonlySet<number>): Args {
 
 /** Writes a result that the store has already encoded as RESP. */
 export function writeAnswer(out: Reply, [result]: readonly CommandResult[]): void {
-  if (result?.outcome === Outcome.done) out.written(result.value)
-  else out.error(failed(result?.outcome ?? Outcome.invalid))
+  if (result?.outcome === ResultOutcome.done) out.written(result.value)
+  else out.error(failed(result?.outcome ?? ResultOutcome.invalid))
 }

@@ -1,4 +1,4 @@
-import { type CommandResult, Outcome } from '../../../store/command-results.ts'
+import { type CommandResult, ResultOutcome } from '../../../store/command-results.ts'
 import { deleteCommand } from '../../../store/commands.ts'
 import { databasePrefix, shownKey } from '../../../store/databases.ts'
 import { readScan } from '../../../store/queries.ts'
@@ -10,7 +10,7 @@ import { MAX_KEYS, query, step } from './walks.ts'
 
 const TOO_MANY = 'ERR too many keys to flush one database atomically: use FLUSHDB outside MULTI'
 
-const isDone = ({ outcome }: CommandResult) => outcome === Outcome.done
+const isDone = ({ outcome }: CommandResult) => outcome === ResultOutcome.done
 const ok = (out: Reply) => out.ok()
 
 export function flushAll(call: Call): Plan {

@@ -1,5 +1,5 @@
 import { collectionCommand } from '../../../store/collection-command.ts'
-import { type CommandResult, Outcome, readLook } from '../../../store/command-results.ts'
+import { type CommandResult, ResultOutcome, readLook } from '../../../store/command-results.ts'
 import { deleteCommand, lookCommand } from '../../../store/commands.ts'
 import { DATABASES, storedKey } from '../../../store/databases.ts'
 import { copyCommand, existsCommand, expireCommand, renameCommand } from '../../../store/string-commands.ts'
@@ -49,7 +49,7 @@ export const KEYS: CommandGroup = {
   ],
 }
 
-const isDone = (result: CommandResult | undefined) => result?.outcome === Outcome.done
+const isDone = (result: CommandResult | undefined) => result?.outcome === ResultOutcome.done
 
 /** Replies with the number of operations that succeeded. */
 const doneCount: Plan['reply'] = (out, results) => out.integer(results.filter(isDone).length)
@@ -152,7 +152,7 @@ function rename(call: Call): Plan {
 
 function renameNx(call: Call): Plan {
   return writing([renameCommand(call.key(1), call.key(2), true)], (out, [result]) => {
-    if (result?.outcome === Outcome.absent) out.error('ERR no such key')
+    if (result?.outcome === ResultOutcome.absent) out.error('ERR no such key')
     else out.integer(isDone(result) ? 1 : 0)
   })
 }

@@ -1,4 +1,4 @@
-import type { Lifetime } from '../../../store/string-commands.ts'
+import type { Ttl } from '../../../store/string-commands.ts'
 import type { Call } from '../call.ts'
 import { Refusal } from '../plan.ts'
 
@@ -12,7 +12,7 @@ export function isLifetime(option: string): option is keyof typeof UNITS {
 }
 
 /** Parses the argument of such an option, which must be positive. */
-export function lifetimeOf(call: Call, option: keyof typeof UNITS, at: number): Lifetime {
+export function lifetimeOf(call: Call, option: keyof typeof UNITS, at: number): Ttl {
   const value = call.integer(at)
   if (value <= 0n) throw invalid(call)
   return lifetime(call, value * UNITS[option], option.endsWith('AT'))
@@ -22,7 +22,7 @@ export function lifetimeOf(call: Call, option: keyof typeof UNITS, at: number): 
  * Checks the range as Redis does: an expiry time has 63 bits.
  * @param isTime `ms` is a Unix time, not a duration
  */
-export function lifetime(call: Call, ms: bigint, isTime: boolean): Lifetime {
+export function lifetime(call: Call, ms: bigint, isTime: boolean): Ttl {
   const atMs = isTime ? ms : ms + BigInt(call.nowMs)
   if (atMs > MOST || ms < -MOST) throw invalid(call)
   return isTime ? { atMs: Number(ms) } : { inMs: Number(ms) }

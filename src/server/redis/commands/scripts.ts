@@ -1,4 +1,4 @@
-import { Outcome } from '../../../store/command-results.ts'
+import { ResultOutcome } from '../../../store/command-results.ts'
 import { Role } from '../../../store/roles.ts'
 import { scriptCommand, TextForm, wideScript } from '../../../store/script-command.ts'
 import type { Call, CommandGroup } from '../call.ts'
@@ -81,7 +81,7 @@ function evaluate(call: Call, find: (call: Call) => KnownScript, isReadOnly = fa
       script.isWide = true
     },
     reply(out, [result]) {
-      if (result?.outcome !== Outcome.done) return out.error(failed(result?.outcome ?? Outcome.invalid))
+      if (result?.outcome !== ResultOutcome.done) return out.error(failed(result?.outcome ?? ResultOutcome.invalid))
       script.learn(result.value.length)
       const send = ({ kind, channel, message }: Message) => void call.port.publish(kind, channel, message)
       out.written(takeMessages(result.value, send))

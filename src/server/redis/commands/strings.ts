@@ -1,14 +1,14 @@
-import { type CommandResult, Outcome, oldValue, readLook } from '../../../store/command-results.ts'
+import { type CommandResult, oldValue, ResultOutcome, readLook } from '../../../store/command-results.ts'
 import { getCommand, incrementCommand, lookCommand, MAX_VALUE_BYTES, putCommand } from '../../../store/commands.ts'
 import {
   appendCommand,
   getAndDeleteCommand,
   getAndExpireCommand,
   incrementFloatCommand,
-  type Lifetime,
   type SetOptions,
   setCommand,
   setRangeCommand,
+  type Ttl,
 } from '../../../store/string-commands.ts'
 import type { Call, CommandGroup } from '../call.ts'
 import { type Plan, Refusal, reading, SYNTAX, writing } from '../plan.ts'
@@ -69,7 +69,7 @@ function get(call: Call): Plan {
 const valueOrNothing: Plan['reply'] = (out, [result]) => writeValue(out, result)
 
 function writeValue(out: Reply, result: CommandResult | undefined): void {
-  if (result?.outcome === Outcome.done) out.bytes(result.value)
+  if (result?.outcome === ResultOutcome.done) out.bytes(result.value)
   else out.nothing()
 }
 
@@ -90,7 +90,7 @@ function set(call: Call): Plan {
 }
 
 const okOrNothing: Plan['reply'] = (out, [result]) => {
-  if (result?.outcome === Outcome.done) out.ok()
+  if (result?.outcome === ResultOutcome.done) out.ok()
   else out.nothing()
 }
 
@@ -102,7 +102,7 @@ const old: Plan['reply'] = (out, [result]) => {
 
 function setNx(call: Call): Plan {
   const operations = [setCommand(call.key(1), call.bytes(2), { onlyIf: 'absent' })]
-  return writing(operations, (out, [result]) => out.integer(result?.outcome === Outcome.done ? 1 : 0))
+  return writing(operations, (out, [result]) => out.integer(result?.outcome === ResultOutcome.done ? 1 : 0))
 }
 
 function setEx(call: Call, unit: bigint): Plan {
@@ -121,7 +121,7 @@ function getDel(call: Call): Plan {
 function getEx(call: Call): Plan {
   if (call.count === 2) return get(call)
   const option = call.word(2)
-  let ttl: Lifetime | 'persist' = 'persist'
+  let ttl: Ttl | 'persist' = 'persist'
   if (isLifetime(option) && call.count === 4) ttl = lifetimeOf(call, option, 3)
   else if (option !== 'PERSIST' || call.count !== 3) throw new Refusal(SYNTAX)
   return writing([getAndExpireCommand(call.key(1), ttl)], valueOrNothing, MAX_VALUE_BYTES)
@@ -164,7 +164,7 @@ function append(call: Call): Plan {
 function strLen(call: Call): Plan {
   return reading([lookCommand(call.key(1), { time: false })], 0, (out, [result]) => {
     const look = result && readLook(result)
-    if (look?.isCollection) out.error(failed(Outcome.wrongType))
+    if (look?.isCollection) out.error(failed(ResultOutcome.wrongType))
     else out.integer(look?.length ?? 0)
   })
 }
@@ -172,11 +172,11 @@ function strLen(call: Call): Plan {
 function getRange(call: Call): Plan {
   const [start, end] = [Number(call.integer(2)), Number(call.integer(3))]
   return reading([getCommand(call.key(1))], MAX_VALUE_BYTES, (out: Reply, [result]) => {
-    const { value, outcome } = result ?? { value: new Uint8Array(0), outcome: Outcome.absent }
+    const { value, outcome } = result ?? { value: new Uint8Array(0), outcome: ResultOutcome.absent }
     const { length } = value
     const first = start < 0 ? Math.max(0, length + start) : start
     const last = Math.min(end < 0 ? Math.max(0, length + end) : end, length - 1)
-    const isEmpty = outcome !== Outcome.done || first > last || (start < 0 && end < 0 && start > end)
+    const isEmpty = outcome !== ResultOutcome.done || first > last || (start < 0 && end < 0 && start > end)
     out.bytes(isEmpty ? value.subarray(0, 0) : value.subarray(first, last + 1))
   })
 }
@@ -206,8 +206,8 @@ function incrByFloat(call: Call): Plan {
   if (/^[+-]?inf(inity)?$/i.test(step)) throw new Refusal(NO_FINITE)
   if (!/^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i.test(step)) throw new Refusal(NO_FLOAT)
   return writing([incrementFloatCommand(call.key(1), step)], (out, [result]) => {
-    if (result?.outcome === Outcome.done) out.bytes(result.value)
-    else if (result?.outcome === Outcome.notCounter) out.error(NO_FLOAT)
+    if (result?.outcome === ResultOutcome.done) out.bytes(result.value)
+    else if (result?.outcome === ResultOutcome.notCounter) out.error(NO_FLOAT)
     else out.error(NO_FINITE)
   })
 }
