@@ -107,7 +107,7 @@ export const NO_STRING = 0xffff_ffff
 
 export interface Look {
   /** The expiry time in ms since 1970; null if the key has no TTL. */
-  readonly deadlineMs: number | null
+  readonly expiresAt: number | null
   /**
    * The remaining TTL, at least 0: an expired key exists until its deletion has executed. Null if the key has no TTL,
    * or the replica does not know the agreed time.
@@ -141,12 +141,12 @@ export function readLook(result: CommandResult): Look | null {
   if (outcome !== ResultOutcome.done) return null
   const end = TIME_BYTES + TAG_BYTES
   if (value.length < end) throw malformed()
-  const deadlineMs = readU64(value, TIME_BYTES) || null
-  const remainingMs = deadlineMs === null || nowMs === null ? null : Math.max(deadlineMs - nowMs, 0)
+  const expiresAt = readU64(value, TIME_BYTES) || null
+  const remainingMs = expiresAt === null || nowMs === null ? null : Math.max(expiresAt - nowMs, 0)
   const length = readU32(value, end - 4)
   const isCollection = length === NO_STRING
   return {
-    ...{ deadlineMs, remainingMs, tag: value.slice(TIME_BYTES, end) },
+    ...{ expiresAt, remainingMs, tag: value.slice(TIME_BYTES, end) },
     ...{ length: isCollection ? 0 : length, isCollection, value: value.subarray(end) },
   }
 }
@@ -158,7 +158,7 @@ export function readLook(result: CommandResult): Look | null {
 export function remainingMs(result: CommandResult): number | null {
   const look = readLook(result)
   if (look === null) return null
-  if (look.deadlineMs === null) return Number.POSITIVE_INFINITY
+  if (look.expiresAt === null) return Number.POSITIVE_INFINITY
   if (look.remainingMs !== null) return look.remainingMs
   throw new CommandError(ErrorCode.clock, 'refused', 'the replica does not know the time')
 }

@@ -66,7 +66,7 @@ export const Code = {
   exists: 18,
   rename: 19,
   clear: 21,
-  lapse: 22,
+  deleteExpired: 22,
   putUser: 23,
   deleteUser: 24,
   // The remaining codes are timed.
@@ -111,30 +111,30 @@ export function isOfUsers(code: number): boolean {
 }
 
 /** How a command sets the expiry time of a key. */
-export const LifetimeKind = {
+export const TtlKind = {
   /** The key does not expire. */
-  endless: 0,
+  none: 0,
   /** The key keeps its current expiry time. */
-  kept: 1,
+  keep: 1,
   /** The key expires this many ms after the time of the command. */
   after: 2,
   /** The key expires at this time. */
   at: 3,
 } as const
-export type LifetimeKind = (typeof LifetimeKind)[keyof typeof LifetimeKind]
+export type LifetimeKind = (typeof TtlKind)[keyof typeof TtlKind]
 
 /** When a key expires: `inMs` milliseconds after the command, or at the time `atMs` in ms since 1970. */
 export type Ttl = { readonly inMs: number } | { readonly atMs: number }
 
 export const OnlyIf = { always: 0, absent: 1, present: 2 } as const
 /** A condition on the current expiry time of a key. A key without a TTL counts as expiring infinitely late. */
-export const OnlyIfDeadline = { always: 0, none: 1, some: 2, later: 3, earlier: 4, someEarlier: 5 } as const
+export const OnlyIfExpiry = { always: 0, none: 1, some: 2, later: 3, earlier: 4, someEarlier: 5 } as const
 
 export const TIME_BYTES = 8
 /** The seed, if there is one, follows the time. */
 export const SEED_BYTES = 8
 /** The size of a TTL, including the time before it. */
-export const LIFETIME_BYTES = TIME_BYTES + 9
+export const TTL_BYTES = TIME_BYTES + 9
 /** A tag holds the expiry time, a hash of key, value and expiry time, and the value length. */
 export const TAG_BYTES = 20
 
@@ -188,9 +188,9 @@ export function putCommand(key: Bytes, value: Bytes, ttlMs?: number): Uint8Array
   const bytes = valueBytes(value)
   if (ttlMs === undefined) return item(Code.put, key, bytes)
   if (!(ttlMs >= 1)) throw new EpaxosError(ErrorCode.badCommand, `a lifetime is at least 1 ms, not ${ttlMs}`)
-  const payload = new Uint8Array(LIFETIME_BYTES + 2 + bytes.length)
-  writeLifetime(payload, { inMs: ttlMs })
-  payload.set(bytes, LIFETIME_BYTES + 2)
+  const payload = new Uint8Array(TTL_BYTES + 2 + bytes.length)
+  writeTtl(payload, { inMs: ttlMs })
+  payload.set(bytes, TTL_BYTES + 2)
   return item(Code.set, key, payload)
 }
 
@@ -340,13 +340,13 @@ function operationItem(operation: Operation): Uint8Array {
 }
 
 /** @param ttl null to keep the current expiry time */
-export function writeLifetime(payload: Uint8Array, ttl: Ttl | 'persist' | null): void {
-  if (ttl === null) payload[TIME_BYTES] = LifetimeKind.kept
+export function writeTtl(payload: Uint8Array, ttl: Ttl | 'persist' | null): void {
+  if (ttl === null) payload[TIME_BYTES] = TtlKind.keep
   else if (ttl !== 'persist') {
     const ms = 'inMs' in ttl ? ttl.inMs : ttl.atMs
     if (!Number.isInteger(ms))
       throw new EpaxosError(ErrorCode.badCommand, `a lifetime is a whole number of ms, not ${ms}`)
-    payload[TIME_BYTES] = 'inMs' in ttl ? LifetimeKind.after : LifetimeKind.at
+    payload[TIME_BYTES] = 'inMs' in ttl ? TtlKind.after : TtlKind.at
     // Clamp the value: a negative one expires now, and the largest is 285,000 years away.
     writeU64(payload, TIME_BYTES + 1, Math.min(Math.max(ms, 0), Number.MAX_SAFE_INTEGER))
   }

@@ -14,12 +14,11 @@ import { ProtocolError } from '../consensus/protocol/assert.ts'
 import { collectionCommand, hasName } from './collection-command.ts'
 import { fieldsDue, progressOf, sizeOf, type TypeName, typeAt } from './collections/collection.ts'
 import { undeliveredOf } from './collections/consumer-group.ts'
-import { MAX_REMOVED } from './collections/field-lifetimes.ts'
+import { MAX_REMOVED } from './collections/field-ttls.ts'
 import { Pages, TIMER_BYTES } from './collections/pages.ts'
 import { Code, ITEM_HEADER_BYTES, isList, isOfUsers } from './commands.ts'
 import { KeyQueries } from './key-queries.ts'
 import { KeyWatch, type WatchedKey } from './key-watches.ts'
-import { isUnchanged } from './lifetimes.ts'
 import {
   applyOperation,
   type CheckedItem,
@@ -33,10 +32,11 @@ import {
 import { applyScript, type ScriptRunner } from './script.ts'
 import { readScript } from './script-command.ts'
 import { ScriptTexts } from './script-texts.ts'
-import { lapseCommand } from './string-commands.ts'
+import { deleteExpiredCommand } from './string-commands.ts'
 import { Table } from './table.ts'
 import { readTable, writeTable } from './table-snapshot.ts'
 import { type ApplyItem, applyTransaction } from './transaction.ts'
+import { isUnchanged } from './ttl.ts'
 import { Users } from './users.ts'
 
 /** The cost of traversing one byte of a collection, in ns. */
@@ -71,7 +71,7 @@ export class KeyValueMachine implements StateMachine {
     this.#table.annex = this.#pages
     this.#seeds = new Seeds(random() * 2 ** 32, random() * 2 ** 32)
     this.queries = new KeyQueries(this.#table)
-    this.expiries = new KeyDeadlines(this.#table, this.#reserved, this.#pages)
+    this.expiries = new KeyExpiries(this.#table, this.#reserved, this.#pages)
   }
 
   get [IS_KEY_VALUE_STORE](): boolean {
@@ -313,14 +313,14 @@ const HAS_RESERVED = 0xffff_fffe
 const RESERVED = Uint8Array.of(0xfe, 0xff, 0xff, 0xff)
 
 /** The command that deletes the expired fields of a hash. Its name is part of the journal format. */
-const END = 'hlapse'
+const EXPIRE_FIELDS = 'hlapse'
 
-function endFields(key: Uint8Array, timeMs: number, ...options: readonly string[]): Uint8Array {
-  return collectionCommand(END, [key], [String(Math.floor(timeMs)), ...options])
+function expireFieldsCommand(key: Uint8Array, timeMs: number, ...options: readonly string[]): Uint8Array {
+  return collectionCommand(EXPIRE_FIELDS, [key], [String(Math.floor(timeMs)), ...options])
 }
 
 /** Builds the commands that delete expired keys and hash fields. */
-class KeyDeadlines implements MachineExpiries {
+class KeyExpiries implements MachineExpiries {
   readonly #table: Table
   readonly #reserved: Table
   readonly #pages: Pages
@@ -332,21 +332,21 @@ class KeyDeadlines implements MachineExpiries {
   }
 
   get nextMs(): number {
-    const keysMs = Math.min(this.#table.records.deadlines.nextMs, this.#reserved.records.deadlines.nextMs)
-    return Math.min(keysMs, this.#pages.table.records.deadlines.nextMs)
+    const keysMs = Math.min(this.#table.records.expiries.nextMs, this.#reserved.records.expiries.nextMs)
+    return Math.min(keysMs, this.#pages.table.records.expiries.nextMs)
   }
 
-  *due(timeMs: number, isWanted: (hash: number, deadlineMs: number) => boolean): Iterable<Uint8Array | null> {
-    const lapse = (key: Uint8Array, deadlineMs: number) => [lapseCommand(key, deadlineMs)]
-    yield* this.#dueIn(this.#reserved, timeMs, isWanted, 0, lapse)
-    yield* this.#dueIn(this.#table, timeMs, isWanted, 0, lapse)
+  *due(timeMs: number, isWanted: (hash: number, expiresAt: number) => boolean): Iterable<Uint8Array | null> {
+    const deleteExpired = (key: Uint8Array, expiresAt: number) => [deleteExpiredCommand(key, expiresAt)]
+    yield* this.#dueIn(this.#reserved, timeMs, isWanted, 0, deleteExpired)
+    yield* this.#dueIn(this.#table, timeMs, isWanted, 0, deleteExpired)
     yield* this.#dueIn(this.#pages.table, timeMs, isWanted, TIMER_BYTES, (key) => this.#purge(key, timeMs))
   }
 
   /** Each field takes a step, as each key does: so a round of expiries stays short, however many fields are due. */
   *#purge(key: Uint8Array, timeMs: number): Iterable<Uint8Array | null> {
     const count = Math.min(fieldsDue(this.#table, this.#pages, key, Math.floor(timeMs)), MAX_REMOVED)
-    yield endFields(key, timeMs, 'PURGE')
+    yield expireFieldsCommand(key, timeMs, 'PURGE')
     for (let step = 1; step < count; step++) yield null
   }
 
@@ -354,27 +354,27 @@ class KeyDeadlines implements MachineExpiries {
   *#dueIn(
     table: Table,
     timeMs: number,
-    isWanted: (hash: number, deadlineMs: number) => boolean,
+    isWanted: (hash: number, expiresAt: number) => boolean,
     skipped: number,
-    end: (key: Uint8Array, deadlineMs: number) => Iterable<Uint8Array | null>,
+    end: (key: Uint8Array, expiresAt: number) => Iterable<Uint8Array | null>,
   ): Iterable<Uint8Array | null> {
     const open = [0]
     for (;;) {
       // `table.records` may be replaced between two steps.
       const { records } = table
-      const position = records.deadlines.next(open, timeMs)
+      const position = records.expiries.next(open, timeMs)
       if (position < 0) return
-      const [record, deadlineMs] = [records.deadlines.recordAt(position), records.deadlines.at(position)]
-      if (isWanted(records.shareLo(record) >>> 0, deadlineMs)) {
+      const [record, expiresAt] = [records.expiries.recordAt(position), records.expiries.at(position)]
+      if (isWanted(records.shareLo(record) >>> 0, expiresAt)) {
         const key = records.bytes(record).subarray(records.keyStart(record) + skipped, records.valueStart(record))
-        yield* end(key, deadlineMs)
+        yield* end(key, expiresAt)
       } else yield null
     }
   }
 
   isExpireCommand(bytes: Uint8Array, start: number): boolean {
-    if (bytes[start] !== Code.collection) return bytes[start] === Code.lapse
-    return hasName(bytes, start + ITEM_HEADER_BYTES + readU16(bytes, start + 2), END)
+    if (bytes[start] !== Code.collection) return bytes[start] === Code.deleteExpired
+    return hasName(bytes, start + ITEM_HEADER_BYTES + readU16(bytes, start + 2), EXPIRE_FIELDS)
   }
 
   before(bytes: Uint8Array, start: number, end: number, timeMs: number): Uint8Array[] {
@@ -382,10 +382,10 @@ class KeyDeadlines implements MachineExpiries {
     for (const item of isCommand(bytes, start, end) ? itemsOf(bytes, start, end) : []) {
       for (const key of touchedKeys(item)) {
         const table = this.#table.tableFor(key)
-        const deadlineMs = table.records.deadline(table.find(key, 0, key.length))
-        if (deadlineMs > 0 && deadlineMs <= timeMs) commands.push(lapseCommand(key, deadlineMs))
+        const expiresAt = table.records.expiresAt(table.find(key, 0, key.length))
+        if (expiresAt > 0 && expiresAt <= timeMs) commands.push(deleteExpiredCommand(key, expiresAt))
         const fieldsMs = this.#pages.timer(key)
-        if (fieldsMs > 0 && fieldsMs <= timeMs) commands.push(endFields(key, timeMs))
+        if (fieldsMs > 0 && fieldsMs <= timeMs) commands.push(expireFieldsCommand(key, timeMs))
       }
     }
     return commands
@@ -395,7 +395,7 @@ class KeyDeadlines implements MachineExpiries {
 /** The keys that an item accesses; none for deleteExpired and clear, which only delete. */
 function touchedKeys(item: CheckedItem): readonly Uint8Array[] {
   const { code, bytes, keyEnd, end } = item
-  if (code === Code.lapse || code === Code.clear) return []
+  if (code === Code.deleteExpired || code === Code.clear) return []
   if (code === Code.script) return readScript(bytes, keyEnd, end)?.keys ?? []
   return keysOf(item).map(({ key }) => key)
 }

@@ -16,8 +16,6 @@ import {
   isOfUsers,
   isSeeded,
   isTimed,
-  LIFETIME_BYTES,
-  LifetimeKind,
   LookFlag,
   MAX_KEY_BYTES,
   MAX_VALUE_BYTES,
@@ -27,12 +25,14 @@ import {
   TAG_BYTES,
   TIME_BYTES,
   TRANSACTION_HEADER_BYTES,
+  TTL_BYTES,
+  TtlKind,
 } from './commands.ts'
-import { expire, getAndExpire, lapse, look, set } from './lifetimes.ts'
 import { isReserved, RESERVED_PREFIXES, reservedPrefixOf } from './reserved-keys.ts'
 import { readScript, type SentScript, TextForm } from './script-command.ts'
 import { add, addFloat, append, clear, increment, moveTo, readStep, setBit, setRange } from './strings.ts'
 import type { Table } from './table.ts'
+import { deleteExpired, expire, getAndExpire, look, set } from './ttl.ts'
 import { isUserName, readGivenUser } from './users.ts'
 
 /** Describes an operation or a condition: its valid payloads, how it accesses its key, and how it is applied. */
@@ -52,7 +52,7 @@ interface Kind {
 
 const invalid: Kind['apply'] = (_table, _item, result) => tell(ResultOutcome.invalid, result)
 /** Most timed payloads have a TTL after the time. */
-const hasLifetime: Kind['isRight'] = (bytes, start) => (bytes[start + TIME_BYTES] as number) <= LifetimeKind.at
+const hasValidTtl: Kind['isRight'] = (bytes, start) => (bytes[start + TIME_BYTES] as number) <= TtlKind.at
 
 function kind({ least = 0, more = 0, reads = false, otherAt = 0, ...rest }: Partial<Kind>): Kind {
   return { least, more, reads, otherAt, isRight: rest.isRight ?? null, apply: rest.apply ?? invalid }
@@ -105,15 +105,15 @@ const KINDS: { readonly [code: number]: Kind } = {
     apply: (table, item, result) => moveTo(table, item, item.keyEnd + SEEDED_BYTES + 1, true, result),
   }),
   [Code.clear]: kind({ more: MAX_KEY_BYTES, apply: clear }),
-  [Code.lapse]: kind({ least: TIME_BYTES, apply: lapse }),
+  [Code.deleteExpired]: kind({ least: TIME_BYTES, apply: deleteExpired }),
   [Code.putUser]: kind({
     more: ANY,
     isRight: (bytes, start, end) => readGivenUser(bytes, start + EXPECTED_BYTES, end) !== null,
   }),
   [Code.deleteUser]: kind({ least: EXPECTED_BYTES }),
-  [Code.set]: kind({ least: LIFETIME_BYTES + 2, more: MAX_VALUE_BYTES, isRight: hasLifetime, apply: set }),
-  [Code.expire]: kind({ least: LIFETIME_BYTES + 1, isRight: hasLifetime, apply: expire }),
-  [Code.getAndExpire]: kind({ least: LIFETIME_BYTES, isRight: hasLifetime, apply: getAndExpire }),
+  [Code.set]: kind({ least: TTL_BYTES + 2, more: MAX_VALUE_BYTES, isRight: hasValidTtl, apply: set }),
+  [Code.expire]: kind({ least: TTL_BYTES + 1, isRight: hasValidTtl, apply: expire }),
+  [Code.getAndExpire]: kind({ least: TTL_BYTES, isRight: hasValidTtl, apply: getAndExpire }),
   [Code.look]: kind({ least: TIME_BYTES + 1, reads: true, apply: look }),
   [Code.script]: kind({ more: ANY, isRight: (bytes, start, end) => readScript(bytes, start, end) !== null }),
   [Code.collection]: kind({
@@ -232,7 +232,17 @@ function isForOneString(code: number): boolean {
 
 /** The operations that also accept a key that holds a collection. */
 const OF_ANY_TYPE: ReadonlySet<number> = new Set([
-  ...[Code.exists, Code.rename, Code.copy, Code.clear, Code.lapse, Code.set, Code.expire, Code.look, Code.collection],
+  ...[
+    Code.exists,
+    Code.rename,
+    Code.copy,
+    Code.clear,
+    Code.deleteExpired,
+    Code.set,
+    Code.expire,
+    Code.look,
+    Code.collection,
+  ],
 ])
 
 /** All changes of users write this key, so that they are totally ordered: the number of users is limited. */
@@ -422,5 +432,5 @@ function needsTime(code: Code, first: number, isInList: boolean): boolean {
   if (isSeeded(code)) return false
   // The parser of a single stat reports the missing time. In a transaction, the other operations would be applied.
   if (code === Code.look) return isInList && (first & LookFlag.withoutTime) === 0
-  return first >= LifetimeKind.after
+  return first >= TtlKind.after
 }

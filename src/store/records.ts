@@ -1,6 +1,6 @@
 import { compareBytes, copyBytes, equalBytes } from '../consensus/execution/bytes.ts'
 import { assert } from '../consensus/protocol/assert.ts'
-import { Deadlines } from './deadlines.ts'
+import { ExpiryHeap } from './expiry-heap.ts'
 
 const UNIT_BITS = 4
 const PAGE_BITS = 20
@@ -165,7 +165,7 @@ const TIMED = 0x8000_0000 | 0
 const COLLECTION = 0x4000_0000
 /** A record with a TTL ends with three words: its stamp (two words), and its position in the expiry heap. */
 const TIMED_BYTES = 12
-const ENDED = -1
+const NOT_IN_HEAP = -1
 
 /** The size of the header and key of a page, in units. The rest of a full page is a power of two of bytes. */
 const PAGE_HEAD_UNITS = 3
@@ -190,7 +190,7 @@ function roomy(size: number): number {
  */
 export class Records {
   /** The expiry times of the records that have a TTL. */
-  readonly deadlines: Deadlines = new Deadlines(this)
+  readonly expiries: ExpiryHeap = new ExpiryHeap(this)
   readonly #slab = new Slab()
 
   /** Creates a record: copies the key, and reserves space for the value and, if `isTimed`, for an expiry time. */
@@ -220,7 +220,7 @@ export class Records {
 
   /** Detaches the record from its key, and removes its expiry time. The record stays readable. */
   leave(record: number): void {
-    this.endDeadline(record)
+    this.clearExpiry(record)
     this.#setWord(record, HEAD, this.#word(record, HEAD) | FREE)
   }
 
@@ -230,15 +230,15 @@ export class Records {
   }
 
   /** The expiry time of the record in ms since 1970; 0 if it has none, or if the record is -1. */
-  deadline(record: number): number {
+  expiresAt(record: number): number {
     const position = this.#position(record)
-    return position < 0 ? 0 : this.deadlines.at(position)
+    return position < 0 ? 0 : this.expiries.at(position)
   }
 
   /** Sets the expiry time of a record that was created with space for one. */
-  setDeadline(record: number, timeMs: number): void {
+  setExpiry(record: number, timeMs: number): void {
     this.#setWord(record, VALUE, this.#word(record, VALUE) | TIMED)
-    this.deadlines.add(record, timeMs)
+    this.expiries.add(record, timeMs)
   }
 
   /**
@@ -260,11 +260,11 @@ export class Records {
     words[at + 1] = Math.floor(timeMs / 2 ** 32)
   }
 
-  endDeadline(record: number): void {
+  clearExpiry(record: number): void {
     const position = this.#position(record)
     if (position < 0) return
-    this.deadlines.remove(position)
-    this.setPosition(record, ENDED)
+    this.expiries.remove(position)
+    this.setPosition(record, NOT_IN_HEAP)
   }
 
   /** Called by {@link ExpiryHeap}. */
@@ -399,7 +399,7 @@ export class Records {
 
   /** The position of the record in the expiry heap; {@link NOT_IN_HEAP} if it has no expiry time. */
   #position(record: number): number {
-    if (record < 0 || this.#word(record, VALUE) >= 0) return ENDED
+    if (record < 0 || this.#word(record, VALUE) >= 0) return NOT_IN_HEAP
     return this.#slab.words(record)[this.#positionAt(record)] as number
   }
 

@@ -7,15 +7,15 @@ import {
   EMPTY,
   item,
   keyBytesOf,
-  LIFETIME_BYTES,
   OnlyIf,
-  OnlyIfDeadline,
+  OnlyIfExpiry,
   putCommand,
   SEED_BYTES,
   TIME_BYTES,
+  TTL_BYTES,
   type Ttl,
   valueBytes,
-  writeLifetime,
+  writeTtl,
 } from './commands.ts'
 import { assertPrefix } from './queries.ts'
 
@@ -38,11 +38,11 @@ export function setCommand(key: Bytes, value: Bytes, options: SetOptions = {}): 
   const { onlyIf, ttl, returnOld = false } = options
   if (onlyIf === undefined && ttl === undefined && !returnOld) return putCommand(key, value)
   const bytes = valueBytes(value)
-  const payload = new Uint8Array(LIFETIME_BYTES + 2 + bytes.length)
-  writeLifetime(payload, ttl === 'keep' ? null : (ttl ?? 'persist'))
-  payload[LIFETIME_BYTES] = codeOf(OnlyIf, onlyIf ?? 'always')
-  payload[LIFETIME_BYTES + 1] = returnOld ? 1 : 0
-  payload.set(bytes, LIFETIME_BYTES + 2)
+  const payload = new Uint8Array(TTL_BYTES + 2 + bytes.length)
+  writeTtl(payload, ttl === 'keep' ? null : (ttl ?? 'persist'))
+  payload[TTL_BYTES] = codeOf(OnlyIf, onlyIf ?? 'always')
+  payload[TTL_BYTES + 1] = returnOld ? 1 : 0
+  payload.set(bytes, TTL_BYTES + 2)
   return item(Code.set, key, payload)
 }
 
@@ -53,17 +53,17 @@ export function setCommand(key: Bytes, value: Bytes, options: SetOptions = {}): 
 export function expireCommand(
   key: Bytes,
   ttl: Ttl | 'persist',
-  onlyIf: keyof typeof OnlyIfDeadline = 'always',
+  onlyIf: keyof typeof OnlyIfExpiry = 'always',
 ): Uint8Array {
-  const payload = new Uint8Array(LIFETIME_BYTES + 1)
-  writeLifetime(payload, ttl)
-  payload[LIFETIME_BYTES] = codeOf(OnlyIfDeadline, onlyIf)
+  const payload = new Uint8Array(TTL_BYTES + 1)
+  writeTtl(payload, ttl)
+  payload[TTL_BYTES] = codeOf(OnlyIfExpiry, onlyIf)
   return item(Code.expire, key, payload)
 }
 
 export function getAndExpireCommand(key: Bytes, ttl: Ttl | 'persist'): Uint8Array {
-  const payload = new Uint8Array(LIFETIME_BYTES)
-  writeLifetime(payload, ttl)
+  const payload = new Uint8Array(TTL_BYTES)
+  writeTtl(payload, ttl)
   return item(Code.getAndExpire, key, payload)
 }
 
@@ -128,10 +128,10 @@ export function clearCommand(range: { readonly prefix?: Bytes; readonly except?:
 }
 
 /** Deletes a key if it still has this expiry time. Replicas propose this command to expire keys. */
-export function lapseCommand(key: Bytes, deadlineMs: number): Uint8Array {
+export function deleteExpiredCommand(key: Bytes, expiresAt: number): Uint8Array {
   const payload = new Uint8Array(TIME_BYTES)
-  writeU64(payload, 0, deadlineMs)
-  return item(Code.lapse, key, payload)
+  writeU64(payload, 0, expiresAt)
+  return item(Code.deleteExpired, key, payload)
 }
 
 /** Rejects unknown names, which would otherwise be encoded as `always`. */

@@ -181,7 +181,7 @@ export function setBit(table: Table, item: Item, result: ResultBuffer): Outcome 
   if (!exists || wasSet !== sets) {
     const value = longer(table, entry, at + 1)
     value[at] = sets ? (value[at] as number) | bit : (value[at] as number) & ~bit
-    table.put(bytes, keyStart, keyEnd, value, 0, value.length, records.deadline(entry))
+    table.put(bytes, keyStart, keyEnd, value, 0, value.length, records.expiresAt(entry))
   }
   return tellText(wasSet ? '1' : '0', result)
 }
@@ -205,8 +205,8 @@ export function moveTo(table: Table, item: Item, other: number, isCopy: boolean,
     value = copyCollection(table, value.slice(valueStart, valueEnd), item)
     ;[valueStart, valueEnd] = [0, value.length]
   }
-  const [deadlineMs, stampMs] = [records.deadline(entry), records.stamp(entry)]
-  table.put(bytes, other, end, value, valueStart, valueEnd, deadlineMs, stampMs, isCollection)
+  const [expiresAt, stampMs] = [records.expiresAt(entry), records.stamp(entry)]
+  table.put(bytes, other, end, value, valueStart, valueEnd, expiresAt, stampMs, isCollection)
   if (!isCopy) table.remove(bytes, keyStart, keyEnd, false, isCollection)
   return tell(ResultOutcome.done, result)
 }
@@ -265,7 +265,7 @@ function overwrite(table: Table, item: Item, offset: number, part: Uint8Array, r
   if (offset + part.length > MAX_VALUE_BYTES) return tell(ResultOutcome.tooLarge, result)
   const value = longer(table, entry, offset + part.length)
   value.set(part, offset)
-  table.put(bytes, keyStart, keyEnd, value, 0, value.length, table.records.deadline(entry))
+  table.put(bytes, keyStart, keyEnd, value, 0, value.length, table.records.expiresAt(entry))
   return tellText(String(value.length), result)
 }
 
@@ -282,7 +282,7 @@ function putText(table: Table, item: Item, text: string, result: ResultBuffer): 
   const { bytes, keyStart, keyEnd, entry } = item
   const value = new Uint8Array(text.length)
   for (let i = 0; i < text.length; i++) value[i] = text.charCodeAt(i)
-  table.put(bytes, keyStart, keyEnd, value, 0, value.length, table.records.deadline(entry))
+  table.put(bytes, keyStart, keyEnd, value, 0, value.length, table.records.expiresAt(entry))
   result.u8(ResultOutcome.done)
   result.bytes(value)
   return ResultOutcome.done

@@ -7,7 +7,7 @@ import type { Records } from './records.ts'
 const PLACES_PER_STEP = 4096
 
 /** A flag in the key length. Older versions reject a snapshot with expiry times, and accept any other. */
-export const HAS_DEADLINE = 0x8000_0000
+export const HAS_EXPIRY = 0x8000_0000
 /** A flag in the key length: the expiry time has a stamp. Snapshots of older versions have no stamps. */
 export const HAS_STAMP = 0x4000_0000
 /** A flag in the key length: the entry is a collection, or a page of one. */
@@ -122,12 +122,12 @@ export function writeEntry(records: Records, record: number, out: ChunkWriter): 
   const keyStart = records.keyStart(record)
   const valueStart = records.valueStart(record)
   const valueEnd = records.valueEnd(record)
-  const deadlineMs = records.deadline(record)
+  const expiresAt = records.expiresAt(record)
   const stampMs = records.stamp(record)
-  const flags = (deadlineMs > 0 ? HAS_DEADLINE : 0) + (stampMs > 0 ? HAS_STAMP : 0)
+  const flags = (expiresAt > 0 ? HAS_EXPIRY : 0) + (stampMs > 0 ? HAS_STAMP : 0)
   out.u32(valueStart - keyStart + flags + (records.isCollection(record) ? IS_COLLECTION : 0))
   out.u32(valueEnd - valueStart)
-  if (deadlineMs > 0) out.u64(deadlineMs)
+  if (expiresAt > 0) out.u64(expiresAt)
   if (stampMs > 0) out.u64(stampMs)
   out.bytes(records.bytes(record), keyStart, valueEnd)
 }

@@ -2,7 +2,7 @@ import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
 import { type ChunkReader, ChunkWriter, inChunks } from '../consensus/execution/chunks.ts'
 import { MAX_KEY_BYTES } from './commands.ts'
 import type { Table } from './table.ts'
-import { HAS_DEADLINE, HAS_STAMP, IS_COLLECTION, writeEntry, writeTotals } from './table-image.ts'
+import { HAS_EXPIRY, HAS_STAMP, IS_COLLECTION, writeEntry, writeTotals } from './table-image.ts'
 
 /** Entries that are read in one step: a fraction of a millisecond, unless they are large. */
 const ENTRIES_PER_STEP = 256
@@ -29,18 +29,18 @@ export function* readTable(table: Table, source: ChunkReader): Iterable<void> {
   const hi = source.u32() | 0
   for (let left = count; left > 0; left--) {
     const word = source.u32()
-    const hasDeadline = word >= HAS_DEADLINE
-    const hasStamp = hasDeadline && word % HAS_DEADLINE >= HAS_STAMP
+    const hasExpiry = word >= HAS_EXPIRY
+    const hasStamp = hasExpiry && word % HAS_EXPIRY >= HAS_STAMP
     const isCollection = (word & IS_COLLECTION) !== 0
     const keyLength = word & (IS_COLLECTION - 1)
     if (keyLength === 0 || keyLength > LONGEST_KEY_BYTES) throw damaged('holds an impossible key')
     const valueLength = source.u32()
-    const deadlineMs = hasDeadline ? source.u64() : 0
+    const expiresAt = hasExpiry ? source.u64() : 0
     const stampMs = hasStamp ? source.u64() : 0
     const entry = source.view(keyLength + valueLength)
     // Snapshots of 0.1.0 have the reserved keys among the others.
     const owner = table.tableFor(entry, 0, keyLength)
-    owner.put(entry, 0, keyLength, entry, keyLength, entry.length, deadlineMs, stampMs, isCollection)
+    owner.put(entry, 0, keyLength, entry, keyLength, entry.length, expiresAt, stampMs, isCollection)
     if (left % ENTRIES_PER_STEP === 0) yield
   }
   const { totals } = table

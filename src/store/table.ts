@@ -28,7 +28,7 @@ interface Change {
   readonly hash: number
   readonly before: number
   /** The expiry time of `before`; 0 for none. */
-  readonly deadlineMs: number
+  readonly expiresAt: number
   readonly after: number
   /** False for a silent removal, and for a quiet {@link Table.put}. */
   readonly isTold: boolean
@@ -154,7 +154,7 @@ export class Table {
     value: Uint8Array,
     valueStart: number,
     valueEnd: number,
-    deadlineMs = 0,
+    expiresAt = 0,
     stampMs = 0,
     isCollection = false,
     isQuiet = false,
@@ -171,24 +171,24 @@ export class Table {
       shareHi = scramble(shareHi, 1)
     }
     let latestMs = stampMs
-    if (deadlineMs > 0) {
+    if (expiresAt > 0) {
       latestMs = Math.max(stampMs, records.stamp(present))
-      shareLo = (shareLo + lifetimeShare(lo, deadlineMs, latestMs)) | 0
-      shareHi = (shareHi + lifetimeShare(hi, deadlineMs, latestMs)) | 0
+      shareLo = (shareLo + ttlShare(lo, expiresAt, latestMs)) | 0
+      shareHi = (shareHi + ttlShare(hi, expiresAt, latestMs)) | 0
     }
     if (present >= 0) this.#beforeChange(present)
     const isOwn = this.#changes === null || (isCollection && this.#made.has(present))
-    const mayStay = present >= 0 && deadlineMs === 0 && isOwn
+    const mayStay = present >= 0 && expiresAt === 0 && isOwn
     if (!mayStay || !records.setValue(present, value, valueStart, valueEnd, shareLo, shareHi, isCollection)) {
       if (present >= 0 && !isCollection && records.isCollection(present)) this.#endCollection(present, false)
       const length = valueEnd - valueStart
-      const record = records.make(bytes, start, end, length, this.#generation, deadlineMs > 0, isCollection)
+      const record = records.make(bytes, start, end, length, this.#generation, expiresAt > 0, isCollection)
       records.setValue(record, value, valueStart, valueEnd, shareLo, shareHi, isCollection)
       this.#replace(lo | 0, present, record, !isQuiet)
       // A later change must not overwrite the record of a quiet one in place, or it would be quiet too.
       if (isCollection && this.#changes !== null && !isQuiet) this.#made.add(record)
-      if (deadlineMs > 0) {
-        records.setDeadline(record, deadlineMs)
+      if (expiresAt > 0) {
+        records.setExpiry(record, expiresAt)
         records.setStamp(record, latestMs)
       }
     }
@@ -202,7 +202,7 @@ export class Table {
   }
 
   /** Changes only the expiry time of an existing key. Replacing one outside an attempt does not copy the value. */
-  expire(bytes: Uint8Array, start: number, end: number, deadlineMs: number, stampMs: number): void {
+  expire(bytes: Uint8Array, start: number, end: number, expiresAt: number, stampMs: number): void {
     const { records } = this
     const present = this.find(bytes, start, end)
     const [value, valueStart, valueEnd] = [
@@ -210,22 +210,22 @@ export class Table {
       records.valueStart(present),
       records.valueEnd(present),
     ]
-    const beforeMs = records.deadline(present)
+    const beforeMs = records.expiresAt(present)
     const isCollection = records.isCollection(present)
-    if (beforeMs === 0 || deadlineMs === 0 || this.#changes !== null) {
-      this.put(bytes, start, end, value, valueStart, valueEnd, deadlineMs, stampMs, isCollection)
+    if (beforeMs === 0 || expiresAt === 0 || this.#changes !== null) {
+      this.put(bytes, start, end, value, valueStart, valueEnd, expiresAt, stampMs, isCollection)
       return
     }
     const { lo, hi } = hashed
     const presentMs = records.stamp(present)
     const latestMs = Math.max(stampMs, presentMs)
-    const change = (key: number) => lifetimeShare(key, deadlineMs, latestMs) - lifetimeShare(key, beforeMs, presentMs)
+    const change = (key: number) => ttlShare(key, expiresAt, latestMs) - ttlShare(key, beforeMs, presentMs)
     const shareLo = records.shareLo(present) + change(lo)
     const shareHi = records.shareHi(present) + change(hi)
     this.#beforeChange(present)
     records.setShare(present, shareLo | 0, shareHi | 0)
-    records.endDeadline(present)
-    records.setDeadline(present, deadlineMs)
+    records.clearExpiry(present)
+    records.setExpiry(present, expiresAt)
     records.setStamp(present, latestMs)
     this.sumLo = (this.sumLo + shareLo) | 0
     this.#sumHi = (this.#sumHi + shareHi) | 0
@@ -367,7 +367,7 @@ export class Table {
   #replace(hash: number, before: number, after: number, isTold = true): void {
     this.#move(hash, before, after)
     if (this.#changes !== null) {
-      this.#changes.push({ hash, before, deadlineMs: this.records.deadline(before), after, isTold })
+      this.#changes.push({ hash, before, expiresAt: this.records.expiresAt(before), after, isTold })
       if (before !== NONE) this.records.leave(before)
     } else if (before !== NONE) this.records.free(before)
   }
@@ -402,7 +402,7 @@ export class Table {
       this.#contents = change
       return
     }
-    const { hash, before, deadlineMs, after } = change
+    const { hash, before, expiresAt, after } = change
     const { records } = this
     this.#move(hash, after, before)
     if (after !== NONE) {
@@ -412,7 +412,7 @@ export class Table {
     }
     if (before === NONE) return
     records.comeBack(before)
-    if (deadlineMs > 0) records.setDeadline(before, deadlineMs)
+    if (expiresAt > 0) records.setExpiry(before, expiresAt)
     this.sumLo = (this.sumLo + records.shareLo(before)) | 0
     this.#sumHi = (this.#sumHi + records.shareHi(before)) | 0
   }
@@ -520,8 +520,8 @@ function scramble(key: number, value: number): number {
  * What an expiry time and its stamp add to the hash share of their key. A key without a TTL or without a stamp keeps
  * the share that it had in the versions before those features.
  */
-function lifetimeShare(key: number, deadlineMs: number, stampMs: number): number {
-  const share = timeShare(key, deadlineMs)
+function ttlShare(key: number, expiresAt: number, stampMs: number): number {
+  const share = timeShare(key, expiresAt)
   return stampMs === 0 ? share : timeShare(share, stampMs)
 }
 

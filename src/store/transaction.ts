@@ -9,9 +9,9 @@ import {
   writeFailedTransaction,
 } from './command-results.ts'
 import { Code, ITEM_HEADER_BYTES, TRANSACTION_HEADER_BYTES } from './commands.ts'
-import { isUnchanged } from './lifetimes.ts'
 import { hasValue, isCommand } from './operations.ts'
 import type { Table } from './table.ts'
+import { isUnchanged } from './ttl.ts'
 
 /** The maximum bytes that a transaction writes. Small operations can rewrite large values. */
 const MAX_TRANSACTION_BYTES = 24 << 20

@@ -78,7 +78,7 @@ export const COLLECTIONS: readonly Mutant[] = [
     name: 'a delayed command counts the TTL of a field from its own time',
     patches: [
       {
-        file: 'store/collections/field-lifetimes.ts',
+        file: 'store/collections/field-ttls.ts',
         from: 'Math.max(work.nowMs, stampOf(hash, key))',
         to: 'work.nowMs',
       },
@@ -91,7 +91,7 @@ export const COLLECTIONS: readonly Mutant[] = [
       {
         file: 'store/collections/hash.ts',
         from: 'if (isExpired(hash, key)) removeField(hash, key)',
-        to: 'if (isExpired(hash, key) && !keepsLifetime) removeField(hash, key)',
+        to: 'if (isExpired(hash, key) && !keepsTtl) removeField(hash, key)',
       },
     ],
     hunter: FIELD_TTL,

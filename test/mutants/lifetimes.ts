@@ -16,8 +16,8 @@ export const LIFETIMES: readonly Mutant[] = [
     name: 'an expiry does not compare the deadline',
     patches: [
       {
-        file: 'store/lifetimes.ts',
-        from: '  if (deadlineMs === 0 || deadlineMs !== readU64(bytes, keyEnd)) return tell(ResultOutcome.unmet, result)\n',
+        file: 'store/ttl.ts',
+        from: '  if (expiresAt === 0 || expiresAt !== readU64(bytes, keyEnd)) return tell(ResultOutcome.unmet, result)\n',
         to: '',
       },
     ],
@@ -27,7 +27,7 @@ export const LIFETIMES: readonly Mutant[] = [
     name: 'a late command counts lifetimes from its own time',
     patches: [
       {
-        file: 'store/lifetimes.ts',
+        file: 'store/ttl.ts',
         from: 'isAfter ? Math.max(sentMs, table.records.stamp(entry)) : sentMs',
         to: 'sentMs',
       },

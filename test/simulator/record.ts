@@ -164,7 +164,7 @@ export class Record {
       const { hasSession, first } = reader
       reader.next()
       // Several replicas may propose the same expiry of a key. Other machines have no command that begins so.
-      if (!hasSession && commands[reader.commandStart] === Code.lapse) continue
+      if (!hasSession && commands[reader.commandStart] === Code.deleteExpired) continue
       const name = hasSession
         ? sessionGroup(reader.session(), first)
         : this.#unstamped(latin1(commands, reader.commandStart, reader.commandEnd))

@@ -35,7 +35,7 @@ export class Scraps implements Play {
       command: sequenceCommand(KEYS.map((key) => lookCommand(key))),
       heard: (result) => {
         const looks = readTransactionResult(result).results.map(readLook)
-        const late = KEYS.filter((_, i) => typeof looks[i]?.deadlineMs === 'number')
+        const late = KEYS.filter((_, i) => typeof looks[i]?.expiresAt === 'number')
         if (late.length > 0) throw new Violation('Lifetimes', `${late} should have expired long ago`)
         return null
       },

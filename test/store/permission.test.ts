@@ -56,7 +56,7 @@ const WRITES: readonly ((key: string) => Uint8Array)[] = [
   (key) => collectionCommand('rpush', [key], ['v']),
   (key) => strings.getAndExpireCommand(key, 'persist'),
   (key) => strings.expireCommand(key, 'persist'),
-  (key) => strings.lapseCommand(key, 1),
+  (key) => strings.deleteExpiredCommand(key, 1),
   (key) => strings.renameCommand(key, 'w/new'),
   (key) => strings.renameCommand('w/old', key),
   (key) => strings.copyCommand('r/1', key),

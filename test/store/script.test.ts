@@ -6,7 +6,7 @@ import { getCommand, incrementCommand, putCommand, sequenceCommand } from '../..
 import { KeyValueMachine } from '../../src/store/key-value.ts'
 import type { ScriptRunner } from '../../src/store/script.ts'
 import { readScript, type Script, scriptCommand, wideScript } from '../../src/store/script-command.ts'
-import { lapseCommand, setCommand } from '../../src/store/string-commands.ts'
+import { deleteExpiredCommand, setCommand } from '../../src/store/string-commands.ts'
 import { Replica } from '../consensus/execution/support.ts'
 import { apply, footprint } from '../support/apply.ts'
 import { throws } from '../support/throws.ts'
@@ -119,7 +119,7 @@ test('its keys that are overdue expire before it', () => {
   machine.stamp(put, 0, put.length, () => 1000)
   apply(machine, put)
   const command = script('a b', 'a b', '1')
-  assert.equal(machine.expiries.before(command, 0, command.length, 3000), [lapseCommand('b', 2000)])
+  assert.equal(machine.expiries.before(command, 0, command.length, 3000), [deleteExpiredCommand('b', 2000)])
   assert.equal(machine.expiries.before(command, 0, command.length, 1500), [])
 })
 

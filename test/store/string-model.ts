@@ -4,11 +4,11 @@ import {
   appendCommand,
   clearCommand,
   copyCommand,
+  deleteExpiredCommand,
   existsCommand,
   expireCommand,
   getAndDeleteCommand,
   getAndExpireCommand,
-  lapseCommand,
   renameCommand,
   setBitCommand,
   setCommand,
@@ -21,7 +21,7 @@ import type { Random } from '../support/random.ts'
 interface Entry {
   readonly value: string
   /** 0 for none. */
-  readonly deadlineMs: number
+  readonly expiresAt: number
   /** The latest time of the commands that set the deadline; 0 without one. */
   readonly stampMs: number
 }
@@ -43,17 +43,17 @@ const latin1 = (value: string) => Buffer.from(value, 'latin1')
 export const text = (bytes: Uint8Array): string => Buffer.from(bytes).toString('latin1')
 
 /** The deadline that a lifetime gives to an entry, or to a new one; -1 if it has passed. */
-function deadlineOf(ttl: Ttl | 'persist', nowMs: number, entry: Entry | undefined): number {
+function expiryOf(ttl: Ttl | 'persist', nowMs: number, entry: Entry | undefined): number {
   if (ttl === 'persist') return 0
   if ('atMs' in ttl) return ttl.atMs > nowMs ? ttl.atMs : -1
   return ttl.inMs > 0 ? Math.max(nowMs, entry?.stampMs ?? 0) + ttl.inMs : -1
 }
 
 /** @param nowMs 0 for what has no time of its own */
-function put(entries: Entries, key: string, value: string, deadlineMs: number, nowMs = 0): void {
-  const stampMs = deadlineMs > 0 ? Math.max(nowMs, entries.get(key)?.stampMs ?? 0) : 0
-  if (deadlineMs < 0) entries.delete(key)
-  else entries.set(key, { value, deadlineMs, stampMs })
+function put(entries: Entries, key: string, value: string, expiresAt: number, nowMs = 0): void {
+  const stampMs = expiresAt > 0 ? Math.max(nowMs, entries.get(key)?.stampMs ?? 0) : 0
+  if (expiresAt < 0) entries.delete(key)
+  else entries.set(key, { value, expiresAt, stampMs })
 }
 
 function anyValue(random: Random): string {
@@ -92,9 +92,9 @@ export function randomAction(random: Random, nowMs: number): Action {
         act: (entries, now) => {
           const old = entries.get(key)
           const isMet = onlyIf === undefined || (old === undefined) === (onlyIf === 'absent')
-          const kept = old?.deadlineMs ?? 0
-          const deadlineMs = lifetime === 'keep' ? kept : deadlineOf(lifetime ?? 'persist', now, old)
-          if (isMet) put(entries, key, value, deadlineMs, now)
+          const kept = old?.expiresAt ?? 0
+          const expiresAt = lifetime === 'keep' ? kept : expiryOf(lifetime ?? 'persist', now, old)
+          if (isMet) put(entries, key, value, expiresAt, now)
           return [isMet ? done : unmet, returnOld && old !== undefined ? `\x01${old.value}` : '']
         },
       }
@@ -109,7 +109,7 @@ export function randomAction(random: Random, nowMs: number): Action {
         act: (entries, now) => {
           const entry = entries.get(key)
           if (entry === undefined) return [absent, '']
-          const [before, after] = [entry.deadlineMs, deadlineOf(ttl, now, entry)]
+          const [before, after] = [entry.expiresAt, expiryOf(ttl, now, entry)]
           const isMet = {
             always: ttl !== 'persist' || before > 0,
             none: before === 0,
@@ -127,7 +127,7 @@ export function randomAction(random: Random, nowMs: number): Action {
       command: getAndExpireCommand(key, ttl),
       act: (entries, now) => {
         const result = get(entries)
-        if (result[0] === done) put(entries, key, result[1], deadlineOf(ttl, now, entries.get(key)), now)
+        if (result[0] === done) put(entries, key, result[1], expiryOf(ttl, now, entries.get(key)), now)
         return result
       },
     }),
@@ -140,11 +140,11 @@ export function randomAction(random: Random, nowMs: number): Action {
       },
     }),
     () => ({
-      command: lapseCommand(key, atMs),
+      command: deleteExpiredCommand(key, atMs),
       act: (entries) => {
         const entry = entries.get(key)
         if (entry === undefined) return [absent, '']
-        if (entry.deadlineMs !== atMs) return [unmet, '']
+        if (entry.expiresAt !== atMs) return [unmet, '']
         entries.delete(key)
         return [done, '']
       },
@@ -160,7 +160,7 @@ export function randomAction(random: Random, nowMs: number): Action {
           if (!isNumber) return [notCounter, '']
           const sum = BigInt(old) + by
           if (sum !== BigInt.asIntN(64, sum)) return [overflow, '']
-          put(entries, key, String(sum), entry?.deadlineMs ?? 0)
+          put(entries, key, String(sum), entry?.expiresAt ?? 0)
           return [done, String(sum)]
         },
       }
@@ -177,7 +177,7 @@ export function randomAction(random: Random, nowMs: number): Action {
           const at = isAppend ? old.length : offset
           if (at + value.length > MAX_VALUE_BYTES) return [tooLarge, '']
           const changed = old.slice(0, at).padEnd(at, '\0') + value + old.slice(at + value.length)
-          put(entries, key, changed, entry?.deadlineMs ?? 0)
+          put(entries, key, changed, entry?.expiresAt ?? 0)
           return [done, String(changed.length)]
         },
       }
@@ -193,7 +193,7 @@ export function randomAction(random: Random, nowMs: number): Action {
           const mask = 0x80 >> (offset & 7)
           const old = (bytes[at] as number) & mask
           bytes[at] = bit === 1 ? (bytes[at] as number) | mask : (bytes[at] as number) & ~mask
-          put(entries, key, bytes.toString('latin1'), entry?.deadlineMs ?? 0)
+          put(entries, key, bytes.toString('latin1'), entry?.expiresAt ?? 0)
           return [done, old === 0 ? '0' : '1']
         },
       }
@@ -207,7 +207,7 @@ export function randomAction(random: Random, nowMs: number): Action {
           if (entry === undefined) return [absent, '']
           if (onlyIfAbsent && entries.has(other)) return [unmet, '']
           if (key === other) return [done, '']
-          put(entries, other, entry.value, entry.deadlineMs, entry.stampMs)
+          put(entries, other, entry.value, entry.expiresAt, entry.stampMs)
           if (!isCopy) entries.delete(key)
           return [done, '']
         },
@@ -228,14 +228,14 @@ export function randomAction(random: Random, nowMs: number): Action {
       command: lookCommand(key, { value: true }),
       read: (result) => {
         const look = readLook(result)
-        return look === null ? '' : `${look.deadlineMs} ${look.remainingMs} ${look.length} ${text(look.value)}`
+        return look === null ? '' : `${look.expiresAt} ${look.remainingMs} ${look.length} ${text(look.value)}`
       },
       act: (entries, now) => {
         const entry = entries.get(key)
         if (entry === undefined) return [absent, '']
-        const { value: present, deadlineMs, stampMs } = entry
-        const leftMs = Math.max(deadlineMs - Math.max(now, stampMs), 0)
-        const times = deadlineMs === 0 ? 'null null' : `${deadlineMs} ${leftMs}`
+        const { value: present, expiresAt, stampMs } = entry
+        const leftMs = Math.max(expiresAt - Math.max(now, stampMs), 0)
+        const times = expiresAt === 0 ? 'null null' : `${expiresAt} ${leftMs}`
         return [done, `${times} ${present.length} ${present}`]
       },
     }),

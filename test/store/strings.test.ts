@@ -64,7 +64,7 @@ function expectEntries(machine: StateMachine, entries: Entries, why: string): vo
     const entry = entries.get(key)
     assert.is(look === null, entry === undefined, `${key}, ${why}`)
     if (look === null || entry === undefined) continue
-    assert.is(look.deadlineMs ?? 0, entry.deadlineMs, `${key}, ${why}`)
+    assert.is(look.expiresAt ?? 0, entry.expiresAt, `${key}, ${why}`)
     assert.ok(text(look.value) === entry.value, `${key}, ${why}`)
   }
 }
@@ -139,8 +139,8 @@ test('an image holds the deadlines of its moment; the same state has the same ha
     expectEntries(copy, then, `seed ${seed}`)
     assert.is(copy.stateHash(), hash)
     const rebuilt = new KeyValueMachine()
-    for (const [key, { value, deadlineMs }] of then) {
-      const ttl = deadlineMs === 0 ? {} : { ttl: { atMs: deadlineMs } }
+    for (const [key, { value, expiresAt }] of then) {
+      const ttl = expiresAt === 0 ? {} : { ttl: { atMs: expiresAt } }
       applyAt(rebuilt, setCommand(key, Buffer.from(value, 'latin1'), ttl), 5000)
     }
     assert.is(rebuilt.stateHash(), hash)
@@ -185,7 +185,7 @@ test('a late command never shortens the lifetime that later ones gave, however t
       assert.is(machine.stateHash(), first.stateHash(), why)
       applyAt(machine, command, 1500)
       const look = readLook(readResult(applyAt(machine, lookCommand('k'), 1500)))
-      assert.equal([look?.deadlineMs, look?.remainingMs], [5800, 800], why)
+      assert.equal([look?.expiresAt, look?.remainingMs], [5800, 800], why)
     }
   }
 })

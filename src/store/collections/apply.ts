@@ -3,7 +3,7 @@ import { type CollectionCommand, readCollectionCommand } from '../collection-com
 import { type Item, MAX_TRANSACTION_RESULT_BYTES, ResultOutcome, tell } from '../command-results.ts'
 import type { Table } from '../table.ts'
 import { Answer, TooMuch } from './answer.ts'
-import { FIELD_LIFETIMES } from './field-lifetimes.ts'
+import { FIELD_TTLS } from './field-ttls.ts'
 import { HASHES } from './hash.ts'
 import { KEYS } from './keys.ts'
 import { LISTS } from './list.ts'
@@ -26,7 +26,7 @@ const OPERATIONS: ReadonlyMap<string, Operation> = new Map(
     ...STRINGS,
     ...SORTING,
     ...HASHES,
-    ...FIELD_LIFETIMES,
+    ...FIELD_TTLS,
     ...LISTS,
     ...SETS,
     ...SORTED_SETS,

@@ -104,8 +104,8 @@ export class Collection {
     const present = TREES[this.type].map((_, at) => this.#trees[at] ?? tops[at] ?? NO_ENTRIES)
     while (present.at(-1)?.count === 0) present.pop()
     const { bytes, start, end } = writeRoot({ type, run, extra: this.extra, tops: present })
-    const deadlineMs = table.records.deadline(table.find(key, 0, key.length))
-    table.put(key, 0, key.length, bytes, start, end, deadlineMs, 0, true, this.#hasOnlyGroupChanges)
+    const expiresAt = table.records.expiresAt(table.find(key, 0, key.length))
+    table.put(key, 0, key.length, bytes, start, end, expiresAt, 0, true, this.#hasOnlyGroupChanges)
   }
 
   /** Whether this is a stream whose entries are unchanged: an addition changes `extra`, and a removal the count. */

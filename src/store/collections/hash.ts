@@ -3,18 +3,18 @@ import { addDecimals, INFINITE, MAX_NUMBER_LENGTH } from '../strings.ts'
 import type { Collection } from './collection.ts'
 import { type Entry, entryOf } from './entries.ts'
 import {
-  deadlineOf,
+  expiryOf,
+  fieldExpiry,
   fieldOptions,
   fieldsOf,
   isExpired,
   isLive,
-  lifetimeOf,
   livePlaces,
   liveValue,
   PASSED,
   removeField,
-  setLifetime,
-} from './field-lifetimes.ts'
+  setFieldExpiry,
+} from './field-ttls.ts'
 import { memberKey, randomPlaces, scan, writeMember } from './members.ts'
 import { expiredUntil } from './root.ts'
 import { NO_FLOAT, type Operations, Refused, reads, SYNTAX, type Work, writes } from './work.ts'
@@ -132,11 +132,11 @@ function getEx(work: Work): void {
     writeValue(work, hash, field)
     const key = memberKey(field)
     if (hash === null || liveValue(hash, key) === null) continue
-    if (ttl === null && (!persists || lifetimeOf(hash, key) === 0)) continue
+    if (ttl === null && (!persists || fieldExpiry(hash, key) === 0)) continue
     hasChanged = true
-    const deadlineMs = ttl === null ? 0 : deadlineOf(work, hash, key, ttl)
-    if (deadlineMs === PASSED) removeField(hash, key)
-    else setLifetime(hash, key, deadlineMs, ttl === null ? 0 : work.nowMs)
+    const expiresAt = ttl === null ? 0 : expiryOf(work, hash, key, ttl)
+    if (expiresAt === PASSED) removeField(hash, key)
+    else setFieldExpiry(hash, key, expiresAt, ttl === null ? 0 : work.nowMs)
   }
   if (hasChanged) hash?.save()
 }
@@ -150,11 +150,11 @@ function setEx(work: Work): void {
   if (condition !== '' && !fields.every(isMet)) return work.out.integer(0)
   for (const [i, field] of fields.entries()) {
     const key = memberKey(field)
-    const deadlineMs = ttl === null ? 0 : deadlineOf(work, hash, key, ttl)
-    if (deadlineMs === PASSED) removeField(hash, key)
+    const expiresAt = ttl === null ? 0 : expiryOf(work, hash, key, ttl)
+    if (expiresAt === PASSED) removeField(hash, key)
     else {
       put(hash, field, given[2 * i + 1] as Uint8Array, keeps || ttl !== null)
-      if (ttl !== null) setLifetime(hash, key, deadlineMs, work.nowMs)
+      if (ttl !== null) setFieldExpiry(hash, key, expiresAt, work.nowMs)
     }
   }
   hash.save()
@@ -184,10 +184,10 @@ function writeValue({ out }: Work, hash: Collection | null, field: Uint8Array | 
 }
 
 /** Returns whether the field is new. Its lifetime ends, unless it is kept. */
-function put(hash: Collection, field: Uint8Array, value: Uint8Array, keepsLifetime = false): boolean {
+function put(hash: Collection, field: Uint8Array, value: Uint8Array, keepsTtl = false): boolean {
   const key = memberKey(field)
   if (isExpired(hash, key)) removeField(hash, key)
-  else if (hash.extra.length > 0 && !keepsLifetime) setLifetime(hash, key, 0)
+  else if (hash.extra.length > 0 && !keepsTtl) setFieldExpiry(hash, key, 0)
   return hash.elements.put(key, entryOf(key, value))
 }
 

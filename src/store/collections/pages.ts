@@ -6,7 +6,7 @@ import type { Annex, Table } from '../table.ts'
 import { writeTable } from '../table-snapshot.ts'
 import { TooMuch } from './answer.ts'
 import { childrenOf } from './entries.ts'
-import { NAME_BYTES, nextLifetimeIn, readRoot } from './root.ts'
+import { NAME_BYTES, nextExpiryIn, readRoot } from './root.ts'
 
 const KEY_BYTES = NAME_BYTES + 6
 
@@ -102,11 +102,11 @@ export class Pages implements Annex {
   }
 
   begin(bytes: Uint8Array, start: number, end: number, value: Uint8Array, valueStart: number): void {
-    const nextMs = nextLifetimeIn(value, valueStart)
+    const nextMs = nextExpiryIn(value, valueStart)
     if (nextMs === 0) return this.leave(bytes, start, end)
     const key = timerKey(bytes, start, end)
     const { records } = this.table
-    if (records.deadline(this.table.find(key, 0, key.length)) === nextMs) return
+    if (records.expiresAt(this.table.find(key, 0, key.length)) === nextMs) return
     this.table.put(key, 0, key.length, key, 0, 0, nextMs)
     this.#timers = true
   }
@@ -121,7 +121,7 @@ export class Pages implements Annex {
   timer(key: Uint8Array): number {
     if (!this.#timers) return 0
     const timer = timerKey(key, 0, key.length)
-    return this.table.records.deadline(this.table.find(timer, 0, timer.length))
+    return this.table.records.expiresAt(this.table.find(timer, 0, timer.length))
   }
 
   end(bytes: Uint8Array, start: number, end: number): void {
@@ -215,7 +215,7 @@ export class Pages implements Annex {
   become(others: Pages): void {
     this.table.become(others.table)
     this.ended = others.ended
-    this.#timers = this.table.records.deadlines.nextMs < Number.POSITIVE_INFINITY
+    this.#timers = this.table.records.expiries.nextMs < Number.POSITIVE_INFINITY
   }
 
   #recordOf(key: Uint8Array): number {

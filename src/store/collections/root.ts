@@ -113,7 +113,7 @@ export function writeRoot({ type, run, extra, tops }: Root): Span {
 }
 
 /** When the next field of a hash ends, whose record is `bytes[start, …)`; 0 if none does, or if it is no hash. */
-export function nextLifetimeIn(bytes: Uint8Array, start: number): number {
+export function nextExpiryIn(bytes: Uint8Array, start: number): number {
   const extra = start + 2 + (bytes[start + 1] === 1 ? RUN_BYTES : 0)
   return bytes[start] === 0 && bytes[extra] !== 0 ? timeAt(bytes, extra + 1) : 0
 }
@@ -141,7 +141,7 @@ export function timeAt(bytes: Uint8Array, at = 0): number {
  * The earliest expiry time among the stored fields of a hash; 0 if none has a TTL. The `extra` of a hash is empty, or
  * holds this time, or this time and {@link expiredUntil}.
  */
-export function nextLifetime({ extra }: Pick<Root, 'extra'>): number {
+export function nextExpiry({ extra }: Pick<Root, 'extra'>): number {
   return extra.length === 0 ? 0 : timeAt(extra)
 }
 

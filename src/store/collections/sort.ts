@@ -1,7 +1,7 @@
 import { compareBytes, fromLatin1, latin1 } from '../../consensus/execution/bytes.ts'
 import { databaseOf, storedKey } from '../databases.ts'
 import { entryOf } from './entries.ts'
-import { liveValue } from './field-lifetimes.ts'
+import { liveValue } from './field-ttls.ts'
 import { memberKey, memberOf } from './members.ts'
 import { readScore, SCORE_BYTES } from './scores.ts'
 import { ELEMENT_BYTES, type Operations, Refused, reads, SYNTAX, type Work, WRONG_TYPE, writes } from './work.ts'

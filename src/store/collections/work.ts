@@ -127,8 +127,8 @@ export class Work {
   /** The key keeps its lifetime, if it is there. */
   putString(key: Uint8Array, value: Uint8Array): void {
     const table = this.#table
-    const deadlineMs = table.records.deadline(table.find(key, 0, key.length))
-    table.put(key, 0, key.length, value, 0, value.length, deadlineMs)
+    const expiresAt = table.records.expiresAt(table.find(key, 0, key.length))
+    table.put(key, 0, key.length, value, 0, value.length, expiresAt)
   }
 
   /** Like {@link look}, for a key that the command does not name: only one that everything waits for may do that. */

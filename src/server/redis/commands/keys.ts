@@ -124,7 +124,7 @@ function remaining(call: Call, unit: number): Plan {
   return reading([lookCommand(call.key(1))], 0, (out, [result]) => {
     const look = result && readLook(result)
     if (!look) out.integer(NO_KEY)
-    else if (look.deadlineMs === null) out.integer(NO_DEADLINE)
+    else if (look.expiresAt === null) out.integer(NO_DEADLINE)
     else if (look.remainingMs === null) out.error(NO_TIME)
     else out.integer(Math.floor((look.remainingMs + unit / 2) / unit))
   })
@@ -134,8 +134,8 @@ function deadline(call: Call, unit: number): Plan {
   return reading([lookCommand(call.key(1), { time: false })], 0, (out, [result]) => {
     const look = result && readLook(result)
     if (!look) out.integer(NO_KEY)
-    else if (look.deadlineMs === null) out.integer(NO_DEADLINE)
-    else out.integer(Math.floor((look.deadlineMs + unit / 2) / unit))
+    else if (look.expiresAt === null) out.integer(NO_DEADLINE)
+    else out.integer(Math.floor((look.expiresAt + unit / 2) / unit))
   })
 }
 

@@ -3,7 +3,7 @@ const PAGE_BITS = 13
 const PAGE_MASK = (1 << PAGE_BITS) - 1
 
 /** A binary min-heap of the expiry times of records, in ms since 1970. Each entry takes 12 bytes. */
-export class Deadlines {
+export class ExpiryHeap {
   /** The earliest expiry time, or infinity. It is cached because it is read very often. */
   nextMs: number = Number.POSITIVE_INFINITY
   #count = 0
@@ -26,7 +26,7 @@ export class Deadlines {
       this.#times.push(new Float64Array(PAGE_MASK + 1))
       this.#records.push(new Int32Array(PAGE_MASK + 1))
     }
-    this.#rise(position, record, timeMs)
+    this.#siftUp(position, record, timeMs)
   }
 
   remove(position: number): void {
@@ -34,8 +34,8 @@ export class Deadlines {
     if (last === 0) this.nextMs = Number.POSITIVE_INFINITY
     if (position === last) return
     const [record, timeMs] = [this.recordAt(last), this.at(last)]
-    if (position > 0 && timeMs < this.at((position - 1) >> 1)) this.#rise(position, record, timeMs)
-    else this.#sink(position, record, timeMs)
+    if (position > 0 && timeMs < this.at((position - 1) >> 1)) this.#siftUp(position, record, timeMs)
+    else this.#siftDown(position, record, timeMs)
   }
 
   /**
@@ -58,30 +58,30 @@ export class Deadlines {
   }
 
   /** Inserts a record at the free position, or above it. */
-  #rise(free: number, record: number, timeMs: number): void {
+  #siftUp(free: number, record: number, timeMs: number): void {
     let position = free
     while (position > 0) {
       const parent = (position - 1) >> 1
       if (this.at(parent) <= timeMs) break
-      this.#enter(position, this.recordAt(parent), this.at(parent))
+      this.#store(position, this.recordAt(parent), this.at(parent))
       position = parent
     }
-    this.#enter(position, record, timeMs)
+    this.#store(position, record, timeMs)
   }
 
   /** Inserts a record at the free position, or below it. */
-  #sink(free: number, record: number, timeMs: number): void {
+  #siftDown(free: number, record: number, timeMs: number): void {
     let position = free
     for (let child = 2 * position + 1; child < this.#count; child = 2 * position + 1) {
       if (child + 1 < this.#count && this.at(child + 1) < this.at(child)) child++
       if (this.at(child) >= timeMs) break
-      this.#enter(position, this.recordAt(child), this.at(child))
+      this.#store(position, this.recordAt(child), this.at(child))
       position = child
     }
-    this.#enter(position, record, timeMs)
+    this.#store(position, record, timeMs)
   }
 
-  #enter(position: number, record: number, timeMs: number): void {
+  #store(position: number, record: number, timeMs: number): void {
     ;(this.#times[position >> PAGE_BITS] as Float64Array)[position & PAGE_MASK] = timeMs
     ;(this.#records[position >> PAGE_BITS] as Int32Array)[position & PAGE_MASK] = record
     this.#owner.setPosition(record, position)

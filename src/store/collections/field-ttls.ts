@@ -8,7 +8,7 @@ import { ELEMENT_BYTES, type Operations, Refused, reads, type Work, writes } fro
 const NOTHING = new Uint8Array(0)
 
 /** What the commands answer for each field. */
-const Code = { noField: -2, noLifetime: -1, unmet: 0, done: 1, deleted: 2 } as const
+const Code = { noField: -2, noTtl: -1, unmet: 0, done: 1, deleted: 2 } as const
 
 /** One command removes at most so many expired fields, which takes some tens of ms. */
 export const MAX_REMOVED = 2000
@@ -24,32 +24,32 @@ export interface FieldTtl {
 }
 
 /** `HEXPIRE` and its family: fields of hashes that end by themselves. */
-export const FIELD_LIFETIMES: Operations = {
+export const FIELD_TTLS: Operations = {
   hexpire: writes((work) => expire(work, 1000, false)),
   hpexpire: writes((work) => expire(work, 1, false)),
   hexpireat: writes((work) => expire(work, 1000, true)),
   hpexpireat: writes((work) => expire(work, 1, true)),
-  httl: reads((work) => tell(work, (deadlineMs, stampMs) => Math.ceil(remainingMs(work, deadlineMs, stampMs) / 1000))),
-  hpttl: reads((work) => tell(work, (deadlineMs, stampMs) => remainingMs(work, deadlineMs, stampMs))),
-  hexpiretime: reads((work) => tell(work, (deadlineMs) => Math.ceil(deadlineMs / 1000))),
-  hpexpiretime: reads((work) => tell(work, (deadlineMs) => deadlineMs)),
+  httl: reads((work) => tell(work, (expiresAt, stampMs) => Math.ceil(remainingMs(work, expiresAt, stampMs) / 1000))),
+  hpttl: reads((work) => tell(work, (expiresAt, stampMs) => remainingMs(work, expiresAt, stampMs))),
+  hexpiretime: reads((work) => tell(work, (expiresAt) => Math.ceil(expiresAt / 1000))),
+  hpexpiretime: reads((work) => tell(work, (expiresAt) => expiresAt)),
   hpersist: writes((work) => {
     // A wrong type is said first.
     work.find(work.keys[0], 'hash')
     each(work, fieldsOf(work, 0), (hash, key) => {
-      if (lifetimeOf(hash, key) === 0) return Code.noLifetime
-      setLifetime(hash, key, 0)
+      if (fieldExpiry(hash, key) === 0) return Code.noTtl
+      setFieldExpiry(hash, key, 0)
       return Code.done
     })
   }),
-  hlapse: writes(lapse),
+  hlapse: writes(deleteExpired),
 }
 
 /**
  * `hlapse key time [PURGE]` expires all fields that are due at a time. If they are too many to remove at once, it only
  * records that they have expired, which hides them from all commands. With `PURGE` it also removes some of them.
  */
-function lapse(work: Work): void {
+function deleteExpired(work: Work): void {
   const hash = work.find(work.keys[0], 'hash')
   const atMs = Math.min(Math.max(0, work.number(0)), Number.MAX_SAFE_INTEGER - 1)
   const due = hash?.fieldsDueAt(atMs) ?? 0
@@ -67,7 +67,7 @@ function lapse(work: Work): void {
 }
 
 /** When a field expires, by its key in the first tree; 0 for never. */
-export function lifetimeOf(hash: Collection, key: Uint8Array): number {
+export function fieldExpiry(hash: Collection, key: Uint8Array): number {
   const value = hash.tree(1).get(key)
   return value === null ? 0 : timeAt(value)
 }
@@ -82,8 +82,8 @@ function stampOf(hash: Collection, key: Uint8Array): number {
 export function isExpired(hash: Collection, key: Uint8Array): boolean {
   const untilMs = expiredUntil(hash)
   if (untilMs === 0) return false
-  const deadlineMs = lifetimeOf(hash, key)
-  return deadlineMs > 0 && deadlineMs <= untilMs
+  const expiresAt = fieldExpiry(hash, key)
+  return expiresAt > 0 && expiresAt <= untilMs
 }
 
 /** The value of a field, by its key in the first tree: a view, until the hash changes. Null if absent or expired. */
@@ -138,38 +138,38 @@ function searchLive(work: Work, hash: Collection, n: number): number {
 
 /** Removes a field with its TTL; returns whether it was stored. */
 export function removeField(hash: Collection, key: Uint8Array): boolean {
-  if (hash.extra.length > 0) setLifetime(hash, key, 0)
+  if (hash.extra.length > 0) setFieldExpiry(hash, key, 0)
   return hash.elements.delete(key)
 }
 
 /**
- * The expiry time that a TTL gives to a field, or {@link PASSED}. As for keys (../lifetimes.ts), a duration counts from
+ * The expiry time that a TTL gives to a field, or {@link PASSED}. As for keys (../ttl.ts), a duration counts from
  * the latest command that gave the field a TTL, so a delayed command does not undo a later renewal.
  */
-export function deadlineOf(work: Work, hash: Collection, key: Uint8Array, { ms, isTime }: FieldTtl): number {
+export function expiryOf(work: Work, hash: Collection, key: Uint8Array, { ms, isTime }: FieldTtl): number {
   const nowMs = isTime ? work.nowMs : Math.max(work.nowMs, stampOf(hash, key))
-  const deadlineMs = isTime ? ms : nowMs + ms
+  const expiresAt = isTime ? ms : nowMs + ms
   // The field must not count as one of those that have expired already.
-  return deadlineMs > nowMs ? Math.max(deadlineMs, expiredUntil(hash) + 1) : PASSED
+  return expiresAt > nowMs ? Math.max(expiresAt, expiredUntil(hash) + 1) : PASSED
 }
 
-function remainingMs(work: Work, deadlineMs: number, stampMs: number): number {
-  return Math.max(0, deadlineMs - Math.max(work.nowMs, stampMs))
+function remainingMs(work: Work, expiresAt: number, stampMs: number): number {
+  return Math.max(0, expiresAt - Math.max(work.nowMs, stampMs))
 }
 
 /**
- * @param deadlineMs 0 for none
+ * @param expiresAt 0 for none
  * @param sentMs the time of the command, if it sets a TTL
  */
-export function setLifetime(hash: Collection, key: Uint8Array, deadlineMs: number, sentMs = 0): void {
+export function setFieldExpiry(hash: Collection, key: Uint8Array, expiresAt: number, sentMs = 0): void {
   const [ofFields, inOrder] = [hash.tree(1), hash.tree(2)]
-  const presentMs = lifetimeOf(hash, key)
+  const presentMs = fieldExpiry(hash, key)
   if (presentMs > 0) inOrder.delete(behindTime(presentMs, key))
-  else if (deadlineMs === 0) return
-  if (deadlineMs === 0) ofFields.delete(key)
+  else if (expiresAt === 0) return
+  if (expiresAt === 0) ofFields.delete(key)
   else {
-    ofFields.put(key, entryOf(key, behindTime(deadlineMs, timeBytes(Math.max(sentMs, stampOf(hash, key))))))
-    const placed = behindTime(deadlineMs, key)
+    ofFields.put(key, entryOf(key, behindTime(expiresAt, timeBytes(Math.max(sentMs, stampOf(hash, key))))))
+    const placed = behindTime(expiresAt, key)
     inOrder.put(placed, entryOf(placed, NOTHING))
   }
   setTimes(hash, expiredUntil(hash))
@@ -295,15 +295,15 @@ function each(work: Work, fields: readonly Uint8Array[], act: (hash: Collection,
   if (hasChanged) hash?.save()
 }
 
-function tell(work: Work, shown: (deadlineMs: number, stampMs: number) => number): void {
+function tell(work: Work, shown: (expiresAt: number, stampMs: number) => number): void {
   const hash = work.find(work.keys[0], 'hash')
   const fields = fieldsOf(work, 0)
   work.out.array(fields.length)
   for (const field of fields) {
     const key = memberKey(field)
-    const deadlineMs = hash === null ? 0 : lifetimeOf(hash, key)
+    const expiresAt = hash === null ? 0 : fieldExpiry(hash, key)
     if (hash === null || liveValue(hash, key) === null) work.out.integer(Code.noField)
-    else work.out.integer(deadlineMs === 0 ? Code.noLifetime : shown(deadlineMs, stampOf(hash, key)))
+    else work.out.integer(expiresAt === 0 ? Code.noTtl : shown(expiresAt, stampOf(hash, key)))
   }
 }
 
@@ -328,17 +328,17 @@ function expire(work: Work, unitMs: number, isTime: boolean): void {
     other: () => 0,
   })
   each(work, fields, (hash, key) => {
-    const [presentMs, deadlineMs] = [lifetimeOf(hash, key), deadlineOf(work, hash, key, ttl)]
+    const [presentMs, expiresAt] = [fieldExpiry(hash, key), expiryOf(work, hash, key, ttl)]
     const isMet =
       condition === '' ||
       (condition === 'NX' && presentMs === 0) ||
       (condition === 'XX' && presentMs > 0) ||
       // None is later than any.
-      (condition === 'GT' && presentMs > 0 && deadlineMs > presentMs) ||
-      (condition === 'LT' && (presentMs === 0 || deadlineMs < presentMs))
+      (condition === 'GT' && presentMs > 0 && expiresAt > presentMs) ||
+      (condition === 'LT' && (presentMs === 0 || expiresAt < presentMs))
     if (!isMet) return Code.unmet
-    if (deadlineMs === PASSED) removeField(hash, key)
-    else setLifetime(hash, key, deadlineMs, work.nowMs)
-    return deadlineMs === PASSED ? Code.deleted : Code.done
+    if (expiresAt === PASSED) removeField(hash, key)
+    else setFieldExpiry(hash, key, expiresAt, work.nowMs)
+    return expiresAt === PASSED ? Code.deleted : Code.done
   })
 }

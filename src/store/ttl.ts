@@ -2,7 +2,7 @@ import { equalBytes, readU64, writeU32, writeU64 } from '../consensus/execution/
 import type { ResultBuffer } from '../consensus/execution/result-buffer.ts'
 import { contentHash } from './collections/collection.ts'
 import { type Item, NO_STRING, type Place, ResultOutcome, tell, tellValue, writeValue } from './command-results.ts'
-import { LIFETIME_BYTES, LifetimeKind, LookFlag, OnlyIf, OnlyIfDeadline, TAG_BYTES, TIME_BYTES } from './commands.ts'
+import { LookFlag, OnlyIf, OnlyIfExpiry, TAG_BYTES, TIME_BYTES, TTL_BYTES, TtlKind } from './commands.ts'
 import type { Table } from './table.ts'
 
 // The operations that read or change the expiry time of a key.
@@ -17,24 +17,24 @@ const PASSED = -1
  * other replicas. The delayed command must not undo their renewals. So time never goes backwards for a key with a TTL:
  * a relative TTL counts from the latest command that set one.
  */
-function deadlineFrom(table: Table, { bytes, keyEnd: at, entry }: Item): number {
+function expiryFrom(table: Table, { bytes, keyEnd: at, entry }: Item): number {
   const kind = bytes[at + TIME_BYTES]
-  if (kind === LifetimeKind.endless) return 0
-  if (kind === LifetimeKind.kept) return table.records.deadline(entry)
+  if (kind === TtlKind.none) return 0
+  if (kind === TtlKind.keep) return table.records.expiresAt(entry)
   const sentMs = readU64(bytes, at)
   const ms = readU64(bytes, at + TIME_BYTES + 1)
-  const isAfter = kind === LifetimeKind.after
+  const isAfter = kind === TtlKind.after
   const nowMs = isAfter ? Math.max(sentMs, table.records.stamp(entry)) : sentMs
-  const deadlineMs = Math.min(isAfter ? nowMs + ms : ms, Number.MAX_SAFE_INTEGER)
-  return deadlineMs > nowMs ? deadlineMs : PASSED
+  const expiresAt = Math.min(isAfter ? nowMs + ms : ms, Number.MAX_SAFE_INTEGER)
+  return expiresAt > nowMs ? expiresAt : PASSED
 }
 
 export function set(table: Table, item: Item, result: ResultBuffer): Outcome {
   const { bytes, keyStart, keyEnd, end, entry } = item
-  const onlyIf = bytes[keyEnd + LIFETIME_BYTES]
+  const onlyIf = bytes[keyEnd + TTL_BYTES]
   const isMet = onlyIf === OnlyIf.always || entry < 0 === (onlyIf === OnlyIf.absent)
   const outcome = isMet ? ResultOutcome.done : ResultOutcome.unmet
-  const returnsOld = entry >= 0 && bytes[keyEnd + LIFETIME_BYTES + 1] === 1
+  const returnsOld = entry >= 0 && bytes[keyEnd + TTL_BYTES + 1] === 1
   if (returnsOld && table.records.isCollection(entry)) return tell(ResultOutcome.wrongType, result)
   result.u8(outcome)
   if (returnsOld) {
@@ -42,11 +42,11 @@ export function set(table: Table, item: Item, result: ResultBuffer): Outcome {
     writeValue(table, entry, result)
   }
   if (!isMet) return outcome
-  const deadlineMs = deadlineFrom(table, item)
-  if (deadlineMs === PASSED) table.remove(bytes, keyStart, keyEnd)
+  const expiresAt = expiryFrom(table, item)
+  if (expiresAt === PASSED) table.remove(bytes, keyStart, keyEnd)
   else {
     const stampMs = readU64(bytes, keyEnd)
-    table.put(bytes, keyStart, keyEnd, bytes, keyEnd + LIFETIME_BYTES + 2, end, deadlineMs, stampMs)
+    table.put(bytes, keyStart, keyEnd, bytes, keyEnd + TTL_BYTES + 2, end, expiresAt, stampMs)
   }
   return outcome
 }
@@ -54,47 +54,47 @@ export function set(table: Table, item: Item, result: ResultBuffer): Outcome {
 export function expire(table: Table, item: Item, result: ResultBuffer): Outcome {
   const { bytes, keyEnd, entry } = item
   if (entry < 0) return tell(ResultOutcome.absent, result)
-  const presentMs = table.records.deadline(entry)
-  const isPersist = bytes[keyEnd + TIME_BYTES] === LifetimeKind.endless
-  const deadlineMs = deadlineFrom(table, item)
-  if ((isPersist && presentMs === 0) || !allows(bytes[keyEnd + LIFETIME_BYTES], presentMs, deadlineMs)) {
+  const presentMs = table.records.expiresAt(entry)
+  const isPersist = bytes[keyEnd + TIME_BYTES] === TtlKind.none
+  const expiresAt = expiryFrom(table, item)
+  if ((isPersist && presentMs === 0) || !allows(bytes[keyEnd + TTL_BYTES], presentMs, expiresAt)) {
     return tell(ResultOutcome.unmet, result)
   }
-  changeDeadline(table, item, deadlineMs)
+  changeExpiry(table, item, expiresAt)
   return tell(ResultOutcome.done, result)
 }
 
-function allows(onlyIf: number | undefined, presentMs: number, deadlineMs: number): boolean {
-  if (onlyIf === OnlyIfDeadline.none) return presentMs === 0
-  if (onlyIf === OnlyIfDeadline.some) return presentMs !== 0
+function allows(onlyIf: number | undefined, presentMs: number, expiresAt: number): boolean {
+  if (onlyIf === OnlyIfExpiry.none) return presentMs === 0
+  if (onlyIf === OnlyIfExpiry.some) return presentMs !== 0
   // A key without a TTL counts as expiring infinitely late.
-  if (onlyIf === OnlyIfDeadline.someEarlier) return presentMs !== 0 && deadlineMs < presentMs
+  if (onlyIf === OnlyIfExpiry.someEarlier) return presentMs !== 0 && expiresAt < presentMs
   const present = presentMs || Number.POSITIVE_INFINITY
-  if (onlyIf === OnlyIfDeadline.later) return deadlineMs > present
-  return onlyIf !== OnlyIfDeadline.earlier || deadlineMs < present
+  if (onlyIf === OnlyIfExpiry.later) return expiresAt > present
+  return onlyIf !== OnlyIfExpiry.earlier || expiresAt < present
 }
 
 export function getAndExpire(table: Table, item: Item, result: ResultBuffer): Outcome {
   const { entry } = item
   const outcome = tellValue(table, entry, result)
   if (entry < 0) return outcome
-  changeDeadline(table, item, deadlineFrom(table, item))
+  changeExpiry(table, item, expiryFrom(table, item))
   return outcome
 }
 
-function changeDeadline(table: Table, { bytes, keyStart, keyEnd, entry }: Item, deadlineMs: number): void {
-  if (deadlineMs === PASSED) table.remove(bytes, keyStart, keyEnd)
-  else if (deadlineMs > 0 || table.records.deadline(entry) > 0) {
-    table.expire(bytes, keyStart, keyEnd, deadlineMs, readU64(bytes, keyEnd))
+function changeExpiry(table: Table, { bytes, keyStart, keyEnd, entry }: Item, expiresAt: number): void {
+  if (expiresAt === PASSED) table.remove(bytes, keyStart, keyEnd)
+  else if (expiresAt > 0 || table.records.expiresAt(entry) > 0) {
+    table.expire(bytes, keyStart, keyEnd, expiresAt, readU64(bytes, keyEnd))
   }
 }
 
 /** Deletes the key if its expiry time is still the one in the command. */
-export function lapse(table: Table, item: Item, result: ResultBuffer): Outcome {
+export function deleteExpired(table: Table, item: Item, result: ResultBuffer): Outcome {
   const { bytes, keyStart, keyEnd, entry } = item
   if (entry < 0) return tell(ResultOutcome.absent, result)
-  const deadlineMs = table.records.deadline(entry)
-  if (deadlineMs === 0 || deadlineMs !== readU64(bytes, keyEnd)) return tell(ResultOutcome.unmet, result)
+  const expiresAt = table.records.expiresAt(entry)
+  if (expiresAt === 0 || expiresAt !== readU64(bytes, keyEnd)) return tell(ResultOutcome.unmet, result)
   table.remove(bytes, keyStart, keyEnd, true)
   return tell(ResultOutcome.done, result)
 }
@@ -104,7 +104,7 @@ const time = new Uint8Array(TIME_BYTES)
 
 function tagOf(table: Table, entry: number): Uint8Array {
   const { records } = table
-  writeU64(tag, 0, records.deadline(entry))
+  writeU64(tag, 0, records.expiresAt(entry))
   const [lo, hi] = contentHash(table, entry)
   writeU32(tag, 8, lo)
   writeU32(tag, 12, hi)
