@@ -8,8 +8,8 @@ import {
   type Bytes,
   compareAndSetCommand,
   incrementCommand,
-  lookCommand,
   type Operation,
+  statCommand,
   type Transaction,
 } from '../store/commands.ts'
 import { isReadResult, jsonCall } from '../store/json/call.ts'
@@ -102,7 +102,7 @@ export class Client<Machine = unknown> {
    */
   async ttl(key: Bytes, options: ReadOptions = {}): Promise<number | null> {
     return this.#read(
-      () => ({ command: lookCommand(key), parse: (result) => remainingMs(readResult(result)) }),
+      () => ({ command: statCommand(key), parse: (result) => remainingMs(readResult(result)) }),
       options,
     )
   }

@@ -105,7 +105,7 @@ export function oldValue({ value }: CommandResult): Uint8Array | null {
 /** Replaces the value length if the key holds a collection. */
 export const NO_STRING = 0xffff_ffff
 
-export interface Look {
+export interface KeyStat {
   /** The expiry time in ms since 1970; null if the key has no TTL. */
   readonly expiresAt: number | null
   /**
@@ -126,7 +126,7 @@ export interface Look {
 export const NO_TAG: Uint8Array = new Uint8Array(0)
 
 /** The time of a stat in ms since 1970, even for an absent key; null if the replica did not know the agreed time. */
-export function timeOfLook({ value }: CommandResult): number | null {
+export function timeOfStat({ value }: CommandResult): number | null {
   if (value.length < TIME_BYTES) throw malformed()
   return readU64(value, 0) || null
 }
@@ -135,8 +135,8 @@ export function timeOfLook({ value }: CommandResult): number | null {
  * Parses the result of a stat; null if the key does not exist. The encoding is `u64 time, tag, value`, and the tag
  * starts with the expiry time (0 for none).
  */
-export function readLook(result: CommandResult): Look | null {
-  const nowMs = timeOfLook(result)
+export function readStat(result: CommandResult): KeyStat | null {
+  const nowMs = timeOfStat(result)
   const { outcome, value } = result
   if (outcome !== ResultOutcome.done) return null
   const end = TIME_BYTES + TAG_BYTES
@@ -156,10 +156,10 @@ export function readLook(result: CommandResult): Look | null {
  * `CommandError` with code `clock` if the replica did not know the agreed time.
  */
 export function remainingMs(result: CommandResult): number | null {
-  const look = readLook(result)
-  if (look === null) return null
-  if (look.expiresAt === null) return Number.POSITIVE_INFINITY
-  if (look.remainingMs !== null) return look.remainingMs
+  const stat = readStat(result)
+  if (stat === null) return null
+  if (stat.expiresAt === null) return Number.POSITIVE_INFINITY
+  if (stat.remainingMs !== null) return stat.remainingMs
   throw new CommandError(ErrorCode.clock, 'refused', 'the replica does not know the time')
 }
 

@@ -73,7 +73,7 @@ export const Code = {
   set: 32,
   expire: 33,
   getAndExpire: 34,
-  look: 35,
+  stat: 35,
   script: 36,
   copy: 37,
   collection: 38,
@@ -203,7 +203,7 @@ export function deleteCommand(key: Bytes): Uint8Array {
 }
 
 /** The flags of a stat. */
-export const LookFlag = { value: 1, withoutTime: 2 } as const
+export const StatFlag = { value: 1, withoutTime: 2 } as const
 
 /**
  * Reads the expiry time, tag and value length of a key, and optionally its value. `readStat` parses the result.
@@ -211,10 +211,10 @@ export const LookFlag = { value: 1, withoutTime: 2 } as const
  * @param options `time: false` if the caller uses neither the time nor the remaining TTL: otherwise a transaction with
  * this command is refused while the agreed time is unknown
  */
-export function lookCommand(key: Bytes, { value = false, time = true } = {}): Uint8Array {
+export function statCommand(key: Bytes, { value = false, time = true } = {}): Uint8Array {
   const payload = new Uint8Array(TIME_BYTES + 1)
-  payload[TIME_BYTES] = (value ? LookFlag.value : 0) | (time ? 0 : LookFlag.withoutTime)
-  return item(Code.look, key, payload)
+  payload[TIME_BYTES] = (value ? StatFlag.value : 0) | (time ? 0 : StatFlag.withoutTime)
+  return item(Code.stat, key, payload)
 }
 
 /**
@@ -335,7 +335,7 @@ function operationItem(operation: Operation): Uint8Array {
   if ('put' in operation) return putCommand(operation.put, operation.value, operation.ttlMs)
   if ('get' in operation) return getCommand(operation.get)
   if ('delete' in operation) return deleteCommand(operation.delete)
-  if ('ttl' in operation) return lookCommand(operation.ttl)
+  if ('ttl' in operation) return statCommand(operation.ttl)
   return incrementCommand(operation.increment, operation.by)
 }
 

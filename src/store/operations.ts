@@ -16,12 +16,12 @@ import {
   isOfUsers,
   isSeeded,
   isTimed,
-  LookFlag,
   MAX_KEY_BYTES,
   MAX_VALUE_BYTES,
   maxItems,
   SEED_BYTES,
   STEP_BYTES,
+  StatFlag,
   TAG_BYTES,
   TIME_BYTES,
   TRANSACTION_HEADER_BYTES,
@@ -32,7 +32,7 @@ import { isReserved, RESERVED_PREFIXES, reservedPrefixOf } from './reserved-keys
 import { readScript, type SentScript, TextForm } from './script-command.ts'
 import { add, addFloat, append, clear, increment, moveTo, readStep, setBit, setRange } from './strings.ts'
 import type { Table } from './table.ts'
-import { deleteExpired, expire, getAndExpire, look, set } from './ttl.ts'
+import { deleteExpired, expire, getAndExpire, set, stat } from './ttl.ts'
 import { isUserName, readGivenUser } from './users.ts'
 
 /** Describes an operation or a condition: its valid payloads, how it accesses its key, and how it is applied. */
@@ -114,7 +114,7 @@ const KINDS: { readonly [code: number]: Kind } = {
   [Code.set]: kind({ least: TTL_BYTES + 2, more: MAX_VALUE_BYTES, isRight: hasValidTtl, apply: set }),
   [Code.expire]: kind({ least: TTL_BYTES + 1, isRight: hasValidTtl, apply: expire }),
   [Code.getAndExpire]: kind({ least: TTL_BYTES, isRight: hasValidTtl, apply: getAndExpire }),
-  [Code.look]: kind({ least: TIME_BYTES + 1, reads: true, apply: look }),
+  [Code.stat]: kind({ least: TIME_BYTES + 1, reads: true, apply: stat }),
   [Code.script]: kind({ more: ANY, isRight: (bytes, start, end) => readScript(bytes, start, end) !== null }),
   [Code.collection]: kind({
     ...{ least: SEEDED_BYTES, more: ANY },
@@ -240,7 +240,7 @@ const OF_ANY_TYPE: ReadonlySet<number> = new Set([
     Code.deleteExpired,
     Code.set,
     Code.expire,
-    Code.look,
+    Code.stat,
     Code.collection,
   ],
 ])
@@ -431,6 +431,6 @@ export function stampCommand(
 function needsTime(code: Code, first: number, isInList: boolean): boolean {
   if (isSeeded(code)) return false
   // The parser of a single stat reports the missing time. In a transaction, the other operations would be applied.
-  if (code === Code.look) return isInList && (first & LookFlag.withoutTime) === 0
+  if (code === Code.stat) return isInList && (first & StatFlag.withoutTime) === 0
   return first >= TtlKind.after
 }

@@ -2,7 +2,7 @@ import { equalBytes, readU64, writeU32, writeU64 } from '../consensus/execution/
 import type { ResultBuffer } from '../consensus/execution/result-buffer.ts'
 import { contentHash } from './collections/collection.ts'
 import { type Item, NO_STRING, type Place, ResultOutcome, tell, tellValue, writeValue } from './command-results.ts'
-import { LookFlag, OnlyIf, OnlyIfExpiry, TAG_BYTES, TIME_BYTES, TTL_BYTES, TtlKind } from './commands.ts'
+import { OnlyIf, OnlyIfExpiry, StatFlag, TAG_BYTES, TIME_BYTES, TTL_BYTES, TtlKind } from './commands.ts'
 import type { Table } from './table.ts'
 
 // The operations that read or change the expiry time of a key.
@@ -112,10 +112,10 @@ function tagOf(table: Table, entry: number): Uint8Array {
   return tag
 }
 
-export function look(table: Table, item: Item, result: ResultBuffer): Outcome {
+export function stat(table: Table, item: Item, result: ResultBuffer): Outcome {
   const { bytes, keyEnd, entry } = item
   const outcome = entry < 0 ? ResultOutcome.absent : ResultOutcome.done
-  const isWanted = ((bytes[keyEnd + TIME_BYTES] as number) & LookFlag.value) !== 0
+  const isWanted = ((bytes[keyEnd + TIME_BYTES] as number) & StatFlag.value) !== 0
   if (isWanted && entry >= 0 && table.records.isCollection(entry)) return tell(ResultOutcome.wrongType, result)
   result.u8(outcome)
   const sentMs = readU64(bytes, keyEnd)

@@ -10,7 +10,7 @@ import { rolledOver } from '../../src/consensus/protocol/membership.ts'
 import { done } from '../../src/store/calls.ts'
 import { collectionCommand } from '../../src/store/collection-command.ts'
 import { readResult, remainingMs } from '../../src/store/command-results.ts'
-import { getCommand, lookCommand, putCommand } from '../../src/store/commands.ts'
+import { getCommand, putCommand, statCommand } from '../../src/store/commands.ts'
 import { setCommand } from '../../src/store/string-commands.ts'
 import { quietOptions } from '../simulator/quiet.ts'
 import { World } from '../simulator/world.ts'
@@ -94,7 +94,7 @@ test('no request fails for lack of the time while the epoch changes', async () =
   for (let after = 0; after < 30; after += Number(one.epoch === 1 && one.ready)) {
     assert.ok(world.time.now < 5000, 'the next epoch begins')
     outcomes.push(send(one, withTtl('k')), send(one, collectionCommand('xadd', ['s'], ['*', 'f', 'v'])))
-    outcomes.push(send(one, lookCommand('k'), 'linearizable'))
+    outcomes.push(send(one, statCommand('k'), 'linearizable'))
     await world.run(8)
   }
   const seen = new Set(await settled(world, Promise.all(outcomes)))

@@ -1,5 +1,5 @@
-import { NO_TAG, ResultOutcome, readLook, readResult, readTransactionResult } from '../../src/store/command-results.ts'
-import { getCommand, incrementCommand, lookCommand, putCommand, sequenceCommand } from '../../src/store/commands.ts'
+import { NO_TAG, ResultOutcome, readResult, readStat, readTransactionResult } from '../../src/store/command-results.ts'
+import { getCommand, incrementCommand, putCommand, sequenceCommand, statCommand } from '../../src/store/commands.ts'
 import { wideScript } from '../../src/store/script-command.ts'
 import { clearCommand } from '../../src/store/string-commands.ts'
 import type { Random } from '../support/random.ts'
@@ -92,10 +92,10 @@ export class Accounts implements Play {
 
   #watch(): Step {
     return {
-      command: lookCommand(WATCHED, { value: true }),
+      command: statCommand(WATCHED, { value: true }),
       isRead: true,
       heard: (result) => {
-        const look = readLook(readResult(result))
+        const look = readStat(readResult(result))
         const next = Number(decoder.decode(look?.value)) + 1
         return this.#increment(next, look?.tag ?? NO_TAG)
       },

@@ -1,6 +1,6 @@
 import { collectionCommand } from '../../src/store/collection-command.ts'
-import { readLook, readTransactionResult } from '../../src/store/command-results.ts'
-import { incrementCommand, lookCommand, putCommand, sequenceCommand } from '../../src/store/commands.ts'
+import { readStat, readTransactionResult } from '../../src/store/command-results.ts'
+import { incrementCommand, putCommand, sequenceCommand, statCommand } from '../../src/store/commands.ts'
 import {
   appendCommand,
   clearCommand,
@@ -32,9 +32,9 @@ export class Scraps implements Play {
 
   last(): Step {
     return {
-      command: sequenceCommand(KEYS.map((key) => lookCommand(key))),
+      command: sequenceCommand(KEYS.map((key) => statCommand(key))),
       heard: (result) => {
-        const looks = readTransactionResult(result).results.map(readLook)
+        const looks = readTransactionResult(result).results.map(readStat)
         const late = KEYS.filter((_, i) => typeof looks[i]?.expiresAt === 'number')
         if (late.length > 0) throw new Violation('Lifetimes', `${late} should have expired long ago`)
         return null

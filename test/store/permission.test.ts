@@ -28,7 +28,7 @@ const READS: readonly ((key: string) => Uint8Array)[] = [
   commands.getCommand,
   strings.existsCommand,
   (key) => collectionCommand('llen', [key], []),
-  (key) => commands.lookCommand(key),
+  (key) => commands.statCommand(key),
   (prefix) => pageCommand({ prefix }),
   (prefix) => pageCommand({ prefix }, true),
   (prefix) => scanCommand(0, 10, prefix),

@@ -1,5 +1,5 @@
-import { type CommandResult, ResultOutcome, readLook } from '../../src/store/command-results.ts'
-import { getCommand, incrementCommand, lookCommand, MAX_VALUE_BYTES, putCommand } from '../../src/store/commands.ts'
+import { type CommandResult, ResultOutcome, readStat } from '../../src/store/command-results.ts'
+import { getCommand, incrementCommand, MAX_VALUE_BYTES, putCommand, statCommand } from '../../src/store/commands.ts'
 import {
   appendCommand,
   clearCommand,
@@ -225,10 +225,10 @@ export function randomAction(random: Random, nowMs: number): Action {
       }
     },
     () => ({
-      command: lookCommand(key, { value: true }),
+      command: statCommand(key, { value: true }),
       read: (result) => {
-        const look = readLook(result)
-        return look === null ? '' : `${look.expiresAt} ${look.remainingMs} ${look.length} ${text(look.value)}`
+        const stat = readStat(result)
+        return stat === null ? '' : `${stat.expiresAt} ${stat.remainingMs} ${stat.length} ${text(stat.value)}`
       },
       act: (entries, now) => {
         const entry = entries.get(key)

@@ -8,18 +8,18 @@ import {
   NO_TAG,
   oldValue,
   ResultOutcome,
-  readLook,
   readResult,
+  readStat,
   readTransactionResult,
 } from '../../src/store/command-results.ts'
 import {
   deleteCommand,
   getCommand,
   incrementCommand,
-  lookCommand,
   MAX_VALUE_BYTES,
   putCommand,
   sequenceCommand,
+  statCommand,
   transactionCommand,
 } from '../../src/store/commands.ts'
 import { KeyValueMachine } from '../../src/store/key-value.ts'
@@ -60,12 +60,12 @@ function run(machine: StateMachine, command: Uint8Array, nowMs = 1000): string {
 /** The contents of the store, by its own commands. */
 function expectEntries(machine: StateMachine, entries: Entries, why: string): void {
   for (const key of ['a', 'b', 'abc', 'x'.repeat(300)]) {
-    const look = readLook(readResult(applyAt(machine, lookCommand(key, { value: true }), 1)))
+    const stat = readStat(readResult(applyAt(machine, statCommand(key, { value: true }), 1)))
     const entry = entries.get(key)
-    assert.is(look === null, entry === undefined, `${key}, ${why}`)
-    if (look === null || entry === undefined) continue
-    assert.is(look.expiresAt ?? 0, entry.expiresAt, `${key}, ${why}`)
-    assert.ok(text(look.value) === entry.value, `${key}, ${why}`)
+    assert.is(stat === null, entry === undefined, `${key}, ${why}`)
+    if (stat === null || entry === undefined) continue
+    assert.is(stat.expiresAt ?? 0, entry.expiresAt, `${key}, ${why}`)
+    assert.ok(text(stat.value) === entry.value, `${key}, ${why}`)
   }
 }
 
@@ -184,8 +184,8 @@ test('a late command never shortens the lifetime that later ones gave, however t
       machine.restore(first.capture().chunks)
       assert.is(machine.stateHash(), first.stateHash(), why)
       applyAt(machine, command, 1500)
-      const look = readLook(readResult(applyAt(machine, lookCommand('k'), 1500)))
-      assert.equal([look?.expiresAt, look?.remainingMs], [5800, 800], why)
+      const stat = readStat(readResult(applyAt(machine, statCommand('k'), 1500)))
+      assert.equal([stat?.expiresAt, stat?.remainingMs], [5800, 800], why)
     }
   }
 })
@@ -203,7 +203,7 @@ test('a late command that gives a time, or no lifetime, does just that', () => {
 
 test('unchanged: the key has the value and the deadline that a look saw, or is absent still', () => {
   const machine = new KeyValueMachine()
-  const tag = () => readLook(readResult(applyAt(machine, lookCommand('k'), 1)))?.tag ?? NO_TAG
+  const tag = () => readStat(readResult(applyAt(machine, statCommand('k'), 1)))?.tag ?? NO_TAG
   const holds = (unchanged: Uint8Array) => {
     const command = transactionCommand({ if: [{ key: 'k', unchanged }] })
     return readTransactionResult(apply(machine, command)).succeeded
@@ -253,10 +253,10 @@ test('small operations do not rewrite large values without end in one transactio
 
 /** Counts how often somebody looks at every key. */
 class CountedTable extends Table {
-  looks = 0
+  stats = 0
 
   override entries(): number[] {
-    this.looks++
+    this.stats++
     return super.entries()
   }
 }
@@ -288,7 +288,7 @@ test('all keys are cleared at once, beside an image, a watch and keys in order; 
     readResult(apply(store, sequenceCommand([...clearAll, putCommand('new', '1')]))).outcome,
     ResultOutcome.done,
   )
-  assert.equal([store.size, gone.length, table.looks], [1, 300, 0])
+  assert.equal([store.size, gone.length, table.stats], [1, 300, 0])
   const restored = new KeyValueMachine()
   restored.restore(chunks)
   assert.is(restored.stateHash(), before)
@@ -324,7 +324,7 @@ test('all keys are cleared at once also behind other changes of a sequence, whic
     ['d', 'gone'],
     ['e', '2'],
   ])
-  assert.equal([store.size, store.expiries.nextMs, table.looks], [1, Number.POSITIVE_INFINITY, 0])
+  assert.equal([store.size, store.expiries.nextMs, table.stats], [1, Number.POSITIVE_INFINITY, 0])
   const same = new KeyValueMachine()
   apply(same, putCommand('e', '2'))
   assert.is(store.stateHash(), same.stateHash())
@@ -401,8 +401,8 @@ test('a set returns the old value, an empty one unlike none; a lifetime needs th
   throws(() => stamp(setCommand('k', 'v', { ttl: { inMs: 1 } })), 'clock')
   throws(() => stamp(sequenceCommand([getCommand('k'), expireCommand('k', { atMs: 1 })])), 'clock')
   stamp(sequenceCommand([setCommand('k', 'v', { ttl: 'keep' }), expireCommand('k', 'persist')]))
-  stamp(sequenceCommand([lookCommand('k', { time: false })]))
-  throws(() => stamp(sequenceCommand([lookCommand('k')])), 'clock')
+  stamp(sequenceCommand([statCommand('k', { time: false })]))
+  throws(() => stamp(sequenceCommand([statCommand('k')])), 'clock')
   throws(() => stamp(transactionCommand({ then: [{ ttl: 'k' }] })), 'clock', 'a transaction is not done by halves')
 })
 

@@ -5,8 +5,8 @@ import {
   deleteCommand,
   getCommand,
   incrementCommand,
-  lookCommand,
   putCommand,
+  statCommand,
   transactionCommand,
 } from '../../src/store/commands.ts'
 import type { Random } from '../support/random.ts'
@@ -26,7 +26,7 @@ export function encodeStep(step: Step): Uint8Array {
   if ('put' in step) return putCommand(step.put, step.value)
   if ('get' in step) return getCommand(step.get)
   if ('delete' in step) return deleteCommand(step.delete)
-  if ('ttl' in step) return lookCommand(step.ttl)
+  if ('ttl' in step) return statCommand(step.ttl)
   return incrementCommand(step.increment, step.by)
 }
 

@@ -10,20 +10,20 @@ import { TYPES } from '../../store/collections/collection.ts'
 import {
   type CommandResult,
   failureOf,
-  type Look,
+  type KeyStat,
   ResultOutcome,
-  readLook,
   readResult,
+  readStat,
   readTransactionResult,
 } from '../../store/command-results.ts'
 import {
   type Condition,
   deleteCommand,
   incrementCommand,
-  lookCommand,
   MAX_VALUE_BYTES,
   type Operation,
   putCommand,
+  statCommand,
   transactionCommand,
 } from '../../store/commands.ts'
 import { jsonCall } from '../../store/json/call.ts'
@@ -103,10 +103,10 @@ const MAX_STEP_BYTES = 64
 
 export function getValue(key: Uint8Array, call: Call): void {
   const { reply, head } = call
-  read(lookCommand(key, { value: true }), consistencyOf(head.query), call, (result) => {
+  read(statCommand(key, { value: true }), consistencyOf(head.query), call, (result) => {
     const answer = readResult(result)
     if (answer.outcome !== ResultOutcome.done) return refuseOutcome(reply, answer.outcome)
-    const look = readLook(answer) as Look
+    const look = readStat(answer) as KeyStat
     const headers = headersOf(look)
     for (const [name, value] of Object.entries(headers)) reply.mark(name, value)
     if (isKnown(head.header('if-none-match'), headers.ETag)) reply.noContent(304)

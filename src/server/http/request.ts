@@ -2,7 +2,7 @@ import type { IncomingMessage } from 'node:http'
 import { CONSISTENCIES, type Consistency } from '../../consensus/codec/client-messages.ts'
 import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
 import type { GroupOptions } from '../../consensus/execution/groups.ts'
-import type { Look } from '../../store/command-results.ts'
+import type { KeyStat } from '../../store/command-results.ts'
 import { type Condition, TAG_BYTES } from '../../store/commands.ts'
 import { Role } from '../../store/roles.ts'
 
@@ -339,7 +339,7 @@ export function ttlOf(query: string): number | undefined {
 }
 
 /** The response headers for a key: its ETag, and its remaining TTL in seconds. */
-export function headersOf({ tag, remainingMs }: Look): Record<string, string> {
+export function headersOf({ tag, remainingMs }: KeyStat): Record<string, string> {
   const ttl = remainingMs === null ? {} : { 'Epaxos-Ttl': (remainingMs / 1000).toFixed(3) }
   return { ETag: etagOf(tag), ...ttl }
 }

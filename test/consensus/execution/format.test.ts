@@ -104,7 +104,7 @@ class Commands {
       () => commands.putCommand(key, value),
       () => commands.getCommand(key),
       () => commands.deleteCommand(key),
-      () => commands.lookCommand(key, { value: random.chance(0.5) }),
+      () => commands.statCommand(key, { value: random.chance(0.5) }),
       () => commands.incrementCommand(key, random.below(9) - 4),
       () => commands.incrementCommand(key, random.pick([1n, -1n, 2n ** 63n - 1n])),
       () => strings.setCommand(key, value, { ttl, returnOld: random.chance(0.5) }),

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { readLook, readResult } from '../../../src/store/command-results.ts'
-import { lookCommand } from '../../../src/store/commands.ts'
+import { readResult, readStat } from '../../../src/store/command-results.ts'
+import { statCommand } from '../../../src/store/commands.ts'
 import { apply } from '../../support/apply.ts'
 import { Alone } from './alone.ts'
 
@@ -142,8 +142,8 @@ test('the tag that EXEC compares in the log covers the entries of a stream, and 
   const [here, there] = [new Alone(), new Alone()]
   for (const client of [here, there]) client.say(PENDING)
   const tag = () => {
-    const look = lookCommand('x')
-    return [here, there].map(({ store }) => String(readLook(readResult(apply(store, look)))?.tag))
+    const look = statCommand('x')
+    return [here, there].map(({ store }) => String(readStat(readResult(apply(store, look)))?.tag))
   }
   there.say('xack x g 1-0')
   assert.is(new Set(tag()).size, 1)

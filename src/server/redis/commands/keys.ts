@@ -1,6 +1,6 @@
 import { collectionCommand } from '../../../store/collection-command.ts'
-import { type CommandResult, ResultOutcome, readLook } from '../../../store/command-results.ts'
-import { deleteCommand, lookCommand } from '../../../store/commands.ts'
+import { type CommandResult, ResultOutcome, readStat } from '../../../store/command-results.ts'
+import { deleteCommand, statCommand } from '../../../store/commands.ts'
 import { DATABASES, storedKey } from '../../../store/databases.ts'
 import { copyCommand, existsCommand, expireCommand, renameCommand } from '../../../store/string-commands.ts'
 import type { Call, CommandGroup } from '../call.ts'
@@ -121,8 +121,8 @@ const NO_KEY = -2
 const NO_DEADLINE = -1
 
 function remaining(call: Call, unit: number): Plan {
-  return reading([lookCommand(call.key(1))], 0, (out, [result]) => {
-    const look = result && readLook(result)
+  return reading([statCommand(call.key(1))], 0, (out, [result]) => {
+    const look = result && readStat(result)
     if (!look) out.integer(NO_KEY)
     else if (look.expiresAt === null) out.integer(NO_DEADLINE)
     else if (look.remainingMs === null) out.error(NO_TIME)
@@ -131,8 +131,8 @@ function remaining(call: Call, unit: number): Plan {
 }
 
 function deadline(call: Call, unit: number): Plan {
-  return reading([lookCommand(call.key(1), { time: false })], 0, (out, [result]) => {
-    const look = result && readLook(result)
+  return reading([statCommand(call.key(1), { time: false })], 0, (out, [result]) => {
+    const look = result && readStat(result)
     if (!look) out.integer(NO_KEY)
     else if (look.expiresAt === null) out.integer(NO_DEADLINE)
     else out.integer(Math.floor((look.expiresAt + unit / 2) / unit))

@@ -1,8 +1,8 @@
 import { encodeGroup } from '../../../consensus/execution/groups.ts'
 import { onlyResult } from '../../../consensus/execution/results.ts'
 import { collectionCommand } from '../../../store/collection-command.ts'
-import { timeOfLook } from '../../../store/command-results.ts'
-import { lookCommand } from '../../../store/commands.ts'
+import { timeOfStat } from '../../../store/command-results.ts'
+import { statCommand } from '../../../store/commands.ts'
 import { matches } from '../../../store/glob.ts'
 import { sizesCommand } from '../../../store/queries.ts'
 import { EVERYTHING, Role } from '../../../store/roles.ts'
@@ -100,8 +100,8 @@ function info(call: Call): Plan {
 function time({ session }: Call): Plan {
   // Use a key that the client may read; it need not exist.
   const key = session.principal.roles.grants[0]?.prefix ?? EVERYTHING
-  return reading([lookCommand(key.length === 0 ? 'time' : key)], 0, (out, [result]) => {
-    const ms = result === undefined ? null : timeOfLook(result)
+  return reading([statCommand(key.length === 0 ? 'time' : key)], 0, (out, [result]) => {
+    const ms = result === undefined ? null : timeOfStat(result)
     if (ms === null) return out.error(NO_TIME)
     out.texts([String(Math.floor(ms / 1000)), String((ms % 1000) * 1000)])
   })

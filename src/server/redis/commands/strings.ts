@@ -1,5 +1,5 @@
-import { type CommandResult, oldValue, ResultOutcome, readLook } from '../../../store/command-results.ts'
-import { getCommand, incrementCommand, lookCommand, MAX_VALUE_BYTES, putCommand } from '../../../store/commands.ts'
+import { type CommandResult, oldValue, ResultOutcome, readStat } from '../../../store/command-results.ts'
+import { getCommand, incrementCommand, MAX_VALUE_BYTES, putCommand, statCommand } from '../../../store/commands.ts'
 import {
   appendCommand,
   getAndDeleteCommand,
@@ -162,8 +162,8 @@ function append(call: Call): Plan {
 }
 
 function strLen(call: Call): Plan {
-  return reading([lookCommand(call.key(1), { time: false })], 0, (out, [result]) => {
-    const look = result && readLook(result)
+  return reading([statCommand(call.key(1), { time: false })], 0, (out, [result]) => {
+    const look = result && readStat(result)
     if (look?.isCollection) out.error(failed(ResultOutcome.wrongType))
     else out.integer(look?.length ?? 0)
   })

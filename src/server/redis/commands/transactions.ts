@@ -1,5 +1,5 @@
-import { type CommandResult, NO_TAG, readLook } from '../../../store/command-results.ts'
-import { lookCommand } from '../../../store/commands.ts'
+import { type CommandResult, NO_TAG, readStat } from '../../../store/command-results.ts'
+import { statCommand } from '../../../store/commands.ts'
 
 import type { Call, CommandGroup, Port } from '../call.ts'
 import { checkMemory, refusalOf, run } from '../execute.ts'
@@ -54,10 +54,10 @@ function watch(call: Call): Plan {
   const keys = call.args.slice(1).map((_, at) => Uint8Array.from(call.key(at + 1)))
   if (watched.conditions.length + keys.length > MAX_WATCHED)
     throw new Refusal(`ERR too many watched keys: must be at most ${MAX_WATCHED}`)
-  const looks = keys.map((key) => lookCommand(key, { time: false }))
+  const looks = keys.map((key) => statCommand(key, { time: false }))
   const plan = reading(looks, 0, (out, results) => {
     const conditions = keys.map((key, at) => {
-      const look = readLook(results[at] as CommandResult)
+      const look = readStat(results[at] as CommandResult)
       return { key, unchanged: look?.tag ?? NO_TAG }
     })
     watched.pending--
