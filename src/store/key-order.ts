@@ -23,10 +23,10 @@ export class KeyOrder {
 
   constructor(records: Records) {
     this.#records = records
-    this.#left = records.places()[Symbol.iterator]()
+    this.#left = records.blocks()[Symbol.iterator]()
   }
 
-  get isWhole(): boolean {
+  get isComplete(): boolean {
     return this.#left === null
   }
 
@@ -38,53 +38,53 @@ export class KeyOrder {
     for (let i = 1; this.#left !== null; i++) {
       const { done, value: record } = this.#left.next()
       if (done) this.#left = null
-      else if (record >= 0) this.enter(record)
+      else if (record >= 0) this.insert(record)
       if (i % RECORDS_PER_STEP === 0) yield
     }
   }
 
   /** Inserts a record, whose key must already be written. */
-  enter(record: number): void {
+  insert(record: number): void {
     const key = this.#records.bytes(record)
     const start = this.#records.keyStart(record)
     const end = this.#records.valueStart(record)
     if (this.#leaves.length === 0) return this.#addLeaf(0, Int32Array.of(record))
     const at = this.#leafOf(key, start, end)
-    const place = this.#placeIn(at, key, start, end)
+    const index = this.#indexIn(at, key, start, end)
     const leaf = this.#leaves[at] as Int32Array
     const count = this.#counts[at] as number
-    if (place < count && leaf[place] === record) return assert(!this.isWhole, 'a record is entered once')
+    if (index < count && leaf[index] === record) return assert(!this.isComplete, 'a record is entered once')
     if (count < LEAF_RECORDS) {
-      leaf.copyWithin(place + 1, place, count)
-      leaf[place] = record
+      leaf.copyWithin(index + 1, index, count)
+      leaf[index] = record
       this.#counts[at] = count + 1
       return
     }
     // Keys inserted in ascending order leave full leaves.
-    const isLast = at === this.#leaves.length - 1 && place === count
+    const isLast = at === this.#leaves.length - 1 && index === count
     const half = isLast ? count : count >>> 1
     this.#addLeaf(at + 1, isLast ? Int32Array.of(record) : leaf.subarray(half, count))
     if (isLast) return
     this.#counts[at] = half
-    this.enter(record)
+    this.insert(record)
   }
 
   /** Replaces a record that is about to be freed with `next`, which has the same key, or removes it if `next` is -1. */
   replace(record: number, next: number): void {
-    if (this.#leaves.length === 0) return assert(!this.isWhole, 'a record that is freed was entered')
+    if (this.#leaves.length === 0) return assert(!this.isComplete, 'a record that is freed was entered')
     const key = this.#records.bytes(record)
     const start = this.#records.keyStart(record)
     const end = this.#records.valueStart(record)
     const at = this.#leafOf(key, start, end)
-    const place = this.#placeIn(at, key, start, end)
+    const index = this.#indexIn(at, key, start, end)
     const leaf = this.#leaves[at] as Int32Array
     const count = this.#counts[at] as number
-    if (place === count || leaf[place] !== record) {
-      assert(!this.isWhole, 'a record that is freed was entered')
-      if (next >= 0) this.enter(next)
-    } else if (next >= 0) leaf[place] = next
+    if (index === count || leaf[index] !== record) {
+      assert(!this.isComplete, 'a record that is freed was entered')
+      if (next >= 0) this.insert(next)
+    } else if (next >= 0) leaf[index] = next
     else if (count > 1) {
-      leaf.copyWithin(place, place + 1, count)
+      leaf.copyWithin(index, index + 1, count)
       this.#counts[at] = count - 1
     } else {
       this.#leaves.splice(at, 1)
@@ -96,10 +96,10 @@ export class KeyOrder {
   *from(key: Uint8Array, start = 0, end = key.length): Iterable<number> {
     if (this.#leaves.length === 0) return
     const first = this.#leafOf(key, start, end)
-    let place = this.#placeIn(first, key, start, end)
-    for (let at = first; at < this.#leaves.length; at++, place = 0) {
+    let index = this.#indexIn(first, key, start, end)
+    for (let at = first; at < this.#leaves.length; at++, index = 0) {
       const leaf = this.#leaves[at] as Int32Array
-      for (const count = this.#counts[at] as number; place < count; place++) yield leaf[place] as number
+      for (const count = this.#counts[at] as number; index < count; index++) yield leaf[index] as number
     }
   }
 
@@ -124,7 +124,7 @@ export class KeyOrder {
   }
 
   /** The index of the first record in a leaf whose key is at least the given key. */
-  #placeIn(at: number, key: Uint8Array, start: number, end: number): number {
+  #indexIn(at: number, key: Uint8Array, start: number, end: number): number {
     const leaf = this.#leaves[at] as Int32Array
     let low = 0
     let high = this.#counts[at] as number

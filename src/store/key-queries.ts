@@ -5,8 +5,8 @@ import type { EntryListener, Queries } from '../consensus/execution/machine.ts'
 import type { ResultBuffer } from '../consensus/execution/result-buffer.ts'
 import { ResultOutcome } from './command-results.ts'
 import { MAX_KEY_BYTES } from './commands.ts'
+import { POSITIONS, reversed } from './hash-index.ts'
 import { KeyOrder } from './key-order.ts'
-import { POSITIONS, reversed } from './places.ts'
 import {
   MAX_PAGE_KEYS,
   PAGE_HEADER_BYTES,
@@ -52,7 +52,7 @@ export class KeyQueries implements Queries {
   order(): Iterable<unknown> | null {
     const table = this.#table
     const orders = [table, table.reserved ?? table].map((one) => (one.order ??= new KeyOrder(one.records)))
-    return orders.every(({ isWhole }) => isWhole) ? null : build(orders)
+    return orders.every(({ isComplete: isWhole }) => isWhole) ? null : build(orders)
   }
 
   hides(prefix: Uint8Array, bytes: Uint8Array, start: number, end: number): boolean {
@@ -122,12 +122,12 @@ export function answerScript(table: Table, query: Uint8Array, result: ResultBuff
   const prefix = query.subarray(SCAN_HEADER_BYTES)
   const cursorAt = result.length
   result.u32(0)
-  table.places.shrink()
+  table.index.shrink()
   const count = readU16(query, 8)
   let met = 0
   for (let from = readU32(query, 4); from < POSITIONS && met < count; ) {
     const found: number[] = []
-    from = table.places.gather(from, found)
+    from = table.index.collect(from, found)
     // Buckets are visited in cursor order. The number of keys per bucket differs between replicas.
     const isLast = met + found.length >= count
     if (found.length > 1) found.sort((a, b) => positionOf(table, a) - positionOf(table, b) || table.compareKeys(a, b))
@@ -157,7 +157,7 @@ function scan(table: Table, bytes: Uint8Array, start: number, end: number, resul
   let position = readU32(bytes, start + 4)
   let left = readU16(bytes, start + 8)
   for (let homes = 0; position < POSITIONS && left > 0 && homes < HOMES_PER_SCAN; homes++) {
-    position = table.places.gather(position, found)
+    position = table.index.collect(position, found)
     for (const record of found.splice(0)) {
       if (writeFound(records, record, bytes[start + 1] as number, prefix, result)) left--
     }

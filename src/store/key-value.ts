@@ -68,7 +68,7 @@ export class KeyValueMachine implements StateMachine {
     this.#reserved = makeTable()
     this.#table.reserved = this.#reserved
     this.#pages = new Pages(new Table())
-    this.#table.annex = this.#pages
+    this.#table.collections = this.#pages
     this.#seeds = new Seeds(random() * 2 ** 32, random() * 2 ** 32)
     this.queries = new KeyQueries(this.#table)
     this.expiries = new KeyExpiries(this.#table, this.#reserved, this.#pages)
@@ -135,13 +135,13 @@ export class KeyValueMachine implements StateMachine {
    *
    * @param onChange see {@link KeyWatch.onChange}
    */
-  watch(keys: readonly WatchedKey[], told?: () => void): KeyWatch {
+  watch(keys: readonly WatchedKey[], onChange?: () => void): KeyWatch {
     const table = this.#table
     const watch = new KeyWatch(
       keys.map(({ key }) => key),
-      told,
+      onChange,
     )
-    table.watches.begin(watch)
+    table.watches.add(watch)
     watch.hasChanged = keys.some(({ key, unchanged }) => {
       const bytes = Uint8Array.of(...key, ...unchanged)
       return !isUnchanged(table, { bytes, keyStart: 0, keyEnd: key.length, end: bytes.length })
@@ -150,7 +150,7 @@ export class KeyValueMachine implements StateMachine {
   }
 
   unwatch(watch: KeyWatch): void {
-    this.#table.watches.end(watch)
+    this.#table.watches.remove(watch)
   }
 
   footprint(bytes: Uint8Array, start: number, end: number, keys: FootprintBuilder): void {
@@ -189,7 +189,7 @@ export class KeyValueMachine implements StateMachine {
   }
 
   prefetch(bytes: Uint8Array, ranges: Int32Array, count: number): void {
-    const { announced } = this.#table
+    const { prefetched: announced } = this.#table
     announced.begin(bytes, count)
     for (let i = 0; i < count; i++) {
       const start = ranges[2 * i] as number
@@ -197,13 +197,13 @@ export class KeyValueMachine implements StateMachine {
       const keyEnd = keyStart + readU16(bytes, start + 2)
       if (!isList(bytes[start] as number) && keyEnd <= (ranges[2 * i + 1] as number)) announced.add(keyStart, keyEnd)
     }
-    this.#table.loadAnnounced()
+    this.#table.prefetch()
   }
 
   *snapshot(): Iterable<Uint8Array> {
     yield* writeTable(this.#table)
     if (this.#reserved.size > 0) yield* joined([RESERVED], writeTable(this.#reserved))
-    yield* this.users.image()
+    yield* this.users.snapshot()
     yield* this.#parts(this.#pages.snapshot())
   }
 
@@ -214,7 +214,7 @@ export class KeyValueMachine implements StateMachine {
     if (reserved === null && this.users.size === 0 && pages === null && this.texts.size === 0) return keys
     const reservedChunks = reserved === null ? [] : joined([RESERVED], reserved.chunks)
     return {
-      chunks: joined(keys.chunks, reservedChunks, this.users.image(), this.#parts(pages?.chunks ?? null)),
+      chunks: joined(keys.chunks, reservedChunks, this.users.snapshot(), this.#parts(pages?.chunks ?? null)),
       get waitingBytes() {
         return keys.waitingBytes + (reserved?.waitingBytes ?? 0) + (pages?.waitingBytes ?? 0)
       },
@@ -229,7 +229,7 @@ export class KeyValueMachine implements StateMachine {
   /** The snapshot sections after the users; empty if there are no scripts and no pages. */
   #parts(pages: Iterable<Uint8Array> | null): Iterable<Uint8Array> {
     if (pages === null && this.texts.size === 0) return []
-    return joined([MORE], this.texts.image(), pages ?? [])
+    return joined([MORE], this.texts.snapshot(), pages ?? [])
   }
 
   /** Throws an `EpaxosError` with code `corrupt` for an invalid snapshot, and leaves the state unchanged. */
@@ -249,11 +249,11 @@ export class KeyValueMachine implements StateMachine {
     return {
       steps: read({ table, reserved, pages, users, texts }, chunks),
       finish: () => {
-        this.#table.become(table)
-        this.#reserved.become(reserved)
-        this.#pages.become(pages)
+        this.#table.replaceWith(table)
+        this.#reserved.replaceWith(reserved)
+        this.#pages.replaceWith(pages)
         this.users.replace(users)
-        this.texts.become(texts)
+        this.texts.replaceWith(texts)
       },
     }
   }

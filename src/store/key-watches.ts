@@ -13,11 +13,11 @@ export class KeyWatch {
   /** The keys as Latin-1 strings. */
   readonly keys: readonly string[]
   /** Called on each change. The callback must neither change the store nor throw. */
-  readonly told: (() => void) | null
+  readonly onChange: (() => void) | null
 
-  constructor(keys: readonly Uint8Array[], told: (() => void) | null = null) {
+  constructor(keys: readonly Uint8Array[], onChange: (() => void) | null = null) {
     this.keys = keys.map((key) => latin1(key))
-    this.told = told
+    this.onChange = onChange
   }
 }
 
@@ -25,7 +25,7 @@ export class KeyWatches {
   readonly byKey = new Map<string, Set<KeyWatch>>()
 
   /** Notifies the watch of changes until {@link remove} is called. */
-  begin(watch: KeyWatch): void {
+  add(watch: KeyWatch): void {
     for (const key of watch.keys) {
       const watches = this.byKey.get(key)
       if (watches === undefined) this.byKey.set(key, new Set([watch]))
@@ -33,7 +33,7 @@ export class KeyWatches {
     }
   }
 
-  end(watch: KeyWatch): void {
+  remove(watch: KeyWatch): void {
     for (const key of watch.keys) {
       const watches = this.byKey.get(key)
       if (watches?.delete(watch) && watches.size === 0) this.byKey.delete(key)
@@ -48,7 +48,7 @@ export class KeyWatches {
   changed(key: string, isQuiet = false): void {
     for (const watch of this.byKey.get(key) ?? []) {
       if (!isQuiet) watch.hasChanged = true
-      watch.told?.()
+      watch.onChange?.()
     }
   }
 

@@ -174,7 +174,7 @@ const PAGE_HEAD_UNITS = 3
  * Rounds the size of a part of a collection up to a size class. Many parts grow gradually at the same time: with few
  * size classes, the block that one part frees is soon reused by another.
  */
-function roomy(size: number): number {
+function sizeClassOf(size: number): number {
   const units = Math.max(1, unitsOf(size) - PAGE_HEAD_UNITS)
   const power = 1 << (31 - Math.clz32(units))
   const between = power + (power >>> 1)
@@ -204,7 +204,7 @@ export class Records {
     isCollection: boolean,
   ): number {
     const size = HEADER_BYTES + end - start + valueLength + (isTimed ? TIMED_BYTES : 0)
-    const record = this.#slab.allocate(isCollection ? roomy(size) : size)
+    const record = this.#slab.allocate(isCollection ? sizeClassOf(size) : size)
     const words = this.#slab.words(record)
     const at = this.#slab.offset(record)
     words[(at >> 2) + HEAD] = (end - start) | (generation << GENERATION_SHIFT)
@@ -214,18 +214,18 @@ export class Records {
   }
 
   free(record: number): void {
-    this.leave(record)
+    this.detach(record)
     this.#slab.free(record, this.#sizeOf(record))
   }
 
   /** Detaches the record from its key, and removes its expiry time. The record stays readable. */
-  leave(record: number): void {
+  detach(record: number): void {
     this.clearExpiry(record)
     this.#setWord(record, HEAD, this.#word(record, HEAD) | FREE)
   }
 
   /** Attaches a detached record to its key again. */
-  comeBack(record: number): void {
+  reattach(record: number): void {
     this.#setWord(record, HEAD, this.#word(record, HEAD) & ~FREE)
   }
 
@@ -299,7 +299,7 @@ export class Records {
     if (isCollection) {
       if (present < COLLECTION) return false
       const size = keyEnd + (present & VALUE_LENGTH_MASK)
-      if (!this.#slab.fits(roomy(keyEnd + length), roomy(size))) return false
+      if (!this.#slab.fits(sizeClassOf(keyEnd + length), sizeClassOf(size))) return false
       words[head + VALUE] = length | COLLECTION
     } else {
       if (!this.#slab.fits(keyEnd + length, keyEnd + present)) return false
@@ -379,7 +379,7 @@ export class Records {
    * Iterates in memory order over all blocks that existed at the start: yields the record, or -1 for a free block.
    * Records may be created, changed and freed between two steps.
    */
-  *places(): Iterable<number> {
+  *blocks(): Iterable<number> {
     const slab = this.#slab
     const { pages, alone } = slab
     for (let page = 0; page < pages; page++) {
@@ -394,7 +394,7 @@ export class Records {
     const value = this.#word(record, VALUE)
     const length = HEADER_BYTES + this.keyLength(record) + (value & VALUE_LENGTH_MASK)
     const size = value < 0 ? length + TIMED_BYTES : length
-    return (value & COLLECTION) === 0 ? size : roomy(size)
+    return (value & COLLECTION) === 0 ? size : sizeClassOf(size)
   }
 
   /** The position of the record in the expiry heap; {@link NOT_IN_HEAP} if it has no expiry time. */

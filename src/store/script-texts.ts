@@ -49,7 +49,7 @@ export class ScriptTexts {
   }
 
   /** Returns the snapshot section for the current sources. The cache may change while the section is being read. */
-  image(): Iterable<Uint8Array> {
+  snapshot(): Iterable<Uint8Array> {
     return chunksOf([...this.#texts])
   }
 
@@ -64,7 +64,7 @@ export class ScriptTexts {
   }
 
   /** Replaces the contents with those of `others`. */
-  become(others: ScriptTexts): void {
+  replaceWith(others: ScriptTexts): void {
     this.#texts.clear()
     for (const [name, text] of others.#texts) this.#texts.set(name, text)
     this.#bytes = others.#bytes

@@ -134,10 +134,10 @@ function applyTo(
   results.begin()
   results.work = 0
   const written = table.attemptBytes
-  const walkedBefore = table.annex?.walkedBytes ?? 0
+  const walkedBefore = table.collections?.walkedBytes ?? 0
   if (isList(command[0] as number)) applyTransaction(table, command, 0, length, results, applyOperation)
   else applyOperation(table, command, 0, length, results)
-  const walked = (table.annex?.walkedBytes ?? 0) - walkedBefore
+  const walked = (table.collections?.walkedBytes ?? 0) - walkedBefore
   const bytes = results.end + results.work + table.attemptBytes - written + Math.max(0, walked - FREE_BYTES)
   return { result: results.all.subarray(0, results.end), bytes }
 }

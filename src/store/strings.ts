@@ -199,7 +199,7 @@ export function moveTo(table: Table, item: Item, other: number, isCopy: boolean,
   const { records } = table
   const isCollection = records.isCollection(entry)
   // Any previous value of the target key is deleted as a whole.
-  if (isCollection) table.makeWay(bytes, other, end)
+  if (isCollection) table.removeSilently(bytes, other, end)
   let [value, valueStart, valueEnd] = [records.bytes(entry), records.valueStart(entry), records.valueEnd(entry)]
   if (isCollection && isCopy) {
     value = copyCollection(table, value.slice(valueStart, valueEnd), item)

@@ -3,12 +3,12 @@ import { latin1 } from '../consensus/execution/bytes.ts'
 import { hex } from '../consensus/execution/chunks.ts'
 import type { ChangeListener } from '../consensus/execution/machine.ts'
 import { assert } from '../consensus/protocol/assert.ts'
+import { GrowingHashIndex, PrefetchedKeys } from './hash-index.ts'
+import { IncrementalTableSnapshot, type TableTotals } from './incremental-snapshot.ts'
 import { KeyOrder } from './key-order.ts'
 import { KeyWatches } from './key-watches.ts'
-import { Announced, GrowingPlaces } from './places.ts'
 import { GENERATIONS, Records } from './records.ts'
 import { isReserved, RESERVED_FIRST_BYTE } from './reserved-keys.ts'
-import { TableImage, type TableTotals } from './table-image.ts'
 
 const FIRST_HOMES = 128
 
@@ -16,7 +16,7 @@ const FIRST_HOMES = 128
 export const MARK = 0xff
 
 /** Notifying the listener of this many keys takes tens of ms. */
-const MAX_TOLD = 20_000
+const MAX_NOTIFIED = 20_000
 
 /** Represents an absent record. */
 const NONE = -1
@@ -31,11 +31,11 @@ interface Change {
   readonly expiresAt: number
   readonly after: number
   /** False for a silent removal, and for a quiet {@link Table.put}. */
-  readonly isTold: boolean
+  readonly isNotified: boolean
 }
 
 /** Data that belongs to some keys but is stored outside the table: the pages of collections. */
-export interface Annex {
+export interface CollectionStorage {
   /** The total number of collection bytes that commands have traversed. */
   readonly walkedBytes: number
   /** Reports that the key `bytes[start, end)` now holds a collection, or a new state of its collection. */
@@ -53,11 +53,11 @@ export interface Annex {
 /** The whole contents of a table, which {@link Table.clear} replaces. */
 interface Contents {
   readonly records: Records
-  readonly places: GrowingPlaces
+  readonly index: GrowingHashIndex
   readonly marked: Uint32Array
   readonly order: KeyOrder | null
   readonly totals: TableTotals
-  readonly image: TableImage | null
+  readonly snapshot: IncrementalTableSnapshot | null
 }
 
 /**
@@ -72,7 +72,7 @@ interface Contents {
 export class Table {
   /** Called after each change of a key. Changes within an {@link attempt} are reported when it commits. */
   changed: ChangeListener | null = null
-  annex: Annex | null = null
+  collections: CollectionStorage | null = null
   /** Watches are notified of the same changes as {@link changed}. */
   readonly watches = new KeyWatches()
   /** The table of the reserved keys (reserved-keys.ts), if there is one. It takes part in each {@link attempt}. */
@@ -85,8 +85,8 @@ export class Table {
    */
   marked: Uint32Array = new Uint32Array(256)
   /** The keys that are likely to be used next; see {@link prefetch}. */
-  readonly announced = new Announced()
-  places = new GrowingPlaces(FIRST_HOMES)
+  readonly prefetched = new PrefetchedKeys()
+  index = new GrowingHashIndex(FIRST_HOMES)
   /** The low 32 bits of {@link hash}. Only the table changes them. */
   sumLo = 0
   #sumHi = 0
@@ -98,14 +98,14 @@ export class Table {
   writtenBytes = 0
   #triedFrom = 0
   /** The snapshot that is being written. */
-  #image: TableImage | null = null
+  #snapshot: IncrementalTableSnapshot | null = null
   /** The generation of the latest snapshot. */
   #generation = 0
   /** Accumulates the prefetched words: V8 would eliminate the loads if their results were unused. */
   #sink = 0
 
   get size(): number {
-    return this.places.count
+    return this.index.count
   }
 
   /** The sum over all entries of a 64-bit hash of key and value, as 16 hex digits. */
@@ -125,18 +125,18 @@ export class Table {
 
   /** Returns the entry of a key, or -1. Leaves the hash of the key in `hashed`. */
   find(key: Uint8Array, start: number, end: number): number {
-    const { announced } = this
-    const known = announced.find(key, start)
+    const { prefetched } = this
+    const known = prefetched.find(key, start)
     if (known < 0) hashKey(key, start, end)
     else {
-      hashed.lo = announced.lo[known] as number
-      hashed.hi = announced.hi[known] as number
-      const record = announced.records[known] as number
+      hashed.lo = prefetched.lo[known] as number
+      hashed.hi = prefetched.hi[known] as number
+      const record = prefetched.records[known] as number
       if (this.records.isOf(record, key, start, end)) return record
     }
     const hash = hashed.lo | 0
-    const place = this.#placeOf(hash, key, start, end)
-    return place < 0 ? -1 : this.places.of(hash).handle(place)
+    const bucket = this.#bucketOf(hash, key, start, end)
+    return bucket < 0 ? -1 : this.index.of(hash).handle(bucket)
   }
 
   /**
@@ -194,10 +194,10 @@ export class Table {
     }
     this.sumLo = (this.sumLo + shareLo) | 0
     this.#sumHi = (this.#sumHi + shareHi) | 0
-    if (isCollection) this.annex?.begin(bytes, start, end, value, valueStart)
-    if (this.#isHeard && this.#changes === null) {
-      if (isCollection) this.#tellCollection(bytes, start, end, isQuiet)
-      else this.#tell(bytes, start, end, value, valueStart, valueEnd)
+    if (isCollection) this.collections?.begin(bytes, start, end, value, valueStart)
+    if (this.#hasListeners && this.#changes === null) {
+      if (isCollection) this.#notifyCollection(bytes, start, end, isQuiet)
+      else this.#notify(bytes, start, end, value, valueStart, valueEnd)
     }
   }
 
@@ -229,9 +229,9 @@ export class Table {
     records.setStamp(present, latestMs)
     this.sumLo = (this.sumLo + shareLo) | 0
     this.#sumHi = (this.#sumHi + shareHi) | 0
-    if (!this.#isHeard) return
-    if (isCollection) this.#tell(bytes, start, end)
-    else this.#tell(bytes, start, end, value, valueStart, valueEnd)
+    if (!this.#hasListeners) return
+    if (isCollection) this.#notify(bytes, start, end)
+    else this.#notify(bytes, start, end, value, valueStart, valueEnd)
   }
 
   /**
@@ -241,41 +241,41 @@ export class Table {
    */
   remove(bytes: Uint8Array, start: number, end: number, hasExpired = false, hasMoved = false): boolean {
     if (!this.#take(bytes, start, end, hasMoved, true)) return false
-    if (this.#isHeard && this.#changes === null) this.#tell(bytes, start, end, null, 0, 0, hasExpired)
+    if (this.#hasListeners && this.#changes === null) this.#notify(bytes, start, end, null, 0, 0, hasExpired)
     return true
   }
 
   /** Removes a key without notifying listeners, because the same command is about to put it again. */
-  makeWay(bytes: Uint8Array, start: number, end: number): void {
+  removeSilently(bytes: Uint8Array, start: number, end: number): void {
     this.#take(bytes, start, end, false, false)
   }
 
-  #take(bytes: Uint8Array, start: number, end: number, hasMoved: boolean, isTold: boolean): boolean {
+  #take(bytes: Uint8Array, start: number, end: number, hasMoved: boolean, isNotified: boolean): boolean {
     hashKey(bytes, start, end)
     const hash = hashed.lo | 0
-    const place = this.#placeOf(hash, bytes, start, end)
-    if (place < 0) return false
-    const record = this.places.of(hash).handle(place)
+    const bucket = this.#bucketOf(hash, bytes, start, end)
+    if (bucket < 0) return false
+    const record = this.index.of(hash).handle(bucket)
     this.#beforeChange(record)
     if (this.records.isCollection(record)) this.#endCollection(record, hasMoved)
-    this.#replace(hash, record, NONE, isTold)
+    this.#replace(hash, record, NONE, isNotified)
     return true
   }
 
   /** Removes all keys in constant time, by replacing the data structures. */
   clear(): void {
-    this.annex?.clear()
+    this.collections?.clear()
     // Watches fire even if the clear is rolled back, which only causes a needless retry.
     this.watches.cleared((key) => this.find(key, 0, key.length) !== NONE)
     const before = this.#contents
     const records = new Records()
     const order = before.order === null ? null : new KeyOrder(records)
     for (const _ of order?.build() ?? []);
-    const places = new GrowingPlaces(FIRST_HOMES)
+    const index = new GrowingHashIndex(FIRST_HOMES)
     // A snapshot in progress continues with the records that it started with.
-    this.#contents = { records, places, marked: new Uint32Array(256), order, totals: EMPTY, image: null }
+    this.#contents = { records, index, marked: new Uint32Array(256), order, totals: EMPTY, snapshot: null }
     if (this.#changes !== null) this.#changes.push(before)
-    else this.#tellCleared(before)
+    else this.#notifyCleared(before)
   }
 
   /**
@@ -292,9 +292,9 @@ export class Table {
     this.#changes = changes
     let isDone = false
     try {
-      const { annex, reserved } = this
+      const { collections, reserved } = this
       const withReserved = reserved === null ? work : () => reserved.attempt(work)
-      isDone = annex === null ? withReserved() : annex.attempt(withReserved)
+      isDone = collections === null ? withReserved() : collections.attempt(withReserved)
       return isDone
     } finally {
       // Records that were rolled back are free again.
@@ -303,8 +303,8 @@ export class Table {
         for (const record of this.#made) made.add(record)
         this.#made = made
       }
-      if (!isDone) while (changes.length > first) this.#takeBack(changes.pop() as Change | Contents)
-      if (outer === null) this.#settle(changes)
+      if (!isDone) while (changes.length > first) this.#rollBack(changes.pop() as Change | Contents)
+      if (outer === null) this.#commit(changes)
     }
   }
 
@@ -317,21 +317,21 @@ export class Table {
    * Loads the memory that the next calls with the prefetched keys will need: first the buckets, then the records. No
    * load depends on another load of the same pass, so the CPU overlaps their cache misses.
    */
-  loadAnnounced(): void {
-    const { lo, records, count } = this.announced
-    const sink = this.places.touch(lo, count)
+  prefetch(): void {
+    const { lo, records, count } = this.prefetched
+    const sink = this.index.touch(lo, count)
     for (let i = 0; i < count; i++) {
       const hash = lo[i] as number
-      const places = this.places.of(hash)
-      const place = places.seek(hash, places.home(hash))
-      records[i] = place < 0 ? -1 : places.handle(place)
+      const index = this.index.of(hash)
+      const bucket = index.seek(hash, index.home(hash))
+      records[i] = bucket < 0 ? -1 : index.handle(bucket)
     }
     this.#sink ^= sink ^ this.records.touch(records, count)
   }
 
   /** All entries, unordered. */
   entries(): number[] {
-    return this.places.handles()
+    return this.index.handles()
   }
 
   /** All entries, ascending by key. */
@@ -345,46 +345,47 @@ export class Table {
   }
 
   /** Starts an incremental snapshot of the current state. Only one can be in progress at a time. */
-  capture(): TableImage {
-    assert(this.#image === null, 'one image of a table is written at a time')
+  capture(): IncrementalTableSnapshot {
+    assert(this.#snapshot === null, 'one image of a table is written at a time')
     this.#generation = (this.#generation + 1) % GENERATIONS
-    const image = new TableImage(this.records, this.#generation, this.totals, () => {
-      if (this.#image === image) this.#image = null
+    const snapshot = new IncrementalTableSnapshot(this.records, this.#generation, this.totals, () => {
+      if (this.#snapshot === snapshot) this.#snapshot = null
     })
-    this.#image = image
-    return image
+    this.#snapshot = snapshot
+    return snapshot
   }
 
   /** The bucket of a key, in the index that is responsible for its hash; -1 if the key does not exist. */
-  #placeOf(hash: number, key: Uint8Array, start: number, end: number): number {
-    const places = this.places.of(hash)
-    let place = places.seek(hash, places.home(hash))
-    while (place >= 0 && !this.records.isOf(places.handle(place), key, start, end)) place = places.seek(hash, place + 1)
-    return place
+  #bucketOf(hash: number, key: Uint8Array, start: number, end: number): number {
+    const index = this.index.of(hash)
+    let bucket = index.seek(hash, index.home(hash))
+    while (bucket >= 0 && !this.records.isOf(index.handle(bucket), key, start, end))
+      bucket = index.seek(hash, bucket + 1)
+    return bucket
   }
 
   /** Replaces the record `before` of a key with `after`. Either may be {@link NONE}. */
-  #replace(hash: number, before: number, after: number, isTold = true): void {
+  #replace(hash: number, before: number, after: number, isNotified = true): void {
     this.#move(hash, before, after)
     if (this.#changes !== null) {
-      this.#changes.push({ hash, before, expiresAt: this.records.expiresAt(before), after, isTold })
-      if (before !== NONE) this.records.leave(before)
+      this.#changes.push({ hash, before, expiresAt: this.records.expiresAt(before), after, isNotified })
+      if (before !== NONE) this.records.detach(before)
     } else if (before !== NONE) this.records.free(before)
   }
 
   #move(hash: number, before: number, after: number): void {
-    if (before === NONE) this.places.enter(hash, after)
+    if (before === NONE) this.index.insert(hash, after)
     else {
-      const places = this.places.of(hash)
-      let place = places.seek(hash, places.home(hash))
-      while (places.handle(place) !== before) place = places.seek(hash, place + 1)
-      if (after === NONE) this.places.vacate(hash, place)
-      else places.replace(place, after)
+      const index = this.index.of(hash)
+      let bucket = index.seek(hash, index.home(hash))
+      while (index.handle(bucket) !== before) bucket = index.seek(hash, bucket + 1)
+      if (after === NONE) this.index.vacate(hash, bucket)
+      else index.replace(bucket, after)
     }
     if (before === NONE) this.#count(after, 1)
     else if (after === NONE) this.#count(before, -1)
     if (this.order === null) return
-    if (before === NONE) this.order.enter(after)
+    if (before === NONE) this.order.insert(after)
     else this.order.replace(before, after)
   }
 
@@ -397,7 +398,7 @@ export class Table {
     this.marked[second] = (this.marked[second] as number) + change
   }
 
-  #takeBack(change: Change | Contents): void {
+  #rollBack(change: Change | Contents): void {
     if ('records' in change) {
       this.#contents = change
       return
@@ -411,49 +412,50 @@ export class Table {
       records.free(after)
     }
     if (before === NONE) return
-    records.comeBack(before)
+    records.reattach(before)
     if (expiresAt > 0) records.setExpiry(before, expiresAt)
     this.sumLo = (this.sumLo + records.shareLo(before)) | 0
     this.#sumHi = (this.#sumHi + records.shareHi(before)) | 0
   }
 
   /** Commits the changes of the outermost attempt. */
-  #settle(changes: readonly (Change | Contents)[]): void {
+  #commit(changes: readonly (Change | Contents)[]): void {
     this.#changes = null
     let some: Change[] = []
     for (const change of changes) {
       if (!('records' in change)) some.push(change)
       else {
-        this.#settleIn(change.records, some)
-        this.#tellCleared(change)
+        this.#commitIn(change.records, some)
+        this.#notifyCleared(change)
         some = []
       }
     }
-    this.#settleIn(this.records, some)
+    this.#commitIn(this.records, some)
   }
 
-  #settleIn(records: Records, changes: readonly Change[]): void {
-    for (const { before, after, isTold } of changes) {
+  #commitIn(records: Records, changes: readonly Change[]): void {
+    for (const { before, after, isNotified } of changes) {
       const record = after === NONE ? before : after
       const [bytes, start, end] = [records.bytes(record), records.keyStart(record), records.valueStart(record)]
       const valueEnd = after === NONE ? end : records.valueEnd(record)
-      if (this.#isHeard && after !== NONE && records.isCollection(after))
-        this.#tellCollection(bytes, start, end, !isTold)
-      else if (this.#isHeard && isTold) this.#tell(bytes, start, end, after === NONE ? null : bytes, end, valueEnd)
+      if (this.#hasListeners && after !== NONE && records.isCollection(after))
+        this.#notifyCollection(bytes, start, end, !isNotified)
+      else if (this.#hasListeners && isNotified)
+        this.#notify(bytes, start, end, after === NONE ? null : bytes, end, valueEnd)
       if (before !== NONE) records.free(before)
     }
   }
 
-  get #isHeard(): boolean {
+  get #hasListeners(): boolean {
     return this.changed !== null || this.watches.byKey.size > 0
   }
 
-  #tell(...[bytes, start, end, ...rest]: Parameters<ChangeListener>): void {
+  #notify(...[bytes, start, end, ...rest]: Parameters<ChangeListener>): void {
     if (this.watches.byKey.size > 0) this.watches.changed(latin1(bytes, start, end))
     this.changed?.(bytes, start, end, ...rest)
   }
 
-  #tellCollection(bytes: Uint8Array, start: number, end: number, isQuiet: boolean): void {
+  #notifyCollection(bytes: Uint8Array, start: number, end: number, isQuiet: boolean): void {
     if (this.watches.byKey.size > 0) this.watches.changed(latin1(bytes, start, end), isQuiet)
     this.changed?.(bytes, start, end)
   }
@@ -461,16 +463,16 @@ export class Table {
   /**
    * Notifies the listener that all these keys are deleted. If that would block for too long, it is detached instead.
    */
-  #tellCleared({ records, places }: Contents): void {
-    if (places.count > MAX_TOLD) this.changed = null
+  #notifyCleared({ records, index }: Contents): void {
+    if (index.count > MAX_NOTIFIED) this.changed = null
     if (this.changed === null) return
-    for (const one of places.handles()) {
+    for (const one of index.handles()) {
       this.changed(records.bytes(one), records.keyStart(one), records.valueStart(one), null)
     }
   }
 
   /** Takes over the contents of `other`, which must not be used afterwards. The listener and the watches remain. */
-  become(other: Table): void {
+  replaceWith(other: Table): void {
     // Any key may have changed, even if it has the same value again.
     this.watches.cleared(() => true)
     this.#generation = other.#generation
@@ -479,31 +481,31 @@ export class Table {
 
   get #contents(): Contents {
     const { records, marked, order, totals } = this
-    return { records, places: this.places, marked, order, totals, image: this.#image }
+    return { records, index: this.index, marked, order, totals, snapshot: this.#snapshot }
   }
 
-  set #contents({ records, places, marked, order, totals, image }: Contents) {
+  set #contents({ records, index, marked, order, totals, snapshot }: Contents) {
     this.records = records
-    this.places = places
+    this.index = index
     this.marked = marked
     this.order = order
     this.sumLo = totals.lo
     this.#sumHi = totals.hi
-    this.#image = image
+    this.#snapshot = snapshot
     // The prefetched handles refer to records of the previous contents.
-    this.announced.records.fill(NONE)
+    this.prefetched.records.fill(NONE)
   }
 
   #endCollection(record: number, hasMoved: boolean): void {
-    const { annex, records } = this
-    if (annex === null) return
+    const { collections, records } = this
+    if (collections === null) return
     const [bytes, start, valueStart] = [records.bytes(record), records.keyStart(record), records.valueStart(record)]
-    annex.leave(bytes, start, valueStart)
-    if (!hasMoved) annex.end(bytes, valueStart, records.valueEnd(record))
+    collections.leave(bytes, start, valueStart)
+    if (!hasMoved) collections.end(bytes, valueStart, records.valueEnd(record))
   }
 
   #beforeChange(record: number): void {
-    if (this.#image !== null) this.#image.save(record)
+    if (this.#snapshot !== null) this.#snapshot.save(record)
     this.sumLo = (this.sumLo - this.records.shareLo(record)) | 0
     this.#sumHi = (this.#sumHi - this.records.shareHi(record)) | 0
   }

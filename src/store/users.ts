@@ -168,7 +168,7 @@ export class Users {
   }
 
   /** Returns the snapshot section for the current users. */
-  image(): Iterable<Uint8Array> {
+  snapshot(): Iterable<Uint8Array> {
     return this.size === 0 ? [] : chunksOf(this.all, this.seed)
   }
 
@@ -178,14 +178,14 @@ export class Users {
     const seed = source.bytes(ID_BYTES)
     while (byName.size < count) {
       const [nameLength, length] = [source.u32(), source.u32()]
-      if (nameLength > 64 || length > MAX_RECORD_BYTES) throw damaged()
+      if (nameLength > 64 || length > MAX_RECORD_BYTES) throw corrupt()
       const name = latin1(source.view(nameLength))
       const record = source.bytes(length)
       const user = readUser(record, 0, length)
-      if (!isUserName(name) || byName.has(name) || user === null || user.credentials === null) throw damaged()
+      if (!isUserName(name) || byName.has(name) || user === null || user.credentials === null) throw corrupt()
       byName.set(name, userOf(name, { ...user, credentials: user.credentials }))
     }
-    if (count === 0 || count > MAX_USERS) throw damaged()
+    if (count === 0 || count > MAX_USERS) throw corrupt()
     this.#become(byName, seed)
   }
 
@@ -257,6 +257,6 @@ function chunksOf(byName: ByName, seed: Uint8Array): Iterable<Uint8Array> {
   return inChunks([...byName.keys()].sort(), add, start)
 }
 
-function damaged(): EpaxosError {
+function corrupt(): EpaxosError {
   return new EpaxosError(ErrorCode.corrupt, 'a snapshot of the key-value machine holds impossible users')
 }

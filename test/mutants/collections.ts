@@ -13,8 +13,10 @@ export const COLLECTIONS: readonly Mutant[] = [
     patches: [
       {
         file: 'store/table.ts',
-        from: '    const image = new TableImage(',
-        to: '    Object.assign(globalThis, { images: -~globalThis.images })\n    const image = new TableImage(',
+        from: '    const snapshot = new IncrementalTableSnapshot(',
+        to:
+          '    Object.assign(globalThis, { images: -~globalThis.images })\n' +
+          '    const snapshot = new IncrementalTableSnapshot(',
       },
       {
         file: 'store/collections/tree.ts',

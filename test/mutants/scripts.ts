@@ -7,8 +7,8 @@ export const SCRIPTS: readonly Mutant[] = [
     patches: [
       {
         file: 'store/lua/interpreter.ts',
-        from: '    this.#memory.restore(compiled.image)\n',
-        to: '    if (this.#compiled.size === 1) this.#memory.restore(compiled.image)\n',
+        from: '    this.#memory.restore(compiled.snapshot)\n',
+        to: '    if (this.#compiled.size === 1) this.#memory.restore(compiled.snapshot)\n',
       },
     ],
     hunter: { by: 'test', file: 'store/lua/bound.test.ts' },

@@ -111,7 +111,7 @@ export function applyCollection(table: Table, item: Item, result: ResultBuffer):
   if (command === null || operation === undefined) return tell(ResultOutcome.invalid, result)
   scratch.clear()
   const keys = [bytes.subarray(keyStart, keyEnd), ...command.others]
-  const pages = table.annex as Pages
+  const pages = table.collections as Pages
   const work = new Work(table, pages, command, keys, answer)
   const mayMultiply = keys.length + command.args.length > FEW_ARGUMENTS || command.name.endsWith('store')
   if (operation.writes === 0) runLimited(operation, work, command.version, pages, MAX_ANSWER_BYTES)

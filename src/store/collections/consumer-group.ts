@@ -239,7 +239,7 @@ export function undeliveredOf(table: Table, key: Uint8Array, name: Uint8Array): 
   if (typeAt(table, key) !== 'stream') return null
   scratch.clear()
   // Only a write asks for the name of new pages.
-  const found = Collection.of(table, table.annex as Pages, key, () => NOTHING, table.find(key, 0, key.length))
+  const found = Collection.of(table, table.collections as Pages, key, () => NOTHING, table.find(key, 0, key.length))
   const value = found.tree(1).get(name)
   if (value === null) return null
   const stream = new Stream(found)

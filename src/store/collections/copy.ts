@@ -12,7 +12,7 @@ import { scratch, viewOf } from './spans.ts'
  * @param bytes its own record
  * @param place that of the command, whose payload begins with the time and a seed
  */
-export function copyCollection({ annex }: Table, bytes: Uint8Array, place: Place): Uint8Array {
+export function copyCollection({ collections: annex }: Table, bytes: Uint8Array, place: Place): Uint8Array {
   scratch.clear()
   const root = readRoot(bytes)
   const { name: from, next } = root.run

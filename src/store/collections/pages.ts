@@ -2,7 +2,7 @@ import { writeU16, writeU32 } from '../../consensus/execution/bytes.ts'
 import { type ChunkReader, ChunkWriter } from '../../consensus/execution/chunks.ts'
 import type { IncrementalSnapshot } from '../../consensus/execution/machine.ts'
 import { assert } from '../../consensus/protocol/assert.ts'
-import type { Annex, Table } from '../table.ts'
+import type { CollectionStorage, Table } from '../table.ts'
 import { writeTable } from '../table-snapshot.ts'
 import { TooMuch } from './answer.ts'
 import { childrenOf } from './entries.ts'
@@ -39,7 +39,7 @@ interface Ended {
  * of the keys covers all pages. A collection ends at once, with its record. Each replica frees the pages later, some
  * with each command; until then nothing leads to them, and they are in no hash.
  */
-export class Pages implements Annex {
+export class Pages implements CollectionStorage {
   readonly table: Table
   readonly #key = new Uint8Array(KEY_BYTES)
   /** What {@link free} has yet to do. */
@@ -185,7 +185,7 @@ export class Pages implements Annex {
    */
   capture(): IncrementalSnapshot | null {
     if (this.table.size === 0) return null
-    const image = this.table.capture()
+    const snapshot = this.table.capture()
     const out = new ChunkWriter()
     out.u32(this.ended.length)
     for (const { key, level } of this.ended) {
@@ -193,15 +193,15 @@ export class Pages implements Annex {
       out.u8(level)
     }
     function* chunks(): Iterable<Uint8Array> {
-      yield* image.chunks
+      yield* snapshot.chunks
       yield out.take()
     }
     return {
       chunks: chunks(),
       get waitingBytes() {
-        return image.waitingBytes
+        return snapshot.waitingBytes
       },
-      release: () => image.release(),
+      release: () => snapshot.release(),
     }
   }
 
@@ -212,8 +212,8 @@ export class Pages implements Annex {
   }
 
   /** Holds from now on what the others do, which are of no use afterwards. */
-  become(others: Pages): void {
-    this.table.become(others.table)
+  replaceWith(others: Pages): void {
+    this.table.replaceWith(others.table)
     this.ended = others.ended
     this.#timers = this.table.records.expiries.nextMs < Number.POSITIVE_INFINITY
   }

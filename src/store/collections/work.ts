@@ -104,7 +104,7 @@ export class Work {
     const size = made instanceof Uint8Array ? made.length : made.count
     this.out.integer(size)
     if (size === 0) return void this.#table.remove(key, 0, key.length)
-    this.#table.makeWay(key, 0, key.length)
+    this.#table.removeSilently(key, 0, key.length)
     if (made instanceof Uint8Array) this.putString(key, made)
     else made.save()
   }

@@ -169,7 +169,7 @@ export class JsonMachine<Commands extends JsonCommands = JsonCommands> implement
 
   beginRestore(chunks: Iterable<Uint8Array>): IncrementalRestore {
     const table = new Table()
-    return { steps: read(table, new ChunkReader(chunks)), finish: () => this.#table.become(table) }
+    return { steps: read(table, new ChunkReader(chunks)), finish: () => this.#table.replaceWith(table) }
   }
 
   stateHash(): string {

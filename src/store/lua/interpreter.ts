@@ -1,5 +1,5 @@
 import { type Run, ScriptHost, VALUE_BYTES_PER_STEP } from './host.ts'
-import { CutOff, type MemoryImage } from './memory.ts'
+import { CutOff, type MemorySnapshot } from './memory.ts'
 import { PRELUDE } from './prelude.ts'
 
 /**
@@ -29,7 +29,7 @@ export interface Ending {
  * A compiled script: a snapshot of the Lua memory that contains it, or the compile error. Each run is charged the
  * compilation steps, because some replicas have the script cached and others do not.
  */
-type Compiled = { readonly steps: number } & ({ readonly image: MemoryImage } | { readonly problem: Uint8Array })
+type Compiled = { readonly steps: number } & ({ readonly snapshot: MemorySnapshot } | { readonly problem: Uint8Array })
 
 /**
  * Runs scripts deterministically. Each run starts from the same memory, so the same script and input give the same
@@ -40,7 +40,7 @@ export class Interpreter {
   readonly #memory = this.#host.memory
   readonly #L: number
   /** The initialized memory, with `run` and `compile` of prelude.ts on the Lua stack. */
-  readonly #ready: MemoryImage
+  readonly #ready: MemorySnapshot
   /** An LRU cache by the SHA-1 of the source. The most recently used scripts are at the end. */
   readonly #compiled = new Map<string, Compiled>()
   #keptBytes = 0
@@ -81,7 +81,7 @@ export class Interpreter {
     if (isCutOff) return { problem: reply, steps }
     if (reply.length > 0) return { problem: errorOf(`Error compiling script (new function): ${textOf(reply)}`), steps }
     memory.lua.lua_settop(this.#L, 1)
-    return { image: memory.capture(), steps }
+    return { snapshot: memory.capture(), steps }
   }
 
   /** Returns the compile error of a script as a reply; null if it compiles. */
@@ -95,7 +95,7 @@ export class Interpreter {
     const compiled = this.#find(run)
     const steps = run.isPaid ? 0 : compiled.steps
     if ('problem' in compiled) return { reply: compiled.problem, steps, isCutOff: false }
-    this.#memory.restore(compiled.image)
+    this.#memory.restore(compiled.snapshot)
     return this.#call(run, steps)
   }
 
@@ -146,5 +146,5 @@ function errorOf(message: string): Buffer {
 }
 
 function sizeOf(compiled: Compiled): number {
-  return 'problem' in compiled ? compiled.problem.length : compiled.image.data.length + compiled.image.heap.length
+  return 'problem' in compiled ? compiled.problem.length : compiled.snapshot.data.length + compiled.snapshot.heap.length
 }

@@ -41,7 +41,7 @@ export interface LuaExports {
 }
 
 /** A point-in-time copy of the Lua memory. */
-export interface MemoryImage {
+export interface MemorySnapshot {
   readonly data: Uint8Array
   readonly heap: Uint8Array
 }
@@ -88,13 +88,13 @@ export class LuaMemory {
     this.#emptyStack()
   }
 
-  capture(): MemoryImage {
+  capture(): MemorySnapshot {
     const copy = (start: number, end: number) => Uint8Array.from(this.#bytes.subarray(start, end))
     return { data: copy(0, STACK_BOTTOM), heap: copy(STACK_TOP, this.#heapEnd) }
   }
 
   /** Resets the memory to the snapshot. Only the regions that were used are written. */
-  restore({ data, heap }: MemoryImage): void {
+  restore({ data, heap }: MemorySnapshot): void {
     const bytes = this.#bytes
     const end = this.#heapEnd
     bytes.fill(0, this.lua.lowest.value, STACK_TOP)

@@ -14,7 +14,7 @@ const HASH = 1
  * with no empty bucket in between. Probing continues into a tail instead of wrapping around, so a record after an empty
  * bucket also has its home after that bucket.
  */
-class Places {
+class HashIndex {
   /** The number of home buckets, a power of two. */
   readonly homes: number
   #words: Int32Array
@@ -29,9 +29,9 @@ class Places {
   }
 
   /** The first bucket with the hash, starting at `bucket`, which is at or after its home; -1 if there is none. */
-  seek(hash: number, place: number): number {
+  seek(hash: number, bucket: number): number {
     const words = this.#words
-    for (let at = place << 1; words[at] !== 0; at += 2) if (words[at + HASH] === hash) return at >> 1
+    for (let at = bucket << 1; words[at] !== 0; at += 2) if (words[at + HASH] === hash) return at >> 1
     return -1
   }
 
@@ -45,11 +45,11 @@ class Places {
   }
 
   /** The handle in a non-empty bucket. */
-  handle(place: number): number {
-    return (this.#words[place << 1] as number) - 1
+  handle(bucket: number): number {
+    return (this.#words[bucket << 1] as number) - 1
   }
 
-  enter(hash: number, handle: number): void {
+  insert(hash: number, handle: number): void {
     let at = this.home(hash) << 1
     while (this.#words[at] !== 0) at += 2
     // The last bucket stays empty, so that every search terminates.
@@ -59,14 +59,14 @@ class Places {
   }
 
   /** Updates a bucket whose record has moved. */
-  replace(place: number, handle: number): void {
-    this.#words[(place << 1) + HANDLE] = handle + 1
+  replace(bucket: number, handle: number): void {
+    this.#words[(bucket << 1) + HANDLE] = handle + 1
   }
 
   /** Empties a bucket and shifts back the records that probed past it, so that no tombstones are needed. */
-  vacate(place: number): void {
+  vacate(bucket: number): void {
     const words = this.#words
-    let hole = place << 1
+    let hole = bucket << 1
     words[hole] = 0
     for (let at = hole + 2; words[at] !== 0; at += 2) {
       if (this.home(words[at + HASH] as number) << 1 > hole) continue
@@ -81,13 +81,13 @@ class Places {
    * Moves at least `count` buckets, starting at `bucket`, to `target`, and continues to the end of the last cluster.
    * Returns the first bucket that was not moved.
    */
-  moveTo(target: Places, place: number, count: number): number {
+  moveTo(target: HashIndex, bucket: number, count: number): number {
     const words = this.#words
-    const enough = Math.min((place + count) << 1, words.length)
-    let at = place << 1
+    const enough = Math.min((bucket + count) << 1, words.length)
+    let at = bucket << 1
     for (; at < enough || (at < words.length && words[at] !== 0); at += 2) {
       if (words[at] === 0) continue
-      target.enter(words[at + HASH] as number, (words[at + HANDLE] as number) - 1)
+      target.insert(words[at + HASH] as number, (words[at + HANDLE] as number) - 1)
       words[at] = 0
     }
     return at >> 1
@@ -134,7 +134,7 @@ export const POSITIONS = 2 ** 32
 const MOVED_PER_INSERT = 16
 
 /** The minimum size to which an index shrinks. */
-const LEAST_HOMES = 128
+const MIN_HOMES = 128
 
 /**
  * A hash index that doubles when it is half full. Rehashing is incremental: each insert moves a few buckets, so no put
@@ -144,9 +144,9 @@ const LEAST_HOMES = 128
  * before a boundary have moved. The boundary always stops at an empty bucket, so no record has its home on one side of
  * it and its bucket on the other.
  */
-export class GrowingPlaces {
-  #present: Places
-  #former: Places | null = null
+export class GrowingHashIndex {
+  #current: HashIndex
+  #previous: HashIndex | null = null
   /** The homes below this one have moved. */
   #moved = 0
   /** The number of records. */
@@ -154,39 +154,39 @@ export class GrowingPlaces {
 
   /** @param homes a power of two */
   constructor(homes: number) {
-    this.#present = new Places(homes)
+    this.#current = new HashIndex(homes)
   }
 
   /** The index that is responsible for a hash. The result is valid until the next {@link insert} or {@link vacate}. */
-  of(hash: number): Places {
-    const former = this.#former
-    return former !== null && former.home(hash) >= this.#moved ? former : this.#present
+  of(hash: number): HashIndex {
+    const previous = this.#previous
+    return previous !== null && previous.home(hash) >= this.#moved ? previous : this.#current
   }
 
   /** Prefetches the home buckets of hashes, in both indexes during rehashing; see {@link Table.prefetch}. */
   touch(hashes: Int32Array, count: number): number {
-    const sink = this.#present.touch(hashes, count)
-    return this.#former === null ? sink : sink ^ this.#former.touch(hashes, count)
+    const sink = this.#current.touch(hashes, count)
+    return this.#previous === null ? sink : sink ^ this.#previous.touch(hashes, count)
   }
 
-  enter(hash: number, handle: number): void {
-    if (this.#former !== null) this.#move(this.#former)
-    else if (this.count << 1 >= this.#present.homes) this.#moveTo(2 * this.#present.homes)
-    this.of(hash).enter(hash, handle)
+  insert(hash: number, handle: number): void {
+    if (this.#previous !== null) this.#move(this.#previous)
+    else if (this.count << 1 >= this.#current.homes) this.#moveTo(2 * this.#current.homes)
+    this.of(hash).insert(hash, handle)
     this.count++
   }
 
   /** @param bucket a bucket in the index that {@link of} returns for the hash */
-  vacate(hash: number, place: number): void {
-    this.of(hash).vacate(place)
+  vacate(hash: number, bucket: number): void {
+    this.of(hash).vacate(bucket)
     this.count--
   }
 
   /** Returns all handles, unordered. */
   handles(): number[] {
     const handles: number[] = []
-    this.#former?.collectHandles(handles)
-    this.#present.collectHandles(handles)
+    this.#previous?.collectHandles(handles)
+    this.#current.collectHandles(handles)
     return handles
   }
 
@@ -195,36 +195,36 @@ export class GrowingPlaces {
    * POSITIONS} at the end. The position of a record is its bit-reversed hash. That keeps the records of one home
    * adjacent whatever the number of homes, so a position is valid on every replica, and while the table grows.
    */
-  gather(position: number, handles: number[]): number {
-    const former = this.#former
-    const { homes } = former ?? this.#present
+  collect(position: number, handles: number[]): number {
+    const previous = this.#previous
+    const { homes } = previous ?? this.#current
     const home = reversed(position) & (homes - 1)
-    if (former === null || home < this.#moved) this.#present.collectHome(home, position, handles)
-    else former.collectHome(home, position, handles)
-    if (former !== null && home < this.#moved) this.#present.collectHome(home + homes, position, handles)
+    if (previous === null || home < this.#moved) this.#current.collectHome(home, position, handles)
+    else previous.collectHome(home, position, handles)
+    if (previous !== null && home < this.#moved) this.#current.collectHome(home + homes, position, handles)
     const width = POSITIONS / homes
     return (Math.floor(position / width) + 1) * width
   }
 
   /** Shrinks the index after many removals, so that a scan takes time proportional to the number of records. */
   shrink(): void {
-    while (this.#former !== null) this.#move(this.#former)
-    const enough = 2 ** Math.ceil(Math.log2(4 * this.count + LEAST_HOMES))
-    if (this.#present.homes <= 4 * enough) return
+    while (this.#previous !== null) this.#move(this.#previous)
+    const enough = 2 ** Math.ceil(Math.log2(4 * this.count + MIN_HOMES))
+    if (this.#current.homes <= 4 * enough) return
     this.#moveTo(enough)
-    while (this.#former !== null) this.#move(this.#former)
+    while (this.#previous !== null) this.#move(this.#previous)
   }
 
   #moveTo(homes: number): void {
-    this.#former = this.#present
-    this.#present = new Places(homes)
+    this.#previous = this.#current
+    this.#current = new HashIndex(homes)
     this.#moved = 0
   }
 
-  #move(former: Places): void {
-    const next = former.moveTo(this.#present, this.#moved, MOVED_PER_INSERT)
+  #move(previous: HashIndex): void {
+    const next = previous.moveTo(this.#current, this.#moved, MOVED_PER_INSERT)
     this.#moved = next
-    if (next >= former.homes) this.#former = null
+    if (next >= previous.homes) this.#previous = null
   }
 }
 
@@ -234,7 +234,7 @@ const NOTHING = new Uint8Array(0)
  * The keys of the commands that are likely to be applied next, in order. Each key is hashed and looked up only once. A
  * command may be skipped, and the table may have changed by the time a key is used.
  */
-export class Announced {
+export class PrefetchedKeys {
   /** The lanes of the hash of each key. */
   lo: Int32Array = new Int32Array(0)
   hi: Int32Array = new Int32Array(0)

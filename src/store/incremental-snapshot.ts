@@ -4,7 +4,7 @@ import { assert } from '../consensus/protocol/assert.ts'
 import type { Records } from './records.ts'
 
 /** The number of blocks that one step visits if they do not fill a chunk. */
-const PLACES_PER_STEP = 4096
+const BLOCKS_PER_STEP = 4096
 
 /** A flag in the key length. Older versions reject a snapshot with expiry times, and accept any other. */
 export const HAS_EXPIRY = 0x8000_0000
@@ -34,7 +34,7 @@ export interface TableTotals {
  * length, key, value`. An entry with a TTL has {@link HAS_EXPIRY} in its key length, and `u64 expiry time` before the
  * key; with {@link HAS_STAMP}, `u64 stamp` follows the expiry time. The key length may also have {@link IS_COLLECTION}.
  */
-export class TableImage implements IncrementalSnapshot {
+export class IncrementalTableSnapshot implements IncrementalSnapshot {
   readonly chunks: Iterable<Uint8Array>
   readonly #records: Records
   readonly #generation: number
@@ -57,7 +57,7 @@ export class TableImage implements IncrementalSnapshot {
     this.#lo = lo
     this.#hi = hi
     writeTotals({ count, lo, hi }, this.#out)
-    this.chunks = this.#walk(records.places())
+    this.chunks = this.#walk(records.blocks())
   }
 
   get waitingBytes(): number {
@@ -75,11 +75,11 @@ export class TableImage implements IncrementalSnapshot {
     this.#released()
   }
 
-  *#walk(places: Iterable<number>): Iterable<Uint8Array> {
+  *#walk(blocks: Iterable<number>): Iterable<Uint8Array> {
     let seen = 0
-    for (const record of places) {
+    for (const record of blocks) {
       if (record >= 0) this.save(record)
-      if (this.#full.length === 0 && ++seen % PLACES_PER_STEP !== 0) continue
+      if (this.#full.length === 0 && ++seen % BLOCKS_PER_STEP !== 0) continue
       yield* this.#take()
       if (!this.#open) return
     }
