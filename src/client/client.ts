@@ -14,7 +14,7 @@ import {
 } from '../store/commands.ts'
 import { isReadResult, jsonCall } from '../store/json/call.ts'
 import type { JsonArguments, JsonName, JsonResult } from '../store/json/types.ts'
-import { type Entry, MAX_PAGE_KEYS, pageCommand, readPage } from '../store/queries.ts'
+import { MAX_PAGE_KEYS, type PageEntry, pageCommand, readPage } from '../store/queries.ts'
 import { expireCommand } from '../store/string-commands.ts'
 import { Hash, List, MemberSet, SortedSet, Stream } from './collections.ts'
 import { type How, LOG } from './group.ts'
@@ -172,7 +172,7 @@ export class Client<Machine = unknown> {
   async entries(...which: KeysArguments): Promise<EntriesPage> {
     return this.#page(which, true, ({ entries, more }) => {
       const copies = entries.map(({ key, value }) => ({ key: key.slice(), value: value.slice() }))
-      return { entries: copies, next: more ? (copies.at(-1) as Entry).key : null }
+      return { entries: copies, next: more ? (copies.at(-1) as PageEntry).key : null }
     })
   }
 

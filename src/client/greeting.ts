@@ -73,7 +73,7 @@ export class Greeting {
     }
     const salted = await this.pausing(hashedOnce(password, salt, iterations))
     const exchange = { user, clientNonce: this.#nonce, serverNonce: nonce, salt, iterations }
-    const { proof, answer } = await proveUser(salted, exchange)
+    const { proof, signature: answer } = await proveUser(salted, exchange)
     this.#expected = answer
     return proof
   }

@@ -8,7 +8,7 @@ export { ResultReader, Status as ResultStatus } from '../consensus/execution/res
 export type { Change, Watch, WatchOptions } from '../consensus/execution/watch.ts'
 export type { OperationResult, PutOptions, TransactionResponse } from '../store/calls.ts'
 export type { Bytes, Condition, Operation, Transaction } from '../store/commands.ts'
-export type { Entry, Range } from '../store/queries.ts'
+export type { KeyRange, PageEntry } from '../store/queries.ts'
 export type { Client } from './client.ts'
 export type { Hash, List, MemberSet, SortedSet, Stream, StreamEntry } from './collections.ts'
 export type { ConnectOptions } from './connect.ts'

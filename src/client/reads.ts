@@ -3,7 +3,7 @@ import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
 import { assertNames } from '../consensus/execution/arguments.ts'
 import { isBytes } from '../consensus/execution/bytes.ts'
 import type { Bytes } from '../store/commands.ts'
-import { assertPrefix, type Entry, type Range } from '../store/queries.ts'
+import { assertPrefix, type KeyRange, type PageEntry } from '../store/queries.ts'
 
 // What reads ask for, and what they give.
 
@@ -33,7 +33,7 @@ export interface ReadAnswer {
 }
 
 /** Which keys, and how new the answer is: {@link ReadOptions} without `log`. */
-export interface KeysOptions extends Range {
+export interface KeysOptions extends KeyRange {
   readonly consistency?: 'linearizable' | 'stale' | 'min'
   readonly token?: string
 }
@@ -47,7 +47,7 @@ export interface KeysPage {
 
 /** The same with values, as bytes. */
 export interface EntriesPage {
-  readonly entries: readonly Entry[]
+  readonly entries: readonly PageEntry[]
   readonly next: Uint8Array | null
 }
 

@@ -216,7 +216,7 @@ export function writeFailedTransaction(outcome: Outcome, operation: number, resu
  * The location of an operation in its batch: the key is `bytes[keyStart, keyEnd)`, and the payload is `bytes[keyEnd,
  * end)`. commands.ts describes the encoding.
  */
-export interface Place {
+export interface ItemRange {
   readonly bytes: Uint8Array
   readonly keyStart: number
   readonly keyEnd: number
@@ -224,26 +224,26 @@ export interface Place {
 }
 
 /** An operation with the table entry of its key; `entry` is -1 if the key does not exist. */
-export interface Item extends Place {
+export interface Item extends ItemRange {
   readonly entry: number
 }
 
 /** Writes a result without a payload. Like the other result writers, this returns the outcome. */
-export function tell(outcome: Outcome, result: ResultBuffer): Outcome {
+export function writeOutcome(outcome: Outcome, result: ResultBuffer): Outcome {
   result.u8(outcome)
   return outcome
 }
 
-export function tellText(text: string, result: ResultBuffer): Outcome {
+export function writeTextResult(text: string, result: ResultBuffer): Outcome {
   result.u8(ResultOutcome.done)
   result.text(text)
   return ResultOutcome.done
 }
 
 /** Writes the value of an entry as the result, or `absent` if the entry is -1. */
-export function tellValue(table: Table, entry: number, result: ResultBuffer): Outcome {
-  if (entry < 0) return tell(ResultOutcome.absent, result)
-  if (table.records.isCollection(entry)) return tell(ResultOutcome.wrongType, result)
+export function writeValueResult(table: Table, entry: number, result: ResultBuffer): Outcome {
+  if (entry < 0) return writeOutcome(ResultOutcome.absent, result)
+  if (table.records.isCollection(entry)) return writeOutcome(ResultOutcome.wrongType, result)
   result.u8(ResultOutcome.done)
   writeValue(table, entry, result)
   return ResultOutcome.done

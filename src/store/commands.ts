@@ -106,7 +106,7 @@ export function isList(code: number): boolean {
 }
 
 /** Whether the command changes a user instead of a key. */
-export function isOfUsers(code: number): boolean {
+export function isUserCommand(code: number): boolean {
   return code === Code.putUser || code === Code.deleteUser
 }
 
@@ -276,9 +276,9 @@ function listOf(
 ): Uint8Array {
   const conditions = given.map(conditionItem)
   const items = [...conditions, ...onTrue, ...onFalse]
-  const most = maxItems(code)
-  if (items.length > most) {
-    throw new EpaxosError(ErrorCode.tooLarge, `a transaction has at most ${most} conditions and operations`)
+  const max = maxItems(code)
+  if (items.length > max) {
+    throw new EpaxosError(ErrorCode.tooLarge, `a transaction has at most ${max} conditions and operations`)
   }
   const size = items.reduce((sum, { length }) => sum + 4 + length, TRANSACTION_HEADER_BYTES)
   const command = new Uint8Array(size)

@@ -76,15 +76,15 @@ export interface Exchange {
 export async function proveUser(
   salted: Uint8Array,
   exchange: Exchange,
-): Promise<{ readonly proof: Uint8Array; readonly answer: Uint8Array }> {
+): Promise<{ readonly proof: Uint8Array; readonly signature: Uint8Array }> {
   const clientKey = await hmac(salted, CLIENT_KEY)
   const message = messageOf(exchange)
   const proof = xor(clientKey, await hmac(await sha256(clientKey), message))
-  return { proof, answer: await hmac(await hmac(salted, SERVER_KEY), message) }
+  return { proof, signature: await hmac(await hmac(salted, SERVER_KEY), message) }
 }
 
 /** Verifies a client's proof, and returns the server's signature; null if the proof is wrong. */
-export async function answerProof(
+export async function verifyProof(
   { storedKey, serverKey }: Credentials,
   exchange: Exchange,
   proof: Uint8Array,

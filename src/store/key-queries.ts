@@ -112,7 +112,7 @@ function writeSizes(table: Table, result: ResultBuffer): void {
  * Executes a sizes query or a scan step for a script, with the same result on every replica that has the same keys. A
  * step visits as many keys as it may return, whatever their prefix. Returns the number of keys visited.
  */
-export function answerScript(table: Table, query: Uint8Array, result: ResultBuffer): number {
+export function evaluateForScript(table: Table, query: Uint8Array, result: ResultBuffer): number {
   result.u8(ResultOutcome.done)
   if (query[0] === Query.sizes) {
     writeSizes(table, result)
@@ -124,22 +124,22 @@ export function answerScript(table: Table, query: Uint8Array, result: ResultBuff
   result.u32(0)
   table.index.shrink()
   const count = readU16(query, 8)
-  let met = 0
-  for (let from = readU32(query, 4); from < POSITIONS && met < count; ) {
+  let visited = 0
+  for (let from = readU32(query, 4); from < POSITIONS && visited < count; ) {
     const found: number[] = []
     from = table.index.collect(from, found)
     // Buckets are visited in cursor order. The number of keys per bucket differs between replicas.
-    const isLast = met + found.length >= count
+    const isLast = visited + found.length >= count
     if (found.length > 1) found.sort((a, b) => positionOf(table, a) - positionOf(table, b) || table.compareKeys(a, b))
-    const last = isLast ? positionOf(table, found[count - met - 1] as number) : POSITIONS
+    const last = isLast ? positionOf(table, found[count - visited - 1] as number) : POSITIONS
     if (isLast) result.patchU32(cursorAt, (last + 1) % POSITIONS)
     for (const record of found) {
       if (isLast && positionOf(table, record) > last) break
-      met++
+      visited++
       writeFound(records, record, query[1] as number, prefix, result)
     }
   }
-  return met
+  return visited
 }
 
 /** The cursor position of an entry, as defined by {@link GrowingHashIndex.collect}. */

@@ -16,7 +16,7 @@ import { fieldsDue, progressOf, sizeOf, type TypeName, typeAt } from './collecti
 import { undeliveredOf } from './collections/consumer-group.ts'
 import { MAX_REMOVED } from './collections/field-ttls.ts'
 import { Pages, TIMER_BYTES } from './collections/pages.ts'
-import { Code, ITEM_HEADER_BYTES, isList, isOfUsers } from './commands.ts'
+import { Code, ITEM_HEADER_BYTES, isList, isUserCommand } from './commands.ts'
 import { KeyQueries } from './key-queries.ts'
 import { KeyWatch, type WatchedKey } from './key-watches.ts'
 import {
@@ -168,7 +168,7 @@ export class KeyValueMachine implements StateMachine {
     if (isList(code)) applyTransaction(table, bytes, start, end, result, this.#applyItem)
     else if (code === Code.script || code === Code.collection || code === Code.copy) {
       this.#applyItem(table, bytes, start, end, result)
-    } else if (isOfUsers(code)) this.users.apply(bytes, start, end, result)
+    } else if (isUserCommand(code)) this.users.apply(bytes, start, end, result)
     else applyOperation(table, bytes, start, end, result)
     // A small command may rewrite large values.
     const written = table.writtenBytes + this.#reserved.writtenBytes - writtenBytes

@@ -4,7 +4,7 @@ import { equalBytes, latin1, readU16, readU32, writeU32, writeU64 } from '../con
 import type { ResultBuffer } from '../consensus/execution/result-buffer.ts'
 import { type CollectionCommand, readCollectionCommand } from './collection-command.ts'
 import { applyCollection, isCollectionCommand, writtenKeys } from './collections/apply.ts'
-import { type Item, type Place, ResultOutcome, tell, tellValue } from './command-results.ts'
+import { type Item, type ItemRange, ResultOutcome, writeOutcome, writeValueResult } from './command-results.ts'
 import {
   ABSENT,
   Code,
@@ -13,9 +13,9 @@ import {
   ITEM_HEADER_BYTES,
   isCondition,
   isList,
-  isOfUsers,
   isSeeded,
   isTimed,
+  isUserCommand,
   MAX_KEY_BYTES,
   MAX_VALUE_BYTES,
   maxItems,
@@ -38,24 +38,24 @@ import { isUserName, readGivenUser } from './users.ts'
 /** Describes an operation or a condition: its valid payloads, how it accesses its key, and how it is applied. */
 interface Kind {
   /** The minimum payload size, and the maximum number of additional bytes. */
-  readonly least: number
-  readonly more: number
+  readonly minBytes: number
+  readonly extraBytes: number
   /** Whether the operation only reads its key. */
   readonly reads: boolean
   /** The payload offset of a second key, which is written and extends to the end of the payload; 0 for none. */
   readonly otherAt: number
   /** Validates the payload `bytes[start, end)` after the size check; null if every payload is valid. */
-  readonly isRight: ((bytes: Uint8Array, start: number, end: number) => boolean) | null
+  readonly isValid: ((bytes: Uint8Array, start: number, end: number) => boolean) | null
   /** Writes the result, and returns the outcome. */
   readonly apply: (table: Table, item: Item, result: ResultBuffer) => Outcome
 }
 
-const invalid: Kind['apply'] = (_table, _item, result) => tell(ResultOutcome.invalid, result)
+const invalid: Kind['apply'] = (_table, _item, result) => writeOutcome(ResultOutcome.invalid, result)
 /** Most timed payloads have a TTL after the time. */
-const hasValidTtl: Kind['isRight'] = (bytes, start) => (bytes[start + TIME_BYTES] as number) <= TtlKind.at
+const hasValidTtl: Kind['isValid'] = (bytes, start) => (bytes[start + TIME_BYTES] as number) <= TtlKind.at
 
-function kind({ least = 0, more = 0, reads = false, otherAt = 0, ...rest }: Partial<Kind>): Kind {
-  return { least, more, reads, otherAt, isRight: rest.isRight ?? null, apply: rest.apply ?? invalid }
+function kind({ minBytes = 0, extraBytes = 0, reads = false, otherAt = 0, ...rest }: Partial<Kind>): Kind {
+  return { minBytes, extraBytes, reads, otherAt, isValid: rest.isValid ?? null, apply: rest.apply ?? invalid }
 }
 
 const ANY = Number.POSITIVE_INFINITY
@@ -63,62 +63,62 @@ const SEEDED_BYTES = TIME_BYTES + SEED_BYTES
 
 /** Kinds without `apply` are applied elsewhere. */
 const KINDS: { readonly [code: number]: Kind } = {
-  [Code.put]: kind({ more: MAX_VALUE_BYTES }),
+  [Code.put]: kind({ extraBytes: MAX_VALUE_BYTES }),
   [Code.get]: kind({ reads: true }),
   [Code.delete]: kind({}),
   [Code.increment]: kind({
-    least: STEP_BYTES,
-    isRight: (bytes, start) => Number.isSafeInteger(readStep(bytes, start)),
+    minBytes: STEP_BYTES,
+    isValid: (bytes, start) => Number.isSafeInteger(readStep(bytes, start)),
     apply: increment,
   }),
-  [Code.compareAndSet]: kind({ least: 4, more: ANY, isRight: isComparison, apply: compareAndSet }),
-  [Code.equals]: kind({ more: MAX_VALUE_BYTES, reads: true }),
+  [Code.compareAndSet]: kind({ minBytes: 4, extraBytes: ANY, isValid: isComparison, apply: compareAndSet }),
+  [Code.equals]: kind({ extraBytes: MAX_VALUE_BYTES, reads: true }),
   [Code.absent]: kind({ reads: true }),
   [Code.present]: kind({ reads: true }),
   [Code.unchanged]: kind({
-    more: ANY,
+    extraBytes: ANY,
     reads: true,
-    isRight: (_, start, end) => start === end || end - start === TAG_BYTES,
+    isValid: (_, start, end) => start === end || end - start === TAG_BYTES,
   }),
-  [Code.add]: kind({ least: STEP_BYTES, apply: add }),
-  [Code.addFloat]: kind({ more: MAX_VALUE_BYTES, apply: addFloat }),
-  [Code.append]: kind({ more: MAX_VALUE_BYTES, apply: append }),
-  [Code.setRange]: kind({ least: 4, more: MAX_VALUE_BYTES, apply: setRange }),
-  [Code.setBit]: kind({ least: 5, isRight: (bytes, start) => (bytes[start + 4] as number) <= 1, apply: setBit }),
+  [Code.add]: kind({ minBytes: STEP_BYTES, apply: add }),
+  [Code.addFloat]: kind({ extraBytes: MAX_VALUE_BYTES, apply: addFloat }),
+  [Code.append]: kind({ extraBytes: MAX_VALUE_BYTES, apply: append }),
+  [Code.setRange]: kind({ minBytes: 4, extraBytes: MAX_VALUE_BYTES, apply: setRange }),
+  [Code.setBit]: kind({ minBytes: 5, isValid: (bytes, start) => (bytes[start + 4] as number) <= 1, apply: setBit }),
   [Code.getAndDelete]: kind({
     apply: (table, { bytes, keyStart, keyEnd, entry }, result) => {
-      const outcome = tellValue(table, entry, result)
+      const outcome = writeValueResult(table, entry, result)
       table.remove(bytes, keyStart, keyEnd)
       return outcome
     },
   }),
   [Code.exists]: kind({
     reads: true,
-    apply: (_, { entry }, result) => tell(entry < 0 ? ResultOutcome.absent : ResultOutcome.done, result),
+    apply: (_, { entry }, result) => writeOutcome(entry < 0 ? ResultOutcome.absent : ResultOutcome.done, result),
   }),
   [Code.rename]: kind({
-    ...{ least: 2, more: MAX_KEY_BYTES - 1, otherAt: 1 },
+    ...{ minBytes: 2, extraBytes: MAX_KEY_BYTES - 1, otherAt: 1 },
     apply: (table, item, result) => moveTo(table, item, item.keyEnd + 1, false, result),
   }),
   [Code.copy]: kind({
-    ...{ least: SEEDED_BYTES + 2, more: MAX_KEY_BYTES - 1, reads: true, otherAt: SEEDED_BYTES + 1 },
+    ...{ minBytes: SEEDED_BYTES + 2, extraBytes: MAX_KEY_BYTES - 1, reads: true, otherAt: SEEDED_BYTES + 1 },
     apply: (table, item, result) => moveTo(table, item, item.keyEnd + SEEDED_BYTES + 1, true, result),
   }),
-  [Code.clear]: kind({ more: MAX_KEY_BYTES, apply: clear }),
-  [Code.deleteExpired]: kind({ least: TIME_BYTES, apply: deleteExpired }),
+  [Code.clear]: kind({ extraBytes: MAX_KEY_BYTES, apply: clear }),
+  [Code.deleteExpired]: kind({ minBytes: TIME_BYTES, apply: deleteExpired }),
   [Code.putUser]: kind({
-    more: ANY,
-    isRight: (bytes, start, end) => readGivenUser(bytes, start + EXPECTED_BYTES, end) !== null,
+    extraBytes: ANY,
+    isValid: (bytes, start, end) => readGivenUser(bytes, start + EXPECTED_BYTES, end) !== null,
   }),
-  [Code.deleteUser]: kind({ least: EXPECTED_BYTES }),
-  [Code.set]: kind({ least: TTL_BYTES + 2, more: MAX_VALUE_BYTES, isRight: hasValidTtl, apply: set }),
-  [Code.expire]: kind({ least: TTL_BYTES + 1, isRight: hasValidTtl, apply: expire }),
-  [Code.getAndExpire]: kind({ least: TTL_BYTES, isRight: hasValidTtl, apply: getAndExpire }),
-  [Code.stat]: kind({ least: TIME_BYTES + 1, reads: true, apply: stat }),
-  [Code.script]: kind({ more: ANY, isRight: (bytes, start, end) => readScript(bytes, start, end) !== null }),
+  [Code.deleteUser]: kind({ minBytes: EXPECTED_BYTES }),
+  [Code.set]: kind({ minBytes: TTL_BYTES + 2, extraBytes: MAX_VALUE_BYTES, isValid: hasValidTtl, apply: set }),
+  [Code.expire]: kind({ minBytes: TTL_BYTES + 1, isValid: hasValidTtl, apply: expire }),
+  [Code.getAndExpire]: kind({ minBytes: TTL_BYTES, isValid: hasValidTtl, apply: getAndExpire }),
+  [Code.stat]: kind({ minBytes: TIME_BYTES + 1, reads: true, apply: stat }),
+  [Code.script]: kind({ extraBytes: ANY, isValid: (bytes, start, end) => readScript(bytes, start, end) !== null }),
   [Code.collection]: kind({
-    ...{ least: SEEDED_BYTES, more: ANY },
-    isRight: isCollectionCommand,
+    ...{ minBytes: SEEDED_BYTES, extraBytes: ANY },
+    isValid: isCollectionCommand,
     apply: applyCollection,
   }),
 }
@@ -139,12 +139,12 @@ function compareAndSet(table: Table, item: Item, result: ResultBuffer): Outcome 
   const { bytes, keyStart, keyEnd, end, entry } = item
   const expectedStart = keyEnd + 4
   const expectedEnd = expectedStart + expectedLength(bytes, keyEnd)
-  if (expectedEnd > end) return tell(ResultOutcome.invalid, result)
+  if (expectedEnd > end) return writeOutcome(ResultOutcome.invalid, result)
   const isMet =
     readU32(bytes, keyEnd) === ABSENT ? entry < 0 : hasValue(table, entry, bytes, expectedStart, expectedEnd)
-  if (!isMet) return tell(ResultOutcome.unmet, result)
+  if (!isMet) return writeOutcome(ResultOutcome.unmet, result)
   table.put(bytes, keyStart, keyEnd, bytes, expectedEnd, end)
-  return tell(ResultOutcome.done, result)
+  return writeOutcome(ResultOutcome.done, result)
 }
 
 /** Whether there is an entry, and its value is `bytes[start, end)`. */
@@ -154,7 +154,7 @@ export function hasValue({ records }: Table, entry: number, bytes: Uint8Array, s
 }
 
 /** An item of a validated command. */
-export interface CheckedItem extends Place {
+export interface CheckedItem extends ItemRange {
   readonly code: Code
 }
 
@@ -207,21 +207,21 @@ export function applyOperation(
   const keyLength = readU16(bytes, start + 2)
   const keyEnd = keyStart + keyLength
   const isKey = keyLength > 0 && keyLength <= MAX_KEY_BYTES
-  if (keyEnd > end || (!isKey && code !== Code.clear)) return tell(ResultOutcome.invalid, result)
+  if (keyEnd > end || (!isKey && code !== Code.clear)) return writeOutcome(ResultOutcome.invalid, result)
   const table = isForOneString(code) ? keys.tableFor(bytes, keyStart, keyEnd) : keys
   // Fast path for the most frequent operations.
   if (code === Code.put) {
     table.put(bytes, keyStart, keyEnd, bytes, keyEnd, end)
-    return tell(ResultOutcome.done, result)
+    return writeOutcome(ResultOutcome.done, result)
   }
-  if (code === Code.get) return tellValue(table, table.find(bytes, keyStart, keyEnd), result)
+  if (code === Code.get) return writeValueResult(table, table.find(bytes, keyStart, keyEnd), result)
   if (code === Code.delete)
-    return tell(table.remove(bytes, keyStart, keyEnd) ? ResultOutcome.done : ResultOutcome.absent, result)
+    return writeOutcome(table.remove(bytes, keyStart, keyEnd) ? ResultOutcome.done : ResultOutcome.absent, result)
   const known = KINDS[code]
-  if (known === undefined || end - keyEnd < known.least) return tell(ResultOutcome.invalid, result)
+  if (known === undefined || end - keyEnd < known.minBytes) return writeOutcome(ResultOutcome.invalid, result)
   const entry = table.find(bytes, keyStart, keyEnd)
   if (entry >= 0 && table.records.isCollection(entry) && !OF_ANY_TYPE.has(code))
-    return tell(ResultOutcome.wrongType, result)
+    return writeOutcome(ResultOutcome.wrongType, result)
   return known.apply(table, { bytes, keyStart, keyEnd, end, entry }, result)
 }
 
@@ -292,7 +292,7 @@ function checkTransaction(bytes: Uint8Array, start: number, end: number, keys: F
     const itemEnd = itemStart <= end ? itemStart + readU32(bytes, at) : ANY
     if (itemEnd > end) throw bad('the size of an item')
     const code = bytes[itemStart] as number
-    const isOperation = !isCondition(code) && !isList(code) && code !== Code.compareAndSet && !isOfUsers(code)
+    const isOperation = !isCondition(code) && !isList(code) && code !== Code.compareAndSet && !isUserCommand(code)
     if (i < conditions ? !isCondition(code) : !isOperation) throw bad('an item in the wrong place')
     if (code === Code.clear && ++clears > MAX_CLEARS) {
       throw tooLarge(`a transaction has at most ${MAX_CLEARS} operations that clear`)
@@ -313,14 +313,14 @@ function checkItem(bytes: Uint8Array, start: number, end: number, keys: Footprin
   if ((keyLength === 0 && hasKey(code)) || keyEnd > end) throw bad('the length of a key')
   const known = KINDS[code]
   if (known === undefined) throw bad('unknown code')
-  const rest = end - keyEnd - known.least
-  if (rest < 0 || (rest > 0 && known.more === 0)) throw bad('its length')
-  if (rest > known.more) throw tooLarge(`a value or another key of ${rest} bytes is too large`)
-  if (known.isRight?.(bytes, keyEnd, end) === false) throw bad('what follows the key')
+  const rest = end - keyEnd - known.minBytes
+  if (rest < 0 || (rest > 0 && known.extraBytes === 0)) throw bad('its length')
+  if (rest > known.extraBytes) throw tooLarge(`a value or another key of ${rest} bytes is too large`)
+  if (known.isValid?.(bytes, keyEnd, end) === false) throw bad('what follows the key')
   if (known.otherAt > 0 && (isReserved(bytes, keyStart, keyEnd) || isReserved(bytes, keyEnd + known.otherAt, end))) {
     throw reserved('be renamed or copied')
   }
-  if (isOfUsers(code)) {
+  if (isUserCommand(code)) {
     if (!isUserName(latin1(bytes, keyStart, keyEnd))) throw bad('the name of a user')
     keys?.write(USERS_KEY)
   } else if (code === Code.clear) keys?.everything()

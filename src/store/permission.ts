@@ -1,6 +1,6 @@
 import { latin1, readU16 } from '../consensus/execution/bytes.ts'
 import { readCollectionCommand } from './collection-command.ts'
-import { Code, EXPECTED_BYTES, isOfUsers } from './commands.ts'
+import { Code, EXPECTED_BYTES, isUserCommand } from './commands.ts'
 import { type CheckedItem, checkCommand, itemsOf, keysOf } from './operations.ts'
 import { PAGE_HEADER_BYTES, Query, SCAN_HEADER_BYTES } from './queries.ts'
 import { Role, type Roles } from './roles.ts'
@@ -16,14 +16,14 @@ import { isCheckedFor, readUser, type Users } from './users.ts'
  */
 export function mayDo(roles: Roles, bytes: Uint8Array, start: number, end: number, users: Users | null): boolean {
   const code = bytes[start] as number
-  if (code >= Query.page) return mayAsk(roles, bytes, start, end)
+  if (code >= Query.page) return mayQuery(roles, bytes, start, end)
   checkCommand(bytes, start, end, null)
   for (const item of itemsOf(bytes, start, end)) if (!mayDoItem(roles, item, users)) return false
   return true
 }
 
 /** A page or a scan step returns only keys with its prefix. The sizes query covers all keys. */
-function mayAsk(roles: Roles, bytes: Uint8Array, start: number, end: number): boolean {
+function mayQuery(roles: Roles, bytes: Uint8Array, start: number, end: number): boolean {
   const code = bytes[start]
   const from = start + (code === Query.page ? PAGE_HEADER_BYTES : SCAN_HEADER_BYTES)
   const to = from + readU16(bytes, start + 2)
@@ -34,7 +34,7 @@ function mayAsk(roles: Roles, bytes: Uint8Array, start: number, end: number): bo
 function mayDoItem(roles: Roles, item: CheckedItem, users: Users | null): boolean {
   const { code, bytes, keyStart, keyEnd, end } = item
   if (code === Code.script) return mayRun(roles, readScript(bytes, keyEnd, end)?.roles ?? null)
-  if (isOfUsers(code)) {
+  if (isUserCommand(code)) {
     // If the users have changed by the time the command executes, this check is stale, and the command has no effect.
     if (!roles.has(Role.admin) && !(users !== null && isCheckedFor(users.hash, bytes, keyEnd))) return false
     const present = users?.find(latin1(bytes, keyStart, keyEnd))

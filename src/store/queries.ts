@@ -38,7 +38,7 @@ export const ScanType = { any: 0, string: 1, collection: 2, none: 0xff } as cons
 /** The maximum number of keys in a page or a scan step. */
 export const MAX_PAGE_KEYS = 1000
 
-export interface Range {
+export interface KeyRange {
   readonly prefix?: Bytes
   /** Returns only keys greater than this one, which need not exist. */
   readonly after?: Bytes
@@ -46,7 +46,7 @@ export interface Range {
   readonly limit?: number
 }
 
-export interface Entry {
+export interface PageEntry {
   readonly key: Uint8Array
   /** The value; empty if values were not requested, and for a collection. */
   readonly value: Uint8Array
@@ -58,14 +58,14 @@ export interface Entry {
  * Throws an `EpaxosError` with code `bad_command` if `prefix` is present but undefined: an unset variable would
  * otherwise select all keys.
  */
-export function assertPrefix(range: Range): void {
+export function assertPrefix(range: KeyRange): void {
   if (!('prefix' in range) || range.prefix !== undefined) return
   throw new EpaxosError(ErrorCode.badCommand, 'the prefix is undefined: leave it out for all keys')
 }
 
 /** Builds a query for a page of keys in byte order. Throws an `EpaxosError` with code `bad_command` or `too_large`. */
 export function pageCommand(
-  { prefix = '', after = '', limit = MAX_PAGE_KEYS }: Range = {},
+  { prefix = '', after = '', limit = MAX_PAGE_KEYS }: KeyRange = {},
   values = false,
   types = false,
 ): Uint8Array {
@@ -81,9 +81,9 @@ export function pageCommand(
 }
 
 /** Parses the result of a page into views. Throws an `EpaxosError` with code `malformed` if it is invalid. */
-export function readPage(result: Uint8Array): { readonly entries: Entry[]; readonly more: boolean } {
-  const bytes = answerOf(result, 4)
-  const entries: Entry[] = []
+export function readPage(result: Uint8Array): { readonly entries: PageEntry[]; readonly more: boolean } {
+  const bytes = payloadOf(result, 4)
+  const entries: PageEntry[] = []
   for (let at = 4; at < bytes.length; ) {
     const keyStart = at + 8
     const valueStart = keyStart + readU32(bytes, at)
@@ -129,7 +129,7 @@ export function scanCommand(
  * Parses the result of a scan: views of the keys, and the next cursor (0 at the end). Throws `malformed` if invalid.
  */
 export function readScan(result: Uint8Array): { readonly cursor: number; readonly keys: Uint8Array[] } {
-  const bytes = answerOf(result, 4)
+  const bytes = payloadOf(result, 4)
   const keys: Uint8Array[] = []
   for (let at = 4; at < bytes.length; ) {
     const start = at + 4
@@ -147,7 +147,7 @@ export function sizesCommand(): Uint8Array {
 
 /** Parses the result of a sizes query. `marked[n]` is the number of keys that start with the bytes FF n. */
 export function readSizes(result: Uint8Array): { readonly all: number; readonly marked: readonly number[] } {
-  const bytes = answerOf(result, 4 * 257)
+  const bytes = payloadOf(result, 4 * 257)
   return { all: readU32(bytes, 0), marked: Array.from({ length: 256 }, (_, n) => readU32(bytes, 4 * n + 4)) }
 }
 
@@ -167,9 +167,9 @@ function keyCount(name: string, given: number): number {
   throw new EpaxosError(ErrorCode.badCommand, `${name} is a whole number from 1 to ${MAX_PAGE_KEYS}, not ${given}`)
 }
 
-function answerOf(result: Uint8Array, least: number): Uint8Array {
+function payloadOf(result: Uint8Array, minBytes: number): Uint8Array {
   const { outcome, value } = readResult(result)
-  if (outcome !== ResultOutcome.done || value.length < least) throw malformed()
+  if (outcome !== ResultOutcome.done || value.length < minBytes) throw malformed()
   return value
 }
 

@@ -37,14 +37,17 @@ const DATABASE_MASK = 0x1f
 const NO_MEMORY = 0x20
 
 /** From this bit on, the flags encode the reply budget: 0 for the maximum, n for {@link MIN_REPLY_BUDGET} · 2ⁿ⁻¹. */
-const ROOM_SHIFT = 4
-const LEAST_ROOM = 1024
+const BUDGET_SHIFT = 4
+const MIN_REPLY_BUDGET = 1024
 
 export const MAX_SCRIPT_REPLY_BYTES: number = MAX_TRANSACTION_RESULT_BYTES
 
 /** The smallest encodable reply budget that fits a reply of this size. */
-export function roomFor(bytes: number): number {
-  return Math.min(LEAST_ROOM * 2 ** Math.ceil(Math.log2(Math.max(bytes / LEAST_ROOM, 1))), MAX_SCRIPT_REPLY_BYTES)
+export function replyBudgetFor(bytes: number): number {
+  return Math.min(
+    MIN_REPLY_BUDGET * 2 ** Math.ceil(Math.log2(Math.max(bytes / MIN_REPLY_BUDGET, 1))),
+    MAX_SCRIPT_REPLY_BYTES,
+  )
 }
 
 export interface Script {
@@ -71,7 +74,7 @@ export interface Script {
    * outcome `replyTooLarge`; the caller can then resend it with {@link withMaxReplyBudget}. The default is the maximum,
    * above which the outcome is `tooLarge`.
    */
-  readonly room?: number
+  readonly replyBudget?: number
 }
 
 /** A script as a replica decodes it. */
@@ -83,7 +86,7 @@ export interface SentScript extends Script {
   /** The script may access any key, so it interferes with all commands. */
   readonly isWide: boolean
   readonly roles: Roles | null
-  readonly room: number
+  readonly replyBudget: number
   readonly form: TextForm
 }
 
@@ -93,7 +96,7 @@ export interface SentScript extends Script {
  */
 export function scriptCommand(script: Script): Uint8Array {
   const { text, keys, database, seed, version, isReadOnly, roles = null } = script
-  const { room = MAX_SCRIPT_REPLY_BYTES, form = TextForm.text } = script
+  const { replyBudget = MAX_SCRIPT_REPLY_BYTES, form = TextForm.text } = script
   const args = roles === null ? script.args : [roles.bytes, ...script.args]
   for (const bytes of [text, ...args]) {
     if (bytes.length > MAX_VALUE_BYTES) {
@@ -104,9 +107,9 @@ export function scriptCommand(script: Script): Uint8Array {
   const size = (texts: readonly Uint8Array[], header: number) =>
     texts.reduce((sum, { length }) => sum + header + length, 0)
   const payload = new Uint8Array(TEXT_START + text.length + size(keys, 2) + size(args, 4))
-  const rooms = room === MAX_SCRIPT_REPLY_BYTES ? 0 : Math.log2(room / LEAST_ROOM) + 1
+  const budgetCode = replyBudget === MAX_SCRIPT_REPLY_BYTES ? 0 : Math.log2(replyBudget / MIN_REPLY_BUDGET) + 1
   const flags = [isReadOnly && Flag.readOnly, version === 3 && Flag.version3, roles !== null && Flag.limited]
-  payload[FLAGS_AT] = flags.reduce<number>((all, flag) => all | Number(flag), rooms << ROOM_SHIFT)
+  payload[FLAGS_AT] = flags.reduce<number>((all, flag) => all | Number(flag), budgetCode << BUDGET_SHIFT)
   payload[FLAGS_AT + 1] = database | form | (script.lacksMemory ? NO_MEMORY : 0)
   writeU16(payload, FLAGS_AT + 2, keys.length)
   writeU32(payload, FLAGS_AT + 4, seed)
@@ -132,8 +135,8 @@ export function wideScript(command: Uint8Array): Uint8Array {
 }
 
 /** Returns a copy of a script command with the maximum reply budget. Other commands are returned unchanged. */
-export function roomyScript(command: Uint8Array): Uint8Array {
-  return withFlags(command, (flags) => flags & ((1 << ROOM_SHIFT) - 1))
+export function withMaxReplyBudget(command: Uint8Array): Uint8Array {
+  return withFlags(command, (flags) => flags & ((1 << BUDGET_SHIFT) - 1))
 }
 
 /**
@@ -197,10 +200,12 @@ export function readScript(bytes: Uint8Array, start: number, end: number): SentS
     ownSeed: [readU32(bytes, start + TIME_BYTES), readU32(bytes, start + TIME_BYTES + 4)],
     isWide: (flags & Flag.everything) !== 0,
     roles,
-    room: roomOf(flags >>> ROOM_SHIFT),
+    replyBudget: decodeReplyBudget(flags >>> BUDGET_SHIFT),
   }
 }
 
-function roomOf(rooms: number): number {
-  return rooms === 0 ? MAX_SCRIPT_REPLY_BYTES : Math.min(LEAST_ROOM * 2 ** (rooms - 1), MAX_SCRIPT_REPLY_BYTES)
+function decodeReplyBudget(budgetCode: number): number {
+  return budgetCode === 0
+    ? MAX_SCRIPT_REPLY_BYTES
+    : Math.min(MIN_REPLY_BUDGET * 2 ** (budgetCode - 1), MAX_SCRIPT_REPLY_BYTES)
 }

@@ -2,9 +2,9 @@ import { EVERYTHING, FootprintBuilder } from '../consensus/engine/footprint.ts'
 import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
 import { readU16 } from '../consensus/execution/bytes.ts'
 import { ResultBuffer } from '../consensus/execution/result-buffer.ts'
-import { ResultOutcome, tell } from './command-results.ts'
+import { ResultOutcome, writeOutcome } from './command-results.ts'
 import { ITEM_HEADER_BYTES, isList } from './commands.ts'
-import { answerScript } from './key-queries.ts'
+import { evaluateForScript } from './key-queries.ts'
 import { applyOperation, checkCommand, Seeds, stampCommand } from './operations.ts'
 import { Query } from './queries.ts'
 import { MAX_SCRIPT_REPLY_BYTES, readScript, type SentScript, TextForm } from './script-command.ts'
@@ -15,11 +15,11 @@ import { applyTransaction } from './transaction.ts'
 /** How long a script ran before it accessed an undeclared key is unknown, so it is charged the maximum. */
 const UNDECLARED_WORK = 6_000_000
 
-export interface ScriptEnding {
+export interface ScriptResult {
   /** The reply is valid until the next run. */
   readonly reply: Uint8Array
   /** The script was aborted, and its changes must be rolled back. */
-  readonly isCutOff: boolean
+  readonly isAborted: boolean
   /** The script was aborted because one of its commands needs the agreed time, and it was stamped without it. */
   readonly lacksTime?: boolean
   /** The estimated running time in ns, which is the same on every replica. */
@@ -37,13 +37,13 @@ export interface ScriptRunner {
    * @param apply applies a store command, a scan or a sizes query, and throws an `EpaxosError` if the store refuses it.
    * The runner must propagate any other error, which aborts the script or stops the replica.
    */
-  run(script: FoundScript, apply: (command: Uint8Array) => Applied): ScriptEnding
+  run(script: FoundScript, apply: (command: Uint8Array) => AppliedCommand): ScriptResult
   /** The SHA-1 of a text. */
   nameOf(text: Uint8Array): Uint8Array
 }
 
 /** The result and the cost of a command that a script called. */
-export interface Applied {
+export interface AppliedCommand {
   /** The result is valid until the next command. */
   readonly result: Uint8Array
   /** The value bytes read or written, the same on every replica. A small command may rewrite a large value. */
@@ -51,7 +51,7 @@ export interface Applied {
 }
 
 /** Thrown when a script accesses a key that it did not declare. */
-class Undeclared extends Error {}
+class UndeclaredKeyError extends Error {}
 
 const keys = new FootprintBuilder()
 /** The buffer for the results of the commands that scripts call. */
@@ -74,7 +74,7 @@ export function applyScript(
   const text = sent.form === TextForm.name ? texts.find(sent.text) : sent.text
   if (text === undefined) {
     result.halt(false)
-    return tell(ResultOutcome.unknownScript, result)
+    return writeOutcome(ResultOutcome.unknownScript, result)
   }
   const name = sent.form === TextForm.name ? sent.text : runner.nameOf(text)
   if (sent.form === TextForm.kept) texts.keep(name, text)
@@ -83,35 +83,35 @@ export function applyScript(
   // The replica increments the first word for its next commands, so the script increments the other one.
   const seeds = new Seeds(script.ownSeed[1], script.ownSeed[0])
   const apply = (command: Uint8Array) => applyTo(table, command, script, declared, seeds)
-  let ending: ScriptEnding | null = null
+  let ran: ScriptResult | null = null
   table.attempt(() => {
     try {
-      ending = runner.run(script, apply)
-      return !ending.isCutOff && ending.reply.length <= script.room
+      ran = runner.run(script, apply)
+      return !ran.isAborted && ran.reply.length <= script.replyBudget
     } catch (error) {
-      if (error instanceof Undeclared) return false
+      if (error instanceof UndeclaredKeyError) return false
       throw error
     }
   })
-  return tellEnding(ending, script.room, result)
+  return writeScriptResult(ran, script.replyBudget, result)
 }
 
-function tellEnding(ending: ScriptEnding | null, room: number, result: ResultBuffer): Outcome {
-  if (ending === null) {
+function writeScriptResult(ran: ScriptResult | null, replyBudget: number, result: ResultBuffer): Outcome {
+  if (ran === null) {
     // The client resends the script, and the commands pipelined after it must not overtake it.
     result.halt()
     result.addWork(UNDECLARED_WORK)
-    return tell(ResultOutcome.undeclared, result)
+    return writeOutcome(ResultOutcome.undeclared, result)
   }
-  result.addWork(ending.work)
-  if (ending.lacksTime === true) return tell(ResultOutcome.noTime, result)
-  if (ending.reply.length > room) {
-    if (room === MAX_SCRIPT_REPLY_BYTES) return tell(ResultOutcome.tooLarge, result)
+  result.addWork(ran.work)
+  if (ran.lacksTime === true) return writeOutcome(ResultOutcome.noTime, result)
+  if (ran.reply.length > replyBudget) {
+    if (replyBudget === MAX_SCRIPT_REPLY_BYTES) return writeOutcome(ResultOutcome.tooLarge, result)
     result.halt(false)
-    return tell(ResultOutcome.replyTooLarge, result)
+    return writeOutcome(ResultOutcome.replyTooLarge, result)
   }
   result.u8(ResultOutcome.done)
-  result.bytes(ending.reply)
+  result.bytes(ran.reply)
   return ResultOutcome.done
 }
 
@@ -121,14 +121,14 @@ function applyTo(
   { nowMs, isReadOnly }: SentScript,
   declared: ReadonlySet<string> | null,
   seeds: Seeds,
-): Applied {
+): AppliedCommand {
   const { length } = command
-  if ((command[0] as number) >= Query.page) return ask(table, command, declared)
+  if ((command[0] as number) >= Query.page) return applyQuery(table, command, declared)
   const isFree = declared === null && !isReadOnly
   keys.clear()
   checkCommand(command, 0, length, isFree ? null : keys)
   if (isReadOnly && keys.writes > 0) throw new EpaxosError(ErrorCode.readOnly, 'the script may only read')
-  if (declared !== null && !covers(declared, keys.take())) throw new Undeclared()
+  if (declared !== null && !covers(declared, keys.take())) throw new UndeclaredKeyError()
   stampCommand(command, 0, length, () => nowMs, seeds)
   results.clear(0, KEPT_BYTES)
   results.begin()
@@ -149,11 +149,11 @@ const FREE_BYTES = 4096
 const KEY_BYTES = 256
 
 /** Executes a query of queries.ts, which may read any key. */
-function ask(table: Table, query: Uint8Array, declared: ReadonlySet<string> | null): Applied {
-  if (declared !== null) throw new Undeclared()
+function applyQuery(table: Table, query: Uint8Array, declared: ReadonlySet<string> | null): AppliedCommand {
+  if (declared !== null) throw new UndeclaredKeyError()
   results.clear(0, KEPT_BYTES)
   results.begin()
-  const bytes = KEY_BYTES * answerScript(table, query, results) + results.end
+  const bytes = KEY_BYTES * evaluateForScript(table, query, results) + results.end
   return { result: results.all.subarray(0, results.end), bytes }
 }
 

@@ -1,7 +1,7 @@
 import { copyBytes, equalBytes, latin1, readU32 } from '../consensus/execution/bytes.ts'
 import type { ResultBuffer } from '../consensus/execution/result-buffer.ts'
 import { copyCollection } from './collections/copy.ts'
-import { type Item, type Place, ResultOutcome, tell, tellText } from './command-results.ts'
+import { type Item, type ItemRange, ResultOutcome, writeOutcome, writeTextResult } from './command-results.ts'
 import { MAX_KEY_BYTES, MAX_VALUE_BYTES, STEP_BYTES } from './commands.ts'
 import { reservedPrefixOf } from './reserved-keys.ts'
 import { MARK, type Table } from './table.ts'
@@ -76,7 +76,7 @@ function write(number: bigint): string {
 const MARK_ALONE = Uint8Array.of(MARK)
 
 /** Visiting this many keys blocks the event loop for about 100 ms. */
-const MAX_LOOKS = 20_000
+const MAX_VISITED_KEYS = 20_000
 
 /** The number of digits of 2⁵³−1. */
 const MAX_DIGITS = 16
@@ -116,13 +116,15 @@ export function readStep(bytes: Uint8Array, at: number): number {
 /** Adds to a counter within ±(2⁵³−1). */
 export function increment(table: Table, item: Item, result: ResultBuffer): Outcome {
   const { bytes, keyEnd, end, entry } = item
-  if (end - keyEnd !== STEP_BYTES) return tell(ResultOutcome.invalid, result)
+  if (end - keyEnd !== STEP_BYTES) return writeOutcome(ResultOutcome.invalid, result)
   const sum = Math.max(counterOf(table, entry), floorOf(table, item)) + readStep(bytes, keyEnd)
-  return Number.isSafeInteger(sum) ? putText(table, item, String(sum), result) : tell(ResultOutcome.notCounter, result)
+  return Number.isSafeInteger(sum)
+    ? putText(table, item, String(sum), result)
+    : writeOutcome(ResultOutcome.notCounter, result)
 }
 
 /** The token floor that applies to a reserved key (reserved-keys.ts); −∞ if there is none, and for other keys. */
-function floorOf(table: Table, { bytes, keyStart, keyEnd }: Place): number {
+function floorOf(table: Table, { bytes, keyStart, keyEnd }: ItemRange): number {
   const key = reservedPrefixOf(bytes, keyStart, keyEnd)
   const floor = key === null ? 0 : counterOf(table, table.find(key, 0, key.length))
   return floor > 0 ? floor : Number.NEGATIVE_INFINITY
@@ -140,17 +142,17 @@ export function add(table: Table, item: Item, result: ResultBuffer): Outcome {
   }
   const text = entry < 0 ? '0' : textOf(table, entry, 20)
   const number = INTEGER.test(text) ? BigInt(text) : null
-  if (number === null || number !== BigInt.asIntN(64, number)) return tell(ResultOutcome.notCounter, result)
+  if (number === null || number !== BigInt.asIntN(64, number)) return writeOutcome(ResultOutcome.notCounter, result)
   const large = number + (BigInt(high) << 32n) + BigInt(low)
-  if (large !== BigInt.asIntN(64, large)) return tell(ResultOutcome.overflow, result)
+  if (large !== BigInt.asIntN(64, large)) return writeOutcome(ResultOutcome.overflow, result)
   return putText(table, item, String(large), result)
 }
 
 export function addFloat(table: Table, item: Item, result: ResultBuffer): Outcome {
   const { bytes, keyEnd, end, entry } = item
   const sum = addDecimals(entry < 0 ? '0' : textOf(table, entry, 256), latin1(bytes, keyEnd, end))
-  if (sum === null) return tell(ResultOutcome.notCounter, result)
-  if (sum === INFINITE) return tell(ResultOutcome.overflow, result)
+  if (sum === null) return writeOutcome(ResultOutcome.notCounter, result)
+  if (sum === INFINITE) return writeOutcome(ResultOutcome.overflow, result)
   return putText(table, item, sum, result)
 }
 
@@ -163,7 +165,7 @@ export function append(table: Table, item: Item, result: ResultBuffer): Outcome 
 export function setRange(table: Table, item: Item, result: ResultBuffer): Outcome {
   const { bytes, keyEnd, end, entry } = item
   const part = bytes.subarray(keyEnd + 4, end)
-  if (part.length === 0) return tellText(String(lengthOf(table, entry)), result)
+  if (part.length === 0) return writeTextResult(String(lengthOf(table, entry)), result)
   return overwrite(table, item, readU32(bytes, keyEnd), part, result)
 }
 
@@ -171,7 +173,7 @@ export function setBit(table: Table, item: Item, result: ResultBuffer): Outcome 
   const { bytes, keyStart, keyEnd, entry } = item
   const offset = readU32(bytes, keyEnd)
   const at = offset >>> 3
-  if (at >= MAX_VALUE_BYTES) return tell(ResultOutcome.tooLarge, result)
+  if (at >= MAX_VALUE_BYTES) return writeOutcome(ResultOutcome.tooLarge, result)
   const { records } = table
   const bit = 0x80 >>> (offset & 7)
   const exists = at < lengthOf(table, entry)
@@ -183,7 +185,7 @@ export function setBit(table: Table, item: Item, result: ResultBuffer): Outcome 
     value[at] = sets ? (value[at] as number) | bit : (value[at] as number) & ~bit
     table.put(bytes, keyStart, keyEnd, value, 0, value.length, records.expiresAt(entry))
   }
-  return tellText(wasSet ? '1' : '0', result)
+  return writeTextResult(wasSet ? '1' : '0', result)
 }
 
 /**
@@ -191,11 +193,11 @@ export function setBit(table: Table, item: Item, result: ResultBuffer): Outcome 
  */
 export function moveTo(table: Table, item: Item, other: number, isCopy: boolean, result: ResultBuffer): Outcome {
   const { bytes, keyStart, keyEnd, end, entry } = item
-  if (end - other > MAX_KEY_BYTES) return tell(ResultOutcome.invalid, result)
-  if (entry < 0) return tell(ResultOutcome.absent, result)
+  if (end - other > MAX_KEY_BYTES) return writeOutcome(ResultOutcome.invalid, result)
+  if (entry < 0) return writeOutcome(ResultOutcome.absent, result)
   const isTaken = bytes[other - 1] === 1 && table.find(bytes, other, end) >= 0
-  if (isTaken) return tell(ResultOutcome.unmet, result)
-  if (equalBytes(bytes, keyStart, keyEnd, bytes, other, end)) return tell(ResultOutcome.done, result)
+  if (isTaken) return writeOutcome(ResultOutcome.unmet, result)
+  if (equalBytes(bytes, keyStart, keyEnd, bytes, other, end)) return writeOutcome(ResultOutcome.done, result)
   const { records } = table
   const isCollection = records.isCollection(entry)
   // Any previous value of the target key is deleted as a whole.
@@ -208,7 +210,7 @@ export function moveTo(table: Table, item: Item, other: number, isCopy: boolean,
   const [expiresAt, stampMs] = [records.expiresAt(entry), records.stamp(entry)]
   table.put(bytes, other, end, value, valueStart, valueEnd, expiresAt, stampMs, isCollection)
   if (!isCopy) table.remove(bytes, keyStart, keyEnd, false, isCollection)
-  return tell(ResultOutcome.done, result)
+  return writeOutcome(ResultOutcome.done, result)
 }
 
 /**
@@ -217,7 +219,7 @@ export function moveTo(table: Table, item: Item, other: number, isCopy: boolean,
  * `tooLarge`. A payload of only {@link MARK} keeps the databases other than 0, so it does not keep the escaped keys of
  * database 0.
  */
-export function clear(table: Table, item: Place, result: ResultBuffer): Outcome {
+export function clear(table: Table, item: ItemRange, result: ResultBuffer): Outcome {
   const { bytes, keyStart, keyEnd, end } = item
   const { size } = table
   const begin = beginningWith(table, bytes, keyStart, keyEnd)
@@ -227,12 +229,12 @@ export function clear(table: Table, item: Place, result: ResultBuffer): Outcome 
   // The excepted keys need not be a subset of the keys with the prefix.
   const isKnown = begin !== null && stay !== null && (stay === 0 || keyStart === keyEnd)
   const gone = isKnown ? begin - stay : null
-  if (gone === 0) return tellText('0', result)
+  if (gone === 0) return writeTextResult('0', result)
   if (gone === size) {
     table.clear()
-    return tellText(String(size), result)
+    return writeTextResult(String(size), result)
   }
-  if (size > MAX_LOOKS) return tell(ResultOutcome.tooLarge, result)
+  if (size > MAX_VISITED_KEYS) return writeOutcome(ResultOutcome.tooLarge, result)
   const { records } = table
   const begins = (record: number, start: number, until: number) => {
     const at = records.keyStart(record)
@@ -248,7 +250,7 @@ export function clear(table: Table, item: Place, result: ResultBuffer): Outcome 
     table.remove(records.bytes(record), records.keyStart(record), records.valueStart(record))
     count++
   }
-  return tellText(String(count), result)
+  return writeTextResult(String(count), result)
 }
 
 /** The number of keys with this prefix; null if the table does not count them. */
@@ -262,11 +264,11 @@ function beginningWith(table: Table, bytes: Uint8Array, start: number, end: numb
 /** Writes `part` into a value, extending the value if necessary. The result is the new length. */
 function overwrite(table: Table, item: Item, offset: number, part: Uint8Array, result: ResultBuffer): Outcome {
   const { bytes, keyStart, keyEnd, entry } = item
-  if (offset + part.length > MAX_VALUE_BYTES) return tell(ResultOutcome.tooLarge, result)
+  if (offset + part.length > MAX_VALUE_BYTES) return writeOutcome(ResultOutcome.tooLarge, result)
   const value = longer(table, entry, offset + part.length)
   value.set(part, offset)
   table.put(bytes, keyStart, keyEnd, value, 0, value.length, table.records.expiresAt(entry))
-  return tellText(String(value.length), result)
+  return writeTextResult(String(value.length), result)
 }
 
 /** Returns a copy of the value, padded with zeros to at least `length` bytes. */
@@ -289,9 +291,9 @@ function putText(table: Table, item: Item, text: string, result: ResultBuffer): 
 }
 
 /** The value as text, truncated to `max + 1` characters so that a value that is too long stays recognizable. */
-function textOf({ records }: Table, entry: number, most: number): string {
+function textOf({ records }: Table, entry: number, max: number): string {
   const start = records.valueStart(entry)
-  return latin1(records.bytes(entry), start, Math.min(records.valueEnd(entry), start + most + 1))
+  return latin1(records.bytes(entry), start, Math.min(records.valueEnd(entry), start + max + 1))
 }
 
 function lengthOf(table: Table, entry: number): number {

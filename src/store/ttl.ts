@@ -1,7 +1,15 @@
 import { equalBytes, readU64, writeU32, writeU64 } from '../consensus/execution/bytes.ts'
 import type { ResultBuffer } from '../consensus/execution/result-buffer.ts'
 import { contentHash } from './collections/collection.ts'
-import { type Item, NO_STRING, type Place, ResultOutcome, tell, tellValue, writeValue } from './command-results.ts'
+import {
+  type Item,
+  type ItemRange,
+  NO_STRING,
+  ResultOutcome,
+  writeOutcome,
+  writeValue,
+  writeValueResult,
+} from './command-results.ts'
 import { OnlyIf, OnlyIfExpiry, StatFlag, TAG_BYTES, TIME_BYTES, TTL_BYTES, TtlKind } from './commands.ts'
 import type { Table } from './table.ts'
 
@@ -35,7 +43,7 @@ export function set(table: Table, item: Item, result: ResultBuffer): Outcome {
   const isMet = onlyIf === OnlyIf.always || entry < 0 === (onlyIf === OnlyIf.absent)
   const outcome = isMet ? ResultOutcome.done : ResultOutcome.unmet
   const returnsOld = entry >= 0 && bytes[keyEnd + TTL_BYTES + 1] === 1
-  if (returnsOld && table.records.isCollection(entry)) return tell(ResultOutcome.wrongType, result)
+  if (returnsOld && table.records.isCollection(entry)) return writeOutcome(ResultOutcome.wrongType, result)
   result.u8(outcome)
   if (returnsOld) {
     result.u8(1)
@@ -53,15 +61,15 @@ export function set(table: Table, item: Item, result: ResultBuffer): Outcome {
 
 export function expire(table: Table, item: Item, result: ResultBuffer): Outcome {
   const { bytes, keyEnd, entry } = item
-  if (entry < 0) return tell(ResultOutcome.absent, result)
+  if (entry < 0) return writeOutcome(ResultOutcome.absent, result)
   const presentMs = table.records.expiresAt(entry)
   const isPersist = bytes[keyEnd + TIME_BYTES] === TtlKind.none
   const expiresAt = expiryFrom(table, item)
   if ((isPersist && presentMs === 0) || !allows(bytes[keyEnd + TTL_BYTES], presentMs, expiresAt)) {
-    return tell(ResultOutcome.unmet, result)
+    return writeOutcome(ResultOutcome.unmet, result)
   }
   changeExpiry(table, item, expiresAt)
-  return tell(ResultOutcome.done, result)
+  return writeOutcome(ResultOutcome.done, result)
 }
 
 function allows(onlyIf: number | undefined, presentMs: number, expiresAt: number): boolean {
@@ -76,7 +84,7 @@ function allows(onlyIf: number | undefined, presentMs: number, expiresAt: number
 
 export function getAndExpire(table: Table, item: Item, result: ResultBuffer): Outcome {
   const { entry } = item
-  const outcome = tellValue(table, entry, result)
+  const outcome = writeValueResult(table, entry, result)
   if (entry < 0) return outcome
   changeExpiry(table, item, expiryFrom(table, item))
   return outcome
@@ -92,11 +100,11 @@ function changeExpiry(table: Table, { bytes, keyStart, keyEnd, entry }: Item, ex
 /** Deletes the key if its expiry time is still the one in the command. */
 export function deleteExpired(table: Table, item: Item, result: ResultBuffer): Outcome {
   const { bytes, keyStart, keyEnd, entry } = item
-  if (entry < 0) return tell(ResultOutcome.absent, result)
+  if (entry < 0) return writeOutcome(ResultOutcome.absent, result)
   const expiresAt = table.records.expiresAt(entry)
-  if (expiresAt === 0 || expiresAt !== readU64(bytes, keyEnd)) return tell(ResultOutcome.unmet, result)
+  if (expiresAt === 0 || expiresAt !== readU64(bytes, keyEnd)) return writeOutcome(ResultOutcome.unmet, result)
   table.remove(bytes, keyStart, keyEnd, true)
-  return tell(ResultOutcome.done, result)
+  return writeOutcome(ResultOutcome.done, result)
 }
 
 const tag = new Uint8Array(TAG_BYTES)
@@ -116,7 +124,7 @@ export function stat(table: Table, item: Item, result: ResultBuffer): Outcome {
   const { bytes, keyEnd, entry } = item
   const outcome = entry < 0 ? ResultOutcome.absent : ResultOutcome.done
   const isWanted = ((bytes[keyEnd + TIME_BYTES] as number) & StatFlag.value) !== 0
-  if (isWanted && entry >= 0 && table.records.isCollection(entry)) return tell(ResultOutcome.wrongType, result)
+  if (isWanted && entry >= 0 && table.records.isCollection(entry)) return writeOutcome(ResultOutcome.wrongType, result)
   result.u8(outcome)
   const sentMs = readU64(bytes, keyEnd)
   // Without the agreed time, the result must not suggest a remaining TTL.
@@ -129,7 +137,7 @@ export function stat(table: Table, item: Item, result: ResultBuffer): Outcome {
 }
 
 /** Whether the key still has the tag `bytes[keyEnd, end)`. */
-export function isUnchanged(table: Table, { bytes, keyStart, keyEnd, end }: Place): boolean {
+export function isUnchanged(table: Table, { bytes, keyStart, keyEnd, end }: ItemRange): boolean {
   const entry = table.find(bytes, keyStart, keyEnd)
   if (entry < 0 || keyEnd === end) return entry < 0 && keyEnd === end
   return equalBytes(tagOf(table, entry), 0, TAG_BYTES, bytes, keyEnd, end)

@@ -8,7 +8,7 @@ function mutant(name: string, variant: Variant, ...patches: Patch[]): Mutant {
 export const APPLICATIONS: readonly Mutant[] = [
   mutant('application: a MULTI goes on after a command that lacks the time', 'no time', {
     file: 'store/collections/apply.ts',
-    from: '  if (work.lacksTime) return tell(ResultOutcome.noTime, result)\n',
+    from: '  if (context.lacksTime) return writeOutcome(ResultOutcome.noTime, result)\n',
     to: '',
   }),
   mutant('application: EXEC relies on what its own replica has seen of the watched keys', 'transactions', {

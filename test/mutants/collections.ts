@@ -65,7 +65,7 @@ export const COLLECTIONS: readonly Mutant[] = [
     patches: [
       {
         file: 'store/collections/stream-groups.ts',
-        from: 'deliveredMs: work.nowMs, deliveries: deliveries + 1 })',
+        from: 'deliveredMs: context.nowMs, deliveries: deliveries + 1 })',
         to: 'deliveredMs: 1, deliveries: deliveries + 1 })',
       },
     ],
@@ -81,8 +81,8 @@ export const COLLECTIONS: readonly Mutant[] = [
     patches: [
       {
         file: 'store/collections/field-ttls.ts',
-        from: 'Math.max(work.nowMs, stampOf(hash, key))',
-        to: 'work.nowMs',
+        from: 'Math.max(context.nowMs, stampOf(hash, key))',
+        to: 'context.nowMs',
       },
     ],
     hunter: FIELD_TTL,

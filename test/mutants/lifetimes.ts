@@ -17,7 +17,7 @@ export const LIFETIMES: readonly Mutant[] = [
     patches: [
       {
         file: 'store/ttl.ts',
-        from: '  if (expiresAt === 0 || expiresAt !== readU64(bytes, keyEnd)) return tell(ResultOutcome.unmet, result)\n',
+        from: '  if (expiresAt === 0 || expiresAt !== readU64(bytes, keyEnd)) return writeOutcome(ResultOutcome.unmet, result)\n',
         to: '',
       },
     ],

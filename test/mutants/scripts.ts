@@ -31,12 +31,12 @@ export const SCRIPTS: readonly Mutant[] = [
   },
   {
     name: 'a script that is cut off keeps what it did',
-    patches: [{ file: 'store/script.ts', from: 'return !ending.isCutOff && ', to: 'return ' }],
+    patches: [{ file: 'store/script.ts', from: 'return !ran.isAborted && ', to: 'return ' }],
     hunter: { by: 'test', file: 'store/script.test.ts' },
   },
   {
     name: 'a script whose reply had no room has done its work already',
-    patches: [{ file: 'store/script.ts', from: ' && ending.reply.length <= script.room', to: '' }],
+    patches: [{ file: 'store/script.ts', from: ' && ran.reply.length <= script.replyBudget', to: '' }],
     hunter: { by: 'test', file: 'server/redis/scripts.test.ts' },
   },
   {

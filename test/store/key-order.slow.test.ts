@@ -5,9 +5,9 @@ import { ResultBuffer } from '../../src/consensus/execution/result-buffer.ts'
 import { deleteCommand, putCommand } from '../../src/store/commands.ts'
 import { KeyValueMachine } from '../../src/store/key-value.ts'
 import {
-  type Entry,
+  type KeyRange,
+  type PageEntry,
   pageCommand,
-  type Range,
   readPage,
   readScan,
   readSizes,
@@ -42,7 +42,7 @@ function ask(store: KeyValueMachine, query: Uint8Array, steps = Number.POSITIVE_
   return result.copy()
 }
 
-const page = (store: KeyValueMachine, range: Range, values = false) =>
+const page = (store: KeyValueMachine, range: KeyRange, values = false) =>
   readPage(ask(store, pageCommand(range, values)) as Uint8Array)
 
 function scanAll(store: KeyValueMachine, count: number, prefix = '', between = () => {}): string[] {
@@ -156,7 +156,7 @@ test('a restored state has its keys in order, too', () => {
   assert.is(page(to, {}).entries.length, 1)
   to.restore(from.snapshot())
   assert.equal(
-    page(to, {}).entries.map((entry: Entry) => keyOf(entry.key)),
+    page(to, {}).entries.map((entry: PageEntry) => keyOf(entry.key)),
     ['a', 'b'],
   )
 })

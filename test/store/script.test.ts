@@ -23,7 +23,7 @@ const runner: ScriptRunner = {
     const keys = names.replace('!', '').split(' ')
     const reply = readResult(apply(getCommand(keys[0] as string)).result).value.slice()
     for (const key of keys) apply(putCommand(key, args))
-    return { reply, isCutOff: names.endsWith('!'), work: names.includes('slow') ? 6e7 : 1000 }
+    return { reply, isAborted: names.endsWith('!'), work: names.includes('slow') ? 6e7 : 1000 }
   },
 }
 

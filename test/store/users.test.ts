@@ -4,12 +4,12 @@ import { FootprintBuilder } from '../../src/consensus/engine/footprint.ts'
 import { ResultOutcome } from '../../src/store/command-results.ts'
 import { getCommand, putCommand, sequenceCommand } from '../../src/store/commands.ts'
 import {
-  answerProof,
   credentialsOf,
   ITERATIONS,
   isPassword,
   proveUser,
   saltedPassword,
+  verifyProof,
 } from '../../src/store/credentials.ts'
 import { KeyValueMachine } from '../../src/store/key-value.ts'
 import { ALL_ROLES, parseGrant, Roles } from '../../src/store/roles.ts'
@@ -147,16 +147,19 @@ test('a proof shows that somebody knows the password, in one exchange, and so do
     ...{ user: 'ann', clientNonce: new Uint8Array(32).fill(1), serverNonce: new Uint8Array(32).fill(2) },
     ...{ salt: credentials.salt, iterations: credentials.iterations },
   }
-  const { proof, answer } = await proveUser(await saltedPassword('correct horse', credentials.salt, 100_000), exchange)
-  assert.equal(await answerProof(credentials, exchange, proof), answer)
+  const { proof, signature: answer } = await proveUser(
+    await saltedPassword('correct horse', credentials.salt, 100_000),
+    exchange,
+  )
+  assert.equal(await verifyProof(credentials, exchange, proof), answer)
   const others = [
     { ...exchange, serverNonce: new Uint8Array(32).fill(3) },
     { ...exchange, clientNonce: new Uint8Array(32).fill(3) },
     { ...exchange, user: 'bob' },
   ]
-  for (const other of others) assert.is(await answerProof(credentials, other, proof), null, 'it is not replayed')
+  for (const other of others) assert.is(await verifyProof(credentials, other, proof), null, 'it is not replayed')
   for (const wrong of [new Uint8Array(0), proof.subarray(1), new Uint8Array(32), new Uint8Array(64)]) {
-    assert.is(await answerProof(credentials, exchange, wrong), null)
+    assert.is(await verifyProof(credentials, exchange, wrong), null)
   }
 })
 

@@ -6,12 +6,12 @@ import { decodeWatch, isWatch } from '../../consensus/execution/watch.ts'
 import { type Logger, SILENT } from '../../consensus/node/logger.ts'
 import { type ReadMode, type Respond, refusalBy } from '../../consensus/node/requests.ts'
 import {
-  answerProof,
   type Credentials,
   type Exchange,
   ITERATIONS,
   KEY_BYTES,
   SALT_BYTES,
+  verifyProof,
 } from '../../store/credentials.ts'
 import { mayDo } from '../../store/permission.ts'
 import type { StoreRequests } from '../../store/requests.ts'
@@ -116,12 +116,12 @@ export class Accounts {
     const from = networkOf(address)
     const known = this.#metFrom(from, name)
     if (known !== undefined) {
-      const answer = await this.computed(answerProof(known.credentials, exchange, proof))
+      const answer = await this.computed(verifyProof(known.credentials, exchange, proof))
       if (answer !== null) return { principal: this.#as(known), answer }
     }
     await this.#attempts.turn(from, name)
     const user = this.#find(name)
-    const answer = user === undefined ? null : await this.computed(answerProof(user.credentials, exchange, proof))
+    const answer = user === undefined ? null : await this.computed(verifyProof(user.credentials, exchange, proof))
     const principal = this.#ended(answer === null ? undefined : user, name, from)
     return { principal, answer: answer as Uint8Array }
   }

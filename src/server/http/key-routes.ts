@@ -27,7 +27,7 @@ import {
   transactionCommand,
 } from '../../store/commands.ts'
 import { jsonCall } from '../../store/json/call.ts'
-import { type Entry, MAX_PAGE_KEYS, pageCommand, type Range, readPage, ScanType } from '../../store/queries.ts'
+import { type KeyRange, MAX_PAGE_KEYS, type PageEntry, pageCommand, readPage, ScanType } from '../../store/queries.ts'
 import type { StoreRequests } from '../../store/requests.ts'
 import type { Principal } from '../auth/accounts.ts'
 import { ContentType, type Reply } from './exchange.ts'
@@ -215,7 +215,7 @@ export function readArguments({ reply }: Call, use: (args: unknown[]) => void): 
 }
 
 /** The parameters of `GET /keys?…`. */
-interface AskedRange extends Range {
+interface AskedRange extends KeyRange {
   readonly values: boolean
   readonly consistency: Consistency
 }
@@ -239,13 +239,13 @@ function rangeOf(query: string): AskedRange {
 }
 
 /** The response body: the keys, and the query string of the next page or null. */
-function pageJson(range: AskedRange, { entries, more }: { entries: readonly Entry[]; more: boolean }): object {
+function pageJson(range: AskedRange, { entries, more }: { entries: readonly PageEntry[]; more: boolean }): object {
   const keys = entries.map(({ key, value, type }) => ({
     ...jsonBytes('key', key),
     ...(type !== undefined && { type: TYPES[type - ScanType.collection] }),
     ...(range.values && jsonBytes('value', value)),
   }))
-  return { keys, next: more ? nextQuery(range, (entries.at(-1) as Entry).key) : null }
+  return { keys, next: more ? nextQuery(range, (entries.at(-1) as PageEntry).key) : null }
 }
 
 function nextQuery({ prefix, limit, values, consistency }: AskedRange, after: Uint8Array): string {

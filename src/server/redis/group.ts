@@ -5,7 +5,7 @@ import type { GroupResponse } from '../../consensus/node/requests.ts'
 import { type CommandResult, ResultOutcome, readResult, readTransactionResult } from '../../store/command-results.ts'
 import { Code, MAX_VALUE_BYTES } from '../../store/commands.ts'
 import type { StoreRequests } from '../../store/requests.ts'
-import { MAX_SCRIPT_REPLY_BYTES, roomyScript, wideScript, withText } from '../../store/script-command.ts'
+import { MAX_SCRIPT_REPLY_BYTES, wideScript, withMaxReplyBudget, withText } from '../../store/script-command.ts'
 import type { Principal } from '../auth/accounts.ts'
 import { asOne, type Plan, replyOf } from './plan.ts'
 import type { PutBacks } from './put-backs.ts'
@@ -204,7 +204,7 @@ export function write(plan: Plan, result: Uint8Array, out: Reply): Plan | null {
     return null
   }
   if (result[0] === ResultOutcome.replyTooLarge) {
-    return { ...plan, operations: plan.operations.map(roomyScript), room: MAX_SCRIPT_REPLY_BYTES }
+    return { ...plan, operations: plan.operations.map(withMaxReplyBudget), room: MAX_SCRIPT_REPLY_BYTES }
   }
   const { outcome, results } = isOne
     ? { outcome: ResultOutcome.done, results: [readResult(result)] }

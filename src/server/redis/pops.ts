@@ -1,6 +1,6 @@
 import { latin1, readU16 } from '../../consensus/execution/bytes.ts'
 import { type CollectionCommand, collectionCommand, readCollectionCommand } from '../../store/collection-command.ts'
-import { shown } from '../../store/collections/work.ts'
+import { shown } from '../../store/collections/command-context.ts'
 import { ResultOutcome } from '../../store/command-results.ts'
 import { ITEM_HEADER_BYTES, MAX_VALUE_BYTES } from '../../store/commands.ts'
 import { textsOf } from './reply.ts'

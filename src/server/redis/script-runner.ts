@@ -2,13 +2,13 @@ import { createHash } from 'node:crypto'
 import { EpaxosError, isOutOfMemory } from '../../consensus/errors.ts'
 import { MAX_VALUE_BYTES } from '../../store/commands.ts'
 import { shownKey } from '../../store/databases.ts'
-import type { Called } from '../../store/lua/host.ts'
+import type { CallResult } from '../../store/lua/host.ts'
 import { MAX_VALUES_BYTES } from '../../store/lua/interpreter.ts'
-import { CutOff } from '../../store/lua/memory.ts'
+import { ScriptAbort } from '../../store/lua/memory.ts'
 import { MAY_RUN } from '../../store/lua/prelude.ts'
 import { mayDo } from '../../store/permission.ts'
 import { ALL_ROLES } from '../../store/roles.ts'
-import type { Applied, FoundScript, ScriptEnding, ScriptRunner } from '../../store/script.ts'
+import type { AppliedCommand, FoundScript, ScriptResult, ScriptRunner } from '../../store/script.ts'
 import { type SentScript, TextForm } from '../../store/script-command.ts'
 import type { Principal } from '../auth/accounts.ts'
 import { Call, type Command, type Port } from './call.ts'
@@ -65,9 +65,13 @@ export class RedisScripts implements ScriptRunner {
     return createHash('sha1').update(text).digest()
   }
 
-  run(script: FoundScript, apply: (command: Uint8Array) => Applied): ScriptEnding {
+  run(script: FoundScript, apply: (command: Uint8Array) => AppliedCommand): ScriptResult {
     const commands = new ScriptCommands(script, apply, this.#out)
-    const { reply, isCutOff, steps } = lua().run({
+    const {
+      reply,
+      isAborted: isCutOff,
+      steps,
+    } = lua().run({
       ...script,
       isPaid: script.form === TextForm.name,
       keys: script.keys.map((key) => shownKey(script.database, key) ?? key),
@@ -75,7 +79,7 @@ export class RedisScripts implements ScriptRunner {
     })
     const work = STEP_WORK * steps + CALL_WORK * commands.count
     const { messages, lacksTime } = commands
-    return { reply: isCutOff ? reply : withMessages(messages, reply), isCutOff, lacksTime, work }
+    return { reply: isCutOff ? reply : withMessages(messages, reply), isAborted: isCutOff, lacksTime, work }
   }
 }
 
@@ -85,10 +89,10 @@ class ScriptCommands {
   readonly messages: Message[] = []
   /** The number of commands called. */
   count = 0
-  /** See {@link ScriptEnding.lacksTime}. */
+  /** See {@link ScriptResult.lacksTime}. */
   lacksTime = false
   readonly #script: SentScript
-  readonly #apply: (command: Uint8Array) => Applied
+  readonly #apply: (command: Uint8Array) => AppliedCommand
   readonly #out: Reply
   readonly #session: Session
   #hasWritten = false
@@ -99,7 +103,7 @@ class ScriptCommands {
     },
   } as unknown as Port
 
-  constructor(script: SentScript, apply: (command: Uint8Array) => Applied, out: Reply) {
+  constructor(script: SentScript, apply: (command: Uint8Array) => AppliedCommand, out: Reply) {
     this.#script = script
     this.#apply = apply
     this.#out = out
@@ -108,7 +112,7 @@ class ScriptCommands {
   }
 
   /** @param args valid during the call */
-  call(args: Buffer[], version: Version): Called {
+  call(args: Buffer[], version: Version): CallResult {
     this.count++
     const out = this.#out
     out.version = this.#session.version = version
@@ -127,7 +131,7 @@ class ScriptCommands {
     // Scripts do not expect the agreed time to be unavailable. The client will retry, so this attempt is rolled back.
     if (this.#script.nowMs === null && reply.toString('latin1', 0, TRY_AGAIN.length) === TRY_AGAIN) {
       this.lacksTime = true
-      throw new CutOff(reply)
+      throw new ScriptAbort(reply)
     }
     return { reply, bytes }
   }
@@ -154,7 +158,7 @@ class ScriptCommands {
    * Store failures, such as running out of memory, depend on the machine. If one became a script error, the replicas
    * would diverge.
    */
-  #applied(command: Uint8Array): Applied {
+  #applied(command: Uint8Array): AppliedCommand {
     try {
       return this.#apply(command)
     } catch (error) {

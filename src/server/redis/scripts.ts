@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import { roomFor } from '../../store/script-command.ts'
+import { replyBudgetFor } from '../../store/script-command.ts'
 import { Refusal } from './plan.ts'
 
 /** The size limit of the script cache, in bytes. Clients send the text again after `NOSCRIPT`. */
@@ -38,7 +38,7 @@ export class KnownScript {
 
   /** The reply budget for the next run: see `Plan.budget`. If the reply exceeds it, the script runs again. */
   get room(): number {
-    return roomFor(this.#longest === null ? FIRST_ROOM : 2 * this.#longest)
+    return replyBudgetFor(this.#longest === null ? FIRST_ROOM : 2 * this.#longest)
   }
 
   /** Records the size of a reply. */

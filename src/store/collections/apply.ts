@@ -1,14 +1,15 @@
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
 import { type CollectionCommand, readCollectionCommand } from '../collection-command.ts'
-import { type Item, MAX_TRANSACTION_RESULT_BYTES, ResultOutcome, tell } from '../command-results.ts'
+import { type Item, MAX_TRANSACTION_RESULT_BYTES, ResultOutcome, writeOutcome } from '../command-results.ts'
 import type { Table } from '../table.ts'
-import { Answer, TooMuch } from './answer.ts'
+import { type CollectionOperation, CommandContext, ReplyError } from './command-context.ts'
 import { FIELD_TTLS } from './field-ttls.ts'
 import { HASHES } from './hash.ts'
 import { KEYS } from './keys.ts'
 import { LISTS } from './list.ts'
 import type { Pages } from './pages.ts'
 import { asksGroups, REMOVED_ENTRIES } from './removed-entries.ts'
+import { LimitExceededError, ReplyWriter } from './reply-writer.ts'
 import { SETS } from './set.ts'
 import { SORTING } from './sort.ts'
 import { SORTED_SETS } from './sorted-set.ts'
@@ -17,10 +18,9 @@ import { STREAMS } from './stream-entries.ts'
 import { STREAM_GROUPS } from './stream-groups.ts'
 import { STREAM_INFO } from './stream-info.ts'
 import { STRINGS } from './strings.ts'
-import { type Operation, Refused, Work } from './work.ts'
 
 /** All commands on collections, by name. */
-const OPERATIONS: ReadonlyMap<string, Operation> = new Map(
+const OPERATIONS: ReadonlyMap<string, CollectionOperation> = new Map(
   Object.entries({
     ...KEYS,
     ...STRINGS,
@@ -37,7 +37,7 @@ const OPERATIONS: ReadonlyMap<string, Operation> = new Map(
   }),
 )
 
-const answer = new Answer()
+const reply = new ReplyWriter()
 
 /**
  * Each argument of a command may make it walk over a whole collection, or answer a long value: all replicas would work
@@ -50,7 +50,7 @@ const FEW_ARGUMENTS = 16
 /** Of such a command, and of all that only read: some seconds. */
 const MAX_WALKED_BYTES = 256 << 20
 /** Of a read: twice what a client is given. */
-const MAX_ANSWER_BYTES = 16 << 20
+const MAX_REPLY_BYTES = 16 << 20
 
 /** These take or claim as many elements as their arguments ask for. */
 const TAKERS: ReadonlySet<string> = new Set([
@@ -67,7 +67,7 @@ export function takesSeveral(name: string, args: number): boolean {
 }
 
 /** The keys and the other arguments without which a command would throw, at every replica. Others need one key. */
-const LEAST: ReadonlyMap<string, readonly [keys: number, args: number]> = new Map(
+const MIN: ReadonlyMap<string, readonly [keys: number, args: number]> = new Map(
   [
     [1, 1, 'hexists hget hstrlen lpos sismember xack xackdel xgroup|destroy xinfo|consumers xpending'],
     [1, 1, 'zrank zrevrank zscore'],
@@ -86,9 +86,9 @@ const LEAST: ReadonlyMap<string, readonly [keys: number, args: number]> = new Ma
 )
 
 /** How a command is done; undefined if it cannot be. */
-function operationOf(command: CollectionCommand | null): Operation | undefined {
+function operationOf(command: CollectionCommand | null): CollectionOperation | undefined {
   if (command === null) return undefined
-  const [keys, args] = LEAST.get(command.name) ?? [1, 0]
+  const [keys, args] = MIN.get(command.name) ?? [1, 0]
   const isWhole = 1 + command.others.length >= keys && command.args.length >= args
   return isWhole ? OPERATIONS.get(command.name) : undefined
 }
@@ -100,7 +100,7 @@ export function isCollectionCommand(bytes: Uint8Array, start: number, end: numbe
 
 /** How many of its first keys the command may change. */
 export function writtenKeys({ name }: CollectionCommand): number {
-  return (OPERATIONS.get(name) as Operation).writes
+  return (OPERATIONS.get(name) as CollectionOperation).writes
 }
 
 /** Does a command, and writes what Redis would answer. */
@@ -108,45 +108,51 @@ export function applyCollection(table: Table, item: Item, result: ResultBuffer):
   const { bytes, keyStart, keyEnd, end } = item
   const command = readCollectionCommand(bytes, keyEnd, end)
   const operation = operationOf(command)
-  if (command === null || operation === undefined) return tell(ResultOutcome.invalid, result)
+  if (command === null || operation === undefined) return writeOutcome(ResultOutcome.invalid, result)
   scratch.clear()
   const keys = [bytes.subarray(keyStart, keyEnd), ...command.others]
   const pages = table.collections as Pages
-  const work = new Work(table, pages, command, keys, answer)
+  const context = new CommandContext(table, pages, command, keys, reply)
   const mayMultiply = keys.length + command.args.length > FEW_ARGUMENTS || command.name.endsWith('store')
-  if (operation.writes === 0) runLimited(operation, work, command.version, pages, MAX_ANSWER_BYTES)
-  else if (mayMultiply || asksGroups(work) || takesSeveral(command.name, command.args.length)) {
-    table.attempt(() => runLimited(operation, work, command.version, pages, MAX_TAKEN_BYTES))
+  if (operation.writes === 0) runLimited(operation, context, command.version, pages, MAX_REPLY_BYTES)
+  else if (mayMultiply || asksGroups(context) || takesSeveral(command.name, command.args.length)) {
+    table.attempt(() => runLimited(operation, context, command.version, pages, MAX_TAKEN_BYTES))
   } else if (command.nowMs === 0) {
     // The command may read the time after its first change.
-    table.attempt(() => run(operation, work, command.version))
-  } else run(operation, work, command.version)
-  if (work.lacksTime) return tell(ResultOutcome.noTime, result)
+    table.attempt(() => run(operation, context, command.version))
+  } else run(operation, context, command.version)
+  if (context.lacksTime) return writeOutcome(ResultOutcome.noTime, result)
   result.u8(ResultOutcome.done)
-  result.bytes(answer.written)
+  result.bytes(reply.written)
   return ResultOutcome.done
 }
 
 /** Returns whether it was done; otherwise the answer says why not. */
-function run(operation: Operation, work: Work, version: 2 | 3, mostAnswerBytes?: number): boolean {
-  answer.begin(version, mostAnswerBytes)
+function run(operation: CollectionOperation, context: CommandContext, version: 2 | 3, maxReplyBytes?: number): boolean {
+  reply.begin(version, maxReplyBytes)
   try {
-    operation.run(work)
+    operation.run(context)
     return true
   } catch (error) {
-    if (!(error instanceof Refused || error instanceof TooMuch)) throw error
-    work.wasted(answer.written.length)
-    answer.begin(version)
-    answer.error(error instanceof TooMuch ? `ERR ${error.message}: nothing was changed` : error.message)
+    if (!(error instanceof ReplyError || error instanceof LimitExceededError)) throw error
+    context.wasted(reply.written.length)
+    reply.begin(version)
+    reply.error(error instanceof LimitExceededError ? `ERR ${error.message}: nothing was changed` : error.message)
     return false
   }
 }
 
-function runLimited(operation: Operation, work: Work, version: 2 | 3, pages: Pages, mostAnswerBytes: number): boolean {
-  pages.mostWalkedBytes = pages.walkedBytes + MAX_WALKED_BYTES
+function runLimited(
+  operation: CollectionOperation,
+  context: CommandContext,
+  version: 2 | 3,
+  pages: Pages,
+  maxReplyBytes: number,
+): boolean {
+  pages.maxWalkedBytes = pages.walkedBytes + MAX_WALKED_BYTES
   try {
-    return run(operation, work, version, mostAnswerBytes)
+    return run(operation, context, version, maxReplyBytes)
   } finally {
-    pages.mostWalkedBytes = Number.POSITIVE_INFINITY
+    pages.maxWalkedBytes = Number.POSITIVE_INFINITY
   }
 }

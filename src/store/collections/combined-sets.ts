@@ -1,7 +1,7 @@
 import { compareBytes, latin1 } from '../../consensus/execution/bytes.ts'
+import { type CommandContext, ELEMENT_BYTES, ReplyError, SYNTAX } from './command-context.ts'
 import { memberKey, memberOf } from './members.ts'
 import { scoreAt } from './scores.ts'
-import { ELEMENT_BYTES, Refused, SYNTAX, type Work } from './work.ts'
 
 /** A member with its score. */
 export interface Scored {
@@ -19,33 +19,38 @@ const AGGREGATES: { readonly [name: string]: (a: number, b: number) => number } 
   MAX: (a, b) => (b > a ? b : a),
 }
 
-export function hasScores(work: Work): boolean {
-  return work.word(work.args.length - 1) === 'WITHSCORES'
+export function hasScores(context: CommandContext): boolean {
+  return context.word(context.args.length - 1) === 'WITHSCORES'
 }
 
 /** Combines sets and sorted sets; options stand from an argument on. Ascending by score, and then by member. */
-export function combined(work: Work, keys: readonly Uint8Array[], first: number, how: Combination): Scored[] {
+export function combined(
+  context: CommandContext,
+  keys: readonly Uint8Array[],
+  first: number,
+  how: Combination,
+): Scored[] {
   // What is wrong with the options is said behind that.
-  const sets = keys.map((key) => work.findSet(key))
+  const sets = keys.map((key) => context.findSet(key))
   let weights = keys.map(() => 1)
   let aggregate = AGGREGATES.SUM as (a: number, b: number) => number
-  const isStored = work.keys.length > keys.length
-  for (let at = first; at < work.args.length; at++) {
-    const option = work.word(at)
-    if (option === 'WEIGHTS' && how !== 'difference' && at + keys.length < work.args.length) {
+  const isStored = context.keys.length > keys.length
+  for (let at = first; at < context.args.length; at++) {
+    const option = context.word(at)
+    if (option === 'WEIGHTS' && how !== 'difference' && at + keys.length < context.args.length) {
       const from = at + 1
-      weights = keys.map((_, i) => work.score(from + i, 'ERR weight value is not a float'))
+      weights = keys.map((_, i) => context.score(from + i, 'ERR weight value is not a float'))
       at += keys.length
-    } else if (option === 'AGGREGATE' && how !== 'difference' && AGGREGATES[work.word(at + 1)] !== undefined) {
-      aggregate = AGGREGATES[work.word(++at)] as typeof aggregate
-    } else if (option !== 'WITHSCORES' || isStored) throw new Refused(SYNTAX)
+    } else if (option === 'AGGREGATE' && how !== 'difference' && AGGREGATES[context.word(at + 1)] !== undefined) {
+      aggregate = AGGREGATES[context.word(++at)] as typeof aggregate
+    } else if (option !== 'WITHSCORES' || isStored) throw new ReplyError(SYNTAX)
   }
   const sources = sets.map((set, at) => ({ set, weight: weights[at] as number }))
   // Sums of infinities and of fractions depend on the order: the smallest one is first.
   if (how !== 'difference') sources.sort((a, b) => (a.set?.count ?? 0) - (b.set?.count ?? 0))
   const scored = new Map<string, Scored>()
   for (const { set, weight } of how === 'union' ? sources : sources.slice(0, 1)) {
-    work.spend(ELEMENT_BYTES * (set?.count ?? 0))
+    context.spend(ELEMENT_BYTES * (set?.count ?? 0))
     for (const entry of set?.elements.entries() ?? []) {
       const member = memberOf(entry)
       const name = latin1(member)
@@ -55,7 +60,7 @@ export function combined(work: Work, keys: readonly Uint8Array[], first: number,
     }
   }
   for (const [name, one] of how === 'union' ? [] : scored) {
-    work.spend((ELEMENT_BYTES + one.member.length) * (sources.length - 1))
+    context.spend((ELEMENT_BYTES + one.member.length) * (sources.length - 1))
     const key = memberKey(one.member)
     let { score } = one
     const isIn = sources.slice(1).map(({ set, weight }) => {

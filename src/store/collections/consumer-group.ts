@@ -1,13 +1,13 @@
 import { latin1, readU32, readU64, writeU32, writeU64 } from '../../consensus/execution/bytes.ts'
 import type { Table } from '../table.ts'
 import { Collection, typeAt } from './collection.ts'
+import { type CommandContext, ReplyError } from './command-context.ts'
 import { type Entry, entryOf } from './entries.ts'
 import type { Pages } from './pages.ts'
 import { scratch } from './spans.ts'
 import { Stream } from './stream.ts'
 import { compareIds, FIRST_ID, ID_BYTES, type Id, LAST_ID } from './stream-ids.ts'
 import type { Tree } from './tree.ts'
-import { Refused, type Work } from './work.ts'
 
 const ALL = Number.POSITIVE_INFINITY
 const NOTHING = new Uint8Array(0)
@@ -34,16 +34,16 @@ export interface Pending {
 export const UNKNOWN = -1
 
 /** Counting ends there. */
-export const MOST_DELIVERIES = 0xffff_ffff
+export const MAX_DELIVERIES = 0xffff_ffff
 
 /** The names of its group and its consumer are kept with each entry that is pending. */
 const MAX_NAME_BYTES = 256
 
-/** Of a group or a consumer that may be new. Throws a {@link Refused} if it is too long. */
-export function newName({ args }: Work, at: number): Uint8Array {
+/** Of a group or a consumer that may be new. Throws a {@link ReplyError} if it is too long. */
+export function newName({ args }: CommandContext, at: number): Uint8Array {
   const name = args[at] as Uint8Array
   if (name.length <= MAX_NAME_BYTES) return name
-  throw new Refused(`ERR the name of a group or a consumer has at most ${MAX_NAME_BYTES} bytes`)
+  throw new ReplyError(`ERR the name of a group or a consumer has at most ${MAX_NAME_BYTES} bytes`)
 }
 
 export function prefixOf(group: Uint8Array): Uint8Array {
@@ -61,7 +61,7 @@ function joined(a: Uint8Array, b: Uint8Array): Uint8Array {
 }
 
 /** The places of the keys that begin with a prefix. */
-export function placesWith(tree: Tree, prefix: Uint8Array): [from: number, to: number] {
+export function ranksWith(tree: Tree, prefix: Uint8Array): [from: number, to: number] {
   const behind = prefix.slice()
   for (let at = behind.length - 1; at >= 0; at--) {
     behind[at] = (behind[at] as number) + 1
@@ -73,7 +73,7 @@ export function placesWith(tree: Tree, prefix: Uint8Array): [from: number, to: n
 
 const isSame = (a: Uint8Array, b: Uint8Array) => latin1(a) === latin1(b)
 
-export class Group {
+export class ConsumerGroup {
   readonly name: Uint8Array
   /** The last id that a consumer has got. */
   last: Id
@@ -90,8 +90,8 @@ export class Group {
     this.#prefix = prefixOf(name)
   }
 
-  static of(stream: Stream, { key, value }: Pick<Entry, 'key' | 'value'>): Group {
-    return new Group(stream, key.slice(), value.slice(0, ID_BYTES), readU64(value, ID_BYTES) - 1)
+  static of(stream: Stream, { key, value }: Pick<Entry, 'key' | 'value'>): ConsumerGroup {
+    return new ConsumerGroup(stream, key.slice(), value.slice(0, ID_BYTES), readU64(value, ID_BYTES) - 1)
   }
 
   get #tree(): Tree {
@@ -128,7 +128,7 @@ export class Group {
   }
 
   consumers(): Consumer[] {
-    return Array.from(this.#consumers.entries(...placesWith(this.#consumers, this.#prefix)), ({ key, value }) =>
+    return Array.from(this.#consumers.entries(...ranksWith(this.#consumers, this.#prefix)), ({ key, value }) =>
       consumerOf(key.slice(this.#prefix.length), value),
     )
   }
@@ -149,14 +149,14 @@ export class Group {
   pendingCount(consumer?: Uint8Array): number {
     const [from, to] =
       consumer === undefined
-        ? placesWith(this.#pending, this.#prefix)
-        : placesWith(this.#ofConsumers, this.#prefixOf(consumer))
+        ? ranksWith(this.#pending, this.#prefix)
+        : ranksWith(this.#ofConsumers, this.#prefixOf(consumer))
     return to - from
   }
 
   /** The last one that somebody has, where somebody has any. */
   get lastPending(): Id {
-    const [, to] = placesWith(this.#pending, this.#prefix)
+    const [, to] = ranksWith(this.#pending, this.#prefix)
     return this.#pending.at(to - 1).key.slice(this.#prefix.length)
   }
 
@@ -166,14 +166,14 @@ export class Group {
   }
 
   /** From an id on; of one consumer, or of all (null). */
-  pendingOf(consumer: Uint8Array | null, from: Id, most: number, to: Id = LAST_ID, idleSinceMs = ALL): Pending[] {
+  pendingOf(consumer: Uint8Array | null, from: Id, max: number, to: Id = LAST_ID, idleSinceMs = ALL): Pending[] {
     const tree = consumer === null ? this.#pending : this.#ofConsumers
     const prefix = consumer === null ? this.#prefix : this.#prefixOf(consumer)
-    const [, end] = placesWith(tree, prefix)
+    const [, end] = ranksWith(tree, prefix)
     const first = tree.find(joined(prefix, from))
     const found: Pending[] = []
     for (const { key, value } of tree.entries(first < 0 ? ~first : first, end)) {
-      if (found.length >= most) break
+      if (found.length >= max) break
       const id = key.slice(prefix.length)
       if (compareIds(id, to) > 0) break
       const one = consumer === null ? pendingOf(id, value) : (this.pending(id) as Pending)
@@ -192,7 +192,7 @@ export class Group {
     }
     const value = new Uint8Array(12 + consumer.length)
     writeU64(value, 0, deliveredMs)
-    writeU32(value, 8, Math.min(deliveries, MOST_DELIVERIES))
+    writeU32(value, 8, Math.min(deliveries, MAX_DELIVERIES))
     value.set(consumer, 12)
     const key = joined(this.#prefix, id)
     this.#pending.put(key, entryOf(key, value))
@@ -215,20 +215,20 @@ function pendingOf(id: Id, value: Uint8Array): Pending {
   return { id, consumer: value.slice(12), deliveredMs: readU64(value, 0), deliveries: readU32(value, 8) }
 }
 
-export function groupsOf(stream: Stream): Group[] {
-  return Array.from(stream.collection.tree(1).entries(), (entry) => Group.of(stream, entry))
+export function groupsOf(stream: Stream): ConsumerGroup[] {
+  return Array.from(stream.collection.tree(1).entries(), (entry) => ConsumerGroup.of(stream, entry))
 }
 
 export function findGroup(
-  work: Work,
+  context: CommandContext,
   key: Uint8Array | undefined,
   name: Uint8Array | undefined,
-): { readonly stream: Stream | null; readonly group: Group | null } {
-  const found = work.find(key, 'stream')
+): { readonly stream: Stream | null; readonly group: ConsumerGroup | null } {
+  const found = context.find(key, 'stream')
   if (found === null) return { stream: null, group: null }
   const stream = new Stream(found)
   const value = found.tree(1).get(name as Uint8Array)
-  return { stream, group: value === null ? null : Group.of(stream, { key: name as Uint8Array, value }) }
+  return { stream, group: value === null ? null : ConsumerGroup.of(stream, { key: name as Uint8Array, value }) }
 }
 
 /**
@@ -243,17 +243,20 @@ export function undeliveredOf(table: Table, key: Uint8Array, name: Uint8Array): 
   const value = found.tree(1).get(name)
   if (value === null) return null
   const stream = new Stream(found)
-  return found.count - stream.placesOf(FIRST_ID, Group.of(stream, { key: name, value }).last)[1]
+  return found.count - stream.ranksOf(FIRST_ID, ConsumerGroup.of(stream, { key: name, value }).last)[1]
 }
 
 /** The group that the first argument names. */
-export function groupOf(work: Work, problem = NO_KEY): { readonly stream: Stream; readonly group: Group } {
-  const { stream, group } = findGroup(work, work.keys[0], work.args[0])
-  if (stream === null) throw new Refused(problem)
+export function groupOf(
+  context: CommandContext,
+  problem = NO_KEY,
+): { readonly stream: Stream; readonly group: ConsumerGroup } {
+  const { stream, group } = findGroup(context, context.keys[0], context.args[0])
+  if (stream === null) throw new ReplyError(problem)
   if (group !== null) return { stream, group }
-  throw new Refused(`NOGROUP No such consumer group '${work.text(0)}' for key name '${nameOf(work)}'`)
+  throw new ReplyError(`NOGROUP No such consumer group '${context.text(0)}' for key name '${nameOf(context)}'`)
 }
 
-export function nameOf({ keys }: Work, at = 0): string {
+export function nameOf({ keys }: CommandContext, at = 0): string {
   return latin1(keys[at] as Uint8Array)
 }

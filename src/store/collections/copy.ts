@@ -1,5 +1,5 @@
 import { readU32, readU64 } from '../../consensus/execution/bytes.ts'
-import type { Place } from '../command-results.ts'
+import type { ItemRange } from '../command-results.ts'
 import { TIME_BYTES } from '../commands.ts'
 import type { Table } from '../table.ts'
 import { childrenOf } from './entries.ts'
@@ -12,7 +12,7 @@ import { scratch, viewOf } from './spans.ts'
  * @param bytes its own record
  * @param place that of the command, whose payload begins with the time and a seed
  */
-export function copyCollection({ collections: annex }: Table, bytes: Uint8Array, place: Place): Uint8Array {
+export function copyCollection({ collections: annex }: Table, bytes: Uint8Array, place: ItemRange): Uint8Array {
   scratch.clear()
   const root = readRoot(bytes)
   const { name: from, next } = root.run

@@ -1,9 +1,16 @@
 import { latin1 } from '../../consensus/execution/bytes.ts'
 import type { Collection } from './collection.ts'
+import {
+  type CollectionOperations,
+  type CommandContext,
+  ELEMENT_BYTES,
+  ReplyError,
+  reads,
+  writes,
+} from './command-context.ts'
 import { type Entry, entryOf } from './entries.ts'
 import { memberKey } from './members.ts'
 import { expiredUntil, TIME_BYTES, timeAt, timeBytes } from './root.ts'
-import { ELEMENT_BYTES, type Operations, Refused, reads, type Work, writes } from './work.ts'
 
 const NOTHING = new Uint8Array(0)
 
@@ -24,19 +31,21 @@ export interface FieldTtl {
 }
 
 /** `HEXPIRE` and its family: fields of hashes that end by themselves. */
-export const FIELD_TTLS: Operations = {
-  hexpire: writes((work) => expire(work, 1000, false)),
-  hpexpire: writes((work) => expire(work, 1, false)),
-  hexpireat: writes((work) => expire(work, 1000, true)),
-  hpexpireat: writes((work) => expire(work, 1, true)),
-  httl: reads((work) => tell(work, (expiresAt, stampMs) => Math.ceil(remainingMs(work, expiresAt, stampMs) / 1000))),
-  hpttl: reads((work) => tell(work, (expiresAt, stampMs) => remainingMs(work, expiresAt, stampMs))),
-  hexpiretime: reads((work) => tell(work, (expiresAt) => Math.ceil(expiresAt / 1000))),
-  hpexpiretime: reads((work) => tell(work, (expiresAt) => expiresAt)),
-  hpersist: writes((work) => {
+export const FIELD_TTLS: CollectionOperations = {
+  hexpire: writes((context) => expire(context, 1000, false)),
+  hpexpire: writes((context) => expire(context, 1, false)),
+  hexpireat: writes((context) => expire(context, 1000, true)),
+  hpexpireat: writes((context) => expire(context, 1, true)),
+  httl: reads((context) =>
+    tell(context, (expiresAt, stampMs) => Math.ceil(remainingMs(context, expiresAt, stampMs) / 1000)),
+  ),
+  hpttl: reads((context) => tell(context, (expiresAt, stampMs) => remainingMs(context, expiresAt, stampMs))),
+  hexpiretime: reads((context) => tell(context, (expiresAt) => Math.ceil(expiresAt / 1000))),
+  hpexpiretime: reads((context) => tell(context, (expiresAt) => expiresAt)),
+  hpersist: writes((context) => {
     // A wrong type is said first.
-    work.find(work.keys[0], 'hash')
-    each(work, fieldsOf(work, 0), (hash, key) => {
+    context.find(context.keys[0], 'hash')
+    each(context, fieldsOf(context, 0), (hash, key) => {
       if (fieldExpiry(hash, key) === 0) return Code.noTtl
       setFieldExpiry(hash, key, 0)
       return Code.done
@@ -49,17 +58,17 @@ export const FIELD_TTLS: Operations = {
  * `hlapse key time [PURGE]` expires all fields that are due at a time. If they are too many to remove at once, it only
  * records that they have expired, which hides them from all commands. With `PURGE` it also removes some of them.
  */
-function deleteExpired(work: Work): void {
-  const hash = work.find(work.keys[0], 'hash')
-  const atMs = Math.min(Math.max(0, work.number(0)), Number.MAX_SAFE_INTEGER - 1)
+function deleteExpired(context: CommandContext): void {
+  const hash = context.find(context.keys[0], 'hash')
+  const atMs = Math.min(Math.max(0, context.number(0)), Number.MAX_SAFE_INTEGER - 1)
   const due = hash?.fieldsDueAt(atMs) ?? 0
-  work.out.integer(due)
+  context.out.integer(due)
   if (hash === null || due === 0) return
   const inOrder = hash.tree(2)
   const [beforeMs, untilMs] = [expiredUntil(hash), timeAt(inOrder.at(due - 1).key)]
   setTimes(hash, Math.max(beforeMs, untilMs))
   // A hash without live fields is removed as a whole when it is saved.
-  const removes = hash.count > 0 && (due <= MAX_REMOVED || work.word(1) === 'PURGE')
+  const removes = hash.count > 0 && (due <= MAX_REMOVED || context.word(1) === 'PURGE')
   for (let left = removes ? Math.min(due, MAX_REMOVED) : 0; left > 0; left--) {
     removeField(hash, inOrder.at(0).key.slice(TIME_BYTES))
   }
@@ -92,9 +101,9 @@ export function liveValue(hash: Collection | null, key: Uint8Array): Uint8Array 
 }
 
 /** Whether the field of an entry of the first tree has not expired. */
-export function isLive(work: Work, hash: Collection, entry: Entry): boolean {
+export function isLive(context: CommandContext, hash: Collection, entry: Entry): boolean {
   if (expiredUntil(hash) === 0) return true
-  work.spend(ELEMENT_BYTES)
+  context.spend(ELEMENT_BYTES)
   return !isExpired(hash, entry.key)
 }
 
@@ -105,32 +114,32 @@ const SEARCH_COST = 32
  * Maps numbers below `hash.count` to the places of fields in the first tree that have not expired. Different numbers
  * get different places, in no particular order. The work is small for few numbers, however many fields have expired.
  */
-export function livePlaces(work: Work, hash: Collection, numbers: number[]): number[] {
+export function liveRanks(context: CommandContext, hash: Collection, numbers: number[]): number[] {
   if (expiredUntil(hash) === 0) return numbers
-  if (numbers.length * SEARCH_COST < hash.elements.count) return numbers.map((n) => searchLive(work, hash, n))
+  if (numbers.length * SEARCH_COST < hash.elements.count) return numbers.map((n) => searchLive(context, hash, n))
   const places: number[] = []
   let place = 0
   for (const entry of hash.elements.entries()) {
-    if (isLive(work, hash, entry)) places.push(place)
+    if (isLive(context, hash, entry)) places.push(place)
     place++
   }
   return numbers.map((n) => places[n] as number)
 }
 
 /** The place of the nth live field. Those without a TTL count first, then the others from the latest expiry down. */
-function searchLive(work: Work, hash: Collection, n: number): number {
+function searchLive(context: CommandContext, hash: Collection, n: number): number {
   const [ofFields, inOrder] = [hash.tree(1), hash.tree(2)]
-  const placeOf = (key: Uint8Array) => {
-    work.spend(2 * ELEMENT_BYTES + key.length)
+  const rankOf = (key: Uint8Array) => {
+    context.spend(2 * ELEMENT_BYTES + key.length)
     return hash.elements.find(key)
   }
   const withoutTtl = hash.elements.count - ofFields.count
-  if (n >= withoutTtl) return placeOf(inOrder.at(inOrder.count - 1 - (n - withoutTtl)).key.subarray(TIME_BYTES))
+  if (n >= withoutTtl) return rankOf(inOrder.at(inOrder.count - 1 - (n - withoutTtl)).key.subarray(TIME_BYTES))
   // The first two trees have the same order, so a binary search finds how many fields with a TTL precede this one.
   let [low, high] = [0, ofFields.count]
   while (low < high) {
     const middle = (low + high) >>> 1
-    if (placeOf(ofFields.at(middle).key) - middle > n) high = middle
+    if (rankOf(ofFields.at(middle).key) - middle > n) high = middle
     else low = middle + 1
   }
   return n + low
@@ -146,15 +155,15 @@ export function removeField(hash: Collection, key: Uint8Array): boolean {
  * The expiry time that a TTL gives to a field, or {@link PASSED}. As for keys (../ttl.ts), a duration counts from
  * the latest command that gave the field a TTL, so a delayed command does not undo a later renewal.
  */
-export function expiryOf(work: Work, hash: Collection, key: Uint8Array, { ms, isTime }: FieldTtl): number {
-  const nowMs = isTime ? work.nowMs : Math.max(work.nowMs, stampOf(hash, key))
+export function expiryOf(context: CommandContext, hash: Collection, key: Uint8Array, { ms, isTime }: FieldTtl): number {
+  const nowMs = isTime ? context.nowMs : Math.max(context.nowMs, stampOf(hash, key))
   const expiresAt = isTime ? ms : nowMs + ms
   // The field must not count as one of those that have expired already.
   return expiresAt > nowMs ? Math.max(expiresAt, expiredUntil(hash) + 1) : PASSED
 }
 
-function remainingMs(work: Work, expiresAt: number, stampMs: number): number {
-  return Math.max(0, expiresAt - Math.max(work.nowMs, stampMs))
+function remainingMs(context: CommandContext, expiresAt: number, stampMs: number): number {
+  return Math.max(0, expiresAt - Math.max(context.nowMs, stampMs))
 }
 
 /**
@@ -190,14 +199,14 @@ function behindTime(timeMs: number, rest: Uint8Array): Uint8Array {
 }
 
 /** The fields behind `FIELDS numfields`, which stand at an argument. */
-export function fieldsOf(work: Work, at: number): readonly Uint8Array[] {
-  const { args } = work
-  if (work.word(at) !== 'FIELDS') {
-    throw new Refused('ERR Mandatory argument FIELDS is missing or not at the right position')
+export function fieldsOf(context: CommandContext, at: number): readonly Uint8Array[] {
+  const { args } = context
+  if (context.word(at) !== 'FIELDS') {
+    throw new ReplyError('ERR Mandatory argument FIELDS is missing or not at the right position')
   }
-  const count = work.count(at + 1, 1, 'ERR Parameter `numFields` should be greater than 0')
+  const count = context.count(at + 1, 1, 'ERR Parameter `numFields` should be greater than 0')
   if (count !== args.length - at - 2) {
-    throw new Refused('ERR The `numfields` parameter must match the number of arguments')
+    throw new ReplyError('ERR The `numfields` parameter must match the number of arguments')
   }
   return args.slice(at + 2)
 }
@@ -214,23 +223,27 @@ interface FieldOptions {
 }
 
 /** The options of `HGETEX` and `HSETEX`, in any order, with `FIELDS` among them. */
-export function fieldOptions(work: Work, conditions: readonly string[], stay: 'PERSIST' | 'KEEPTTL'): FieldOptions {
+export function fieldOptions(
+  context: CommandContext,
+  conditions: readonly string[],
+  stay: 'PERSIST' | 'KEEPTTL',
+): FieldOptions {
   let ttl: FieldTtl | null = null
   let stays = false
   const lifetime = (word: string, at: number): number => {
     if (word !== stay && !/^(EX|PX)(AT)?$/.test(word)) return 0
     if (ttl !== null || stays) {
-      throw new Refused(`ERR Only one of EX, PX, EXAT, PXAT or ${stay} arguments can be specified`)
+      throw new ReplyError(`ERR Only one of EX, PX, EXAT, PXAT or ${stay} arguments can be specified`)
     }
     if (word === stay) {
       stays = true
       return 1
     }
-    if (at + 1 >= work.args.length) throw new Refused('ERR missing expire time')
-    ttl = ttlAt(work, at + 1, word.startsWith('EX') ? 1000 : 1, word.endsWith('AT'))
+    if (at + 1 >= context.args.length) throw new ReplyError('ERR missing expire time')
+    ttl = ttlAt(context, at + 1, word.startsWith('EX') ? 1000 : 1, word.endsWith('AT'))
     return 2
   }
-  const found = optionsOf(work, 0, {
+  const found = optionsOf(context, 0, {
     parts: stay === 'KEEPTTL' ? 2 : 1,
     conditions,
     several: () => 'ERR Only one of FXX or FNX arguments can be specified',
@@ -253,73 +266,81 @@ interface Grammar {
   other(word: string, at: number): number
 }
 
-function optionsOf(work: Work, from: number, grammar: Grammar): Pick<FieldOptions, 'fields' | 'condition'> {
-  const { args } = work
+function optionsOf(
+  context: CommandContext,
+  from: number,
+  grammar: Grammar,
+): Pick<FieldOptions, 'fields' | 'condition'> {
+  const { args } = context
   let fields: readonly Uint8Array[] | null = null
   let condition = ''
   for (let at = from; at < args.length; ) {
-    const word = work.word(at)
+    const word = context.word(at)
     if (word === 'FIELDS') {
-      if (fields !== null) throw new Refused('ERR FIELDS keyword specified multiple times')
-      if (at + 2 >= args.length) throw new Refused(grammar.noFields)
-      const end = at + 2 + grammar.parts * work.count(at + 1, 1, grammar.badCount)
-      if (end > args.length) throw new Refused('ERR wrong number of arguments')
+      if (fields !== null) throw new ReplyError('ERR FIELDS keyword specified multiple times')
+      if (at + 2 >= args.length) throw new ReplyError(grammar.noFields)
+      const end = at + 2 + grammar.parts * context.count(at + 1, 1, grammar.badCount)
+      if (end > args.length) throw new ReplyError('ERR wrong number of arguments')
       fields = args.slice(at + 2, end)
       at = end
     } else if (grammar.conditions.includes(word)) {
       const problem = condition === '' ? null : grammar.several(condition, word)
-      if (problem !== null) throw new Refused(problem)
+      if (problem !== null) throw new ReplyError(problem)
       condition = word
       at++
     } else {
       const count = grammar.other(word, at)
-      if (count === 0) throw new Refused(`ERR unknown argument: ${latin1(args[at] as Uint8Array)}`)
+      if (count === 0) throw new ReplyError(`ERR unknown argument: ${latin1(args[at] as Uint8Array)}`)
       at += count
     }
   }
-  if (fields === null) throw new Refused('ERR missing FIELDS argument')
+  if (fields === null) throw new ReplyError('ERR missing FIELDS argument')
   return { fields, condition }
 }
 
 /** Answers a code for each field; the hash is saved if one of them may have changed it. */
-function each(work: Work, fields: readonly Uint8Array[], act: (hash: Collection, key: Uint8Array) => number): void {
-  const hash = work.find(work.keys[0], 'hash')
-  work.out.array(fields.length)
+function each(
+  context: CommandContext,
+  fields: readonly Uint8Array[],
+  act: (hash: Collection, key: Uint8Array) => number,
+): void {
+  const hash = context.find(context.keys[0], 'hash')
+  context.out.array(fields.length)
   let hasChanged = false
   for (const field of fields) {
     const key = memberKey(field)
     const code = hash === null || liveValue(hash, key) === null ? Code.noField : act(hash, key)
     hasChanged ||= code > 0
-    work.out.integer(code)
+    context.out.integer(code)
   }
   if (hasChanged) hash?.save()
 }
 
-function tell(work: Work, shown: (expiresAt: number, stampMs: number) => number): void {
-  const hash = work.find(work.keys[0], 'hash')
-  const fields = fieldsOf(work, 0)
-  work.out.array(fields.length)
+function tell(context: CommandContext, shown: (expiresAt: number, stampMs: number) => number): void {
+  const hash = context.find(context.keys[0], 'hash')
+  const fields = fieldsOf(context, 0)
+  context.out.array(fields.length)
   for (const field of fields) {
     const key = memberKey(field)
     const expiresAt = hash === null ? 0 : fieldExpiry(hash, key)
-    if (hash === null || liveValue(hash, key) === null) work.out.integer(Code.noField)
-    else work.out.integer(expiresAt === 0 ? Code.noTtl : shown(expiresAt, stampOf(hash, key)))
+    if (hash === null || liveValue(hash, key) === null) context.out.integer(Code.noField)
+    else context.out.integer(expiresAt === 0 ? Code.noTtl : shown(expiresAt, stampOf(hash, key)))
   }
 }
 
 /** Reads the TTL in an argument. */
-function ttlAt(work: Work, at: number, unitMs: number, isTime: boolean): FieldTtl {
-  const given = work.number(at)
-  if (given < 0) throw new Refused('ERR invalid expire time, must be >= 0')
-  if (given * unitMs > 2 ** 46) throw new Refused(`ERR invalid expire time in '${work.name}' command`)
+function ttlAt(context: CommandContext, at: number, unitMs: number, isTime: boolean): FieldTtl {
+  const given = context.number(at)
+  if (given < 0) throw new ReplyError('ERR invalid expire time, must be >= 0')
+  if (given * unitMs > 2 ** 46) throw new ReplyError(`ERR invalid expire time in '${context.name}' command`)
   return { ms: given * unitMs, isTime }
 }
 
-function expire(work: Work, unitMs: number, isTime: boolean): void {
+function expire(context: CommandContext, unitMs: number, isTime: boolean): void {
   // A wrong type is said first.
-  work.find(work.keys[0], 'hash')
-  const ttl = ttlAt(work, 0, unitMs, isTime)
-  const { fields, condition } = optionsOf(work, 1, {
+  context.find(context.keys[0], 'hash')
+  const ttl = ttlAt(context, 0, unitMs, isTime)
+  const { fields, condition } = optionsOf(context, 1, {
     parts: 1,
     conditions: ['NX', 'XX', 'GT', 'LT'],
     several: (first, second) => (first === second ? null : 'ERR Multiple condition flags specified'),
@@ -327,8 +348,8 @@ function expire(work: Work, unitMs: number, isTime: boolean): void {
     badCount: 'ERR Parameter `numFields` should be greater than 0',
     other: () => 0,
   })
-  each(work, fields, (hash, key) => {
-    const [presentMs, expiresAt] = [fieldExpiry(hash, key), expiryOf(work, hash, key, ttl)]
+  each(context, fields, (hash, key) => {
+    const [presentMs, expiresAt] = [fieldExpiry(hash, key), expiryOf(context, hash, key, ttl)]
     const isMet =
       condition === '' ||
       (condition === 'NX' && presentMs === 0) ||
@@ -338,7 +359,7 @@ function expire(work: Work, unitMs: number, isTime: boolean): void {
       (condition === 'LT' && (presentMs === 0 || expiresAt < presentMs))
     if (!isMet) return Code.unmet
     if (expiresAt === PASSED) removeField(hash, key)
-    else setFieldExpiry(hash, key, expiresAt, work.nowMs)
+    else setFieldExpiry(hash, key, expiresAt, context.nowMs)
     return expiresAt === PASSED ? Code.deleted : Code.done
   })
 }

@@ -1,6 +1,6 @@
 import { latin1 } from '../../consensus/execution/bytes.ts'
 import type { Collection } from './collection.ts'
-import { type Operations, reads } from './work.ts'
+import { type CollectionOperations, reads } from './command-context.ts'
 
 /** The longest text that Redis keeps within its object. */
 const EMBEDDED_BYTES = 44
@@ -15,17 +15,17 @@ const INTEGER = /^(0|-?[1-9]\d{0,18})$/
 const isInteger = (text: string) => INTEGER.test(text) && BigInt(text) === BigInt.asIntN(64, BigInt(text))
 
 /** What can be asked of a key with anything. */
-export const KEYS: Operations = {
-  type: reads((work) => {
-    const found = work.look(work.keys[0] as Uint8Array)
-    work.out.status(found === null ? 'none' : found instanceof Uint8Array ? 'string' : found.type)
+export const KEYS: CollectionOperations = {
+  type: reads((context) => {
+    const found = context.look(context.keys[0] as Uint8Array)
+    context.out.status(found === null ? 'none' : found instanceof Uint8Array ? 'string' : found.type)
   }),
   /** About how many bytes it takes: of a large collection some entries are measured. */
-  memory: reads((work) => {
-    const found = work.look(work.keys[0] as Uint8Array)
-    const key = (work.keys[0] as Uint8Array).length + RECORD_BYTES
-    if (found === null) work.out.nothing()
-    else if (found instanceof Uint8Array) work.out.integer(key + found.length)
+  memory: reads((context) => {
+    const found = context.look(context.keys[0] as Uint8Array)
+    const key = (context.keys[0] as Uint8Array).length + RECORD_BYTES
+    if (found === null) context.out.nothing()
+    else if (found instanceof Uint8Array) context.out.integer(key + found.length)
     else {
       let [bytes, seen] = [0, 0]
       for (const { keyStart, end } of found.elements.entries(0, Math.min(found.count, MEASURED))) {
@@ -33,14 +33,14 @@ export const KEYS: Operations = {
         seen++
       }
       const trees = found.type === 'zset' ? 2 : 1
-      work.out.integer(key + Math.ceil((trees * bytes * found.count) / Math.max(1, seen)))
+      context.out.integer(key + Math.ceil((trees * bytes * found.count) / Math.max(1, seen)))
     }
   }),
   /** The name of the form in which Redis would keep what the key has. */
-  encoding: reads((work) => {
-    const found = work.look(work.keys[0] as Uint8Array)
-    if (found === null) work.out.nothing()
-    else work.out.text(found instanceof Uint8Array ? formOfString(found) : formOf(found))
+  encoding: reads((context) => {
+    const found = context.look(context.keys[0] as Uint8Array)
+    if (found === null) context.out.nothing()
+    else context.out.text(found instanceof Uint8Array ? formOfString(found) : formOf(found))
   }),
 }
 

@@ -8,7 +8,7 @@ import { EMPTY, type Span } from './spans.ts'
  * for a million members takes longer than to combine them.
  */
 
-export const NOBODY: Walk = { next: () => null }
+export const EMPTY_WALK: Walk = { next: () => null }
 
 /** Where a set has so many times the members of another one, each of these is looked up. */
 const MUCH_LARGER = 32
@@ -40,7 +40,7 @@ class Members implements Walk {
 
 /** What is in any of the sets, each once. */
 export function union(sets: readonly Collection[]): Walk {
-  if (sets.length < 2) return sets[0] === undefined ? NOBODY : new Members(sets[0])
+  if (sets.length < 2) return sets[0] === undefined ? EMPTY_WALK : new Members(sets[0])
   const half = sets.length >>> 1
   return new Merged(union(sets.slice(0, half)), union(sets.slice(half)))
 }

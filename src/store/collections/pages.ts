@@ -4,8 +4,8 @@ import type { IncrementalSnapshot } from '../../consensus/execution/machine.ts'
 import { assert } from '../../consensus/protocol/assert.ts'
 import type { CollectionStorage, Table } from '../table.ts'
 import { writeTable } from '../table-snapshot.ts'
-import { TooMuch } from './answer.ts'
 import { childrenOf } from './entries.ts'
+import { LimitExceededError } from './reply-writer.ts'
 import { NAME_BYTES, nextExpiryIn, readRoot } from './root.ts'
 
 const KEY_BYTES = NAME_BYTES + 6
@@ -46,7 +46,7 @@ export class Pages implements CollectionStorage {
   ended: Ended[] = []
   walkedBytes = 0
   /** Beyond this, {@link walk} throws. */
-  mostWalkedBytes: number = Number.POSITIVE_INFINITY
+  maxWalkedBytes: number = Number.POSITIVE_INFINITY
   /** Pages that were written while others had ended: as many of these go, and more, or they would fill the memory. */
   #puts = 0
   /** There was a field with a lifetime. */
@@ -60,10 +60,10 @@ export class Pages implements CollectionStorage {
     return this.table.size
   }
 
-  /** A command walks over so many bytes, or does what takes as long. Throws {@link TooMuch} beyond its limit. */
+  /** A command walks over so many bytes, or does what takes as long. Throws {@link LimitExceededError} beyond its limit. */
   walk(bytes: number): void {
     this.walkedBytes += bytes
-    if (this.walkedBytes > this.mostWalkedBytes) throw new TooMuch('the command is too much work')
+    if (this.walkedBytes > this.maxWalkedBytes) throw new LimitExceededError('the command is too much work')
   }
 
   /** The record of a page. */
@@ -138,12 +138,12 @@ export class Pages implements CollectionStorage {
     this.ended = []
   }
 
-  attempt(work: () => boolean): boolean {
+  attempt(context: () => boolean): boolean {
     const ended = this.ended
     const { length } = ended
     let isDone = false
     try {
-      isDone = this.table.attempt(work)
+      isDone = this.table.attempt(context)
       return isDone
     } finally {
       if (!isDone) {
@@ -154,10 +154,10 @@ export class Pages implements CollectionStorage {
   }
 
   /** Frees some pages of collections that have ended. Not in an attempt. */
-  free(most = FREED_PER_COMMAND + 2 * this.#puts): void {
+  free(max = FREED_PER_COMMAND + 2 * this.#puts): void {
     this.#puts = 0
     const { records } = this.table
-    for (let left = most; left > 0 && this.ended.length > 0; left--) {
+    for (let left = max; left > 0 && this.ended.length > 0; left--) {
       const { key, level } = this.ended.pop() as Ended
       const record = this.#recordOf(key)
       if (level > 0) {

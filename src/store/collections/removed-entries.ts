@@ -1,40 +1,47 @@
-import { findGroup, type Group, groupsOf } from './consumer-group.ts'
+import {
+  type CollectionOperations,
+  type CommandContext,
+  ELEMENT_BYTES,
+  ReplyError,
+  SYNTAX,
+  writes,
+} from './command-context.ts'
+import { type ConsumerGroup, findGroup, groupsOf } from './consumer-group.ts'
 import { Stream } from './stream.ts'
 import { compareIds, type Id, readId } from './stream-ids.ts'
-import { ELEMENT_BYTES, type Operations, Refused, SYNTAX, type Work, writes } from './work.ts'
 
 const ALL = Number.POSITIVE_INFINITY
 
 /** How entries of streams go: one by one, or the oldest ones. */
-export const REMOVED_ENTRIES: Operations = {
-  xdel: writes((work) => {
-    const found = work.find(work.keys[0], 'stream')
-    if (found === null) return work.out.integer(0)
-    const ids = work.args.map((_, at) => readId(work.text(at)))
+export const REMOVED_ENTRIES: CollectionOperations = {
+  xdel: writes((context) => {
+    const found = context.find(context.keys[0], 'stream')
+    if (found === null) return context.out.integer(0)
+    const ids = context.args.map((_, at) => readId(context.text(at)))
     const stream = new Stream(found)
     const count = ids.filter((id) => stream.delete(id)).length
     if (count > 0) stream.save()
-    work.out.integer(count)
+    context.out.integer(count)
   }),
-  xdelex: writes((work) => {
-    const found = work.find(work.keys[0], 'stream')
-    const { ids, way } = idsOf(work, 0)
-    each(work, found === null ? null : new Stream(found), ids, way)
+  xdelex: writes((context) => {
+    const found = context.find(context.keys[0], 'stream')
+    const { ids, way } = idsOf(context, 0)
+    each(context, found === null ? null : new Stream(found), ids, way)
   }),
-  xackdel: writes((work) => {
-    const { stream, group } = findGroup(work, work.keys[0], work.args[0])
-    const { ids, way } = idsOf(work, 1)
-    each(work, group === null ? null : stream, ids, way, group)
+  xackdel: writes((context) => {
+    const { stream, group } = findGroup(context, context.keys[0], context.args[0])
+    const { ids, way } = idsOf(context, 1)
+    each(context, group === null ? null : stream, ids, way, group)
   }),
-  xtrim: writes((work) => {
-    const { trim } = trimOf(work, false)
-    if (trim === null) throw new Refused('ERR syntax error, XTRIM must be called with a trimming strategy')
-    const found = work.find(work.keys[0], 'stream')
-    if (found === null) return work.out.integer(0)
+  xtrim: writes((context) => {
+    const { trim } = trimOf(context, false)
+    if (trim === null) throw new ReplyError('ERR syntax error, XTRIM must be called with a trimming strategy')
+    const found = context.find(context.keys[0], 'stream')
+    if (found === null) return context.out.integer(0)
     const stream = new Stream(found)
-    const count = trimmed(work, stream, trim)
+    const count = trimmed(context, stream, trim)
     if (count > 0) stream.save()
-    work.out.integer(count)
+    context.out.integer(count)
   }),
 }
 
@@ -52,43 +59,45 @@ function isWay(word: string): word is Way {
 const LOOK_BYTES = 4 * ELEMENT_BYTES
 
 /** Whether a command may ask each group of a stream about each entry that it removes. */
-export function asksGroups(work: Work): boolean {
-  if (!work.name.startsWith('x')) return false
-  return work.args.some(({ length }, at) => (length === 5 || length === 6) && /^(ACKED|DELREF)$/.test(work.word(at)))
+export function asksGroups(context: CommandContext): boolean {
+  if (!context.name.startsWith('x')) return false
+  return context.args.some(
+    ({ length }, at) => (length === 5 || length === 6) && /^(ACKED|DELREF)$/.test(context.word(at)),
+  )
 }
 
 const Code = { absent: -1, deleted: 1, needed: 2 } as const
 
 /** Prepares the groups of a stream for the removal of an entry. Returns false if the entry must stay. */
-function release(work: Work, groups: readonly Group[], way: Way, id: Id): boolean {
-  if (way !== 'KEEPREF') work.spend(LOOK_BYTES * groups.length)
+function release(context: CommandContext, groups: readonly ConsumerGroup[], way: Way, id: Id): boolean {
+  if (way !== 'KEEPREF') context.spend(LOOK_BYTES * groups.length)
   if (way === 'ACKED' && groups.some((group) => isAhead(group, id) || group.pending(id) !== null)) return false
   if (way === 'DELREF') for (const group of groups) group.acknowledge(id)
   return true
 }
 
 /** Whether the group has yet to read the entry. */
-function isAhead(group: Group, id: Id): boolean {
+function isAhead(group: ConsumerGroup, id: Id): boolean {
   return compareIds(id, group.last) > 0
 }
 
 /** `[KEEPREF | DELREF | ACKED] IDS numids id [id …]`, in any order, from an argument on. */
-function idsOf(work: Work, first: number): { readonly ids: readonly string[]; readonly way: Way } {
+function idsOf(context: CommandContext, first: number): { readonly ids: readonly string[]; readonly way: Way } {
   let way: Way | null = null
   let ids: readonly string[] | null = null
-  for (let at = first; at < work.args.length; at++) {
-    const option = work.word(at)
+  for (let at = first; at < context.args.length; at++) {
+    const option = context.word(at)
     if (isWay(option) && way === null) way = option
     else if (option === 'IDS' && ids === null) {
-      const count = work.count(at + 1, 1, 'ERR Number of IDs must be a positive integer')
-      if (at + 2 + count > work.args.length) {
-        throw new Refused('ERR The `numids` parameter must match the number of arguments')
+      const count = context.count(at + 1, 1, 'ERR Number of IDs must be a positive integer')
+      if (at + 2 + count > context.args.length) {
+        throw new ReplyError('ERR The `numids` parameter must match the number of arguments')
       }
-      ids = Array.from({ length: count }, (_, i) => work.text(at + 2 + i))
+      ids = Array.from({ length: count }, (_, i) => context.text(at + 2 + i))
       at += 1 + count
-    } else throw new Refused(SYNTAX)
+    } else throw new ReplyError(SYNTAX)
   }
-  if (ids === null) throw new Refused(SYNTAX)
+  if (ids === null) throw new ReplyError(SYNTAX)
   return { ids, way: way ?? 'KEEPREF' }
 }
 
@@ -96,8 +105,14 @@ function idsOf(work: Work, first: number): { readonly ids: readonly string[]; re
  * Answers a {@link Code} for each.
  * @param group has to acknowledge them first
  */
-function each(work: Work, stream: Stream | null, texts: readonly string[], way: Way, group: Group | null = null): void {
-  const { out } = work
+function each(
+  context: CommandContext,
+  stream: Stream | null,
+  texts: readonly string[],
+  way: Way,
+  group: ConsumerGroup | null = null,
+): void {
+  const { out } = context
   // Where there is no stream, nobody looks at them.
   const ids = stream === null ? [] : texts.map((text) => readId(text))
   const groups = stream === null ? [] : groupsOf(stream)
@@ -108,7 +123,7 @@ function each(work: Work, stream: Stream | null, texts: readonly string[], way: 
     if (stream === null || id === undefined || group?.acknowledge(id) === false) out.integer(Code.absent)
     else {
       let code: number = Code.needed
-      if (release(work, groups, way, id)) code = stream.delete(id) ? Code.deleted : Code.absent
+      if (release(context, groups, way, id)) code = stream.delete(id) ? Code.deleted : Code.absent
       // What groups knew of it may have gone without an entry.
       hasChanged ||= group !== null || code === Code.deleted || way === 'DELREF'
       // It was there for the group.
@@ -119,8 +134,8 @@ function each(work: Work, stream: Stream | null, texts: readonly string[], way: 
 }
 
 export interface Trim {
-  readonly most: number
-  readonly least: Id | null
+  readonly max: number
+  readonly min: Id | null
   readonly way: Way
   /** It may leave more than it must. */
   readonly isRough: boolean
@@ -137,42 +152,43 @@ interface TrimOptions {
 }
 
 /** The options in front: `MAXLEN` or `MINID`, with what belongs to it. Those of `XADD` end where its id stands. */
-export function trimOf(work: Work, isAdding: boolean): TrimOptions {
+export function trimOf(context: CommandContext, isAdding: boolean): TrimOptions {
   let [at, makes, sign, limit] = [0, true, '', null as number | null]
   let kind: string | null = null
-  let [most, least, way] = [ALL, null as Id | null, null as Way | null]
-  for (; at < work.args.length; at++) {
-    const option = work.word(at)
-    const hasMore = at + 1 < work.args.length
+  let [max, min, way] = [ALL, null as Id | null, null as Way | null]
+  for (; at < context.args.length; at++) {
+    const option = context.word(at)
+    const hasMore = at + 1 < context.args.length
     if (isWay(option) && way === null) way = option
     else if (isAdding && option === 'NOMKSTREAM') makes = false
     else if ((option === 'MAXLEN' || option === 'MINID') && hasMore) {
       if (kind !== null) {
-        throw new Refused('ERR syntax error, MAXLEN and MINID options at the same time are not compatible')
+        throw new ReplyError('ERR syntax error, MAXLEN and MINID options at the same time are not compatible')
       }
       kind = option
-      sign = at + 2 < work.args.length && /^[~=]$/.test(work.text(at + 1)) ? work.text(++at) : ''
+      sign = at + 2 < context.args.length && /^[~=]$/.test(context.text(at + 1)) ? context.text(++at) : ''
       at++
-      if (option === 'MINID') least = readId(work.text(at))
-      else most = work.number(at)
-      if (most < 0) throw new Refused('ERR The MAXLEN argument must be >= 0.')
+      if (option === 'MINID') min = readId(context.text(at))
+      else max = context.number(at)
+      if (max < 0) throw new ReplyError('ERR The MAXLEN argument must be >= 0.')
     } else if (option === 'LIMIT' && hasMore) {
-      limit = work.count(++at, 0, 'ERR The LIMIT argument must be >= 0.')
+      limit = context.count(++at, 0, 'ERR The LIMIT argument must be >= 0.')
     } else if (isAdding) break
-    else throw new Refused(SYNTAX)
+    else throw new ReplyError(SYNTAX)
   }
   if (limit !== null && sign !== '~') {
-    throw new Refused('ERR syntax error, LIMIT cannot be used without the special ~ option')
+    throw new ReplyError('ERR syntax error, LIMIT cannot be used without the special ~ option')
   }
-  const trim = kind === null ? null : { most, least, way: way ?? 'KEEPREF', isRough: sign === '~', limit: limit || ALL }
+  const trim =
+    kind === null ? null : { most: max, least: min, way: way ?? 'KEEPREF', isRough: sign === '~', limit: limit || ALL }
   return { trim, makes, end: at }
 }
 
 /** Removes the oldest entries; returns how many have gone. */
-export function trimmed(work: Work, stream: Stream, { most, least, way, isRough, limit }: Trim): number {
+export function trimmed(context: CommandContext, stream: Stream, { max, min, way, isRough, limit }: Trim): number {
   const { entries } = stream
   const { count } = entries
-  const end = Math.min(limit, least === null ? Math.max(0, count - most) : stream.placeOf(least))
+  const end = Math.min(limit, min === null ? Math.max(0, count - max) : stream.rankOf(min))
   if (way === 'KEEPREF') {
     entries.splice(0, end)
     return end
@@ -180,9 +196,9 @@ export function trimmed(work: Work, stream: Stream, { most, least, way, isRough,
   const groups = groupsOf(stream)
   for (let place = 0; place < entries.count; ) {
     // What stays in front counts for a length, and not for an id.
-    if (entries.count - (least === null ? 0 : place) <= count - end) break
+    if (entries.count - (min === null ? 0 : place) <= count - end) break
     const id = stream.idAt(place)
-    if (release(work, groups, way, id)) entries.splice(place, place + 1)
+    if (release(context, groups, way, id)) entries.splice(place, place + 1)
     else if (isRough || groups.some((group) => isAhead(group, id))) break
     else place++
   }

@@ -10,13 +10,13 @@ import { lengthOf, type Span, scratch } from './spans.ts'
  */
 export interface Root {
   readonly type: number
-  readonly run: Run
+  readonly run: PageRun
   readonly extra: Uint8Array
   readonly tops: readonly Top[]
 }
 
 /** The pages of one collection. */
-export interface Run {
+export interface PageRun {
   /** Of all its pages; null before the first one. */
   name: Uint8Array | null
   /** The number of the next page. */
@@ -37,7 +37,7 @@ const RUN_BYTES = NAME_BYTES + 6
 const TOP_BYTES = 5
 
 /** When a command was taken, in ms since 1970, 0 if that is not known; and its random seed. */
-export interface Moment {
+export interface CommandStamp {
   readonly nowMs: number
   readonly seed: readonly [number, number]
 }
@@ -48,7 +48,7 @@ export interface Moment {
  *
  * @param count how many other names the command has made
  */
-export function nameFor(key: Uint8Array, { nowMs, seed }: Moment, count: number): Uint8Array {
+export function nameFor(key: Uint8Array, { nowMs, seed }: CommandStamp, count: number): Uint8Array {
   const name = new Uint8Array(NAME_BYTES)
   hashKey(key)
   writeU32(name, 0, hashed.lo ^ (nowMs | 0))
@@ -62,7 +62,7 @@ export function nameFor(key: Uint8Array, { nowMs, seed }: Moment, count: number)
 export function readRoot(bytes: Uint8Array, start = 0, end = bytes.length): Root {
   const hasPages = bytes[start + 1] === 1
   let at = start + 2
-  const run: Run = { name: null, next: 0 }
+  const run: PageRun = { name: null, next: 0 }
   if (hasPages) {
     run.name = bytes.slice(at, at + NAME_BYTES)
     run.next = readU32(bytes, at + NAME_BYTES) + readU16(bytes, at + NAME_BYTES + 4) * 2 ** 32

@@ -1,14 +1,14 @@
 const view = new DataView(new ArrayBuffer(8))
 
 /** Up to here a whole score is written with all its digits. */
-const MOST_WHOLE = 2 ** 62
+const MAX_WHOLE = 2 ** 62
 
 /** A score as Redis 8 writes it: the shortest text that reads back the same. */
 export function scoreText(score: number): string {
   if (!Number.isFinite(score)) return score > 0 ? 'inf' : '-inf'
   // A weight can make it. What is kept has no sign.
   if (Object.is(score, -0)) return '-0'
-  if (Number.isInteger(score) && Math.abs(score) <= MOST_WHOLE) return String(BigInt(score))
+  if (Number.isInteger(score) && Math.abs(score) <= MAX_WHOLE) return String(BigInt(score))
   const [mantissa = '', power = ''] = score.toExponential().split('e')
   const digits = mantissa.replace(/[-.]/g, '')
   const sign = score < 0 ? '-' : ''

@@ -1,16 +1,25 @@
 import { compareBytes, fromLatin1, latin1 } from '../../consensus/execution/bytes.ts'
 import { databaseOf, storedKey } from '../databases.ts'
+import {
+  type CollectionOperations,
+  type CommandContext,
+  ELEMENT_BYTES,
+  ReplyError,
+  reads,
+  SYNTAX,
+  WRONG_TYPE,
+  writes,
+} from './command-context.ts'
 import { entryOf } from './entries.ts'
 import { liveValue } from './field-ttls.ts'
 import { memberKey, memberOf } from './members.ts'
 import { readScore, SCORE_BYTES } from './scores.ts'
-import { ELEMENT_BYTES, type Operations, Refused, reads, SYNTAX, type Work, WRONG_TYPE, writes } from './work.ts'
 
 /** `SORT`, which looks up other keys, too, if its patterns have a star. */
-export const SORTING: Operations = {
-  sort: reads((work) => sort(work, false)),
+export const SORTING: CollectionOperations = {
+  sort: reads((context) => sort(context, false)),
   /** The first key gets the result. */
-  sortstore: writes((work) => sort(work, true)),
+  sortstore: writes((context) => sort(context, true)),
 }
 
 interface Options {
@@ -22,29 +31,32 @@ interface Options {
   readonly count: number
 }
 
-function optionsOf(work: Work): Options {
+function optionsOf(context: CommandContext): Options {
   let [by, isDescending, isAlphabetic] = [null as string | null, false, false]
   let [offset, count] = [0, Number.POSITIVE_INFINITY]
   const gets: string[] = []
-  for (let at = 0; at < work.args.length; at++) {
-    const option = work.word(at)
+  for (let at = 0; at < context.args.length; at++) {
+    const option = context.word(at)
     if (option === 'ASC' || option === 'DESC') isDescending = option === 'DESC'
     else if (option === 'ALPHA') isAlphabetic = true
-    else if (option === 'LIMIT' && at + 2 < work.args.length) {
-      offset = Math.max(0, work.number(++at))
-      const given = work.number(++at)
+    else if (option === 'LIMIT' && at + 2 < context.args.length) {
+      offset = Math.max(0, context.number(++at))
+      const given = context.number(++at)
       count = given < 0 ? count : given
-    } else if (option === 'BY' && at + 1 < work.args.length) by = work.text(++at)
-    else if (option === 'GET' && at + 1 < work.args.length) gets.push(work.text(++at))
-    else throw new Refused(SYNTAX)
+    } else if (option === 'BY' && at + 1 < context.args.length) by = context.text(++at)
+    else if (option === 'GET' && at + 1 < context.args.length) gets.push(context.text(++at))
+    else throw new ReplyError(SYNTAX)
   }
   return { by, gets, isDescending, isAlphabetic, offset, count }
 }
 
-function elementsOf(work: Work, key: Uint8Array): { readonly elements: Uint8Array[]; readonly type: string } {
-  const found = work.look(key)
+function elementsOf(
+  context: CommandContext,
+  key: Uint8Array,
+): { readonly elements: Uint8Array[]; readonly type: string } {
+  const found = context.look(key)
   if (found === null) return { elements: [], type: 'none' }
-  if (found instanceof Uint8Array || found.type === 'hash' || found.type === 'stream') throw new Refused(WRONG_TYPE)
+  if (found instanceof Uint8Array || found.type === 'hash' || found.type === 'stream') throw new ReplyError(WRONG_TYPE)
   const { type, elements } = found
   if (type === 'list') return { type, elements: Array.from(elements.entries(), ({ value }) => value.slice()) }
   if (type === 'set') return { type, elements: Array.from(elements.entries(), (entry) => memberOf(entry).slice()) }
@@ -52,43 +64,48 @@ function elementsOf(work: Work, key: Uint8Array): { readonly elements: Uint8Arra
   return { type, elements: members }
 }
 
-function sort(work: Work, isStored: boolean): void {
-  const options = optionsOf(work)
+function sort(context: CommandContext, isStored: boolean): void {
+  const options = optionsOf(context)
   const { by, gets, isDescending, offset, count } = options
-  const source = work.keys[isStored ? 1 : 0] as Uint8Array
-  const { elements, type } = elementsOf(work, source)
+  const source = context.keys[isStored ? 1 : 0] as Uint8Array
+  const { elements, type } = elementsOf(context, source)
   const isUnsorted = by !== null && !by.includes('*')
   // The order of a set is that of hashes: a script, or whoever keeps the result, gets one that means something.
   const isForced = isUnsorted && type === 'set'
   let sorted = elements
   if (!isUnsorted || isForced) {
-    sorted = inOrder(work, source, elements, isForced ? { ...options, by: null, isAlphabetic: true } : options)
+    sorted = inOrder(context, source, elements, isForced ? { ...options, by: null, isAlphabetic: true } : options)
   } else if (isDescending) sorted.reverse()
   const shown = sorted.slice(offset, offset + count)
   const found = shown.flatMap((element) =>
-    gets.length === 0 ? [element] : gets.map((pattern) => valueFor(work, source, pattern, element)),
+    gets.length === 0 ? [element] : gets.map((pattern) => valueFor(context, source, pattern, element)),
   )
   if (!isStored) {
-    work.out.array(found.length)
+    context.out.array(found.length)
     for (const one of found) {
-      if (one === null) work.out.nothing()
-      else work.out.bytes(one)
+      if (one === null) context.out.nothing()
+      else context.out.bytes(one)
     }
     return
   }
-  const list = work.make(work.keys[0] as Uint8Array, 'list')
+  const list = context.make(context.keys[0] as Uint8Array, 'list')
   const entries = found.map((one) => entryOf(null, one ?? new Uint8Array(0)))
   list.elements.splice(0, 0, entries)
-  work.store(list)
+  context.store(list)
 }
 
-function inOrder(work: Work, source: Uint8Array, elements: readonly Uint8Array[], options: Options): Uint8Array[] {
+function inOrder(
+  context: CommandContext,
+  source: Uint8Array,
+  elements: readonly Uint8Array[],
+  options: Options,
+): Uint8Array[] {
   const { by, isAlphabetic, isDescending } = options
   const weighted = elements.map((element) => {
-    const weight = by === null ? element : valueFor(work, source, by, element)
+    const weight = by === null ? element : valueFor(context, source, by, element)
     if (isAlphabetic) return { element, weight, score: 0 }
     const score = weight === null ? 0 : readScore(latin1(weight))
-    if (score === null) throw new Refused("ERR One or more scores can't be converted into double")
+    if (score === null) throw new ReplyError("ERR One or more scores can't be converted into double")
     return { element, weight, score }
   })
   const compare = (a: Uint8Array, b: Uint8Array) => compareBytes(a, 0, a.length, b, 0, b.length)
@@ -107,8 +124,13 @@ function inOrder(work: Work, source: Uint8Array, elements: readonly Uint8Array[]
 }
 
 /** What a pattern stands for: the value of the key, or of a field, in which the element is in the place of the star. */
-function valueFor(work: Work, source: Uint8Array, pattern: string, element: Uint8Array): Uint8Array | null {
-  work.spend(ELEMENT_BYTES + pattern.length + element.length)
+function valueFor(
+  context: CommandContext,
+  source: Uint8Array,
+  pattern: string,
+  element: Uint8Array,
+): Uint8Array | null {
+  context.spend(ELEMENT_BYTES + pattern.length + element.length)
   if (pattern === '#') return element
   const star = pattern.indexOf('*')
   if (star < 0) return null
@@ -117,14 +139,14 @@ function valueFor(work: Work, source: Uint8Array, pattern: string, element: Uint
   const end = hasField ? arrow : pattern.length
   const name = fromLatin1(pattern.slice(0, star) + latin1(element) + pattern.slice(star + 1, end))
   const [database] = databaseOf(source)
-  const found = work.other(storedKey(database, name))
-  if (!hasField) return found instanceof Uint8Array ? copied(work, found) : null
+  const found = context.other(storedKey(database, name))
+  if (!hasField) return found instanceof Uint8Array ? copied(context, found) : null
   if (found === null || found instanceof Uint8Array || found.type !== 'hash') return null
   const value = liveValue(found, memberKey(fromLatin1(pattern.slice(arrow + 2))))
-  return value === null ? null : copied(work, value)
+  return value === null ? null : copied(context, value)
 }
 
-function copied(work: Work, value: Uint8Array): Uint8Array {
-  work.spend(value.length)
+function copied(context: CommandContext, value: Uint8Array): Uint8Array {
+  context.spend(value.length)
   return value.slice()
 }

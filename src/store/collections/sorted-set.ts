@@ -1,14 +1,24 @@
 import { compareBytes } from '../../consensus/execution/bytes.ts'
 import type { Collection } from './collection.ts'
 import { combined, hasScores, type Scored } from './combined-sets.ts'
+import {
+  type CollectionOperations,
+  type CommandContext,
+  ELEMENT_BYTES,
+  ReplyError,
+  rangeOf,
+  reads,
+  SYNTAX,
+  shown,
+  writes,
+} from './command-context.ts'
 import { type Entry, entryOf } from './entries.ts'
 import { countOf } from './list.ts'
 import { chosen } from './member-walks.ts'
-import { HASH_BYTES, memberKey, randomPlaces, scan, writeMember } from './members.ts'
+import { HASH_BYTES, memberKey, randomRanks, scan, writeMember } from './members.ts'
 import { readScore, SCORE_BYTES, scoreAt, scoreText, writeScore } from './scores.ts'
 import { limitOf } from './set.ts'
 import type { Tree } from './tree.ts'
-import { ELEMENT_BYTES, type Operations, Refused, rangeOf, reads, SYNTAX, shown, type Work, writes } from './work.ts'
 
 const NOTHING = new Uint8Array(0)
 const ALL = Number.POSITIVE_INFINITY
@@ -18,88 +28,88 @@ const NO_NUMBER = 'ERR resulting score is not a number (NaN)'
  * Sorted sets. The first tree leads from a member to its score; in the second one the score stands in front of the
  * member, so its places are the ranks.
  */
-export const SORTED_SETS: Operations = {
+export const SORTED_SETS: CollectionOperations = {
   zadd: writes(add),
-  zincrby: writes((work) => {
-    const step = work.score(0)
-    const set = work.open(work.keys[0], 'zset')
-    const member = work.args[1] as Uint8Array
+  zincrby: writes((context) => {
+    const step = context.score(0)
+    const set = context.open(context.keys[0], 'zset')
+    const member = context.args[1] as Uint8Array
     const present = scoreOf(set, member)
     const score = (present ?? 0) + step
-    if (Number.isNaN(score)) throw new Refused(NO_NUMBER)
+    if (Number.isNaN(score)) throw new ReplyError(NO_NUMBER)
     put(set, member, score, present)
     if (score !== present) set.save()
-    work.out.double(scoreText(score))
+    context.out.double(scoreText(score))
   }),
-  zrem: writes((work) => {
-    const set = work.find(work.keys[0], 'zset')
+  zrem: writes((context) => {
+    const set = context.find(context.keys[0], 'zset')
     let count = 0
-    for (const member of work.args) if (set !== null && remove(set, member)) count++
+    for (const member of context.args) if (set !== null && remove(set, member)) count++
     if (count > 0) set?.save()
-    work.out.integer(count)
+    context.out.integer(count)
   }),
-  zcard: reads((work) => work.out.integer(work.find(work.keys[0], 'zset')?.count ?? 0)),
-  zscore: reads((work) => writeScoreOf(work, work.find(work.keys[0], 'zset'), work.args[0])),
-  zmscore: reads((work) => {
-    const set = work.find(work.keys[0], 'zset')
-    work.out.array(work.args.length)
-    for (const member of work.args) writeScoreOf(work, set, member)
+  zcard: reads((context) => context.out.integer(context.find(context.keys[0], 'zset')?.count ?? 0)),
+  zscore: reads((context) => writeScoreOf(context, context.find(context.keys[0], 'zset'), context.args[0])),
+  zmscore: reads((context) => {
+    const set = context.find(context.keys[0], 'zset')
+    context.out.array(context.args.length)
+    for (const member of context.args) writeScoreOf(context, set, member)
   }),
-  zrank: reads((work) => rank(work, false)),
-  zrevrank: reads((work) => rank(work, true)),
-  zcount: reads((work) => {
-    const bounds = scoresFrom(work, 0, 1)
-    const set = work.find(work.keys[0], 'zset')
+  zrank: reads((context) => rank(context, false)),
+  zrevrank: reads((context) => rank(context, true)),
+  zcount: reads((context) => {
+    const bounds = scoresFrom(context, 0, 1)
+    const set = context.find(context.keys[0], 'zset')
     const [from, to] = set === null ? [0, 0] : bounds(set)
-    work.out.integer(to - from)
+    context.out.integer(to - from)
   }),
-  zlexcount: reads((work) => {
-    const bounds = membersFrom(work, 0, 1)
-    const set = work.find(work.keys[0], 'zset')
+  zlexcount: reads((context) => {
+    const bounds = membersFrom(context, 0, 1)
+    const set = context.find(context.keys[0], 'zset')
     const [from, to] = set === null ? [0, 0] : bounds(set)
-    work.out.integer(to - from)
+    context.out.integer(to - from)
   }),
-  zrange: reads((work) => range(work, work.keys[0], optionsOf(work, 2), answer)),
-  zrangestore: writes((work) => range(work, work.keys[1], optionsOf(work, 2, true), store)),
-  zrevrange: reads((work) => range(work, work.keys[0], withScores(work, 'index', true), answer)),
-  zrangebyscore: reads((work) => range(work, work.keys[0], withScores(work, 'score', false), answer)),
-  zrevrangebyscore: reads((work) => range(work, work.keys[0], withScores(work, 'score', true), answer)),
-  zrangebylex: reads((work) => range(work, work.keys[0], withScores(work, 'member', false), answer)),
-  zrevrangebylex: reads((work) => range(work, work.keys[0], withScores(work, 'member', true), answer)),
-  zremrangebyrank: writes((work) => {
-    const [start, end] = [work.number(0), work.number(1)]
-    removeRange(work, ({ count }) => rangeOf(start, end, count))
+  zrange: reads((context) => range(context, context.keys[0], optionsOf(context, 2), reply)),
+  zrangestore: writes((context) => range(context, context.keys[1], optionsOf(context, 2, true), store)),
+  zrevrange: reads((context) => range(context, context.keys[0], withScores(context, 'index', true), reply)),
+  zrangebyscore: reads((context) => range(context, context.keys[0], withScores(context, 'score', false), reply)),
+  zrevrangebyscore: reads((context) => range(context, context.keys[0], withScores(context, 'score', true), reply)),
+  zrangebylex: reads((context) => range(context, context.keys[0], withScores(context, 'member', false), reply)),
+  zrevrangebylex: reads((context) => range(context, context.keys[0], withScores(context, 'member', true), reply)),
+  zremrangebyrank: writes((context) => {
+    const [start, end] = [context.number(0), context.number(1)]
+    removeRange(context, ({ count }) => rangeOf(start, end, count))
   }),
-  zremrangebyscore: writes((work) => removeRange(work, scoresFrom(work, 0, 1))),
-  zremrangebylex: writes((work) => removeRange(work, membersFrom(work, 0, 1))),
-  zpopmin: writes((work) => pop(work, 'MIN')),
-  zpopmax: writes((work) => pop(work, 'MAX')),
-  zmpop: writes((work) => popSome(work, endOf(work, 1), countOf(work, 2)), ALL),
+  zremrangebyscore: writes((context) => removeRange(context, scoresFrom(context, 0, 1))),
+  zremrangebylex: writes((context) => removeRange(context, membersFrom(context, 0, 1))),
+  zpopmin: writes((context) => pop(context, 'MIN')),
+  zpopmax: writes((context) => pop(context, 'MAX')),
+  zmpop: writes((context) => popSome(context, endOf(context, 1), countOf(context, 2)), ALL),
   // These wait at their port. Here they take what is there.
-  bzpopmin: writes((work) => popOne(work, 'MIN'), ALL),
-  bzpopmax: writes((work) => popOne(work, 'MAX'), ALL),
-  bzmpop: writes((work) => popSome(work, endOf(work, 2), countOf(work, 3)), ALL),
+  bzpopmin: writes((context) => popOne(context, 'MIN'), ALL),
+  bzpopmax: writes((context) => popOne(context, 'MAX'), ALL),
+  bzmpop: writes((context) => popSome(context, endOf(context, 2), countOf(context, 3)), ALL),
   zrandmember: reads(random),
-  zscan: reads((work) => {
-    const set = work.find(work.keys[0], 'zset')
-    scan(work, set?.elements, 2, ({ bytes, valueStart }) => work.out.text(scoreText(scoreAt(bytes, valueStart))))
+  zscan: reads((context) => {
+    const set = context.find(context.keys[0], 'zset')
+    scan(context, set?.elements, 2, ({ bytes, valueStart }) => context.out.text(scoreText(scoreAt(bytes, valueStart))))
   }),
-  zunion: reads((work) => answer(work, combined(work, work.keys, 1, 'union'), hasScores(work))),
-  zinter: reads((work) => answer(work, combined(work, work.keys, 1, 'intersection'), hasScores(work))),
-  zdiff: reads((work) => answer(work, combined(work, work.keys, 1, 'difference'), hasScores(work))),
-  zunionstore: writes((work) => store(work, combined(work, work.keys.slice(1), 1, 'union'))),
-  zinterstore: writes((work) => store(work, combined(work, work.keys.slice(1), 1, 'intersection'))),
-  zdiffstore: writes((work) => store(work, combined(work, work.keys.slice(1), 1, 'difference'))),
-  zintercard: reads((work) => {
-    const sets = work.keys.map((key) => work.findSet(key))
-    const most = limitOf(work, 1)
-    const [least, ...others] = sets.some((set) => set === null) ? [] : (sets as Collection[]).sort(byCount)
+  zunion: reads((context) => reply(context, combined(context, context.keys, 1, 'union'), hasScores(context))),
+  zinter: reads((context) => reply(context, combined(context, context.keys, 1, 'intersection'), hasScores(context))),
+  zdiff: reads((context) => reply(context, combined(context, context.keys, 1, 'difference'), hasScores(context))),
+  zunionstore: writes((context) => store(context, combined(context, context.keys.slice(1), 1, 'union'))),
+  zinterstore: writes((context) => store(context, combined(context, context.keys.slice(1), 1, 'intersection'))),
+  zdiffstore: writes((context) => store(context, combined(context, context.keys.slice(1), 1, 'difference'))),
+  zintercard: reads((context) => {
+    const sets = context.keys.map((key) => context.findSet(key))
+    const max = limitOf(context, 1)
+    const [min, ...others] = sets.some((set) => set === null) ? [] : (sets as Collection[]).sort(byCount)
     let count = 0
-    for (const { key } of least?.elements.entries() ?? []) {
-      work.spend((ELEMENT_BYTES + key.length) * others.length)
-      if (others.every(({ elements }) => elements.find(key) >= 0) && ++count >= most) break
+    for (const { key } of min?.elements.entries() ?? []) {
+      context.spend((ELEMENT_BYTES + key.length) * others.length)
+      if (others.every(({ elements }) => elements.find(key) >= 0) && ++count >= max) break
     }
-    work.out.integer(count)
+    context.out.integer(count)
   }),
 }
 
@@ -126,7 +136,7 @@ function scoreOf(set: Collection | null, member: Uint8Array): number | null {
   return value === null ? null : scoreAt(value, 0)
 }
 
-function writeScoreOf({ out }: Work, set: Collection | null, member: Uint8Array | undefined): void {
+function writeScoreOf({ out }: CommandContext, set: Collection | null, member: Uint8Array | undefined): void {
   const score = scoreOf(set, member as Uint8Array)
   if (score === null) out.nothing()
   else out.double(scoreText(score))
@@ -154,22 +164,22 @@ function remove(set: Collection, member: Uint8Array): boolean {
   return set.elements.delete(memberKey(member))
 }
 
-function add(work: Work): void {
-  const { args, out } = work
+function add(context: CommandContext): void {
+  const { args, out } = context
   const options = new Set<string>()
   let at = 0
-  for (; /^(NX|XX|GT|LT|CH|INCR)$/.test(work.word(at)); at++) options.add(work.word(at))
+  for (; /^(NX|XX|GT|LT|CH|INCR)$/.test(context.word(at)); at++) options.add(context.word(at))
   const has = (name: string) => options.has(name)
   const count = args.length - at
-  if (count === 0 || count % 2 === 1) throw new Refused(SYNTAX)
-  if (has('NX') && has('XX')) throw new Refused('ERR XX and NX options at the same time are not compatible')
+  if (count === 0 || count % 2 === 1) throw new ReplyError(SYNTAX)
+  if (has('NX') && has('XX')) throw new ReplyError('ERR XX and NX options at the same time are not compatible')
   if ((has('GT') && has('LT')) || (has('NX') && (has('GT') || has('LT')))) {
-    throw new Refused('ERR GT, LT, and/or NX options at the same time are not compatible')
+    throw new ReplyError('ERR GT, LT, and/or NX options at the same time are not compatible')
   }
-  if (has('INCR') && count > 2) throw new Refused('ERR INCR option supports a single increment-element pair')
+  if (has('INCR') && count > 2) throw new ReplyError('ERR INCR option supports a single increment-element pair')
   const scored: Scored[] = []
-  for (; at < args.length; at += 2) scored.push({ score: work.score(at), member: args[at + 1] as Uint8Array })
-  const set = work.open(work.keys[0], 'zset')
+  for (; at < args.length; at += 2) scored.push({ score: context.score(at), member: args[at + 1] as Uint8Array })
+  const set = context.open(context.keys[0], 'zset')
   let [added, changed] = [0, 0]
   let last: number | null = null
   for (const { score: given, member } of scored) {
@@ -177,7 +187,7 @@ function add(work: Work): void {
     const score = has('INCR') ? (present ?? 0) + given : given
     last = null
     if (present === null ? has('XX') : has('NX')) continue
-    if (Number.isNaN(score)) throw new Refused(NO_NUMBER)
+    if (Number.isNaN(score)) throw new ReplyError(NO_NUMBER)
     if (present !== null && ((has('GT') && score <= present) || (has('LT') && score >= present))) continue
     last = score
     if (present === score) continue
@@ -191,10 +201,10 @@ function add(work: Work): void {
   else out.double(scoreText(last))
 }
 
-function rank(work: Work, isReversed: boolean): void {
-  const { out, args } = work
-  if (args.length > 2 || (args.length === 2 && work.word(1) !== 'WITHSCORE')) throw new Refused(SYNTAX)
-  const set = work.find(work.keys[0], 'zset')
+function rank(context: CommandContext, isReversed: boolean): void {
+  const { out, args } = context
+  if (args.length > 2 || (args.length === 2 && context.word(1) !== 'WITHSCORE')) throw new ReplyError(SYNTAX)
+  const set = context.find(context.keys[0], 'zset')
   const member = args[0] as Uint8Array
   const score = scoreOf(set, member)
   if (set === null || score === null) return args.length === 2 ? out.noArray() : out.nothing()
@@ -208,17 +218,17 @@ function rank(work: Work, isReversed: boolean): void {
 type Bounds = (set: Collection) => readonly [from: number, to: number]
 
 /** The first rank of a key, or of what comes behind all that begin with it. */
-function placeOf(tree: Tree, key: Uint8Array): number {
+function rankOf(tree: Tree, key: Uint8Array): number {
   const place = tree.find(key)
   return place < 0 ? ~place : place
 }
 
-function scoresFrom(work: Work, lowAt: number, highAt: number): Bounds {
+function scoresFrom(context: CommandContext, lowAt: number, highAt: number): Bounds {
   const read = (at: number) => {
-    const text = work.text(at)
+    const text = context.text(at)
     const isOpen = text.startsWith('(')
     const score = readScore(isOpen ? text.slice(1) : text)
-    if (score === null) throw new Refused('ERR min or max is not a float')
+    if (score === null) throw new ReplyError('ERR min or max is not a float')
     return { score, isOpen }
   }
   const [low, high] = [read(lowAt), read(highAt)]
@@ -226,7 +236,7 @@ function scoresFrom(work: Work, lowAt: number, highAt: number): Bounds {
   const edge = (tree: Tree, score: number, isBehind: boolean) => {
     const key = rankKey(score, NOTHING)
     if (isBehind) for (let at = SCORE_BYTES - 1; at >= 0 && ++(key[at] as number) > 0xff; at--) key[at] = 0
-    return placeOf(tree, key)
+    return rankOf(tree, key)
   }
   return (set) => {
     const from = edge(ranks(set), low.score, low.isOpen)
@@ -235,12 +245,12 @@ function scoresFrom(work: Work, lowAt: number, highAt: number): Bounds {
 }
 
 /** For sets whose members all have the same score. */
-function membersFrom(work: Work, lowAt: number, highAt: number): Bounds {
+function membersFrom(context: CommandContext, lowAt: number, highAt: number): Bounds {
   const read = (at: number) => {
-    const given = work.args[at] as Uint8Array
+    const given = context.args[at] as Uint8Array
     const kind = String.fromCharCode(given[0] ?? 0)
     const isEnd = (kind === '-' || kind === '+') && given.length === 1
-    if (!isEnd && kind !== '(' && kind !== '[') throw new Refused('ERR min or max not valid string range item')
+    if (!isEnd && kind !== '(' && kind !== '[') throw new ReplyError('ERR min or max not valid string range item')
     return { kind, member: given.subarray(1) }
   }
   const [low, high] = [read(lowAt), read(highAt)]
@@ -274,74 +284,74 @@ interface RangeOptions {
 }
 
 /** The options behind the two ends, which stand before `at`. */
-function optionsOf(work: Work, first: number, isStored = false): RangeOptions {
+function optionsOf(context: CommandContext, first: number, isStored = false): RangeOptions {
   let [by, isReversed, hasScores, offset, count] = ['index' as By, false, false, 0, ALL]
   let hasLimit = false
-  for (let at = first; at < work.args.length; at++) {
-    const option = work.word(at)
+  for (let at = first; at < context.args.length; at++) {
+    const option = context.word(at)
     if (option === 'BYSCORE') by = 'score'
     else if (option === 'BYLEX') by = 'member'
     else if (option === 'REV') isReversed = true
     else if (option === 'WITHSCORES' && !isStored) hasScores = true
-    else if (option === 'LIMIT' && at + 2 < work.args.length) {
-      offset = work.number(++at)
-      count = work.number(++at)
+    else if (option === 'LIMIT' && at + 2 < context.args.length) {
+      offset = context.number(++at)
+      count = context.number(++at)
       if (count < 0) count = ALL
       hasLimit = true
-    } else throw new Refused(SYNTAX)
+    } else throw new ReplyError(SYNTAX)
   }
   if (hasLimit && by === 'index') {
-    throw new Refused('ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX')
+    throw new ReplyError('ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX')
   }
   if (hasScores && by === 'member') {
-    throw new Refused('ERR syntax error, WITHSCORES not supported in combination with BYLEX')
+    throw new ReplyError('ERR syntax error, WITHSCORES not supported in combination with BYLEX')
   }
   return { by, isReversed, hasScores, offset, count }
 }
 
 /** For the older commands, whose names say what `ZRANGE` has options for. */
-function withScores(work: Work, by: By, isReversed: boolean): RangeOptions {
+function withScores(context: CommandContext, by: By, isReversed: boolean): RangeOptions {
   let [hasScores, offset, count] = [false, 0, ALL]
-  for (let at = 2; at < work.args.length; at++) {
-    const option = work.word(at)
+  for (let at = 2; at < context.args.length; at++) {
+    const option = context.word(at)
     if (option === 'WITHSCORES' && by !== 'member') hasScores = true
-    else if (option === 'LIMIT' && at + 2 < work.args.length && by !== 'index') {
-      offset = work.number(++at)
-      count = work.number(++at)
+    else if (option === 'LIMIT' && at + 2 < context.args.length && by !== 'index') {
+      offset = context.number(++at)
+      count = context.number(++at)
       if (count < 0) count = ALL
-    } else throw new Refused(SYNTAX)
+    } else throw new ReplyError(SYNTAX)
   }
   return { by, isReversed, hasScores, offset, count }
 }
 
 function range(
-  work: Work,
+  context: CommandContext,
   key: Uint8Array | undefined,
   { by, isReversed, hasScores, offset, count }: RangeOptions,
-  end: (work: Work, found: readonly Scored[], hasScores: boolean) => void,
+  end: (context: CommandContext, found: readonly Scored[], hasScores: boolean) => void,
 ): void {
   const [low, high] = isReversed && by !== 'index' ? [1, 0] : [0, 1]
   let bounds: Bounds
-  if (by === 'score') bounds = scoresFrom(work, low, high)
-  else if (by === 'member') bounds = membersFrom(work, low, high)
+  if (by === 'score') bounds = scoresFrom(context, low, high)
+  else if (by === 'member') bounds = membersFrom(context, low, high)
   else {
-    const [start, end] = [work.number(0), work.number(1)]
+    const [start, end] = [context.number(0), context.number(1)]
     bounds = (set) => {
       const [from, to] = rangeOf(start, end, set.count)
       return isReversed ? [set.count - to, set.count - from] : [from, to]
     }
   }
-  const set = work.find(key, 'zset')
-  if (set === null || offset < 0) return end(work, [], hasScores)
+  const set = context.find(key, 'zset')
+  if (set === null || offset < 0) return end(context, [], hasScores)
   const [from, to] = bounds(set)
   const [first, last] = isReversed
     ? [Math.max(from, to - offset - count), Math.max(from, to - offset)]
     : [Math.min(to, from + offset), Math.min(to, from + offset + count)]
   const entries = isReversed ? ranks(set).reversed(first, last) : ranks(set).entries(first, last)
-  end(work, Array.from(entries, scoredOf), hasScores)
+  end(context, Array.from(entries, scoredOf), hasScores)
 }
 
-function answer({ out }: Work, found: readonly Scored[], hasScores: boolean): void {
+function reply({ out }: CommandContext, found: readonly Scored[], hasScores: boolean): void {
   if (hasScores) out.pairs(found.length)
   else out.array(found.length)
   for (const { member, score } of found) {
@@ -352,8 +362,8 @@ function answer({ out }: Work, found: readonly Scored[], hasScores: boolean): vo
 }
 
 /** They become the set of the first key, whatever it had. */
-function store(work: Work, found: readonly Scored[]): void {
-  const set = work.make(work.keys[0] as Uint8Array, 'zset')
+function store(context: CommandContext, found: readonly Scored[]): void {
+  const set = context.make(context.keys[0] as Uint8Array, 'zset')
   const ranked = found.map(({ member, score }) => ({ key: rankKey(score, member), value: NOTHING }))
   const members = found.map(({ member, score }) => ({ key: memberKey(member), value: scoreBytes(score) }))
   for (const [at, unsorted] of [members, ranked].entries()) {
@@ -361,20 +371,20 @@ function store(work: Work, found: readonly Scored[]): void {
     const entries = sorted.map(({ key, value }) => entryOf(key, value))
     set.tree(at).splice(0, 0, entries)
   }
-  work.store(set)
+  context.store(set)
 }
 
-function removeRange(work: Work, bounds: Bounds): void {
-  const set = work.find(work.keys[0], 'zset')
+function removeRange(context: CommandContext, bounds: Bounds): void {
+  const set = context.find(context.keys[0], 'zset')
   const [from, to] = set === null ? [0, 0] : bounds(set)
   if (set !== null && from < to) {
-    removePlaces(set, from, to)
+    removeRanks(set, from, to)
     set.save()
   }
-  work.out.integer(to - from)
+  context.out.integer(to - from)
 }
 
-function removePlaces(set: Collection, from: number, to: number): void {
+function removeRanks(set: Collection, from: number, to: number): void {
   if ((to - from) * MANY > set.count) {
     const others = chosen(set, isOutside(ranks(set), from, to))
     set.elements.splice(0, set.count)
@@ -402,10 +412,10 @@ function isOutside(tree: Tree, from: number, to: number): (entry: Entry) => bool
 
 type End = 'MIN' | 'MAX'
 
-function endOf(work: Work, at: number): End {
-  const end = work.word(at)
+function endOf(context: CommandContext, at: number): End {
+  const end = context.word(at)
   if (end === 'MIN' || end === 'MAX') return end
-  throw new Refused(SYNTAX)
+  throw new ReplyError(SYNTAX)
 }
 
 /** Takes up to `count` members from an end. */
@@ -415,19 +425,19 @@ function take(set: Collection, end: End, count: number): Scored[] {
   const entries = end === 'MIN' ? ranks(set).entries(0, taken) : ranks(set).reversed(from)
   const found = Array.from(entries, scoredOf)
   if (taken > 0) {
-    removePlaces(set, from, from + taken)
+    removeRanks(set, from, from + taken)
     set.save()
   }
   return found
 }
 
-function pop(work: Work, end: End): void {
-  const { out, args } = work
-  if (args.length > 1) throw new Refused(SYNTAX)
-  const count = args.length === 1 ? work.count(0, 0, 'ERR value is out of range, must be positive') : null
-  const set = work.find(work.keys[0], 'zset')
+function pop(context: CommandContext, end: End): void {
+  const { out, args } = context
+  if (args.length > 1) throw new ReplyError(SYNTAX)
+  const count = args.length === 1 ? context.count(0, 0, 'ERR value is out of range, must be positive') : null
+  const set = context.find(context.keys[0], 'zset')
   const found = set === null ? [] : take(set, end, count ?? 1)
-  if (count !== null) return answer(work, found, true)
+  if (count !== null) return reply(context, found, true)
   // Alone, a member and its score are one list in both versions.
   out.array(2 * found.length)
   for (const { member, score } of found) {
@@ -437,10 +447,10 @@ function pop(work: Work, end: End): void {
 }
 
 /** The first of the sets that has something gives members: the answer is its key, and these with their scores. */
-function popSome(work: Work, end: End, count: number): void {
-  const { out } = work
-  for (const key of work.keys) {
-    const set = work.find(key, 'zset')
+function popSome(context: CommandContext, end: End, count: number): void {
+  const { out } = context
+  for (const key of context.keys) {
+    const set = context.find(key, 'zset')
     if (set === null) continue
     const found = take(set, end, count)
     out.array(2)
@@ -456,10 +466,10 @@ function popSome(work: Work, end: End, count: number): void {
   out.noArray()
 }
 
-function popOne(work: Work, end: End): void {
-  const { out } = work
-  for (const key of work.keys) {
-    const set = work.find(key, 'zset')
+function popOne(context: CommandContext, end: End): void {
+  const { out } = context
+  for (const key of context.keys) {
+    const set = context.find(key, 'zset')
     if (set === null) continue
     const [found] = take(set, end, 1) as [Scored]
     out.array(3)
@@ -470,17 +480,17 @@ function popOne(work: Work, end: End): void {
   out.noArray()
 }
 
-function random(work: Work): void {
-  const { out, args } = work
-  const count = args.length > 0 ? work.number(0) : null
-  if (args.length > 2 || (args.length === 2 && work.word(1) !== 'WITHSCORES')) throw new Refused(SYNTAX)
-  const set = work.find(work.keys[0], 'zset')
+function random(context: CommandContext): void {
+  const { out, args } = context
+  const count = args.length > 0 ? context.number(0) : null
+  if (args.length > 2 || (args.length === 2 && context.word(1) !== 'WITHSCORES')) throw new ReplyError(SYNTAX)
+  const set = context.find(context.keys[0], 'zset')
   if (set === null) return count === null ? out.nothing() : out.array(0)
-  if (count === null) return writeMember(work, set.elements.at(work.random(set.count)))
-  const found = randomPlaces(work, count, set.count).map((place) => {
+  if (count === null) return writeMember(context, set.elements.at(context.random(set.count)))
+  const found = randomRanks(context, count, set.count).map((place) => {
     const one = scoredOf(ranks(set).at(place))
-    work.spend(one.member.length)
+    context.spend(one.member.length)
     return one
   })
-  answer(work, found, args.length === 2)
+  reply(context, found, args.length === 2)
 }

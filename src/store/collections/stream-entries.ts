@@ -1,49 +1,58 @@
+import {
+  type CollectionOperations,
+  type CommandContext,
+  NO_INTEGER,
+  ReplyError,
+  reads,
+  SYNTAX,
+  shown,
+  writes,
+} from './command-context.ts'
 import { afterLength, type Entry, entryOf, readLength, sizeOfLength, writeLength } from './entries.ts'
 import { trimmed, trimOf } from './removed-entries.ts'
-import { MOST_ENTRIES, Stream } from './stream.ts'
+import { MAX_ENTRIES, Stream } from './stream.ts'
 import { compareIds, endOf, FIRST_ID, type Id, idIn, idText, keyOf, newId, readId } from './stream-ids.ts'
-import { NO_INTEGER, type Operations, Refused, reads, SYNTAX, shown, type Work, writes } from './work.ts'
 
 const ALL = Number.POSITIVE_INFINITY
 
 /** Streams: entries by id; the value of an entry has its fields and values, each behind its length. */
-export const STREAMS: Operations = {
+export const STREAMS: CollectionOperations = {
   xadd: writes(add),
-  xlen: reads((work) => work.out.integer(work.find(work.keys[0], 'stream')?.count ?? 0)),
-  xrange: reads((work) => range(work, false)),
-  xrevrange: reads((work) => range(work, true)),
+  xlen: reads((context) => context.out.integer(context.find(context.keys[0], 'stream')?.count ?? 0)),
+  xrange: reads((context) => range(context, false)),
+  xrevrange: reads((context) => range(context, true)),
   xsetid: writes(setId),
   xread: reads(read),
   /** For a port that lets its client wait: what `$` stands for, at each key. */
-  xlast: reads((work) => {
-    work.out.array(work.keys.length)
-    for (const key of work.keys) {
-      const found = work.find(key, 'stream')
-      work.out.text(idText(found === null ? FIRST_ID : new Stream(found).last))
+  xlast: reads((context) => {
+    context.out.array(context.keys.length)
+    for (const key of context.keys) {
+      const found = context.find(key, 'stream')
+      context.out.text(idText(found === null ? FIRST_ID : new Stream(found).last))
     }
   }),
 }
 
-function add(work: Work): void {
-  const { args, out } = work
-  const { trim, makes, end: at } = trimOf(work, true)
-  const text = work.text(at)
+function add(context: CommandContext): void {
+  const { args, out } = context
+  const { trim, makes, end: at } = trimOf(context, true)
+  const text = context.text(at)
   // What is no id is refused also where there is no stream.
   if (text !== '*') readId(text.replace(/-\*$/, ''))
   const fields = args.slice(at + 1)
   if (fields.length === 0 || fields.length % 2 === 1) {
-    throw new Refused("ERR wrong number of arguments for 'xadd' command")
+    throw new ReplyError("ERR wrong number of arguments for 'xadd' command")
   }
-  if (!text.endsWith('*')) newId(work, text, FIRST_ID)
-  const found = work.find(work.keys[0], 'stream')
+  if (!text.endsWith('*')) newId(context, text, FIRST_ID)
+  const found = context.find(context.keys[0], 'stream')
   if (found === null && !makes) return out.nothing()
-  const stream = new Stream(found ?? work.make(work.keys[0] as Uint8Array, 'stream'))
-  const id = newId(work, text, stream.last)
+  const stream = new Stream(found ?? context.make(context.keys[0] as Uint8Array, 'stream'))
+  const id = newId(context, text, stream.last)
   const place = stream.entries.count
   stream.entries.splice(place, place, [entryOf(keyOf(id), packed(fields))])
   stream.last = id
   stream.added++
-  if (trim !== null) trimmed(work, stream, trim)
+  if (trim !== null) trimmed(context, stream, trim)
   stream.save()
   out.text(idText(id))
 }
@@ -61,7 +70,7 @@ function packed(fields: readonly Uint8Array[]): Uint8Array {
 }
 
 /** An entry as a list of its id, and of its fields and values. */
-export function writeEntry({ out }: Work, entry: Entry): void {
+export function writeEntry({ out }: CommandContext, entry: Entry): void {
   const { bytes, valueStart, end } = entry
   let count = 0
   for (let at = valueStart; at < end; at = afterLength(bytes, at) + readLength(bytes, at)) count++
@@ -75,39 +84,46 @@ export function writeEntry({ out }: Work, entry: Entry): void {
   }
 }
 
-function range(work: Work, isReversed: boolean): void {
-  const { args, out } = work
+function range(context: CommandContext, isReversed: boolean): void {
+  const { args, out } = context
   const [low, high] = isReversed ? [1, 0] : [0, 1]
-  const [from, to] = [endOf(work.text(low), true), endOf(work.text(high), false)]
-  if (args.length > 2 && (args.length !== 4 || work.word(2) !== 'COUNT')) throw new Refused(SYNTAX)
-  const count = args.length > 2 ? Math.max(0, work.number(3)) : ALL
-  const found = work.find(work.keys[0], 'stream')
+  const [from, to] = [endOf(context.text(low), true), endOf(context.text(high), false)]
+  if (args.length > 2 && (args.length !== 4 || context.word(2) !== 'COUNT')) throw new ReplyError(SYNTAX)
+  const count = args.length > 2 ? Math.max(0, context.number(3)) : ALL
+  const found = context.find(context.keys[0], 'stream')
   if (found === null) return out.array(0)
   if (args.length > 2 && count === 0) return out.noArray()
   const entries = found.elements
-  const [first, last] = new Stream(found).placesOf(from, to)
+  const [first, last] = new Stream(found).ranksOf(from, to)
   const [start, end] = isReversed ? [Math.max(first, last - count), last] : [first, Math.min(last, first + count)]
   out.array(end - start)
-  for (const entry of isReversed ? entries.reversed(start, end) : entries.entries(start, end)) writeEntry(work, entry)
+  for (const entry of isReversed ? entries.reversed(start, end) : entries.entries(start, end))
+    writeEntry(context, entry)
 }
 
 /** The options of `XREAD` and `XREADGROUP`, with the ids behind the keys. */
-export function readOptions(work: Work, first: number): { count: number; isSilent: boolean; ids: readonly string[] } {
-  const { args, keys } = work
+export function readOptions(
+  context: CommandContext,
+  first: number,
+): { count: number; isSilent: boolean; ids: readonly string[] } {
+  const { args, keys } = context
   let [count, isSilent, at] = [ALL, false, first]
-  for (; work.word(at) !== 'STREAMS'; at++) {
-    const option = work.word(at)
-    if (option === 'COUNT') count = Math.max(0, work.number(++at)) || ALL
+  for (; context.word(at) !== 'STREAMS'; at++) {
+    const option = context.word(at)
+    if (option === 'COUNT') count = Math.max(0, context.number(++at)) || ALL
     // To wait is up to the port.
-    else if (option === 'BLOCK') work.count(++at, 0, work.number(at) < 0 ? 'ERR timeout is negative' : NO_INTEGER)
+    else if (option === 'BLOCK') context.count(++at, 0, context.number(at) < 0 ? 'ERR timeout is negative' : NO_INTEGER)
     else if (option === 'NOACK' && first > 0) isSilent = true
-    else throw new Refused(SYNTAX)
+    else throw new ReplyError(SYNTAX)
   }
-  return { count, isSilent, ids: keys.map((_, i) => work.text(args.length - keys.length + i)) }
+  return { count, isSilent, ids: keys.map((_, i) => context.text(args.length - keys.length + i)) }
 }
 
 /** What `XREAD` answers for the streams that have something. */
-export function writeStreams({ out }: Work, streams: readonly { key: Uint8Array; write: () => void }[]): void {
+export function writeStreams(
+  { out }: CommandContext,
+  streams: readonly { key: Uint8Array; write: () => void }[],
+): void {
   if (streams.length === 0) return out.noArray()
   if (out.version === 3) out.map(streams.length)
   else out.array(streams.length)
@@ -121,61 +137,61 @@ export function writeStreams({ out }: Work, streams: readonly { key: Uint8Array;
 const ONLY_FOR_GROUPS =
   'ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.'
 
-function read(work: Work): void {
-  const { count, ids } = readOptions(work, 0)
-  const found = work.keys.flatMap((key, at) => {
+function read(context: CommandContext): void {
+  const { count, ids } = readOptions(context, 0)
+  const found = context.keys.flatMap((key, at) => {
     const text = ids[at] as string
-    const collection = work.find(key, 'stream')
-    if (text === '>') throw new Refused(ONLY_FOR_GROUPS)
+    const collection = context.find(key, 'stream')
+    if (text === '>') throw new ReplyError(ONLY_FOR_GROUPS)
     const id = text === '$' || text === '+' ? null : readId(text)
     if (collection === null) return []
     const stream = new Stream(collection)
     const { entries } = stream
-    const place = id === null ? entries.count - (text === '+' ? 1 : 0) : stream.placesOf(FIRST_ID, id)[1]
+    const place = id === null ? entries.count - (text === '+' ? 1 : 0) : stream.ranksOf(FIRST_ID, id)[1]
     const end = Math.min(entries.count, place + count)
     if (place < 0 || place >= end) return []
     const write = () => {
-      work.out.array(end - place)
-      for (const entry of entries.entries(place, end)) writeEntry(work, entry)
+      context.out.array(end - place)
+      for (const entry of entries.entries(place, end)) writeEntry(context, entry)
     }
     return [{ key, write }]
   })
-  writeStreams(work, found)
+  writeStreams(context, found)
 }
 
-function setId(work: Work): void {
-  const { args } = work
-  const id = readId(work.text(0))
+function setId(context: CommandContext): void {
+  const { args } = context
+  const id = readId(context.text(0))
   let [added, deleted] = [null as number | null, null as Id | null]
   for (let at = 1; at < args.length; at += 2) {
-    const option = work.word(at)
-    if (at + 1 === args.length) throw new Refused(SYNTAX)
+    const option = context.word(at)
+    if (at + 1 === args.length) throw new ReplyError(SYNTAX)
     if (option === 'ENTRIESADDED') {
-      added = work.number(at + 1)
-      if (added < 0) throw new Refused('ERR entries_added must be positive')
-      if (added > MOST_ENTRIES) throw new Refused(`ERR value is out of range, must be at most ${MOST_ENTRIES}`)
-    } else if (option === 'MAXDELETEDID') deleted = readId(work.text(at + 1))
-    else throw new Refused(SYNTAX)
+      added = context.number(at + 1)
+      if (added < 0) throw new ReplyError('ERR entries_added must be positive')
+      if (added > MAX_ENTRIES) throw new ReplyError(`ERR value is out of range, must be at most ${MAX_ENTRIES}`)
+    } else if (option === 'MAXDELETEDID') deleted = readId(context.text(at + 1))
+    else throw new ReplyError(SYNTAX)
   }
   if (deleted !== null && compareIds(id, deleted) < 0) {
-    throw new Refused('ERR The ID specified in XSETID is smaller than the provided max_deleted_entry_id')
+    throw new ReplyError('ERR The ID specified in XSETID is smaller than the provided max_deleted_entry_id')
   }
-  const found = work.find(work.keys[0], 'stream')
-  if (found === null) throw new Refused('ERR no such key')
+  const found = context.find(context.keys[0], 'stream')
+  if (found === null) throw new ReplyError('ERR no such key')
   const stream = new Stream(found)
   const { count } = stream.entries
   if (compareIds(id, stream.deleted) < 0) {
-    throw new Refused('ERR The ID specified in XSETID is smaller than current max_deleted_entry_id')
+    throw new ReplyError('ERR The ID specified in XSETID is smaller than current max_deleted_entry_id')
   }
   if (count > 0 && compareIds(id, stream.idAt(count - 1)) < 0) {
-    throw new Refused('ERR The ID specified in XSETID is smaller than the target stream top item')
+    throw new ReplyError('ERR The ID specified in XSETID is smaller than the target stream top item')
   }
   if (added !== null && added < count) {
-    throw new Refused('ERR The entries_added specified in XSETID is smaller than the target stream length')
+    throw new ReplyError('ERR The entries_added specified in XSETID is smaller than the target stream length')
   }
   stream.last = id
   if (added !== null) stream.added = added
   if (deleted !== null && compareIds(deleted, FIRST_ID) > 0) stream.deleted = deleted
   stream.save()
-  work.out.ok()
+  context.out.ok()
 }

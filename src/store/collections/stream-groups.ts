@@ -1,21 +1,30 @@
 import { latin1 } from '../../consensus/execution/bytes.ts'
 import {
+  badOptions,
+  type CollectionOperations,
+  type CommandContext,
+  ELEMENT_BYTES,
+  ReplyError,
+  reads,
+  SYNTAX,
+  writes,
+} from './command-context.ts'
+import {
   type Consumer,
+  ConsumerGroup,
   findGroup,
-  Group,
   groupOf,
-  MOST_DELIVERIES,
+  MAX_DELIVERIES,
   NO_KEY,
   nameOf,
   newName,
-  placesWith,
   prefixOf,
+  ranksWith,
   UNKNOWN,
 } from './consumer-group.ts'
 import { Stream } from './stream.ts'
 import { readOptions, writeEntry, writeStreams } from './stream-entries.ts'
 import { compareIds, endOf, FIRST_ID, type Id, idIn, idText, LAST_ID, neighbour, readId } from './stream-ids.ts'
-import { badOptions, ELEMENT_BYTES, type Operations, Refused, reads, SYNTAX, type Work, writes } from './work.ts'
 
 const ALL = Number.POSITIVE_INFINITY
 
@@ -24,56 +33,56 @@ const ALL = Number.POSITIVE_INFINITY
  * got and have not acknowledged, by id and by consumer. The keys of the last three begin with the name of the group
  * behind its length.
  */
-export const STREAM_GROUPS: Operations = {
+export const STREAM_GROUPS: CollectionOperations = {
   'xgroup|create': writes(create),
-  'xgroup|setid': writes((work) => {
-    const read = readCount(work, 2)
-    const { stream, group } = groupOf(work)
-    group.last = positionOf(work.text(1), stream)
+  'xgroup|setid': writes((context) => {
+    const read = readCount(context, 2)
+    const { stream, group } = groupOf(context)
+    group.last = positionOf(context.text(1), stream)
     group.read = Math.min(read, stream.added)
     group.save()
     stream.save()
-    work.out.ok()
+    context.out.ok()
   }),
-  'xgroup|destroy': writes((work) => {
-    const found = work.find(work.keys[0], 'stream')
-    if (found === null) throw new Refused(NO_KEY)
-    const name = work.args[0] as Uint8Array
+  'xgroup|destroy': writes((context) => {
+    const found = context.find(context.keys[0], 'stream')
+    if (found === null) throw new ReplyError(NO_KEY)
+    const name = context.args[0] as Uint8Array
     const isThere = found.tree(1).delete(name)
     if (isThere) {
-      for (const tree of [found.tree(2), found.tree(3), found.tree(4)]) tree.splice(...placesWith(tree, prefixOf(name)))
+      for (const tree of [found.tree(2), found.tree(3), found.tree(4)]) tree.splice(...ranksWith(tree, prefixOf(name)))
       found.save()
     }
-    work.out.integer(isThere ? 1 : 0)
+    context.out.integer(isThere ? 1 : 0)
   }),
-  'xgroup|createconsumer': writes((work) => {
-    const { stream, group } = groupOf(work)
-    const isNew = group.consumer(work.args[1] as Uint8Array) === null
+  'xgroup|createconsumer': writes((context) => {
+    const { stream, group } = groupOf(context)
+    const isNew = group.consumer(context.args[1] as Uint8Array) === null
     if (isNew) {
-      group.saveConsumer({ name: newName(work, 1), seenMs: work.nowMs, activeMs: 0 })
+      group.saveConsumer({ name: newName(context, 1), seenMs: context.nowMs, activeMs: 0 })
       stream.save()
     }
-    work.out.integer(isNew ? 1 : 0)
+    context.out.integer(isNew ? 1 : 0)
   }),
-  'xgroup|delconsumer': writes((work) => {
-    const { stream, group } = groupOf(work)
-    const consumer = group.consumer(work.args[1] as Uint8Array)
+  'xgroup|delconsumer': writes((context) => {
+    const { stream, group } = groupOf(context)
+    const consumer = group.consumer(context.args[1] as Uint8Array)
     const pending = consumer === null ? [] : group.pendingOf(consumer.name, FIRST_ID, ALL)
     if (consumer !== null) {
       for (const { id } of pending) group.acknowledge(id)
       group.deleteConsumer(consumer.name)
       stream.save()
     }
-    work.out.integer(pending.length)
+    context.out.integer(pending.length)
   }),
   xreadgroup: writes(read, ALL),
-  xack: writes((work) => {
-    const { stream, group } = findGroup(work, work.keys[0], work.args[0])
-    if (group === null) return work.out.integer(0)
-    const ids = work.args.slice(1).map((_, at) => readId(work.text(at + 1)))
+  xack: writes((context) => {
+    const { stream, group } = findGroup(context, context.keys[0], context.args[0])
+    if (group === null) return context.out.integer(0)
+    const ids = context.args.slice(1).map((_, at) => readId(context.text(at + 1)))
     const count = ids.filter((id) => group.acknowledge(id)).length
     if (count > 0) stream?.save()
-    work.out.integer(count)
+    context.out.integer(count)
   }),
   xpending: reads(pending),
   xclaim: writes(claim),
@@ -87,72 +96,72 @@ function positionOf(text: string, stream: Stream): Id {
 }
 
 /** `ENTRIESREAD count`, among the options from an argument on. */
-function readCount(work: Work, first: number): number {
+function readCount(context: CommandContext, first: number): number {
   let read = UNKNOWN
-  for (let at = first; at < work.args.length; at++) {
-    const option = work.word(at)
-    if (option === 'ENTRIESREAD' && at + 1 < work.args.length) {
-      read = work.number(++at)
-      if (read < UNKNOWN) throw new Refused('ERR value for ENTRIESREAD must be positive or -1')
-    } else if (option !== 'MKSTREAM' || work.name !== 'xgroup|create') throw badOptions(work)
+  for (let at = first; at < context.args.length; at++) {
+    const option = context.word(at)
+    if (option === 'ENTRIESREAD' && at + 1 < context.args.length) {
+      read = context.number(++at)
+      if (read < UNKNOWN) throw new ReplyError('ERR value for ENTRIESREAD must be positive or -1')
+    } else if (option !== 'MKSTREAM' || context.name !== 'xgroup|create') throw badOptions(context)
   }
   return read
 }
 
-function create(work: Work): void {
-  const read = readCount(work, 2)
-  const makes = work.args.slice(2).some((_, at) => work.word(at + 2) === 'MKSTREAM')
-  const found = work.find(work.keys[0], 'stream')
-  if (found === null && !makes) throw new Refused(NO_KEY)
-  const stream = new Stream(found ?? work.make(work.keys[0] as Uint8Array, 'stream'))
-  const name = newName(work, 0)
-  const last = work.text(1) === '$' ? stream.last : readId(work.text(1))
+function create(context: CommandContext): void {
+  const read = readCount(context, 2)
+  const makes = context.args.slice(2).some((_, at) => context.word(at + 2) === 'MKSTREAM')
+  const found = context.find(context.keys[0], 'stream')
+  if (found === null && !makes) throw new ReplyError(NO_KEY)
+  const stream = new Stream(found ?? context.make(context.keys[0] as Uint8Array, 'stream'))
+  const name = newName(context, 0)
+  const last = context.text(1) === '$' ? stream.last : readId(context.text(1))
   if (stream.collection.tree(1).find(name) >= 0) {
-    throw new Refused('BUSYGROUP Consumer Group name already exists')
+    throw new ReplyError('BUSYGROUP Consumer Group name already exists')
   }
-  new Group(stream, name, last, Math.min(read, stream.added)).save()
+  new ConsumerGroup(stream, name, last, Math.min(read, stream.added)).save()
   stream.save()
-  work.out.ok()
+  context.out.ok()
 }
 
-function read(work: Work): void {
-  if (work.word(0) !== 'GROUP') throw new Refused(SYNTAX)
-  const { count, isSilent, ids } = readOptions(work, 3)
-  const [name, consumerName] = [work.args[1] as Uint8Array, newName(work, 2)]
+function read(context: CommandContext): void {
+  if (context.word(0) !== 'GROUP') throw new ReplyError(SYNTAX)
+  const { count, isSilent, ids } = readOptions(context, 3)
+  const [name, consumerName] = [context.args[1] as Uint8Array, newName(context, 2)]
   // A key may be named twice: each would write the stream as it has found it.
-  const byKey = new Map<string, Group | null>()
+  const byKey = new Map<string, ConsumerGroup | null>()
   const starts: (Id | null)[] = []
-  const groups = work.keys.map((key, at) => {
-    const group = byKey.get(latin1(key)) ?? findGroup(work, key, name).group
+  const groups = context.keys.map((key, at) => {
+    const group = byKey.get(latin1(key)) ?? findGroup(context, key, name).group
     byKey.set(latin1(key), group)
     if (group === null) {
-      throw new Refused(
-        `NOGROUP No such key '${nameOf(work, at)}' or consumer group '${latin1(name)}' in XREADGROUP with GROUP option`,
+      throw new ReplyError(
+        `NOGROUP No such key '${nameOf(context, at)}' or consumer group '${latin1(name)}' in XREADGROUP with GROUP option`,
       )
     }
     starts.push(startOf(ids[at] as string))
     return group
   })
   const streams = groups.flatMap((group, at) => {
-    const key = work.keys[at] as Uint8Array
+    const key = context.keys[at] as Uint8Array
     const start = starts[at] as Id | null
     const present = group.consumer(consumerName) ?? { name: consumerName, activeMs: 0 }
-    group.saveConsumer({ ...present, seenMs: work.nowMs })
+    group.saveConsumer({ ...present, seenMs: context.nowMs })
     const found =
       start === null
-        ? deliverNew(work, group, consumerName, count, isSilent)
-        : deliverAgain(work, group, consumerName, start, count)
-    work.spend(ELEMENT_BYTES * found.length)
+        ? deliverNew(context, group, consumerName, count, isSilent)
+        : deliverAgain(context, group, consumerName, start, count)
+    context.spend(ELEMENT_BYTES * found.length)
     group.stream.save()
-    return start === null && found.length === 0 ? [] : { key, write: () => writeEntries(work, group.stream, found) }
+    return start === null && found.length === 0 ? [] : { key, write: () => writeEntries(context, group.stream, found) }
   })
-  writeStreams(work, streams)
+  writeStreams(context, streams)
 }
 
 /** The ID after which `XREADGROUP` reads the pending entries of a consumer; null for new entries. */
 function startOf(text: string): Id | null {
   if (text !== '$' && text !== '+') return text === '>' ? null : readId(text)
-  throw new Refused(
+  throw new ReplyError(
     `ERR The ${text} ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer ` +
       `by specifying a proper ID, or use the > ID to get new messages. The ${text} ID would just return an empty ` +
       'result set.',
@@ -160,10 +169,16 @@ function startOf(text: string): Id | null {
 }
 
 /** Gives the next entries to a consumer, and returns their ids. */
-function deliverNew(work: Work, group: Group, consumer: Uint8Array, most: number, isSilent: boolean): Id[] {
+function deliverNew(
+  context: CommandContext,
+  group: ConsumerGroup,
+  consumer: Uint8Array,
+  max: number,
+  isSilent: boolean,
+): Id[] {
   const { stream } = group
-  const place = stream.placesOf(FIRST_ID, group.last)[1]
-  const end = Math.min(stream.entries.count, place + most)
+  const place = stream.ranksOf(FIRST_ID, group.last)[1]
+  const end = Math.min(stream.entries.count, place + max)
   if (place >= end) return []
   const ids = Array.from(stream.entries.entries(place, end), idIn)
   const { first } = stream
@@ -172,64 +187,70 @@ function deliverNew(work: Work, group: Group, consumer: Uint8Array, most: number
     const counts = group.read !== UNKNOWN && compareIds(group.last, first) >= 0 && !stream.lacksBehind(group.last)
     group.read = counts ? group.read + 1 : (stream.countUpTo(id) ?? UNKNOWN)
     group.last = id
-    if (!isSilent) group.deliver({ id, consumer, deliveredMs: work.nowMs, deliveries: 1 })
+    if (!isSilent) group.deliver({ id, consumer, deliveredMs: context.nowMs, deliveries: 1 })
   }
   group.save()
-  if (!isSilent) group.saveConsumer({ ...(group.consumer(consumer) as Consumer), activeMs: work.nowMs })
+  if (!isSilent) group.saveConsumer({ ...(group.consumer(consumer) as Consumer), activeMs: context.nowMs })
   return ids
 }
 
 /** Returns the IDs of a consumer's pending entries after an ID. Each entry that still exists counts as delivered. */
-function deliverAgain(work: Work, group: Group, consumer: Uint8Array, after: Id, max: number): Id[] {
+function deliverAgain(
+  context: CommandContext,
+  group: ConsumerGroup,
+  consumer: Uint8Array,
+  after: Id,
+  max: number,
+): Id[] {
   const from = neighbour(after)
   const found = from === null ? [] : group.pendingOf(consumer, from, max)
   for (const { id, deliveries } of found) {
-    work.spend(ELEMENT_BYTES)
-    if (group.stream.has(id)) group.deliver({ id, consumer, deliveredMs: work.nowMs, deliveries: deliveries + 1 })
+    context.spend(ELEMENT_BYTES)
+    if (group.stream.has(id)) group.deliver({ id, consumer, deliveredMs: context.nowMs, deliveries: deliveries + 1 })
   }
   return found.map(({ id }) => id)
 }
 
 /** Of one that was deleted only its id is left. */
-function writeEntries(work: Work, stream: Stream, ids: readonly Id[]): void {
-  work.out.array(ids.length)
+function writeEntries(context: CommandContext, stream: Stream, ids: readonly Id[]): void {
+  context.out.array(ids.length)
   for (const id of ids) {
-    if (stream.has(id)) writeEntry(work, stream.entries.entry)
+    if (stream.has(id)) writeEntry(context, stream.entries.entry)
     else {
-      work.out.array(2)
-      work.out.text(idText(id))
-      work.out.noArray()
+      context.out.array(2)
+      context.out.text(idText(id))
+      context.out.noArray()
     }
   }
 }
 
-function pending(work: Work): void {
-  const { args, out } = work
-  const hasIdle = work.word(1) === 'IDLE'
-  const idleMs = hasIdle ? work.number(2) : 0
+function pending(context: CommandContext): void {
+  const { args, out } = context
+  const hasIdle = context.word(1) === 'IDLE'
+  const idleMs = hasIdle ? context.number(2) : 0
   const at = hasIdle ? 3 : 1
-  if (args.length > 1 && (args.length < at + 3 || args.length > at + 4)) throw new Refused(SYNTAX)
-  const most = args.length > 1 ? Math.max(0, work.number(at + 2)) : ALL
+  if (args.length > 1 && (args.length < at + 3 || args.length > at + 4)) throw new ReplyError(SYNTAX)
+  const max = args.length > 1 ? Math.max(0, context.number(at + 2)) : ALL
   const [from, to] =
-    args.length > 1 ? [endOf(work.text(at), true), endOf(work.text(at + 1), false)] : [FIRST_ID, LAST_ID]
-  const { group } = findGroup(work, work.keys[0], args[0])
+    args.length > 1 ? [endOf(context.text(at), true), endOf(context.text(at + 1), false)] : [FIRST_ID, LAST_ID]
+  const { group } = findGroup(context, context.keys[0], args[0])
   if (group === null) {
-    throw new Refused(`NOGROUP No such key '${nameOf(work)}' or consumer group '${work.text(0)}'`)
+    throw new ReplyError(`NOGROUP No such key '${nameOf(context)}' or consumer group '${context.text(0)}'`)
   }
-  if (args.length === 1) return summarize(work, group)
-  const since = hasIdle ? work.nowMs - idleMs : ALL
-  const found = group.pendingOf(args[at + 3] ?? null, from, most, to, since)
+  if (args.length === 1) return summarize(context, group)
+  const since = hasIdle ? context.nowMs - idleMs : ALL
+  const found = group.pendingOf(args[at + 3] ?? null, from, max, to, since)
   out.array(found.length)
   for (const { id, consumer, deliveredMs, deliveries } of found) {
     out.array(4)
     out.text(idText(id))
     out.bytes(consumer)
-    out.integer(Math.max(0, work.nowMs - deliveredMs))
+    out.integer(Math.max(0, context.nowMs - deliveredMs))
     out.integer(deliveries)
   }
 }
 
-function summarize({ out }: Work, group: Group): void {
+function summarize({ out }: CommandContext, group: ConsumerGroup): void {
   const [first] = group.pendingOf(null, FIRST_ID, 1)
   out.array(4)
   out.integer(group.pendingCount())
@@ -249,43 +270,43 @@ function summarize({ out }: Work, group: Group): void {
   }
 }
 
-function claimedGroup(work: Work): { readonly stream: Stream; readonly group: Group } {
-  const { stream, group } = findGroup(work, work.keys[0], work.args[0])
+function claimedGroup(context: CommandContext): { readonly stream: Stream; readonly group: ConsumerGroup } {
+  const { stream, group } = findGroup(context, context.keys[0], context.args[0])
   if (stream !== null && group !== null) return { stream, group }
-  throw new Refused(`NOGROUP No such key '${nameOf(work)}' or consumer group '${work.text(0)}'`)
+  throw new ReplyError(`NOGROUP No such key '${nameOf(context)}' or consumer group '${context.text(0)}'`)
 }
 
 /** The consumer that claims, who is there from now on. */
-function claimer(work: Work, group: Group): Uint8Array {
-  const name = newName(work, 1)
+function claimer(context: CommandContext, group: ConsumerGroup): Uint8Array {
+  const name = newName(context, 1)
   const present = group.consumer(name) ?? { name, activeMs: 0 }
-  group.saveConsumer({ ...present, seenMs: work.nowMs })
+  group.saveConsumer({ ...present, seenMs: context.nowMs })
   return name
 }
 
-function claim(work: Work): void {
-  const { args } = work
-  const { stream, group } = claimedGroup(work)
-  const idleMs = work.number(2, 'ERR Invalid min-idle-time argument for XCLAIM')
+function claim(context: CommandContext): void {
+  const { args } = context
+  const { stream, group } = claimedGroup(context)
+  const idleMs = context.number(2, 'ERR Invalid min-idle-time argument for XCLAIM')
   let at = 3
   const ids: Id[] = []
-  for (; /^\d+(-\d+)?$/.test(work.text(at)); at++) ids.push(readId(work.text(at)))
-  let [deliveredMs, retryCount, isForced, isBare] = [work.nowMs, -1, false, false]
+  for (; /^\d+(-\d+)?$/.test(context.text(at)); at++) ids.push(readId(context.text(at)))
+  let [deliveredMs, retryCount, isForced, isBare] = [context.nowMs, -1, false, false]
   let last: Id | null = null
   for (; at < args.length; at++) {
-    const option = work.word(at)
-    const number = () => work.number(++at, `ERR Invalid ${option} option argument for XCLAIM`)
+    const option = context.word(at)
+    const number = () => context.number(++at, `ERR Invalid ${option} option argument for XCLAIM`)
     if (option === 'FORCE') isForced = true
     else if (option === 'JUSTID') isBare = true
-    else if (option === 'IDLE' && at + 1 < args.length) deliveredMs = work.nowMs - number()
+    else if (option === 'IDLE' && at + 1 < args.length) deliveredMs = context.nowMs - number()
     else if (option === 'TIME' && at + 1 < args.length) deliveredMs = number()
     else if (option === 'RETRYCOUNT' && at + 1 < args.length) retryCount = number()
-    else if (option === 'LASTID' && at + 1 < args.length) last = readId(work.text(++at))
-    else throw new Refused(`ERR Unrecognized XCLAIM option '${work.text(at)}'`)
+    else if (option === 'LASTID' && at + 1 < args.length) last = readId(context.text(++at))
+    else throw new ReplyError(`ERR Unrecognized XCLAIM option '${context.text(at)}'`)
   }
-  if (retryCount > MOST_DELIVERIES) throw new Refused(`ERR value is out of range, must be at most ${MOST_DELIVERIES}`)
-  if (deliveredMs < 0 || deliveredMs > work.nowMs) deliveredMs = work.nowMs
-  const consumer = claimer(work, group)
+  if (retryCount > MAX_DELIVERIES) throw new ReplyError(`ERR value is out of range, must be at most ${MAX_DELIVERIES}`)
+  if (deliveredMs < 0 || deliveredMs > context.nowMs) deliveredMs = context.nowMs
+  const consumer = claimer(context, group)
   if (last !== null && compareIds(last, group.last) > 0) {
     group.last = last
     group.save()
@@ -297,63 +318,63 @@ function claim(work: Work): void {
       group.acknowledge(id)
       return false
     }
-    if (present === null ? !isForced : work.nowMs - present.deliveredMs < idleMs) return false
+    if (present === null ? !isForced : context.nowMs - present.deliveredMs < idleMs) return false
     // An entry that FORCE makes pending starts with one delivery.
     const before = present?.deliveries ?? 1
     const deliveries = retryCount >= 0 ? retryCount : before + (isBare ? 0 : 1)
     group.deliver({ id, consumer, deliveredMs, deliveries })
     return true
   })
-  if (claimed.length > 0) group.saveConsumer({ ...(group.consumer(consumer) as Consumer), activeMs: work.nowMs })
+  if (claimed.length > 0) group.saveConsumer({ ...(group.consumer(consumer) as Consumer), activeMs: context.nowMs })
   stream.save()
-  writeClaimed(work, stream, claimed, isBare)
+  writeClaimed(context, stream, claimed, isBare)
 }
 
-function writeClaimed(work: Work, stream: Stream, ids: readonly Id[], isBare: boolean): void {
-  if (!isBare) return writeEntries(work, stream, ids)
-  work.out.array(ids.length)
-  for (const id of ids) work.out.text(idText(id))
+function writeClaimed(context: CommandContext, stream: Stream, ids: readonly Id[], isBare: boolean): void {
+  if (!isBare) return writeEntries(context, stream, ids)
+  context.out.array(ids.length)
+  for (const id of ids) context.out.text(idText(id))
 }
 
 /** So many entries are looked at for each one that may be claimed. */
 const LOOKED_AT = 10
 
-function claimSome(work: Work): void {
-  const { args, out } = work
-  const idleMs = Math.max(0, work.number(2, 'ERR Invalid min-idle-time argument for XAUTOCLAIM'))
-  const from = endOf(work.text(3), true)
-  let [most, isBare] = [100, false]
+function claimSome(context: CommandContext): void {
+  const { args, out } = context
+  const idleMs = Math.max(0, context.number(2, 'ERR Invalid min-idle-time argument for XAUTOCLAIM'))
+  const from = endOf(context.text(3), true)
+  let [max, isBare] = [100, false]
   for (let at = 4; at < args.length; at++) {
-    const option = work.word(at)
+    const option = context.word(at)
     if (option === 'COUNT' && at + 1 < args.length) {
-      most = work.count(++at, 1, 'ERR COUNT must be > 0')
-      if (most > 2 ** 59) throw new Refused('ERR COUNT must be > 0')
+      max = context.count(++at, 1, 'ERR COUNT must be > 0')
+      if (max > 2 ** 59) throw new ReplyError('ERR COUNT must be > 0')
     } else if (option === 'JUSTID') isBare = true
-    else throw new Refused(SYNTAX)
+    else throw new ReplyError(SYNTAX)
   }
-  const { stream, group } = claimedGroup(work)
-  const consumer = claimer(work, group)
-  const looked = group.pendingOf(null, from, most * LOOKED_AT + 1)
+  const { stream, group } = claimedGroup(context)
+  const consumer = claimer(context, group)
+  const looked = group.pendingOf(null, from, max * LOOKED_AT + 1)
   const [claimed, gone]: [Id[], Id[]] = [[], []]
   let next: Id = FIRST_ID
   for (const [at, { id, deliveredMs, deliveries }] of looked.entries()) {
-    if (at === most * LOOKED_AT || claimed.length + gone.length === most) {
+    if (at === max * LOOKED_AT || claimed.length + gone.length === max) {
       next = id
       break
     }
     if (!stream.has(id)) {
       group.acknowledge(id)
       gone.push(id)
-    } else if (work.nowMs - deliveredMs >= idleMs) {
-      group.deliver({ id, consumer, deliveredMs: work.nowMs, deliveries: isBare ? deliveries : deliveries + 1 })
+    } else if (context.nowMs - deliveredMs >= idleMs) {
+      group.deliver({ id, consumer, deliveredMs: context.nowMs, deliveries: isBare ? deliveries : deliveries + 1 })
       claimed.push(id)
     }
   }
-  if (claimed.length > 0) group.saveConsumer({ ...(group.consumer(consumer) as Consumer), activeMs: work.nowMs })
+  if (claimed.length > 0) group.saveConsumer({ ...(group.consumer(consumer) as Consumer), activeMs: context.nowMs })
   stream.save()
   out.array(3)
   out.text(idText(next))
-  writeClaimed(work, stream, claimed, isBare)
+  writeClaimed(context, stream, claimed, isBare)
   out.array(gone.length)
   for (const id of gone) out.text(idText(id))
 }

@@ -1,6 +1,6 @@
 import { compareBytes, copyBytes } from '../../consensus/execution/bytes.ts'
+import { type CommandContext, ReplyError } from './command-context.ts'
 import type { Entry } from './entries.ts'
-import { Refused, type Work } from './work.ts'
 
 /** The id of an entry of a stream: two 64-bit numbers, the highest byte first, so that the bytes have their order. */
 export type Id = Uint8Array
@@ -11,7 +11,7 @@ export const FIRST_ID: Id = new Uint8Array(ID_BYTES)
 export const LAST_ID: Id = new Uint8Array(ID_BYTES).fill(0xff)
 
 const INVALID = 'ERR Invalid stream ID specified as stream command argument'
-const MOST = 2n ** 64n - 1n
+const MAX = 2n ** 64n - 1n
 
 export function compareIds(a: Id, b: Id): number {
   return compareBytes(a, 0, ID_BYTES, b, 0, ID_BYTES)
@@ -64,41 +64,42 @@ export function idIn({ bytes, keyStart, keyEnd }: Entry): Id {
 /** The next one, or with -1 the one before; null if there is none. */
 export function neighbour(id: Id, step: 1 | -1 = 1): Id | null {
   const number = ((parts(id).getBigUint64(0) << 64n) | parts(id).getBigUint64(8)) + BigInt(step)
-  return number < 0n || number >> 64n > MOST ? null : idOf(number >> 64n, number & MOST)
+  return number < 0n || number >> 64n > MAX ? null : idOf(number >> 64n, number & MAX)
 }
 
 /** @param missing the second part, if the text has only one */
 export function readId(text: string, missing = 0n): Id {
   const [, first, second] = /^(\d{1,20})(?:-(\d{1,20}))?$/.exec(text) ?? []
-  if (first === undefined) throw new Refused(INVALID)
+  if (first === undefined) throw new ReplyError(INVALID)
   const [high, low] = [BigInt(first), second === undefined ? missing : BigInt(second)]
-  if (high > MOST || low > MOST) throw new Refused(INVALID)
+  if (high > MAX || low > MAX) throw new ReplyError(INVALID)
   return idOf(high, low)
 }
 
 /**
- * The id for a new entry behind `last`: the given one, or what `*` stands for. Throws a {@link Refused} if it does not
+ * The id for a new entry behind `last`: the given one, or what `*` stands for. Throws a {@link ReplyError} if it does not
  * come behind.
  */
-export function newId(work: Work, text: string, last: Id): Id {
+export function newId(context: CommandContext, text: string, last: Id): Id {
   const smaller = 'ERR The ID specified in XADD is equal or smaller than the target stream top item'
   const isNew = (id: Id) => compareIds(id, last) > 0
   if (text === '*') {
-    const now = idOf(BigInt(work.nowMs), 0n)
+    const now = idOf(BigInt(context.nowMs), 0n)
     const next = isNew(now) ? now : neighbour(last)
-    if (next === null) throw new Refused('ERR The stream has exhausted the last possible ID, unable to add more items')
+    if (next === null)
+      throw new ReplyError('ERR The stream has exhausted the last possible ID, unable to add more items')
     return next
   }
   if (text.endsWith('-*')) {
     const id = readId(text.slice(0, -2))
     if (isNew(id)) return compareIds(id, FIRST_ID) === 0 ? idOf(0n, 1n) : id
     const next = neighbour(last)
-    if (next === null || compareBytes(next, 0, 8, id, 0, 8) !== 0) throw new Refused(smaller)
+    if (next === null || compareBytes(next, 0, 8, id, 0, 8) !== 0) throw new ReplyError(smaller)
     return next
   }
   const id = readId(text)
-  if (compareIds(id, FIRST_ID) === 0) throw new Refused('ERR The ID specified in XADD must be greater than 0-0')
-  if (!isNew(id)) throw new Refused(smaller)
+  if (compareIds(id, FIRST_ID) === 0) throw new ReplyError('ERR The ID specified in XADD must be greater than 0-0')
+  if (!isNew(id)) throw new ReplyError(smaller)
   return id
 }
 
@@ -107,9 +108,9 @@ export function endOf(text: string, isLow: boolean): Id {
   if (text === '-') return FIRST_ID
   if (text === '+') return LAST_ID
   const isOpen = text.startsWith('(')
-  const id = readId(isOpen ? text.slice(1) : text, isLow ? 0n : MOST)
+  const id = readId(isOpen ? text.slice(1) : text, isLow ? 0n : MAX)
   if (!isOpen) return id
   const next = neighbour(id, isLow ? 1 : -1)
-  if (next === null) throw new Refused(`ERR invalid ${isLow ? 'start' : 'end'} ID for the interval`)
+  if (next === null) throw new ReplyError(`ERR invalid ${isLow ? 'start' : 'end'} ID for the interval`)
   return next
 }

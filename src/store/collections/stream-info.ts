@@ -1,53 +1,53 @@
-import { type Group, groupOf, groupsOf, UNKNOWN } from './consumer-group.ts'
+import { badOptions, type CollectionOperations, type CommandContext, ReplyError, reads } from './command-context.ts'
+import { type ConsumerGroup, groupOf, groupsOf, UNKNOWN } from './consumer-group.ts'
 import { Stream } from './stream.ts'
 import { writeEntry } from './stream-entries.ts'
 import { FIRST_ID, idText } from './stream-ids.ts'
-import { badOptions, type Operations, Refused, reads, type Work } from './work.ts'
 
 const ALL = Number.POSITIVE_INFINITY
 
 /** `XINFO`: what a stream, its groups and their consumers have. */
-export const STREAM_INFO: Operations = {
+export const STREAM_INFO: CollectionOperations = {
   'xinfo|stream': reads(describe),
-  'xinfo|groups': reads((work) => {
-    const found = work.find(work.keys[0], 'stream')
-    if (found === null) throw new Refused('ERR no such key')
+  'xinfo|groups': reads((context) => {
+    const found = context.find(context.keys[0], 'stream')
+    if (found === null) throw new ReplyError('ERR no such key')
     const stream = new Stream(found)
     const groups = groupsOf(stream)
-    work.out.array(groups.length)
+    context.out.array(groups.length)
     for (const group of groups) {
-      work.out.map(6)
-      work.out.text('name')
-      work.out.bytes(group.name)
-      work.out.text('consumers')
-      work.out.integer(group.consumers().length)
-      work.out.text('pending')
-      work.out.integer(group.pendingCount())
-      work.out.text('last-delivered-id')
-      work.out.text(idText(group.last))
-      writeProgress(work, group)
+      context.out.map(6)
+      context.out.text('name')
+      context.out.bytes(group.name)
+      context.out.text('consumers')
+      context.out.integer(group.consumers().length)
+      context.out.text('pending')
+      context.out.integer(group.pendingCount())
+      context.out.text('last-delivered-id')
+      context.out.text(idText(group.last))
+      writeProgress(context, group)
     }
   }),
-  'xinfo|consumers': reads((work) => {
-    const { group } = groupOf(work, 'ERR no such key')
+  'xinfo|consumers': reads((context) => {
+    const { group } = groupOf(context, 'ERR no such key')
     const consumers = group.consumers()
-    work.out.array(consumers.length)
+    context.out.array(consumers.length)
     for (const { name, seenMs, activeMs } of consumers) {
-      work.out.map(4)
-      work.out.text('name')
-      work.out.bytes(name)
-      work.out.text('pending')
-      work.out.integer(group.pendingCount(name))
-      work.out.text('idle')
-      work.out.integer(Math.max(0, work.nowMs - seenMs))
-      work.out.text('inactive')
-      work.out.integer(activeMs === 0 ? -1 : Math.max(0, work.nowMs - activeMs))
+      context.out.map(4)
+      context.out.text('name')
+      context.out.bytes(name)
+      context.out.text('pending')
+      context.out.integer(group.pendingCount(name))
+      context.out.text('idle')
+      context.out.integer(Math.max(0, context.nowMs - seenMs))
+      context.out.text('inactive')
+      context.out.integer(activeMs === 0 ? -1 : Math.max(0, context.nowMs - activeMs))
     }
   }),
 }
 
 /** How many entries a group has got, and how many are still before it. */
-function writeProgress({ out }: Work, { stream, last, read }: Group): void {
+function writeProgress({ out }: CommandContext, { stream, last, read }: ConsumerGroup): void {
   const isCounted = read !== UNKNOWN && !stream.lacksBehind(last)
   const passed = isCounted ? read : stream.countUpTo(last)
   out.text('entries-read')
@@ -60,16 +60,16 @@ function writeProgress({ out }: Work, { stream, last, read }: Group): void {
   else out.integer(stream.added - passed)
 }
 
-function describe(work: Work): void {
-  const { args, out } = work
-  const found = work.find(work.keys[0], 'stream')
-  if (found === null) throw new Refused('ERR no such key')
-  const isFull = work.word(0) === 'FULL'
-  if (args.length > 0 && (!isFull || (args.length !== 1 && (args.length !== 3 || work.word(1) !== 'COUNT')))) {
-    throw badOptions(work)
+function describe(context: CommandContext): void {
+  const { args, out } = context
+  const found = context.find(context.keys[0], 'stream')
+  if (found === null) throw new ReplyError('ERR no such key')
+  const isFull = context.word(0) === 'FULL'
+  if (args.length > 0 && (!isFull || (args.length !== 1 && (args.length !== 3 || context.word(1) !== 'COUNT')))) {
+    throw badOptions(context)
   }
-  const count = args.length === 3 ? work.number(2) : -1
-  const most = count < 0 ? 10 : count || ALL
+  const count = args.length === 3 ? context.number(2) : -1
+  const max = count < 0 ? 10 : count || ALL
   const stream = new Stream(found)
   const { entries, added, first } = stream
   out.map(isFull ? 9 : 10)
@@ -98,31 +98,31 @@ function describe(work: Work): void {
     ] as const) {
       out.text(name)
       if (entries.count === 0) out.nothing()
-      else writeEntry(work, entries.at(place))
+      else writeEntry(context, entries.at(place))
     }
     return
   }
   out.text('entries')
-  const shownCount = Math.min(most, entries.count)
+  const shownCount = Math.min(max, entries.count)
   out.array(shownCount)
-  for (const entry of entries.entries(0, shownCount)) writeEntry(work, entry)
+  for (const entry of entries.entries(0, shownCount)) writeEntry(context, entry)
   out.text('groups')
   out.array(groups.length)
-  for (const group of groups) describeGroup(work, group, most)
+  for (const group of groups) describeGroup(context, group, max)
 }
 
-function describeGroup(work: Work, group: Group, most: number): void {
-  const { out } = work
+function describeGroup(context: CommandContext, group: ConsumerGroup, max: number): void {
+  const { out } = context
   out.map(7)
   out.text('name')
   out.bytes(group.name)
   out.text('last-delivered-id')
   out.text(idText(group.last))
-  writeProgress(work, group)
+  writeProgress(context, group)
   out.text('pel-count')
   out.integer(group.pendingCount())
   out.text('pending')
-  const pending = group.pendingOf(null, FIRST_ID, most)
+  const pending = group.pendingOf(null, FIRST_ID, max)
   out.array(pending.length)
   for (const { id, consumer, deliveredMs, deliveries } of pending) {
     out.array(4)
@@ -145,7 +145,7 @@ function describeGroup(work: Work, group: Group, most: number): void {
     out.text('pel-count')
     out.integer(group.pendingCount(name))
     out.text('pending')
-    const own = group.pendingOf(name, FIRST_ID, most)
+    const own = group.pendingOf(name, FIRST_ID, max)
     out.array(own.length)
     for (const { id, deliveredMs, deliveries } of own) {
       out.array(3)

@@ -7,7 +7,7 @@ import type { Tree } from './tree.ts'
 const EXTRA_BYTES = 2 * ID_BYTES + 8
 
 /** A client may say that so many were added, or read: counting on from there is still exact. */
-export const MOST_ENTRIES: number = 2 ** 52
+export const MAX_ENTRIES: number = 2 ** 52
 
 export class Stream {
   readonly collection: Collection
@@ -69,14 +69,14 @@ export class Stream {
   }
 
   /** The place of the first entry that is not before the id. */
-  placeOf(id: Id): number {
+  rankOf(id: Id): number {
     const place = this.entries.find(keyOf(id))
     return place < 0 ? ~place : place
   }
 
   /** The places from one id to another one, both included. */
-  placesOf(from: Id, to: Id): readonly [from: number, to: number] {
-    const first = this.placeOf(from)
+  ranksOf(from: Id, to: Id): readonly [from: number, to: number] {
+    const first = this.rankOf(from)
     const last = this.entries.find(keyOf(to))
     return [first, Math.max(first, last < 0 ? ~last : last + 1)]
   }

@@ -1,4 +1,4 @@
-import { type Operations, Refused, reads, SYNTAX, type Work, writes } from './work.ts'
+import { type CollectionOperations, type CommandContext, ReplyError, reads, SYNTAX, writes } from './command-context.ts'
 
 const MAX_BYTES = 1 << 20
 const NO_TYPE = 'ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.'
@@ -29,25 +29,25 @@ const COMBINED: { readonly [name: string]: (bytes: readonly number[]) => number 
 }
 
 /** Commands on the bits of strings that are more than one of the store. */
-export const STRINGS: Operations = {
-  bitop: writes((work) => {
-    const name = work.word(0)
+export const STRINGS: CollectionOperations = {
+  bitop: writes((context) => {
+    const name = context.word(0)
     const combine = Object.hasOwn(COMBINED, name) ? COMBINED[name] : undefined
-    if (combine === undefined) throw new Refused(SYNTAX)
-    const sources = work.keys.slice(1)
+    if (combine === undefined) throw new ReplyError(SYNTAX)
+    const sources = context.keys.slice(1)
     if (name === 'NOT' && sources.length !== 1)
-      throw new Refused('ERR BITOP NOT must be called with a single source key.')
+      throw new ReplyError('ERR BITOP NOT must be called with a single source key.')
     if (/^(DIFF1?|ANDOR)$/.test(name) && sources.length < 2) {
-      throw new Refused(`ERR BITOP ${name} must be called with at least two source keys.`)
+      throw new ReplyError(`ERR BITOP ${name} must be called with at least two source keys.`)
     }
-    const values = sources.map((key) => work.string(key) ?? new Uint8Array(0))
-    const result = new Uint8Array(values.reduce((most, { length }) => Math.max(most, length), 0))
-    work.spend(result.length * values.length)
+    const values = sources.map((key) => context.string(key) ?? new Uint8Array(0))
+    const result = new Uint8Array(values.reduce((max, { length }) => Math.max(max, length), 0))
+    context.spend(result.length * values.length)
     for (let at = 0; at < result.length; at++) result[at] = combine(values.map((value) => value[at] ?? 0))
-    work.store(result)
+    context.store(result)
   }),
-  bitfield: writes((work) => bitfield(work, false)),
-  bitfield_ro: reads((work) => bitfield(work, true)),
+  bitfield: writes((context) => bitfield(context, false)),
+  bitfield_ro: reads((context) => bitfield(context, true)),
 }
 
 type Overflow = 'WRAP' | 'SAT' | 'FAIL'
@@ -61,72 +61,72 @@ interface Field {
   readonly overflow: Overflow
 }
 
-function fieldsOf(work: Work, isReadOnly: boolean): Field[] {
+function fieldsOf(context: CommandContext, isReadOnly: boolean): Field[] {
   const fields: Field[] = []
   let overflow: Overflow = 'WRAP'
-  for (let at = 0; at < work.args.length; ) {
-    const kind = work.word(at)
-    if (kind === 'OVERFLOW' && at + 1 < work.args.length && !isReadOnly) {
-      const given = work.word(at + 1)
+  for (let at = 0; at < context.args.length; ) {
+    const kind = context.word(at)
+    if (kind === 'OVERFLOW' && at + 1 < context.args.length && !isReadOnly) {
+      const given = context.word(at + 1)
       if (given !== 'WRAP' && given !== 'SAT' && given !== 'FAIL')
-        throw new Refused('ERR Invalid OVERFLOW type specified')
+        throw new ReplyError('ERR Invalid OVERFLOW type specified')
       overflow = given
       at += 2
       continue
     }
     const length = kind === 'GET' ? 3 : 4
-    if ((kind !== 'GET' && kind !== 'SET' && kind !== 'INCRBY') || at + length > work.args.length)
-      throw new Refused(SYNTAX)
-    const [, sign, digits] = /^([iu])(\d{1,2})$/.exec(work.text(at + 1)) ?? []
+    if ((kind !== 'GET' && kind !== 'SET' && kind !== 'INCRBY') || at + length > context.args.length)
+      throw new ReplyError(SYNTAX)
+    const [, sign, digits] = /^([iu])(\d{1,2})$/.exec(context.text(at + 1)) ?? []
     const bits = Number(digits)
-    if (digits === undefined || bits < 1 || bits > (sign === 'i' ? 64 : 63)) throw new Refused(NO_TYPE)
-    const text = work.text(at + 2)
+    if (digits === undefined || bits < 1 || bits > (sign === 'i' ? 64 : 63)) throw new ReplyError(NO_TYPE)
+    const text = context.text(at + 2)
     const isMultiple = text.startsWith('#')
-    if (!/^\d{1,10}$/.test(isMultiple ? text.slice(1) : text)) throw new Refused(NO_OFFSET)
+    if (!/^\d{1,10}$/.test(isMultiple ? text.slice(1) : text)) throw new ReplyError(NO_OFFSET)
     const offset = isMultiple ? bits * Number(text.slice(1)) : Number(text)
-    if (offset + bits > 2 ** 32) throw new Refused(NO_OFFSET)
-    if (isReadOnly && kind !== 'GET') throw new Refused('ERR BITFIELD_RO only supports the GET subcommand')
-    const given = kind === 'GET' ? 0n : work.integer(at + 3)
+    if (offset + bits > 2 ** 32) throw new ReplyError(NO_OFFSET)
+    if (isReadOnly && kind !== 'GET') throw new ReplyError('ERR BITFIELD_RO only supports the GET subcommand')
+    const given = kind === 'GET' ? 0n : context.integer(at + 3)
     fields.push({ kind, isSigned: sign === 'i', bits, offset, given, overflow })
     at += length
   }
   return fields
 }
 
-function bitfield(work: Work, isReadOnly: boolean): void {
-  const fields = fieldsOf(work, isReadOnly)
-  const key = work.keys[0] as Uint8Array
-  const present = work.string(key)
+function bitfield(context: CommandContext, isReadOnly: boolean): void {
+  const fields = fieldsOf(context, isReadOnly)
+  const key = context.keys[0] as Uint8Array
+  const present = context.string(key)
   let value = present ?? new Uint8Array(0)
   const isWritten = fields.some(({ kind }) => kind !== 'GET')
   const end = fields.reduce((end, { kind, offset, bits }) => (kind === 'GET' ? end : Math.max(end, offset + bits)), 0)
-  if (end > 8 * MAX_BYTES) throw new Refused(TOO_LONG)
+  if (end > 8 * MAX_BYTES) throw new ReplyError(TOO_LONG)
   if (isWritten) {
     const longer = new Uint8Array(Math.max(value.length, Math.ceil(end / 8)))
     // The copy is work even if no field changes, and nothing is written.
-    work.spend(value.length)
+    context.spend(value.length)
     longer.set(value)
     value = longer
   }
-  work.out.array(fields.length)
+  context.out.array(fields.length)
   let hasChanged = false
   for (const field of fields) {
     const old = readField(value, field)
     if (field.kind === 'GET') {
-      work.out.integer(old)
+      context.out.integer(old)
       continue
     }
     // What is set counts as a number without a sign if the field has none, so a negative one is too large.
     const given = field.isSigned ? field.given : BigInt.asUintN(64, field.given)
     const next = fitting(field.kind === 'SET' ? given : old + field.given, field)
-    if (next === null) work.out.nothing()
+    if (next === null) context.out.nothing()
     else {
       writeField(value, field, next)
       hasChanged ||= next !== old
-      work.out.integer(field.kind === 'SET' ? old : next)
+      context.out.integer(field.kind === 'SET' ? old : next)
     }
   }
-  if (hasChanged || value.length > (present?.length ?? 0)) work.putString(key, value)
+  if (hasChanged || value.length > (present?.length ?? 0)) context.putString(key, value)
 }
 
 function readField(value: Uint8Array, { offset, bits, isSigned }: Field): bigint {
@@ -149,10 +149,10 @@ function writeField(value: Uint8Array, { offset, bits }: Field, number: bigint):
 
 /** The number in so many bits, as the field says what happens to one that is too large; null if nothing does. */
 function fitting(number: bigint, { isSigned, bits, overflow }: Field): bigint | null {
-  const most = isSigned ? 2n ** BigInt(bits - 1) - 1n : 2n ** BigInt(bits) - 1n
-  const least = isSigned ? -most - 1n : 0n
-  if (number >= least && number <= most) return number
+  const max = isSigned ? 2n ** BigInt(bits - 1) - 1n : 2n ** BigInt(bits) - 1n
+  const min = isSigned ? -max - 1n : 0n
+  if (number >= min && number <= max) return number
   if (overflow === 'FAIL') return null
-  if (overflow === 'SAT') return number > most ? most : least
+  if (overflow === 'SAT') return number > max ? max : min
   return isSigned ? BigInt.asIntN(bits, number) : BigInt.asUintN(bits, number)
 }

@@ -16,7 +16,7 @@ import {
   writeLength,
 } from './entries.ts'
 import type { Pages } from './pages.ts'
-import type { Run, Top } from './root.ts'
+import type { PageRun, Top } from './root.ts'
 import { copyOf, EMPTY, joined, lengthOf, type Span, scratch } from './spans.ts'
 
 /**
@@ -60,7 +60,7 @@ export class Tree implements Top {
   /** What was found last; valid until the next call. */
   readonly entry = new Entry()
   readonly #pages: Pages
-  readonly #run: Run
+  readonly #run: PageRun
   readonly #nameRun: NameRun
   readonly #isKeyed: boolean
   #edge: Edge = null
@@ -69,7 +69,7 @@ export class Tree implements Top {
   /** Where the entry before that child begins; -1 if it is the first. */
   #previous = -1
 
-  constructor(pages: Pages, run: Run, nameRun: NameRun, { level, count, content }: Top, isKeyed: boolean) {
+  constructor(pages: Pages, run: PageRun, nameRun: NameRun, { level, count, content }: Top, isKeyed: boolean) {
     this.#pages = pages
     this.#run = run
     this.#nameRun = nameRun

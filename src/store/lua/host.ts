@@ -6,7 +6,7 @@ import { ReplyReader } from './replies.ts'
 /** The host functions that scripts call. */
 const Callee = { ask: 0, call: 1, pcall: 2 } as const
 /** The requests that the first argument selects, numbered as in prelude.ts. */
-const Question = { input: 1, text: 2, name: 3, sha1: 4, speak: 5, bit: 16 } as const
+const HostRequest = { input: 1, text: 2, name: 3, sha1: 4, speak: 5, bit: 16 } as const
 
 /** The Lua type codes of arguments. */
 const Type = { none: -1, number: 3, string: 4 } as const
@@ -23,7 +23,7 @@ const BYTES_PER_STEP = 8
 export const VALUE_BYTES_PER_STEP = 8
 
 /** The input of a script. */
-export interface Run {
+export interface ScriptInput {
   readonly text: Uint8Array
   /** The SHA-1 of the text. */
   readonly name: Uint8Array
@@ -40,11 +40,11 @@ export interface Run {
    *
    * @param version the RESP version of the reply
    */
-  call(args: Buffer[], version: number): Called
+  call(args: Buffer[], version: number): CallResult
 }
 
 /** The reply and the cost of a command that a script called. */
-export interface Called {
+export interface CallResult {
   readonly reply: Uint8Array
   /** The value bytes read or written, which are charged as steps. */
   readonly bytes: number
@@ -53,63 +53,63 @@ export interface Called {
 const NO_COMMAND = refused('Please specify at least one argument for this redis lib call')
 const WRONG_ARGUMENT = refused('Lua redis lib command arguments must be strings or integers')
 
-function refused(why: string): Called {
+function refused(why: string): CallResult {
   return { reply: Buffer.from(`-ERR ${why}\r\n`), bytes: 0 }
 }
 
 /** Implements the host functions that scripts call. Arguments and results are passed on the Lua stack. */
 export class ScriptHost {
-  readonly memory = new LuaMemory((L, called) => this.#answer(L, called))
+  readonly memory = new LuaMemory((L, called) => this.#dispatch(L, called))
   readonly #replies = new ReplyReader(this.memory)
-  #run: Run | null = null
+  #run: ScriptInput | null = null
   /** The RESP version in which the script receives replies. */
   #version = 2
 
-  begin(run: Run): void {
+  begin(run: ScriptInput): void {
     this.#run = run
     this.#version = 2
   }
 
   /** @returns the number of results, negative if the last one is an error to raise */
-  #answer(L: number, called: number): number {
-    if (called === Callee.ask) return this.#tell(L, this.#run as Run)
-    return this.#call(L, this.#run as Run) && called === Callee.call ? -1 : 1
+  #dispatch(L: number, called: number): number {
+    if (called === Callee.ask) return this.#serveRequest(L, this.#run as ScriptInput)
+    return this.#call(L, this.#run as ScriptInput) && called === Callee.call ? -1 : 1
   }
 
-  #tell(L: number, run: Run): number {
+  #serveRequest(L: number, run: ScriptInput): number {
     const { memory } = this
-    const question = memory.lua.lua_tonumber(L, 1)
-    switch (question) {
-      case Question.input:
+    const request = memory.lua.lua_tonumber(L, 1)
+    switch (request) {
+      case HostRequest.input:
         this.#push(L, run.keys)
         this.#push(L, run.args)
         memory.lua.lua_pushnumber(L, run.seed)
         memory.lua.lua_pushnumber(L, run.version)
         return 4
-      case Question.text:
+      case HostRequest.text:
         memory.push(L, run.text)
         return 1
-      case Question.name:
+      case HostRequest.name:
         return this.#sha1(L, run.text)
-      case Question.sha1:
+      case HostRequest.sha1:
         return this.#sha1(L, memory.text(L, 2) ?? new Uint8Array(0))
-      case Question.speak:
+      case HostRequest.speak:
         this.#version = memory.lua.lua_tonumber(L, 2)
         return 0
       default:
-        return this.#bits(L, question - Question.bit - 1)
+        return this.#bits(L, request - HostRequest.bit - 1)
     }
   }
 
   /** Charges steps, and aborts the script like a trap if none are left. */
-  #pay(count: number): void {
+  #charge(count: number): void {
     const { steps } = this.memory.lua
     steps.value -= Math.ceil(count)
     if (steps.value < 0) throw new WebAssembly.RuntimeError('no steps are left')
   }
 
   /** Runs the command on the stack, and pushes its reply. Returns whether the reply is an error. */
-  #call(L: number, run: Run): boolean {
+  #call(L: number, run: ScriptInput): boolean {
     const { memory } = this
     const count = memory.lua.lua_gettop(L)
     const args: Buffer[] = []
@@ -120,13 +120,13 @@ export class ScriptHost {
       args.push(arg)
       size += arg.length
     }
-    this.#pay(COMMAND_STEPS + ARGUMENT_STEPS * count + size / BYTES_PER_STEP)
+    this.#charge(COMMAND_STEPS + ARGUMENT_STEPS * count + size / BYTES_PER_STEP)
     const isWhole = args.length === count
     const refusal = isWhole ? NO_COMMAND : WRONG_ARGUMENT
     const { reply, bytes } = isWhole && count > 0 ? run.call(args, this.#version) : refusal
-    this.#pay(bytes / VALUE_BYTES_PER_STEP + reply.length / BYTES_PER_STEP)
+    this.#charge(bytes / VALUE_BYTES_PER_STEP + reply.length / BYTES_PER_STEP)
     const isError = this.#replies.push(L, reply)
-    if (isError) this.#pay(ERROR_STEPS)
+    if (isError) this.#charge(ERROR_STEPS)
     return isError
   }
 
@@ -136,7 +136,7 @@ export class ScriptHost {
     const type = memory.lua.lua_type(L, index)
     if (type !== Type.number) return type === Type.string ? memory.text(L, index) : null
     const number = memory.lua.lua_tonumber(L, index)
-    if (!Number.isSafeInteger(number)) this.#pay(FLOAT_ARGUMENT_STEPS)
+    if (!Number.isSafeInteger(number)) this.#charge(FLOAT_ARGUMENT_STEPS)
     return Buffer.from(numberText(number))
   }
 
@@ -150,7 +150,7 @@ export class ScriptHost {
   }
 
   #sha1(L: number, text: Uint8Array): number {
-    this.#pay(COMMAND_STEPS + text.length)
+    this.#charge(COMMAND_STEPS + text.length)
     this.memory.push(L, Buffer.from(createHash('sha1').update(text).digest('hex')))
     return 1
   }

@@ -1,5 +1,5 @@
-import { type Run, ScriptHost, VALUE_BYTES_PER_STEP } from './host.ts'
-import { CutOff, type MemorySnapshot } from './memory.ts'
+import { ScriptHost, type ScriptInput, VALUE_BYTES_PER_STEP } from './host.ts'
+import { type MemorySnapshot, ScriptAbort } from './memory.ts'
 import { PRELUDE } from './prelude.ts'
 
 /**
@@ -17,12 +17,12 @@ const READY_STEPS = 100_000_000
 const KEPT_BYTES = 32 << 20
 
 /** The result of running a script. */
-export interface Ending {
+export interface LuaResult {
   /** The RESP reply for the client; valid until the next run. */
   readonly reply: Uint8Array
   readonly steps: number
   /** The script hit the step or depth limit, or a command aborted it. Its changes must be rolled back. */
-  readonly isCutOff: boolean
+  readonly isAborted: boolean
 }
 
 /**
@@ -57,7 +57,7 @@ export class Interpreter {
   }
 
   /** Returns the compiled script from the cache, and compiles it if necessary. */
-  #find({ text, name }: Pick<Run, 'text' | 'name'>): Compiled {
+  #find({ text, name }: Pick<ScriptInput, 'text' | 'name'>): Compiled {
     const key = textOf(name)
     let compiled = this.#compiled.get(key)
     if (compiled === undefined) {
@@ -77,8 +77,8 @@ export class Interpreter {
   #compile(text: Uint8Array): Compiled {
     const memory = this.#memory
     memory.restore(this.#ready)
-    const { isCutOff, reply, steps } = this.#call({ ...NO_RUN, text }, 0)
-    if (isCutOff) return { problem: reply, steps }
+    const { isAborted, reply, steps } = this.#call({ ...NO_INPUT, text }, 0)
+    if (isAborted) return { problem: reply, steps }
     if (reply.length > 0) return { problem: errorOf(`Error compiling script (new function): ${textOf(reply)}`), steps }
     memory.lua.lua_settop(this.#L, 1)
     return { snapshot: memory.capture(), steps }
@@ -91,10 +91,10 @@ export class Interpreter {
   }
 
   /** Runs a script. Errors that `call` throws abort the script, and are propagated. */
-  run(run: Run): Ending {
+  run(run: ScriptInput): LuaResult {
     const compiled = this.#find(run)
     const steps = run.isPaid ? 0 : compiled.steps
-    if ('problem' in compiled) return { reply: compiled.problem, steps, isCutOff: false }
+    if ('problem' in compiled) return { reply: compiled.problem, steps, isAborted: false }
     this.#memory.restore(compiled.snapshot)
     return this.#call(run, steps)
   }
@@ -104,21 +104,21 @@ export class Interpreter {
    *
    * @param spent the steps already charged to the script
    */
-  #call(run: Run, spent: number): Ending {
+  #call(run: ScriptInput, spent: number): LuaResult {
     const { lua } = this.#memory
     this.#host.begin(run)
     lua.steps.value = SCRIPT_STEPS - spent
     try {
       const isDone = lua.lua_pcall(this.#L, 0, 1, 0) === 0
       const reply = isDone ? this.#top() : errorOf(textOf(this.#top()))
-      return { reply, steps: SCRIPT_STEPS - lua.steps.value, isCutOff: false }
+      return { reply, steps: SCRIPT_STEPS - lua.steps.value, isAborted: false }
     } catch (error) {
       const steps = SCRIPT_STEPS - lua.steps.value
-      if (error instanceof CutOff) return { reply: error.reply, steps, isCutOff: true }
+      if (error instanceof ScriptAbort) return { reply: error.reply, steps, isAborted: true }
       // A trap is deterministic. An overflow of the native stack (a RangeError) is not, so it is propagated.
       if (!(error instanceof WebAssembly.RuntimeError)) throw error
       const why = steps > SCRIPT_STEPS ? `took more than ${SCRIPT_STEPS} steps` : 'called functions too deeply'
-      return { reply: errorOf(`script ended and undone: it ${why}`), steps, isCutOff: true }
+      return { reply: errorOf(`script ended and undone: it ${why}`), steps, isAborted: true }
     }
   }
 
@@ -129,7 +129,7 @@ export class Interpreter {
 }
 
 /** The placeholder input while a script is being compiled. */
-const NO_RUN: Omit<Run, 'text'> = {
+const NO_INPUT: Omit<ScriptInput, 'text'> = {
   ...{ name: new Uint8Array(0), isPaid: false, keys: [], args: [], seed: 0, version: 2 },
   call: () => {
     throw new Error('a script called a command before it ran')

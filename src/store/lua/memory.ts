@@ -4,8 +4,8 @@ import { luaWasm } from './generated/lua-wasm.ts'
 const STACK_BOTTOM = 20_512
 const HEAP_END = 16_344
 /** A buffer after the heap, through which strings are passed to Lua. */
-const PASSAGE = 239 << 16
-const PASSAGE_BYTES = 17 << 16
+const TRANSFER_AT = 239 << 16
+const TRANSFER_BYTES = 17 << 16
 
 /** The top of the C stack, and the start of the heap. A script that overflows this stack is aborted. */
 const STACK_TOP = STACK_BOTTOM + (384 << 10)
@@ -49,7 +49,7 @@ export interface MemorySnapshot {
 /**
  * Thrown by a host function to abort the script with this reply. Lua cannot catch it, and the script is rolled back.
  */
-export class CutOff extends Error {
+export class ScriptAbort extends Error {
   readonly reply: Uint8Array
 
   constructor(reply: Uint8Array) {
@@ -115,8 +115,8 @@ export class LuaMemory {
 
   /** A view of a string or number on the Lua stack as text, valid until Lua runs again; null for other types. */
   text(L: Pointer, index: number): Buffer | null {
-    const start = this.lua.lua_tolstring(L, index, PASSAGE)
-    return start === 0 ? null : this.#bytes.subarray(start, start + (this.#words[PASSAGE >> 2] as number))
+    const start = this.lua.lua_tolstring(L, index, TRANSFER_AT)
+    return start === 0 ? null : this.#bytes.subarray(start, start + (this.#words[TRANSFER_AT >> 2] as number))
   }
 
   /** Pushes a string onto the Lua stack. */
@@ -133,10 +133,10 @@ export class LuaMemory {
 
   #pass(bytes: Uint8Array): Pointer {
     // No value is this long, but an error message that quotes one may be.
-    if (bytes.length >= PASSAGE_BYTES) {
-      throw new CutOff(Buffer.from(`-ERR script ended and undone: it got a string of ${bytes.length} bytes\r\n`))
+    if (bytes.length >= TRANSFER_BYTES) {
+      throw new ScriptAbort(Buffer.from(`-ERR script ended and undone: it got a string of ${bytes.length} bytes\r\n`))
     }
-    this.#bytes.set(bytes, PASSAGE)
-    return PASSAGE
+    this.#bytes.set(bytes, TRANSFER_AT)
+    return TRANSFER_AT
   }
 }

@@ -1,4 +1,4 @@
-import type { Run } from '../../../src/store/lua/host.ts'
+import type { ScriptInput } from '../../../src/store/lua/host.ts'
 import type { Interpreter } from '../../../src/store/lua/interpreter.ts'
 
 export interface Input {
@@ -7,7 +7,7 @@ export interface Input {
   readonly seed?: number
   readonly version?: 2 | 3
   /** Returns the reply of a command. */
-  readonly call?: (...given: Parameters<Run['call']>) => Uint8Array
+  readonly call?: (...given: Parameters<ScriptInput['call']>) => Uint8Array
 }
 
 /** Answers `GET` with no value, everything else with the number of its arguments. */
@@ -17,7 +17,7 @@ const someReply: NonNullable<Input['call']> = (args) =>
 export function runOf(
   text: string,
   { keys = [], args = [], seed = 1, version = 2, call = someReply }: Input = {},
-): Run {
+): ScriptInput {
   return {
     text: Buffer.from(text),
     name: Buffer.from(text),
@@ -36,6 +36,6 @@ export function run(
   text: string,
   input?: Input,
 ): { reply: string; steps: number; isCutOff: boolean } {
-  const { reply, steps, isCutOff } = lua.run(runOf(text, input))
+  const { reply, steps, isAborted: isCutOff } = lua.run(runOf(text, input))
   return { reply: Buffer.from(reply).toString('latin1'), steps, isCutOff }
 }

@@ -67,7 +67,7 @@ function evaluate(call: Call, find: (call: Call) => KnownScript, isReadOnly = fa
     isReadOnly: isReadOnly || script.isReadOnly,
     lacksMemory: isShort,
     roles: roles.has(Role.write) ? null : roles,
-    room,
+    replyBudget: room,
   })
   return {
     operations: [isWide ? wideScript(operation) : operation],

@@ -5,19 +5,19 @@ const FIRST_BYTES = 1024
 const KEPT_BYTES = 64 << 10
 
 /** A command has come to a limit, wherever it was: what it has changed must be taken back. */
-export class TooMuch extends Error {}
+export class LimitExceededError extends Error {}
 
 /** Writes what a command answers, in the protocol of Redis: in the version in which its client, or script, reads it. */
-export class Answer {
+export class ReplyWriter {
   version: 2 | 3 = 2
   #bytes = new Uint8Array(FIRST_BYTES)
   #end = 0
-  #mostBytes = 0
+  #maxBytes = 0
 
-  /** @param mostBytes beyond these it throws {@link TooMuch} */
-  begin(version: 2 | 3, mostBytes = Number.POSITIVE_INFINITY): void {
+  /** @param maxBytes beyond these it throws {@link LimitExceededError} */
+  begin(version: 2 | 3, maxBytes = Number.POSITIVE_INFINITY): void {
     this.version = version
-    this.#mostBytes = mostBytes
+    this.#maxBytes = maxBytes
     this.#end = 0
     if (this.#bytes.length > KEPT_BYTES) this.#bytes = new Uint8Array(FIRST_BYTES)
   }
@@ -122,7 +122,7 @@ export class Answer {
   }
 
   #reserve(size: number): void {
-    if (this.#end + size > this.#mostBytes) throw new TooMuch('the answer is too large')
+    if (this.#end + size > this.#maxBytes) throw new LimitExceededError('the answer is too large')
     if (this.#end + size <= this.#bytes.length) return
     const larger = new Uint8Array(Math.max(2 * this.#bytes.length, this.#end + size))
     larger.set(this.#bytes.subarray(0, this.#end))

@@ -2,14 +2,14 @@ import { latin1 } from '../../consensus/execution/bytes.ts'
 import type { CollectionCommand } from '../collection-command.ts'
 import { databaseOf } from '../databases.ts'
 import type { Table } from '../table.ts'
-import type { Answer } from './answer.ts'
 import { Collection, type TypeName } from './collection.ts'
 import type { Pages } from './pages.ts'
-import { type Moment, nameFor } from './root.ts'
+import type { ReplyWriter } from './reply-writer.ts'
+import { type CommandStamp, nameFor } from './root.ts'
 import { readScore } from './scores.ts'
 
 /** A command cannot be done; nothing was changed. The message begins with a word in capitals, which programs read. */
-export class Refused extends Error {}
+export class ReplyError extends Error {}
 
 export const SYNTAX = 'ERR syntax error'
 export const NO_INTEGER = 'ERR value is not an integer or out of range'
@@ -22,16 +22,16 @@ export const ELEMENT_BYTES = 100
 const INTEGER = /^(0|-?[1-9]\d{0,18})$/
 
 /** One command at work: its keys and its other arguments, in the order in which they were sent. */
-export class Work {
+export class CommandContext {
   readonly name: string
   readonly keys: readonly Uint8Array[]
   readonly args: readonly Uint8Array[]
-  readonly out: Answer
+  readonly out: ReplyWriter
   /** The command has read {@link nowMs}, and was stamped without a time: its outcome is `noTime`. */
   lacksTime = false
   readonly #table: Table
   readonly #pages: Pages
-  readonly #moment: Moment
+  readonly #moment: CommandStamp
   readonly #isWide: boolean
   #random = 0
   #names = 0
@@ -41,7 +41,7 @@ export class Work {
     pages: Pages,
     command: Pick<CollectionCommand, 'name' | 'args' | 'nowMs' | 'seed' | 'isWide'>,
     keys: readonly Uint8Array[],
-    out: Answer,
+    out: ReplyWriter,
   ) {
     this.#table = table
     this.#pages = pages
@@ -53,12 +53,12 @@ export class Work {
     this.out = out
   }
 
-  /** The agreed time of the command, in ms since 1970. Throws a {@link Refused} if it has none. */
+  /** The agreed time of the command, in ms since 1970. Throws a {@link ReplyError} if it has none. */
   get nowMs(): number {
     const { nowMs } = this.#moment
     if (nowMs !== 0) return nowMs
     this.lacksTime = true
-    throw new Refused('TRYAGAIN the time is not known')
+    throw new ReplyError('TRYAGAIN the time is not known')
   }
 
   /** The command is about to do what takes as long as a walk over so many bytes: see `Pages.walk`. */
@@ -80,11 +80,11 @@ export class Work {
     return Math.floor((((word ^ (word >>> 16)) >>> 0) / 2 ** 32) * below)
   }
 
-  /** The collection of a key; null if there is no such key. Throws a {@link Refused} if it has another type. */
+  /** The collection of a key; null if there is no such key. Throws a {@link ReplyError} if it has another type. */
   find(key: Uint8Array | undefined, type: TypeName): Collection | null {
     const found = this.look(key as Uint8Array)
     if (found === null) return null
-    if (found instanceof Uint8Array || found.type !== type) throw new Refused(WRONG_TYPE)
+    if (found instanceof Uint8Array || found.type !== type) throw new ReplyError(WRONG_TYPE)
     return found
   }
 
@@ -113,7 +113,7 @@ export class Work {
   findSet(key: Uint8Array): Collection | null {
     const found = this.look(key)
     if (found === null) return null
-    if (found instanceof Uint8Array || (found.type !== 'set' && found.type !== 'zset')) throw new Refused(WRONG_TYPE)
+    if (found instanceof Uint8Array || (found.type !== 'set' && found.type !== 'zset')) throw new ReplyError(WRONG_TYPE)
     return found
   }
 
@@ -121,7 +121,7 @@ export class Work {
   string(key: Uint8Array): Uint8Array | null {
     const found = this.look(key)
     if (found === null || found instanceof Uint8Array) return found
-    throw new Refused(WRONG_TYPE)
+    throw new ReplyError(WRONG_TYPE)
   }
 
   /** The key keeps its lifetime, if it is there. */
@@ -133,7 +133,7 @@ export class Work {
 
   /** Like {@link look}, for a key that the command does not name: only one that everything waits for may do that. */
   other(key: Uint8Array): Collection | Uint8Array | null {
-    if (!this.#isWide) throw new Refused('ERR the command reads keys that it does not name')
+    if (!this.#isWide) throw new ReplyError('ERR the command reads keys that it does not name')
     return this.look(key)
   }
 
@@ -163,7 +163,7 @@ export class Work {
   integer(at: number, problem = NO_INTEGER): bigint {
     const text = this.text(at)
     const number = INTEGER.test(text) ? BigInt(text) : null
-    if (number === null || number !== BigInt.asIntN(64, number)) throw new Refused(problem)
+    if (number === null || number !== BigInt.asIntN(64, number)) throw new ReplyError(problem)
     return number
   }
 
@@ -173,24 +173,24 @@ export class Work {
   }
 
   /** At least `least`, or that is the problem; and at most `most`. */
-  count(at: number, least: number, problem: string, most = Number.POSITIVE_INFINITY): number {
+  count(at: number, min: number, problem: string, max = Number.POSITIVE_INFINITY): number {
     const number = this.number(at, problem)
-    if (number < least) throw new Refused(problem)
-    if (number > most) throw new Refused(`ERR value is out of range, must be at most ${most}`)
+    if (number < min) throw new ReplyError(problem)
+    if (number > max) throw new ReplyError(`ERR value is out of range, must be at most ${max}`)
     return number
   }
 
   score(at: number, problem = NO_FLOAT): number {
     const score = readScore(this.text(at))
-    if (score === null) throw new Refused(problem)
+    if (score === null) throw new ReplyError(problem)
     return score
   }
 }
 
 /** The error for options that a subcommand such as `XINFO STREAM` does not have. */
-export function badOptions({ name }: Work): Refused {
+export function badOptions({ name }: CommandContext): ReplyError {
   const [container = '', subcommand] = name.split('|')
-  return new Refused(
+  return new ReplyError(
     `ERR unknown subcommand or wrong number of arguments for '${subcommand}'. Try ${container.toUpperCase()} HELP.`,
   )
 }
@@ -201,19 +201,19 @@ export function shown(key: Uint8Array): Uint8Array {
 }
 
 /** What a command does with its keys, and how it is done. */
-export interface Operation {
+export interface CollectionOperation {
   /** How many of its first keys it may change. */
   readonly writes: number
-  readonly run: (work: Work) => void
+  readonly run: (context: CommandContext) => void
 }
 
-export type Operations = { readonly [name: string]: Operation }
+export type CollectionOperations = { readonly [name: string]: CollectionOperation }
 
-export function reads(run: Operation['run']): Operation {
+export function reads(run: CollectionOperation['run']): CollectionOperation {
   return { writes: 0, run }
 }
 
-export function writes(run: Operation['run'], keys = 1): Operation {
+export function writes(run: CollectionOperation['run'], keys = 1): CollectionOperation {
   return { writes: keys, run }
 }
 
