@@ -250,8 +250,8 @@ export const EXECUTION: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/node/clients/sweeper.ts',
-        from: 'lifetimeMs / TTL_TICKS',
-        to: 'lifetimeMs / TTL_TICKS / 2',
+        from: 'ttlMs / TTL_TICKS',
+        to: 'ttlMs / TTL_TICKS / 2',
       },
     ],
     hunter: { by: 'simulator' },

@@ -7,8 +7,8 @@ export const REPLICA: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/node/clients/proposals.ts',
-        from: '    this.#queue.splice(younger < 0 ? this.#queue.length : younger, 0, gathered)\n',
-        to: '    if (younger < -1) this.#queue.unshift(gathered)\n',
+        from: '    this.#queue.splice(younger < 0 ? this.#queue.length : younger, 0, queued)\n',
+        to: '    if (younger < -1) this.#queue.unshift(queued)\n',
       },
     ],
     hunter: { by: 'simulator' },
@@ -18,11 +18,11 @@ export const REPLICA: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/node/clients/proposals.ts',
-        from: '    const younger = this.#queue.findIndex(({ order }) => order > gathered.order)\n',
+        from: '    const younger = this.#queue.findIndex(({ order }) => order > queued.order)\n',
         to:
           "    const refused = { outcome: 'refused', code: ErrorCode.busy, message: '' } as const\n" +
-          '    for (const entry of gathered.entries) this.#answer(entry, refused)\n' +
-          '    const younger = this.#queue.findIndex(({ order }) => order > gathered.order)\n',
+          '    for (const entry of queued.entries) this.#respondAll(entry, refused)\n' +
+          '    const younger = this.#queue.findIndex(({ order }) => order > queued.order)\n',
       },
     ],
     hunter: { by: 'test', file: 'consensus/node/proposals.test.ts' },
@@ -32,8 +32,8 @@ export const REPLICA: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/node/clients/proposals.ts',
-        from: "this.#answer(entry, { outcome: 'unknown', code, message, onLateResults })",
-        to: "this.#answer(entry, { outcome: 'refused', code, message, onLateResults })",
+        from: "this.#respondAll(entry, { outcome: 'unknown', code, message, onLateResults })",
+        to: "this.#respondAll(entry, { outcome: 'refused', code, message, onLateResults })",
       },
     ],
     hunter: { by: 'simulator' },
@@ -45,12 +45,10 @@ export const REPLICA: readonly Mutant[] = [
         file: 'consensus/node/clients/proposals.ts',
         from: '  poll(nowMs: number): void {\n    this.#shed(nowMs)\n',
         to:
-          '  poll(nowMs: number): void {\n' +
-          '    this.#shed(nowMs)\n' +
+          '  poll(nowMs: number): void {\n    this.#shed(nowMs)\n' +
           '    for (const { entries, sinceMs } of this.#running.values()) {\n' +
-          '      if (nowMs - sinceMs < this.#admission.longestWaitMs) continue\n' +
-          "      for (const entry of entries) this.#answer(entry, { outcome: 'refused', code: ErrorCode.busy, " +
-          "message: '' })\n" +
+          '      if (nowMs - sinceMs < this.#admission.queueTimeoutMs) continue\n' +
+          "      for (const entry of entries) this.#respondAll(entry, { outcome: 'refused', code: ErrorCode.busy, message: '' })\n" +
           '    }\n',
       },
     ],
@@ -63,10 +61,8 @@ export const REPLICA: readonly Mutant[] = [
         file: 'consensus/node/clients/proposals.ts',
         from: '      else this.#refuse(this.#unqueue(at))\n',
         to:
-          '      else {\n' +
-          '        this.#refuse(this.#queue[at] as Gathered)\n' +
-          '        ;(this.#queue[at] as Gathered).proposedMs = nowMs\n' +
-          '      }\n',
+          '      else {\n        this.#refuse(this.#queue[at] as QueuedBatch)\n' +
+          '        ;(this.#queue[at] as QueuedBatch).proposedMs = nowMs\n      }\n',
       },
     ],
     hunter: { by: 'test', file: 'consensus/node/proposals.test.ts' },

@@ -21,8 +21,8 @@ export const WATCHING: readonly Mutant[] = [
     patches: [
       {
         file: WATCHES,
-        from: 'place.position === log.end && contains(this.#executedAt(log), place.seen)\n    if (!isNow',
-        to: 'place.position === log.end\n    if (!isNow',
+        from: 'cursor.position === log.end && contains(this.#executedAt(log), cursor.seen)\n    if (!isNow',
+        to: 'cursor.position === log.end\n    if (!isNow',
       },
     ],
     hunter,
@@ -44,7 +44,7 @@ export const WATCHING: readonly Mutant[] = [
   },
   {
     name: 'changes that have left the log are not missed',
-    patches: [{ file: 'consensus/node/clients/change-log.ts', from: '      this.gone.add(row, slot)\n', to: '' }],
+    patches: [{ file: 'consensus/node/clients/change-log.ts', from: '      this.evicted.add(row, slot)\n', to: '' }],
     hunter,
   },
   {

@@ -1,5 +1,5 @@
 import { epochOf } from '../../src/consensus/codec/frame.ts'
-import type { Answering } from '../../src/consensus/node/clients/client-requests.ts'
+import type { ServingParts } from '../../src/consensus/node/clients/client-requests.ts'
 import { GUEST_EPOCH } from '../../src/consensus/node/epochs/other-epoch-links.ts'
 import type { Member } from '../../src/consensus/node/member/member.ts'
 import { type Membership, rowOf } from '../../src/consensus/protocol/membership.ts'
@@ -55,7 +55,7 @@ export class LifeWatch {
     return this.#nextMember
   }
 
-  begin(answering: Answering): void {
+  begin(answering: ServingParts): void {
     this.#member?.count()
     this.#closing = 'no'
     // An epoch begins like a restart: the disk is full only below its limit, whatever it was before.

@@ -1,6 +1,6 @@
 import type { StateMachine } from '../../src/consensus/execution/machine.ts'
 import { type EpochStart, peersIn } from '../../src/consensus/node/checkpoints/epoch-start.ts'
-import type { Answering, ClientRequests } from '../../src/consensus/node/clients/client-requests.ts'
+import type { ClientRequests, ServingParts } from '../../src/consensus/node/clients/client-requests.ts'
 import { EpochRunner } from '../../src/consensus/node/epochs/epoch-runner.ts'
 import type { RequiredVersion } from '../../src/consensus/node/epochs/upgrade.ts'
 import { asMember, firstOf } from '../../src/consensus/node/identity/bootstrap-guard.ts'
@@ -183,7 +183,7 @@ export class Life {
     this.process.afterwards = () => this.#watch.look()
   }
 
-  #begin(member: Answering): void {
+  #begin(member: ServingParts): void {
     this.#watch.begin(member)
     this.#world.onMember(this, member)
   }

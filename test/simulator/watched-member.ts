@@ -1,7 +1,7 @@
 import type { Engine, Vector } from '../../src/consensus/engine/engine.ts'
 import type { Footprint } from '../../src/consensus/engine/footprint.ts'
 import type { Executor } from '../../src/consensus/execution/executor.ts'
-import type { Answering } from '../../src/consensus/node/clients/client-requests.ts'
+import type { ServingParts } from '../../src/consensus/node/clients/client-requests.ts'
 import type { Core } from '../../src/consensus/protocol/core.ts'
 import type { Membership } from '../../src/consensus/protocol/membership.ts'
 import { type AnyMessage, isCoreMessage, type Message, MessageType } from '../../src/consensus/protocol/messages.ts'
@@ -40,7 +40,7 @@ export class WatchedMember {
   readonly #proposed = new Map<number, Footprint>()
   #said: Sent[] = []
   /** The parts of the member, and what is known of them; null until it is made. */
-  #parts: { readonly core: Core; readonly executor: Executor; readonly reads: Answering['reads'] } | null = null
+  #parts: { readonly core: Core; readonly executor: Executor; readonly reads: ServingParts['reads'] } | null = null
   #watched: WatchedLife | null = null
 
   constructor(world: World, members: Membership, of: MemberOf) {
@@ -53,7 +53,7 @@ export class WatchedMember {
   }
 
   /** The member is made, and nothing has executed yet. */
-  begin(answering: Answering): void {
+  begin(answering: ServingParts): void {
     // The member gives its whole core and executor.
     const core = answering.core as Core
     const executor = answering.executor as Executor

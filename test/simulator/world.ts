@@ -1,5 +1,5 @@
 import type { CheckpointLimits } from '../../src/consensus/node/checkpoints/write-checkpoint.ts'
-import type { Answering } from '../../src/consensus/node/clients/client-requests.ts'
+import type { ServingParts } from '../../src/consensus/node/clients/client-requests.ts'
 import { GUEST_EPOCH } from '../../src/consensus/node/epochs/other-epoch-links.ts'
 import { supports } from '../../src/consensus/protocol/cluster-version.ts'
 import type { Membership } from '../../src/consensus/protocol/membership.ts'
@@ -65,7 +65,7 @@ export class World {
   /** Called when a process of a replica is about to start. */
   onLife: (life: Life) => void = () => {}
   /** Called when a process begins to take part in an epoch. */
-  onMember: (life: Life, member: Answering) => void = () => {}
+  onMember: (life: Life, member: ServingParts) => void = () => {}
   #present: { readonly members: Membership | null; readonly replicas: readonly SimulatedReplica[] }
 
   /** @param network instead of what the options say */

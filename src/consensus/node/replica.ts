@@ -8,7 +8,7 @@ import type { ChosenServer } from '../transport/server.ts'
 import { VERSION } from '../version.ts'
 import { assemble, createRunner, type ReplicaParts } from './assemble.ts'
 import { ClientUrls } from './client-urls.ts'
-import { NEARLY_FULL } from './clients/update-limits.ts'
+import { NEARLY_FULL } from './clients/write-limits.ts'
 import { realClock } from './clock.ts'
 import type { Disk } from './disk.ts'
 import type { EpochRunner } from './epochs/epoch-runner.ts'
@@ -353,7 +353,7 @@ export class Replica extends LocalCalls implements Requests {
 
   metrics(): Metrics {
     const certificateUntilMs = this.security.tls?.expiresAtMs ?? null
-    return { ...this.#runner.metrics, ...this.#runner.requests.answers.numbers, certificateUntilMs }
+    return { ...this.#runner.metrics, ...this.#runner.requests.responses.metrics, certificateUntilMs }
   }
 
   /**

@@ -13,7 +13,7 @@ import { Status } from '../../../src/consensus/execution/results.ts'
 import { type ExpiredSessions, SessionTable } from '../../../src/consensus/execution/sessions.ts'
 import { isCrowded, SESSION_LIMITS } from '../../../src/consensus/execution/sweep.ts'
 import { Sweeper } from '../../../src/consensus/node/clients/sweeper.ts'
-import { UpdateLimits } from '../../../src/consensus/node/clients/update-limits.ts'
+import { WriteLimits } from '../../../src/consensus/node/clients/write-limits.ts'
 import { KeyValueMachine } from '../../../src/store/key-value.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { restore } from '../../support/sessions.ts'
@@ -165,7 +165,7 @@ class Members {
 
   #member(row: number, lifetimeMs: number): Sweeper {
     return new Sweeper({
-      ...{ sessions: this.tables[row] as SessionTable, lifetimeMs, notReady: () => null },
+      ...{ sessions: this.tables[row] as SessionTable, ttlMs: lifetimeMs, notReady: () => null },
       ...{ core: { id: row }, identity: { members: { epoch: 0, isReadOnly: false } } },
       proposals: {
         submitAlone: (command, respond) => {
@@ -177,7 +177,7 @@ class Members {
           respond({ outcome: 'unknown', code: 'timeout', message: '' })
         },
       },
-      limits: new UpdateLimits(this.tables[row] as SessionTable, false),
+      limits: new WriteLimits(this.tables[row] as SessionTable, false),
     })
   }
 

@@ -13,7 +13,7 @@ import { RESULT_COST_BYTES, type Session } from '../../../src/consensus/executio
 import { SessionTable } from '../../../src/consensus/execution/sessions.ts'
 import type { SessionLimits } from '../../../src/consensus/execution/sweep.ts'
 import { Sweeper } from '../../../src/consensus/node/clients/sweeper.ts'
-import { UpdateLimits } from '../../../src/consensus/node/clients/update-limits.ts'
+import { WriteLimits } from '../../../src/consensus/node/clients/write-limits.ts'
 import { KeyValueMachine } from '../../../src/store/key-value.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { imageOf, partsOf, restore } from '../../support/sessions.ts'
@@ -164,7 +164,7 @@ for (const [crowd, other] of [
 }
 
 test('while there are too many chosen names, only those are refused', () => {
-  const limits = new UpdateLimits({ has: (session) => session === 'known', areFinal: () => false }, false)
+  const limits = new WriteLimits({ has: (session) => session === 'known', areFinal: () => false }, false)
   const group = { kind: GroupKind.commands, count: 1, writeCommands: 1, changes: 1, session: '', first: 1 }
   const opening = { ...group, kind: GroupKind.open, count: 0, writeCommands: 0, session: openedName('x') }
   limits.areCrowded.chosen = true
@@ -184,9 +184,9 @@ test('a replica proposes a sweep when a table is full, one at a time, and now an
   const table = new SessionTable({ ...LIMITS, sessions: 16 })
   const proposed: number[] = []
   let answer = (): void => {}
-  const limits = new UpdateLimits(table, false)
+  const limits = new WriteLimits(table, false)
   const sweeper = new Sweeper({
-    ...{ sessions: table, limits, lifetimeMs: 1e9, notReady: () => null },
+    ...{ sessions: table, limits, ttlMs: 1e9, notReady: () => null },
     ...{ core: { id: 0 }, identity: { members: { epoch: 0, isReadOnly: false } } },
     proposals: {
       submitAlone: (command, respond) => {

@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { VirtualCluster } from '../../../bench/virtual-cluster.ts'
 import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
-import { divide, type GroupEnd } from '../../../src/consensus/node/clients/gathering.ts'
+import { type GroupEnd, splitBatch } from '../../../src/consensus/node/clients/batching.ts'
 import { putCommand } from '../../../src/store/commands.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 
@@ -77,7 +77,7 @@ test('each group is in one part, with its keys, and no free one touches what a h
       const part = { batch: batchOf(some), groups: some.map(({ id }) => id), isHeldUp, work: 5 * some.length }
       return some.length === 0 ? [] : [part]
     })
-    assert.equal(divide({ batch: batchOf(groups), ends }, held), expected, `seed ${seed}, round ${round}`)
+    assert.equal(splitBatch({ batch: batchOf(groups), ends }, held), expected, `seed ${seed}, round ${round}`)
   }
 })
 
@@ -90,7 +90,7 @@ test('a group that leads the next one waits with it', () => {
   const ends = (leads: boolean): GroupEnd[] => [end(1, 2, leads), end(2, 6, false), end(3, 8, false)]
   const commands = Uint8Array.of(0, 1, 2)
   const groupsOf = (leads: boolean) =>
-    divide({ batch: { footprint, commands }, ends: ends(leads) }, new Set([2])).map(({ groups }) => groups)
+    splitBatch({ batch: { footprint, commands }, ends: ends(leads) }, new Set([2])).map(({ groups }) => groups)
   assert.equal(groupsOf(false), [[0, 2], [1]])
   assert.equal(groupsOf(true), [[2], [0, 1]])
 })

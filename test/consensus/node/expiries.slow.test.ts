@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { VirtualCluster } from '../../../bench/virtual-cluster.ts'
 import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
 import { onlyResult } from '../../../src/consensus/execution/results.ts'
-import { Expiries, NO_DEADLINES } from '../../../src/consensus/node/clients/expiries.ts'
+import { Expiries, NO_EXPIRIES } from '../../../src/consensus/node/clients/expiries.ts'
 import type { Consistency, Respond } from '../../../src/consensus/node/requests.ts'
 import { ResultOutcome, readResult } from '../../../src/store/command-results.ts'
 import { getCommand, incrementCommand, putCommand } from '../../../src/store/commands.ts'
@@ -93,7 +93,7 @@ test('a round that nobody answered for long, as without a majority, is followed 
   let nowMs = 1
   const rounds: Respond[] = []
   const expiries = new Expiries({
-    deadlines: { ...NO_DEADLINES, nextMs: 0, due: () => [getCommand('k')] },
+    expiries: { ...NO_EXPIRIES, nextMs: 0, due: () => [getCommand('k')] },
     time: { now: () => nowMs, passed: () => nowMs },
     clock: { now: () => nowMs },
     core: { id: 0, peers: { alive: () => true, farthestMs: 0 } },

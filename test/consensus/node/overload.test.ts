@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { Admission } from '../../../src/consensus/node/clients/gathering.ts'
+import { Admission } from '../../../src/consensus/node/clients/batching.ts'
 
 const test = suite('admission')
 
@@ -31,7 +31,7 @@ class Model {
 
   turn(nowMs: number, costMs: number, distanceMs: number): void {
     const { admission, waiting, running } = this
-    while (waiting[0] !== undefined && nowMs - waiting[0].sinceMs > admission.longestWaitMs) {
+    while (waiting[0] !== undefined && nowMs - waiting[0].sinceMs > admission.queueTimeoutMs) {
       waiting.shift()
       this.refused++
     }

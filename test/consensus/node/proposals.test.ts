@@ -6,7 +6,7 @@ import { fromLatin1 } from '../../../src/consensus/execution/bytes.ts'
 import { encodeGroup, encodeOpen, type GroupOptions, GroupReader } from '../../../src/consensus/execution/groups.ts'
 import { ResultWriter, Status } from '../../../src/consensus/execution/results.ts'
 import { Proposals } from '../../../src/consensus/node/clients/proposals.ts'
-import { UpdateLimits } from '../../../src/consensus/node/clients/update-limits.ts'
+import { WriteLimits } from '../../../src/consensus/node/clients/write-limits.ts'
 import { realClock } from '../../../src/consensus/node/clock.ts'
 import type { GroupResponse } from '../../../src/consensus/node/requests.ts'
 import { Instance } from '../../../src/consensus/protocol/instance.ts'
@@ -27,7 +27,7 @@ class Client {
   last: Batch | null = null
   /** Words of the footprints of what was proposed. */
   #words: number[] = []
-  readonly limits = new UpdateLimits({ has: () => true, areFinal: () => false }, false)
+  readonly limits = new WriteLimits({ has: () => true, areFinal: () => false }, false)
   readonly proposals = new Proposals({
     core: {
       id: 2,
@@ -44,7 +44,7 @@ class Client {
     window: WINDOW,
     requestTimeoutMs: TIMEOUT_MS,
     limits: this.limits,
-    place: (count) => ({
+    nameParts: (count) => ({
       ...{ row: 2, slot: 2 ** 40 + 7, count, epoch: 0 },
       tail: Buffer.from('a1b2c3d4e5f60718', 'hex'),
     }),

@@ -7,7 +7,7 @@ import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
 import { ResultReader, Status } from '../../../src/consensus/execution/results.ts'
 import { WORK_PER_TURN } from '../../../src/consensus/node/checkpoints/slices.ts'
 import { MAX_OPEN_READS } from '../../../src/consensus/node/clients/read-groups.ts'
-import { PARTS_AFTER_MS } from '../../../src/consensus/node/clients/reads.ts'
+import { PARTIAL_AFTER_MS } from '../../../src/consensus/node/clients/reads.ts'
 import { realClock } from '../../../src/consensus/node/clock.ts'
 import { EpochRunner } from '../../../src/consensus/node/epochs/epoch-runner.ts'
 import { SILENT } from '../../../src/consensus/node/logger.ts'
@@ -104,7 +104,7 @@ test('journal nothing and make no instance, at any replica, and see every write 
         ])
         assert.equal(answers.map(valuesOf), [['16', '17'], ['18', '19', '18'], []])
       }
-      assert.is(member.member.reads.counts.answered, 150)
+      assert.is(member.member.reads.counts.complete, 150)
     }
     assert.equal(await lastValues(opened), journals, 'no journal value was written')
     assert.equal(first.member.member.core.committed, instances, 'no instance was made')
@@ -125,7 +125,7 @@ test('of several keys, or with a write, or by name, go through the log', () =>
       assert.is((await read(member, commands, consistency)).outcome, 'done')
       assert.is(slots(), before + 1)
     }
-    assert.is(member.member.reads.counts.answered, 0)
+    assert.is(member.member.reads.counts.complete, 0)
   }))
 
 test('are refused if they are malformed, too many at a time, or the replica is not ready', () =>
@@ -159,8 +159,8 @@ test('one key that is being written for long does not hold up the others of its 
     const gets = [getCommand('slow'), getCommand('fast')]
     const askedMs = performance.now()
     assert.equal(valuesOf(await read(second.member, gets, 'linearizable')), ['crowded', '1'])
-    assert.ok(performance.now() - askedMs >= PARTS_AFTER_MS, 'it waits for all keys first')
-    assert.is(second.member.member.reads.counts.inParts, 1)
+    assert.ok(performance.now() - askedMs >= PARTIAL_AFTER_MS, 'it waits for all keys first')
+    assert.is(second.member.member.reads.counts.partial, 1)
   }))
 
 test('ordered reads stop behind the first key that is written after the probe; unordered reads do not', () =>
@@ -201,7 +201,7 @@ test('many groups that wait for such a key are answered in part over several tur
       })
     }
     await until(() => answered === groups, 'all answers')
-    assert.is(second.member.member.reads.counts.inParts, groups)
+    assert.is(second.member.member.reads.counts.partial, groups)
     assert.ok(most < WORK_PER_TURN + 2 * MAX_VALUE_BYTES, `${most} bytes in a turn`)
   }))
 

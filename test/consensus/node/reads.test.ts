@@ -89,7 +89,7 @@ test('what is answered is let go, although there is always more to answer', asyn
   await new Promise((resolve) => setImmediate(resolve))
   collect()
   const kept = waiters.filter((waiter) => waiter.deref() !== undefined).length
-  assert.is(reads.counts.answered, TURNS * READS_PER_TURN)
+  assert.is(reads.counts.complete, TURNS * READS_PER_TURN)
   // The last read of each part of the hash is kept.
   assert.ok(kept < waiters.length / 2, `${kept} of ${waiters.length} are kept`)
 })

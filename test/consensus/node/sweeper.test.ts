@@ -2,7 +2,7 @@ import * as assert from 'uvu/assert'
 import type { SessionTable } from '../../../src/consensus/execution/sessions.ts'
 import { SESSION_LIMITS, type SessionKind } from '../../../src/consensus/execution/sweep.ts'
 import { Sweeper } from '../../../src/consensus/node/clients/sweeper.ts'
-import { UpdateLimits } from '../../../src/consensus/node/clients/update-limits.ts'
+import { WriteLimits } from '../../../src/consensus/node/clients/write-limits.ts'
 import { suite } from '../../support/suite.ts'
 
 const test = suite('sweeps of the sessions')
@@ -14,9 +14,9 @@ test('a table that is full right after a sweep is swept again at once, and then 
   const keptBy = (kind: SessionKind) => (kind === 'chosen' ? kept : empty)
   const sessions = { generation: 0, ticks: 0, size: 0, limits: SESSION_LIMITS, keptBy }
   const sweeper = new Sweeper({
-    ...{ sessions: sessions as unknown as SessionTable, lifetimeMs: 1e9, notReady: () => null },
+    ...{ sessions: sessions as unknown as SessionTable, ttlMs: 1e9, notReady: () => null },
     ...{ core: { id: 0 }, identity: { members: { epoch: 0, isReadOnly: false } } },
-    limits: new UpdateLimits(sessions as unknown as SessionTable, false),
+    limits: new WriteLimits(sessions as unknown as SessionTable, false),
     proposals: { submitAlone: (_, respond) => void answers.push(respond as () => void) },
   })
   const swept = (bytes: number, nowMs: number): number => {

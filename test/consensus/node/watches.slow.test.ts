@@ -79,7 +79,7 @@ class Peer {
         },
       },
       ...{ machine: this.store, clock: realClock, random: () => random.below(2 ** 30) / 2 ** 30 },
-      ...{ epoch: 2, clusterId: () => 'ab'.repeat(16), arm: () => {}, tell: () => {}, logBytes },
+      ...{ epoch: 2, clusterId: () => 'ab'.repeat(16), arm: () => {}, broadcast: () => {}, logBytes },
     })
   }
 

@@ -8,7 +8,7 @@ export const TOLERANCE_MS = 200
  * The maximum error of the agreed time relative to the median of all clocks. So two members differ by at most twice
  * this; the remainder up to 200 ms, the bound on which locks rely, covers measurement errors.
  */
-const MOST_WRONG_MS = 80
+const MAX_ERROR_MS = 80
 
 /**
  * Clocks that are not being corrected drift apart by at most this fraction of the time: 500 ppm each. Whatever they
@@ -39,12 +39,12 @@ const NOISE_MS = 20
 const MEASURE_MS = 50
 
 /** An unknown time is logged only after this delay, because it is normal at startup. */
-const TOLD_AFTER_MS = 1000
+const LOG_AFTER_MS = 1000
 
 const TOO_FEW = 'too few members are heard'
 
 /** The clocks of a peer, as offsets in ms from the local monotonic clock. */
-interface Heard {
+interface ClockSample {
   wallMs: number
   /** The peer's monotonic clock; null after a disconnect or reconnect, because the peer may be a new process. */
   ownMs: number | null
@@ -102,7 +102,7 @@ export class AgreedTime {
   knownUntilMs = Number.NEGATIVE_INFINITY
   readonly #options: AgreedTimeOptions
   /** The latest clock sample of each peer, by row. */
-  readonly #heard: (Heard | null)[]
+  readonly #heard: (ClockSample | null)[]
   /** The baseline of each peer, by row. Baselines outlast {@link abandon}, because an unreachable clock also moves. */
   readonly #baselines: readonly Baseline[]
   readonly #ownBaseline = new Baseline()
@@ -126,7 +126,7 @@ export class AgreedTime {
   #confirmedMs = Number.NEGATIVE_INFINITY
   /** Since when the time has been unknown, and whether that was logged. */
   #unknownMs = Number.POSITIVE_INFINITY
-  #isTold = false
+  #isLogged = false
 
   constructor(options: AgreedTimeOptions) {
     this.#options = options
@@ -157,7 +157,7 @@ export class AgreedTime {
     return Math.min(timeMs, this.#confirmedMs + (this.#aheadMs as number) + TOLERANCE_MS)
   }
 
-  get numbers(): { readonly timeKnown: number; readonly timeOffMs: number } {
+  get metrics(): { readonly timeKnown: number; readonly timeOffMs: number } {
     const timeMs = this.now()
     const timeOffMs = timeMs === null ? 0 : Math.round(this.#options.clock.wall() - timeMs)
     return { timeKnown: timeMs === null ? 0 : 1, timeOffMs }
@@ -170,16 +170,16 @@ export class AgreedTime {
     const nowMs = this.#options.clock.now()
     this.#compareOwn(nowMs)
     const before = this.#heard[row] ?? null
-    const said = { wallMs: wallMs - nowMs, ownMs: ownMs - nowMs, atMs: nowMs, tripMs: roundTripMs }
+    const sample = { wallMs: wallMs - nowMs, ownMs: ownMs - nowMs, atMs: nowMs, tripMs: roundTripMs }
     const driftMs = before === null ? 0 : DRIFT * (nowMs - before.atMs)
-    if (Math.abs(said.ownMs - (before?.ownMs ?? said.ownMs)) - driftMs > TOLERANCE_MS + roundTripMs / 2) {
+    if (Math.abs(sample.ownMs - (before?.ownMs ?? sample.ownMs)) - driftMs > TOLERANCE_MS + roundTripMs / 2) {
       // One of the two monotonic clocks has paused or jumped: possibly the local one, as when a VM is suspended.
       this.abandon()
       this.#contradict()
     }
-    const heard = withMore(this.#heard[row] ?? null, said)
+    const heard = mergeSample(this.#heard[row] ?? null, sample)
     this.#heard[row] = heard
-    if (counts(heard, nowMs)) this.#account(this.#baselines[row] as Baseline, heard.wallMs, nowMs)
+    if (isUsable(heard, nowMs)) this.#account(this.#baselines[row] as Baseline, heard.wallMs, nowMs)
     this.#measure(nowMs)
   }
 
@@ -230,40 +230,40 @@ export class AgreedTime {
     this.#reason = why
     const { logger } = this.#options
     if (why === null) {
-      if (this.#isTold) logger.info({ offMs: this.numbers.timeOffMs }, 'the time is known again')
+      if (this.#isLogged) logger.info({ offMs: this.metrics.timeOffMs }, 'the time is known again')
       this.#unknownMs = Number.POSITIVE_INFINITY
-      this.#isTold = false
+      this.#isLogged = false
       return
     }
     this.knownUntilMs = Number.NEGATIVE_INFINITY
     this.#unknownMs = Math.min(this.#unknownMs, nowMs)
     // Without a majority the replica is not ready, which is logged already.
-    if (this.#isTold || why === TOO_FEW || nowMs - this.#unknownMs < TOLD_AFTER_MS) return
-    this.#isTold = true
+    if (this.#isLogged || why === TOO_FEW || nowMs - this.#unknownMs < LOG_AFTER_MS) return
+    this.#isLogged = true
     logger.warn({ reason: why }, 'the time is not known: no key gets a deadline here, and none expires')
   }
 
   #whyUnknown(nowMs: number): string | null {
     const { clock, members } = this.#options
-    const heard = this.#heard.filter((one) => one !== null && counts(one, nowMs)) as Heard[]
+    const heard = this.#heard.filter((one) => one !== null && isUsable(one, nowMs)) as ClockSample[]
     const wallsMs = [clock.wall() - nowMs, ...heard.map(({ wallMs }) => wallMs)].sort((a, b) => a - b)
     // An even number of clocks has two in the middle, and either may be the wrong one.
     const [lower, upper] = [Math.floor((members - 1) / 2), Math.floor(members / 2)]
     const silent = members - wallsMs.length
     // The median of all members lies between these bounds, whatever the clocks of the unreachable members show.
-    const [leastMs, mostMs] = [wallsMs[lower - silent], wallsMs[upper]]
-    if (leastMs === undefined || mostMs === undefined) return TOO_FEW
+    const [minMs, maxMs] = [wallsMs[lower - silent], wallsMs[upper]]
+    if (minMs === undefined || maxMs === undefined) return TOO_FEW
     const heardMs = heard.map(({ atMs }) => atMs).sort((a, b) => b - a)
     this.#confirmedMs = heardMs[Math.floor(members / 2) - 1] ?? nowMs
     const oldestMs = heardMs.at(-1) ?? nowMs
     this.knownUntilMs = oldestMs + FRESH_MS
     this.#staleMs = oldestMs < this.#movedAtMs ? MAX_SLEW * (nowMs - oldestMs) : 0
-    if (this.#aheadMs === null) return this.#settle(leastMs, mostMs, nowMs)
-    const aheadMs = Math.min(Math.max(this.#aheadMs, leastMs), mostMs)
+    if (this.#aheadMs === null) return this.#settle(minMs, maxMs, nowMs)
+    const aheadMs = Math.min(Math.max(this.#aheadMs, minMs), maxMs)
     if (Math.abs(aheadMs - this.#aheadMs) > TOLERANCE_MS) return this.#contradict()
-    const isInexact = DRIFT * (nowMs - this.#exactMs) > MOST_WRONG_MS
-    if (isInexact) return this.#settle(leastMs, mostMs, nowMs)
-    this.#follow(aheadMs, leastMs, mostMs, nowMs)
+    const isInexact = DRIFT * (nowMs - this.#exactMs) > MAX_ERROR_MS
+    if (isInexact) return this.#settle(minMs, maxMs, nowMs)
+    this.#follow(aheadMs, minMs, maxMs, nowMs)
     return null
   }
 
@@ -275,18 +275,18 @@ export class AgreedTime {
   }
 
   /** @param minMs the lower bound of the median of all clocks; `maxMs` is the upper bound */
-  #follow(aheadMs: number, leastMs: number, mostMs: number, nowMs: number): void {
-    const wrongMs = Math.max(aheadMs - leastMs, mostMs - aheadMs) + this.#staleMs
-    this.#exactMs = Math.max(this.#exactMs, nowMs - wrongMs / DRIFT)
+  #follow(aheadMs: number, minMs: number, maxMs: number, nowMs: number): void {
+    const errorMs = Math.max(aheadMs - minMs, maxMs - aheadMs) + this.#staleMs
+    this.#exactMs = Math.max(this.#exactMs, nowMs - errorMs / DRIFT)
     this.#aheadMs = aheadMs
   }
 
   /**
    * Establishes the agreed time: immediately at startup, and only after {@link SETTLE_MS} following a contradiction.
    */
-  #settle(leastMs: number, mostMs: number, nowMs: number): string | null {
-    const aheadMs = (leastMs + mostMs) / 2
-    if (mostMs - leastMs > 2 * MOST_WRONG_MS) {
+  #settle(minMs: number, maxMs: number, nowMs: number): string | null {
+    const aheadMs = (minMs + maxMs) / 2
+    if (maxMs - minMs > 2 * MAX_ERROR_MS) {
       this.#aheadMs = null
       this.#next = null
       return 'the clocks of the members that are heard differ'
@@ -296,7 +296,7 @@ export class AgreedTime {
     }
     if (this.#wasContradicted && nowMs - this.#next.sinceMs < SETTLE_MS) return 'a clock has jumped'
     this.#exactMs = Number.NEGATIVE_INFINITY
-    this.#follow(aheadMs, leastMs, mostMs, nowMs)
+    this.#follow(aheadMs, minMs, maxMs, nowMs)
     this.#next = null
     this.#wasContradicted = false
     return null
@@ -304,14 +304,14 @@ export class AgreedTime {
 }
 
 /** Merges a new sample. Delays are assumed to be symmetric, except for the excess over the shortest round trip. */
-function withMore(before: Heard | null, said: Omit<Heard, 'trips' | 'shortestMs'>): Heard {
-  if (before === null) return { ...said, trips: 1, shortestMs: said.tripMs }
-  const shortestMs = Math.min(said.tripMs, before.shortestMs + DRIFT * (said.atMs - before.atMs))
-  const wrongMs = (said.tripMs - shortestMs) / 2
-  const wallMs = Math.min(Math.max(before.wallMs, said.wallMs - wrongMs), said.wallMs + wrongMs)
-  return { ...said, wallMs, trips: before.trips + 1, shortestMs }
+function mergeSample(before: ClockSample | null, sample: Omit<ClockSample, 'trips' | 'shortestMs'>): ClockSample {
+  if (before === null) return { ...sample, trips: 1, shortestMs: sample.tripMs }
+  const shortestMs = Math.min(sample.tripMs, before.shortestMs + DRIFT * (sample.atMs - before.atMs))
+  const errorMs = (sample.tripMs - shortestMs) / 2
+  const wallMs = Math.min(Math.max(before.wallMs, sample.wallMs - errorMs), sample.wallMs + errorMs)
+  return { ...sample, wallMs, trips: before.trips + 1, shortestMs }
 }
 
-function counts({ atMs, trips, shortestMs }: Heard, nowMs: number): boolean {
+function isUsable({ atMs, trips, shortestMs }: ClockSample, nowMs: number): boolean {
   return nowMs - atMs <= FRESH_MS && (trips >= ENOUGH_TRIPS || shortestMs <= SHORT_TRIP_MS)
 }

@@ -28,7 +28,7 @@ export interface Block {
  */
 export class ChangeLog {
   /** The instances that executed before the first block. */
-  readonly gone: ExecutedSet
+  readonly evicted: ExecutedSet
   /** The position of the first block. Each block takes one position. */
   first = 0
   readonly #blocks: Block[] = []
@@ -44,8 +44,8 @@ export class ChangeLog {
   constructor(executed: ExecutedSet, limitBytes: number) {
     const { vector } = executed
     this.#limitBytes = limitBytes
-    this.gone = new ExecutedSet(vector.length)
-    this.gone.restore(
+    this.evicted = new ExecutedSet(vector.length)
+    this.evicted.restore(
       vector,
       vector.map((_, row) => executed.beyond(row)),
     )
@@ -72,7 +72,7 @@ export class ChangeLog {
     hasExpired: boolean,
   ): void {
     const size = CHANGE_HEADER_BYTES + end - start + to - from
-    if (this.#openBytes + size > MAX_BLOCK_BYTES) this.#onlyLast(size)
+    if (this.#openBytes + size > MAX_BLOCK_BYTES) this.#compact(size)
     if (this.#isLost) return
     const at = this.#openBytes
     this.#reserve(at + size)
@@ -89,16 +89,16 @@ export class ChangeLog {
     this.#openBytes = 0
     this.#blocks.push({ row, slot, changes })
     this.#bytes += BLOCK_BYTES + changes.length
-    if (this.#bytes > this.#limitBytes) this.#shorten()
+    if (this.#bytes > this.#limitBytes) this.#evict()
     return !this.#isLost
   }
 
   /** Evicts many blocks at once, because shifting the remaining ones is slow. */
-  #shorten(): void {
+  #evict(): void {
     let count = 0
     for (; this.#bytes > this.#limitBytes * 0.9; count++) {
       const { row, slot, changes } = this.#blocks[count] as Block
-      this.gone.add(row, slot)
+      this.evicted.add(row, slot)
       this.#bytes -= BLOCK_BYTES + changes.length
     }
     this.#blocks.splice(0, count)
@@ -115,7 +115,7 @@ export class ChangeLog {
   /**
    * Keeps only the last change of each key: repeated appends to a large value would otherwise take unbounded memory.
    */
-  #onlyLast(size: number): void {
+  #compact(size: number): void {
     const last = new Map<string, Uint8Array>()
     for (const { key, change } of changesIn(this.#open.subarray(0, this.#openBytes))) {
       const name = latin1(key)

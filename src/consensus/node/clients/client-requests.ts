@@ -18,7 +18,7 @@ import type { TimeHold } from './time-hold.ts'
 import type { Watches } from './watches.ts'
 
 /** The parts of a member that serve client requests in one epoch. */
-export interface Answering {
+export interface ServingParts {
   readonly core: Pick<Core, 'executed' | 'quorums'>
   readonly executor: Pick<Executor, 'unfinished'>
   readonly expiries: Pick<Expiries, 'before'>
@@ -39,7 +39,7 @@ export interface Answering {
 }
 
 /** Why the replica cannot serve clients, in any epoch. Each field is null if it can. */
-interface Willing {
+interface Availability {
   readonly notReady: string | null
   /** Like `notReady`, for reads that need no quorum. */
   readonly notReadable: string | null
@@ -57,19 +57,19 @@ interface Willing {
  * 4. The front end's `respond` encodes it. At the end of the turn (`Requests.onTurn`), the servers flush their output.
  */
 export class ClientRequests {
-  readonly answers = new AnswerCounts()
-  readonly #replica: Willing
+  readonly responses = new ResponseMetrics()
+  readonly #replica: Availability
   readonly #clock: Clock
-  #answering: Answering | null = null
+  #serving: ServingParts | null = null
 
-  constructor(replica: Willing, clock: Clock) {
+  constructor(replica: Availability, clock: Clock) {
     this.#replica = replica
     this.#clock = clock
   }
 
   /** Routes requests to the member of a new epoch from now on. */
-  begin(answering: Answering): void {
-    this.#answering = answering
+  begin(serving: ServingParts): void {
+    this.#serving = serving
   }
 
   submit(group: Uint8Array, respond: Respond): void {
@@ -78,37 +78,37 @@ export class ClientRequests {
 
   read(group: Uint8Array, mode: ReadMode, respond: Respond, min = ''): void {
     const consistency = mode === 'ordered' ? 'linearizable' : mode
-    const counted = this.answers.counted(respond)
+    const counted = this.responses.counted(respond)
     const isWatching = isWatch(group)
     const reason = this.#whyNot(isWatching ? 'linearizable' : consistency)
     if (reason !== null) return counted({ outcome: 'refused', code: ErrorCode.notReady, message: reason })
-    const answering = this.#answering as Answering
-    const isQuery = !isWatching && answering.reads.asks(group)
+    const serving = this.#serving as ServingParts
+    const isQuery = !isWatching && serving.reads.isQuery(group)
     // A stale read usually responds before this call returns.
-    if (consistency === 'stale' && !isWatching && !isQuery) return answering.staleReads.submit(group, counted)
+    if (consistency === 'stale' && !isWatching && !isQuery) return serving.staleReads.submit(group, counted)
     const nowMs = this.#clock.now()
-    const isSteady = nowMs <= answering.time.knownUntilMs && answering.timeHold.heldBytes === 0
+    const isSteady = nowMs <= serving.time.knownUntilMs && serving.timeHold.heldBytes === 0
     try {
-      if (isWatching) answering.watches.submit(group, counted)
-      else if (isQuery) ask(answering, group, consistency, counted, min)
-      else if (isSteady) this.#give(answering, group, mode, counted, min, nowMs)
-      else this.#giveOrHold(answering, group, mode, counted, min, nowMs)
+      if (isWatching) serving.watches.submit(group, counted)
+      else if (isQuery) dispatchQuery(serving, group, consistency, counted, min)
+      else if (isSteady) this.#dispatch(serving, group, mode, counted, min, nowMs)
+      else this.#dispatchOrHold(serving, group, mode, counted, min, nowMs)
     } catch (error) {
       return counted(refusalBy(error))
     }
-    answering.arm()
+    serving.arm()
   }
 
   /** See `Replica.readStale`. */
   readStale(command: Uint8Array): Uint8Array {
     const reason = this.#whyNot('stale')
     if (reason !== null) throw new CommandError(ErrorCode.notReady, 'refused', reason)
-    return (this.#answering as Answering).staleReads.read(command)
+    return (this.#serving as ServingParts).staleReads.read(command)
   }
 
   get token(): string {
-    if (this.#answering === null) return ''
-    const { core, executor, clusterId, epoch } = this.#answering
+    if (this.#serving === null) return ''
+    const { core, executor, clusterId, epoch } = this.#serving
     if (clusterId === null) return ''
     const frontier = [...core.executed.frontier]
     // Some commands of a partly executed instance have been applied, and reads may have seen them.
@@ -121,27 +121,34 @@ export class ClientRequests {
   }
 
   get ageMs(): number | null {
-    return this.#answering?.freshness.ageMs(this.#clock.now()) ?? null
+    return this.#serving?.freshness.ageMs(this.#clock.now()) ?? null
   }
 
   /** Why a request with this consistency is refused now, or null. The later stages do not check this again. */
   #whyNot(consistency: Consistency): string | null {
     if (consistency === 'log' || consistency === 'linearizable') return this.#replica.notReady
     const reason = this.#replica.notReadable
-    return reason === null && consistency === 'min' && this.#answering?.suspended === true ? 'the disk is full' : reason
+    return reason === null && consistency === 'min' && this.#serving?.suspended === true ? 'the disk is full' : reason
   }
 
   /** Throws an `EpaxosError` if the request is refused immediately; otherwise `respond` is called later. */
-  #giveOrHold(to: Answering, group: Uint8Array, mode: ReadMode, respond: Respond, min: string, nowMs: number): void {
+  #dispatchOrHold(
+    to: ServingParts,
+    group: Uint8Array,
+    mode: ReadMode,
+    respond: Respond,
+    min: string,
+    nowMs: number,
+  ): void {
     // A `min` read needs no quorum, and a replica without one would wait for the time in vain.
     const mayHold = mode !== 'min' || this.#replica.notReady === null
     if (!mayHold || !to.timeHold.mustHold(group, mode === 'log'))
-      return this.#give(to, group, mode, respond, min, nowMs)
-    to.timeHold.hold(group, respond, (copy) => this.#give(to, copy, mode, respond, min, nowMs))
+      return this.#dispatch(to, group, mode, respond, min, nowMs)
+    to.timeHold.hold(group, respond, (copy) => this.#dispatch(to, copy, mode, respond, min, nowMs))
   }
 
   /** @param nowMs when the request arrived: its timeout counts from then */
-  #give(to: Answering, group: Uint8Array, mode: ReadMode, respond: Respond, min: string, nowMs: number): void {
+  #dispatch(to: ServingParts, group: Uint8Array, mode: ReadMode, respond: Respond, min: string, nowMs: number): void {
     if (mode === 'min') {
       if (to.reads.submit(group, nowMs, upTo(to, min), respond)) return
       throw new EpaxosError(ErrorCode.badCommand, 'a min read is of commands that each read one key')
@@ -155,19 +162,25 @@ export class ClientRequests {
 }
 
 /** Dispatches a group of queries. Throws an `EpaxosError` if it is refused immediately. */
-function ask(to: Answering, group: Uint8Array, consistency: Consistency, respond: Respond, min: string): void {
+function dispatchQuery(
+  to: ServingParts,
+  group: Uint8Array,
+  consistency: Consistency,
+  respond: Respond,
+  min: string,
+): void {
   if (consistency === 'log') throw new EpaxosError(ErrorCode.badCommand, 'a query does not go through the log')
   if (to.suspended) throw new EpaxosError(ErrorCode.notReady, 'the disk is full')
   to.reads.query(group, consistency === 'min' ? upTo(to, min) : consistency, respond)
 }
 
 /** Decodes a read token. Instances that are missing here arrive without being requested, or the read times out. */
-function upTo({ clusterId, epoch, core }: Answering, token: string): Vector {
+function upTo({ clusterId, epoch, core }: ServingParts, token: string): Vector {
   return decodeToken(token, { clusterId: clusterId ?? '', epoch }, core.quorums.replicas)
 }
 
 /** Counts responses by outcome, and measures the latency of those that are done. */
-class AnswerCounts {
+class ResponseMetrics {
   readonly #durations = new DurationHistogram()
   #done = 0
   // Counters start at 0, so that a rate query sees their first increment.
@@ -180,19 +193,19 @@ class AnswerCounts {
 
   counted(respond: Respond): Respond {
     const sinceMs = realClock.now()
-    return (answer) => {
-      if (answer.outcome === 'done') {
+    return (response) => {
+      if (response.outcome === 'done') {
         this.#done++
         this.#durations.add(realClock.now() - sinceMs)
       } else {
-        const counts = answer.outcome === 'refused' ? this.#refused : this.#unknown
-        counts.set(answer.code, (counts.get(answer.code) ?? 0) + 1)
+        const counts = response.outcome === 'refused' ? this.#refused : this.#unknown
+        counts.set(response.code, (counts.get(response.code) ?? 0) + 1)
       }
-      respond(answer)
+      respond(response)
     }
   }
 
-  get numbers(): Pick<Metrics, 'done' | 'refused' | 'unknown' | 'answerMs'> {
+  get metrics(): Pick<Metrics, 'done' | 'refused' | 'unknown' | 'answerMs'> {
     const [refused, unknown] = [Object.fromEntries(this.#refused), Object.fromEntries(this.#unknown)]
     return { done: this.#done, refused, unknown, answerMs: this.#durations }
   }

@@ -17,10 +17,10 @@ const ROUND = 200
  * Members that are farther apart than this, in ms, complete fewer rounds, so their rounds are larger, up to a limit.
  */
 const FAR_MS = 25
-const MOST_COMMANDS = 2000
+const MAX_COMMANDS = 2000
 
 /** The maximum number of expiry times that one turn checks. */
-const MOST_LOOKS = 4000
+const MAX_CHECKS = 4000
 
 /**
  * After a round, the member pauses for this fraction of its duration, to leave CPU time for clients. A round that took
@@ -29,10 +29,10 @@ const MOST_LOOKS = 4000
 const REST = 0.8
 
 /** The interval between checks while the due keys belong to other members. */
-const LOOK_MS = 10
+const CHECK_MS = 10
 
 /** The expiries of a state machine without TTLs. */
-export const NO_DEADLINES: MachineExpiries = {
+export const NO_EXPIRIES: MachineExpiries = {
   nextMs: Number.POSITIVE_INFINITY,
   due: () => [],
   isExpireCommand: () => false,
@@ -40,7 +40,7 @@ export const NO_DEADLINES: MachineExpiries = {
 }
 
 export interface ExpiriesOptions extends Pick<PartOptions, 'notReady' | 'arm'> {
-  readonly deadlines: MachineExpiries
+  readonly expiries: MachineExpiries
   readonly time: Pick<AgreedTime, 'now' | 'passed'>
   readonly clock: Pick<Clock, 'now'>
   readonly core: Pick<Core, 'id'> & { readonly peers: Pick<Core['peers'], 'alive' | 'farthestMs'> }
@@ -59,7 +59,7 @@ export class Expiries implements TurnPart {
   readonly #options: ExpiriesOptions
   readonly #group = new GroupReader()
   /** The earliest time of the next check. */
-  #lookMs = 0
+  #nextCheckMs = 0
   /** Whether anything was due at the last check. */
   #isDue = false
   /** The rest of the current iteration; null between two iterations. */
@@ -75,33 +75,33 @@ export class Expiries implements TurnPart {
   }
 
   get dueMs(): number {
-    const { deadlines, time, clock } = this.#options
-    const { nextMs } = deadlines
+    const { expiries, time, clock } = this.#options
+    const { nextMs } = expiries
     const timeMs = nextMs === Number.POSITIVE_INFINITY ? null : time.now()
-    return timeMs === null ? Number.POSITIVE_INFINITY : Math.max(clock.now() + nextMs - timeMs, this.#lookMs, 1)
+    return timeMs === null ? Number.POSITIVE_INFINITY : Math.max(clock.now() + nextMs - timeMs, this.#nextCheckMs, 1)
   }
 
   turned(nowMs: number): void {
-    const { deadlines, time, notReady } = this.#options
-    if (this.#isRunning || deadlines.nextMs === Number.POSITIVE_INFINITY || nowMs < this.#lookMs) return
+    const { expiries, time, notReady } = this.#options
+    if (this.#isRunning || expiries.nextMs === Number.POSITIVE_INFINITY || nowMs < this.#nextCheckMs) return
     const passedMs = time.passed()
-    const isDue = deadlines.nextMs <= passedMs
+    const isDue = expiries.nextMs <= passedMs
     // Nothing was due until now, so the grace period of each member starts here.
     if (isDue && !this.#isDue) this.#endedMs.fill(nowMs)
     this.#isDue = isDue
     if (!isDue || notReady() !== null) return
-    this.#walk ??= deadlines
-      .due(passedMs, (hash, deadlineMs) => this.#isMine(hash, passedMs - deadlineMs))
+    this.#walk ??= expiries
+      .due(passedMs, (hash, expiresAt) => this.#isMine(hash, passedMs - expiresAt))
       [Symbol.iterator]()
     const commands = this.#next(this.#walk)
     if (commands.length > 0) this.#propose(commands, nowMs)
-    else if (this.#walk === null) this.#lookMs = nowMs + LOOK_MS
+    else if (this.#walk === null) this.#nextCheckMs = nowMs + CHECK_MS
   }
 
   #next(walk: Iterator<Uint8Array | null>): Uint8Array[] {
-    const most = Math.min(ROUND * Math.max(this.#options.core.peers.farthestMs / FAR_MS, 1), MOST_COMMANDS)
+    const max = Math.min(ROUND * Math.max(this.#options.core.peers.farthestMs / FAR_MS, 1), MAX_COMMANDS)
     const commands: Uint8Array[] = []
-    for (let looks = 0; looks < MOST_LOOKS && commands.length < most; looks++) {
+    for (let checks = 0; checks < MAX_CHECKS && commands.length < max; checks++) {
       const { done, value } = walk.next()
       if (done === true) {
         this.#walk = null
@@ -114,19 +114,19 @@ export class Expiries implements TurnPart {
 
   #propose(commands: readonly Uint8Array[], nowMs: number): void {
     const { proposals, clock, arm } = this.#options
-    const answered = () => {
+    const onResponse = () => {
       this.#isRunning = false
       const endedMs = clock.now()
-      this.#lookMs = endedMs + REST * Math.min(endedMs - nowMs, FAR_MS)
+      this.#nextCheckMs = endedMs + REST * Math.min(endedMs - nowMs, FAR_MS)
     }
     try {
-      proposals.submit(encodeGroup(commands), clock.now(), answered, undefined, 'due')
+      proposals.submit(encodeGroup(commands), clock.now(), onResponse, undefined, 'due')
       arm()
       this.#isRunning = true
     } catch (error) {
       // The proposal queue is full. The next iteration finds these keys again.
       if (!(error instanceof EpaxosError)) throw error
-      this.#lookMs = nowMs + LOOK_MS
+      this.#nextCheckMs = nowMs + CHECK_MS
     }
   }
 
@@ -147,7 +147,7 @@ export class Expiries implements TurnPart {
     if (!this.#isDue || commands.length === 0) return
     const group = this.#group
     group.reopen(commands, 0)
-    if (!group.next() || !this.#options.deadlines.isExpireCommand(commands, group.commandStart)) return
+    if (!group.next() || !this.#options.expiries.isExpireCommand(commands, group.commandStart)) return
     this.#endedMs[row] = this.#options.clock.now()
   }
 
@@ -156,10 +156,10 @@ export class Expiries implements TurnPart {
    * if the group is malformed.
    */
   before(group: Uint8Array): Uint8Array | null {
-    const { deadlines, time } = this.#options
-    if (deadlines.nextMs === Number.POSITIVE_INFINITY) return null
+    const { expiries, time } = this.#options
+    if (expiries.nextMs === Number.POSITIVE_INFINITY) return null
     const passedMs = time.passed()
-    if (deadlines.nextMs > passedMs) return null
+    if (expiries.nextMs > passedMs) return null
     const commands: Uint8Array[] = []
     const reader = this.#group
     try {
@@ -168,7 +168,7 @@ export class Expiries implements TurnPart {
       if (error instanceof EpaxosError) return null
       throw error
     }
-    while (reader.next()) commands.push(...deadlines.before(group, reader.commandStart, reader.commandEnd, passedMs))
+    while (reader.next()) commands.push(...expiries.before(group, reader.commandStart, reader.commandEnd, passedMs))
     return commands.length === 0 ? null : encodeGroup(commands)
   }
 }

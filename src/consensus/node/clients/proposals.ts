@@ -8,8 +8,8 @@ import type { Core } from '../../protocol/core.ts'
 import type { Batch } from '../../protocol/messages.ts'
 import type { GroupResponse, LateListener, Respond } from '../requests.ts'
 import type { PartOptions, TurnPart } from '../turn-part.ts'
-import { Admission, divide, Gathering, type GatheringOptions, keysHeldUp } from './gathering.ts'
-import type { UpdateLimits } from './update-limits.ts'
+import { Admission, BatchBuilder, type BatchBuilderOptions, blockedKeys, splitBatch } from './batching.ts'
+import type { WriteLimits } from './write-limits.ts'
 
 /** The maximum bytes queued for proposal. Further commands are refused. */
 export const MAX_WAITING_BYTES = 32 << 20
@@ -37,7 +37,7 @@ interface Executed {
   readonly results: Uint8Array
 }
 
-interface Gathered {
+interface QueuedBatch {
   /** The sequence number of the batch. A batch that is proposed again keeps it. */
   readonly order: number
   readonly batch: Batch
@@ -45,7 +45,7 @@ interface Gathered {
   /** True for the commands of clients, false for the internal commands of replicas. */
   readonly ofClients: boolean
   /** The batch waits for writes of other replicas, and batches with the same keys wait for it. */
-  readonly isHeldUp: boolean
+  readonly isBlocked: boolean
   /** The execution cost of the batch, as `Budget` counts it. */
   readonly work: number
   /**
@@ -58,7 +58,7 @@ interface Gathered {
 }
 
 /** A client group that has certainly not executed, with the clients that wait for it. */
-export interface VoidGroup {
+export interface UnexecutedGroup {
   readonly group: Uint8Array
   readonly deadlineMs: number
   readonly waiters: readonly Respond[]
@@ -66,11 +66,11 @@ export interface VoidGroup {
 
 export type Load = Pick<Metrics, 'running' | 'runningWork' | 'runningLimit' | 'flightMs' | 'waiting' | 'waitingBytes'>
 
-export interface ProposalsOptions extends GatheringOptions, Pick<PartOptions, 'clock' | 'arm' | 'requestTimeoutMs'> {
+export interface ProposalsOptions extends BatchBuilderOptions, Pick<PartOptions, 'clock' | 'arm' | 'requestTimeoutMs'> {
   readonly core: Pick<Core, 'id' | 'bootstrapped' | 'propose' | 'unexecutedWriters'>
   /** The maximum number of own unexecuted instances. */
   readonly window: number
-  readonly limits: UpdateLimits
+  readonly limits: WriteLimits
   /** A group that must execute before the group of a client, in the same batch; null for none. */
   readonly before?: (group: Uint8Array) => Uint8Array | null
 }
@@ -84,17 +84,17 @@ export class Proposals implements TurnPart {
   readonly #options: ProposalsOptions
   readonly #admission: Admission
   readonly #group = new GroupReader()
-  readonly #gathering: Gathering
+  readonly #builder: BatchBuilder
   /** The entries of the batch that is being filled, and its {@link QueuedBatch.sinceMs}. */
   #entries: Entry[] = []
   #sinceMs: number | null = null
   /** The closed batches in order: first those that were proposed before, then the others. */
-  #queue: Gathered[] = []
+  #queue: QueuedBatch[] = []
   #closed = 0
   #queuedBytes = 0
   #queuedWork = 0
   /** The batches in flight, by own slot. */
-  readonly #running = new Map<number, Gathered>()
+  readonly #running = new Map<number, QueuedBatch>()
   readonly #bySession = new Map<string, Entry>()
   /** The executed groups, and the index of the first one without a response. */
   readonly #executed: Executed[] = []
@@ -105,7 +105,7 @@ export class Proposals implements TurnPart {
   constructor(options: ProposalsOptions) {
     this.#options = options
     this.#admission = new Admission(options.requestTimeoutMs)
-    this.#gathering = new Gathering(options)
+    this.#builder = new BatchBuilder(options)
   }
 
   /**
@@ -124,19 +124,19 @@ export class Proposals implements TurnPart {
     origin: 'client' | 'due' | 'carried' = 'client',
   ): void {
     const isDue = origin === 'due'
-    if (this.#isTooMuch(group, nowMs) && !this.#isRepetition(group)) throw new EpaxosError(ErrorCode.busy, BUSY)
+    if (this.#isOverloaded(group, nowMs) && !this.#isRetry(group)) throw new EpaxosError(ErrorCode.busy, BUSY)
     // A round of expiries may be large, so it gets its own batch and does not delay clients.
-    if (isDue || (this.#gathering.length > 0 && this.#isFull(group, nowMs))) this.#close()
+    if (isDue || (this.#builder.length > 0 && this.#isFull(group, nowMs))) this.#close()
     const first = this.#options.before?.(group) ?? null
     if (first !== null) {
-      this.#gathering.add(this.#prepareSomewhere(first), first.length, true)
+      this.#builder.add(this.#prepareSomewhere(first), first.length, true)
       this.#entries.push({ waiters: [], key: null, deadlineMs: Number.POSITIVE_INFINITY })
     }
     const prepared = this.#prepareSomewhere(group, origin === 'carried')
     const key = keyOf(prepared)
     const running = key === null ? undefined : this.#bySession.get(key)
     if (running !== undefined) {
-      this.#gathering.drop()
+      this.#builder.drop()
       if (running.waiters.length === 0) running.deadlineMs = deadlineMs
       running.waiters.push(respond)
       return
@@ -144,10 +144,10 @@ export class Proposals implements TurnPart {
     try {
       this.#options.limits.check(prepared, group.length, isDue)
     } catch (error) {
-      this.#gathering.drop()
+      this.#builder.drop()
       throw error
     }
-    this.#gathering.add(prepared, group.length)
+    this.#builder.add(prepared, group.length)
     const entry: Entry = { waiters: [respond], key, deadlineMs }
     this.#entries.push(entry)
     if (key !== null) this.#bySession.set(key, entry)
@@ -174,7 +174,7 @@ export class Proposals implements TurnPart {
 
   /** Whether anything is waiting to be proposed. */
   get hasWork(): boolean {
-    return this.#gathering.length > 0 || this.#queue.length > 0
+    return this.#builder.length > 0 || this.#queue.length > 0
   }
 
   turn(nowMs: number): void {
@@ -183,10 +183,10 @@ export class Proposals implements TurnPart {
     this.#shed(nowMs)
     for (; this.#mayPropose; this.#shed(nowMs)) {
       if (this.#queue.length === 0) this.#close()
-      const gathered = this.#unqueue()
-      gathered.proposedMs = nowMs
-      this.#admission.proposed(gathered.work)
-      this.#running.set(core.propose(gathered.batch).slot, gathered)
+      const queued = this.#unqueue()
+      queued.proposedMs = nowMs
+      this.#admission.proposed(queued.work)
+      this.#running.set(core.propose(queued.batch).slot, queued)
     }
   }
 
@@ -200,21 +200,21 @@ export class Proposals implements TurnPart {
    * {@link run}; internal commands get theirs immediately.
    */
   executed(slot: number, results: Uint8Array, nowMs: number): void {
-    const gathered = this.#running.get(slot)
-    if (gathered === undefined) return
+    const queued = this.#running.get(slot)
+    if (queued === undefined) return
     this.#running.delete(slot)
-    this.#admission.executed(gathered.work, gathered.proposedMs as number, nowMs)
+    this.#admission.executed(queued.work, queued.proposedMs as number, nowMs)
     let at = 0
-    for (const entry of gathered.entries) {
+    for (const entry of queued.entries) {
       // A barrier has no group, and so no results.
       const end = at < results.length ? groupEnd(results, at) : at
       if (entry.key !== null) this.#bySession.delete(entry.key)
       const own = results.subarray(at, end)
-      if (gathered.ofClients) {
+      if (queued.ofClients) {
         entry.deadlineMs = Number.POSITIVE_INFINITY
         this.#executed.push({ entry, results: own })
         this.pending = true
-      } else this.#answer(entry, { outcome: 'done', results: own })
+      } else this.#respondAll(entry, { outcome: 'done', results: own })
       at = end
     }
   }
@@ -238,26 +238,26 @@ export class Proposals implements TurnPart {
 
   /** Called when an own instance became a no-op. Its batch did not execute, and is proposed again before newer ones. */
   rejected(slot: number): void {
-    const gathered = this.#running.get(slot)
-    if (gathered === undefined) return
+    const queued = this.#running.get(slot)
+    if (queued === undefined) return
     this.#running.delete(slot)
-    this.#admission.rejected(gathered.work)
-    const younger = this.#queue.findIndex(({ order }) => order > gathered.order)
-    this.#queue.splice(younger < 0 ? this.#queue.length : younger, 0, gathered)
-    this.#queuedBytes += gathered.batch.commands.length
-    this.#queuedWork += gathered.work
+    this.#admission.rejected(queued.work)
+    const younger = this.#queue.findIndex(({ order }) => order > queued.order)
+    this.#queue.splice(younger < 0 ? this.#queue.length : younger, 0, queued)
+    this.#queuedBytes += queued.batch.commands.length
+    this.#queuedWork += queued.work
   }
 
   /** Called when an own instance has executed only on other replicas, so that its results are unknown here. */
   executedElsewhere(slot: number): void {
-    const gathered = this.#running.get(slot)
-    if (gathered === undefined) return
+    const queued = this.#running.get(slot)
+    if (queued === undefined) return
     this.#running.delete(slot)
-    this.#admission.rejected(gathered.work)
-    for (const entry of gathered.entries) {
+    this.#admission.rejected(queued.work)
+    for (const entry of queued.entries) {
       if (entry.key !== null) this.#bySession.delete(entry.key)
       const message = 'it was done while this replica was behind: its result is not known here'
-      this.#answer(entry, { outcome: 'unknown', code: ErrorCode.timeout, message })
+      this.#respondAll(entry, { outcome: 'unknown', code: ErrorCode.timeout, message })
     }
   }
 
@@ -268,12 +268,12 @@ export class Proposals implements TurnPart {
    * @param here whether local execution closed the epoch, after which nothing else executes. Otherwise the groups in
    * flight may have executed elsewhere, and their outcome is reported as unknown.
    */
-  handOver(here: boolean): VoidGroup[] {
+  handOver(here: boolean): UnexecutedGroup[] {
     // No later turn will send these responses.
     this.run(UNLIMITED)
     if (!here) for (const slot of [...this.#running.keys()]) this.executedElsewhere(slot)
     this.#close()
-    const groups: VoidGroup[] = []
+    const groups: UnexecutedGroup[] = []
     const inOrder = [...this.#running.values(), ...this.#queue].sort((a, b) => a.order - b.order)
     for (const { batch, entries, ofClients } of inOrder) {
       let at = 0
@@ -298,12 +298,12 @@ export class Proposals implements TurnPart {
    */
   poll(nowMs: number): void {
     this.#shed(nowMs)
-    this.#answerEach((entry) => entry.deadlineMs <= nowMs, ErrorCode.timeout, 'not answered in time')
+    this.#reportUnknown((entry) => entry.deadlineMs <= nowMs, ErrorCode.timeout, 'not answered in time')
   }
 
   /** Reports all open requests as unknown, because this replica will not learn their outcome. */
   abandon(code: ErrorCode, message: string): void {
-    this.#answerEach(() => true, code, message)
+    this.#reportUnknown(() => true, code, message)
     this.#bySession.clear()
   }
 
@@ -312,12 +312,12 @@ export class Proposals implements TurnPart {
     const { work, limit, flightMs } = this.#admission.load
     return {
       ...{ running: this.#running.size, runningWork: work, runningLimit: limit, flightMs },
-      ...{ waiting: this.waiting, waitingBytes: this.#queuedBytes + this.#gathering.length },
+      ...{ waiting: this.waiting, waitingBytes: this.#queuedBytes + this.#builder.length },
     }
   }
 
   get dueMs(): number {
-    return this.#running.size + this.#gathering.length + this.#queue.length > 0 ? 0 : Number.POSITIVE_INFINITY
+    return this.#running.size + this.#builder.length + this.#queue.length > 0 ? 0 : Number.POSITIVE_INFINITY
   }
 
   /** The number of entries for which a client is still waiting. */
@@ -339,7 +339,7 @@ export class Proposals implements TurnPart {
     yield* this.#entries
   }
 
-  #answerEach(which: (entry: Entry) => boolean, code: ErrorCode, message: string): void {
+  #reportUnknown(which: (entry: Entry) => boolean, code: ErrorCode, message: string): void {
     const given: Entry[] = []
     for (const entry of this.#allEntries()) if (entry.waiters.length > 0 && which(entry)) given.push(entry)
     // A client may retry from within its callback, so the entries are collected first.
@@ -348,35 +348,35 @@ export class Proposals implements TurnPart {
         entry.late ??= []
         entry.late.push(listener)
       }
-      this.#answer(entry, { outcome: 'unknown', code, message, onLateResults })
+      this.#respondAll(entry, { outcome: 'unknown', code, message, onLateResults })
     }
   }
 
-  #answer(entry: Entry, answer: GroupResponse): void {
+  #respondAll(entry: Entry, respondAll: GroupResponse): void {
     const { waiters } = entry
     entry.waiters = []
-    for (const respond of waiters) respond(answer)
+    for (const respond of waiters) respond(respondAll)
   }
 
   /** Prepares the group in the current batch, or in a new one if its keys do not fit. */
   #prepareSomewhere(group: Uint8Array, isStamped = false): PreparedGroup {
     try {
-      return this.#gathering.prepare(group, isStamped)
+      return this.#builder.prepare(group, isStamped)
     } catch (error) {
-      const full = error instanceof EpaxosError && error.code === ErrorCode.tooLarge && this.#gathering.length > 0
+      const full = error instanceof EpaxosError && error.code === ErrorCode.tooLarge && this.#builder.length > 0
       if (!full) throw error
       this.#close()
-      return this.#gathering.prepare(group, isStamped)
+      return this.#builder.prepare(group, isStamped)
     }
   }
 
   /** Builds a batch for an internal command, and schedules a turn. */
-  #alone(footprint: number, commands: Uint8Array, respond: Respond, order: number): Gathered {
+  #alone(footprint: number, commands: Uint8Array, respond: Respond, order: number): QueuedBatch {
     const { clock, requestTimeoutMs, arm } = this.#options
     arm()
     const batch = { footprint: Uint32Array.of(footprint), commands }
     const entries = [{ waiters: [respond], key: null, deadlineMs: clock.now() + requestTimeoutMs }]
-    return { order, batch, entries, ofClients: false, isHeldUp: false, work: 0, sinceMs: null, proposedMs: null }
+    return { order, batch, entries, ofClients: false, isBlocked: false, work: 0, sinceMs: null, proposedMs: null }
   }
 
   /**
@@ -384,25 +384,25 @@ export class Proposals implements TurnPart {
    * other groups, and in turn everything that interferes with those.
    */
   #close(): void {
-    if (this.#gathering.length === 0) return
-    const [whole, entries, sinceMs] = [this.#gathering.take(), this.#entries, this.#sinceMs]
+    if (this.#builder.length === 0) return
+    const [fullBatch, entries, sinceMs] = [this.#builder.take(), this.#entries, this.#sinceMs]
     this.#entries = []
     this.#sinceMs = null
-    const held = keysHeldUp(whole, this.#options.core, (slot) => this.#running.get(slot)?.isHeldUp === true)
-    for (const { batch, groups, isHeldUp, work } of divide(whole, held)) {
+    const blocked = blockedKeys(fullBatch, this.#options.core, (slot) => this.#running.get(slot)?.isBlocked === true)
+    for (const { batch, groups, isBlocked, work } of splitBatch(fullBatch, blocked)) {
       const own = groups.map((i) => entries[i] as Entry)
       const order = this.#closed++
-      this.#queue.push({ order, batch, entries: own, ofClients: true, isHeldUp, work, sinceMs, proposedMs: null })
+      this.#queue.push({ order, batch, entries: own, ofClients: true, isBlocked, work, sinceMs, proposedMs: null })
       this.#queuedBytes += batch.commands.length
       this.#queuedWork += work
     }
   }
 
-  #unqueue(at = 0): Gathered {
-    const [gathered] = this.#queue.splice(at, 1) as [Gathered]
-    this.#queuedBytes -= gathered.batch.commands.length
-    this.#queuedWork -= gathered.work
-    return gathered
+  #unqueue(at = 0): QueuedBatch {
+    const [queued] = this.#queue.splice(at, 1) as [QueuedBatch]
+    this.#queuedBytes -= queued.batch.commands.length
+    this.#queuedWork -= queued.work
+    return queued
   }
 
   /**
@@ -410,40 +410,40 @@ export class Proposals implements TurnPart {
    * may have been applied, and protocol.md §4 requires that it is proposed again.
    */
   #shed(nowMs: number): void {
-    const { longestWaitMs } = this.#admission
-    if (this.#gathering.length > 0) this.#sinceMs ??= nowMs
-    for (const gathered of this.#queue) gathered.sinceMs ??= nowMs
-    if (this.#sinceMs !== null && nowMs - this.#sinceMs > longestWaitMs) this.#close()
+    const { queueTimeoutMs } = this.#admission
+    if (this.#builder.length > 0) this.#sinceMs ??= nowMs
+    for (const queued of this.#queue) queued.sinceMs ??= nowMs
+    if (this.#sinceMs !== null && nowMs - this.#sinceMs > queueTimeoutMs) this.#close()
     for (let at = 0; at < this.#queue.length; ) {
-      const { proposedMs, sinceMs } = this.#queue[at] as Gathered
-      if (proposedMs !== null || nowMs - (sinceMs ?? nowMs) <= longestWaitMs) at++
+      const { proposedMs, sinceMs } = this.#queue[at] as QueuedBatch
+      if (proposedMs !== null || nowMs - (sinceMs ?? nowMs) <= queueTimeoutMs) at++
       else this.#refuse(this.#unqueue(at))
     }
   }
 
-  #refuse({ entries }: Gathered): void {
+  #refuse({ entries }: QueuedBatch): void {
     for (const entry of entries) {
       if (entry.key !== null) this.#bySession.delete(entry.key)
-      this.#answer(entry, { outcome: 'refused', code: ErrorCode.busy, message: BUSY })
+      this.#respondAll(entry, { outcome: 'refused', code: ErrorCode.busy, message: BUSY })
     }
   }
 
-  #isTooMuch(group: Uint8Array, nowMs: number): boolean {
-    const bytes = this.#queuedBytes + this.#gathering.length
+  #isOverloaded(group: Uint8Array, nowMs: number): boolean {
+    const bytes = this.#queuedBytes + this.#builder.length
     const oldest = this.#queue.find(({ proposedMs, work }) => proposedMs === null && work > 0)
     const oldestMs = (oldest ?? { sinceMs: this.#sinceMs }).sinceMs ?? nowMs
     if (bytes > 0 && bytes + group.length > MAX_WAITING_BYTES) return true
-    return this.#admission.refuses(this.#queuedWork + this.#gathering.work, oldestMs, nowMs)
+    return this.#admission.refuses(this.#queuedWork + this.#builder.work, oldestMs, nowMs)
   }
 
   /** Whether the current batch must be closed before the group is added. */
   #isFull(group: Uint8Array, nowMs: number): boolean {
-    if (this.#gathering.isFull(group.length)) return true
-    return nowMs - (this.#sinceMs ?? nowMs) > this.#admission.longestWaitMs * BATCH_SPAN
+    if (this.#builder.isFull(group.length)) return true
+    return nowMs - (this.#sinceMs ?? nowMs) > this.#admission.queueTimeoutMs * BATCH_SPAN
   }
 
   /** Whether the group is a retry of one in flight. Joining that one costs nothing. */
-  #isRepetition(bytes: Uint8Array): boolean {
+  #isRetry(bytes: Uint8Array): boolean {
     if (bytes.length < GROUP_HEADER_BYTES) return false
     const group = this.#group
     group.reopen(bytes, 0)

@@ -30,7 +30,7 @@ export interface ReadGroup {
   readonly bytes: Uint8Array
   readonly sinceMs: number
   readonly respond: Respond
-  readonly line: Line
+  readonly queue: ReadQueue
   /** How much the group counts towards the limit of its queue. */
   readonly count: number
   /** The reads that the group waits for: one per command, or one for all queries. */
@@ -39,7 +39,7 @@ export interface ReadGroup {
   left: number
   open: boolean
   /** The group has waited for so long that it gets a partial response. */
-  inParts: boolean
+  partial: boolean
   /** The executed prefix before the probe was sent, if the reads must take effect in their order; otherwise null. */
   orderedSince: Vector | null
 }
@@ -86,33 +86,33 @@ export class StateRead implements OwnedRead {
 }
 
 /** The waiting groups of one kind, in arrival order. */
-export class Line {
+export class ReadQueue {
   readonly groups = new Set<ReadGroup>()
   readonly #name: string
-  readonly #most: number
+  readonly #max: number
   #count = 0
   #bytes = 0
 
-  constructor(name: string, most: number) {
+  constructor(name: string, max: number) {
     this.#name = name
-    this.#most = most
+    this.#max = max
   }
 
   /** Adds a group that counts as `count` reads, and copies its bytes. Throws an `EpaxosError` with code `busy`. */
   add(bytes: Uint8Array, sinceMs: number, respond: Respond, count = 1): ReadGroup {
-    if (this.#count + count > this.#most || this.#bytes + bytes.length > MAX_OPEN_BYTES) {
+    if (this.#count + count > this.#max || this.#bytes + bytes.length > MAX_OPEN_BYTES) {
       throw new EpaxosError(ErrorCode.busy, `too many ${this.#name} are waiting`)
     }
     const group = {
       bytes: bytes.slice(),
       sinceMs,
       respond,
-      line: this,
+      queue: this,
       count,
       reads: [],
       left: count,
       open: true,
-      inParts: false,
+      partial: false,
       orderedSince: null,
     }
     this.groups.add(group)
@@ -135,12 +135,12 @@ export class AppliedReads {
   work = 0
   readonly #machine: StateMachine
   readonly #reader = new GroupReader()
-  readonly #ahead: Prefetcher
+  readonly #prefetcher: Prefetcher
   readonly #results = new ResultWriter()
 
   constructor(machine: StateMachine) {
     this.#machine = machine
-    this.#ahead = new Prefetcher(machine)
+    this.#prefetcher = new Prefetcher(machine)
   }
 
   /**
@@ -150,11 +150,11 @@ export class AppliedReads {
   apply(bytes: Uint8Array, reads: readonly StateRead[] | null, count = Number.POSITIVE_INFINITY): Uint8Array {
     const [reader, results] = [this.#reader, this.#results]
     reader.reopen(bytes, 0)
-    this.#ahead.begin(bytes)
+    this.#prefetcher.begin(bytes)
     results.beginGroup()
     this.work = 0
     while (reader.next()) {
-      this.#ahead.step()
+      this.#prefetcher.step()
       const { commandStart, commandEnd } = reader
       const isDone = reads === null || (reads[reader.index] as StateRead).done
       if (isDone && reader.index < count && this.work < MAX_GROUP_WORK) {

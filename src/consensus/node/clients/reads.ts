@@ -9,8 +9,8 @@ import type { Core } from '../../protocol/core.ts'
 import type { ExecutedSet } from '../../protocol/executed.ts'
 import type { Respond } from '../requests.ts'
 import type { PartOptions, TurnPart } from '../turn-part.ts'
-import type { VoidGroup } from './proposals.ts'
-import { AppliedReads, isOneGroup, Line, MAX_OPEN_READS, type ReadGroup, StateRead } from './read-groups.ts'
+import type { UnexecutedGroup } from './proposals.ts'
+import { AppliedReads, isOneGroup, MAX_OPEN_READS, type ReadGroup, ReadQueue, StateRead } from './read-groups.ts'
 
 /** The maximum number of waiting groups of queries. */
 const MAX_OPEN_QUERIES = 1 << 12
@@ -19,10 +19,10 @@ const MAX_OPEN_QUERIES = 1 << 12
  * A group that has waited this long gets a partial response: finished reads have results, and the others the status
  * `crowded`. So one key with a write in flight does not delay the other keys.
  */
-export const PARTS_AFTER_MS = 100
+export const PARTIAL_AFTER_MS = 100
 
 /** The size of the cache of keys through which reads of the same key in one turn are coalesced. */
-const LATELY = 1 << 10
+const RECENT_KEYS = 1 << 10
 
 /** The time per turn for queries, including their preparation. */
 const QUERIES_MS = 5
@@ -35,7 +35,7 @@ interface ReadsOptions extends Pick<PartOptions, 'machine' | 'time' | 'clock' | 
 }
 
 /** A group of reads that the next epoch takes over. */
-export interface CarriedReads extends VoidGroup {
+export interface CarriedReads extends UnexecutedGroup {
   readonly isOrdered: boolean
 }
 
@@ -50,8 +50,8 @@ export interface CarriedReads extends VoidGroup {
  *   show two non-interfering writes in opposite orders.
  */
 export class Reads implements TurnPart {
-  /** Groups of key reads by outcome. `inParts` counts the partial responses that a slow key caused. */
-  readonly counts = { answered: 0, inParts: 0, timedOut: 0, abandoned: 0, refused: 0 }
+  /** Groups of key reads by outcome. `partial` counts the partial responses that a slow key caused. */
+  readonly counts = { complete: 0, partial: 0, timedOut: 0, abandoned: 0, refused: 0 }
   readonly #options: ReadsOptions
   readonly #reader = new GroupReader()
   readonly #footprint = new FootprintBuilder()
@@ -60,22 +60,22 @@ export class Reads implements TurnPart {
   #lanes = new Uint32Array(64)
   #turn = 0
   /** The reads without a probe so far: the key reads of this turn, and its queries. */
-  #gathered: StateRead[] = []
+  #unprobed: StateRead[] = []
   #all: StateRead | null = null
   /** The latest read of each key, from any turn, indexed by part of its hash. */
-  readonly #lately: (StateRead | undefined)[] = new Array(LATELY).fill(undefined)
+  readonly #recent: (StateRead | undefined)[] = new Array(RECENT_KEYS).fill(undefined)
   #upTo: { readonly read: StateRead; readonly vector: Vector }[] = []
-  readonly #keys = new Line('reads', MAX_OPEN_READS)
+  readonly #keys = new ReadQueue('reads', MAX_OPEN_READS)
   /** The groups that are ready, and the index of the first one without a response. */
   readonly #ready: ReadGroup[] = []
   #next = 0
-  readonly #queries = new Line('queries', MAX_OPEN_QUERIES)
+  readonly #queries = new ReadQueue('queries', MAX_OPEN_QUERIES)
   readonly #readyQueries: ReadGroup[] = []
   /** The group of queries that is partly executed; null if there is none. */
   #present: ReadGroup | null = null
-  readonly #answering = new GroupReader()
-  readonly #answers = new ResultWriter()
-  readonly #answerer: Pick<StateMachine, 'apply'> = {
+  readonly #queryReader = new GroupReader()
+  readonly #queryResults = new ResultWriter()
+  readonly #queryMachine: Pick<StateMachine, 'apply'> = {
     apply: (bytes, start, end, result) => this.#machineQueries.evaluate(bytes, start, end, result),
   }
   /** Whether a group is waiting, so that turns must call this part. */
@@ -160,14 +160,14 @@ export class Reads implements TurnPart {
 
   /** Reads of the same key in one turn share a `StateRead`, unless a cache collision separates them. */
   #keyRead(lo: number, hi: number, group: ReadGroup): StateRead {
-    const known = this.#lately[lo % LATELY]
+    const known = this.#recent[lo % RECENT_KEYS]
     if (known !== undefined && known.turn === this.#turn && known.lo === lo && known.hi === hi) {
       known.add(group)
       return known
     }
     const read = new StateRead(lo, hi, false, this.#turn, group, this.#ready)
-    this.#lately[lo % LATELY] = read
-    this.#gathered.push(read)
+    this.#recent[lo % RECENT_KEYS] = read
+    this.#unprobed.push(read)
     return read
   }
 
@@ -178,7 +178,7 @@ export class Reads implements TurnPart {
   }
 
   /** Whether the group starts with a query. If so, it must contain only queries. */
-  asks(group: Uint8Array): boolean {
+  isQuery(group: Uint8Array): boolean {
     const { queries } = this.#options.machine
     return queries?.has(group, GROUP_HEADER_BYTES + (group[5] as number) + 4) === true
   }
@@ -225,15 +225,15 @@ export class Reads implements TurnPart {
   /** Sends one probe for all reads that arrived since the last turn. Later reads need a new probe. */
   turn(): void {
     const { core } = this.#options
-    const [gathered, all, upTo] = [this.#gathered, this.#all, this.#upTo]
-    this.#forgetGathered()
-    if (gathered.length > 0) core.read(gathered)
+    const [unprobed, all, upTo] = [this.#unprobed, this.#all, this.#upTo]
+    this.#clearUnprobed()
+    if (unprobed.length > 0) core.read(unprobed)
     if (all !== null) core.read([all])
     for (const { read, vector } of upTo) core.readUpTo(read, vector)
   }
 
-  #forgetGathered(): void {
-    if (this.#gathered.length > 0) this.#gathered = []
+  #clearUnprobed(): void {
+    if (this.#unprobed.length > 0) this.#unprobed = []
     if (this.#upTo.length > 0) this.#upTo = []
     this.#all = null
     this.#turn++
@@ -244,8 +244,8 @@ export class Reads implements TurnPart {
     while (this.pending && !budget.spent) {
       const group = this.#ready[this.#next++] as ReadGroup
       if (!group.open) continue
-      if (group.left === 0) this.counts.answered++
-      else this.counts.inParts++
+      if (group.left === 0) this.counts.complete++
+      else this.counts.partial++
       const { bytes, reads, respond } = group
       this.#close(group)
       const results = this.#applied.apply(bytes, reads, this.#countInOrder(group))
@@ -256,7 +256,7 @@ export class Reads implements TurnPart {
     if (this.pending && 2 * this.#next < this.#ready.length) return
     this.#ready.splice(0, this.#next)
     this.#next = 0
-    this.#look()
+    this.#updateHasWork()
   }
 
   /**
@@ -272,17 +272,17 @@ export class Reads implements TurnPart {
     if (this.#readyQueries.length === 0) return
     const { clock, arm } = this.#options
     const endMs = clock.now() + QUERIES_MS
-    while (this.#readyQueries.length > 0 && this.#goOn(this.#readyQueries[0] as ReadGroup, endMs)) {
+    while (this.#readyQueries.length > 0 && this.#continueQueries(this.#readyQueries[0] as ReadGroup, endMs)) {
       this.#readyQueries.shift()
     }
     arm()
   }
 
   /** Continues to execute a group of queries, and returns whether it has responded. */
-  #goOn(group: ReadGroup, endMs: number): boolean {
+  #continueQueries(group: ReadGroup, endMs: number): boolean {
     const { bytes, respond } = group
     const { clock } = this.#options
-    const [reader, results] = [this.#answering, this.#answers]
+    const [reader, results] = [this.#queryReader, this.#queryResults]
     if (this.#present !== group) {
       this.#present = group
       reader.reopen(bytes, 0)
@@ -296,7 +296,7 @@ export class Reads implements TurnPart {
       try {
         const steps = this.#machineQueries.prepare(bytes, commandStart, commandEnd)
         if (steps !== null) for (const _ of steps) if (clock.now() >= endMs) return false
-        results.read(this.#answerer, bytes, commandStart, commandEnd)
+        results.read(this.#queryMachine, bytes, commandStart, commandEnd)
       } catch (error) {
         results.fail(error)
       }
@@ -313,14 +313,14 @@ export class Reads implements TurnPart {
     const { requestTimeoutMs } = this.#options
     for (const group of this.#keys.groups) {
       const waitedMs = nowMs - group.sinceMs
-      if (waitedMs < PARTS_AFTER_MS) break
+      if (waitedMs < PARTIAL_AFTER_MS) break
       // A ready group also times out if the epoch is closed, because it must read the state of the next epoch.
       if (waitedMs >= requestTimeoutMs) {
         this.counts.timedOut++
         this.#close(group)
         group.respond({ outcome: 'unknown', code: ErrorCode.timeout, message: 'not answered in time' })
-      } else if (group.left > 0 && group.left < group.reads.length && !group.inParts) {
-        group.inParts = true
+      } else if (group.left > 0 && group.left < group.reads.length && !group.partial) {
+        group.partial = true
         this.#ready.push(group)
       }
     }
@@ -338,7 +338,7 @@ export class Reads implements TurnPart {
    */
   handOver(): CarriedReads[] {
     const { requestTimeoutMs } = this.#options
-    this.#forget()
+    this.#reset()
     return [...this.#keys.groups].map((group) => {
       this.#close(group)
       const deadlineMs = group.sinceMs + requestTimeoutMs
@@ -348,7 +348,7 @@ export class Reads implements TurnPart {
 
   /** Reports key reads as unknown, and refuses queries, so that clients can retry on another replica. */
   abandon(code: ErrorCode, message: string): void {
-    this.#forget()
+    this.#reset()
     // A client may retry from within its callback. That request waits for the next turn.
     const [keys, queries] = [[...this.#keys.groups], [...this.#queries.groups]]
     for (const group of keys) {
@@ -359,8 +359,8 @@ export class Reads implements TurnPart {
     for (const group of queries) this.#refuse(group, ErrorCode.notReady, message)
   }
 
-  #forget(): void {
-    this.#forgetGathered()
+  #reset(): void {
+    this.#clearUnprobed()
     this.#ready.length = this.#readyQueries.length = this.#next = 0
     this.#present = null
   }
@@ -371,11 +371,11 @@ export class Reads implements TurnPart {
   }
 
   #close(group: ReadGroup): void {
-    group.line.close(group)
-    this.#look()
+    group.queue.close(group)
+    this.#updateHasWork()
   }
 
-  #look(): void {
+  #updateHasWork(): void {
     this.hasWork = this.pending || this.#keys.groups.size + this.#queries.groups.size > 0
   }
 }

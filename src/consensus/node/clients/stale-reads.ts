@@ -7,7 +7,7 @@ import { ResultBuffer } from '../../execution/result-buffer.ts'
 import { NO_HALT } from '../../execution/results.ts'
 import { type GroupResponse, type Respond, refusalBy } from '../requests.ts'
 import type { PartOptions, TurnPart } from '../turn-part.ts'
-import { AppliedReads, isOneGroup, Line, MAX_OPEN_READS } from './read-groups.ts'
+import { AppliedReads, isOneGroup, MAX_OPEN_READS, ReadQueue } from './read-groups.ts'
 
 interface StaleReadsOptions extends PartOptions {
   /** A separate budget per turn for stale reads, so that they neither starve other work nor are starved by it. */
@@ -24,7 +24,7 @@ export class StaleReads implements TurnPart {
   readonly #keys = new FootprintBuilder()
   readonly #applied: AppliedReads
   /** The groups that did not fit in the budget of their turn. */
-  readonly #waiting = new Line('reads', MAX_OPEN_READS)
+  readonly #waiting = new ReadQueue('reads', MAX_OPEN_READS)
   /** Whether a read has arrived since the last {@link run}. */
   hasWork = false
 
@@ -40,7 +40,7 @@ export class StaleReads implements TurnPart {
   submit(bytes: Uint8Array, respond: Respond): void {
     const { budget, arm } = this.#options
     this.hasWork = true
-    if (this.#waiting.groups.size === 0 && !budget.spent) return this.#answer(bytes, respond)
+    if (this.#waiting.groups.size === 0 && !budget.spent) return this.#serve(bytes, respond)
     try {
       this.#waiting.add(bytes, 0, respond)
       arm()
@@ -56,20 +56,20 @@ export class StaleReads implements TurnPart {
     for (const group of this.#waiting.groups) {
       if (budget.spent) break
       this.#waiting.close(group)
-      this.#answer(group.bytes, group.respond)
+      this.#serve(group.bytes, group.respond)
     }
     this.hasWork = this.#waiting.groups.size > 0
     if (this.hasWork) arm()
   }
 
-  #answer(bytes: Uint8Array, respond: Respond): void {
-    let answer: GroupResponse
+  #serve(bytes: Uint8Array, respond: Respond): void {
+    let serve: GroupResponse
     try {
-      answer = { outcome: 'done', results: this.#results(bytes) }
+      serve = { outcome: 'done', results: this.#results(bytes) }
     } catch (error) {
-      answer = refusalBy(error)
+      serve = refusalBy(error)
     }
-    respond(answer)
+    respond(serve)
     this.#options.budget.spend(bytes.length + this.#applied.work)
   }
 

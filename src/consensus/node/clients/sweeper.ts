@@ -12,26 +12,26 @@ import {
 } from '../../execution/sweep.ts'
 import type { PartOptions, TurnPart } from '../turn-part.ts'
 import type { Proposals } from './proposals.ts'
-import type { UpdateLimits } from './update-limits.ts'
+import type { WriteLimits } from './write-limits.ts'
 
 export interface SweeperOptions extends Pick<PartOptions, 'notReady'> {
   readonly sessions: SessionTable
   readonly core: Pick<PartOptions['core'], 'id'>
   readonly identity: { readonly members: Pick<PartOptions['identity']['members'], 'epoch' | 'isReadOnly'> }
   /** The minimum time for which a session is retained after its last use. */
-  readonly lifetimeMs: number
+  readonly ttlMs: number
   readonly proposals: Pick<Proposals, 'submitAlone'>
   /** The sweeper sets these flags for the kinds of sessions that are over capacity. */
-  readonly limits: Pick<UpdateLimits, 'areFull' | 'areCrowded'>
+  readonly limits: Pick<WriteLimits, 'areFull' | 'areCrowded'>
 }
 
 /** The interval between sweeps that only end a generation. Each sweep is a barrier for all commands. */
 const GENERATION_MS = 5000
 
 /** Whether the sessions of one kind need a sweep. */
-class Need {
+class SweepTrigger {
   /** The minimum usage since the last sweep. */
-  #least: SessionUsage = { bytes: 0, numbers: 0, sessions: 0 }
+  #min: SessionUsage = { bytes: 0, numbers: 0, sessions: 0 }
   /** Whether the sessions were full after the last sweep, and after the last two: then sweeps free no capacity. */
   #stayedFull = false
   #inVain = false
@@ -40,17 +40,17 @@ class Need {
   swept(kept: SessionUsage, wasFull: boolean): void {
     this.#inVain = wasFull && this.#stayedFull
     this.#stayedFull = wasFull
-    this.#least = kept
+    this.#min = kept
   }
 
   /** @param isLate at least {@link GENERATION_MS} have passed since the last sweep */
   isDue(kept: SessionLimits, limits: SessionLimits, isLate: boolean): boolean {
-    this.#least = {
-      bytes: Math.min(this.#least.bytes, kept.bytes),
-      numbers: Math.min(this.#least.numbers, kept.numbers),
-      sessions: Math.min(this.#least.sessions, kept.sessions),
+    this.#min = {
+      bytes: Math.min(this.#min.bytes, kept.bytes),
+      numbers: Math.min(this.#min.numbers, kept.numbers),
+      sessions: Math.min(this.#min.sessions, kept.sessions),
     }
-    if (isLate) return isGenerationDue(kept, limits, this.#least) || isFull(kept, limits)
+    if (isLate) return isGenerationDue(kept, limits, this.#min) || isFull(kept, limits)
     return !this.#inVain && isFull(kept, limits)
   }
 }
@@ -64,7 +64,7 @@ export class Sweeper implements TurnPart {
   readonly #options: SweeperOptions
   #sweeping = false
   #claiming = false
-  readonly #needs = { opened: new Need(), chosen: new Need() }
+  readonly #triggers = { opened: new SweepTrigger(), chosen: new SweepTrigger() }
   #generation = 0
   #sweptMs = Number.NEGATIVE_INFINITY
   #ticks = -1
@@ -75,7 +75,7 @@ export class Sweeper implements TurnPart {
   }
 
   poll(nowMs: number): void {
-    this.#tellFull()
+    this.#updateLimits()
     const { notReady, identity } = this.#options
     // If a session were evicted, a retry of its request would be applied a second time.
     if (notReady() !== null || identity.members.isReadOnly) return
@@ -83,7 +83,7 @@ export class Sweeper implements TurnPart {
     this.#claimIfOver(nowMs)
   }
 
-  #tellFull(): void {
+  #updateLimits(): void {
     const { sessions, limits } = this.#options
     for (const kind of SESSION_KINDS) {
       const kept = sessions.keptBy(kind)
@@ -98,32 +98,32 @@ export class Sweeper implements TurnPart {
     if (generation !== this.#generation) {
       for (const kind of SESSION_KINDS) {
         const kept = sessions.keptBy(kind)
-        this.#needs[kind].swept(kept, this.#sweptMs > 0 && isFull(kept, limits))
+        this.#triggers[kind].swept(kept, this.#sweptMs > 0 && isFull(kept, limits))
       }
       this.#generation = generation
       this.#sweptMs = nowMs
     }
     const isLate = nowMs - this.#sweptMs >= GENERATION_MS
-    const due = SESSION_KINDS.filter((kind) => this.#needs[kind].isDue(sessions.keptBy(kind), limits, isLate))
+    const due = SESSION_KINDS.filter((kind) => this.#triggers[kind].isDue(sessions.keptBy(kind), limits, isLate))
     if (this.#sweeping || due.length === 0) return
     this.#sweeping = true
     proposals.submitAlone(encodeSweep(generation), () => {
       this.#sweeping = false
       // The freed capacity is available immediately.
-      this.#tellFull()
+      this.#updateLimits()
     })
   }
 
   /** A tick is measured from when its start executed here, or from the start of this process. */
   #claimIfOver(nowMs: number): void {
-    const { sessions, core, identity, lifetimeMs, proposals } = this.#options
+    const { sessions, core, identity, ttlMs, proposals } = this.#options
     const { epoch } = identity.members
     const { ticks } = sessions
     if (ticks !== this.#ticks) {
       this.#ticks = ticks
       this.#tickMs = nowMs
     }
-    if (this.#claiming || nowMs - this.#tickMs < lifetimeMs / TTL_TICKS) return
+    if (this.#claiming || nowMs - this.#tickMs < ttlMs / TTL_TICKS) return
     // Without sessions, the clock need not advance.
     if (sessions.size === 0 || sessions.hasClaimed(core.id, epoch)) return
     this.#claiming = true

@@ -20,13 +20,13 @@ const LOG_BYTES = 32 << 20
 const MAX_WATCHES = 10_000
 
 /** After this time a request gets a response even without changes, so that the client knows that the watch is alive. */
-const ANSWER_MS = 5000
+const PROGRESS_MS = 5000
 
 /** A response ends after the instance or key that makes it longer than this. */
-const ANSWER_BYTES = 256 << 10
+const RESPONSE_BYTES = 256 << 10
 
 /** The log bytes scanned at a time for one client. This takes a few ms if no key has its prefix. */
-const LOOK_BYTES = 2 << 20
+const SCAN_BYTES = 2 << 20
 
 /** The cost of scanning an instance, in addition to its changes. */
 const BLOCK_WORK = 256
@@ -43,19 +43,19 @@ const KEEP_MS = 600_000
 /**
  * During that time, the `WATCHED` notice is broadcast at this interval, so that peers know that a client is watching.
  */
-const TELL_MS = 10_000
+const BROADCAST_MS = 10_000
 export const WATCHED: Uint8Array = Uint8Array.of(0x57)
 
 /** A starting replica retains changes for this long in case a client is watching: a few notices may be lost. */
-const START_MS = 3 * TELL_MS
+const START_MS = 3 * BROADCAST_MS
 
-interface Waiting {
+interface WatchRequest {
   readonly prefix: Uint8Array
   readonly token: string
   readonly respond: Respond
   readonly sinceMs: number
   /** The cursor advances while there are no matching changes. It is null until the token was looked up in the log. */
-  place: WatchPosition | null
+  cursor: WatchPosition | null
 }
 
 export interface WatchesOptions extends Pick<PartOptions, 'machine' | 'clock' | 'arm'> {
@@ -65,7 +65,7 @@ export interface WatchesOptions extends Pick<PartOptions, 'machine' | 'clock' | 
   readonly epoch: number
   readonly clusterId: () => string
   /** Notifies the other members that a client is watching. They call {@link Watches.keep}. */
-  readonly tell: () => void
+  readonly broadcast: () => void
   /** The size limit of the change log; {@link LOG_BYTES} by default. */
   readonly logBytes?: number
 }
@@ -84,16 +84,16 @@ export class Watches implements TurnPart {
   #log: ChangeLog | null = null
   /** The random name that identifies the current log in tokens. */
   #name = ''
-  readonly #waiting = new Set<Waiting>()
+  readonly #waiting = new Set<WatchRequest>()
   /** The instances that have executed here, cached for one log position. */
   #now: { readonly position: number; readonly executed: Executed } | null = null
   /** The log position up to which all waiting requests have been checked. */
-  #lookedAt = -1
+  #checkedAt = -1
   dueMs = Number.POSITIVE_INFINITY
   /** Changes are retained until this time, even without local watch requests. */
   #keptMs = Number.NEGATIVE_INFINITY
   #lastAskedMs = Number.NEGATIVE_INFINITY
-  #toldMs = Number.NEGATIVE_INFINITY
+  #broadcastMs = Number.NEGATIVE_INFINITY
   /** The log should start after the instance that is executing. */
   #isWanted = false
   /** The previous change listener of the state machine. */
@@ -122,7 +122,7 @@ export class Watches implements TurnPart {
     this.keep()
     const nowMs = clock.now()
     this.#lastAskedMs = nowMs
-    this.#waiting.add({ prefix, token, respond, sinceMs: nowMs, place: null })
+    this.#waiting.add({ prefix, token, respond, sinceMs: nowMs, cursor: null })
     this.dueMs = nowMs
     arm()
   }
@@ -169,26 +169,26 @@ export class Watches implements TurnPart {
     if (this.#keptMs === Number.POSITIVE_INFINITY) this.#keptMs = nowMs + START_MS
     if (this.#waiting.size === 0 && nowMs > this.#keptMs) return this.#end()
     // Broadcast even while the client is disconnected: a replica that has restarted meanwhile does not know of it.
-    if (nowMs - this.#toldMs > TELL_MS && nowMs - this.#lastAskedMs < KEEP_MS) {
-      this.#toldMs = nowMs
-      this.#options.tell()
+    if (nowMs - this.#broadcastMs > BROADCAST_MS && nowMs - this.#lastAskedMs < KEEP_MS) {
+      this.#broadcastMs = nowMs
+      this.#options.broadcast()
     }
-    if (log.end === this.#lookedAt && nowMs < this.dueMs) return
+    if (log.end === this.#checkedAt && nowMs < this.dueMs) return
     const { clock } = this.#options
     const endMs = clock.now() + SLICE_MS
-    const isNews = log.end !== this.#lookedAt
-    this.#lookedAt = log.end
+    const isNews = log.end !== this.#checkedAt
+    this.#checkedAt = log.end
     this.dueMs = Number.POSITIVE_INFINITY
     for (const waiting of [...this.#waiting]) {
-      const { place, sinceMs } = waiting
-      const isIdle = !isNews && place !== null && place.after === null
-      if (isIdle && nowMs - sinceMs < ANSWER_MS) continue
+      const { cursor, sinceMs } = waiting
+      const isIdle = !isNews && cursor !== null && cursor.after === null
+      if (isIdle && nowMs - sinceMs < PROGRESS_MS) continue
       // Move the request to the end, so that the others come first in the next turn.
       this.#waiting.delete(waiting)
-      if (!this.#look(waiting, log, nowMs, endMs)) this.#waiting.add(waiting)
-      if (clock.now() >= endMs) return this.#comeBack()
+      if (!this.#check(waiting, log, nowMs, endMs)) this.#waiting.add(waiting)
+      if (clock.now() >= endMs) return this.#reschedule()
     }
-    for (const { sinceMs } of this.#waiting) this.dueMs = Math.min(this.dueMs, sinceMs + ANSWER_MS)
+    for (const { sinceMs } of this.#waiting) this.dueMs = Math.min(this.dueMs, sinceMs + PROGRESS_MS)
   }
 
   abandon(code: ErrorCode, message: string): void {
@@ -213,7 +213,7 @@ export class Watches implements TurnPart {
       .toString(16)
       .padStart(8, '0')
     this.#now = null
-    this.#lookedAt = -1
+    this.#checkedAt = -1
     this.#log = new ChangeLog(core.executed, this.#options.logBytes ?? LOG_BYTES)
   }
 
@@ -224,7 +224,7 @@ export class Watches implements TurnPart {
   }
 
   /** Returns the log cursor for a token. Throws an `EpaxosError` for an invalid token. */
-  #placeOf(token: string, log: ChangeLog): WatchPosition {
+  #cursorOf(token: string, log: ChangeLog): WatchPosition {
     const now = this.#executedAt(log)
     const end = { seen: now, log: this.#name, position: log.end, after: null }
     if (token === FROM_NOW) return end
@@ -233,7 +233,7 @@ export class Watches implements TurnPart {
     const given = decodeWatchToken(token, { epoch, clusterId: clusterId() }, now.prefix.length)
     if (given === null) return this.#allKeys(now, log)
     if (this.#isIn(given, log)) return given
-    if (contains(given.seen, log.gone.runs)) return { ...given, log: this.#name, position: log.first }
+    if (contains(given.seen, log.evicted.runs)) return { ...given, log: this.#name, position: log.first }
     return this.#allKeys(given.seen, log)
   }
 
@@ -257,42 +257,42 @@ export class Watches implements TurnPart {
   }
 
   /** Checks a waiting request, and returns whether it has responded. */
-  #look(waiting: Waiting, log: ChangeLog, nowMs: number, endMs: number): boolean {
+  #check(waiting: WatchRequest, log: ChangeLog, nowMs: number, endMs: number): boolean {
     const { prefix, token, sinceMs, respond } = waiting
     const refuse = ({ code, message }: EpaxosError) => {
       respond({ outcome: 'refused', code, message })
       return true
     }
     try {
-      waiting.place ??= this.#placeOf(token, log)
+      waiting.cursor ??= this.#cursorOf(token, log)
     } catch (error) {
       if (!(error instanceof EpaxosError)) throw error
       return refuse(error)
     }
-    if (!this.#isIn(waiting.place, log)) waiting.place = this.#allKeys(waiting.place.seen, log)
+    if (!this.#isIn(waiting.cursor, log)) waiting.cursor = this.#allKeys(waiting.cursor.seen, log)
     // Output that is already buffered is sent first.
-    if (this.#out.length === 0) waiting.place = this.#readOn(prefix, waiting.place, log)
+    if (this.#out.length === 0) waiting.cursor = this.#readOn(prefix, waiting.cursor, log)
     try {
-      if (waiting.place.after !== null) waiting.place = this.#readKeys(prefix, waiting.place, log, endMs)
+      if (waiting.cursor.after !== null) waiting.cursor = this.#readKeys(prefix, waiting.cursor, log, endMs)
     } catch (cause) {
       if (cause instanceof ProtocolError) throw cause
       this.#out.take()
       return refuse(refusalOf(cause))
     }
     // A watch from now responds immediately, so that the client has a token from which it misses nothing.
-    if (this.#out.length === 0 && nowMs - sinceMs < ANSWER_MS && token !== FROM_NOW) return false
-    this.#answer(waiting.place, respond)
+    if (this.#out.length === 0 && nowMs - sinceMs < PROGRESS_MS && token !== FROM_NOW) return false
+    this.#respond(waiting.cursor, respond)
     return true
   }
 
   /** Reads the log from a cursor, and returns the new cursor. */
-  #readOn(prefix: Uint8Array, place: WatchPosition, log: ChangeLog): WatchPosition {
-    if (place.position === log.end) return place
-    const { seen } = place
+  #readOn(prefix: Uint8Array, cursor: WatchPosition, log: ChangeLog): WatchPosition {
+    if (cursor.position === log.end) return cursor
+    const { seen } = cursor
     const read: SlotRange[] = []
-    let { position } = place
-    let left = LOOK_BYTES
-    for (; position < log.end && left > 0 && this.#out.length < ANSWER_BYTES; position++) {
+    let { position } = cursor
+    let left = SCAN_BYTES
+    for (; position < log.end && left > 0 && this.#out.length < RESPONSE_BYTES; position++) {
       const { row, slot, changes } = log.at(position)
       left -= BLOCK_WORK + changes.length
       // The client has seen this instance on another replica.
@@ -300,41 +300,41 @@ export class Watches implements TurnPart {
       read.push({ row, first: slot, count: 1 })
       copyChanges(changes, prefix, this.#out, this.#options.machine.queries)
     }
-    if (position < log.end) this.#comeBack()
+    if (position < log.end) this.#reschedule()
     const now = this.#executedAt(log)
     const isAll = position === log.end && contains(now, seen)
-    return { ...place, position, seen: isAll ? now : united(seen, { prefix: now.prefix.map(() => 0), runs: read }) }
+    return { ...cursor, position, seen: isAll ? now : united(seen, { prefix: now.prefix.map(() => 0), runs: read }) }
   }
 
   /**
    * Lists the next current keys, if the state contains all that the client has seen, and no instance is partly
    * executed.
    */
-  #readKeys(prefix: Uint8Array, place: WatchPosition, log: ChangeLog, endMs: number): WatchPosition {
+  #readKeys(prefix: Uint8Array, cursor: WatchPosition, log: ChangeLog, endMs: number): WatchPosition {
     const { machine, executor, clock } = this.#options
-    const isNow = place.position === log.end && contains(this.#executedAt(log), place.seen)
-    if (!isNow || executor.unfinished !== null || this.#out.length >= ANSWER_BYTES) return place
+    const isNow = cursor.position === log.end && contains(this.#executedAt(log), cursor.seen)
+    if (!isNow || executor.unfinished !== null || this.#out.length >= RESPONSE_BYTES) return cursor
     const { queries } = machine
     const steps = queries?.order() ?? []
     for (const _ of steps) {
       if (clock.now() < endMs) continue
-      this.#comeBack()
-      return place
+      this.#reschedule()
+      return cursor
     }
-    let last = place.after as Uint8Array
+    let last = cursor.after as Uint8Array
     const isEnd = queries?.each(prefix, last, (bytes, start, end, value, valueStart, valueEnd) => {
       last = bytes.slice(start, end)
       this.#writeChange(ChangeType.put, last, value.subarray(valueStart, valueEnd))
-      return this.#out.length < ANSWER_BYTES
+      return this.#out.length < RESPONSE_BYTES
     })
-    if (isEnd === false) return { ...place, after: last }
+    if (isEnd === false) return { ...cursor, after: last }
     this.#writeMark(ChangeType.current)
-    return { ...place, after: null }
+    return { ...cursor, after: null }
   }
 
   /** Schedules another turn, because work remains even without new changes. */
-  #comeBack(): void {
-    this.#lookedAt = -1
+  #reschedule(): void {
+    this.#checkedAt = -1
     this.#options.arm()
   }
 
@@ -351,9 +351,9 @@ export class Watches implements TurnPart {
     out.bytes(value)
   }
 
-  #answer(place: WatchPosition, respond: Respond): void {
+  #respond(cursor: WatchPosition, respond: Respond): void {
     const { epoch, clusterId } = this.#options
-    const token = encodeWatchToken({ epoch, clusterId: clusterId() }, place)
+    const token = encodeWatchToken({ epoch, clusterId: clusterId() }, cursor)
     const results = this.#results
     results.beginGroup()
     const result = results.begin()

@@ -11,14 +11,14 @@ import { knownTo } from '../../transport/transport.ts'
 import type { Checkpointer } from '../checkpoints/checkpointer.ts'
 import type { EpochStart } from '../checkpoints/epoch-start.ts'
 import { type FinalFields, writeFirstCheckpoint } from '../checkpoints/write-checkpoint.ts'
-import type { VoidGroup } from '../clients/proposals.ts'
+import type { UnexecutedGroup } from '../clients/proposals.ts'
 import type { CarriedReads } from '../clients/reads.ts'
 import { type Respond, refusalBy } from '../requests.ts'
 import type { MemberParts } from './member-parts.ts'
 
 /** What clients wait for when an epoch ends. */
 export interface InFlight {
-  readonly proposals: readonly VoidGroup[]
+  readonly proposals: readonly UnexecutedGroup[]
   readonly reads: readonly CarriedReads[]
 }
 

@@ -11,15 +11,15 @@ import { batchReader } from '../checkpoints/restore.ts'
 import { turnBudget } from '../checkpoints/slices.ts'
 import { CHECKPOINT_LIMITS } from '../checkpoints/write-checkpoint.ts'
 import { AgreedTime } from '../clients/agreed-time.ts'
-import { Expiries, NO_DEADLINES } from '../clients/expiries.ts'
+import { Expiries, NO_EXPIRIES } from '../clients/expiries.ts'
 import { Proposals } from '../clients/proposals.ts'
 import { Freshness, Readiness } from '../clients/readiness.ts'
 import { Reads } from '../clients/reads.ts'
 import { StaleReads } from '../clients/stale-reads.ts'
 import { Sweeper } from '../clients/sweeper.ts'
 import { TimeHold } from '../clients/time-hold.ts'
-import { Brake, UpdateLimits } from '../clients/update-limits.ts'
 import { WATCHED, Watches } from '../clients/watches.ts'
+import { Throttle, WriteLimits } from '../clients/write-limits.ts'
 import { Handshakes } from '../identity/handshakes.ts'
 import { Incarnations } from '../identity/incarnations.ts'
 import { type Logger, warn } from '../logger.ts'
@@ -42,7 +42,7 @@ export abstract class MemberParts {
   readonly frames: PeerFrames
   readonly incarnations: Incarnations
   readonly handshakes: Handshakes
-  readonly limits: UpdateLimits
+  readonly limits: WriteLimits
   readonly proposals: Proposals
   readonly reads: Reads
   readonly staleReads: StaleReads
@@ -56,7 +56,7 @@ export abstract class MemberParts {
   readonly checkpointer: Checkpointer | null
   readonly catchUp: CatchUp | null
   readonly expiries: Expiries
-  readonly throttle: Brake
+  readonly throttle: Throttle
   /** Null if no space is watched. */
   readonly space: SpaceWatch | null
   /** Nothing is received, sent or begun, as if the process were stopped: the disk is full. */
@@ -167,13 +167,13 @@ export abstract class MemberParts {
     })
     const mayWait = options.bootstrapGuard !== undefined
     this.handshakes = new Handshakes({ ...parts, members, incarnations: this.incarnations, mayWait })
-    this.limits = new UpdateLimits(this.executor.sessions, members.isReadOnly)
+    this.limits = new WriteLimits(this.executor.sessions, members.isReadOnly)
     this.proposals = new Proposals({
       ...parts,
       window: options.window ?? WINDOW,
       limits: this.limits,
       before: (group) => this.expiries.before(group),
-      place: (count) => {
+      nameParts: (count) => {
         const { slot } = this.core
         const place = `${this.incarnations.handshakeState.clusterId} ${row} ${members.epoch} ${slot} ${count}`
         const tail = createHmac('sha256', options.startNonce).update(place).digest().subarray(0, 8)
@@ -187,7 +187,7 @@ export abstract class MemberParts {
       random,
       epoch: members.epoch,
       clusterId: () => this.incarnations.handshakeState.clusterId ?? '',
-      tell: () => this.frames.notify(WATCHED),
+      broadcast: () => this.frames.notify(WATCHED),
     })
     this.timeHold = new TimeHold({ ...parts, time: this.time })
     this.freshness = new Freshness(this.core)
@@ -201,7 +201,7 @@ export abstract class MemberParts {
       sessions: this.executor.sessions,
       limits: this.limits,
       proposals: this.proposals,
-      lifetimeMs: options.sessionTtlMs ?? SESSION_TTL_MS,
+      ttlMs: options.sessionTtlMs ?? SESSION_TTL_MS,
     })
     const { checkpoints, space } = options
     this.checkpointer =
@@ -237,21 +237,21 @@ export abstract class MemberParts {
           })
     this.expiries = new Expiries({
       ...parts,
-      deadlines: machine.expiries ?? NO_DEADLINES,
+      expiries: machine.expiries ?? NO_EXPIRIES,
       time: this.time,
       members: members.members.length,
       proposals: this.proposals,
     })
-    this.throttle = new Brake({
+    this.throttle = new Throttle({
       // Without a disk no epoch is ever renewed.
       limitBytes: this.checkpointer === null ? 0 : (options.backlogLimitBytes ?? BACKLOG_LIMIT_BYTES),
       // Where nobody is getting the state, the epoch is renewed instead, or the log says why it cannot be.
-      heldBytes: () =>
+      backlogBytes: () =>
         options.listener.isPostponed() && this.core.lags.some(isFar)
           ? backlogBytes(this.core, engine, this.checkpointer)
           : 0,
       accept: (maxBytes) => {
-        this.limits.largestUpdate = maxBytes
+        this.limits.maxWriteBytes = maxBytes
       },
     })
     this.space =

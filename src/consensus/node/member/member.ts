@@ -10,7 +10,7 @@ import type { CheckpointReader } from '../../storage/checkpoints.ts'
 import type { Checkpointer } from '../checkpoints/checkpointer.ts'
 import { replayJournal } from '../checkpoints/restore.ts'
 import { STATE_SECTIONS } from '../checkpoints/write-checkpoint.ts'
-import type { Answering } from '../clients/client-requests.ts'
+import type { ServingParts } from '../clients/client-requests.ts'
 import { WATCHED } from '../clients/watches.ts'
 import type { Backup } from '../requests.ts'
 import type { TurnPart } from '../turn-part.ts'
@@ -79,7 +79,7 @@ const CLOSE_POLL_MS = 5
  * A member of a cluster, in one epoch: the only place where time, sockets and disks meet the core. Network, disk and
  * time are passed in, real ones by `Replica`, simulated ones by the simulator. {@link Turns} calls its parts in order.
  */
-export class Member extends MemberParts implements Answering {
+export class Member extends MemberParts implements ServingParts {
   readonly copies = new StateCopies(this)
   readonly #epochEnd = new EpochEnd(this)
   readonly #turns: Turns

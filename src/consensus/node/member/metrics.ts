@@ -3,7 +3,7 @@ import { METRICS } from '../../metrics/table.ts'
 import { backlogBytes } from './backlog.ts'
 import type { MemberParts } from './member-parts.ts'
 
-/** The numbers of a member, in its epoch. What its clients get is counted outside of it (`AnswerCounts`). */
+/** The numbers of a member, in its epoch. What its clients get is counted outside of it (`ResponseMetrics`). */
 export type MemberMetrics = Omit<
   Metrics,
   'done' | 'refused' | 'unknown' | 'answerMs' | 'renewals' | 'certificateUntilMs'
@@ -17,7 +17,7 @@ export function metricsOf(
   const { identity, engine, journal } = options
   const { fast, slow, recovered, noop, recoveries, falseSuspicions, deferred, drops } = core.counts
   const { reads: readKeys, readsWaited, readsBlocked } = core.counts
-  const { answered: complete, inParts: partial, timedOut: timed_out, abandoned, refused } = reads.counts
+  const { complete, partial, timedOut: timed_out, abandoned, refused } = reads.counts
   const { instances, commands, halted, cycles, voidBatches } = executor.counts
   const { sessions, numbers: sessionNumbers, bytes: sessionBytes, tombstones } = executor.sessions.kept
   const { members } = identity.members
@@ -38,7 +38,7 @@ export function metricsOf(
     recoveries,
     falseSuspicions,
     deferred,
-    ...time.numbers,
+    ...time.metrics,
     dropped: dropped.all(drops),
     committed: core.committed,
     executed: executor.executed.vector,

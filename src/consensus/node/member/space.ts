@@ -1,5 +1,5 @@
 import type { Metrics } from '../../metrics/metrics.ts'
-import { NEARLY_FULL } from '../clients/update-limits.ts'
+import { NEARLY_FULL } from '../clients/write-limits.ts'
 import type { PartOptions, TurnPart } from '../turn-part.ts'
 
 /** The free space of a disk. Implementations: the real one in storage/space.ts, and the simulator's. */

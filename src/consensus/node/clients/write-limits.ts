@@ -12,14 +12,14 @@ export const NEARLY_FULL = 'the disk is nearly full: updates are refused'
  * disk, in the backlog for a lagging member, or in the session table. The components that monitor these resources set
  * the fields. Read-only groups are always accepted.
  */
-export class UpdateLimits {
+export class WriteLimits {
   /** While the disk is nearly full, only read-only groups are accepted. */
   onlyReads = false
   /**
    * While the backlog is far above its limit, groups larger than this many bytes are accepted only if they are
    * read-only.
    */
-  largestUpdate = Number.POSITIVE_INFINITY
+  maxWriteBytes = Number.POSITIVE_INFINITY
   /** While the sessions of a kind exceed their capacity, their writes are refused. */
   readonly areFull = { opened: false, chosen: false }
   /** While there are too many session names of a kind, groups that would add one are refused. */
@@ -48,7 +48,7 @@ export class UpdateLimits {
       }
       if (this.onlyReads) throw new EpaxosError(ErrorCode.diskFull, NEARLY_FULL)
     }
-    if (bytes > this.largestUpdate) {
+    if (bytes > this.maxWriteBytes) {
       const message = 'too much is kept for a replica that is just coming back: again in a moment'
       throw new EpaxosError(ErrorCode.busy, message)
     }
@@ -74,19 +74,19 @@ function fillsSessions({ kind, session }: PreparedGroup): boolean {
   return kind === GroupKind.open || (kind === GroupKind.commands && session !== '')
 }
 
-interface BrakeOptions {
+interface ThrottleOptions {
   /** See `MemberOptions.backlogLimitBytes`. */
   readonly limitBytes: number
   /** The size of the backlog that is retained for lagging members. */
-  readonly heldBytes: () => number
+  readonly backlogBytes: () => number
   /** Sets the size above which writes are refused as `busy`; infinite while writes are not throttled. */
-  readonly accept: (mostBytes: number) => void
+  readonly accept: (maxBytes: number) => void
 }
 
 const FREE_LIMITS = 2
 
 /** A brief excess is normal: if an epoch rollover is possible, it happens within a few seconds. */
-const PATIENCE_MS = 5000
+const GRACE_MS = 5000
 
 /** While throttled, the backlog may grow by one limit in this time, by the next in twice this time, and so on. */
 const STEP_MS = 60_000
@@ -99,41 +99,41 @@ const SHARE = 16
 const PART = 8
 
 /** The interval between checks. */
-const LOOK_MS = 5
+const CHECK_MS = 5
 
 /**
  * Throttles writes while the backlog is far above its limit and no epoch rollover happens, because a member is
  * receiving a checkpoint (`rollover.ts`). The backlog grows ever more slowly, but writes never stop completely.
  */
-export class Brake implements TurnPart {
-  readonly #options: BrakeOptions
+export class Throttle implements TurnPart {
+  readonly #options: ThrottleOptions
   /** The backlog size that is currently allowed. */
-  #mostBytes = 0
+  #maxBytes = 0
   /** The time of the last check; null before the first one. */
-  #lookedMs: number | null = null
+  #checkedMs: number | null = null
   /** When the backlog was last within {@link FREE_LIMITS} times the limit, and its size when throttling started. */
   #freeMs = 0
   #firstBytes = 0
 
-  constructor(options: BrakeOptions) {
+  constructor(options: ThrottleOptions) {
     this.#options = options
   }
 
   turned(nowMs: number): void {
-    const { limitBytes, heldBytes, accept } = this.#options
-    const passedMs = nowMs - (this.#lookedMs ?? nowMs - LOOK_MS)
-    if (limitBytes === 0 || passedMs < LOOK_MS) return
-    if (this.#lookedMs === null) this.#freeMs = nowMs
-    this.#lookedMs = nowMs
-    const bytes = heldBytes()
+    const { limitBytes, backlogBytes, accept } = this.#options
+    const passedMs = nowMs - (this.#checkedMs ?? nowMs - CHECK_MS)
+    if (limitBytes === 0 || passedMs < CHECK_MS) return
+    if (this.#checkedMs === null) this.#freeMs = nowMs
+    this.#checkedMs = nowMs
+    const bytes = backlogBytes()
     const freeBytes = FREE_LIMITS * limitBytes
     if (bytes <= freeBytes) this.#freeMs = nowMs
-    if (nowMs - this.#freeMs < PATIENCE_MS) {
-      this.#firstBytes = this.#mostBytes = Math.max(freeBytes, bytes)
+    if (nowMs - this.#freeMs < GRACE_MS) {
+      this.#firstBytes = this.#maxBytes = Math.max(freeBytes, bytes)
       return accept(Number.POSITIVE_INFINITY)
     }
-    const steps = (this.#mostBytes - this.#firstBytes) / limitBytes
-    this.#mostBytes += (limitBytes * passedMs) / (STEP_MS * 2 ** steps)
-    accept(Math.max(0, this.#mostBytes + limitBytes / PART - bytes) / SHARE)
+    const steps = (this.#maxBytes - this.#firstBytes) / limitBytes
+    this.#maxBytes += (limitBytes * passedMs) / (STEP_MS * 2 ** steps)
+    accept(Math.max(0, this.#maxBytes + limitBytes / PART - bytes) / SHARE)
   }
 }

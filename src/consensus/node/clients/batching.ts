@@ -17,18 +17,18 @@ const BATCH_BYTES = 1 << 20
 const BATCH_KEYS = MAX_FOOTPRINT_KEYS >>> 4
 const BATCH_WORK = 8 << 20
 
-export interface GatheringOptions extends Pick<PartOptions, 'machine' | 'time'> {
+export interface BatchBuilderOptions extends Pick<PartOptions, 'machine' | 'time'> {
   /** Returns the name parts for a session that is opened here, given the number of sessions opened before. */
-  readonly place: (count: number) => NameParts
+  readonly nameParts: (count: number) => NameParts
 }
 
 /** The batch that is being filled: the concatenated groups of clients, and their footprint. */
-export class Gathering {
+export class BatchBuilder {
   /** The size of the batch in bytes. */
   length = 0
   /** The execution cost of the batch, as `Budget` counts it. */
   work = 0
-  readonly #options: GatheringOptions
+  readonly #options: BatchBuilderOptions
   #opened = 0
   readonly #keys = new FootprintBuilder()
   /** The mark in `#keys` before the last group. */
@@ -36,7 +36,7 @@ export class Gathering {
   #commands = new Uint8Array(1 << 16)
   #ends: GroupEnd[] = []
 
-  constructor(options: GatheringOptions) {
+  constructor(options: BatchBuilderOptions) {
     this.#options = options
   }
 
@@ -60,9 +60,9 @@ export class Gathering {
     }
     this.#commands.set(group, this.length)
     this.#mark = this.#keys.mark()
-    const { machine, place, time } = this.#options
+    const { machine, nameParts, time } = this.#options
     const copy = this.#commands.subarray(this.length, end)
-    if (copy[GROUP_KIND_AT] === GroupKind.open) assignSessionName(copy, place(this.#opened++ % 2 ** 32))
+    if (copy[GROUP_KIND_AT] === GroupKind.open) assignSessionName(copy, nameParts(this.#opened++ % 2 ** 32))
     return prepareGroup(copy, machine, this.#keys, isStamped ? null : time)
   }
 
@@ -80,7 +80,7 @@ export class Gathering {
   }
 
   /** Returns the batch with its group boundaries, and starts the next one. */
-  take(): Whole {
+  take(): FullBatch {
     const batch = { footprint: this.#keys.take(), commands: this.#commands.slice(0, this.length) }
     const ends = this.#ends
     this.length = 0
@@ -111,7 +111,7 @@ const LARGE_GROUP_WORDS = 1 + 2 * 64
 
 const BEGINNING: GroupEnd = { bytes: 0, writes: 0, reads: 0, work: 0, leads: false }
 
-interface Whole {
+interface FullBatch {
   readonly batch: Batch
   readonly ends: readonly GroupEnd[]
 }
@@ -121,7 +121,7 @@ interface Part {
   /** The indexes of the groups in the original batch. */
   readonly groups: readonly number[]
   /** The part waits for instances of other replicas, so anything that interferes with it waits too. */
-  readonly isHeldUp: boolean
+  readonly isBlocked: boolean
   readonly work: number
 }
 
@@ -129,50 +129,50 @@ interface Part {
  * Returns the keys of the batch (their lower hash lanes) that cannot be accessed without waiting: they are written by
  * an unexecuted instance of another replica, or by an own instance that `isBlocked`.
  */
-export function keysHeldUp(
-  { batch: { footprint }, ends }: Whole,
+export function blockedKeys(
+  { batch: { footprint }, ends }: FullBatch,
   core: Pick<Core, 'id' | 'unexecutedWriters'>,
-  isHeldUp: (ownSlot: number) => boolean,
+  isBlocked: (ownSlot: number) => boolean,
 ): Set<number> {
-  const held = new Set<number>()
+  const blocked = new Set<number>()
   const isLargeGroup = ends.length === 1 && footprint.length > LARGE_GROUP_WORDS
-  if ((footprint[0] as number) >= EVERYTHING || isLargeGroup) return held
+  if ((footprint[0] as number) >= EVERYTHING || isLargeGroup) return blocked
   for (let from = 1; from < footprint.length; from += 2 * KEYS_PER_CALL) {
     const keys = footprint.subarray(from, from + 2 * KEYS_PER_CALL)
     const writers = core.unexecutedWriters(keys)
     for (let at = 0; at < writers.length; at += 3) {
       const [key, row, slot] = [writers[at] as number, writers[at + 1], writers[at + 2] as number]
-      if (row !== core.id || isHeldUp(slot)) held.add(keys[2 * key] as number)
+      if (row !== core.id || isBlocked(slot)) blocked.add(keys[2 * key] as number)
     }
   }
-  return held
+  return blocked
 }
 
 /**
  * Splits a batch into the groups that need not wait, followed by those that access one of the `blocked` keys. A group
  * that shares a key with an earlier blocked group is blocked too, so that the two keep their order.
  */
-export function divide(whole: Whole, held: ReadonlySet<number>): Part[] {
-  const { batch, ends } = whole
-  const isHeld = new Array<boolean>(ends.length).fill(held.size > 0)
-  if (held.size > 0 && ends.length > 1) {
-    const keys = new Set(held)
-    for (const i of ends.keys()) isHeld[i] = touches(whole, i, keys)
-    for (let i = ends.length - 1; i > 0; i--) if (isHeld[i] && ends[i - 1]?.leads) isHeld[i - 1] = true
+export function splitBatch(fullBatch: FullBatch, blocked: ReadonlySet<number>): Part[] {
+  const { batch, ends } = fullBatch
+  const blockedGroups = new Array<boolean>(ends.length).fill(blocked.size > 0)
+  if (blocked.size > 0 && ends.length > 1) {
+    const keys = new Set(blocked)
+    for (const i of ends.keys()) blockedGroups[i] = touches(fullBatch, i, keys)
+    for (let i = ends.length - 1; i > 0; i--) if (blockedGroups[i] && ends[i - 1]?.leads) blockedGroups[i - 1] = true
   }
-  const [isHeldUp] = isHeld
-  if (isHeldUp !== undefined && !isHeld.includes(!isHeldUp)) {
-    return [{ batch, groups: [...ends.keys()], isHeldUp, work: before(ends, ends.length).work }]
+  const [isBlocked] = blockedGroups
+  if (isBlocked !== undefined && !blockedGroups.includes(!isBlocked)) {
+    return [{ batch, groups: [...ends.keys()], isBlocked, work: before(ends, ends.length).work }]
   }
-  return [false, true].map((which) => ({ ...select(whole, isHeld, which), isHeldUp: which }))
+  return [false, true].map((which) => ({ ...select(fullBatch, blockedGroups, which), isBlocked: which }))
 }
 
 /** Whether the group accesses one of the keys. If it does, all its keys are added to the set. */
-function touches(whole: Whole, group: number, keys: Set<number>): boolean {
-  const { footprint } = whole.batch
-  const [written, read] = rangesOf(whole, group, group + 1)
-  const isHeld = hasOne(footprint, written, keys) || hasOne(footprint, read, keys)
-  if (!isHeld) return false
+function touches(fullBatch: FullBatch, group: number, keys: Set<number>): boolean {
+  const { footprint } = fullBatch.batch
+  const [written, read] = rangesOf(fullBatch, group, group + 1)
+  const blockedGroups = hasOne(footprint, written, keys) || hasOne(footprint, read, keys)
+  if (!blockedGroups) return false
   for (const [start, end] of [written, read]) {
     for (let at = start; at < end; at += 2) keys.add(footprint[at] as number)
   }
@@ -185,21 +185,21 @@ function hasOne(footprint: Footprint, [start, end]: Range, keys: ReadonlySet<num
 }
 
 /** Builds a batch from the blocked groups, or from the others. Adjacent groups are copied together. */
-function select(whole: Whole, isHeld: readonly boolean[], which: boolean): Omit<Part, 'isHeldUp'> {
-  const { batch, ends } = whole
+function select(fullBatch: FullBatch, blockedGroups: readonly boolean[], which: boolean): Omit<Part, 'isHeldUp'> {
+  const { batch, ends } = fullBatch
   const groups: number[] = []
   const [commands, writes, reads]: [Uint8Array[], Uint32Array[], Uint32Array[]] = [[], [], []]
   let work = 0
-  for (let first = isHeld.indexOf(which); first >= 0; ) {
-    const other = isHeld.indexOf(!which, first)
+  for (let first = blockedGroups.indexOf(which); first >= 0; ) {
+    const other = blockedGroups.indexOf(!which, first)
     const end = other < 0 ? ends.length : other
     for (let i = first; i < end; i++) groups.push(i)
-    const [written, read] = rangesOf(whole, first, end)
+    const [written, read] = rangesOf(fullBatch, first, end)
     commands.push(batch.commands.subarray(before(ends, first).bytes, before(ends, end).bytes))
     writes.push(batch.footprint.subarray(...written))
     reads.push(batch.footprint.subarray(...read))
     work += before(ends, end).work - before(ends, first).work
-    first = other < 0 ? -1 : isHeld.indexOf(which, other)
+    first = other < 0 ? -1 : blockedGroups.indexOf(which, other)
   }
   const words = [Uint32Array.of(sizeOf(writes) / 2), ...writes, ...reads]
   const footprint = joined(new Uint32Array(sizeOf(words)), words)
@@ -227,7 +227,7 @@ function before(ends: readonly GroupEnd[], i: number): GroupEnd {
 type Range = readonly [start: number, end: number]
 
 /** The footprint ranges of the written and the read-only keys of the groups `[first, end)`. */
-function rangesOf({ batch, ends }: Whole, first: number, end: number): readonly [written: Range, read: Range] {
+function rangesOf({ batch, ends }: FullBatch, first: number, end: number): readonly [written: Range, read: Range] {
   const [from, to] = [before(ends, first), before(ends, end)]
   const reads = 1 + 2 * (batch.footprint[0] as number)
   return [
@@ -240,9 +240,9 @@ function rangesOf({ batch, ends }: Whole, first: number, end: number): readonly 
 const FREE_WORK = 4 << 20
 
 /** The limit on proposed but unexecuted work: its initial, minimum and maximum value. */
-const FIRST_LIMIT = 8 << 20
-const LEAST_LIMIT = 1 << 20
-const MOST_LIMIT = 64 << 20
+const INITIAL_LIMIT = 8 << 20
+const MIN_LIMIT = 1 << 20
+const MAX_LIMIT = 64 << 20
 
 /** The weight of a new flight time in the average. */
 const FLIGHT_WEIGHT = 0.25
@@ -258,20 +258,20 @@ const GROWS_BELOW = 0.75
  */
 export class Admission {
   /** A command that has been queued for this long is refused instead of proposed, so it is certainly not applied. */
-  readonly longestWaitMs: number
+  readonly queueTimeoutMs: number
   /** New commands are refused while the oldest one has been queued for this long, or a new one would be. */
-  readonly mostWaitMs: number
+  readonly maxWaitMs: number
   readonly #flightMs: number
-  #limit = FIRST_LIMIT
+  #limit = INITIAL_LIMIT
   #running = 0
   #averageFlightMs = 0
-  #leastFlightMs = Number.POSITIVE_INFINITY
+  #minFlightMs = Number.POSITIVE_INFINITY
   #loweredMs = Number.NEGATIVE_INFINITY
 
   /** @param requestTimeoutMs the time after which the outcome of a command is reported as unknown */
   constructor(requestTimeoutMs: number) {
-    this.longestWaitMs = requestTimeoutMs / 2
-    this.mostWaitMs = requestTimeoutMs / 4
+    this.queueTimeoutMs = requestTimeoutMs / 2
+    this.maxWaitMs = requestTimeoutMs / 4
     this.#flightMs = requestTimeoutMs / 8
   }
 
@@ -290,9 +290,9 @@ export class Admission {
    * the queue is empty.
    */
   refuses(waitingWork: number, oldestMs: number, nowMs: number): boolean {
-    if (nowMs - oldestMs > this.mostWaitMs) return true
+    if (nowMs - oldestMs > this.maxWaitMs) return true
     if (waitingWork <= FREE_WORK) return false
-    return (waitingWork / this.#limit) * this.#averageFlightMs > this.mostWaitMs
+    return (waitingWork / this.#limit) * this.#averageFlightMs > this.maxWaitMs
   }
 
   proposed(work: number): void {
@@ -309,20 +309,20 @@ export class Admission {
     const wasBusy = this.#running >= this.#limit / 2
     this.#running -= work
     this.#averageFlightMs += FLIGHT_WEIGHT * (flightMs - this.#averageFlightMs)
-    this.#leastFlightMs = Math.min(this.#leastFlightMs, flightMs)
+    this.#minFlightMs = Math.min(this.#minFlightMs, flightMs)
     if (flightMs > this.#targetMs) this.#lower(flightMs, proposedMs, nowMs)
-    else if (wasBusy && flightMs < GROWS_BELOW * this.#targetMs) this.#limit = Math.min(MOST_LIMIT, this.#limit + work)
+    else if (wasBusy && flightMs < GROWS_BELOW * this.#targetMs) this.#limit = Math.min(MAX_LIMIT, this.#limit + work)
   }
 
   /** The target flight time. It is higher for replicas that are far apart, where even the shortest flight is long. */
   get #targetMs(): number {
-    return Math.min(Math.max(this.#flightMs, 2 * this.#leastFlightMs), 2 * this.#flightMs)
+    return Math.min(Math.max(this.#flightMs, 2 * this.#minFlightMs), 2 * this.#flightMs)
   }
 
   /** Lowers the limit, but only once for all batches that were proposed under the same limit. */
   #lower(flightMs: number, proposedMs: number, nowMs: number): void {
     if (proposedMs < this.#loweredMs) return
     this.#loweredMs = nowMs
-    this.#limit = Math.max(LEAST_LIMIT, this.#limit * Math.max(0.5, this.#targetMs / flightMs))
+    this.#limit = Math.max(MIN_LIMIT, this.#limit * Math.max(0.5, this.#targetMs / flightMs))
   }
 }

@@ -1,5 +1,5 @@
 import * as assert from 'uvu/assert'
-import { Brake } from '../../../src/consensus/node/clients/update-limits.ts'
+import { Throttle } from '../../../src/consensus/node/clients/write-limits.ts'
 import { suite } from '../../support/suite.ts'
 
 const test = suite('Brake')
@@ -9,8 +9,8 @@ const LIMIT = 10_000
 /** Writes as much as is accepted, up to 1 byte in each ms; returns what is kept after each second. */
 function kept(limitBytes: number, seconds: number): number[] {
   let [bytes, most] = [0, Number.POSITIVE_INFINITY]
-  const brake = new Brake({
-    ...{ limitBytes, heldBytes: () => bytes },
+  const brake = new Throttle({
+    ...{ limitBytes, backlogBytes: () => bytes },
     accept: (mostBytes) => {
       most = mostBytes
     },
@@ -39,7 +39,7 @@ test('small updates pass while large ones wait', () => {
   const accept = (mostBytes: number) => {
     most = mostBytes
   }
-  const brake = new Brake({ limitBytes: 16 * MIB, heldBytes: () => bytes, accept })
+  const brake = new Throttle({ limitBytes: 16 * MIB, backlogBytes: () => bytes, accept })
   const refused = { small: 0, large: 0 }
   for (let ms = 1; ms <= 300_000; ms++) {
     brake.turned(ms)
@@ -57,7 +57,7 @@ test('small updates pass while large ones wait', () => {
 
 test('after a restart with much that is kept, updates are accepted as before', () => {
   const most: number[] = []
-  const brake = new Brake({ limitBytes: LIMIT, heldBytes: () => 5 * LIMIT, accept: (bytes) => most.push(bytes) })
+  const brake = new Throttle({ limitBytes: LIMIT, backlogBytes: () => 5 * LIMIT, accept: (bytes) => most.push(bytes) })
   // The replay has taken a minute.
   for (let ms = 60_000; ms < 64_000; ms += 100) brake.turned(ms)
   assert.ok(most.every((bytes) => bytes === Number.POSITIVE_INFINITY))
