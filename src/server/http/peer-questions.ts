@@ -21,6 +21,7 @@ interface Open {
   readonly done: () => void
 }
 
+/** The field names are sent between peers, so they must not change. */
 type Notice =
   | { readonly ask: number; readonly question: unknown }
   | { readonly answer: number; readonly to: number; readonly value: unknown }
@@ -37,16 +38,16 @@ export interface Answers {
  */
 export class PeerQuestions {
   readonly #replica: StoreRequests
-  readonly #answer: (question: unknown) => unknown
+  readonly #handler: (question: unknown) => unknown
   readonly #open = new Map<number, Open>()
   /** Query ids start at a random value, because all ports of a replica receive the same responses. */
   #asked = randomInt(2 ** 40)
   #end: () => void = () => {}
 
   /** @param handler computes this replica's response to any query; if it throws, the response is null */
-  constructor(replica: StoreRequests, answer: (question: unknown) => unknown) {
+  constructor(replica: StoreRequests, handler: (question: unknown) => unknown) {
     this.#replica = replica
-    this.#answer = answer
+    this.#handler = handler
   }
 
   start(): void {
@@ -94,7 +95,7 @@ export class PeerQuestions {
   /** This runs while a peer's frame is being received, where an exception would crash the replica. */
   #answerTo(question: unknown): unknown {
     try {
-      return this.#answer(question)
+      return this.#handler(question)
     } catch {
       return null
     }
