@@ -45,7 +45,7 @@ export const ResultOutcome = {
    */
   noTime: 11,
 } as const
-export type Outcome = (typeof ResultOutcome)[keyof typeof ResultOutcome]
+export type ResultOutcome = (typeof ResultOutcome)[keyof typeof ResultOutcome]
 
 export const MAX_TRANSACTION_RESULT_BYTES = 4 << 20
 
@@ -53,13 +53,13 @@ export const MAX_TRANSACTION_RESULT_BYTES = 4 << 20
 export const TRANSACTION_RESULT_HEADER_BYTES = 2
 
 export interface CommandResult {
-  readonly outcome: Outcome
+  readonly outcome: ResultOutcome
   /** A view of the value of a get, or of the new number of an increment in ASCII; otherwise empty. */
   readonly value: Uint8Array
 }
 
 export interface TransactionResult {
-  readonly outcome: Outcome
+  readonly outcome: ResultOutcome
   /** Which branch was taken: true for `then`. False if the outcome is not `done`. */
   readonly succeeded: boolean
   /** One result per operation of the branch; empty if the outcome is not `done`. */
@@ -76,7 +76,7 @@ const NO_VALUE = new Uint8Array(0)
 export function readResult(result: Uint8Array): CommandResult {
   const outcome = result[0]
   if (outcome === undefined || outcome > ResultOutcome.noTime) throw malformed()
-  return { outcome: outcome as Outcome, value: result.length === 1 ? NO_VALUE : result.subarray(1) }
+  return { outcome: outcome as ResultOutcome, value: result.length === 1 ? NO_VALUE : result.subarray(1) }
 }
 
 /** Parses the result of a transaction. Throws an `EpaxosError` with code `malformed` if it is invalid. */
@@ -146,8 +146,12 @@ export function readStat(result: CommandResult): KeyStat | null {
   const length = readU32(value, end - 4)
   const isCollection = length === NO_STRING
   return {
-    ...{ expiresAt, remainingMs, tag: value.slice(TIME_BYTES, end) },
-    ...{ length: isCollection ? 0 : length, isCollection, value: value.subarray(end) },
+    expiresAt,
+    remainingMs,
+    tag: value.slice(TIME_BYTES, end),
+    length: isCollection ? 0 : length,
+    isCollection,
+    value: value.subarray(end),
   }
 }
 
@@ -164,7 +168,7 @@ export function remainingMs(result: CommandResult): number | null {
 }
 
 /** Whether a script was rolled back and must be resent in another form. */
-export function isHalted(outcome: Outcome): boolean {
+export function isHalted(outcome: ResultOutcome): boolean {
   return (
     outcome === ResultOutcome.undeclared ||
     outcome === ResultOutcome.replyTooLarge ||
@@ -173,7 +177,7 @@ export function isHalted(outcome: Outcome): boolean {
 }
 
 /** Whether a command failed for a reason other than an unmet condition. */
-export function isFailure(outcome: Outcome): boolean {
+export function isFailure(outcome: ResultOutcome): boolean {
   return outcome > ResultOutcome.absent && outcome !== ResultOutcome.unmet
 }
 
@@ -182,12 +186,12 @@ export function isFailure(outcome: Outcome): boolean {
  *
  * @param where a suffix for the message that names the failed part of the command
  */
-export function failureOf(outcome: Outcome, where = ''): CommandError | null {
+export function failureOf(outcome: ResultOutcome, where = ''): CommandError | null {
   const [code, why] = FAILURES[outcome] ?? []
   return code === undefined ? null : new CommandError(code, 'refused', `${why}${where}`)
 }
 
-const FAILURES: { readonly [outcome in Outcome]?: readonly [code: ErrorCode, why: string] } = {
+const FAILURES: { readonly [outcome in ResultOutcome]?: readonly [code: ErrorCode, why: string] } = {
   [ResultOutcome.notCounter]: [ErrorCode.notCounter, 'the value is no counter, or the sum is beyond ±(2^53-1)'],
   [ResultOutcome.overflow]: [ErrorCode.notCounter, 'the sum is beyond 64 bits'],
   [ResultOutcome.tooLarge]: [
@@ -206,7 +210,7 @@ function malformed(): EpaxosError {
   return new EpaxosError(ErrorCode.malformed, 'a result of the key-value machine is malformed')
 }
 
-export function writeFailedTransaction(outcome: Outcome, operation: number, result: ResultBuffer): void {
+export function writeFailedTransaction(outcome: ResultOutcome, operation: number, result: ResultBuffer): void {
   result.u8(outcome)
   result.u8(operation & 0xff)
   result.u8(operation >>> 8)
@@ -229,19 +233,19 @@ export interface Item extends ItemRange {
 }
 
 /** Writes a result without a payload. Like the other result writers, this returns the outcome. */
-export function writeOutcome(outcome: Outcome, result: ResultBuffer): Outcome {
+export function writeOutcome(outcome: ResultOutcome, result: ResultBuffer): ResultOutcome {
   result.u8(outcome)
   return outcome
 }
 
-export function writeTextResult(text: string, result: ResultBuffer): Outcome {
+export function writeTextResult(text: string, result: ResultBuffer): ResultOutcome {
   result.u8(ResultOutcome.done)
   result.text(text)
   return ResultOutcome.done
 }
 
 /** Writes the value of an entry as the result, or `absent` if the entry is -1. */
-export function writeValueResult(table: Table, entry: number, result: ResultBuffer): Outcome {
+export function writeValueResult(table: Table, entry: number, result: ResultBuffer): ResultOutcome {
   if (entry < 0) return writeOutcome(ResultOutcome.absent, result)
   if (table.records.isCollection(entry)) return writeOutcome(ResultOutcome.wrongType, result)
   result.u8(ResultOutcome.done)

@@ -121,7 +121,7 @@ export const TtlKind = {
   /** The key expires at this time. */
   at: 3,
 } as const
-export type LifetimeKind = (typeof TtlKind)[keyof typeof TtlKind]
+export type TtlKind = (typeof TtlKind)[keyof typeof TtlKind]
 
 /** When a key expires: `inMs` milliseconds after the command, or at the time `atMs` in ms since 1970. */
 export type Ttl = { readonly inMs: number } | { readonly atMs: number }

@@ -47,7 +47,7 @@ interface Kind {
   /** Validates the payload `bytes[start, end)` after the size check; null if every payload is valid. */
   readonly isValid: ((bytes: Uint8Array, start: number, end: number) => boolean) | null
   /** Writes the result, and returns the outcome. */
-  readonly apply: (table: Table, item: Item, result: ResultBuffer) => Outcome
+  readonly apply: (table: Table, item: Item, result: ResultBuffer) => ResultOutcome
 }
 
 const invalid: Kind['apply'] = (_table, _item, result) => writeOutcome(ResultOutcome.invalid, result)
@@ -97,11 +97,16 @@ const KINDS: { readonly [code: number]: Kind } = {
     apply: (_, { entry }, result) => writeOutcome(entry < 0 ? ResultOutcome.absent : ResultOutcome.done, result),
   }),
   [Code.rename]: kind({
-    ...{ minBytes: 2, extraBytes: MAX_KEY_BYTES - 1, otherAt: 1 },
+    minBytes: 2,
+    extraBytes: MAX_KEY_BYTES - 1,
+    otherAt: 1,
     apply: (table, item, result) => moveTo(table, item, item.keyEnd + 1, false, result),
   }),
   [Code.copy]: kind({
-    ...{ minBytes: SEEDED_BYTES + 2, extraBytes: MAX_KEY_BYTES - 1, reads: true, otherAt: SEEDED_BYTES + 1 },
+    minBytes: SEEDED_BYTES + 2,
+    extraBytes: MAX_KEY_BYTES - 1,
+    reads: true,
+    otherAt: SEEDED_BYTES + 1,
     apply: (table, item, result) => moveTo(table, item, item.keyEnd + SEEDED_BYTES + 1, true, result),
   }),
   [Code.clear]: kind({ extraBytes: MAX_KEY_BYTES, apply: clear }),
@@ -117,7 +122,8 @@ const KINDS: { readonly [code: number]: Kind } = {
   [Code.stat]: kind({ minBytes: TIME_BYTES + 1, reads: true, apply: stat }),
   [Code.script]: kind({ extraBytes: ANY, isValid: (bytes, start, end) => readScript(bytes, start, end) !== null }),
   [Code.collection]: kind({
-    ...{ minBytes: SEEDED_BYTES, extraBytes: ANY },
+    minBytes: SEEDED_BYTES,
+    extraBytes: ANY,
     isValid: isCollectionCommand,
     apply: applyCollection,
   }),
@@ -135,7 +141,7 @@ function expectedLength(bytes: Uint8Array, at: number): number {
   return length === ABSENT ? 0 : length
 }
 
-function compareAndSet(table: Table, item: Item, result: ResultBuffer): Outcome {
+function compareAndSet(table: Table, item: Item, result: ResultBuffer): ResultOutcome {
   const { bytes, keyStart, keyEnd, end, entry } = item
   const expectedStart = keyEnd + 4
   const expectedEnd = expectedStart + expectedLength(bytes, keyEnd)
@@ -201,7 +207,7 @@ export function applyOperation(
   start: number,
   end: number,
   result: ResultBuffer,
-): Outcome {
+): ResultOutcome {
   const code = bytes[start] as number
   const keyStart = start + ITEM_HEADER_BYTES
   const keyLength = readU16(bytes, start + 2)
@@ -424,7 +430,7 @@ export function stampCommand(
 
 /**
  * Whether a timed item is known to need the time before it runs. Scripts and collection commands find that out when
- * they are applied (`Outcome.noTime`).
+ * they are applied (`ResultOutcome.noTime`).
  *
  * @param first the byte of its payload that follows the time
  */

@@ -65,7 +65,7 @@ export function applyScript(
   texts: ScriptTexts,
   { bytes, start, end }: { bytes: Uint8Array; start: number; end: number },
   result: ResultBuffer,
-): Outcome {
+): ResultOutcome {
   const sent = readScript(bytes, start + ITEM_HEADER_BYTES + readU16(bytes, start + 2), end)
   if (sent === null || runner === null) {
     result.u8(ResultOutcome.invalid)
@@ -96,7 +96,7 @@ export function applyScript(
   return writeScriptResult(ran, script.replyBudget, result)
 }
 
-function writeScriptResult(ran: ScriptResult | null, replyBudget: number, result: ResultBuffer): Outcome {
+function writeScriptResult(ran: ScriptResult | null, replyBudget: number, result: ResultBuffer): ResultOutcome {
   if (ran === null) {
     // The client resends the script, and the commands pipelined after it must not overtake it.
     result.halt()

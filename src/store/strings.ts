@@ -114,7 +114,7 @@ export function readStep(bytes: Uint8Array, at: number): number {
 }
 
 /** Adds to a counter within ±(2⁵³−1). */
-export function increment(table: Table, item: Item, result: ResultBuffer): Outcome {
+export function increment(table: Table, item: Item, result: ResultBuffer): ResultOutcome {
   const { bytes, keyEnd, end, entry } = item
   if (end - keyEnd !== STEP_BYTES) return writeOutcome(ResultOutcome.invalid, result)
   const sum = Math.max(counterOf(table, entry), floorOf(table, item)) + readStep(bytes, keyEnd)
@@ -131,7 +131,7 @@ function floorOf(table: Table, { bytes, keyStart, keyEnd }: ItemRange): number {
 }
 
 /** Adds to a 64-bit integer. */
-export function add(table: Table, item: Item, result: ResultBuffer): Outcome {
+export function add(table: Table, item: Item, result: ResultBuffer): ResultOutcome {
   const { bytes, keyEnd, entry } = item
   const [low, high] = [readU32(bytes, keyEnd), readU32(bytes, keyEnd + 4) | 0]
   const value = counterOf(table, entry)
@@ -148,7 +148,7 @@ export function add(table: Table, item: Item, result: ResultBuffer): Outcome {
   return putText(table, item, String(large), result)
 }
 
-export function addFloat(table: Table, item: Item, result: ResultBuffer): Outcome {
+export function addFloat(table: Table, item: Item, result: ResultBuffer): ResultOutcome {
   const { bytes, keyEnd, end, entry } = item
   const sum = addDecimals(entry < 0 ? '0' : textOf(table, entry, 256), latin1(bytes, keyEnd, end))
   if (sum === null) return writeOutcome(ResultOutcome.notCounter, result)
@@ -156,20 +156,20 @@ export function addFloat(table: Table, item: Item, result: ResultBuffer): Outcom
   return putText(table, item, sum, result)
 }
 
-export function append(table: Table, item: Item, result: ResultBuffer): Outcome {
+export function append(table: Table, item: Item, result: ResultBuffer): ResultOutcome {
   const { bytes, keyEnd, end, entry } = item
   const length = lengthOf(table, entry)
   return overwrite(table, item, length, bytes.subarray(keyEnd, end), result)
 }
 
-export function setRange(table: Table, item: Item, result: ResultBuffer): Outcome {
+export function setRange(table: Table, item: Item, result: ResultBuffer): ResultOutcome {
   const { bytes, keyEnd, end, entry } = item
   const part = bytes.subarray(keyEnd + 4, end)
   if (part.length === 0) return writeTextResult(String(lengthOf(table, entry)), result)
   return overwrite(table, item, readU32(bytes, keyEnd), part, result)
 }
 
-export function setBit(table: Table, item: Item, result: ResultBuffer): Outcome {
+export function setBit(table: Table, item: Item, result: ResultBuffer): ResultOutcome {
   const { bytes, keyStart, keyEnd, entry } = item
   const offset = readU32(bytes, keyEnd)
   const at = offset >>> 3
@@ -191,7 +191,7 @@ export function setBit(table: Table, item: Item, result: ResultBuffer): Outcome 
 /**
  * Moves or copies the value to the target key `bytes[other, end)`. The byte before that key is the only-if-absent flag.
  */
-export function moveTo(table: Table, item: Item, other: number, isCopy: boolean, result: ResultBuffer): Outcome {
+export function moveTo(table: Table, item: Item, other: number, isCopy: boolean, result: ResultBuffer): ResultOutcome {
   const { bytes, keyStart, keyEnd, end, entry } = item
   if (end - other > MAX_KEY_BYTES) return writeOutcome(ResultOutcome.invalid, result)
   if (entry < 0) return writeOutcome(ResultOutcome.absent, result)
@@ -219,7 +219,7 @@ export function moveTo(table: Table, item: Item, other: number, isCopy: boolean,
  * `tooLarge`. A payload of only {@link MARK} keeps the databases other than 0, so it does not keep the escaped keys of
  * database 0.
  */
-export function clear(table: Table, item: ItemRange, result: ResultBuffer): Outcome {
+export function clear(table: Table, item: ItemRange, result: ResultBuffer): ResultOutcome {
   const { bytes, keyStart, keyEnd, end } = item
   const { size } = table
   const begin = beginningWith(table, bytes, keyStart, keyEnd)
@@ -262,7 +262,7 @@ function beginningWith(table: Table, bytes: Uint8Array, start: number, end: numb
 }
 
 /** Writes `part` into a value, extending the value if necessary. The result is the new length. */
-function overwrite(table: Table, item: Item, offset: number, part: Uint8Array, result: ResultBuffer): Outcome {
+function overwrite(table: Table, item: Item, offset: number, part: Uint8Array, result: ResultBuffer): ResultOutcome {
   const { bytes, keyStart, keyEnd, entry } = item
   if (offset + part.length > MAX_VALUE_BYTES) return writeOutcome(ResultOutcome.tooLarge, result)
   const value = longer(table, entry, offset + part.length)
@@ -280,7 +280,7 @@ function longer(table: Table, entry: number, length: number): Uint8Array {
   return value
 }
 
-function putText(table: Table, item: Item, text: string, result: ResultBuffer): Outcome {
+function putText(table: Table, item: Item, text: string, result: ResultBuffer): ResultOutcome {
   const { bytes, keyStart, keyEnd, entry } = item
   const value = new Uint8Array(text.length)
   for (let i = 0; i < text.length; i++) value[i] = text.charCodeAt(i)

@@ -23,7 +23,13 @@ const MAX_TRANSACTION_BYTES = 24 << 20
 const MAX_TRANSACTION_WORK = 256_000_000
 
 /** Applies one item, writes its result, and returns the outcome. */
-export type ApplyItem = (table: Table, bytes: Uint8Array, start: number, end: number, result: ResultBuffer) => Outcome
+export type ApplyItem = (
+  table: Table,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  result: ResultBuffer,
+) => ResultOutcome
 
 /**
  * Applies the transaction or sequence `bytes[start, end)`. The conditions select a branch, whose operations run in
@@ -55,7 +61,7 @@ export function applyTransaction(
     for (; operations > 0; operations--) at = itemEnd(bytes, at)
     operations = readU16(bytes, start + 6)
   }
-  let outcome: Outcome = ResultOutcome.done
+  let outcome: ResultOutcome = ResultOutcome.done
   const { work } = result
   let failedAt = 0
   result.restart()

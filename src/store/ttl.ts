@@ -37,7 +37,7 @@ function expiryFrom(table: Table, { bytes, keyEnd: at, entry }: Item): number {
   return expiresAt > nowMs ? expiresAt : PASSED
 }
 
-export function set(table: Table, item: Item, result: ResultBuffer): Outcome {
+export function set(table: Table, item: Item, result: ResultBuffer): ResultOutcome {
   const { bytes, keyStart, keyEnd, end, entry } = item
   const onlyIf = bytes[keyEnd + TTL_BYTES]
   const isMet = onlyIf === OnlyIf.always || entry < 0 === (onlyIf === OnlyIf.absent)
@@ -59,7 +59,7 @@ export function set(table: Table, item: Item, result: ResultBuffer): Outcome {
   return outcome
 }
 
-export function expire(table: Table, item: Item, result: ResultBuffer): Outcome {
+export function expire(table: Table, item: Item, result: ResultBuffer): ResultOutcome {
   const { bytes, keyEnd, entry } = item
   if (entry < 0) return writeOutcome(ResultOutcome.absent, result)
   const presentMs = table.records.expiresAt(entry)
@@ -82,7 +82,7 @@ function allows(onlyIf: number | undefined, presentMs: number, expiresAt: number
   return onlyIf !== OnlyIfExpiry.earlier || expiresAt < present
 }
 
-export function getAndExpire(table: Table, item: Item, result: ResultBuffer): Outcome {
+export function getAndExpire(table: Table, item: Item, result: ResultBuffer): ResultOutcome {
   const { entry } = item
   const outcome = writeValueResult(table, entry, result)
   if (entry < 0) return outcome
@@ -98,7 +98,7 @@ function changeExpiry(table: Table, { bytes, keyStart, keyEnd, entry }: Item, ex
 }
 
 /** Deletes the key if its expiry time is still the one in the command. */
-export function deleteExpired(table: Table, item: Item, result: ResultBuffer): Outcome {
+export function deleteExpired(table: Table, item: Item, result: ResultBuffer): ResultOutcome {
   const { bytes, keyStart, keyEnd, entry } = item
   if (entry < 0) return writeOutcome(ResultOutcome.absent, result)
   const expiresAt = table.records.expiresAt(entry)
@@ -120,7 +120,7 @@ function tagOf(table: Table, entry: number): Uint8Array {
   return tag
 }
 
-export function stat(table: Table, item: Item, result: ResultBuffer): Outcome {
+export function stat(table: Table, item: Item, result: ResultBuffer): ResultOutcome {
   const { bytes, keyEnd, entry } = item
   const outcome = entry < 0 ? ResultOutcome.absent : ResultOutcome.done
   const isWanted = ((bytes[keyEnd + TIME_BYTES] as number) & StatFlag.value) !== 0

@@ -202,7 +202,7 @@ export class Users {
     this.#become(byName, others.seed)
   }
 
-  #put(name: string, given: UserRecord | null): Outcome {
+  #put(name: string, given: UserRecord | null): ResultOutcome {
     if (given === null) return ResultOutcome.invalid
     const present = this.all.get(name)
     const credentials = given.credentials ?? present?.credentials
@@ -214,7 +214,7 @@ export class Users {
     return ResultOutcome.done
   }
 
-  #delete(name: string): Outcome {
+  #delete(name: string): ResultOutcome {
     const byName = new Map(this.all)
     if (!byName.delete(name)) return ResultOutcome.absent
     this.#become(byName, byName.size === 0 ? new Uint8Array(0) : this.seed)

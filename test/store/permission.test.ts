@@ -151,8 +151,10 @@ test('a script carries roles that its user has', () => {
 test('whoever is an administrator of some keys manages the users of these keys only', () => {
   const users = new Users()
   const credentials = {
-    ...{ salt: new Uint8Array(16), iterations: ITERATIONS },
-    ...{ storedKey: new Uint8Array(32), serverKey: new Uint8Array(32) },
+    salt: new Uint8Array(16),
+    iterations: ITERATIONS,
+    storedKey: new Uint8Array(32),
+    serverKey: new Uint8Array(32),
   }
   let expected: Lanes | undefined
   const put = (name: string, ...texts: string[]) => putUserCommand(name, credentials, rolesOf(...texts), expected)

@@ -20,8 +20,10 @@ import { throws } from '../support/throws.ts'
 const test = suite('users in the state')
 
 const CREDENTIALS = {
-  ...{ salt: new Uint8Array(16).fill(1), iterations: ITERATIONS },
-  ...{ storedKey: new Uint8Array(32).fill(2), serverKey: new Uint8Array(32).fill(3) },
+  salt: new Uint8Array(16).fill(1),
+  iterations: ITERATIONS,
+  storedKey: new Uint8Array(32).fill(2),
+  serverKey: new Uint8Array(32).fill(3),
 }
 const rolesOf = (...texts: string[]) => new Roles(texts.map(parseGrant))
 const put = (name: string, ...roles: string[]) => putUserCommand(name, CREDENTIALS, rolesOf(...roles))
@@ -144,8 +146,11 @@ test('a proof shows that somebody knows the password, in one exchange, and so do
   assert.ok(await isPassword('correct horse', credentials))
   assert.not.ok(await isPassword('correct horsf', credentials))
   const exchange = {
-    ...{ user: 'ann', clientNonce: new Uint8Array(32).fill(1), serverNonce: new Uint8Array(32).fill(2) },
-    ...{ salt: credentials.salt, iterations: credentials.iterations },
+    user: 'ann',
+    clientNonce: new Uint8Array(32).fill(1),
+    serverNonce: new Uint8Array(32).fill(2),
+    salt: credentials.salt,
+    iterations: credentials.iterations,
   }
   const { proof, signature: answer } = await proveUser(
     await saltedPassword('correct horse', credentials.salt, 100_000),

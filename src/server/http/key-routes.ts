@@ -90,7 +90,7 @@ export function responding(
 
 const NO_KEY = new EpaxosError(ErrorCode.notFound, 'key not found')
 
-function refuseOutcome(reply: Reply, outcome: Outcome, where = ''): void {
+function refuseOutcome(reply: Reply, outcome: ResultOutcome, where = ''): void {
   const { code, message } = failureOf(outcome, where) ?? NO_KEY
   reply.refuse(code, message)
 }

@@ -41,7 +41,7 @@ function unknown(message: string): string {
 }
 
 /** The RESP error for a command that failed in the store. */
-export function failed(outcome: Outcome): string {
+export function failed(outcome: ResultOutcome): string {
   if (outcome === ResultOutcome.notCounter) return 'ERR value is not an integer or out of range'
   if (outcome === ResultOutcome.wrongType) return 'WRONGTYPE Operation against a key holding the wrong kind of value'
   if (outcome === ResultOutcome.overflow) return 'ERR increment or decrement would overflow'

@@ -104,7 +104,7 @@ export function writtenKeys({ name }: CollectionCommand): number {
 }
 
 /** Does a command, and writes what Redis would answer. */
-export function applyCollection(table: Table, item: Item, result: ResultBuffer): Outcome {
+export function applyCollection(table: Table, item: Item, result: ResultBuffer): ResultOutcome {
   const { bytes, keyStart, keyEnd, end } = item
   const command = readCollectionCommand(bytes, keyEnd, end)
   const operation = operationOf(command)

@@ -12,7 +12,7 @@ import { scratch, viewOf } from './spans.ts'
  * @param bytes its own record
  * @param place that of the command, whose payload begins with the time and a seed
  */
-export function copyCollection({ collections: annex }: Table, bytes: Uint8Array, place: ItemRange): Uint8Array {
+export function copyCollection({ collections }: Table, bytes: Uint8Array, place: ItemRange): Uint8Array {
   scratch.clear()
   const root = readRoot(bytes)
   const { name: from, next } = root.run
@@ -26,7 +26,7 @@ export function copyCollection({ collections: annex }: Table, bytes: Uint8Array,
   for (const { level, content } of root.tops) {
     if (level === 0) continue
     for (const number of childrenOf(content.bytes, content.start, content.end))
-      (annex as Pages).copy(from, name, number, level - 1)
+      (collections as Pages).copy(from, name, number, level - 1)
   }
   return viewOf(writeRoot({ ...root, run: { name, next } }))
 }

@@ -130,7 +130,12 @@ export class Interpreter {
 
 /** The placeholder input while a script is being compiled. */
 const NO_INPUT: Omit<ScriptInput, 'text'> = {
-  ...{ name: new Uint8Array(0), isPaid: false, keys: [], args: [], seed: 0, version: 2 },
+  name: new Uint8Array(0),
+  isPaid: false,
+  keys: [],
+  args: [],
+  seed: 0,
+  version: 2,
   call: () => {
     throw new Error('a script called a command before it ran')
   },

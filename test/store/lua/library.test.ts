@@ -59,7 +59,9 @@ test('arguments reach commands with all their digits and bytes', () => {
     return Buffer.from('+OK\r\n')
   }
   reply("redis.call('set', KEYS[1], 0.1, 1e15, 12345678901234567890, ARGV[1])", {
-    ...{ keys: ['k'], args: [Uint8Array.of(0, 255, 13, 10)], call },
+    keys: ['k'],
+    args: [Uint8Array.of(0, 255, 13, 10)],
+    call,
   })
   assert.equal(sent, ['set', 'k', '0.10000000000000001', '1000000000000000', '1.2345678901234567e+19', '\0\xff\r\n'])
 })

@@ -185,7 +185,7 @@ function hasOne(footprint: Footprint, [start, end]: Range, keys: ReadonlySet<num
 }
 
 /** Builds a batch from the blocked groups, or from the others. Adjacent groups are copied together. */
-function select(fullBatch: FullBatch, blockedGroups: readonly boolean[], which: boolean): Omit<Part, 'isHeldUp'> {
+function select(fullBatch: FullBatch, blockedGroups: readonly boolean[], which: boolean): Omit<Part, 'isBlocked'> {
   const { batch, ends } = fullBatch
   const groups: number[] = []
   const [commands, writes, reads]: [Uint8Array[], Uint32Array[], Uint32Array[]] = [[], [], []]

@@ -311,8 +311,12 @@ export class Proposals implements TurnPart {
   get load(): Load {
     const { work, limit, flightMs } = this.#admission.load
     return {
-      ...{ running: this.#running.size, runningWork: work, runningLimit: limit, flightMs },
-      ...{ waiting: this.waiting, waitingBytes: this.#queuedBytes + this.#builder.length },
+      running: this.#running.size,
+      runningWork: work,
+      runningLimit: limit,
+      flightMs,
+      waiting: this.waiting,
+      waitingBytes: this.#queuedBytes + this.#builder.length,
     }
   }
 
