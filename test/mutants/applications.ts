@@ -18,15 +18,15 @@ export const APPLICATIONS: readonly Mutant[] = [
   }),
   mutant('application: a pop that is applied after its UNKNOWN reply is not put back', 'queues', {
     file: 'server/redis/connection.ts',
-    from: "    if (answer?.outcome === 'unknown' && group.hasPops) {",
-    to: "    if (answer?.outcome === 'unknown' && group.isEmpty) {",
+    from: "    if (response?.outcome === 'unknown' && group.hasPops) {",
+    to: "    if (response?.outcome === 'unknown' && group.isEmpty) {",
   }),
   mutant('application: a pop is put back although its reply is sent', 'queues', {
     file: 'server/redis/connection.ts',
-    from: "    if (answer?.outcome === 'refused' &&",
+    from: "    if (response?.outcome === 'refused' &&",
     to:
-      "    if (answer?.outcome === 'done') group.putBack(answer.results, putBacks)\n" +
-      "    if (answer?.outcome === 'refused' &&",
+      "    if (response?.outcome === 'done') group.putBack(response.results, putBacks)\n" +
+      "    if (response?.outcome === 'refused' &&",
   }),
   mutant('application: the reads of a pipeline take effect in any order', 'reads', {
     file: 'server/redis/group.ts',

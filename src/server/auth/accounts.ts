@@ -111,19 +111,19 @@ export class Accounts {
     exchange: Exchange,
     proof: Uint8Array,
     address: string,
-  ): Promise<{ readonly principal: Principal; readonly answer: Uint8Array }> {
+  ): Promise<{ readonly principal: Principal; readonly response: Uint8Array }> {
     const { user: name } = exchange
     const from = networkOf(address)
     const known = this.#metFrom(from, name)
     if (known !== undefined) {
-      const answer = await this.computed(verifyProof(known.credentials, exchange, proof))
-      if (answer !== null) return { principal: this.#as(known), answer }
+      const response = await this.computed(verifyProof(known.credentials, exchange, proof))
+      if (response !== null) return { principal: this.#as(known), response }
     }
     await this.#attempts.turn(from, name)
     const user = this.#find(name)
-    const answer = user === undefined ? null : await this.computed(verifyProof(user.credentials, exchange, proof))
-    const principal = this.#ended(answer === null ? undefined : user, name, from)
-    return { principal, answer: answer as Uint8Array }
+    const response = user === undefined ? null : await this.computed(verifyProof(user.credentials, exchange, proof))
+    const principal = this.#ended(response === null ? undefined : user, name, from)
+    return { principal, response: response as Uint8Array }
   }
 
   /**
@@ -336,8 +336,8 @@ export class Principal {
   #heard(group: Uint8Array, respond: Respond): Respond {
     if (this.user === null || !isWatch(group)) return respond
     const { prefix } = decodeWatch(group)
-    return (answer) => {
-      if (this.roles.has(Role.read, prefix)) respond(answer)
+    return (response) => {
+      if (this.roles.has(Role.read, prefix)) respond(response)
       else respond({ outcome: 'refused', code: ErrorCode.forbidden, message: forbidden(this.name).message })
     }
   }

@@ -121,7 +121,7 @@ const REMEMBERED_S = 86_400
  * Adds the CORS headers for a request whose origin has been checked. If the request is a preflight, responds to it and
  * returns true: a preflight carries no credentials and reads no key.
  */
-export function answerPage({ method, origin, header }: Head, reply: Reply): boolean {
+export function handleCors({ method, origin, header }: Head, reply: Reply): boolean {
   if (origin === '') return false
   reply.mark('Access-Control-Allow-Origin', origin)
   reply.mark('Vary', 'Origin')

@@ -95,7 +95,7 @@ export class ClientLinks {
   readonly #logger: Logger
   readonly #runtime: Runtime
   readonly #links = new Set<ClientLink>()
-  #answered: ClientLink[] = []
+  #linksToFlush: ClientLink[] = []
   /** The client URLs last sent to all admitted clients. */
   #told: readonly string[]
   /** The number of links dropped for a protocol violation, a failed handshake, or unread responses. */
@@ -123,9 +123,9 @@ export class ClientLinks {
   /** Sends the responses of this turn, and the members' URLs if they have changed. */
   flush(): void {
     if (this.#told !== this.#replica.clientUrls) this.#tell()
-    const answered = this.#answered
-    this.#answered = []
-    for (const link of answered) this.#send(link)
+    const linksToFlush = this.#linksToFlush
+    this.#linksToFlush = []
+    for (const link of linksToFlush) this.#send(link)
   }
 
   /**
@@ -133,7 +133,7 @@ export class ClientLinks {
    */
   #tell(): void {
     this.#told = this.#replica.clientUrls
-    for (const link of this.#links) if (link.stage === 'admitted') this.#answer(link, this.#welcome())
+    for (const link of this.#links) if (link.stage === 'admitted') this.#response(link, this.#welcome())
   }
 
   /** Call only when the replica has an id and a cluster id, which holds for every admitted client. */
@@ -226,8 +226,8 @@ export class ClientLinks {
     if (user !== link.exchange.user)
       throw new EpaxosError(ErrorCode.malformed, 'the username changed during the handshake')
     const address = link.socket?.remoteAddress ?? ''
-    const { principal, answer } = await this.#accounts.prove(link.exchange, proof, address)
-    this.#admit(link, clusterId, principal, answer)
+    const { principal, response } = await this.#accounts.prove(link.exchange, proof, address)
+    this.#admit(link, clusterId, principal, response)
   }
 
   /**
@@ -271,37 +271,37 @@ export class ClientLinks {
       if (link.inFlightBytes + cost > MAX_IN_FLIGHT_BYTES || unread > MAX_IN_FLIGHT_BYTES) throw TOO_MUCH
     } catch (error) {
       const { code, message } = error as EpaxosError
-      return this.#answer(link, encodeNotDone(id, 'refused', code, message))
+      return this.#response(link, encodeNotDone(id, 'refused', code, message))
     }
     link.inFlightBytes += cost
-    const respond = (answer: GroupResponse): void => {
+    const respond = (response: GroupResponse): void => {
       link.inFlightBytes -= cost
-      if (ordered && answer.outcome === 'refused' && RETRY_ELSEWHERE.includes(answer.code)) {
-        link.fence ??= new EpaxosError(answer.code, answer.message)
+      if (ordered && response.outcome === 'refused' && RETRY_ELSEWHERE.includes(response.code)) {
+        link.fence ??= new EpaxosError(response.code, response.message)
       }
-      this.#respond(link, request, answer)
+      this.#respond(link, request, response)
     }
     if (consistency === 'log') link.principal.submit(group, respond)
     else link.principal.read(group, consistency, respond, min)
   }
 
-  #respond(link: ClientLink, { id, consistency, min, tokens }: Request, answer: GroupResponse): void {
+  #respond(link: ClientLink, { id, consistency, min, tokens }: Request, response: GroupResponse): void {
     // Responses to a disconnected client are not even encoded.
     if (link.socket === null) return
-    if (answer.outcome !== 'done') {
-      return this.#answer(link, encodeNotDone(id, answer.outcome, answer.code, answer.message))
+    if (response.outcome !== 'done') {
+      return this.#response(link, encodeNotDone(id, response.outcome, response.code, response.message))
     }
     // This stale read was queued behind others whose large results are still unread.
     if (consistency === 'stale' && link.unsentBytes > MAX_IN_FLIGHT_BYTES) {
-      return this.#answer(link, encodeNotDone(id, 'refused', TOO_MUCH.code, TOO_MUCH.message))
+      return this.#response(link, encodeNotDone(id, 'refused', TOO_MUCH.code, TOO_MUCH.message))
     }
     const token = tokens ? union(this.#replica.token, min) : ''
     const ageMs = consistency === 'stale' ? this.#replica.ageMs : null
-    this.#answer(link, encodeDone(id, answer.results, token, ageMs))
+    this.#response(link, encodeDone(id, response.results, token, ageMs))
   }
 
-  #answer(link: ClientLink, message: Uint8Array): void {
-    if (link.parts.length === 0) this.#answered.push(link)
+  #response(link: ClientLink, message: Uint8Array): void {
+    if (link.parts.length === 0) this.#linksToFlush.push(link)
     link.parts.push(message)
     link.unsentBytes += message.length
   }

@@ -57,10 +57,10 @@ export function callCollection({ type, key, method }: CollectionTarget, call: Ca
 }
 
 /** Converts what JSON cannot represent: maps, sets and infinite scores. */
-function jsonOf(answer: unknown): unknown {
-  if (answer instanceof Map) return Object.fromEntries(answer)
-  if (answer instanceof Set) return [...answer]
-  if (Array.isArray(answer)) return answer.map(jsonOf)
-  if (typeof answer === 'number' && !Number.isFinite(answer)) return answer > 0 ? 'inf' : '-inf'
-  return answer ?? null
+function jsonOf(result: unknown): unknown {
+  if (result instanceof Map) return Object.fromEntries(result)
+  if (result instanceof Set) return [...result]
+  if (Array.isArray(result)) return result.map(jsonOf)
+  if (typeof result === 'number' && !Number.isFinite(result)) return result > 0 ? 'inf' : '-inf'
+  return result ?? null
 }

@@ -43,7 +43,7 @@ export class HttpConnection {
   constructor(socket: Socket, serve: (reply: Reply) => void) {
     this.#socket = socket
     this.#serve = serve
-    socket.once('close', () => this.endWithAnswer())
+    socket.once('close', () => this.closeAfterResponse())
   }
 
   /** Whether further requests are ignored. */
@@ -65,7 +65,7 @@ export class HttpConnection {
   }
 
   /** Drops the waiting requests: the connection closes after the current response. */
-  endWithAnswer(): void {
+  closeAfterResponse(): void {
     this.#ended = true
     this.#waiting.length = 0
   }
@@ -308,7 +308,7 @@ export class Reply {
   ): void {
     if (!this.open) return
     const { request, response } = this
-    if (closes) this.connection.endWithAnswer()
+    if (closes) this.connection.closeAfterResponse()
     this.end()
     const length = body === null ? {} : { 'Content-Length': body.length }
     response.writeHead(status, { ...headers, ...this.#marks, ...length, ...(closes && { Connection: 'close' }) })

@@ -57,8 +57,8 @@ export interface Call {
 }
 
 /** Submits one command that may write. */
-export function submit(command: Uint8Array, call: Call, answer: (result: Uint8Array) => void): void {
-  call.principal.submit(encodeGroup([command], call.session), responding(call, false, answer))
+export function submit(command: Uint8Array, call: Call, onResult: (result: Uint8Array) => void): void {
+  call.principal.submit(encodeGroup([command], call.session), responding(call, false, onResult))
 }
 
 /**
@@ -69,16 +69,16 @@ export function submit(command: Uint8Array, call: Call, answer: (result: Uint8Ar
 export function responding(
   { replica, reply, token }: Call,
   onlyReads: boolean,
-  answer: (result: Uint8Array) => void,
+  onResult: (result: Uint8Array) => void,
 ): Respond {
-  return (given: GroupResponse) => {
+  return (response: GroupResponse) => {
     if (!reply.open) return
     try {
-      if (given.outcome === 'done') {
+      if (response.outcome === 'done') {
         reply.mark('Epaxos-Token', union(replica.token, token))
-        answer(onlyResult(given.results, onlyReads))
-      } else if (given.outcome === 'refused') reply.refuse(given.code, given.message)
-      else reply.unknown(given.code, given.message)
+        onResult(onlyResult(response.results, onlyReads))
+      } else if (response.outcome === 'refused') reply.refuse(response.code, response.message)
+      else reply.unknown(response.code, response.message)
     } catch (error) {
       const isUnknown = error instanceof CommandError && error.outcome === 'unknown'
       if (isUnknown) return reply.unknown(error.code, error.message)
@@ -104,9 +104,9 @@ const MAX_STEP_BYTES = 64
 export function getValue(key: Uint8Array, call: Call): void {
   const { reply, head } = call
   read(statCommand(key, { value: true }), consistencyOf(head.query), call, (result) => {
-    const answer = readResult(result)
-    if (answer.outcome !== ResultOutcome.done) return refuseOutcome(reply, answer.outcome)
-    const look = readStat(answer) as KeyStat
+    const onResult = readResult(result)
+    if (onResult.outcome !== ResultOutcome.done) return refuseOutcome(reply, onResult.outcome)
+    const look = readStat(onResult) as KeyStat
     const headers = headersOf(look)
     for (const [name, value] of Object.entries(headers)) reply.mark(name, value)
     if (isKnown(head.header('if-none-match'), headers.ETag)) reply.noContent(304)
@@ -116,22 +116,22 @@ export function getValue(key: Uint8Array, call: Call): void {
 
 export function listKeys(call: Call): void {
   const range = rangeOf(call.head.query)
-  const answer = (result: Uint8Array) => call.reply.json(pageJson(range, readPage(result)))
-  read(pageCommand(range, range.values, true), range.consistency, call, answer)
+  const onResult = (result: Uint8Array) => call.reply.json(pageJson(range, readPage(result)))
+  read(pageCommand(range, range.values, true), range.consistency, call, onResult)
 }
 
 export function read(
   command: Uint8Array,
   consistency: Consistency,
   call: Call,
-  answer: (result: Uint8Array) => void,
+  onResult: (result: Uint8Array) => void,
 ): void {
   const { replica, reply, principal, token } = call
   if (token === '' && consistency === 'min') throw malformed('consistency=min requires the Epaxos-Token header')
   const respond = responding(call, true, (result) => {
     const { ageMs } = replica
     if (consistency === 'stale') reply.mark('Epaxos-Age-Ms', ageMs === null ? 'unknown' : String(Math.ceil(ageMs)))
-    answer(result)
+    onResult(result)
   })
   principal.read(encodeGroup([command]), consistency, respond, token)
 }
@@ -142,7 +142,7 @@ export function putValue(key: Uint8Array, call: Call): void {
   const condition = head.hasOptions ? conditionOf(head.header, key) : null
   reply.read(MAX_VALUE_BYTES, (value) => {
     if (condition !== null) submitIf(condition, { put: key, value, ttlMs }, call)
-    else submit(putCommand(key, value, ttlMs), call, (result) => answerBare(reply, readResult(result)))
+    else submit(putCommand(key, value, ttlMs), call, (result) => respondEmpty(reply, readResult(result)))
   })
 }
 
@@ -151,18 +151,18 @@ export function deleteValue(key: Uint8Array, call: Call): void {
   checkNoRead(head.query)
   const condition = conditionOf(head.header, key)
   if (condition !== null) submitIf(condition, { delete: key }, call)
-  else submit(deleteCommand(key), call, (result) => answerBare(reply, readResult(result)))
+  else submit(deleteCommand(key), call, (result) => respondEmpty(reply, readResult(result)))
 }
 
 function submitIf(condition: Condition, operation: Operation, call: Call): void {
   submit(transactionCommand({ if: [condition], then: [operation] }), call, (bytes) => {
     const { succeeded, results } = readTransactionResult(bytes)
-    if (succeeded) answerBare(call.reply, results[0] as CommandResult)
+    if (succeeded) respondEmpty(call.reply, results[0] as CommandResult)
     else call.reply.refuse(ErrorCode.changed, 'precondition failed: the key does not satisfy If-Match or If-None-Match')
   })
 }
 
-function answerBare(reply: Reply, { outcome }: CommandResult): void {
+function respondEmpty(reply: Reply, { outcome }: CommandResult): void {
   if (outcome === ResultOutcome.done) reply.noContent()
   else refuseOutcome(reply, outcome)
 }

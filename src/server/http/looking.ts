@@ -133,12 +133,12 @@ export class Looking {
   /** Never rejects. */
   async #tellVitals(): Promise<void> {
     try {
-      const [{ answers }, silent] = await Promise.all([
+      const [{ responses }, silent] = await Promise.all([
         this.#peers.ask({ what: STATUS }),
         statesOfSilent(this.#replica),
       ])
       const own = shownStatus(this.#replica)
-      const others = [...answers.values()].filter((answer) => answer !== null) as ReplicaStatus[]
+      const others = [...responses.values()].filter((response) => response !== null) as ReplicaStatus[]
       this.#tell({ vitals: { atMs: Date.now(), by: own.id, replicas: [own, ...others], silent } })
     } catch {
       // A diagnostics failure must not crash the replica; the next update follows in a second.
@@ -204,7 +204,7 @@ class Viewer implements AsyncIterable<string> {
 }
 
 /** The timeout for querying a member's `/readyz`. */
-const ANSWER_MS = 500
+const QUERY_TIMEOUT_MS = 500
 
 /**
  * Queries `/readyz` of the members that appear to be down, and returns their states by id: a member whose disk is full
@@ -233,7 +233,7 @@ interface Readiness {
 
 async function readinessAt(url: string, tls: object = {}): Promise<Readiness> {
   const get = url.startsWith('https:') ? getSecure : getPlain
-  const options = { ...tls, agent: false, signal: AbortSignal.timeout(ANSWER_MS) }
+  const options = { ...tls, agent: false, signal: AbortSignal.timeout(QUERY_TIMEOUT_MS) }
   const response = await new Promise<IncomingMessage>((resolve, reject) => {
     get(new URL('/readyz', url), options, resolve).once('error', reject)
   })

@@ -6,7 +6,7 @@ import type { Lives } from '../../tools/dashboard/life.ts'
 import { fieldsOf, keyPart, malformed } from './request.ts'
 
 /** A member that does not respond within this time is left out. */
-const ANSWER_MS = 700
+const QUERY_TIMEOUT_MS = 700
 
 /** The limit on concurrent queries, so that clients cannot put unbounded load on all members. */
 const MOST_OPEN = 32
@@ -15,7 +15,7 @@ const MOST_OPEN = 32
 const BRACE = 0x7b
 
 interface Open {
-  readonly answers: Map<number, unknown>
+  readonly responses: Map<number, unknown>
   /** The ids of the members that have not responded. */
   readonly missing: Set<number>
   readonly done: () => void
@@ -26,9 +26,9 @@ type Notice =
   | { readonly ask: number; readonly question: unknown }
   | { readonly answer: number; readonly to: number; readonly value: unknown }
 
-export interface Answers {
+export interface PeerResponses {
   /** The responses by member id. The sender is identified by the link on which a response arrived. */
-  readonly answers: ReadonlyMap<number, unknown>
+  readonly responses: ReadonlyMap<number, unknown>
   readonly silent: readonly number[]
 }
 
@@ -67,24 +67,24 @@ export class PeerQuestions {
   }
 
   /** Queries all other members that are up. Resolves when all have responded, or after the timeout. */
-  async ask(question: unknown): Promise<Answers> {
+  async ask(question: unknown): Promise<PeerResponses> {
     const others = this.#replica.members().members.filter(({ id }) => id !== this.#replica.id)
     const number = ++this.#asked
-    const answers = new Map<number, unknown>()
+    const responses = new Map<number, unknown>()
     const missing = new Set(others.filter(({ up }) => up).map(({ id }) => id))
     if (missing.size > 0) {
       await new Promise<void>((resolve) => {
-        const timer = setTimeout(resolve, ANSWER_MS)
+        const timer = setTimeout(resolve, QUERY_TIMEOUT_MS)
         const done = () => {
           clearTimeout(timer)
           resolve()
         }
-        this.#open.set(number, { answers, missing, done })
+        this.#open.set(number, { responses, missing, done })
         this.#tell({ ask: number, question })
       })
       this.#open.delete(number)
     }
-    return { answers, silent: others.map(({ id }) => id).filter((id) => !answers.has(id)) }
+    return { responses, silent: others.map(({ id }) => id).filter((id) => !responses.has(id)) }
   }
 
   #tell(notice: Notice): void {
@@ -93,7 +93,7 @@ export class PeerQuestions {
   }
 
   /** This runs while a peer's frame is being received, where an exception would crash the replica. */
-  #answerTo(question: unknown): unknown {
+  #responseTo(question: unknown): unknown {
     try {
       return this.#handler(question)
     } catch {
@@ -104,10 +104,10 @@ export class PeerQuestions {
   #heard(from: number, bytes: Uint8Array): void {
     const notice = noticeOf(bytes)
     if (notice === null) return
-    if ('ask' in notice) return this.#tell({ answer: notice.ask, to: from, value: this.#answerTo(notice.question) })
+    if ('ask' in notice) return this.#tell({ answer: notice.ask, to: from, value: this.#responseTo(notice.question) })
     const open = notice.to === this.#replica.id ? this.#open.get(notice.answer) : undefined
     if (open === undefined || !open.missing.delete(from)) return
-    open.answers.set(from, notice.value)
+    open.responses.set(from, notice.value)
     if (open.missing.size === 0) open.done()
   }
 }
@@ -167,9 +167,9 @@ export async function livesOf(replica: StoreRequests, peers: PeerQuestions, aske
   const instances = await Promise.all(
     wanted.map(async ({ row, slot }) => {
       const accounts = [replica.instances.account(row, slot)]
-      const { answers, silent: missing } = await peers.ask({ what: 'life', epoch, row, slot } satisfies LifeQuestion)
+      const { responses, silent: missing } = await peers.ask({ what: 'life', epoch, row, slot } satisfies LifeQuestion)
       for (const id of missing) silent.add(id)
-      for (const [id, account] of answers as ReadonlyMap<number, InstanceReport | null>) {
+      for (const [id, account] of responses as ReadonlyMap<number, InstanceReport | null>) {
         if (account === null) silent.add(id)
         else accounts.push(account)
       }

@@ -6,7 +6,7 @@ import { Subscribers } from '../../consensus/node/subscribers.ts'
 import type { StoreRequests } from '../../store/requests.ts'
 import { Role } from '../../store/roles.ts'
 import { type Accounts, Principal } from '../auth/accounts.ts'
-import { type Access, answerPage } from './access.ts'
+import { type Access, handleCors } from './access.ts'
 import { callCollection } from './collection-routes.ts'
 import { ContentType, type Reply } from './exchange.ts'
 import { type AskedChange, parseChange } from './json.ts'
@@ -85,7 +85,7 @@ export class Routes {
       reply.hasBody = head.hasBody
       if (request.headers.upgrade?.toLowerCase() === 'websocket') throw NO_WEBSOCKET
       access.checkOrigin(head.origin, head.host)
-      if (answerPage(head, reply)) return
+      if (handleCors(head, reply)) return
       if (head.path === CLIENT_PATH) {
         reply.mark('Upgrade', 'websocket')
         throw WEBSOCKET_ONLY

@@ -137,7 +137,7 @@ export class Connection implements Wire {
     this.#unsentBytes = 0
     if (this.#socket.destroyed || this.#socket.writableEnded) return
     this.#socket.write(unsent.length === 1 ? (unsent[0] as Buffer) : Buffer.concat(unsent))
-    if (this.session.isOver && !this.#isAnswering) this.leave()
+    if (this.session.isOver && !this.#isBusy) this.leave()
   }
 
   /** Sends an out-of-band message. A client that does not read its messages is disconnected. */
@@ -188,7 +188,7 @@ export class Connection implements Wire {
   }
 
   /** Whether commands are in progress. They get their replies even if the connection is closing. */
-  get #isAnswering(): boolean {
+  get #isBusy(): boolean {
     return this.#isInFlight || this.#heldGroup !== null
   }
 
@@ -198,7 +198,7 @@ export class Connection implements Wire {
       const { id, forWrites } = this.#options.port.replica
       if ((id !== null && forWrites.includes(id)) || this.#socket.destroyed) return
       this.session.isOver = true
-      if (!this.#isAnswering) this.leave()
+      if (!this.#isBusy) this.leave()
     }
     this.#parting ??= this.#runtime.after(REFUSING_MS, partIfRefusing).unref()
   }
@@ -303,41 +303,41 @@ export class Connection implements Wire {
   }
 
   #submit(group: Group): void {
-    if (group.isReady) return this.#answer(group, null)
+    if (group.isReady) return this.#response(group, null)
     this.#isInFlight = true
     const { port, flush } = this.#options
-    group.submit(port.replica, (answer) => {
+    group.submit(port.replica, (response) => {
       this.#isInFlight = false
       this.#guard(() => {
-        this.#answer(group, answer)
+        this.#response(group, response)
         this.#work()
       })
       // The response did not come from the replica, so no end of a turn will flush it.
-      if (answer === null) flush()
+      if (response === null) flush()
     })
   }
 
-  #answer(group: Group, answer: GroupResponse | null): void {
+  #response(group: Group, response: GroupResponse | null): void {
     const { putBacks } = this.#options.port
-    if (answer?.outcome === 'unknown' && group.hasPops) {
-      answer.onLateResults?.((results) => this.#guard(() => group.putBack(results, putBacks)))
+    if (response?.outcome === 'unknown' && group.hasPops) {
+      response.onLateResults?.((results) => this.#guard(() => group.putBack(results, putBacks)))
     }
-    if (!this.#socket.writable) return this.#discard(group, answer)
-    if (answer?.outcome === 'refused' && ELSEWHERE.includes(answer.code)) this.#partLater()
+    if (!this.#socket.writable) return this.#discard(group, response)
+    if (response?.outcome === 'refused' && ELSEWHERE.includes(response.code)) this.#partLater()
     // Copy the results: their buffer is reused in later turns.
-    const isKept = group.isLong && answer?.outcome === 'done'
-    const kept = isKept ? { ...answer, results: answer.results.slice() } : answer
+    const isKept = group.isLong && response?.outcome === 'done'
+    const kept = isKept ? { ...response, results: response.results.slice() } : response
     this.#write(group.reply(kept, this.#options.out), group, kept)
   }
 
   /** The connection has closed before any reply of the group was sent. */
-  #discard(group: Group, answer: GroupResponse | null): void {
-    if (answer?.outcome === 'done') group.putBack(answer.results, this.#options.port.putBacks)
+  #discard(group: Group, response: GroupResponse | null): void {
+    if (response?.outcome === 'done') group.putBack(response.results, this.#options.port.putBacks)
   }
 
   /** Writes replies within this turn's time budget, then continues in the next turn. All are sent together. */
-  #write(replies: Generator<void, Group | null>, group: Group, answer: GroupResponse | null): void {
-    if (!this.#socket.writable) return this.#discard(group, answer)
+  #write(replies: Generator<void, Group | null>, group: Group, response: GroupResponse | null): void {
+    if (!this.#socket.writable) return this.#discard(group, response)
     const { out } = this.#options
     out.version = this.session.version
     let next = replies.next()
@@ -350,7 +350,7 @@ export class Connection implements Wire {
       this.#isInFlight = true
       this.#runtime.soon(() => {
         this.#isInFlight = false
-        this.#guard(() => this.#write(replies, group, answer))
+        this.#guard(() => this.#write(replies, group, response))
         this.#go()
       })
       return

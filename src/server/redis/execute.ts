@@ -2,7 +2,7 @@ import { EpaxosError } from '../../consensus/errors.ts'
 import { Call, type Command, type Context, type Port } from './call.ts'
 import { type Args, COST_BYTES, MAX_COMMAND_BYTES, MAX_KEPT_ARGUMENTS } from './parser.ts'
 import { checkKeys, checkRun } from './permission.ts'
-import { answer, asOne, type Plan, Refusal, refused } from './plan.ts'
+import { asOne, type Plan, Refusal, refused, replying } from './plan.ts'
 import { errorText } from './refusals.ts'
 import { takes } from './table.ts'
 
@@ -12,7 +12,7 @@ const AT_ONCE: ReadonlySet<string> = new Set(['exec', 'discard', 'multi', 'watch
 /** The commands that a RESP2 subscriber may send, besides the subscription commands. */
 const WHILE_LISTENING: ReadonlySet<string> = new Set(['ping', 'quit', 'reset'])
 
-const QUEUED: Plan = answer((out) => out.status('QUEUED'))
+const QUEUED: Plan = replying((out) => out.status('QUEUED'))
 
 /** The memory limit for the commands queued between `MULTI` and `EXEC`. */
 const MAX_QUEUED_BYTES = 16 << 20

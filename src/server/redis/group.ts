@@ -102,7 +102,7 @@ export class Group {
   }
 
   /** Calls `respond` once; with null if the group did not go to the replica. */
-  submit(replica: StoreRequests, respond: (answer: GroupResponse | null) => void): void {
+  submit(replica: StoreRequests, respond: (response: GroupResponse | null) => void): void {
     const wait = this.#plans[0]?.wait
     // Defer the response: another client may end the wait while writing its own replies into the shared buffer.
     if (wait !== undefined) return wait(() => queueMicrotask(() => respond(null)))
@@ -131,11 +131,13 @@ export class Group {
    * retried (their results did not fit, took too long, or would be out of order), or with a script that must be retried
    * in another form. It includes all later plans, which the replicas have refused.
    */
-  *reply(answer: GroupResponse | null, out: Reply): Generator<void, Group | null> {
+  *reply(response: GroupResponse | null, out: Reply): Generator<void, Group | null> {
     const isBegun = this.#plans[0]?.isBegun === true
     const error =
-      answer === null || answer.outcome === 'done' ? '' : notDone(isBegun ? { ...answer, outcome: 'unknown' } : answer)
-    const results = answer?.outcome === 'done' ? new ResultReader(answer.results) : null
+      response === null || response.outcome === 'done'
+        ? ''
+        : notDone(isBegun ? { ...response, outcome: 'unknown' } : response)
+    const results = response?.outcome === 'done' ? new ResultReader(response.results) : null
     for (let at = 0; at < this.#plans.length; at++) {
       const plan = this.#plans[at] as Plan
       if (commandOf(plan) === undefined) {

@@ -9,7 +9,7 @@ import { type Args, Parser } from './parser.ts'
 import { Reply } from './reply.ts'
 
 /** A member that does not respond to a query within this time is left out. */
-const ANSWER_MS = 500
+const QUERY_TIMEOUT_MS = 500
 
 /** The response to a query is sent in chunks of about this size. */
 const PIECE_BYTES = 64 << 10
@@ -92,7 +92,7 @@ export class Notices {
     const missing = new Set(this.#others().filter((id) => this.addresses.has(id)))
     if (missing.size === 0) return done()
     const number = String(++this.#asked)
-    const timer = this.#runtime.after(ANSWER_MS, () => open.done())
+    const timer = this.#runtime.after(QUERY_TIMEOUT_MS, () => open.done())
     const open: Open = {
       counted,
       missing,
@@ -156,8 +156,8 @@ export class Notices {
       const member = this.#replica.members().members.find(({ id }) => id === from)
       this.addresses.set(from, atHostOf(first.toString(), member))
       if (args.length > 2) this.#tell(['here', this.#address])
-    } else if (word === 'count') this.#answer(args)
-    else if (word === 'counted') this.#answered(from, args)
+    } else if (word === 'count') this.#onCountQuery(args)
+    else if (word === 'counted') this.#onCounts(from, args)
   }
 
   #published([, given, channel, message]: Args): void {
@@ -166,7 +166,7 @@ export class Notices {
     this.#channels.publish(kind, channel, message)
   }
 
-  #answer([, number, kind, which, ...names]: Args): void {
+  #onCountQuery([, number, kind, which, ...names]: Args): void {
     const asked = kindOf(kind)
     if (asked === null) return
     const wanted =
@@ -184,7 +184,7 @@ export class Notices {
     this.#tell(['counted', number as Buffer, 'last', ...words])
   }
 
-  #answered(from: number, [, number, end, ...pairs]: Args): void {
+  #onCounts(from: number, [, number, end, ...pairs]: Args): void {
     const open = this.#open.get(String(number))
     if (open === undefined) return
     for (let at = 0; at + 1 < pairs.length; at += 2) {

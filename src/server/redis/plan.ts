@@ -70,7 +70,7 @@ const NONE: readonly Uint8Array[] = []
 const NOTHING: Uint8Array = new Uint8Array(0)
 
 /** A plan that replies without the store. */
-export function answer(reply: (out: Reply) => void): Plan {
+export function replying(reply: (out: Reply) => void): Plan {
   return { operations: NONE, reads: true, room: 0, reply }
 }
 
@@ -79,13 +79,13 @@ export function answer(reply: (out: Reply) => void): Plan {
  * commands wait until this reply is written.
  */
 export function alone(reply: (out: Reply) => void): Plan {
-  return { ...answer(reply), isAlone: true }
+  return { ...replying(reply), isAlone: true }
 }
 
-export const OK: Plan = answer((out) => out.ok())
+export const OK: Plan = replying((out) => out.ok())
 
 export function refused(message: string): Plan {
-  return answer((out) => out.error(message))
+  return replying((out) => out.error(message))
 }
 
 /**

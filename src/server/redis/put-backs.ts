@@ -66,10 +66,10 @@ export class PutBacks {
   #send(): void {
     this.#isActive = !this.#isClosed && (this.#batch !== null || this.#stack.length > 0)
     if (!this.#isActive) return
-    if (this.#session === null) return this.#replica.submit(encodeOpen(), (answer) => this.#onOpened(answer))
+    if (this.#session === null) return this.#replica.submit(encodeOpen(), (response) => this.#onOpened(response))
     const batch = this.#batch ?? this.#nextBatch(this.#session.name, this.#session.acknowledged)
     this.#batch = batch
-    this.#replica.submit(batch.group, (answer) => this.#onResponse(batch, answer))
+    this.#replica.submit(batch.group, (response) => this.#onResponse(batch, response))
   }
 
   #nextBatch(session: Uint8Array, acknowledged: number): Batch {
@@ -84,15 +84,15 @@ export class PutBacks {
     return { commands, group, mayBeApplied: false }
   }
 
-  #onOpened(answer: GroupResponse): void {
-    if (answer.outcome !== 'done') return this.#retry()
-    this.#session = { name: onlyResult(answer.results).slice(), acknowledged: 0 }
+  #onOpened(response: GroupResponse): void {
+    if (response.outcome !== 'done') return this.#retry()
+    this.#session = { name: onlyResult(response.results).slice(), acknowledged: 0 }
     this.#send()
   }
 
-  #onResponse(batch: Batch, answer: GroupResponse): void {
-    if (answer.outcome === 'done' && this.#settle(batch, new ResultReader(answer.results))) return this.#send()
-    batch.mayBeApplied ||= answer.outcome !== 'refused'
+  #onResponse(batch: Batch, response: GroupResponse): void {
+    if (response.outcome === 'done' && this.#settle(batch, new ResultReader(response.results))) return this.#send()
+    batch.mayBeApplied ||= response.outcome !== 'refused'
     this.#retry()
   }
 

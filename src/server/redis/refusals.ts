@@ -24,8 +24,8 @@ export function errorText({ code, message }: Pick<EpaxosError, 'code' | 'message
 export const NO_TIME = 'TRYAGAIN the replicas have not agreed on the time yet'
 
 /** The RESP error for a group that returned no results. */
-export function notDone(answer: Exclude<GroupResponse, { outcome: 'done' }>): string {
-  return answer.outcome === 'unknown' ? unknown(answer.message) : errorText(answer)
+export function notDone(response: Exclude<GroupResponse, { outcome: 'done' }>): string {
+  return response.outcome === 'unknown' ? unknown(response.message) : errorText(response)
 }
 
 /** The RESP error for a command that was executed without returning a result. */

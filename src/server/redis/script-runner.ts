@@ -22,7 +22,7 @@ import { NO_MEMORY, refusalOf } from './execute.ts'
 import { commandOf, write } from './group.ts'
 import { lua } from './lua.ts'
 import { checkRun, Forbidden } from './permission.ts'
-import { answer, asOne, type Plan, Refusal, replyOf } from './plan.ts'
+import { asOne, type Plan, Refusal, replying, replyOf } from './plan.ts'
 import { NO_TIME } from './refusals.ts'
 import { Reply, type Version } from './reply.ts'
 import { type Message, withMessages } from './script-messages.ts'
@@ -226,5 +226,5 @@ function find(args: Buffer[], problem: string): Command {
 /** Replies with the script's time, never the local clock. */
 function timePlan(nowMs: number | null): Plan {
   if (nowMs === null) throw new Refusal(NO_TIME)
-  return answer((out) => out.texts([`${Math.floor(nowMs / 1000)}`, `${(nowMs % 1000) * 1000}`]))
+  return replying((out) => out.texts([`${Math.floor(nowMs / 1000)}`, `${(nowMs % 1000) * 1000}`]))
 }

@@ -20,7 +20,7 @@ import { CLOSE_MS, type ClientSocket, Connection, part } from './connection.ts'
 import { KeyspaceEvents } from './keyspace.ts'
 import { prepareLua } from './lua.ts'
 import { atHost, atHostOf, Notices } from './notices.ts'
-import { answer, type Plan } from './plan.ts'
+import { type Plan, replying } from './plan.ts'
 import { PutBacks } from './put-backs.ts'
 import { Reply } from './reply.ts'
 import { KnownScripts } from './scripts.ts'
@@ -257,7 +257,7 @@ export class RedisPort implements Port, RedisServer {
     const { kind, names } = question
     const counted = new Map<string, number>()
     return {
-      ...answer((out) => reply(counted, out)),
+      ...replying((out) => reply(counted, out)),
       isAlone: true,
       wait: (done) => {
         for (const name of names ?? this.channels.names(kind)) counted.set(name, this.channels.count(kind, name))

@@ -1,5 +1,5 @@
 import type { Command, Flag, Run } from './call.ts'
-import { answer } from './plan.ts'
+import { replying } from './plan.ts'
 
 const NO_SUBCOMMANDS: ReadonlyMap<string, Command> = new Map()
 
@@ -56,7 +56,7 @@ function keysOf(words: readonly string[]): Command['keys'] {
  * @param run handles a call without a subcommand, which by default is an error
  */
 export function container(name: string, summary: string, rows: readonly Command[], run?: Run): Command {
-  const help = row('help', 'Prints this help.', '', () => answer((out) => out.texts(helpOf(name, rows))))
+  const help = row('help', 'Prints this help.', '', () => replying((out) => out.texts(helpOf(name, rows))))
   const subcommands = [...rows, help].map((command) => {
     const { arity, keys } = command
     const shifted = arity < 0 ? arity - 1 : arity + 1

@@ -132,10 +132,10 @@ export class Waiters {
     const ending = [...this.#ending]
     if (ending.length === 0) return
     this.#confirmedMs = this.#runtime.now()
-    this.#replica.read(encodeGroup([sizesCommand()]), 'linearizable', (answer) => {
+    this.#replica.read(encodeGroup([sizesCommand()]), 'linearizable', (response) => {
       for (const waiter of ending) {
         if (!this.#ending.delete(waiter) || waiter.isAsking) continue
-        if (answer.outcome !== 'done') waiter.woken(answer)
+        if (response.outcome !== 'done') waiter.woken(response)
         else if (this.#hasSomething(waiter)) this.#ask(waiter)
         else waiter.woken('timeout')
       }

@@ -45,9 +45,9 @@ test('a page of another origin is 403, whatever host it names', async () => {
     { Origin: `http://evil.example:${port}`, Host: `evil.example:${port}` },
   ]
   for (const headers of foreign) {
-    const answered = await ask(open.url(0), 'GET', '/kv/a', '', headers)
-    assert.is(answered.status, 403, headers.Origin)
-    assert.is(codeOf(answered), 'forbidden')
+    const response = await ask(open.url(0), 'GET', '/kv/a', '', headers)
+    assert.is(response.status, 403, headers.Origin)
+    assert.is(codeOf(response), 'forbidden')
     assert.is((await ask(open.url(0), 'PUT', '/kv/a', 'x', headers)).status, 403)
     assert.is(await upgrade(`${open.url(0)}/client`, headers), 403, headers.Origin)
   }
@@ -105,10 +105,10 @@ test('with a secret everything but the probes asks for it', async () => {
   for (const [method, path] of requests) {
     for (const authorization of wrong) {
       const headers: Record<string, string> = authorization === '' ? {} : { Authorization: authorization }
-      const answered = await ask(url, method, path, '', headers)
-      assert.is(answered.status, 401, `${method} ${path} ${authorization}`)
-      assert.is(codeOf(answered), 'unauthorized')
-      assert.not.ok(answered.text.includes(SECRET))
+      const response = await ask(url, method, path, '', headers)
+      assert.is(response.status, 401, `${method} ${path} ${authorization}`)
+      assert.is(codeOf(response), 'unauthorized')
+      assert.not.ok(response.text.includes(SECRET))
     }
   }
   for (const path of ['/livez', '/readyz']) assert.is((await ask(url, 'GET', path)).status, 200)

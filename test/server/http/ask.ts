@@ -1,7 +1,7 @@
 import { request } from 'node:http'
 import { connect, type Socket } from 'node:net'
 
-export interface Answered {
+export interface HttpResponse {
   readonly status: number
   readonly headers: Readonly<Record<string, string | string[] | undefined>>
   readonly body: Buffer
@@ -15,7 +15,7 @@ export function ask(
   path: string,
   body: string | Uint8Array = '',
   headers: Record<string, string> = {},
-): Promise<Answered> {
+): Promise<HttpResponse> {
   const { hostname, port } = new URL(url)
   return new Promise((resolve, reject) => {
     const sent = request({ hostname, port, method, path, headers, agent: false }, (response) => {
@@ -33,7 +33,7 @@ export function ask(
 }
 
 /** The code of a JSON error; throws if the body is not one. */
-export function codeOf({ text }: Answered): string {
+export function codeOf({ text }: HttpResponse): string {
   const { error } = JSON.parse(text) as { error: { code: string; message: string } }
   if (typeof error.message !== 'string' || error.message === '') throw new Error(`no message: ${text}`)
   return error.code
@@ -69,7 +69,7 @@ export function raw(port: number, bytes: string | Uint8Array, ends = false): Pro
  */
 export async function atOnce(port: number, requests: readonly Uint8Array[], between = () => {}): Promise<string[]> {
   const sockets = await Promise.all(requests.map(() => opened(port)))
-  const answers = sockets.map(
+  const responses = sockets.map(
     (socket) =>
       new Promise<string>((resolve) => {
         socket.once('data', (chunk) => resolve(chunk.toString('latin1')))
@@ -85,7 +85,7 @@ export async function atOnce(port: number, requests: readonly Uint8Array[], betw
   sockets.forEach((socket, i) => {
     socket.write((requests[i] as Uint8Array).subarray(-1))
   })
-  const heard = await Promise.all(answers)
+  const heard = await Promise.all(responses)
   for (const socket of sockets) socket.destroy()
   return heard
 }
@@ -97,6 +97,6 @@ function opened(port: number): Promise<Socket> {
   })
 }
 
-export function statusOf(answer: string): number {
-  return Number(/^HTTP\/1\.1 (\d{3})/.exec(answer)?.[1])
+export function statusOf(response: string): number {
+  return Number(/^HTTP\/1\.1 (\d{3})/.exec(response)?.[1])
 }

@@ -47,12 +47,12 @@ test('two backups at a time are given, and the next is refused; later ones are g
   const replicas = await Replicas.open({ count: 1, durability: 'fsync' })
   try {
     const ask = () => fetch(`${replicas.url(0)}/backup`)
-    const answers = await Promise.all([ask(), ask(), ask(), ask()])
-    const statuses = answers.map(({ status }) => status).sort()
+    const responses = await Promise.all([ask(), ask(), ask(), ask()])
+    const statuses = responses.map(({ status }) => status).sort()
     assert.equal([statuses[0], statuses.at(-1)], [200, 429])
-    for (const answer of answers) {
-      if (answer.status === 429) assert.is(await codeOf(answer), 'busy')
-      else await answer.arrayBuffer()
+    for (const response of responses) {
+      if (response.status === 429) assert.is(await codeOf(response), 'busy')
+      else await response.arrayBuffer()
     }
     const again = await ask()
     assert.is(again.status, 200)

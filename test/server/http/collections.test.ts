@@ -13,14 +13,14 @@ test.before(async () => {
 test.after(() => replicas.close())
 
 /** The answer; of an error its status and its code. */
-async function answerTo(method: string, path: string, body?: string, headers = {}): Promise<unknown> {
+async function responseTo(method: string, path: string, body?: string, headers = {}): Promise<unknown> {
   const { status, text } = await ask(replicas.url(method === 'GET' ? 1 : 0), method, path, body, headers)
-  const answer = JSON.parse(text)
-  return status === 200 ? answer : `${status} ${answer.error.code}`
+  const response = JSON.parse(text)
+  return status === 200 ? response : `${status} ${response.error.code}`
 }
 
-const get = (path: string) => answerTo('GET', path)
-const post = (path: string, ...args: unknown[]) => answerTo('POST', path, JSON.stringify(args))
+const get = (path: string) => responseTo('GET', path)
+const post = (path: string, ...args: unknown[]) => responseTo('POST', path, JSON.stringify(args))
 
 test('each type is changed at one replica, and read at another one', async () => {
   assert.equal([await post('/list/to/do/push', 'a', 'b', 'c'), await post('/list/to/do/shift')], [3, 'a'])
@@ -39,13 +39,16 @@ test('each type is changed at one replica, and read at another one', async () =>
 test('a pop that is repeated in its session takes one element', async () => {
   await post('/list/once/push', 'a', 'b')
   const session = { 'Epaxos-Session': 'pops', 'Epaxos-Request': '1' }
-  for (let i = 0; i < 2; i++) assert.is(await answerTo('POST', '/list/once/shift', '', session), 'a')
+  for (let i = 0; i < 2; i++) assert.is(await responseTo('POST', '/list/once/shift', '', session), 'a')
   assert.equal(await get('/list/once'), ['b'])
 })
 
 test('a condition is refused, and not passed over', async () => {
   for (const path of ['/list/guarded/push', '/kv/guarded/increment']) {
-    assert.is(await answerTo('POST', path, path.endsWith('push') ? '["a"]' : '1', { 'If-Match': '*' }), '400 malformed')
+    assert.is(
+      await responseTo('POST', path, path.endsWith('push') ? '["a"]' : '1', { 'If-Match': '*' }),
+      '400 malformed',
+    )
   }
   assert.equal(await get('/list/guarded'), [])
 })
@@ -57,14 +60,14 @@ test('what is wrong has its code, and changes nothing', async () => {
   for (const path of ['', '/constructor', '/change', '/toString']) {
     assert.is(await post(`/list/kept${path}`), '404 not_found', path)
   }
-  assert.is(await answerTo('DELETE', '/list/kept'), '405 method_not_allowed')
-  assert.is(await answerTo('POST', '/list/kept/push', '"a"'), '400 malformed')
+  assert.is(await responseTo('DELETE', '/list/kept'), '405 method_not_allowed')
+  assert.is(await responseTo('POST', '/list/kept/push', '"a"'), '400 malformed')
   assert.is(await post('/list/kept/push?consistency=stale', 'a'), '400 malformed')
   assert.is(await post('/list/kept/push', {}), '400 bad_command')
   const refusal = await fetch(`${replicas.url(0)}/list/kept/push`, { method: 'POST', body: '[{}]' })
   assert.match(await refusal.text(), 'is a string, not object')
   assert.is(await post('/hash/other/set', null), '400 malformed')
-  assert.is(await answerTo('POST', '/list/kept/push', JSON.stringify(Array(1_000_000).fill(1))), '400 malformed')
+  assert.is(await responseTo('POST', '/list/kept/push', JSON.stringify(Array(1_000_000).fill(1))), '400 malformed')
   assert.equal(await get('/list/kept'), ['a'])
 })
 

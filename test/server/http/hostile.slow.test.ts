@@ -50,8 +50,8 @@ test('what is not HTTP is disconnected or answered with an error', async () => {
   ]
   await assertServes()
   for (const bytes of garbage) {
-    const answer = await raw(port(), bytes, true)
-    assert.not.match(answer, /^HTTP\/1\.1 2/, JSON.stringify(bytes.slice(0, 60)))
+    const response = await raw(port(), bytes, true)
+    assert.not.match(response, /^HTTP\/1\.1 2/, JSON.stringify(bytes.slice(0, 60)))
     await assertServes()
   }
 })
@@ -66,8 +66,8 @@ test('paths with bytes that no URL has are 400', async () => {
 test('a body that grows beyond the limit is cut off while it streams', async () => {
   const chunk = `10000\r\n${'x'.repeat(65_536)}\r\n`
   const head = 'PUT /kv/alive HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n'
-  const answer = await raw(port(), head + chunk.repeat(40))
-  assert.match(answer, /^HTTP\/1\.1 413/)
+  const response = await raw(port(), head + chunk.repeat(40))
+  assert.match(response, /^HTTP\/1\.1 413/)
   await assertServes()
 })
 
@@ -79,8 +79,8 @@ test('a chunked body is taken whole', async () => {
 
 test('a request that does not wait for the answer before it is answered after that', async () => {
   const one = 'POST /kv/pipelined/increment HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\n1'
-  const answers = await raw(port(), one.repeat(5))
-  assert.equal(answers.match(/\r\n\r\n\d/g), ['\r\n\r\n1', '\r\n\r\n2', '\r\n\r\n3', '\r\n\r\n4', '\r\n\r\n5'])
+  const responses = await raw(port(), one.repeat(5))
+  assert.equal(responses.match(/\r\n\r\n\d/g), ['\r\n\r\n1', '\r\n\r\n2', '\r\n\r\n3', '\r\n\r\n4', '\r\n\r\n5'])
   await assertServes()
 })
 

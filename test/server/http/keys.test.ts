@@ -21,9 +21,9 @@ interface Page {
 }
 
 async function page(query: string, id = 0): Promise<Page> {
-  const answer = await ask(url(id), 'GET', `/keys${query}`)
-  assert.is(answer.status, 200, answer.text)
-  return JSON.parse(answer.text)
+  const response = await ask(url(id), 'GET', `/keys${query}`)
+  assert.is(response.status, 200, response.text)
+  return JSON.parse(response.text)
 }
 
 test('each page names the next one, at whichever replica, and all together hold each key once', async () => {
@@ -87,9 +87,9 @@ test('a query that says anything else is refused', async () => {
     '?prefix=%',
   ]
   for (const query of [...wrong, '?consistency=log', '?consistency=min', '?x=1']) {
-    const answer = await ask(url(), 'GET', `/keys${query}`)
-    if (query === '?') assert.is(answer.status, 200)
-    else assert.equal([answer.status, codeOf(answer)], [400, 'malformed'], query)
+    const response = await ask(url(), 'GET', `/keys${query}`)
+    if (query === '?') assert.is(response.status, 200)
+    else assert.equal([response.status, codeOf(response)], [400, 'malformed'], query)
   }
   assert.is((await ask(url(), 'GET', `/keys?prefix=${'x'.repeat(513)}`)).status, 413)
   assert.is((await ask(url(), 'POST', '/keys', 'x')).status, 405)

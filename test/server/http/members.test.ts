@@ -8,7 +8,7 @@ import { FakeRequests, fakeMember } from '../../support/fake-requests.ts'
 import { Replicas } from '../../support/replicas.ts'
 import { serverSuite } from '../../support/servers.ts'
 import { until } from '../../support/until.ts'
-import { type Answered, ask, codeOf } from './ask.ts'
+import { ask, codeOf, type HttpResponse } from './ask.ts'
 
 const test = suite('members over HTTP')
 
@@ -23,17 +23,17 @@ test.before.each(async () => {
 })
 test.after.each(() => server.close())
 
-const change = (body: unknown): Promise<Answered> =>
+const change = (body: unknown): Promise<HttpResponse> =>
   ask(url, 'POST', '/members', typeof body === 'string' ? body : JSON.stringify(body))
 
-const messageOf = ({ text }: Answered): string => (JSON.parse(text) as { error: { message: string } }).error.message
+const messageOf = ({ text }: HttpResponse): string => (JSON.parse(text) as { error: { message: string } }).error.message
 
 test('GET says who they are, also at a replica that is not ready; HEAD has no body', async () => {
   fake.enter(7, [fakeMember(1, 'http://a'), { ...fakeMember(4), up: false }])
   fake.notReady = 'catching up'
-  const answered = await ask(url, 'GET', '/members')
-  assert.is(answered.status, 200)
-  assert.equal(JSON.parse(answered.text), {
+  const response = await ask(url, 'GET', '/members')
+  assert.is(response.status, 200)
+  assert.equal(JSON.parse(response.text), {
     epoch: 7,
     nextId: 3,
     members: [
@@ -70,9 +70,9 @@ test('each change is passed on in full, and its answer is the new members', asyn
   ]
   fake.onChange = async () => fake.enter(fake.epoch + 1, [fakeMember(1)])
   for (const [i, body] of bodies.entries()) {
-    const answered = await change(body)
-    assert.is(answered.status, 200)
-    assert.is((JSON.parse(answered.text) as Members).epoch, i + 1)
+    const response = await change(body)
+    assert.is(response.status, 200)
+    assert.is((JSON.parse(response.text) as Members).epoch, i + 1)
   }
   assert.equal(fake.changes, [
     { change: { kind: 'add', address: '127.0.0.1:7105' }, force: false },
@@ -113,9 +113,9 @@ test('what is no change is 400, with the place of the fault, and nothing is aske
     [{ add: `${'a'.repeat(300)}:1` }, /longer than 262 bytes/],
   ]
   for (const [body, why] of cases) {
-    const answered = await change(body)
-    assert.equal([answered.status, codeOf(answered)], [400, 'malformed'], JSON.stringify(body))
-    assert.match(messageOf(answered), why)
+    const response = await change(body)
+    assert.equal([response.status, codeOf(response)], [400, 'malformed'], JSON.stringify(body))
+    assert.match(messageOf(response), why)
   }
   const large = await change(`{"add":"${'a'.repeat(5000)}"}`)
   assert.equal([large.status, codeOf(large)], [413, 'too_large'])
@@ -138,8 +138,8 @@ test('a change that is refused has the status of its code; one that may be done 
   ]
   for (const [error, status, code] of cases) {
     fake.onChange = () => Promise.reject(error)
-    const answered = await change({ remove: 1 })
-    assert.equal([answered.status, codeOf(answered), messageOf(answered)], [status, code, error.message])
+    const response = await change({ remove: 1 })
+    assert.equal([response.status, codeOf(response), messageOf(response)], [status, code, error.message])
   }
   fake.notReady = 'catching up'
   assert.equal(codeOf(await change({ remove: 1 })), 'not_ready')
@@ -150,8 +150,8 @@ test('a secret is asked for, as for everything', async () => {
   const guarded = await serveClients(fake, { host: '127.0.0.1', port: 0, secret: 'open sesame' })
   const at = `http://127.0.0.1:${guarded.port}`
   for (const method of ['GET', 'POST']) {
-    const answered = await ask(at, method, '/members', '{"remove":1}')
-    assert.equal([answered.status, codeOf(answered)], [401, 'unauthorized'])
+    const response = await ask(at, method, '/members', '{"remove":1}')
+    assert.equal([response.status, codeOf(response)], [401, 'unauthorized'])
   }
   assert.equal(fake.changes, [])
   const proved = await ask(at, 'POST', '/members', '{"remove":1}', { Authorization: 'Bearer open sesame' })
@@ -168,8 +168,8 @@ real('are those that found it: epoch 0, where ids are positions', async () => {
   try {
     const all = () => replicas.replica(2).members().members
     await until(() => all().every(({ up, client }) => up && client !== ''), 'all members linked')
-    const answered = await ask(replicas.url(2), 'GET', '/members')
-    const { epoch, nextId, leaving, members } = JSON.parse(answered.text) as Members
+    const response = await ask(replicas.url(2), 'GET', '/members')
+    const { epoch, nextId, leaving, members } = JSON.parse(response.text) as Members
     assert.equal([epoch, nextId, leaving], [0, 3, false])
     assert.equal(
       members.map(({ id, address, up }) => [id, address, up]),
@@ -188,8 +188,8 @@ real('a change answers who is up in the next epoch; a second one at the same tim
   const replicas = await Replicas.open({ count: 4, durability: 'fsync' })
   try {
     const remove = (id: number) => ask(replicas.url(0), 'POST', '/members', `{"remove":${id}}`)
-    const answers = await Promise.all([remove(2), remove(3)])
-    const [done, refused] = answers.sort((a, b) => a.status - b.status) as [Answered, Answered]
+    const responses = await Promise.all([remove(2), remove(3)])
+    const [done, refused] = responses.sort((a, b) => a.status - b.status) as [HttpResponse, HttpResponse]
     assert.equal([done.status, refused.status, codeOf(refused)], [200, 429, 'busy'])
     const { epoch, members } = JSON.parse(done.text) as Members
     assert.is(epoch, 1)

@@ -25,11 +25,11 @@ class Linked extends FakeRequests {
 }
 
 /** Three members, of which the first asks; the others say what `answer` does. */
-function asking(answer: (id: number) => unknown): { readonly own: Linked; readonly peers: PeerQuestions } {
+function asking(response: (id: number) => unknown): { readonly own: Linked; readonly peers: PeerQuestions } {
   const all = [0, 1, 2].map((id) => new Linked(id))
   for (const one of all) one.others.push(...all.filter((other) => other !== one))
   const [peers] = all.map((one) => {
-    const questions = new PeerQuestions(one, () => answer(one.id as number))
+    const questions = new PeerQuestions(one, () => response(one.id as number))
     questions.start()
     return questions
   })
@@ -42,9 +42,9 @@ test('a member that fails at a question answers null, and goes on', async () => 
     return 'fine'
   })
   for (let i = 0; i < 2; i++) {
-    const { answers, silent } = await peers.ask('?')
+    const { responses, silent } = await peers.ask('?')
     assert.equal(
-      [[...answers], silent],
+      [[...responses], silent],
       [
         [
           [1, 'fine'],

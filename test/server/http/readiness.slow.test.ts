@@ -29,10 +29,10 @@ test('a lone replica of three answers client work with 503 at once, and holds no
     ] as const
     const before = performance.now()
     for (const [method, path] of requests) {
-      const answered = await ask(url, method, path)
-      assert.is(answered.status, 503, `${method} ${path}`)
-      assert.is(codeOf(answered), 'not_ready')
-      assert.ok(answered.text.includes('bootstrap: waiting for replica 0'))
+      const response = await ask(url, method, path)
+      assert.is(response.status, 503, `${method} ${path}`)
+      assert.is(codeOf(response), 'not_ready')
+      assert.ok(response.text.includes('bootstrap: waiting for replica 0'))
     }
     assert.ok(performance.now() - before < 6000, 'none waited for the request timeout')
     assert.is((await ask(url, 'GET', '/livez')).status, 200)
@@ -97,10 +97,10 @@ test('what was taken before the quorum was lost is 504 after the request timeout
     const seen: { status: number; code: string; tookMs: number }[] = []
     const write = async () => {
       const before = performance.now()
-      const answered = await ask(replicas.url(0), 'PUT', '/kv/a', 'x')
-      const code = answered.status === 204 ? '' : codeOf(answered)
-      seen.push({ status: answered.status, code, tookMs: performance.now() - before })
-      return answered.status
+      const response = await ask(replicas.url(0), 'PUT', '/kv/a', 'x')
+      const code = response.status === 204 ? '' : codeOf(response)
+      seen.push({ status: response.status, code, tookMs: performance.now() - before })
+      return response.status
     }
     const writer = async () => {
       while ((await write()) === 204);
@@ -130,9 +130,9 @@ test('more than can wait is 429: certainly not done', async () => {
       const length = 1 << 20
       const head = `PUT /kv/waiting HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${length}\r\n\r\n`
       const puts = new Array<Buffer>(48).fill(Buffer.concat([Buffer.from(head), Buffer.alloc(length, 7)]))
-      for (const answer of await atOnce(replicas.port(0), puts, () => replicas.cutOff(0))) {
-        statuses.add(statusOf(answer))
-        if (statusOf(answer) === 429) assert.match(answer, /"code":"busy"/)
+      for (const response of await atOnce(replicas.port(0), puts, () => replicas.cutOff(0))) {
+        statuses.add(statusOf(response))
+        if (statusOf(response) === 429) assert.match(response, /"code":"busy"/)
       }
     } finally {
       await replicas.close()
@@ -153,8 +153,8 @@ test('a replica that closes answers what it took, then refuses', async () => {
     assert.is((await ask(replicas.url(0), 'GET', '/kv/0')).status, 503)
     for (const [i, status] of statuses.entries()) {
       assert.ok(status === 204 || status === 503, String(status))
-      const answered = await askUntilReady(replicas.url(1), `/kv/${i}`)
-      assert.is(answered.status, status === 204 ? 200 : 404, answered.text)
+      const response = await askUntilReady(replicas.url(1), `/kv/${i}`)
+      assert.is(response.status, status === 204 ? 200 : 404, response.text)
     }
   } finally {
     await replicas.close()
@@ -165,8 +165,8 @@ test('a replica that closes answers what it took, then refuses', async () => {
 async function askUntilReady(url: string, path: string) {
   const deadline = performance.now() + HANG_MS
   for (;;) {
-    const answered = await ask(url, 'GET', path)
-    if (answered.status !== 503 || performance.now() > deadline) return answered
+    const response = await ask(url, 'GET', path)
+    if (response.status !== 503 || performance.now() > deadline) return response
     await pause(50)
   }
 }

@@ -69,8 +69,8 @@ async function send({ title, bytes, statuses, closes }: RequestCase, cut: number
     conversation.write(bytes.subarray(0, cut))
     await turns()
     conversation.write(bytes.subarray(cut))
-    const answered = () => conversation.statuses.length >= statuses.length && (conversation.closed || !closes)
-    await until(() => answered() || conversation.closed, `${title}, cut at ${cut}: an answer`)
+    const response = () => conversation.statuses.length >= statuses.length && (conversation.closed || !closes)
+    await until(() => response() || conversation.closed, `${title}, cut at ${cut}: an answer`)
     await turns()
     assert.equal(conversation.statuses, statuses, `${title}, cut at ${cut}: ${conversation.text}`)
     assert.is(conversation.closed, closes, `${title}, cut at ${cut}`)
@@ -134,8 +134,8 @@ test('what came whole before garbage is answered first', async () => {
 })
 
 test('a large body that is refused does not destroy its answer', async () => {
-  const answered = await ask(replicas.url(0), 'PUT', '/kv/large', Buffer.alloc(4 << 20))
-  assert.is(answered.status, 413)
+  const response = await ask(replicas.url(0), 'PUT', '/kv/large', Buffer.alloc(4 << 20))
+  assert.is(response.status, 413)
 })
 
 test('a client that sends nothing, or never ends a request, gets an answer in time', async () => {

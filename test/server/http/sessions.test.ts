@@ -27,8 +27,8 @@ test('a repeated write is done once, and answered as the first time, at whicheve
 })
 
 test('repetitions that are in flight at the same time are done once', async () => {
-  const answers = await Promise.all([0, 1, 2, 0, 1, 2].map((id) => increment(id, inSession('together', 1))))
-  assert.is(new Set(answers.map(({ text }) => text)).size, 1)
+  const responses = await Promise.all([0, 1, 2, 0, 1, 2].map((id) => increment(id, inSession('together', 1))))
+  assert.is(new Set(responses.map(({ text }) => text)).size, 1)
 })
 
 test('every kind of write takes a session', async () => {
@@ -94,9 +94,9 @@ test('headers that do not belong together are 400', async () => {
     { ...inSession('s', 5), 'Epaxos-Request': '05' },
   ]
   for (const headers of wrong) {
-    const answered = await increment(0, headers)
-    assert.is(answered.status, 400, JSON.stringify(headers))
-    assert.is(codeOf(answered), 'malformed')
+    const response = await increment(0, headers)
+    assert.is(response.status, 400, JSON.stringify(headers))
+    assert.is(codeOf(response), 'malformed')
   }
 })
 

@@ -25,9 +25,9 @@ test('each operation gives its result', async () => {
     { delete: 'a' },
     { delete: 'a' },
   ]
-  const answered = await transact({ then })
-  assert.is(answered.status, 200)
-  assert.is(answered.headers['content-type'], 'application/json')
+  const response = await transact({ then })
+  assert.is(response.status, 200)
+  assert.is(response.headers['content-type'], 'application/json')
   const results = [
     { ok: true },
     { value: 'ä' },
@@ -39,7 +39,7 @@ test('each operation gives its result', async () => {
     { deleted: true },
     { deleted: false },
   ]
-  assert.equal(JSON.parse(answered.text), { succeeded: true, results })
+  assert.equal(JSON.parse(response.text), { succeeded: true, results })
 })
 
 test('a transaction says for how long keys live', async () => {
@@ -86,18 +86,18 @@ test('branches may be left out', async () => {
 
 test('what cannot be done is 409, and nothing of it is', async () => {
   await transact({ then: [{ put: 'text', value: 'one' }] })
-  const answered = await transact({ then: [{ put: 'half', value: 'x' }, { increment: 'text' }] })
-  assert.is(answered.status, 409)
-  assert.is(codeOf(answered), 'not_counter')
-  assert.ok(answered.text.includes('operation 1'))
+  const response = await transact({ then: [{ put: 'half', value: 'x' }, { increment: 'text' }] })
+  assert.is(response.status, 409)
+  assert.is(codeOf(response), 'not_counter')
+  assert.ok(response.text.includes('operation 1'))
   assert.is((await ask(replicas.url(1), 'GET', '/kv/half')).status, 404)
 })
 
 test('results beyond 4 MiB are 413, and nothing is changed', async () => {
   await ask(replicas.url(0), 'PUT', '/kv/large', Buffer.alloc(1 << 20, 97))
   const gets = Array.from({ length: 5 }, () => ({ get: 'large' }))
-  const answered = await transact({ then: [{ put: 'half', value: 'x' }, ...gets] })
-  assert.is(answered.status, 413)
+  const response = await transact({ then: [{ put: 'half', value: 'x' }, ...gets] })
+  assert.is(response.status, 413)
   assert.is((await ask(replicas.url(1), 'GET', '/kv/half')).status, 404)
 })
 
@@ -186,9 +186,9 @@ test('what is misspelt is 400', async () => {
     '{"if":[{"equals":"x"}]}',
   ]
   for (const body of bodies) {
-    const answered = await transact(body)
-    assert.is(answered.status, 400, body.slice(0, 80))
-    assert.is(codeOf(answered), 'malformed', body.slice(0, 80))
+    const response = await transact(body)
+    assert.is(response.status, 400, body.slice(0, 80))
+    assert.is(codeOf(response), 'malformed', body.slice(0, 80))
   }
   const latin1 = await ask(replicas.url(0), 'POST', '/transaction', Buffer.from('{"then":[{"get":"\xe9"}]}', 'latin1'))
   assert.is(latin1.status, 400)
@@ -203,9 +203,9 @@ test('what is too large is 413', async () => {
     { then: Array.from({ length: 5 }, (_, i) => ({ put: `k${i}`, value: 'x'.repeat(1 << 20) })) },
   ]
   for (const body of cases) {
-    const answered = await transact(body)
-    assert.is(answered.status, 413)
-    assert.is(codeOf(answered), 'too_large')
+    const response = await transact(body)
+    assert.is(response.status, 413)
+    assert.is(codeOf(response), 'too_large')
   }
 })
 

@@ -8,7 +8,7 @@ import { Replicas } from '../../support/replicas.ts'
 import { rejects } from '../../support/throws.ts'
 import { until } from '../../support/until.ts'
 import { addUser, basic, removeUser } from '../../support/users.ts'
-import { type Answered, ask, codeOf } from './ask.ts'
+import { ask, codeOf, type HttpResponse } from './ask.ts'
 
 const test = suite('Users over HTTP')
 const SECRET = 'open sesame'
@@ -105,13 +105,13 @@ test('a wrong password, an unknown user and no user are 401, in the same words',
     ...[basic('ann', 'correct horsf'), basic('nobody', 'correct horse'), basic('ann', ''), basic('default', SECRET)],
     ...['ann', 'Basic !', 'Bearer ann:', 'Bearer :correct horse', 'Digest ann:correct horse'],
   ].map((line) => (typeof line === 'string' ? { Authorization: line } : line))
-  const answers: Answered[] = []
-  for (const headers of wrong) answers.push(await ask(url, 'GET', '/kv/r/1', '', headers))
-  for (const answer of answers) {
-    assert.is(codeOf(answer), 'unauthorized')
-    assert.is(answer.headers['www-authenticate'], undefined, 'a browser must not keep the password for other pages')
+  const responses: HttpResponse[] = []
+  for (const headers of wrong) responses.push(await ask(url, 'GET', '/kv/r/1', '', headers))
+  for (const response of responses) {
+    assert.is(codeOf(response), 'unauthorized')
+    assert.is(response.headers['www-authenticate'], undefined, 'a browser must not keep the password for other pages')
   }
-  assert.is(answers[0]?.text, answers[1]?.text)
+  assert.is(responses[0]?.text, responses[1]?.text)
   assert.is(await statusOf('GET', '/kv/r/1', '', { Authorization: 'Bearer ann:correct horse' }), 200)
 })
 
@@ -183,11 +183,11 @@ test('of two administrators who remove each other at the same moment, one stays'
   const [one, two] = [basic('one', 'battery'), basic('two', 'battery')]
   assert.is((await ask(url, 'GET', '/users', '', one)).status, 200)
   assert.is((await ask(replicas.url(1), 'GET', '/users', '', two)).status, 200)
-  const answers = await Promise.all([
+  const responses = await Promise.all([
     ask(url, 'DELETE', '/users/two', '', one),
     ask(replicas.url(1), 'DELETE', '/users/one', '', two),
   ])
-  const statuses = answers.map(({ status }) => status)
+  const statuses = responses.map(({ status }) => status)
   assert.is(statuses.filter((status) => status === 204).length, 1, statuses.join())
   const left = statuses[0] === 204 ? 'one' : 'two'
   await removeUser(replicas.replica(0), left)

@@ -122,9 +122,9 @@ test('a POST increments what stands before its last /increment', async () => {
 
 test('what is no key is 400 or 413', async () => {
   for (const path of ['/kv/', '/kv/%', '/kv/%1', '/kv/%zz', '/kv/a/%', '/kv//increment']) {
-    const answered = await ask(url(), path.endsWith('increment') ? 'POST' : 'GET', path)
-    assert.is(answered.status, 400, path)
-    assert.is(codeOf(answered), 'malformed')
+    const response = await ask(url(), path.endsWith('increment') ? 'POST' : 'GET', path)
+    assert.is(response.status, 400, path)
+    assert.is(codeOf(response), 'malformed')
   }
   assert.is((await ask(url(), 'PUT', `/kv/${'k'.repeat(512)}`, 'x')).status, 204)
   assert.is((await ask(url(), 'PUT', `/kv/${'%6B'.repeat(512)}`, 'x')).status, 204)
@@ -158,10 +158,10 @@ test('other paths are 404, other methods 405 with those that are allowed', async
     ['DELETE', '/readyz', 'GET, HEAD'],
   ] as const
   for (const [method, path, allowed] of cases) {
-    const answered = await ask(url(), method, path)
-    assert.is(answered.status, 405, `${method} ${path}`)
-    assert.is(answered.headers.allow, allowed)
-    assert.is(codeOf(answered), 'method_not_allowed')
+    const response = await ask(url(), method, path)
+    assert.is(response.status, 405, `${method} ${path}`)
+    assert.is(response.headers.allow, allowed)
+    assert.is(codeOf(response), 'method_not_allowed')
   }
 })
 
@@ -240,9 +240,9 @@ test('the token of every answer includes the one that came with the request', as
     ['DELETE', '/kv/carried', '', 204],
     ['GET', '/kv/carried', '', 404],
   ] as const) {
-    const answer = await ask(url(1), method, path, body, { 'Epaxos-Token': carried })
-    assert.is(answer.status, status, `${method} ${path}`)
-    assert.match(answer.headers['epaxos-token'] as string, /-123456\.\d+\.\d+$/, `${method} ${path}`)
+    const response = await ask(url(1), method, path, body, { 'Epaxos-Token': carried })
+    assert.is(response.status, status, `${method} ${path}`)
+    assert.match(response.headers['epaxos-token'] as string, /-123456\.\d+\.\d+$/, `${method} ${path}`)
   }
 })
 
@@ -263,8 +263,8 @@ test('a read with a token from the future ends with the request timeout', async 
   try {
     const { headers } = await ask(lone.url(0), 'PUT', '/kv/token', 'x')
     const future = (headers['epaxos-token'] as string).replace(/\d+$/, (slot) => `${Number(slot) + 1000}`)
-    const answered = await ask(lone.url(0), 'GET', '/kv/token?consistency=min', '', { 'Epaxos-Token': future })
-    assert.is(answered.status, 504)
+    const response = await ask(lone.url(0), 'GET', '/kv/token?consistency=min', '', { 'Epaxos-Token': future })
+    assert.is(response.status, 504)
   } finally {
     await lone.close()
   }
@@ -325,9 +325,10 @@ test('a read that has no room beside others is too much at a time, not unknown',
     const reads = new Array<Buffer>(100).fill(
       Buffer.from('GET /kv/crowded?consistency=log HTTP/1.1\r\nHost: localhost\r\n\r\n'),
     )
-    const answers = await atOnce(replicas.port(0), reads)
+    const responses = await atOnce(replicas.port(0), reads)
     // A slow machine takes so long a turn for a pause, and then what was in flight is unknown.
-    for (const answer of answers) if (!/paused during the request/.test(String(answer))) seen.add(statusOf(answer))
+    for (const response of responses)
+      if (!/paused during the request/.test(String(response))) seen.add(statusOf(response))
   }
   assert.equal([...seen].sort(), [200, 429])
 })
@@ -347,8 +348,8 @@ test('another state machine gets no commands of the store, whatever path is aske
       ['DELETE', '/users/ann'],
     ] as const
     for (const [method, path] of requests) {
-      const answered = await ask(own.url(0), method, path, method === 'POST' ? '{}' : '')
-      assert.equal([answered.status, codeOf(answered)], [404, 'not_found'], `${method} ${path}`)
+      const response = await ask(own.url(0), method, path, method === 'POST' ? '{}' : '')
+      assert.equal([response.status, codeOf(response)], [404, 'not_found'], `${method} ${path}`)
     }
     assert.is((await ask(own.url(0), 'GET', '/status')).status, 200)
     assert.equal(machine.lines, [])

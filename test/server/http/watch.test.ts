@@ -100,8 +100,8 @@ test('all keys that there are come first, if they are asked for', async () => {
 
 test('what is wrong with the question is an error', async () => {
   for (const query of ['?token=x', '?present=yes', '?prefix=a&prefix=b', '?consistency=stale']) {
-    const answer = await ask(url(), 'GET', `/watch${query}`)
-    assert.equal([answer.status, codeOf(answer)], [400, 'malformed'], query)
+    const response = await ask(url(), 'GET', `/watch${query}`)
+    assert.equal([response.status, codeOf(response)], [400, 'malformed'], query)
   }
   assert.is((await ask(url(), 'HEAD', '/watch')).status, 405)
 })

@@ -129,13 +129,13 @@ test('an image has the scripts of its moment: a replica that begins with it does
     scriptCommand({ ...how, text: createHash('sha1').update(text).digest(), form: TextForm.name }),
     scriptCommand({ ...how, text, form: TextForm.kept }),
   ]
-  const answers = later.map((command) => send(store, command))
+  const replies = later.map((command) => send(store, command))
   const other = new KeyValueStore()
   other.restore([...image.chunks].map((chunk) => chunk.slice()))
   image.release()
   assert.equal(
     later.map((command) => send(other, command)),
-    answers,
+    replies,
   )
   assert.is(other.stateHash(), store.stateHash())
 })

@@ -105,8 +105,8 @@ test('the protocol does not change in a transaction, and a client of a sharded c
 
 test('keys and counters are those of HTTP, at every replica', async () => {
   assert.is(await client(0).ask('incrby visits 41'), ':41')
-  const answer = await fetch(`${replicas.url(1)}/kv/visits/increment`, { method: 'POST' })
-  assert.is(await answer.text(), '42')
+  const reply = await fetch(`${replicas.url(1)}/kv/visits/increment`, { method: 'POST' })
+  assert.is(await reply.text(), '42')
   assert.is(await client(2).ask('get visits'), '$2 42')
 })
 

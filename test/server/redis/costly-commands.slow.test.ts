@@ -9,7 +9,7 @@ const test = suite('commands that would cost too much')
 
 const LONG = 'm'.repeat(1_000_000)
 const WORK = '-ERR the command is too much work: nothing was changed\r\n'
-const ANSWER = '-ERR the answer is too large: nothing was changed\r\n'
+const REPLY = '-ERR the answer is too large: nothing was changed\r\n'
 
 function times(count: number, words: (at: number) => readonly string[]): string[] {
   return Array.from({ length: count }, (_, at) => words(at)).flat()
@@ -26,13 +26,13 @@ const CASES: readonly Case[] = [
     ['zadd', 'k', ...times(300, (at) => [`${at}`, 'x'])],
     WORK,
   ],
-  ['a long member, drawn again and again', [['sadd', 'k', LONG]], ['srandmember', 'k', '-1000'], ANSWER],
+  ['a long member, drawn again and again', [['sadd', 'k', LONG]], ['srandmember', 'k', '-1000'], REPLY],
   ['the same of a sorted set', [['zadd', 'k', '0', LONG]], ['zrandmember', 'k', '-1000'], WORK],
   [
     'fields that are taken, with more than an answer holds',
     times(30, (at) => [String(at)]).map((field) => ['hset', 'k', field, LONG]),
     ['hgetdel', 'k', 'fields', '30', ...times(30, (at) => [String(at)])],
-    ANSWER,
+    REPLY,
   ],
   ...(
     [
@@ -45,7 +45,7 @@ const CASES: readonly Case[] = [
   ).map(([add, take]): Case => {
     const group = add.startsWith('x') ? [['xgroup', 'create', 'k', 'g', '0']] : []
     const adds = [1, 2, 3, 4, 5].map((at) => [...add.split(' '), at + LONG])
-    return [`${take}, with more than a client is sure to get`, [...adds, ...group], take.split(' '), ANSWER]
+    return [`${take}, with more than a client is sure to get`, [...adds, ...group], take.split(' '), REPLY]
   }),
   [
     'many patterns for each element',
@@ -90,12 +90,12 @@ const CASES: readonly Case[] = [
   ],
 ]
 
-for (const [what, before, command, answer] of CASES) {
+for (const [what, before, command, reply] of CASES) {
   test(`are refused, and change nothing: ${what}`, () => {
     const alone = new Alone()
     for (const words of before) alone.ask(words)
     const hash = alone.store.stateHash()
-    assert.is(String(alone.ask(command)).slice(0, 100), answer)
+    assert.is(String(alone.ask(command)).slice(0, 100), reply)
     assert.is(alone.store.stateHash(), hash)
     assert.is(strayPages(alone.store), 0)
   })

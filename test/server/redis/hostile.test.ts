@@ -92,8 +92,8 @@ test('has one answer, and harms nobody', async () => {
     assert.not(client.isClosed, `EPAXOS_SEED=${seed}, round ${round}`)
     assert.not(DEFECT.test(client.heard), `EPAXOS_SEED=${seed}, round ${round}: ${client.heard}`)
     if (isCounted) {
-      const answers = await client.replies(sent.length + 1)
-      assert.is(answers.at(-1), '+RESET', `EPAXOS_SEED=${seed}, round ${round}`)
+      const replies = await client.replies(sent.length + 1)
+      assert.is(replies.at(-1), '+RESET', `EPAXOS_SEED=${seed}, round ${round}`)
       assert.is(client.heard, '', `EPAXOS_SEED=${seed}, round ${round}`)
     }
     client.close()

@@ -24,7 +24,7 @@ function behind(): StoreRequests {
       typeOf: (key: Uint8Array) => (has(key) ? 'list' : null),
       sizeOf: (key: Uint8Array) => (has(key) ? 1 : 0),
     },
-    read(group: Uint8Array, _: unknown, respond: (answer: object) => void) {
+    read(group: Uint8Array, _: unknown, respond: (respond: object) => void) {
       isThere = Buffer.compare(group, everything) === 0
       respond({ outcome: 'done', results: new Uint8Array(0) })
     },
@@ -48,7 +48,7 @@ function empty() {
   const replica = {
     reads: 0,
     keys: { watch: () => ({}), unwatch: () => {}, typeOf: () => null, sizeOf: () => 0, progressOf: () => '' },
-    read(_group: Uint8Array, _: unknown, respond: (answer: object) => void) {
+    read(_group: Uint8Array, _: unknown, respond: (respond: object) => void) {
       replica.reads++
       respond({ outcome: 'done', results: new Uint8Array(0) })
     },

@@ -1,7 +1,7 @@
 import { Role } from '../../../store/roles.ts'
 import { DEFAULT_USER, type User } from '../../../store/users.ts'
 import type { Call, CommandGroup, Port } from '../call.ts'
-import { answer, type Plan } from '../plan.ts'
+import { type Plan, replying } from '../plan.ts'
 import { container, row } from '../table.ts'
 
 /** Users are changed by `epaxos users`, not here. */
@@ -11,7 +11,7 @@ export const ACL: CommandGroup = {
     container('acl', 'Inspects users.', [
       row('whoami', 'Returns the user of this connection.', '', whoAmI),
       row('users', 'Lists all usernames.', '', ({ port }) =>
-        answer((out) => out.texts([DEFAULT_USER, ...names(port)])),
+        replying((out) => out.texts([DEFAULT_USER, ...names(port)])),
       ),
       row('list', 'Lists all users and their permissions.', '', list),
     ]),
@@ -23,12 +23,12 @@ function names({ replica }: Port): string[] {
 }
 
 function whoAmI({ session }: Call): Plan {
-  return answer((out) => out.text(session.principal.name))
+  return replying((out) => out.text(session.principal.name))
 }
 
 /** Lists the users in Redis ACL syntax, as far as it can express their roles. */
 function list({ port }: Call): Plan {
-  return answer((out) => {
+  return replying((out) => {
     const { accounts, replica } = port
     const state = accounts.isOpen ? 'on nopass' : accounts.secret.isNeeded ? 'on' : 'off'
     const users = names(port).map((name) => lineOf(replica.users?.find(name) as User))

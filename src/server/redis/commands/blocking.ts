@@ -4,7 +4,7 @@ import { collectionCommand } from '../../../store/collection-command.ts'
 import { type CommandResult, ResultOutcome } from '../../../store/command-results.ts'
 import type { Call, Command, CommandGroup } from '../call.ts'
 import { checkKeys } from '../permission.ts'
-import { answer, type Plan, Refusal, refused, SYNTAX } from '../plan.ts'
+import { type Plan, Refusal, refused, replying, SYNTAX } from '../plan.ts'
 import { notDone } from '../refusals.ts'
 import { type Reply, textsOf } from '../reply.ts'
 import { row } from '../table.ts'
@@ -221,7 +221,7 @@ class Wait implements Waiter {
   }
 
   get #ending(): Plan {
-    return { ...answer((out) => this.#reply(out)), isAlone: true }
+    return { ...replying((out) => this.#reply(out)), isAlone: true }
   }
 
   get #waiting(): Plan {

@@ -304,7 +304,7 @@ function sort(call: Call): Plan {
   })
   const keys = isStored ? [call.key(store + 1), call.key(1)] : [call.key(1)]
   const command = collectionCommand(isStored ? 'sortstore' : 'sort', keys, args, call.session.version, isWide)
-  return { operations: [command], reads: !isStored && !isWide, room: 0, isUnbounded: !isStored, reply: writeAnswer }
+  return { operations: [command], reads: !isStored && !isWide, room: 0, isUnbounded: !isStored, reply: writeEncoded }
 }
 
 /** The positions of the keys in a call. */
@@ -369,7 +369,7 @@ export function planOf(command: Command, call: Call, options: PlanOptions = {}):
     room: takesSeveral(name, args.length) ? MAX_TAKEN_BYTES : room,
     isUnbounded: reads,
     isPop: isPop(name),
-    reply: writeAnswer,
+    reply: writeEncoded,
   }
 }
 
@@ -378,7 +378,7 @@ function without(args: Args, places: ReadonlySet<number>): Args {
 }
 
 /** Writes a result that the store has already encoded as RESP. */
-export function writeAnswer(out: Reply, [result]: readonly CommandResult[]): void {
+export function writeEncoded(out: Reply, [result]: readonly CommandResult[]): void {
   if (result?.outcome === ResultOutcome.done) out.written(result.value)
   else out.error(failed(result?.outcome ?? ResultOutcome.invalid))
 }

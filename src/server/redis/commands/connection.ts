@@ -2,7 +2,7 @@ import { EpaxosError, ErrorCode } from '../../../consensus/errors.ts'
 import { DATABASES } from '../../../store/databases.ts'
 import { DEFAULT_USER } from '../../../store/users.ts'
 import type { Call, CommandGroup } from '../call.ts'
-import { alone, answer, OK, type Plan, Refusal, refused, SYNTAX } from '../plan.ts'
+import { alone, OK, type Plan, Refusal, refused, replying, SYNTAX } from '../plan.ts'
 import type { Version } from '../reply.ts'
 import type { Session } from '../session.ts'
 import { container, row } from '../table.ts'
@@ -14,19 +14,19 @@ export const CONNECTION: CommandGroup = {
   name: 'connection',
   commands: [
     row('ping [message]', 'Returns PONG, or the message.', 'fast', ping),
-    row('echo message', 'Returns the message.', 'fast', (call) => answer((out) => out.bytes(call.bytes(1)))),
+    row('echo message', 'Returns the message.', 'fast', (call) => replying((out) => out.bytes(call.bytes(1)))),
     row('hello [2 | 3] [AUTH username password] [SETNAME name]', 'Selects the RESP version.', 'fast no_auth', hello),
     row('auth [username] password', 'Authenticates the connection.', 'fast no_auth', auth),
     row('select index', 'Selects one of 16 databases.', 'fast', select),
     row('reset', 'Resets the connection to its initial state.', 'fast no_auth', reset),
     row('quit', 'Closes the connection.', 'fast no_auth', quit),
     container('client', 'Manages the connections to this replica.', [
-      row('id', 'Returns the ID of this connection.', '', ({ session }) => answer((out) => out.integer(session.id))),
+      row('id', 'Returns the ID of this connection.', '', ({ session }) => replying((out) => out.integer(session.id))),
       row('getname', 'Returns the name of this connection.', '', ({ session }) => textOrNothing(session.name)),
       row('setname name', 'Names this connection.', '', setName),
       row('setinfo LIB-NAME|LIB-VER value', 'Records the name or version of the client library.', '', setInfo),
       row('info', 'Describes this connection in one line.', '', ({ session, port }) =>
-        answer((out) => out.verbatim(line(session, port.runtime.now()))),
+        replying((out) => out.verbatim(line(session, port.runtime.now()))),
       ),
       row('list [TYPE type | ID id …]', 'Lists the connections to this replica, one per line.', '', list),
       row('kill [address] [ID id] [ADDR address] [TYPE type] [SKIPME yes|no]', 'Closes connections.', '', kill),
@@ -42,7 +42,7 @@ function ping(call: Call): Plan {
   // Health checks use PING. In a script, all replicas must give the same reply.
   const notReady = isQueued ? null : port.replica.notReady
   if (notReady !== null) throw new Refusal(`LOADING ${notReady}`)
-  return answer((out) => {
+  return replying((out) => {
     if (call.count === 1 && !session.onlyListens) return out.status('PONG')
     if (session.onlyListens) {
       out.array(2)
@@ -178,7 +178,7 @@ function quit({ session }: Call): Plan {
 }
 
 function textOrNothing(text: string): Plan {
-  return answer((out) => (text === '' ? out.nothing() : out.text(text)))
+  return replying((out) => (text === '' ? out.nothing() : out.text(text)))
 }
 
 function setName(call: Call): Plan {
@@ -211,7 +211,7 @@ function list(call: Call): Plan {
     chosen = chosen.filter(({ id }) => ids.has(id))
   } else if (call.count === 3 && call.word(1) === 'TYPE') chosen = chosen.filter(ofType(call, 2))
   else if (call.count > 1) throw new Refusal(SYNTAX)
-  return answer((out) => out.verbatim(chosen.map((session) => line(session, call.port.runtime.now())).join('')))
+  return replying((out) => out.verbatim(chosen.map((session) => line(session, call.port.runtime.now())).join('')))
 }
 
 const TYPES: readonly string[] = ['normal', 'pubsub', 'master', 'replica', 'slave']
@@ -269,7 +269,7 @@ function kill(call: Call): Plan {
       isOfType(session) &&
       !(skipsMe && session === call.session),
   )
-  return answer((out) => {
+  return replying((out) => {
     for (const session of meant) {
       // The calling client gets its replies first.
       if (session === call.session) session.isOver = true
@@ -287,7 +287,7 @@ function unblock(call: Call): Plan {
   if (call.count > 3 || (how !== 'TIMEOUT' && how !== 'ERROR'))
     throw new Refusal('ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR')
   const waiting = [...call.port.sessions].find((session) => session.id === id && session.endWait !== null)
-  return answer((out) => {
+  return replying((out) => {
     waiting?.endWait?.(how === 'ERROR' ? 'unblocked' : 'timeout')
     out.integer(waiting === undefined ? 0 : 1)
   })

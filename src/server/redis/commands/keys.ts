@@ -7,7 +7,7 @@ import type { Call, CommandGroup } from '../call.ts'
 import { type Plan, Refusal, reading, SYNTAX, writing } from '../plan.ts'
 import { NO_TIME } from '../refusals.ts'
 import { container, row } from '../table.ts'
-import { writeAnswer } from './collections.ts'
+import { writeEncoded } from './collections.ts'
 import { flushAll, flushDb } from './flush.ts'
 import { lifetime } from './lifetimes.ts'
 
@@ -91,7 +91,7 @@ function exists(call: Call): Plan {
 
 /** Plans a query about a key of any type. */
 function told(call: Call, name: 'type' | 'encoding'): Plan {
-  return reading([collectionCommand(name, [call.key(1)], [], call.session.version)], 0, writeAnswer)
+  return reading([collectionCommand(name, [call.key(1)], [], call.session.version)], 0, writeEncoded)
 }
 
 const CONFLICTS = [

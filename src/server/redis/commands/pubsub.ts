@@ -4,7 +4,7 @@ import type { Call, CommandGroup } from '../call.ts'
 import { costOf, type Kind } from '../channels.ts'
 import { MAX_TOLD_BYTES } from '../notices.ts'
 import { checkChannel } from '../permission.ts'
-import { alone, answer, type Plan, Refusal } from '../plan.ts'
+import { alone, type Plan, Refusal, replying } from '../plan.ts'
 import type { Reply } from '../reply.ts'
 import type { Session } from '../session.ts'
 import { container, row } from '../table.ts'
@@ -105,7 +105,7 @@ function publish(call: Call, kind: 'channels' | 'shardChannels'): Plan {
   if (channel.length + message.length > MAX_TOLD_BYTES) {
     throw new Refusal(`ERR message too large: channel and message must total at most ${MAX_TOLD_BYTES} bytes`)
   }
-  return { ...answer((out) => out.integer(call.port.publish(kind, channel, message))), isLong: true }
+  return { ...replying((out) => out.integer(call.port.publish(kind, channel, message))), isLong: true }
 }
 
 /** The limit on the steps for matching all channels against a pattern. */

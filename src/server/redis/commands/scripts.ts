@@ -4,7 +4,7 @@ import { scriptCommand, TextForm, wideScript } from '../../../store/script-comma
 import type { Call, CommandGroup } from '../call.ts'
 import { lacksMemory, NO_MEMORY } from '../execute.ts'
 import { lua } from '../lua.ts'
-import { answer, OK, type Plan, Refusal } from '../plan.ts'
+import { OK, type Plan, Refusal, replying } from '../plan.ts'
 import { failed } from '../refusals.ts'
 import { type Message, takeMessages } from '../script-messages.ts'
 import type { KnownScript } from '../scripts.ts'
@@ -92,13 +92,13 @@ function evaluate(call: Call, find: (call: Call) => KnownScript, isReadOnly = fa
 function load(call: Call): Plan {
   const { sha, text } = call.port.scripts.add(call.bytes(1))
   const problem = lua().check(text, Buffer.from(sha, 'hex'))
-  if (problem !== null) return answer((out) => out.written(problem))
-  return answer((out) => out.text(sha))
+  if (problem !== null) return replying((out) => out.written(problem))
+  return replying((out) => out.text(sha))
 }
 
 function exists(call: Call): Plan {
   const found = call.args.slice(1).map((sha) => call.port.scripts.find(sha.toString('latin1')) !== undefined)
-  return answer((out) => {
+  return replying((out) => {
     out.array(found.length)
     for (const isThere of found) out.integer(isThere ? 1 : 0)
   })

@@ -1,5 +1,5 @@
 import type { Call, CommandGroup, Port } from '../call.ts'
-import { answer, type Plan } from '../plan.ts'
+import { type Plan, replying } from '../plan.ts'
 import type { Reply } from '../reply.ts'
 import { container, row } from '../table.ts'
 
@@ -17,10 +17,10 @@ export const SENTINEL: CommandGroup = {
       ),
       row('masters', 'Describes a ready replica under each known master name.', '', (call) => masters(call, null)),
       row('sentinels name', 'Lists the other replicas as Sentinels.', '', sentinels),
-      row('replicas name', 'Returns no replicas: each one is a master.', '', () => answer((out) => out.array(0))),
-      row('slaves name', 'Alias of SENTINEL REPLICAS.', '', () => answer((out) => out.array(0))),
+      row('replicas name', 'Returns no replicas: each one is a master.', '', () => replying((out) => out.array(0))),
+      row('slaves name', 'Alias of SENTINEL REPLICAS.', '', () => replying((out) => out.array(0))),
       row('myid', 'Returns the ID of this replica.', '', ({ port }) =>
-        answer((out) => out.text(idOf(port.replica.id ?? 0))),
+        replying((out) => out.text(idOf(port.replica.id ?? 0))),
       ),
       row('ckquorum name', 'Checks whether the cluster is accepting commands.', '', quorum),
     ]),
@@ -47,7 +47,7 @@ function learn(name: string, port: Port): void {
 function address(call: Call): Plan {
   const { port } = call
   learn(call.name(1).toString(), port)
-  return answer((out) => {
+  return replying((out) => {
     const master = masterOf(call)
     if (master === null) out.noArray()
     else out.texts(partsOf(master))
@@ -61,7 +61,7 @@ function masterOf({ port, session }: Call): string | null {
 /** @param name the client's name for the cluster; null to list all known names */
 function masters(call: Call, name: string | null): Plan {
   if (name !== null) learn(name, call.port)
-  return answer((out) => {
+  return replying((out) => {
     const master = masterOf(call)
     const names = name === null ? [...call.port.masterNames] : [name]
     if (master === null) return name === null ? out.array(0) : out.error('ERR No such master with that name')
@@ -77,7 +77,7 @@ function masters(call: Call, name: string | null): Plan {
 }
 
 function sentinels({ port, session }: Call): Plan {
-  return answer((out) => {
+  return replying((out) => {
     out.array(port.others.length)
     for (const id of port.others) {
       writeFields(out, idOf(id), port.addressOf(id, session), 'sentinel', { runid: idOf(id) })
@@ -102,7 +102,7 @@ function writeFields(
 }
 
 function quorum({ port }: Call): Plan {
-  return answer((out) => {
+  return replying((out) => {
     const { notReady } = port.replica
     if (notReady === null) out.status('OK the cluster is accepting commands')
     else out.error(`NOQUORUM ${notReady}`)

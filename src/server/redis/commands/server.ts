@@ -9,11 +9,11 @@ import { EVERYTHING, Role } from '../../../store/roles.ts'
 import { Call, type Command, type CommandGroup } from '../call.ts'
 import { infoOf } from '../info.ts'
 import type { Args } from '../parser.ts'
-import { answer, OK, type Plan, Refusal, reading, refused } from '../plan.ts'
+import { OK, type Plan, Refusal, reading, refused, replying } from '../plan.ts'
 import { NO_TIME } from '../refusals.ts'
 import type { Reply } from '../reply.ts'
 import { container, row, takes } from '../table.ts'
-import { writeAnswer } from './collections.ts'
+import { writeEncoded } from './collections.ts'
 import { changeSetting, settingsOf } from './settings.ts'
 import { sizesOf } from './walks.ts'
 
@@ -29,7 +29,7 @@ export const SERVER: CommandGroup = {
     row('role', 'Returns master on every replica.', 'fast', role),
     row('wait numreplicas timeout', 'Returns at once: acknowledged writes are already on a majority.', '', wait),
     row('save', 'No-op: acknowledged writes are already on a majority.', 'no_multi', () => OK),
-    row('bgsave [SCHEDULE]', 'No-op, like SAVE.', '', () => answer((out) => out.status('Background saving started'))),
+    row('bgsave [SCHEDULE]', 'No-op, like SAVE.', '', () => replying((out) => out.status('Background saving started'))),
     row('lastsave', 'Returns the current time.', 'fast', lastSave),
     row('monitor', 'Not supported.', '', () => refused(NO_MONITOR)),
     row('shutdown [NOSAVE | SAVE]', 'Not supported.', 'no_multi', () => refused(NO_SHUTDOWN)),
@@ -44,10 +44,10 @@ export const SERVER: CommandGroup = {
       'Describes commands.',
       [
         row('count', 'Counts the commands.', '', (call) =>
-          answer((out) => out.integer(call.port.table.commands.length)),
+          replying((out) => out.integer(call.port.table.commands.length)),
         ),
         row('list', 'Lists the command names.', '', (call) =>
-          answer((out) => out.texts(call.port.table.commands.map(nameOf))),
+          replying((out) => out.texts(call.port.table.commands.map(nameOf))),
         ),
         row('info [command …]', 'Returns arity, flags and key positions.', '', (call) => details(call, 1)),
         row('docs [command …]', 'Returns summaries and syntax.', '', docs),
@@ -60,22 +60,22 @@ export const SERVER: CommandGroup = {
     ]),
     container('function', 'Redis functions are not supported.', [
       row('flush [ASYNC | SYNC]', 'No-op.', '', () => OK),
-      row('list', 'Returns an empty list.', '', () => answer((out) => out.array(0))),
+      row('list', 'Returns an empty list.', '', () => replying((out) => out.array(0))),
     ]),
     container('slowlog', 'The slow log is always empty.', [
-      row('get [count]', 'Returns an empty list.', '', () => answer((out) => out.array(0))),
-      row('len', 'Returns 0.', '', () => answer((out) => out.integer(0))),
+      row('get [count]', 'Returns an empty list.', '', () => replying((out) => out.array(0))),
+      row('len', 'Returns 0.', '', () => replying((out) => out.integer(0))),
       row('reset', 'No-op.', '', () => OK),
     ]),
   ],
 }
 
 function memoryUsage(call: Call): Plan {
-  return reading([collectionCommand('memory', [call.key(1)], [], call.session.version)], 0, writeAnswer)
+  return reading([collectionCommand('memory', [call.key(1)], [], call.session.version)], 0, writeEncoded)
 }
 
 function lastSave({ port }: Call): Plan {
-  return answer((out) => out.integer(Math.floor(port.runtime.wall() / 1000)))
+  return replying((out) => out.integer(Math.floor(port.runtime.wall() / 1000)))
 }
 
 function info(call: Call): Plan {
@@ -84,12 +84,12 @@ function info(call: Call): Plan {
   const isLimited = !call.session.principal.roles.has(Role.read)
   let sizes: readonly number[] = []
   return {
-    ...answer((out) => out.verbatim(infoOf(port, sections, sizes, isLimited))),
+    ...replying((out) => out.verbatim(infoOf(port, sections, sizes, isLimited))),
     isAlone: true,
     // INFO works on a replica that is not ready, because clients use it to check readiness.
     wait(done) {
-      port.replica.read(encodeGroup([sizesCommand()]), 'stale', (answer) => {
-        if (answer.outcome === 'done') sizes = sizesOf(onlyResult(answer.results))
+      port.replica.read(encodeGroup([sizesCommand()]), 'stale', (response) => {
+        if (response.outcome === 'done') sizes = sizesOf(onlyResult(response.results))
         done()
       })
     },
@@ -108,7 +108,7 @@ function time({ session }: Call): Plan {
 }
 
 function role(): Plan {
-  return answer((out) => {
+  return replying((out) => {
     out.array(3)
     out.text('master')
     out.integer(0)
@@ -121,12 +121,12 @@ function wait(call: Call): Plan {
   call.integer(1)
   if (call.integer(2, 'ERR timeout is not an integer or out of range') < 0n)
     throw new Refusal('ERR timeout is negative')
-  return answer((out) => out.integer(Math.floor(call.port.replica.members().members.length / 2)))
+  return replying((out) => out.integer(Math.floor(call.port.replica.members().members.length / 2)))
 }
 
 function configGet(call: Call): Plan {
   const patterns = call.args.slice(1).map((_, at) => Buffer.from(call.pattern(at + 1)))
-  return answer((out) => {
+  return replying((out) => {
     const found = [...settingsOf(call.port)].filter(([name]) =>
       patterns.some((pattern) => matches(pattern, Buffer.from(name), true)),
     )
@@ -141,7 +141,7 @@ function configGet(call: Call): Plan {
 function configSet(call: Call): Plan {
   if (call.count % 2 === 0) throw new Refusal("ERR wrong number of arguments for 'config|set' command")
   const changes = call.args.slice(1).map((_, at) => call.text(at + 1))
-  return answer((out) => {
+  return replying((out) => {
     for (let at = 0; at < changes.length; at += 2) {
       changeSetting(call.port, changes[at] as string, changes[at + 1] as string)
     }
@@ -160,7 +160,7 @@ function chosen(call: Call, first: number): readonly (Command | null)[] {
 
 function details(call: Call, first: number): Plan {
   const commands = chosen(call, first)
-  return answer((out) => {
+  return replying((out) => {
     out.array(commands.length)
     for (const command of commands) writeDetails(command, out)
   })
@@ -183,7 +183,7 @@ function writeDetails(command: Command | null, out: Reply): void {
 
 function docs(call: Call): Plan {
   const commands = chosen(call, 1).filter((command) => command !== null)
-  return answer((out) => {
+  return replying((out) => {
     out.map(commands.length)
     for (const command of commands) writeDocs(command, call.port.table.groupOf(command), out)
   })
@@ -224,7 +224,7 @@ function getKeys(call: Call): Plan {
   if (!takes(command, args.length)) throw new Refusal('ERR Invalid number of arguments specified for command')
   const own = new Call(command.name.includes('|') ? args.slice(1) : args, { ...call, isFirst: true, isQueued: true })
   const found = command.keysAt?.(own).map((at) => own.bytes(at)) ?? keysIn(command, args)
-  return answer((out) => {
+  return replying((out) => {
     out.array(found.length)
     for (const key of found) out.bytes(key)
   })

@@ -5,7 +5,7 @@ import type { Call, CommandGroup, Port } from '../call.ts'
 import { checkMemory, refusalOf, run } from '../execute.ts'
 import type { Args } from '../parser.ts'
 import { checkKeys, Forbidden } from '../permission.ts'
-import { answer, OK, type Plan, Refusal, reading, refused, replyOf } from '../plan.ts'
+import { OK, type Plan, Refusal, reading, refused, replying, replyOf } from '../plan.ts'
 import type { Session } from '../session.ts'
 import { row } from '../table.ts'
 
@@ -85,7 +85,7 @@ function exec(call: Call): Plan | null {
   endWatch(session, port)
   if (queue.isBroken) return refused('EXECABORT Transaction discarded because of previous errors.')
   if (watched !== null && watched.pending > 0) return refused('EXECABORT Transaction discarded because WATCH failed.')
-  if (watched?.watches.some(({ hasChanged }) => hasChanged)) return answer((out) => out.noArray())
+  if (watched?.watches.some(({ hasChanged }) => hasChanged)) return replying((out) => out.noArray())
   const adds = queue.commands.some((args) => port.table.find(args).flags.includes('denyoom'))
   try {
     if (adds) checkMemory(port)
