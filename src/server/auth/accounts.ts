@@ -17,12 +17,12 @@ import { mayDo } from '../../store/permission.ts'
 import type { StoreRequests } from '../../store/requests.ts'
 import { ALL_ROLES, grantText, NO_ROLES, Role, type Roles } from '../../store/roles.ts'
 import { DEFAULT_USER, type User } from '../../store/users.ts'
-import { Attempts, Passwords } from './passwords.ts'
+import { LoginThrottle, Passwords } from './passwords.ts'
 
-const NOBODY = new Uint8Array(KEY_BYTES)
+const ZERO_KEY = new Uint8Array(KEY_BYTES)
 
 /** The maximum number of networks remembered per user; beyond it, the oldest is evicted. */
-const MOST_NETWORKS = 10_000
+const MAX_NETWORKS = 10_000
 
 /** Authenticates the clients of a port, by the secret or as users. With neither configured, the port is open. */
 export class Accounts {
@@ -32,13 +32,13 @@ export class Accounts {
   /** The principal of a client that knows the secret. */
   readonly administrator: Principal
   readonly #replica: StoreRequests
-  readonly #attempts = new Attempts()
+  readonly #attempts = new LoginThrottle()
   readonly #passwords = new Passwords()
   /**
    * The networks from which each password has been verified on this port. Later logins from there are never throttled.
    * Logins from other networks are, because an immediate response would tell an attacker that a guess was right.
    */
-  readonly #met = new WeakMap<Credentials, Set<string>>()
+  readonly #knownNetworks = new WeakMap<Credentials, Set<string>>()
   readonly #listeners = new Map<() => void, Principal>()
   readonly #logger: Logger
   #changes = 0
@@ -62,7 +62,7 @@ export class Accounts {
 
   /** The principal, if this password was already verified from this network; otherwise null: call {@link login}. */
   known(name: string, password: string, address: string): Principal | null {
-    const user = this.#metFrom(networkOf(address), name)
+    const user = this.#knownFrom(networkOf(address), name)
     return user !== undefined && this.#passwords.isKnown(password, user.credentials) ? this.#as(user) : null
   }
 
@@ -74,11 +74,11 @@ export class Accounts {
     const known = this.known(name, password, address)
     if (known !== null) return known
     const user = this.#find(name)
-    const credentials = user?.credentials ?? this.#stranger(name)
+    const credentials = user?.credentials ?? this.#decoyCredentials(name)
     const from = networkOf(address)
-    const turn = () => this.#attempts.turn(from, name)
-    const isRight = await this.computed(this.#passwords.check(password, credentials, from, turn))
-    return this.#ended(isRight ? user : undefined, name, from)
+    const waitForSlot = () => this.#attempts.waitForSlot(from, name)
+    const isCorrect = await this.computed(this.#passwords.check(password, credentials, from, waitForSlot))
+    return this.#finishLogin(isCorrect ? user : undefined, name, from)
   }
 
   /** Derives the stored credentials from a new password. Rejects with an `EpaxosError`: `busy` or `resources`. */
@@ -103,7 +103,7 @@ export class Accounts {
 
   /** The SCRAM parameters of a user. An unknown user gets plausible decoy parameters. */
   challenge(name: string): Pick<Exchange, 'salt' | 'iterations'> {
-    return this.#find(name)?.credentials ?? this.#stranger(name)
+    return this.#find(name)?.credentials ?? this.#decoyCredentials(name)
   }
 
   /** Verifies a client's proof, and returns its principal and the server's proof. Rejects like {@link login}. */
@@ -114,15 +114,15 @@ export class Accounts {
   ): Promise<{ readonly principal: Principal; readonly response: Uint8Array }> {
     const { user: name } = exchange
     const from = networkOf(address)
-    const known = this.#metFrom(from, name)
+    const known = this.#knownFrom(from, name)
     if (known !== undefined) {
       const response = await this.computed(verifyProof(known.credentials, exchange, proof))
       if (response !== null) return { principal: this.#as(known), response }
     }
-    await this.#attempts.turn(from, name)
+    await this.#attempts.waitForSlot(from, name)
     const user = this.#find(name)
     const response = user === undefined ? null : await this.computed(verifyProof(user.credentials, exchange, proof))
-    const principal = this.#ended(response === null ? undefined : user, name, from)
+    const principal = this.#finishLogin(response === null ? undefined : user, name, from)
     return { principal, response: response as Uint8Array }
   }
 
@@ -139,7 +139,7 @@ export class Accounts {
   }
 
   /** Calls the listener once, asynchronously, when the principal becomes invalid. Returns an unsubscribe function. */
-  onEnd(principal: Principal, listener: () => void): () => void {
+  onInvalidated(principal: Principal, listener: () => void): () => void {
     this.#listeners.set(listener, principal)
     // The user may have changed while the password was being checked.
     if (!principal.isValid) queueMicrotask(() => this.#end(listener))
@@ -147,11 +147,11 @@ export class Accounts {
   }
 
   /** Logs user changes and notifies the listeners of invalid principals. Call it after each turn of the replica. */
-  look(): void {
+  refresh(): void {
     const { users } = this.#replica
     if (users === null || users.changes === this.#changes) return
     this.#changes = users.changes
-    this.#tell(users.all)
+    this.#logChanges(users.all)
     for (const [listener, principal] of [...this.#listeners]) if (!principal.isValid) this.#end(listener)
   }
 
@@ -160,7 +160,7 @@ export class Accounts {
   }
 
   /** Logs the changes of users, except those replayed at startup. */
-  #tell(users: ReadonlyMap<string, User>): void {
+  #logChanges(users: ReadonlyMap<string, User>): void {
     const before = this.#users
     this.#users = users
     this.#wasReady ||= this.#replica.notReady === null
@@ -174,9 +174,9 @@ export class Accounts {
   }
 
   /** The user, if its password was already verified from this network. */
-  #metFrom(network: string, name: string): User | undefined {
+  #knownFrom(network: string, name: string): User | undefined {
     const user = this.#replica.users?.find(name)
-    return user !== undefined && this.#met.get(user.credentials)?.has(network) === true ? user : undefined
+    return user !== undefined && this.#knownNetworks.get(user.credentials)?.has(network) === true ? user : undefined
   }
 
   #as(user: User): Principal {
@@ -191,21 +191,21 @@ export class Accounts {
   }
 
   /** Credentials for an unknown user. They are the same on all replicas, which prevents user enumeration. */
-  #stranger(name: string): Credentials {
-    const seed = this.#replica.users?.seed ?? NOBODY
+  #decoyCredentials(name: string): Credentials {
+    const seed = this.#replica.users?.seed ?? ZERO_KEY
     const salt = createHmac('sha256', seed).update(name).digest().subarray(0, SALT_BYTES)
-    return { salt, iterations: ITERATIONS, storedKey: NOBODY, serverKey: NOBODY }
+    return { salt, iterations: ITERATIONS, storedKey: ZERO_KEY, serverKey: ZERO_KEY }
   }
 
-  #ended(user: User | undefined, name: string, address: string): Principal {
+  #finishLogin(user: User | undefined, name: string, address: string): Principal {
     if (user === undefined) {
       this.#attempts.failed(address, name)
       throw new EpaxosError(ErrorCode.unauthorized, 'invalid username or password')
     }
     this.#attempts.succeeded(address, name)
-    const met = this.#met.get(user.credentials) ?? new Set()
-    this.#met.set(user.credentials, met.add(address))
-    if (met.size > MOST_NETWORKS) met.delete(met.values().next().value as string)
+    const knownNetworks = this.#knownNetworks.get(user.credentials) ?? new Set()
+    this.#knownNetworks.set(user.credentials, knownNetworks.add(address))
+    if (knownNetworks.size > MAX_NETWORKS) knownNetworks.delete(knownNetworks.values().next().value as string)
     return this.#as(user)
   }
 }
@@ -223,8 +223,8 @@ class Secret {
   }
 
   /** Whether these bytes are the secret; always true if there is none. */
-  is(given: Uint8Array): boolean {
-    return this.#digest === null || timingSafeEqual(digest(given), this.#digest)
+  is(candidate: Uint8Array): boolean {
+    return this.#digest === null || timingSafeEqual(digest(candidate), this.#digest)
   }
 }
 
@@ -277,12 +277,12 @@ export class Principal {
   }
 
   /** Throws an `EpaxosError` with code `forbidden` unless the principal has the role for all keys. */
-  demand(role: Role): void {
+  requireRole(role: Role): void {
     if (!this.roles.has(role)) throw forbidden(this.name)
   }
 
   /** Throws an `EpaxosError` if the command is not permitted (`forbidden`) or is invalid. */
-  demandCommand(command: Uint8Array): void {
+  requireCommand(command: Uint8Array): void {
     if (!this.may(command)) throw forbidden(this.name)
   }
 
@@ -292,17 +292,17 @@ export class Principal {
   }
 
   submit(group: Uint8Array, respond: Respond): void {
-    const passed = this.#pass(group, respond)
-    if (passed !== null) this.#replica.submit(passed, this.#heard(group, respond))
+    const passed = this.#authorize(group, respond)
+    if (passed !== null) this.#replica.submit(passed, this.#recheckOnResponse(group, respond))
   }
 
   read(group: Uint8Array, mode: ReadMode, respond: Respond, min?: string): void {
-    const passed = this.#pass(group, respond)
-    if (passed !== null) this.#replica.read(passed, mode, this.#heard(group, respond), min)
+    const passed = this.#authorize(group, respond)
+    if (passed !== null) this.#replica.read(passed, mode, this.#recheckOnResponse(group, respond), min)
   }
 
   /** Returns the group to send to the replica, or null after refusing it. */
-  #pass(group: Uint8Array, respond: Respond): Uint8Array | null {
+  #authorize(group: Uint8Array, respond: Respond): Uint8Array | null {
     const { user, roles } = this
     if (user === null && roles === ALL_ROLES) return group
     try {
@@ -333,7 +333,7 @@ export class Principal {
   }
 
   /** Checks the permission again when a watch responds: it can wait for seconds, and the user may have changed. */
-  #heard(group: Uint8Array, respond: Respond): Respond {
+  #recheckOnResponse(group: Uint8Array, respond: Respond): Respond {
     if (this.user === null || !isWatch(group)) return respond
     const { prefix } = decodeWatch(group)
     return (response) => {

@@ -6,7 +6,7 @@ import { type Credentials, credentialsOf, isPassword, MAX_PASSWORD_BYTES } from 
 /** The maximum number of passwords queued for hashing. */
 const MAX_WAITING = 1000
 /** The same limit per address, so that one address cannot fill the queue. */
-const MAX_OF_ADDRESS = 50
+const MAX_PER_ADDRESS = 50
 
 /**
  * Hashes the plaintext passwords that HTTP and Redis clients send. A hash takes about 200 ms of CPU time. Hashes run in
@@ -19,7 +19,7 @@ export class Passwords {
   /** The checks in progress, by address, salt and digest: identical attempts share one check. */
   readonly #running = new Map<string, Promise<boolean>>()
   /** The queued hashes by address, in round-robin order. */
-  readonly #lines = new Map<string, (() => Promise<void>)[]>()
+  readonly #queues = new Map<string, (() => Promise<void>)[]>()
   #waiting = 0
   #isHashing = false
 
@@ -45,7 +45,7 @@ export class Passwords {
 
   /** Derives the stored credentials. Rejects with an `EpaxosError` with code `busy` if the queue is full. */
   make(password: string, address: string): Promise<Credentials> {
-    return this.#inTurn(address, () => credentialsOf(password))
+    return this.#enqueue(address, () => credentialsOf(password))
   }
 
   async #check(
@@ -56,20 +56,20 @@ export class Passwords {
   ): Promise<boolean> {
     await before()
     if (this.isKnown(password, credentials)) return true
-    const isRight = await this.#inTurn(address, () => isPassword(password, credentials))
-    if (isRight) this.#known.set(credentials, this.#digest(password))
-    return isRight
+    const isCorrect = await this.#enqueue(address, () => isPassword(password, credentials))
+    if (isCorrect) this.#known.set(credentials, this.#digest(password))
+    return isCorrect
   }
 
-  async #inTurn<Result>(address: string, hash: () => Promise<Result>): Promise<Result> {
-    const line = this.#lines.get(address) ?? []
-    if (this.#waiting >= MAX_WAITING || line.length >= MAX_OF_ADDRESS) {
+  async #enqueue<Result>(address: string, hash: () => Promise<Result>): Promise<Result> {
+    const queue = this.#queues.get(address) ?? []
+    if (this.#waiting >= MAX_WAITING || queue.length >= MAX_PER_ADDRESS) {
       throw new EpaxosError(ErrorCode.busy, 'too many pending password checks')
     }
     this.#waiting++
-    this.#lines.set(address, line)
+    this.#queues.set(address, queue)
     return new Promise((resolve, reject) => {
-      line.push(() => hash().then(resolve, reject))
+      queue.push(() => hash().then(resolve, reject))
       if (!this.#isHashing) void this.#hashAll()
     })
   }
@@ -77,10 +77,10 @@ export class Passwords {
   async #hashAll(): Promise<void> {
     this.#isHashing = true
     // An address that is re-inserted is visited again, after the others.
-    for (const [address, line] of this.#lines) {
-      this.#lines.delete(address)
-      const next = line.shift() as () => Promise<void>
-      if (line.length > 0) this.#lines.set(address, line)
+    for (const [address, queue] of this.#queues) {
+      this.#queues.delete(address)
+      const next = queue.shift() as () => Promise<void>
+      if (queue.length > 0) this.#queues.set(address, queue)
       this.#waiting--
       await next()
     }
@@ -93,18 +93,18 @@ export class Passwords {
 }
 
 /** The failed logins allowed without a delay: per user and address, and per address. */
-const FREE_OF_USER = 5
-const FREE_OF_ADDRESS = 50
+const FREE_PER_USER = 5
+const FREE_PER_ADDRESS = 50
 
 /** The delay before the next attempt doubles with each failure. */
 const FIRST_PAUSE_MS = 100
-const LONGEST_PAUSE_MS = 5000
+const MAX_PAUSE_MS = 5000
 
 /** An attempt that would have to wait longer than this behind other attempts is refused. */
 const MAX_WAIT_MS = 10_000
 
 /** The failure count resets after this long without a failure. */
-const FORGET_MS = 60_000
+const RESET_MS = 60_000
 
 const MAX_REMEMBERED = 10_000
 
@@ -119,7 +119,7 @@ interface Failures {
  * Throttles password guessing. Failures are counted per address, so an attacker elsewhere cannot lock a user out, and
  * an attacker at the same address delays the user by a few seconds at most.
  */
-export class Attempts {
+export class LoginThrottle {
   /** The failure records, ordered by their latest failure. */
   readonly #failures = new Map<string, Failures>()
   readonly #now: () => number
@@ -133,7 +133,7 @@ export class Attempts {
   }
 
   /** Resolves when the attempt may proceed. Rejects with an `EpaxosError` with code `busy` if too many are waiting. */
-  async turn(address: string, user: string): Promise<void> {
+  async waitForSlot(address: string, user: string): Promise<void> {
     const waitMs = this.waitMs(address, user)
     if (waitMs > MAX_WAIT_MS) throw new EpaxosError(ErrorCode.busy, 'too many failed logins from this address')
     if (waitMs > 0) await pause(waitMs, undefined, { ref: false })
@@ -143,18 +143,18 @@ export class Attempts {
   waitMs(address: string, user: string): number {
     const nowMs = this.#now()
     const [own, all] = [this.#failures.get(`${address} ${user}`), this.#failures.get(address)]
-    const atMs = Math.max(nowMs, nextOf(own, FREE_OF_USER, nowMs), nextOf(all, FREE_OF_ADDRESS, nowMs))
+    const atMs = Math.max(nowMs, nextOf(own, FREE_PER_USER, nowMs), nextOf(all, FREE_PER_ADDRESS, nowMs))
     if (atMs - nowMs > MAX_WAIT_MS) return atMs - nowMs
-    if (own !== undefined) own.nextMs = atMs + pauseAfter(own.count - FREE_OF_USER)
-    if (all !== undefined) all.nextMs = atMs + pauseAfter(all.count - FREE_OF_ADDRESS)
+    if (own !== undefined) own.nextMs = atMs + pauseAfter(own.count - FREE_PER_USER)
+    if (all !== undefined) all.nextMs = atMs + pauseAfter(all.count - FREE_PER_ADDRESS)
     return atMs - nowMs
   }
 
   failed(address: string, user: string): void {
     const nowMs = this.#now()
-    for (const [key, free] of [[`${address} ${user}`, FREE_OF_USER] as const, [address, FREE_OF_ADDRESS] as const]) {
+    for (const [key, free] of [[`${address} ${user}`, FREE_PER_USER] as const, [address, FREE_PER_ADDRESS] as const]) {
       const before = this.#failures.get(key)
-      const count = before === undefined || nowMs - before.lastMs > FORGET_MS ? 1 : before.count + 1
+      const count = before === undefined || nowMs - before.lastMs > RESET_MS ? 1 : before.count + 1
       const nextMs = Math.max(before?.nextMs ?? 0, nowMs + pauseAfter(count - free))
       this.#failures.delete(key)
       this.#failures.set(key, { count, lastMs: nowMs, nextMs })
@@ -171,11 +171,11 @@ export class Attempts {
 }
 
 function nextOf(failures: Failures | undefined, free: number, nowMs: number): number {
-  if (failures === undefined || failures.count < free || nowMs - failures.lastMs > FORGET_MS) return 0
+  if (failures === undefined || failures.count < free || nowMs - failures.lastMs > RESET_MS) return 0
   return failures.nextMs
 }
 
 /** @param beyond the number of failures beyond the free ones */
 function pauseAfter(beyond: number): number {
-  return beyond < 0 ? 0 : Math.min(FIRST_PAUSE_MS * 2 ** beyond, LONGEST_PAUSE_MS)
+  return beyond < 0 ? 0 : Math.min(FIRST_PAUSE_MS * 2 ** beyond, MAX_PAUSE_MS)
 }

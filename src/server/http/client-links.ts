@@ -68,7 +68,7 @@ class ClientLink {
   exchange: Exchange | null = null
   handshakeTimer: Timer | null = null
   /** Unsubscribes from changes of the link's user. */
-  endListening = () => {}
+  unsubscribe = () => {}
   inFlightBytes = 0
   /** The refusal of an ordered request, which all later ordered requests get, too: see `Request.ordered`. */
   fence: EpaxosError | null = null
@@ -248,7 +248,7 @@ export class ClientLinks {
     this.#endHandshake(link)
     link.stage = 'admitted'
     link.principal = principal
-    link.endListening = this.#accounts.onEnd(principal, () => this.#drop(link, 'user was changed or removed'))
+    link.unsubscribe = this.#accounts.onInvalidated(principal, () => this.#drop(link, 'user was changed or removed'))
     link.socket.markAuthenticated()
     link.socket.send(this.#welcome(proof))
   }
@@ -357,7 +357,7 @@ export class ClientLinks {
   #forget(link: ClientLink): void {
     if (link.socket === null) return
     link.socket = null
-    link.endListening()
+    link.unsubscribe()
     this.#links.delete(link)
     if (link.stage !== 'admitted') this.#endHandshake(link)
     link.parts = []

@@ -112,7 +112,7 @@ export class Routes {
     if (reply.connection.isStranger && (!isOpen || this.#port.accounts.isOpen)) this.#port.admitted(reply)
     const { methods, role, isOfStore } = RULES[target.name]
     const needed = target.name === 'members' && method === 'post' ? Role.admin : role
-    if (needed !== null && !isOpen) principal.demand(needed)
+    if (needed !== null && !isOpen) principal.requireRole(needed)
     if (!methods.includes(method)) {
       const allowed = methods.map((method) => method.toUpperCase()).join(', ')
       return reply.refuse(ErrorCode.methodNotAllowed, `method not allowed: must be one of ${allowed}`, {
@@ -229,7 +229,7 @@ export class Routes {
     if (!reply.open) return
     reply.response.once(
       'close',
-      this.#port.accounts.onEnd(principal, () => reply.request.socket.destroy()),
+      this.#port.accounts.onInvalidated(principal, () => reply.request.socket.destroy()),
     )
   }
 

@@ -168,7 +168,7 @@ class ClientPort {
     this.replica.security.recordListener(host, 'clients')
     this.looking.start()
     this.#endFlush = this.replica.onTurn(() => {
-      this.accounts.look()
+      this.accounts.refresh()
       this.#links.flush()
     })
     return port

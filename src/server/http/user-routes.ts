@@ -59,7 +59,7 @@ export function changeUser(name: string, call: Call, accounts: Accounts, logger:
     try {
       const { roles, credentials } = parseUser(body)
       // Authorize first, so that an unauthorized client cannot make the replica hash a password.
-      principal.demandCommand(putUserCommand(name, null, roles, replica.users?.hash))
+      principal.requireCommand(putUserCommand(name, null, roles, replica.users?.hash))
       const { remoteAddress = '' } = reply.request.socket
       const kept = await credentials((password) => accounts.hash(password, remoteAddress))
       change(roles, (expected) => putUserCommand(name, kept, roles, expected))

@@ -241,9 +241,9 @@ export class RedisPort implements Port, RedisServer {
     // The client may have disconnected while its password was being checked.
     if (!this.#connections.has(session)) return
     session.principal = principal
-    session.endListening()
+    session.unsubscribe()
     if (principal.isValid) {
-      session.endListening = this.accounts.onEnd(principal, () => session.wire.close())
+      session.unsubscribe = this.accounts.onInvalidated(principal, () => session.wire.close())
       this.#strangers.delete(session)
     } else if (!this.#strangers.has(session)) this.#strangers.add(session, partsOf(session.address)[0])
   }
@@ -295,7 +295,7 @@ export class RedisPort implements Port, RedisServer {
     this.#connections.set(session, connection)
     this.admitted(session, this.accounts.anonymous)
     socket.once('close', () => {
-      session.endListening()
+      session.unsubscribe()
       endWatch(session, this)
       this.#connections.delete(session)
       this.#strangers.delete(session)
@@ -333,7 +333,7 @@ export class RedisPort implements Port, RedisServer {
 
   /** Sends the replies of this turn, in one write per connection. */
   #flush(): void {
-    this.accounts.look()
+    this.accounts.refresh()
     this.#switches.look()
     this.#keyspace.look()
     const written = this.#written

@@ -48,7 +48,7 @@ export class Session {
   /** The client's authenticated identity. */
   principal: Principal
   /** Unsubscribes from changes of the client's user. */
-  endListening: () => void = () => {}
+  unsubscribe: () => void = () => {}
   version: Version = 2
   database = 0
   queue: Queue | null = null

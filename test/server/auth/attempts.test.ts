@@ -1,17 +1,17 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { Attempts } from '../../../src/server/auth/passwords.ts'
+import { LoginThrottle } from '../../../src/server/auth/passwords.ts'
 import { rejects } from '../../support/throws.ts'
 
 const test = suite('wrong passwords')
 
 /** Attempts at a time that the test sets. */
-function attemptsAt(): { readonly attempts: Attempts; readonly clock: { nowMs: number } } {
+function attemptsAt(): { readonly attempts: LoginThrottle; readonly clock: { nowMs: number } } {
   const clock = { nowMs: 1000 }
-  return { attempts: new Attempts(() => clock.nowMs), clock }
+  return { attempts: new LoginThrottle(() => clock.nowMs), clock }
 }
 
-function fail(attempts: Attempts, times: number, address = 'a', user = 'ann'): void {
+function fail(attempts: LoginThrottle, times: number, address = 'a', user = 'ann'): void {
   for (let i = 0; i < times; i++) attempts.failed(address, user)
 }
 
@@ -50,7 +50,7 @@ test('come one after the other, and whoever would wait for long is refused', asy
     [1, 2, 3].map(() => attempts.waitMs('a', 'ann')),
     [5000, 10_000, 15_000],
   )
-  await rejects(attempts.turn('a', 'ann'), 'busy')
+  await rejects(attempts.waitForSlot('a', 'ann'), 'busy')
 })
 
 test('take little memory, from however many addresses they come', () => {

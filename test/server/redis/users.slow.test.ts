@@ -207,7 +207,7 @@ test('an element stays that is being taken while its user is changed', async () 
 })
 
 test('nothing is kept of a client that is cut off while its password is checked', async () => {
-  const { login, onEnd } = Accounts.prototype
+  const { login, onInvalidated: onEnd } = Accounts.prototype
   let [isChecked, listeners] = [false, 0]
   Accounts.prototype.login = async function (...args) {
     const principal = await login.apply(this, args)
@@ -217,7 +217,7 @@ test('nothing is kept of a client that is cut off while its password is checked'
     isChecked = true
     return principal
   }
-  Accounts.prototype.onEnd = function (...args) {
+  Accounts.prototype.onInvalidated = function (...args) {
     listeners++
     return onEnd.apply(this, args)
   }
