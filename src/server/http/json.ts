@@ -42,7 +42,7 @@ function decoded(body: Uint8Array, problem: string): [value: unknown, text: stri
 }
 
 /** A membership change, and whether to apply it even if no quorum of the new members is up. */
-export interface AskedChange {
+export interface ParsedChange {
   readonly change: ChangeRequest
   readonly force: boolean
 }
@@ -53,7 +53,7 @@ const NAMES = ['add', 'remove', 'replace', 'by', 'readOnly', 'upgrade', 'force']
  * `{"add": "HOST:PORT"}`, `{"remove": ID}`, `{"replace": ID, "by": "HOST:PORT"}`, `{"readOnly": true}` or
  * `{"upgrade": true}`, each with an optional `"force": true`; `"by"` may be absent.
  */
-export function parseChange(body: Uint8Array): AskedChange {
+export function parseChange(body: Uint8Array): ParsedChange {
   const { force = false, ...fields } = record(parseJson(body), 'the change', NAMES)
   return { change: changeOf(fields), force: flagOf({ force }, 'force') }
 }

@@ -215,13 +215,13 @@ export function readArguments({ reply }: Call, use: (args: unknown[]) => void): 
 }
 
 /** The parameters of `GET /keys?…`. */
-interface AskedRange extends KeyRange {
+interface RangeRequest extends KeyRange {
   readonly values: boolean
   readonly consistency: Consistency
 }
 
 /** Throws an `EpaxosError` with code `malformed` or `too_large` for an invalid, unknown or duplicate parameter. */
-function rangeOf(query: string): AskedRange {
+function rangeOf(query: string): RangeRequest {
   const fields = fieldsOf(query, ['prefix', 'after', 'limit', 'values', 'consistency'])
   const { prefix, after, limit = String(MAX_PAGE_KEYS), values = 'false', consistency } = fields
   if (!/^[1-9]\d{0,3}$/.test(limit) || Number(limit) > MAX_PAGE_KEYS) {
@@ -239,7 +239,7 @@ function rangeOf(query: string): AskedRange {
 }
 
 /** The response body: the keys, and the query string of the next page or null. */
-function pageJson(range: AskedRange, { entries, more }: { entries: readonly PageEntry[]; more: boolean }): object {
+function pageJson(range: RangeRequest, { entries, more }: { entries: readonly PageEntry[]; more: boolean }): object {
   const keys = entries.map(({ key, value, type }) => ({
     ...jsonBytes('key', key),
     ...(type !== undefined && { type: TYPES[type - ScanType.collection] }),
@@ -248,7 +248,7 @@ function pageJson(range: AskedRange, { entries, more }: { entries: readonly Page
   return { keys, next: more ? nextQuery(range, (entries.at(-1) as PageEntry).key) : null }
 }
 
-function nextQuery({ prefix, limit, values, consistency }: AskedRange, after: Uint8Array): string {
+function nextQuery({ prefix, limit, values, consistency }: RangeRequest, after: Uint8Array): string {
   const fields = [`after=${encodeBytes(after)}`, `limit=${limit}`]
   if (prefix !== undefined) fields.unshift(`prefix=${encodeBytes(prefix as Uint8Array)}`)
   if (values) fields.push('values=true')
@@ -266,7 +266,7 @@ function encodeBytes(bytes: Uint8Array): string {
 }
 
 /** The parameters of `GET /watch?…`. */
-export interface AskedWatch {
+export interface WatchRequest {
   readonly prefix: Uint8Array
   readonly present: boolean
   /** Empty for none. */
@@ -277,7 +277,7 @@ export interface AskedWatch {
  * @param last the id of the last event that the client received, which browsers send when they reconnect
  * @throws EpaxosError with code `malformed` or `too_large`
  */
-export function watchOf(query: string, last: string): AskedWatch {
+export function watchOf(query: string, last: string): WatchRequest {
   const { prefix = '', present = 'false', token = '' } = fieldsOf(query, ['prefix', 'present', 'token'])
   if (present !== 'true' && present !== 'false') throw malformed('invalid present parameter: must be true or false')
   return { prefix: keyPart('prefix', prefix), present: present === 'true', token: last || token }
@@ -291,7 +291,7 @@ export function watchOf(query: string, last: string): AskedWatch {
 export async function sendChanges(
   reply: Reply,
   replica: Pick<StoreRequests, 'read'>,
-  asked: AskedWatch,
+  asked: WatchRequest,
   listeners: Subscribers,
 ): Promise<void> {
   const { prefix, present, token } = asked

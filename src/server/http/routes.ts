@@ -8,8 +8,9 @@ import { Role } from '../../store/roles.ts'
 import { type Accounts, Principal } from '../auth/accounts.ts'
 import { type Access, handleCors } from './access.ts'
 import { callCollection } from './collection-routes.ts'
+import type { Diagnostics } from './diagnostics.ts'
 import { ContentType, type Reply } from './exchange.ts'
-import { type AskedChange, parseChange } from './json.ts'
+import { type ParsedChange, parseChange } from './json.ts'
 import {
   type Call,
   callFunction,
@@ -22,8 +23,7 @@ import {
   transact,
   watchOf,
 } from './key-routes.ts'
-import type { Looking } from './looking.ts'
-import { instancesOf } from './peer-questions.ts'
+import { instancesOf } from './peer-queries.ts'
 import {
   CLIENT_PATH,
   checkNoRead,
@@ -53,9 +53,9 @@ interface ClientPort {
   readonly replica: StoreRequests
   readonly accounts: Accounts
   readonly access: Access
-  readonly looking: Looking
+  readonly diagnostics: Diagnostics
   readonly logger: Logger
-  numbers(): PortMetrics
+  metrics(): PortMetrics
   /** See `ServeOptions.isPrepared`. */
   isPrepared(): boolean
   /** Marks the connection of this request as authenticated. */
@@ -149,11 +149,12 @@ export class Routes {
     if (target.name === 'collection') return callCollection(target, call)
     if (target.name === 'keys') return listKeys(call)
     if (target.name === 'watch') return this.#watch(call)
-    if (target.name === 'instances') return void this.#port.looking.lives(reply, instancesOf(target.instance, query))
+    if (target.name === 'instances')
+      return void this.#port.diagnostics.histories(reply, instancesOf(target.instance, query))
     const isForWrites = target.name === 'readyz' && query === 'for=writes'
     if (!isForWrites) consistencyOf(query)
     if (target.name === 'livez') return reply.json({ live: true })
-    if (target.name === 'page') return this.#port.looking.page(reply)
+    if (target.name === 'page') return this.#port.diagnostics.page(reply)
     if (target.name === 'events') return this.#events(call)
     if (target.name === 'status') return reply.json(this.#replica.status())
     if (target.name === 'metrics') return void this.#metrics(reply)
@@ -186,8 +187,8 @@ export class Routes {
       const { prometheusText } = await import('../../consensus/metrics/prometheus.ts')
       const { id, cluster, version, format, durability, engine, server } = this.#replica.quickStatus()
       const info = { id: String(id ?? ''), cluster, version, format: String(format), durability, engine, server }
-      const numbers = { ...this.#replica.metrics(), ...this.#port.numbers() }
-      reply.send(ContentType.metrics, await prometheusText(info, numbers))
+      const metrics = { ...this.#replica.metrics(), ...this.#port.metrics() }
+      reply.send(ContentType.metrics, await prometheusText(info, metrics))
     } catch (error) {
       reply.refuse(ErrorCode.resources, `failed to collect metrics: ${(error as Error).message}`)
     }
@@ -213,8 +214,8 @@ export class Routes {
   }
 
   #events(call: Call): void {
-    if (!this.#port.looking.isFull) this.#endWith(call)
-    void this.#port.looking.events(call.reply)
+    if (!this.#port.diagnostics.isFull) this.#endWith(call)
+    void this.#port.diagnostics.events(call.reply)
   }
 
   #watch(call: Call): void {
@@ -234,7 +235,7 @@ export class Routes {
   }
 
   /** Never rejects. The change continues if the client disconnects. */
-  async #change({ change, force }: AskedChange, reply: Reply): Promise<void> {
+  async #change({ change, force }: ParsedChange, reply: Reply): Promise<void> {
     try {
       reply.json(await this.#replica.change(change, force))
     } catch (error) {

@@ -16,8 +16,8 @@ import { Accounts } from '../auth/accounts.ts'
 import { MEANINGS } from '../outcomes.ts'
 import { Access } from './access.ts'
 import { CLIENT_LINKS, ClientLinks } from './client-links.ts'
+import { Diagnostics } from './diagnostics.ts'
 import { HttpConnection, Reply } from './exchange.ts'
-import { Looking } from './looking.ts'
 import { BadRequest, bad, CLIENT_PATH, NO_WEBSOCKET, readHead } from './request.ts'
 import { Routes } from './routes.ts'
 
@@ -126,7 +126,7 @@ class ClientPort {
   readonly replica: StoreRequests
   readonly accounts: Accounts
   readonly access: Access
-  readonly looking: Looking
+  readonly diagnostics: Diagnostics
   readonly logger: Logger
   readonly isPrepared: () => boolean
   readonly #options: ServeOptions
@@ -154,7 +154,7 @@ class ClientPort {
     this.isPrepared = isPrepared
     this.accounts = new Accounts(replica, secret, logger)
     this.access = new Access(replica, this.accounts, host, allowedOrigins, openPaths)
-    this.looking = new Looking(replica)
+    this.diagnostics = new Diagnostics(replica)
     this.#links = new ClientLinks(replica, this.accounts, secret, logger)
     this.#routes = new Routes(this)
     this.#server = this.#createServer()
@@ -166,7 +166,7 @@ class ClientPort {
     this.#server.on('error', (error) => this.logger.warn({ error: error.message }, 'failed to accept connection'))
     this.access.listening(port)
     this.replica.security.recordListener(host, 'clients')
-    this.looking.start()
+    this.diagnostics.start()
     this.#endFlush = this.replica.onTurn(() => {
       this.accounts.refresh()
       this.#links.flush()
@@ -177,7 +177,7 @@ class ClientPort {
   async close(): Promise<void> {
     this.#endFlush()
     this.#links.close()
-    this.looking.close()
+    this.diagnostics.close()
     const closed = new Promise<void>((resolve) => this.#server.close(() => resolve()))
     this.#server.closeIdleConnections()
     this.#endHandshakes()
@@ -187,7 +187,7 @@ class ClientPort {
     this.#strangers.close()
   }
 
-  numbers(): PortMetrics {
+  metrics(): PortMetrics {
     const { links: clientLinks, dropped: clientsDropped } = this.#links
     return { connections: this.#connections.size, clientLinks, clientsDropped }
   }

@@ -75,7 +75,7 @@ const KEPT = ['salt', 'iterations', 'storedKey', 'serverKey'] as const
 const MAX_PASSWORD_LENGTH = 1024
 
 /** The parsed body of `PUT /users/NAME`. */
-interface AskedUser {
+interface UserRequest {
   readonly roles: Roles
   /** Resolves to null if the password is unchanged. `hash` derives the credentials from a password. */
   readonly credentials: (hash: (password: string) => Promise<Credentials>) => Promise<Credentials | null>
@@ -86,7 +86,7 @@ interface AskedUser {
  * `"storedKey"`, `"serverKey"`; bytes in base64), or with neither. Throws an `EpaxosError` with code `malformed` or
  * `too_large`.
  */
-function parseUser(body: Uint8Array): AskedUser {
+function parseUser(body: Uint8Array): UserRequest {
   const fields = record(parseJson(body), 'the user', ['roles', 'password', ...KEPT])
   const { roles, password } = fields
   if (!Array.isArray(roles) || !roles.every((role) => typeof role === 'string')) {
@@ -95,7 +95,7 @@ function parseUser(body: Uint8Array): AskedUser {
   return { roles: new Roles(roles.map(parseGrant)), credentials: credentialsIn(fields, password) }
 }
 
-function credentialsIn(fields: Fields, password: unknown): AskedUser['credentials'] {
+function credentialsIn(fields: Fields, password: unknown): UserRequest['credentials'] {
   const kept = KEPT.filter((name) => name in fields)
   if (password === undefined && kept.length === 0) return async () => null
   if (password === undefined && kept.length === KEPT.length) {

@@ -1,7 +1,7 @@
 import { get, type IncomingMessage } from 'node:http'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { statesOfSilent } from '../../../src/server/http/looking.ts'
+import { statesOfSilent } from '../../../src/server/http/diagnostics.ts'
 import { serveClients } from '../../../src/server/http/server.ts'
 import type { Lives } from '../../../src/tools/dashboard/life.ts'
 import { type Told, ToldReader, unpack, type Vitals } from '../../../src/tools/dashboard/wire.ts'

@@ -14,7 +14,7 @@ const MOST_OPEN = 32
 /** The first byte of every broadcast of this port, which is a JSON object. */
 const BRACE = 0x7b
 
-interface Open {
+interface PendingQuery {
   readonly responses: Map<number, unknown>
   /** The ids of the members that have not responded. */
   readonly missing: Set<number>
@@ -36,10 +36,10 @@ export interface PeerResponses {
  * Lets the client ports of the members query each other over the peer links (`Requests.broadcast`). The dashboard
  * served by one replica can then show the others' state without their addresses or a route to them.
  */
-export class PeerQuestions {
+export class PeerQueries {
   readonly #replica: StoreRequests
   readonly #handler: (question: unknown) => unknown
-  readonly #open = new Map<number, Open>()
+  readonly #open = new Map<number, PendingQuery>()
   /** Query ids start at a random value, because all ports of a replica receive the same responses. */
   #asked = randomInt(2 ** 40)
   #end: () => void = () => {}
@@ -52,7 +52,7 @@ export class PeerQuestions {
 
   start(): void {
     this.#end = this.#replica.onBroadcast((from, bytes) => {
-      if (bytes[0] === BRACE) this.#heard(from, bytes)
+      if (bytes[0] === BRACE) this.#onBroadcast(from, bytes)
     })
   }
 
@@ -62,7 +62,7 @@ export class PeerQuestions {
   }
 
   /** False while too many queries are pending. */
-  get mayAsk(): boolean {
+  get canQuery(): boolean {
     return this.#open.size < MOST_OPEN
   }
 
@@ -80,14 +80,14 @@ export class PeerQuestions {
           resolve()
         }
         this.#open.set(number, { responses, missing, done })
-        this.#tell({ ask: number, question })
+        this.#broadcast({ ask: number, question })
       })
       this.#open.delete(number)
     }
     return { responses, silent: others.map(({ id }) => id).filter((id) => !responses.has(id)) }
   }
 
-  #tell(notice: Notice): void {
+  #broadcast(notice: Notice): void {
     const bytes = new TextEncoder().encode(JSON.stringify(notice))
     if (bytes.length <= MAX_NOTICE_BYTES) this.#replica.broadcast(bytes)
   }
@@ -101,10 +101,11 @@ export class PeerQuestions {
     }
   }
 
-  #heard(from: number, bytes: Uint8Array): void {
+  #onBroadcast(from: number, bytes: Uint8Array): void {
     const notice = noticeOf(bytes)
     if (notice === null) return
-    if ('ask' in notice) return this.#tell({ answer: notice.ask, to: from, value: this.#responseTo(notice.question) })
+    if ('ask' in notice)
+      return this.#broadcast({ answer: notice.ask, to: from, value: this.#responseTo(notice.question) })
     const open = notice.to === this.#replica.id ? this.#open.get(notice.answer) : undefined
     if (open === undefined || !open.missing.delete(from)) return
     open.responses.set(from, notice.value)
@@ -128,9 +129,9 @@ function noticeOf(bytes: Uint8Array): Notice | null {
 const MOST_OF_KEY = 3
 
 /** The parameters of `GET /instances…`. */
-export type AskedInstances = { readonly row: number; readonly slot: number } | { readonly key: Uint8Array }
+export type InstancesRequest = { readonly row: number; readonly slot: number } | { readonly key: Uint8Array }
 
-interface LifeQuestion {
+interface HistoryQuery {
   readonly what: 'life'
   readonly epoch: number
   readonly row: number
@@ -141,7 +142,7 @@ interface LifeQuestion {
  * @param name what follows `/instances/`; empty for a key in the query
  * @throws EpaxosError with code `malformed` or `too_large`
  */
-export function instancesOf(name: string, query: string): AskedInstances {
+export function instancesOf(name: string, query: string): InstancesRequest {
   if (name === '') {
     const { key = '' } = fieldsOf(query, ['key'])
     if (key === '') throw malformed('missing instance or key: use /instances/ROW.SLOT or /instances?key=KEY')
@@ -159,7 +160,7 @@ export function instancesOf(name: string, query: string): AskedInstances {
  * refer to other instances. This replica's record is therefore read first, and members in another epoch count as
  * silent.
  */
-export async function livesOf(replica: StoreRequests, peers: PeerQuestions, asked: AskedInstances): Promise<Lives> {
+export async function historiesOf(replica: StoreRequests, peers: PeerQueries, asked: InstancesRequest): Promise<Lives> {
   const { epoch, members } = replica.members()
   const wanted = 'key' in asked ? replica.instances.touching(asked.key, MOST_OF_KEY) : [asked]
   const reach = 'key' in asked ? replica.instances.reach : null
@@ -167,7 +168,7 @@ export async function livesOf(replica: StoreRequests, peers: PeerQuestions, aske
   const instances = await Promise.all(
     wanted.map(async ({ row, slot }) => {
       const accounts = [replica.instances.account(row, slot)]
-      const { responses, silent: missing } = await peers.ask({ what: 'life', epoch, row, slot } satisfies LifeQuestion)
+      const { responses, silent: missing } = await peers.ask({ what: 'life', epoch, row, slot } satisfies HistoryQuery)
       for (const id of missing) silent.add(id)
       for (const [id, account] of responses as ReadonlyMap<number, InstanceReport | null>) {
         if (account === null) silent.add(id)
@@ -182,7 +183,7 @@ export async function livesOf(replica: StoreRequests, peers: PeerQuestions, aske
 
 /** Returns null for an invalid query, and for one about another epoch, whose rows and slots mean other instances. */
 export function accountFor(replica: StoreRequests, question: unknown): InstanceReport | null {
-  const { what, epoch, row, slot } = question as LifeQuestion
+  const { what, epoch, row, slot } = question as HistoryQuery
   if (what !== 'life' || epoch !== replica.members().epoch) return null
   const isOne = Number.isSafeInteger(row) && Number.isSafeInteger(slot) && slot > 0
   return isOne && row >= 0 && row < replica.members().members.length ? replica.instances.account(row, slot) : null

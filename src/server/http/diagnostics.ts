@@ -10,7 +10,7 @@ import { notLinkedTo } from '../../tools/dashboard/verdict.ts'
 import { type Packed, pack, type ReplicaStatus, type Told } from '../../tools/dashboard/wire.ts'
 import { builtPages } from './built-pages.ts'
 import { ContentType, type Reply } from './exchange.ts'
-import { type AskedInstances, accountFor, livesOf, PeerQuestions } from './peer-questions.ts'
+import { accountFor, historiesOf, type InstancesRequest, PeerQueries } from './peer-queries.ts'
 
 const MOST_VIEWERS = 16
 
@@ -37,9 +37,9 @@ interface Page {
  * Serves the diagnostics: the dashboard page, instance histories, and the stream of server-sent events. Each event is
  * encoded once for all viewers. Without viewers, no events are produced and no peers are queried.
  */
-export class Looking {
+export class Diagnostics {
   readonly #replica: StoreRequests
-  readonly #peers: PeerQuestions
+  readonly #peers: PeerQueries
   readonly #viewers = new Set<Viewer>()
   #steps: Packed[] = []
   #skipped = 0
@@ -48,7 +48,7 @@ export class Looking {
 
   constructor(replica: StoreRequests) {
     this.#replica = replica
-    this.#peers = new PeerQuestions(replica, (question) =>
+    this.#peers = new PeerQueries(replica, (question) =>
       (question as { what?: unknown } | null)?.what === STATUS ? shownStatus(replica) : accountFor(replica, question),
     )
   }
@@ -75,13 +75,13 @@ export class Looking {
   }
 
   /** Never rejects. */
-  async lives(reply: Reply, asked: AskedInstances): Promise<void> {
+  async histories(reply: Reply, asked: InstancesRequest): Promise<void> {
     const rows = this.#replica.members().members.length
     if ('row' in asked && asked.row >= rows)
       return reply.refuse(ErrorCode.malformed, `invalid row: must be from 0 to ${rows - 1}, got ${asked.row}`)
-    if (!this.#peers.mayAsk) return reply.refuse(ErrorCode.busy, 'too many concurrent instance queries')
+    if (!this.#peers.canQuery) return reply.refuse(ErrorCode.busy, 'too many concurrent instance queries')
     try {
-      reply.json(await livesOf(this.#replica, this.#peers, asked))
+      reply.json(await historiesOf(this.#replica, this.#peers, asked))
     } catch (error) {
       reply.refuse(ErrorCode.resources, `failed to collect the instance history: ${(error as Error).message}`)
     }
@@ -109,14 +109,14 @@ export class Looking {
     const { instances } = this.#replica
     this.#steps = []
     this.#skipped = instances.skipped
-    const endLooking = instances.observe((event: InstanceEvent) => {
+    const stopObserving = instances.observe((event: InstanceEvent) => {
       if (this.#steps.length < MOST_STEPS) this.#steps.push(pack(event))
     })
     const flush = setInterval(() => this.#flush(), FLUSH_MS)
-    const vitals = setInterval(() => void this.#tellVitals(), VITALS_MS)
-    setImmediate(() => void this.#tellVitals())
+    const vitals = setInterval(() => void this.#sendVitals(), VITALS_MS)
+    setImmediate(() => void this.#sendVitals())
     this.#stop = () => {
-      endLooking()
+      stopObserving()
       clearInterval(flush)
       clearInterval(vitals)
     }
@@ -125,13 +125,13 @@ export class Looking {
   #flush(): void {
     const { skipped } = this.#replica.instances
     if (this.#steps.length === 0 && skipped === this.#skipped) return
-    this.#tell({ instances: this.#steps, skipped: skipped - this.#skipped })
+    this.#sendToViewers({ instances: this.#steps, skipped: skipped - this.#skipped })
     this.#steps = []
     this.#skipped = skipped
   }
 
   /** Never rejects. */
-  async #tellVitals(): Promise<void> {
+  async #sendVitals(): Promise<void> {
     try {
       const [{ responses }, silent] = await Promise.all([
         this.#peers.ask({ what: STATUS }),
@@ -139,14 +139,14 @@ export class Looking {
       ])
       const own = shownStatus(this.#replica)
       const others = [...responses.values()].filter((response) => response !== null) as ReplicaStatus[]
-      this.#tell({ vitals: { atMs: Date.now(), by: own.id, replicas: [own, ...others], silent } })
+      this.#sendToViewers({ vitals: { atMs: Date.now(), by: own.id, replicas: [own, ...others], silent } })
     } catch {
       // A diagnostics failure must not crash the replica; the next update follows in a second.
     }
   }
 
-  #tell(told: Told): void {
-    const text = `data: ${JSON.stringify(told)}\n\n`
+  #sendToViewers(event: Told): void {
+    const text = `data: ${JSON.stringify(event)}\n\n`
     for (const viewer of this.#viewers) viewer.take(text)
   }
 }

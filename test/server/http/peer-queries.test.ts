@@ -2,8 +2,8 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { BroadcastListener, Instances } from '../../../src/consensus/node/requests.ts'
 import type { InstanceReport } from '../../../src/consensus/trace/events.ts'
-import { readPage, shownStatus } from '../../../src/server/http/looking.ts'
-import { livesOf, PeerQuestions } from '../../../src/server/http/peer-questions.ts'
+import { readPage, shownStatus } from '../../../src/server/http/diagnostics.ts'
+import { historiesOf, PeerQueries } from '../../../src/server/http/peer-queries.ts'
 import { FakeRequests, fakeMember } from '../../support/fake-requests.ts'
 
 const test = suite('what client ports ask each other')
@@ -25,15 +25,15 @@ class Linked extends FakeRequests {
 }
 
 /** Three members, of which the first asks; the others say what `answer` does. */
-function asking(response: (id: number) => unknown): { readonly own: Linked; readonly peers: PeerQuestions } {
+function asking(response: (id: number) => unknown): { readonly own: Linked; readonly peers: PeerQueries } {
   const all = [0, 1, 2].map((id) => new Linked(id))
   for (const one of all) one.others.push(...all.filter((other) => other !== one))
   const [peers] = all.map((one) => {
-    const questions = new PeerQuestions(one, () => response(one.id as number))
+    const questions = new PeerQueries(one, () => response(one.id as number))
     questions.start()
     return questions
   })
-  return { own: all[0] as Linked, peers: peers as PeerQuestions }
+  return { own: all[0] as Linked, peers: peers as PeerQueries }
 }
 
 test('a member that fails at a question answers null, and goes on', async () => {
@@ -71,7 +71,7 @@ test('while the members change, what was known before is told, and who went on c
     },
   }
   Object.assign(own, { instances: present })
-  const { epoch, members, instances, silent } = await livesOf(own, peers, { row: 2, slot: 1 })
+  const { epoch, members, instances, silent } = await historiesOf(own, peers, { row: 2, slot: 1 })
   assert.equal([epoch, members, silent], [0, [0, 1, 2], [2]])
   assert.equal(
     instances.map(({ accounts }) => accounts.map(({ replica }) => replica)),
