@@ -12,17 +12,17 @@ import { builtPages } from './built-pages.ts'
 import { ContentType, type Reply } from './exchange.ts'
 import { accountFor, historiesOf, type InstancesRequest, PeerQueries } from './peer-queries.ts'
 
-const MOST_VIEWERS = 16
+const MAX_VIEWERS = 16
 
 /** The intervals at which instance events and the cluster status are sent. */
 const FLUSH_MS = 100
 const VITALS_MS = 1000
 
 /** The maximum instance steps per event: more than sampling lets through, unless something is wrong. */
-const MOST_STEPS = 2000
+const MAX_STEPS = 2000
 
 /** A viewer that falls this many events behind skips them. */
-const MOST_WAITING = 20
+const MAX_WAITING = 20
 
 const STATUS = 'status'
 
@@ -88,7 +88,7 @@ export class Diagnostics {
   }
 
   get isFull(): boolean {
-    return this.#viewers.size === MOST_VIEWERS
+    return this.#viewers.size === MAX_VIEWERS
   }
 
   /** Sends events until the client disconnects or the port is closed. Never rejects. */
@@ -110,7 +110,7 @@ export class Diagnostics {
     this.#steps = []
     this.#skipped = instances.skipped
     const stopObserving = instances.observe((event: InstanceEvent) => {
-      if (this.#steps.length < MOST_STEPS) this.#steps.push(pack(event))
+      if (this.#steps.length < MAX_STEPS) this.#steps.push(pack(event))
     })
     const flush = setInterval(() => this.#flush(), FLUSH_MS)
     const vitals = setInterval(() => void this.#sendVitals(), VITALS_MS)
@@ -179,7 +179,7 @@ class Viewer implements AsyncIterable<string> {
   #wake: () => void = () => {}
 
   take(text: string): void {
-    if (this.#waiting.length === MOST_WAITING) this.#waiting = []
+    if (this.#waiting.length === MAX_WAITING) this.#waiting = []
     this.#waiting.push(text)
     this.#wake()
   }

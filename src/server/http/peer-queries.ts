@@ -9,7 +9,7 @@ import { fieldsOf, keyPart, malformed } from './request.ts'
 const QUERY_TIMEOUT_MS = 700
 
 /** The limit on concurrent queries, so that clients cannot put unbounded load on all members. */
-const MOST_OPEN = 32
+const MAX_PENDING = 32
 
 /** The first byte of every broadcast of this port, which is a JSON object. */
 const BRACE = 0x7b
@@ -63,7 +63,7 @@ export class PeerQueries {
 
   /** False while too many queries are pending. */
   get canQuery(): boolean {
-    return this.#open.size < MOST_OPEN
+    return this.#open.size < MAX_PENDING
   }
 
   /** Queries all other members that are up. Resolves when all have responded, or after the timeout. */
@@ -126,7 +126,7 @@ function noticeOf(bytes: Uint8Array): Notice | null {
 }
 
 /** The number of recent instances reported for a key. */
-const MOST_OF_KEY = 3
+const MAX_PER_KEY = 3
 
 /** The parameters of `GET /instances…`. */
 export type InstancesRequest = { readonly row: number; readonly slot: number } | { readonly key: Uint8Array }
@@ -162,7 +162,7 @@ export function instancesOf(name: string, query: string): InstancesRequest {
  */
 export async function historiesOf(replica: StoreRequests, peers: PeerQueries, asked: InstancesRequest): Promise<Lives> {
   const { epoch, members } = replica.members()
-  const wanted = 'key' in asked ? replica.instances.touching(asked.key, MOST_OF_KEY) : [asked]
+  const wanted = 'key' in asked ? replica.instances.touching(asked.key, MAX_PER_KEY) : [asked]
   const reach = 'key' in asked ? replica.instances.reach : null
   const silent = new Set<number>()
   const instances = await Promise.all(

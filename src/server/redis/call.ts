@@ -109,8 +109,8 @@ export interface Counts {
 /** The limit on pattern complexity: matching a name takes at most about 100,000 steps. */
 const MAX_EFFORT = 128
 
-const LEAST = -(2n ** 63n)
-const MOST = 2n ** 63n - 1n
+const MIN_INT64 = -(2n ** 63n)
+const MAX_INT64 = 2n ** 63n - 1n
 
 /** The context in which a command is planned. */
 export interface Context {
@@ -189,15 +189,15 @@ export class Call {
     const text = this.args[at]?.toString('latin1') ?? ''
     if (text.length <= 20 && /^(0|-?[1-9]\d*)$/.test(text)) {
       const number = BigInt(text)
-      if (number >= LEAST && number <= MOST) return number
+      if (number >= MIN_INT64 && number <= MAX_INT64) return number
     }
     throw new Refusal(problem)
   }
 
   /** Like {@link integer}, but returns a number within the given bounds. */
-  number(at: number, least: number, most: number, problem = NO_INTEGER): number {
+  number(at: number, min: number, max: number, problem = NO_INTEGER): number {
     const number = Number(this.integer(at, problem))
-    if (number < least || number > most) throw new Refusal(problem)
+    if (number < min || number > max) throw new Refusal(problem)
     return number
   }
 }

@@ -182,9 +182,9 @@ export class Connection implements Wire {
   }
 
   /** Closes the connection gracefully: pending output is sent, within the given time. */
-  leave(mostMs = SILENT_MS): void {
+  leave(timeoutMs = SILENT_MS): void {
     this.session.isOver = true
-    part(this.#socket, mostMs, this.#runtime)
+    part(this.#socket, timeoutMs, this.#runtime)
   }
 
   /** Whether commands are in progress. They get their replies even if the connection is closing. */
@@ -258,8 +258,8 @@ export class Connection implements Wire {
     }
     // The disconnect of a blocked client is noticed only if its socket is still being read.
     const isKept = isUnread || this.session.endWait !== null
-    const most = isKept ? MAX_KEPT_BYTES : MAX_WAITING_BYTES
-    const isTooMuch = this.#parser.waiting >= most
+    const max = isKept ? MAX_KEPT_BYTES : MAX_WAITING_BYTES
+    const isTooMuch = this.#parser.waiting >= max
     // An incomplete command may be longer than the buffer limit.
     if (isIdle || !isTooMuch) this.#socket.resume()
     else this.#socket.pause()
@@ -361,9 +361,9 @@ export class Connection implements Wire {
 }
 
 /** Closes a connection after its pending output, even if the other side never closes its end. */
-export function part(socket: ClientSocket, mostMs: number, runtime: Runtime): void {
+export function part(socket: ClientSocket, timeoutMs: number, runtime: Runtime): void {
   const closeIn = (ms: number) => runtime.after(ms, () => socket.destroy()).unref()
   socket.once('finish', () => closeIn(CLOSE_MS))
   socket.end()
-  closeIn(mostMs)
+  closeIn(timeoutMs)
 }

@@ -18,7 +18,7 @@ const PIECE_BYTES = 64 << 10
 const LOOK_MS = 500
 
 /** The number of checks between announcements doubles up to this limit, and resets when a member comes up. */
-const MOST_LOOKS = 128
+const MAX_CHECKS = 128
 
 /** The payload limit of a notice (a channel and a message, or names), leaving space for its framing. */
 export const MAX_TOLD_BYTES = MAX_NOTICE_BYTES - 128
@@ -127,7 +127,7 @@ export class Notices {
     if (this.#looks-- === 0) {
       this.#tell(['here', this.#address, 'ask'])
       this.#looks = this.#pause - 1
-      this.#pause = Math.min(2 * this.#pause, MOST_LOOKS)
+      this.#pause = Math.min(2 * this.#pause, MAX_CHECKS)
     }
     this.#timer = this.#runtime.after(LOOK_MS, () => this.#look()).unref()
   }

@@ -158,7 +158,7 @@ export class Parser {
   }
 
   /** Parses the number between a type byte and the end of the line; returns null if the line is incomplete. */
-  #header(problem: string, most: number): number | null {
+  #header(problem: string, max: number): number | null {
     const bytes = this.#bytes
     let at = this.#at + 1
     const isNegative = at < this.#end && bytes[at] === MINUS
@@ -171,7 +171,7 @@ export class Parser {
       number = number * 10 + digit
     }
     if (at + 2 > this.#end) return null
-    if (at === first || number > most) throw new ProtocolError(problem)
+    if (at === first || number > max) throw new ProtocolError(problem)
     this.#at = at + 2
     return isNegative ? -number : number
   }

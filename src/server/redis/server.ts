@@ -308,7 +308,7 @@ export class RedisPort implements Port, RedisServer {
   #bound(): void {
     const connections = [...this.#connections.values()]
     if (connections.reduce((sum, { keptBytes }) => sum + keptBytes, 0) <= MAX_KEPT_BYTES) return
-    connections.reduce((most, next) => (next.keptBytes > most.keptBytes ? next : most)).cutOff()
+    connections.reduce((max, next) => (next.keptBytes > max.keptBytes ? next : max)).cutOff()
   }
 
   #refuse(socket: ClientSocket): void {

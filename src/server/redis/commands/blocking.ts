@@ -12,7 +12,7 @@ import type { Awaited, Waiter, Woken } from '../waiting.ts'
 import { ELEMENT_ROOM, keysAt, optionAt, planOf } from './collections.ts'
 
 /** The maximum delay of a timer. */
-const MOST_MS = 2 ** 31 - 1
+const MAX_TIMER_MS = 2 ** 31 - 1
 
 /** Builds the table entry of a blocking command. */
 function waiting(line: string, summary: string, rules: Waiting): Command {
@@ -174,7 +174,7 @@ class Wait implements Waiter {
     this.keys = keys.length === 1 ? keys : [...new Map(keys.map((key) => [latin1(key), key])).values()]
     this.type = type
     this.group = group
-    if (timeoutMs > 0) this.#timer = call.port.runtime.after(Math.min(timeoutMs, MOST_MS), () => this.#end())
+    if (timeoutMs > 0) this.#timer = call.port.runtime.after(Math.min(timeoutMs, MAX_TIMER_MS), () => this.#end())
   }
 
   /** If no key exists, the first attempt is skipped, so most blocked clients never write to the log. */

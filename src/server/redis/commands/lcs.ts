@@ -11,13 +11,13 @@ type Match = readonly [readonly [number, number], readonly [number, number]]
 
 /** The longest common subsequence of two values. */
 export function lcs(call: Call): Plan {
-  let [wantsLength, wantsPlaces, withLengths, least] = [false, false, false, 0]
+  let [wantsLength, wantsPlaces, withLengths, min] = [false, false, false, 0]
   for (let at = 3; at < call.count; at++) {
     const option = call.word(at)
     if (option === 'LEN') wantsLength = true
     else if (option === 'IDX') wantsPlaces = true
     else if (option === 'WITHMATCHLEN') withLengths = true
-    else if (option === 'MINMATCHLEN' && at + 1 < call.count) least = Number(call.integer(++at))
+    else if (option === 'MINMATCHLEN' && at + 1 < call.count) min = Number(call.integer(++at))
     else throw new Refusal(SYNTAX)
   }
   if (wantsLength && wantsPlaces) {
@@ -31,7 +31,7 @@ export function lcs(call: Call): Plan {
     if (!wantsPlaces) return out.bytes(bytes)
     out.map(2)
     out.text('matches')
-    const long = matches.filter(([[first, last]]) => last - first + 1 >= least)
+    const long = matches.filter(([[first, last]]) => last - first + 1 >= min)
     out.array(long.length)
     for (const match of long) writeMatch(match, withLengths, out)
     out.text('len')

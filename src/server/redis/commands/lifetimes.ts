@@ -2,7 +2,7 @@ import type { Ttl } from '../../../store/string-commands.ts'
 import type { Call } from '../call.ts'
 import { Refusal } from '../plan.ts'
 
-const MOST = 2n ** 63n - 1n
+const MAX_INT64 = 2n ** 63n - 1n
 
 /** The options that set a TTL or an expiry time, with their units in ms. */
 const UNITS = { EX: 1000n, PX: 1n, EXAT: 1000n, PXAT: 1n } as const
@@ -24,7 +24,7 @@ export function lifetimeOf(call: Call, option: keyof typeof UNITS, at: number): 
  */
 export function lifetime(call: Call, ms: bigint, isTime: boolean): Ttl {
   const atMs = isTime ? ms : ms + BigInt(call.nowMs)
-  if (atMs > MOST || ms < -MOST) throw invalid(call)
+  if (atMs > MAX_INT64 || ms < -MAX_INT64) throw invalid(call)
   return isTime ? { atMs: Number(ms) } : { inMs: Number(ms) }
 }
 

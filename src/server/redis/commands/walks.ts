@@ -75,8 +75,8 @@ function scan(call: Call): Plan {
     } else if (option === 'TYPE') type = typeOf(call.word(at + 1).toLowerCase())
     else throw new Refusal(SYNTAX)
   }
-  const most = Math.min(count, pattern === null ? MAX_KEYS : keysFor(pattern))
-  return query(step(database, cursor, most, type), {
+  const max = Math.min(count, pattern === null ? MAX_KEYS : keysFor(pattern))
+  return query(step(database, cursor, max, type), {
     isFiltered: true,
     effort: pattern === null ? 1 : 1 + effortOf(pattern),
     reply(out, _, result) {
@@ -108,11 +108,11 @@ function keys(call: Call): Plan {
   const { session } = call
   const { database } = session
   const pattern = call.pattern(1)
-  const most = keysFor(pattern)
+  const max = keysFor(pattern)
   const all: Uint8Array[] = []
   let bytes = 0
   const walk = (from: number): Plan =>
-    query(step(database, from, most), {
+    query(step(database, from, max), {
       isFiltered: true,
       effort: 1 + effortOf(pattern),
       more(result) {
