@@ -63,7 +63,7 @@ export const SCRIPTS: readonly Mutant[] = [
   },
   {
     name: 'a lifetime in a script is checked by the clock of the replica',
-    patches: [{ file: 'server/redis/commands/lifetimes.ts', from: 'BigInt(call.nowMs)', to: 'BigInt(Date.now())' }],
+    patches: [{ file: 'server/redis/commands/ttl.ts', from: 'BigInt(call.nowMs)', to: 'BigInt(Date.now())' }],
     hunter: { by: 'test', file: 'server/redis/script-runner.slow.test.ts' },
   },
 ]

@@ -162,7 +162,7 @@ function operation(given: unknown): Operation {
   ])
   const count = Object.keys(fields).length
   if ('put' in fields && count === ('ttlMs' in fields ? 3 : 2)) {
-    return { put: keyOf(fields, 'put'), value: bytesOf(fields, 'value'), ttlMs: lifetime(fields.ttlMs) }
+    return { put: keyOf(fields, 'put'), value: bytesOf(fields, 'value'), ttlMs: parseTtl(fields.ttlMs) }
   }
   if ('delete' in fields && count === 1) return { delete: keyOf(fields, 'delete') }
   if ('get' in fields && count === 1) return { get: keyOf(fields, 'get') }
@@ -175,7 +175,7 @@ function operation(given: unknown): Operation {
   )
 }
 
-function lifetime(given: unknown): number | undefined {
+function parseTtl(given: unknown): number | undefined {
   if (given === undefined || (Number.isSafeInteger(given) && (given as number) >= 1)) return given as number | undefined
   throw malformed('"ttlMs" must be an integer of 1 or more')
 }

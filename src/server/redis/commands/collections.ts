@@ -20,7 +20,7 @@ const TRIM = `MAXLEN|MINID threshold [LIMIT count] ${WAY}`
 const COMBINED = '[WEIGHTS weight [weight …]] [AGGREGATE SUM | MIN | MAX]'
 const SORT_OPTIONS = '[BY pattern] [LIMIT offset count] [GET pattern …] [ASC | DESC] [ALPHA]'
 const ONLY_IF = '[NX | XX | GT | LT]'
-const LIFETIME = 'EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds'
+const TTL_OPTIONS = 'EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds'
 const FIELDS = 'FIELDS numfields field [field …]'
 
 /**
@@ -108,12 +108,12 @@ export const HASHES: CommandGroup = {
     typed(`hpexpiretime key ${FIELDS}`, 'Returns field expiry times in Unix ms.', 'readonly fast'),
     typed(`hpersist key ${FIELDS}`, 'Removes field TTLs.', 'write fast'),
     taking(
-      `hgetex key [${LIFETIME} | PERSIST] ${FIELDS}`,
+      `hgetex key [${TTL_OPTIONS} | PERSIST] ${FIELDS}`,
       'Returns field values and optionally changes their TTLs.',
       'write fast',
     ),
     typed(
-      `hsetex key [FNX | FXX] [${LIFETIME} | KEEPTTL] FIELDS numfields field value [field value …]`,
+      `hsetex key [FNX | FXX] [${TTL_OPTIONS} | KEEPTTL] FIELDS numfields field value [field value …]`,
       'Sets fields, optionally with a TTL.',
       'write denyoom fast',
     ),

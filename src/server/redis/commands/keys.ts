@@ -9,7 +9,7 @@ import { NO_TIME } from '../refusals.ts'
 import { container, row } from '../table.ts'
 import { writeEncoded } from './collections.ts'
 import { flushAll, flushDb } from './flush.ts'
-import { lifetime } from './lifetimes.ts'
+import { checkedTtl } from './ttl.ts'
 
 const ONLY_IF = '[NX | XX | GT | LT]'
 
@@ -31,8 +31,10 @@ export const KEYS: CommandGroup = {
     ),
     row('ttl key', 'Returns the TTL in seconds.', 'readonly fast', (call) => remaining(call, 1000)),
     row('pttl key', 'Returns the TTL in ms.', 'readonly fast', (call) => remaining(call, 1)),
-    row('expiretime key', 'Returns the expiry time in Unix seconds.', 'readonly fast', (call) => deadline(call, 1000)),
-    row('pexpiretime key', 'Returns the expiry time in Unix ms.', 'readonly fast', (call) => deadline(call, 1)),
+    row('expiretime key', 'Returns the expiry time in Unix seconds.', 'readonly fast', (call) =>
+      expiryTime(call, 1000),
+    ),
+    row('pexpiretime key', 'Returns the expiry time in Unix ms.', 'readonly fast', (call) => expiryTime(call, 1)),
     row('persist key', 'Removes the TTL of a key.', 'write fast', persist),
     row('rename key new-key', 'Renames a key.', 'write', rename),
     row('renamenx key new-key', 'Renames a key if the new key does not exist.', 'write fast', renameNx),
@@ -106,7 +108,7 @@ function expire(call: Call, unit: bigint, isTime = false): Plan {
     if (!['NX', 'XX', 'GT', 'LT'].includes(option)) throw new Refusal(`ERR Unsupported option ${call.text(at + 3)}`)
   }
   for (const [conflict, message] of CONFLICTS) if (conflict.test([...options].join())) throw new Refusal(message)
-  const ttl = lifetime(call, call.integer(2) * unit, isTime)
+  const ttl = checkedTtl(call, call.integer(2) * unit, isTime)
   return writing([expireCommand(call.key(1), ttl, conditionOf(options))], doneCount)
 }
 
@@ -118,23 +120,23 @@ function conditionOf(options: ReadonlySet<string>): Parameters<typeof expireComm
 }
 
 const NO_KEY = -2
-const NO_DEADLINE = -1
+const NO_EXPIRY = -1
 
 function remaining(call: Call, unit: number): Plan {
   return reading([statCommand(call.key(1))], 0, (out, [result]) => {
     const look = result && readStat(result)
     if (!look) out.integer(NO_KEY)
-    else if (look.expiresAt === null) out.integer(NO_DEADLINE)
+    else if (look.expiresAt === null) out.integer(NO_EXPIRY)
     else if (look.remainingMs === null) out.error(NO_TIME)
     else out.integer(Math.floor((look.remainingMs + unit / 2) / unit))
   })
 }
 
-function deadline(call: Call, unit: number): Plan {
+function expiryTime(call: Call, unit: number): Plan {
   return reading([statCommand(call.key(1), { time: false })], 0, (out, [result]) => {
     const look = result && readStat(result)
     if (!look) out.integer(NO_KEY)
-    else if (look.expiresAt === null) out.integer(NO_DEADLINE)
+    else if (look.expiresAt === null) out.integer(NO_EXPIRY)
     else out.integer(Math.floor((look.expiresAt + unit / 2) / unit))
   })
 }

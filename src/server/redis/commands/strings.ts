@@ -16,8 +16,8 @@ import { failed } from '../refusals.ts'
 import type { Reply } from '../reply.ts'
 import { row } from '../table.ts'
 import { lcs } from './lcs.ts'
-import { isLifetime, lifetimeOf } from './lifetimes.ts'
 import { writeNumber } from './numbers.ts'
+import { isTtlOption, parseTtl } from './ttl.ts'
 
 const SET_OPTIONS = '[NX | XX] [GET] [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds | KEEPTTL]'
 const GETEX_OPTIONS = '[EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds | PERSIST]'
@@ -81,7 +81,7 @@ function set(call: Call): Plan {
     if ((option === 'NX' || option === 'XX') && onlyIf === undefined) onlyIf = option === 'NX' ? 'absent' : 'present'
     else if (option === 'GET') returnOld = true
     else if (option === 'KEEPTTL' && ttl === undefined) ttl = 'keep'
-    else if (isLifetime(option) && ttl === undefined && at + 1 < call.count) ttl = lifetimeOf(call, option, ++at)
+    else if (isTtlOption(option) && ttl === undefined && at + 1 < call.count) ttl = parseTtl(call, option, ++at)
     else throw new Refusal(SYNTAX)
   }
   const options = { ...(onlyIf && { onlyIf }), ...(ttl && { ttl }), returnOld }
@@ -106,7 +106,7 @@ function setNx(call: Call): Plan {
 }
 
 function setEx(call: Call, unit: bigint): Plan {
-  const ttl = lifetimeOf(call, unit === 1n ? 'PX' : 'EX', 2)
+  const ttl = parseTtl(call, unit === 1n ? 'PX' : 'EX', 2)
   return writing([setCommand(call.key(1), call.bytes(3), { ttl })], okOrNothing)
 }
 
@@ -122,7 +122,7 @@ function getEx(call: Call): Plan {
   if (call.count === 2) return get(call)
   const option = call.word(2)
   let ttl: Ttl | 'persist' = 'persist'
-  if (isLifetime(option) && call.count === 4) ttl = lifetimeOf(call, option, 3)
+  if (isTtlOption(option) && call.count === 4) ttl = parseTtl(call, option, 3)
   else if (option !== 'PERSIST' || call.count !== 3) throw new Refusal(SYNTAX)
   return writing([getAndExpireCommand(call.key(1), ttl)], valueOrNothing, MAX_VALUE_BYTES)
 }

@@ -7,22 +7,22 @@ const MAX_INT64 = 2n ** 63n - 1n
 /** The options that set a TTL or an expiry time, with their units in ms. */
 const UNITS = { EX: 1000n, PX: 1n, EXAT: 1000n, PXAT: 1n } as const
 
-export function isLifetime(option: string): option is keyof typeof UNITS {
+export function isTtlOption(option: string): option is keyof typeof UNITS {
   return option in UNITS
 }
 
 /** Parses the argument of such an option, which must be positive. */
-export function lifetimeOf(call: Call, option: keyof typeof UNITS, at: number): Ttl {
+export function parseTtl(call: Call, option: keyof typeof UNITS, at: number): Ttl {
   const value = call.integer(at)
   if (value <= 0n) throw invalid(call)
-  return lifetime(call, value * UNITS[option], option.endsWith('AT'))
+  return checkedTtl(call, value * UNITS[option], option.endsWith('AT'))
 }
 
 /**
  * Checks the range as Redis does: an expiry time has 63 bits.
  * @param isTime `ms` is a Unix time, not a duration
  */
-export function lifetime(call: Call, ms: bigint, isTime: boolean): Ttl {
+export function checkedTtl(call: Call, ms: bigint, isTime: boolean): Ttl {
   const atMs = isTime ? ms : ms + BigInt(call.nowMs)
   if (atMs > MAX_INT64 || ms < -MAX_INT64) throw invalid(call)
   return isTime ? { atMs: Number(ms) } : { inMs: Number(ms) }
