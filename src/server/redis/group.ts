@@ -23,7 +23,7 @@ const MAX_SCRIPTS = 100
  * The result bytes that one group is guaranteed to hold (see MAX_GROUP_RESULT_BYTES). The result of a write must fit,
  * because a write cannot be repeated to fetch it.
  */
-const MAX_ROOM = 7 * MAX_VALUE_BYTES
+const MAX_BUDGET = 7 * MAX_VALUE_BYTES
 
 const NONE: readonly CommandResult[] = []
 
@@ -33,7 +33,7 @@ export class Group {
   readonly #commands: Uint8Array[] = []
   #bytes = 0
   #scripts = 0
-  #room = 0
+  #budget = 0
   #isUnbounded = false
   #reads = true
   #isLong = false
@@ -85,14 +85,14 @@ export class Group {
     if (plan.next !== undefined) this.#asker = asker
     if (command !== undefined) {
       if (this.#asker !== null && this.#asker !== asker) return false
-      const lacksRoom = this.#room + plan.room > MAX_ROOM || (this.#isUnbounded && plan.room > 0)
-      const isTooMuch = this.#bytes + command.length > 2 * MAX_BYTES || (!plan.reads && lacksRoom)
+      const exceedsBudget = this.#budget + plan.budget > MAX_BUDGET || (this.#isUnbounded && plan.budget > 0)
+      const isTooMuch = this.#bytes + command.length > 2 * MAX_BYTES || (!plan.reads && exceedsBudget)
       if (isTooMuch && this.#commands.length > 0) return false
       this.#asker = asker
       this.#commands.push(command)
       this.#bytes += command.length
       if (command[0] === Code.script) this.#scripts++
-      this.#room += plan.room
+      this.#budget += plan.budget
       this.#isUnbounded ||= plan.isUnbounded === true
       this.#reads &&= plan.reads
     }
@@ -206,7 +206,7 @@ export function write(plan: Plan, result: Uint8Array, out: Reply): Plan | null {
     return null
   }
   if (result[0] === ResultOutcome.replyTooLarge) {
-    return { ...plan, operations: plan.operations.map(withMaxReplyBudget), room: MAX_SCRIPT_REPLY_BYTES }
+    return { ...plan, operations: plan.operations.map(withMaxReplyBudget), budget: MAX_SCRIPT_REPLY_BYTES }
   }
   const { outcome, results } = isOne
     ? { outcome: ResultOutcome.done, results: [readResult(result)] }

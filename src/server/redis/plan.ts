@@ -20,7 +20,7 @@ export interface Plan {
   /** The plan only reads, so it is safe to retry. */
   readonly reads: boolean
   /** The reply budget: the maximum size of the results in bytes, not counting those that are always short. */
-  readonly room: number
+  readonly budget: number
   /** The plan is a read whose results may use the whole reply budget of its group. */
   readonly isUnbounded?: boolean
   /** The plan must be the only one in its group. */
@@ -71,7 +71,7 @@ const NOTHING: Uint8Array = new Uint8Array(0)
 
 /** A plan that replies without the store. */
 export function replying(reply: (out: Reply) => void): Plan {
-  return { operations: NONE, reads: true, room: 0, reply }
+  return { operations: NONE, reads: true, budget: 0, reply }
 }
 
 /**
@@ -92,8 +92,8 @@ export function refused(message: string): Plan {
  * A plan that reads from the store atomically.
  * @param budget see {@link Plan.budget}
  */
-export function reading(operations: readonly Uint8Array[], room: number, reply: Plan['reply']): Plan {
-  return { operations, reads: true, room, reply }
+export function reading(operations: readonly Uint8Array[], budget: number, reply: Plan['reply']): Plan {
+  return { operations, reads: true, budget, reply }
 }
 
 /** The size limit for a store command that is alone in its group. */
@@ -111,8 +111,8 @@ export function asOne(plan: Plan): Plan {
 }
 
 /** A plan that writes to the store atomically. */
-export function writing(operations: readonly Uint8Array[], reply: Plan['reply'], room = 0): Plan {
-  return { operations, reads: false, room, reply }
+export function writing(operations: readonly Uint8Array[], reply: Plan['reply'], budget = 0): Plan {
+  return { operations, reads: false, budget, reply }
 }
 
 /**

@@ -6,7 +6,7 @@ import { Refusal } from './plan.ts'
 const KEPT_BYTES = 64 << 20
 
 /** The reply budget for the first run of a script. */
-const FIRST_ROOM = 64 << 10
+const FIRST_BUDGET = 64 << 10
 
 /** A script in the port's cache. */
 export class KnownScript {
@@ -37,8 +37,8 @@ export class KnownScript {
   }
 
   /** The reply budget for the next run: see `Plan.budget`. If the reply exceeds it, the script runs again. */
-  get room(): number {
-    return replyBudgetFor(this.#longest === null ? FIRST_ROOM : 2 * this.#longest)
+  get budget(): number {
+    return replyBudgetFor(this.#longest === null ? FIRST_BUDGET : 2 * this.#longest)
   }
 
   /** Records the size of a reply. */

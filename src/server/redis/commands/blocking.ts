@@ -9,7 +9,7 @@ import { notDone } from '../refusals.ts'
 import { type Reply, textsOf } from '../reply.ts'
 import { row } from '../table.ts'
 import type { Awaited, Waiter, Woken } from '../waiting.ts'
-import { ELEMENT_ROOM, keysAt, optionAt, planOf } from './collections.ts'
+import { ELEMENT_BUDGET, keysAt, optionAt, planOf } from './collections.ts'
 
 /** The maximum delay of a timer. */
 const MAX_TIMER_MS = 2 ** 31 - 1
@@ -87,9 +87,9 @@ interface Waiting {
 
 /** Plans a blocking pop or move. In transactions and scripts it does not block. */
 function blocking(command: Command, call: Call, { type, timeoutAt, isOfFirst = false }: Waiting): Plan | null {
-  const { operations, reads, room, reply, isPop = false } = planOf(command, call, { room: ELEMENT_ROOM })
+  const { operations, reads, budget, reply, isPop = false } = planOf(command, call, { budget: ELEMENT_BUDGET })
   const timeoutMs = timeoutOf(call, timeoutAt < 0 ? call.count + timeoutAt : timeoutAt)
-  if (call.isQueued) return { operations, reads, room, reply }
+  if (call.isQueued) return { operations, reads, budget, reply }
   // The client is enqueued only after its earlier commands have completed, so that it sees their writes.
   if (!call.isFirst) return null
   const places = keysAt(command, call)
@@ -104,7 +104,7 @@ function blocking(command: Command, call: Call, { type, timeoutAt, isOfFirst = f
   }
   const keys = places.map((at) => call.key(at))
   // Idle workers get here thousands of times a second: an object spread would add 10% to their time.
-  const attempt = { operations, reads, room, reply, isPop }
+  const attempt = { operations, reads, room: budget, reply, isPop }
   return new Wait(call, attempt, isOfFirst ? keys.slice(0, 1) : keys, type, timeoutMs).plan
 }
 
@@ -229,7 +229,7 @@ class Wait implements Waiter {
     return {
       operations: [],
       reads: true,
-      room: 0,
+      budget: 0,
       reply: (out) => this.#reply(out),
       isAlone: true,
       wait: (done) => {

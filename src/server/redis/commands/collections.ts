@@ -11,7 +11,7 @@ import type { Reply } from '../reply.ts'
 import { container, row } from '../table.ts'
 
 /** The reply budget for one popped element, with its key and score: see `Plan.budget`. */
-export const ELEMENT_ROOM: number = MAX_VALUE_BYTES + 2 * MAX_KEY_BYTES
+export const ELEMENT_BUDGET: number = MAX_VALUE_BYTES + 2 * MAX_KEY_BYTES
 
 const WITHSCORES = '[WITHSCORES]'
 const LIMIT = '[LIMIT offset count]'
@@ -40,7 +40,7 @@ function typedIn(name: string, line: string, summary: string, flags: string): Co
 
 /** Like {@link typed}, for a write that returns one or more elements. */
 function taking(line: string, summary: string, flags: string): Command {
-  const command = row(line, summary, flags, (call) => planOf(command, call, { room: ELEMENT_ROOM }))
+  const command = row(line, summary, flags, (call) => planOf(command, call, { budget: ELEMENT_BUDGET }))
   return command
 }
 
@@ -304,7 +304,7 @@ function sort(call: Call): Plan {
   })
   const keys = isStored ? [call.key(store + 1), call.key(1)] : [call.key(1)]
   const command = collectionCommand(isStored ? 'sortstore' : 'sort', keys, args, call.session.version, isWide)
-  return { operations: [command], reads: !isStored && !isWide, room: 0, isUnbounded: !isStored, reply: writeEncoded }
+  return { operations: [command], reads: !isStored && !isWide, budget: 0, isUnbounded: !isStored, reply: writeEncoded }
 }
 
 /** The positions of the keys in a call. */
@@ -353,11 +353,11 @@ interface PlanOptions {
   /** The arguments including the name, if they differ from those of the call. */
   readonly given?: Args
   /** The reply budget, unless the command pops several elements. */
-  readonly room?: number
+  readonly budget?: number
 }
 
 export function planOf(command: Command, call: Call, options: PlanOptions = {}): Plan {
-  const { name = command.name, given = call.args, room = 0 } = options
+  const { name = command.name, given = call.args, budget = 0 } = options
   const places = keysAt(command, call)
   const keys = places.map((at) => call.key(at))
   const isOne = places.length === 1 && places[0] === 1
@@ -366,7 +366,7 @@ export function planOf(command: Command, call: Call, options: PlanOptions = {}):
   return {
     operations: [collectionCommand(name, keys, args, call.session.version)],
     reads,
-    room: takesSeveral(name, args.length) ? MAX_TAKEN_BYTES : room,
+    budget: takesSeveral(name, args.length) ? MAX_TAKEN_BYTES : budget,
     isUnbounded: reads,
     isPop: isPop(name),
     reply: writeEncoded,

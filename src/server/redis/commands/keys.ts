@@ -66,7 +66,7 @@ const STEP_KEYS = 2048
 /** Applies an operation to each key, and replies with the number that succeeded. */
 function countEach(call: Call, operation: (key: Uint8Array) => Uint8Array, reads: boolean): Plan {
   const operations = keysOf(call).map((key) => operation(key))
-  const all: Plan = { operations, reads, room: 0, reply: doneCount }
+  const all: Plan = { operations, reads, budget: 0, reply: doneCount }
   if (call.isQueued || operations.length <= STEP_KEYS) return all
   let count = 0
   const step = (from: number): Plan => ({

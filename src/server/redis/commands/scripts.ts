@@ -48,7 +48,7 @@ function evaluate(call: Call, find: (call: Call) => KnownScript, isReadOnly = fa
   const { session } = call
   const { roles } = session.principal
   const script = find(call)
-  const { room } = script
+  const { budget } = script
   const { isWide } = script
   const isShort = !script.mayGrow && lacksMemory(call.port)
   if (isShort && script.hasFlags) throw new Refusal(NO_MEMORY)
@@ -67,13 +67,13 @@ function evaluate(call: Call, find: (call: Call) => KnownScript, isReadOnly = fa
     isReadOnly: isReadOnly || script.isReadOnly,
     lacksMemory: isShort,
     roles: roles.has(Role.write) ? null : roles,
-    replyBudget: room,
+    replyBudget: budget,
   })
   return {
     operations: [isWide ? wideScript(operation) : operation],
     isWide: () => script.isWide !== isWide,
     reads: false,
-    room,
+    budget,
     isLong: script.mayPublish,
     // The port's cache may evict the script in the meantime.
     textOf: (other) => (name.equals(other) ? script.text : undefined),

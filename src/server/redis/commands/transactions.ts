@@ -107,7 +107,7 @@ function exec(call: Call): Plan | null {
   return {
     operations: plans.flatMap((plan) => plan.operations),
     reads: plans.every(({ reads }) => reads),
-    room: plans.reduce((sum, { room }) => sum + room, 0),
+    budget: plans.reduce((sum, { budget }) => sum + budget, 0),
     isUnbounded: plans.some(({ isUnbounded }) => isUnbounded),
     textOf: (name) => plans.find((plan) => plan.textOf?.(name))?.textOf?.(name),
     // A queued SELECT affects later commands, but only if the transaction is applied.

@@ -36,7 +36,7 @@ const TOO_MANY = 'ERR too many matching keys: use SCAN'
 const END = 2 ** 32
 
 export function query(command: Uint8Array, plan: Pick<Plan, 'reply' | 'more' | 'isFiltered' | 'effort'>): Plan {
-  return { operations: [command], reads: true, room: 0, isAlone: true, ...plan }
+  return { operations: [command], reads: true, budget: 0, isAlone: true, ...plan }
 }
 
 /** The store command for one scan step over a database. */
