@@ -6,7 +6,7 @@ import { CLIENT_VERSION } from '../../src/consensus/codec/limits.ts'
 import { encodeExpire } from '../../src/consensus/execution/groups.ts'
 import { getCommand } from '../../src/store/commands.ts'
 import { proveUser, saltedPassword } from '../../src/store/credentials.ts'
-import { Stranger } from '../server/http/stranger.ts'
+import { RawClient } from '../server/http/raw-client.ts'
 import { Replicas } from '../support/replicas.ts'
 import { rejects } from '../support/throws.ts'
 import { until } from '../support/until.ts'
@@ -25,8 +25,8 @@ test.before(async () => {
 test.after(() => replicas.close())
 
 /** A hand-driven client that has named its user: its link, and the challenge for the proof. */
-async function named(user: string): Promise<{ readonly stranger: Stranger; readonly challenge: Challenge }> {
-  const stranger = await Stranger.open(replicas.url(0))
+async function named(user: string): Promise<{ readonly stranger: RawClient; readonly challenge: Challenge }> {
+  const stranger = await RawClient.open(replicas.url(0))
   stranger.socket.send(encodeHello({ version: CLIENT_VERSION, user, proof: NONCE }))
   await stranger.hears(2, 'the second challenge')
   return { stranger, challenge: stranger.messages[1] as Challenge }

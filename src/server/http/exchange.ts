@@ -38,7 +38,7 @@ export class HttpConnection {
   #failure: BadRequest | null = null
   #ended = false
   /** True until the client has sent an authorized request. */
-  isStranger = true
+  isUnauthenticated = true
 
   constructor(socket: Socket, serve: (reply: Reply) => void) {
     this.#socket = socket

@@ -109,7 +109,7 @@ export class Routes {
   #enter(target: Target, reply: Reply, head: Head, principal: Principal, isOpen: boolean): void {
     const replica = this.#replica
     const { method, header, hasOptions } = head
-    if (reply.connection.isStranger && (!isOpen || this.#port.accounts.isOpen)) this.#port.admitted(reply)
+    if (reply.connection.isUnauthenticated && (!isOpen || this.#port.accounts.isOpen)) this.#port.admitted(reply)
     const { methods, role, isOfStore } = RULES[target.name]
     const needed = target.name === 'members' && method === 'post' ? Role.admin : role
     if (needed !== null && !isOpen) principal.requireRole(needed)

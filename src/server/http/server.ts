@@ -46,10 +46,10 @@ const CHECK_MS = 1000
  * The limit on connections that have neither sent an authorized request nor completed the WebSocket handshake. Beyond
  * it, the oldest is closed.
  */
-export const MAX_STRANGERS = 256
+export const MAX_UNAUTHENTICATED = 256
 
 /** The time for which a new connection is safe from eviction, so that it can send its request. */
-const STRANGER_GRACE_MS = 250
+const EVICTION_GRACE_MS = 250
 
 export interface ServeOptions {
   /** Where to listen; port 0 lets the system choose. */
@@ -131,14 +131,14 @@ class ClientPort {
   readonly isPrepared: () => boolean
   readonly #options: ServeOptions
   readonly #links: ClientLinks
-  readonly #wsLinks = new WsLinks(CLIENT_LINKS, (connection) => this.#strangers.delete(connection))
+  readonly #wsLinks = new WsLinks(CLIENT_LINKS, (connection) => this.#unauthenticated.delete(connection))
   readonly #routes: Routes
   readonly #server: Server | TlsServer
   #endHandshakes = () => {}
   readonly #connections = new Map<Socket, HttpConnection>()
-  readonly #strangers = new UnauthenticatedConnections<Socket>({
-    limit: MAX_STRANGERS,
-    graceMs: STRANGER_GRACE_MS,
+  readonly #unauthenticated = new UnauthenticatedConnections<Socket>({
+    limit: MAX_UNAUTHENTICATED,
+    graceMs: EVICTION_GRACE_MS,
     evict: (connection) => connection.destroy(),
   })
   #endFlush: () => void = () => {}
@@ -184,7 +184,7 @@ class ClientPort {
     const timer = setTimeout(() => this.#closeAll(), CLOSE_MS)
     await closed
     clearTimeout(timer)
-    this.#strangers.close()
+    this.#unauthenticated.close()
   }
 
   metrics(): PortMetrics {
@@ -193,8 +193,8 @@ class ClientPort {
   }
 
   admitted({ connection, request }: Reply): void {
-    connection.isStranger = false
-    this.#strangers.delete(request.socket)
+    connection.isUnauthenticated = false
+    this.#unauthenticated.delete(request.socket)
   }
 
   #closeAll(): void {
@@ -239,8 +239,8 @@ class ClientPort {
     const server = createTlsServer({ ...options, ...handshakes, ...tls.options })
     tls.serve(server)
     this.#endHandshakes = watchHandshakes(server, {
-      unauthenticated: this.#strangers,
-      hasCapacity: (shaking) => !this.#isFull(shaking + 1) || this.#makeRoom(),
+      unauthenticated: this.#unauthenticated,
+      hasCapacity: (handshaking) => !this.#isFull(handshaking + 1) || this.#evictConnection(),
       opened: (socket) => this.#onConnection(socket),
       failed: (why, isGone) => isGone || this.#links.note(why),
     })
@@ -260,10 +260,10 @@ class ClientPort {
     socket.on('error', () => {})
     socket.once('close', () => {
       this.#connections.delete(socket)
-      this.#strangers.delete(socket)
+      this.#unauthenticated.delete(socket)
     })
-    if (this.#isFull(0) && !this.#makeRoom()) connection.fail(NO_ROOM)
-    else this.#strangers.add(socket, socket.remoteAddress ?? '')
+    if (this.#isFull(0) && !this.#evictConnection()) connection.fail(TOO_MANY_CONNECTIONS)
+    else this.#unauthenticated.add(socket, socket.remoteAddress ?? '')
   }
 
   #warnOfLimit(): void {
@@ -277,8 +277,8 @@ class ClientPort {
   }
 
   /** Closes an unauthenticated connection or, failing that, the idle ones. Returns whether any was closed. */
-  #makeRoom(): boolean {
-    if (this.#strangers.evictOne()) return true
+  #evictConnection(): boolean {
+    if (this.#unauthenticated.evictOne()) return true
     const before = this.#connections.size
     this.#server.closeIdleConnections()
     return this.#connections.size < before
@@ -355,7 +355,7 @@ function isOfferWithBody(request: IncomingMessage): boolean {
 
 const NO_HTTP = bad('malformed HTTP request')
 const NO_TUNNEL = new BadRequest(405, ErrorCode.methodNotAllowed, 'CONNECT is not supported')
-const NO_ROOM = new BadRequest(503, ErrorCode.busy, 'too many open connections')
+const TOO_MANY_CONNECTIONS = new BadRequest(503, ErrorCode.busy, 'too many open connections')
 
 const LONG_HEAD = `request headers too large: must be at most ${MAX_HEADER_BYTES} bytes`
 const FAILURES: Readonly<Record<string, BadRequest>> = {

@@ -294,7 +294,7 @@ export class Connection implements Wire {
     const held = this.#heldPlan
     this.#heldPlan = null
     if (held !== null) return held
-    this.#parser.ofStranger = !session.isAdmitted
+    this.#parser.isUnauthenticated = !session.isAdmitted
     const args = this.#heldArgs ?? this.#parser.next()
     if (args === null) return null
     const plan = planOf(args, this.#parser.isTooLong, isFirst ? this.#first : this.#other)

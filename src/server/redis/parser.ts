@@ -26,8 +26,8 @@ const MAX_HEADER_BYTES = 32
 const MAX_LINE_BYTES = 64 << 10
 
 /** The limits for unauthenticated clients. */
-const STRANGER_ARGUMENTS = 10
-const STRANGER_BYTES = 16 << 10
+const MAX_UNAUTHENTICATED_ARGUMENTS = 10
+const MAX_UNAUTHENTICATED_BYTES = 16 << 10
 
 const LF = 0x0a
 const CR = 0x0d
@@ -51,7 +51,7 @@ export class ProtocolError extends Error {
  */
 export class Parser {
   /** An unauthenticated client may send only short commands. */
-  ofStranger = false
+  isUnauthenticated = false
   /** The command last returned by {@link next} exceeded the limits, and its arguments are truncated. */
   isTooLong = false
   #bytes = NOTHING
@@ -111,7 +111,8 @@ export class Parser {
       }
       const count = this.#header('invalid multibulk length', MAX_ARGUMENTS)
       if (count === null) return null
-      if (this.ofStranger && count > STRANGER_ARGUMENTS) throw new ProtocolError('unauthenticated multibulk length')
+      if (this.isUnauthenticated && count > MAX_UNAUTHENTICATED_ARGUMENTS)
+        throw new ProtocolError('unauthenticated multibulk length')
       // An empty array is skipped.
       this.#missing = Math.max(0, count)
     }
@@ -136,7 +137,8 @@ export class Parser {
       const length = this.#header('invalid bulk length', MAX_BULK_BYTES)
       if (length === null) return false
       if (length < 0) throw new ProtocolError('invalid bulk length')
-      if (this.ofStranger && length > STRANGER_BYTES) throw new ProtocolError('unauthenticated bulk length')
+      if (this.isUnauthenticated && length > MAX_UNAUTHENTICATED_BYTES)
+        throw new ProtocolError('unauthenticated bulk length')
       this.#size += length
       this.#drops ||= this.#size > MAX_COMMAND_BYTES || this.#args.length === MAX_KEPT_ARGUMENTS
       // The length includes the trailing CRLF.

@@ -29,8 +29,8 @@ import { Switches } from './switches.ts'
 import { Waiters } from './waiting.ts'
 
 /** The limit on unauthenticated connections; beyond it, the oldest is closed. */
-const MAX_STRANGERS = 256
-const STRANGER_GRACE_MS = 250
+const MAX_UNAUTHENTICATED = 256
+const EVICTION_GRACE_MS = 250
 
 /** The limit on the bytes buffered for all clients together. */
 const MAX_KEPT_BYTES = 256 << 20
@@ -119,11 +119,11 @@ export class RedisPort implements Port, RedisServer {
   readonly #out = new Reply()
   readonly #server: Server
   #endHandshakes = () => {}
-  readonly #strangers: UnauthenticatedConnections<Session>
+  readonly #unauthenticated: UnauthenticatedConnections<Session>
   /** Connections whose TLS handshake is in progress. */
-  readonly #shaking = new UnauthenticatedConnections<Socket>({
-    limit: MAX_STRANGERS,
-    graceMs: STRANGER_GRACE_MS,
+  readonly #handshaking = new UnauthenticatedConnections<Socket>({
+    limit: MAX_UNAUTHENTICATED,
+    graceMs: EVICTION_GRACE_MS,
     evict: (socket) => socket.destroy(),
   })
   /** Connections that have something to send. */
@@ -152,9 +152,9 @@ export class RedisPort implements Port, RedisServer {
     this.#maxConnections = maxConnections ?? Number.POSITIVE_INFINITY
     this.#logger = logger
     this.#keyspace = new KeyspaceEvents(replica, this.channels, () => this.#flush(), logger, runtime)
-    this.#strangers = new UnauthenticatedConnections({
-      limit: MAX_STRANGERS,
-      graceMs: STRANGER_GRACE_MS,
+    this.#unauthenticated = new UnauthenticatedConnections({
+      limit: MAX_UNAUTHENTICATED,
+      graceMs: EVICTION_GRACE_MS,
       evict: ({ wire }) => wire.close(),
     })
     this.#server = this.#createServer()
@@ -169,8 +169,9 @@ export class RedisPort implements Port, RedisServer {
     const server = createTlsServer({ ...sockets, handshakeTimeout: HANDSHAKE_TIMEOUT_MS, ...tls.options })
     tls.serve(server)
     this.#endHandshakes = watchHandshakes(server, {
-      unauthenticated: this.#shaking,
-      hasCapacity: (shaking) => !this.#isFull(shaking) || this.#shaking.evictOne() || this.#strangers.evictOne(),
+      unauthenticated: this.#handshaking,
+      hasCapacity: (handshaking) =>
+        !this.#isFull(handshaking) || this.#handshaking.evictOne() || this.#unauthenticated.evictOne(),
       opened: (socket) => this.accept(socket),
       failed: (why, isGone) => isGone || this.#warn({ reason: why }, 'TLS handshake with Redis client failed'),
     })
@@ -233,8 +234,8 @@ export class RedisPort implements Port, RedisServer {
     for (const connection of this.#connections.values()) connection.leave(CLOSE_MS)
     this.#endHandshakes()
     await closed
-    this.#strangers.close()
-    this.#shaking.close()
+    this.#unauthenticated.close()
+    this.#handshaking.close()
   }
 
   admitted(session: Session, principal: Principal): void {
@@ -244,8 +245,8 @@ export class RedisPort implements Port, RedisServer {
     session.unsubscribe()
     if (principal.isValid) {
       session.unsubscribe = this.accounts.onInvalidated(principal, () => session.wire.close())
-      this.#strangers.delete(session)
-    } else if (!this.#strangers.has(session)) this.#strangers.add(session, partsOf(session.address)[0])
+      this.#unauthenticated.delete(session)
+    } else if (!this.#unauthenticated.has(session)) this.#unauthenticated.add(session, partsOf(session.address)[0])
   }
 
   publish(kind: 'channels' | 'shardChannels', channel: Buffer, message: Buffer): number {
@@ -270,7 +271,7 @@ export class RedisPort implements Port, RedisServer {
   accept(socket: ClientSocket): void {
     this.counts.connections++
     socket.on('error', () => {})
-    if (this.#isFull(0) && !this.#strangers.evictOne()) return this.#refuse(socket)
+    if (this.#isFull(0) && !this.#unauthenticated.evictOne()) return this.#refuse(socket)
     const { remoteAddress: host = '', remotePort: port = 0 } = socket
     const connection = new Connection(socket, {
       port: this,
@@ -298,7 +299,7 @@ export class RedisPort implements Port, RedisServer {
       session.unsubscribe()
       endWatch(session, this)
       this.#connections.delete(session)
-      this.#strangers.delete(session)
+      this.#unauthenticated.delete(session)
       this.channels.leave(session)
       this.listeners.delete(session)
     })

@@ -15,7 +15,7 @@ import { encodeExpire, encodeGroup } from '../../../src/consensus/execution/grou
 import { ResultReader } from '../../../src/consensus/execution/results.ts'
 import { MAX_UNAUTHENTICATED_BYTES } from '../../../src/consensus/transport/ws-links.ts'
 import { MAX_IN_FLIGHT_BYTES, MAX_UNSENT_BYTES } from '../../../src/server/http/client-links.ts'
-import { MAX_STRANGERS } from '../../../src/server/http/server.ts'
+import { MAX_UNAUTHENTICATED } from '../../../src/server/http/server.ts'
 import { getCommand, incrementCommand, putCommand } from '../../../src/store/commands.ts'
 import { proofOf } from '../../../src/store/credentials.ts'
 import { freshSeed, Random } from '../../support/random.ts'
@@ -24,7 +24,7 @@ import { serverSuite } from '../../support/servers.ts'
 import { until } from '../../support/until.ts'
 import { rounds, volume } from '../../support/volumes.ts'
 import { ask } from './ask.ts'
-import { Stranger } from './stranger.ts'
+import { RawClient } from './raw-client.ts'
 
 const test = serverSuite('Links of clients')
 const SECRET = 'open sesame'
@@ -51,83 +51,83 @@ function onlyResult(results: Uint8Array): Uint8Array {
 
 test('the replica challenges, and welcomes with where all replicas are', async () => {
   await until(() => replicas.replica(1).clientUrls.every((url) => url !== ''), 'addresses learned')
-  const stranger = await Stranger.admitted(replicas.url(1))
-  const [challenge, welcome] = stranger.messages as [Challenge, Welcome]
+  const rawClient = await RawClient.admitted(replicas.url(1))
+  const [challenge, welcome] = rawClient.messages as [Challenge, Welcome]
   assert.is(challenge.type, ClientMessageType.challenge)
   assert.is(challenge.needsSecret, false)
   assert.is(welcome.type, ClientMessageType.welcome)
   assert.is(welcome.version, CLIENT_VERSION)
   assert.is(welcome.id, 1)
   assert.equal(welcome.clientUrls, replicas.urls)
-  await stranger.leave()
+  await rawClient.leave()
 })
 
 test('a client of a later version is let in, and speaks the one of the replica', async () => {
-  const stranger = await Stranger.open(replicas.url(0))
-  stranger.socket.send(encodeHello({ version: CLIENT_VERSION + 1, proof: NO_PROOF }))
-  await until(() => stranger.messages.length === 2, 'a welcome')
-  assert.is((stranger.messages[1] as Welcome).version, CLIENT_VERSION)
-  await stranger.leave()
+  const rawClient = await RawClient.open(replicas.url(0))
+  rawClient.socket.send(encodeHello({ version: CLIENT_VERSION + 1, proof: NO_PROOF }))
+  await until(() => rawClient.messages.length === 2, 'a welcome')
+  assert.is((rawClient.messages[1] as Welcome).version, CLIENT_VERSION)
+  await rawClient.leave()
 })
 
 test('a version that is too old is refused with the reason', async () => {
-  const stranger = await Stranger.open(replicas.url(0))
-  stranger.socket.send(encodeHello({ version: OLDEST_CLIENT_VERSION - 1, proof: NO_PROOF }))
-  await stranger.hungUp()
-  assert.is(stranger.responses[0]?.code, 'malformed')
-  assert.match(stranger.responses[0]?.message ?? '', /version/)
+  const rawClient = await RawClient.open(replicas.url(0))
+  rawClient.socket.send(encodeHello({ version: OLDEST_CLIENT_VERSION - 1, proof: NO_PROOF }))
+  await rawClient.hungUp()
+  assert.is(rawClient.responses[0]?.code, 'malformed')
+  assert.match(rawClient.responses[0]?.message ?? '', /version/)
 })
 
 test('a secret must be proved, for the nonce of this link', async () => {
   const right = new TextEncoder().encode(SECRET)
-  const nonceOf = ({ messages }: Stranger) => (messages[0] as Challenge).nonce
+  const nonceOf = ({ messages }: RawClient) => (messages[0] as Challenge).nonce
   const wrong = [
     async () => NO_PROOF,
-    async (stranger: Stranger) => proofOf(new TextEncoder().encode('open barley'), nonceOf(stranger)),
+    async (rawClient: RawClient) => proofOf(new TextEncoder().encode('open barley'), nonceOf(rawClient)),
     async () => proofOf(right, new Uint8Array(32)),
-    async (stranger: Stranger) => (await proofOf(right, nonceOf(stranger))).subarray(1),
+    async (rawClient: RawClient) => (await proofOf(right, nonceOf(rawClient))).subarray(1),
   ]
   for (const prove of wrong) {
-    const stranger = await Stranger.open(guarded.url(0))
-    assert.is((stranger.messages[0] as Challenge).needsSecret, true)
-    stranger.socket.send(encodeHello({ version: CLIENT_VERSION, proof: await prove(stranger) }))
-    await stranger.hungUp()
-    assert.is(stranger.responses[0]?.code, 'unauthorized')
+    const rawClient = await RawClient.open(guarded.url(0))
+    assert.is((rawClient.messages[0] as Challenge).needsSecret, true)
+    rawClient.socket.send(encodeHello({ version: CLIENT_VERSION, proof: await prove(rawClient) }))
+    await rawClient.hungUp()
+    assert.is(rawClient.responses[0]?.code, 'unauthorized')
   }
-  const stranger = await Stranger.open(guarded.url(0))
-  const proof = await proofOf(right, nonceOf(stranger))
-  stranger.socket.send(encodeHello({ version: CLIENT_VERSION, proof }))
-  await stranger.hears(2, 'a welcome')
-  assert.is(stranger.messages[1]?.type, ClientMessageType.welcome)
-  await stranger.leave()
+  const rawClient = await RawClient.open(guarded.url(0))
+  const proof = await proofOf(right, nonceOf(rawClient))
+  rawClient.socket.send(encodeHello({ version: CLIENT_VERSION, proof }))
+  await rawClient.hears(2, 'a welcome')
+  assert.is(rawClient.messages[1]?.type, ClientMessageType.welcome)
+  await rawClient.leave()
 })
 
 test('no request is served before the secret is proved', async () => {
-  const stranger = await Stranger.open(guarded.url(0))
+  const rawClient = await RawClient.open(guarded.url(0))
   const hello = encodeHello({ version: CLIENT_VERSION, proof: new Uint8Array(32) })
   const request = encodeRequest(1, encodeGroup([putCommand('stolen', 'x')]))
-  stranger.socket.send(frame([hello, request]))
-  await stranger.hungUp()
+  rawClient.socket.send(frame([hello, request]))
+  await rawClient.hungUp()
   const authorization = { Authorization: `Bearer ${SECRET}` }
   assert.is((await ask(guarded.url(0), 'GET', '/kv/stolen', '', authorization)).status, 404)
 })
 
 test('the answers of one turn leave as one frame', async () => {
-  const stranger = await Stranger.admitted(replicas.url(0))
+  const rawClient = await RawClient.admitted(replicas.url(0))
   const requests = Array.from({ length: 40 }, (_, i) => encodeRequest(i, encodeGroup([putCommand(`k${i}`, 'x')])))
-  stranger.socket.send(frame(requests))
-  await until(() => stranger.responses.length === 40, 'all answers')
-  assert.is(stranger.frames.length, 3)
+  rawClient.socket.send(frame(requests))
+  await until(() => rawClient.responses.length === 40, 'all answers')
+  assert.is(rawClient.frames.length, 3)
   assert.equal(
-    stranger.responses.map(({ id }) => id),
+    rawClient.responses.map(({ id }) => id),
     requests.map((_, i) => i),
   )
-  assert.ok(stranger.responses.every(({ outcome }) => outcome === ResponseOutcome.done))
-  await stranger.leave()
+  assert.ok(rawClient.responses.every(({ outcome }) => outcome === ResponseOutcome.done))
+  await rawClient.leave()
 })
 
 test('stale groups are answered locally, a stale write is refused', async () => {
-  const stranger = await Stranger.admitted(replicas.url(2))
+  const rawClient = await RawClient.admitted(replicas.url(2))
   const before = replicas.replica(2).status().committed[2]
   const requests = [
     encodeRequest(7, encodeGroup([getCommand('none')]), { consistency: 'stale' }),
@@ -137,43 +137,43 @@ test('stale groups are answered locally, a stale write is refused', async () => 
     encodeRequest(11, new Uint8Array(5), { consistency: 'stale' }),
     encodeRequest(12, encodeGroup([Uint8Array.of(99)]), { consistency: 'stale' }),
   ]
-  stranger.socket.send(frame(requests))
-  await until(() => stranger.responses.length === 6, 'all answers')
+  rawClient.socket.send(frame(requests))
+  await until(() => rawClient.responses.length === 6, 'all answers')
   assert.equal(
-    stranger.responses.map(({ id, code }) => `${id} ${code}`),
+    rawClient.responses.map(({ id, code }) => `${id} ${code}`),
     ['7 ', '8 bad_command', '9 ', '10 malformed', '11 malformed', '12 bad_command'],
   )
-  assert.equal([...onlyResult(stranger.responses[0]!.results)], [1], 'absent')
+  assert.equal([...onlyResult(rawClient.responses[0]!.results)], [1], 'absent')
   assert.is(replicas.replica(2).status().committed[2], before)
-  await stranger.leave()
+  await rawClient.leave()
 })
 
 test('the token of an answer includes the one that came with the request; a wrong one is refused', async () => {
-  const stranger = await Stranger.admitted(replicas.url(1))
+  const rawClient = await RawClient.admitted(replicas.url(1))
   const put = encodeGroup([putCommand('token', 'x')])
   const clusterId = replicas.replica(1).clusterId as string
-  const ask = (id: number, min: string) => stranger.socket.send(frame([encodeRequest(id, put, { min, tokens: true })]))
+  const ask = (id: number, min: string) => rawClient.socket.send(frame([encodeRequest(id, put, { min, tokens: true })]))
   ask(1, `${clusterId.slice(0, 8)}-0-123456.0.0`)
   ask(2, '00000000-0-1.1.1'.replace('0', clusterId.startsWith('0') ? '1' : '0'))
-  await until(() => stranger.responses.length === 2, 'two answers')
-  const [done, refused] = stranger.responses.toSorted((a, b) => a.id - b.id)
+  await until(() => rawClient.responses.length === 2, 'two answers')
+  const [done, refused] = rawClient.responses.toSorted((a, b) => a.id - b.id)
   assert.match(done?.token ?? '', /-0-123456\.\d+\.\d+$/)
   assert.equal([refused?.outcome, refused?.code], [ResponseOutcome.refused, 'malformed'])
-  await stranger.leave()
+  await rawClient.leave()
 })
 
 test('a group that cannot be read is refused, and the link goes on', async () => {
-  const stranger = await Stranger.admitted(replicas.url(0))
+  const rawClient = await RawClient.admitted(replicas.url(0))
   const good = encodeGroup([incrementCommand('n')])
   const bad = [good.subarray(1), encodeGroup([Uint8Array.of(0)]), new Uint8Array(0), new Uint8Array([...good, 0])]
   const requests = bad.map((group, i) => encodeRequest(i, group))
-  stranger.socket.send(frame([...requests, encodeRequest(99, good)]))
-  await until(() => stranger.responses.length === 5, 'all answers')
-  for (const { id, outcome, code } of stranger.responses) {
+  rawClient.socket.send(frame([...requests, encodeRequest(99, good)]))
+  await until(() => rawClient.responses.length === 5, 'all answers')
+  for (const { id, outcome, code } of rawClient.responses) {
     assert.is(outcome, id === 99 ? ResponseOutcome.done : ResponseOutcome.refused)
     assert.ok(id === 99 || code === 'malformed' || code === 'bad_command', code)
   }
-  await stranger.leave()
+  await rawClient.leave()
 })
 
 test('what is no word of a client is hung up on', async () => {
@@ -187,37 +187,37 @@ test('what is no word of a client is hung up on', async () => {
     'text',
   ]
   for (const bytes of unadmitted) {
-    const stranger = await Stranger.open(replicas.url(0))
-    stranger.socket.send(bytes)
-    await stranger.hungUp()
-    assert.is(stranger.messages.length, 1)
+    const rawClient = await RawClient.open(replicas.url(0))
+    rawClient.socket.send(bytes)
+    await rawClient.hungUp()
+    assert.is(rawClient.messages.length, 1)
   }
   for (const bytes of [hello, 'text', new Uint8Array(4), Buffer.alloc(1000, 255)]) {
-    const stranger = await Stranger.admitted(replicas.url(0))
-    stranger.socket.send(bytes)
-    await stranger.hungUp()
+    const rawClient = await RawClient.admitted(replicas.url(0))
+    rawClient.socket.send(bytes)
+    await rawClient.hungUp()
   }
 })
 
 test('those who never say who they are do not keep clients out', async () => {
-  const strangers = await Promise.all(Array.from({ length: 70 }, () => Stranger.open(replicas.url(0))))
-  const sockets = await Promise.all(Array.from({ length: MAX_STRANGERS + 20 }, () => silent(replicas.port(0))))
+  const rawClients = await Promise.all(Array.from({ length: 70 }, () => RawClient.open(replicas.url(0))))
+  const sockets = await Promise.all(Array.from({ length: MAX_UNAUTHENTICATED + 20 }, () => silent(replicas.port(0))))
   const startedAt = performance.now()
-  for (let n = 0; n < 30; n++) await (await Stranger.admitted(replicas.url(0))).leave()
+  for (let n = 0; n < 30; n++) await (await RawClient.admitted(replicas.url(0))).leave()
   assert.is((await ask(replicas.url(0), 'GET', '/livez')).status, 200)
   assert.ok(performance.now() - startedAt < 5000, 'all at the first try')
   await until(
-    () => sockets.filter(({ closed }) => closed).length + strangers.filter(({ closed }) => closed).length >= 90,
+    () => sockets.filter(({ closed }) => closed).length + rawClients.filter(({ closed }) => closed).length >= 90,
     'the oldest gone',
   )
   for (const socket of sockets) socket.destroy()
-  for (const stranger of strangers) stranger.socket.terminate()
+  for (const rawClient of rawClients) rawClient.socket.terminate()
 })
 
 test('a client that was admitted stays, however many strangers come', async () => {
-  const client = await Stranger.admitted(replicas.url(0))
-  const sockets = await Promise.all(Array.from({ length: 2 * MAX_STRANGERS }, () => silent(replicas.port(0))))
-  await until(() => sockets.filter(({ closed }) => closed).length >= MAX_STRANGERS, 'the oldest gone')
+  const client = await RawClient.admitted(replicas.url(0))
+  const sockets = await Promise.all(Array.from({ length: 2 * MAX_UNAUTHENTICATED }, () => silent(replicas.port(0))))
+  await until(() => sockets.filter(({ closed }) => closed).length >= MAX_UNAUTHENTICATED, 'the oldest gone')
   client.socket.send(encodeRequest(1, encodeGroup([getCommand('none')])))
   await until(() => client.responses.length === 1, 'an answer')
   for (const socket of sockets) socket.destroy()
@@ -226,21 +226,21 @@ test('a client that was admitted stays, however many strangers come', async () =
 
 test('with a secret, who asks only for what is open to all stays a stranger', async () => {
   const probe = 'GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\nGET /readyz HTTP/1.1\r\n'
-  const sockets = await Promise.all(Array.from({ length: 2 * MAX_STRANGERS }, () => silent(guarded.port(0))))
+  const sockets = await Promise.all(Array.from({ length: 2 * MAX_UNAUTHENTICATED }, () => silent(guarded.port(0))))
   const startedAt = performance.now()
   for (const socket of sockets) socket.write(probe)
-  await until(() => sockets.filter(({ closed }) => closed).length >= MAX_STRANGERS, 'the oldest gone')
+  await until(() => sockets.filter(({ closed }) => closed).length >= MAX_UNAUTHENTICATED, 'the oldest gone')
   assert.ok(performance.now() - startedAt < 5000, 'before the time of the second request is over')
   assert.is((await ask(guarded.url(0), 'GET', '/livez')).status, 200)
   for (const socket of sockets) socket.destroy()
 })
 
 test('a stranger that sends much before it has said who it is is hung up on', async () => {
-  const stranger = await Stranger.open(replicas.url(0))
+  const rawClient = await RawClient.open(replicas.url(0))
   const head = Buffer.from([0x82, 0xff, 0, 0, 0, 0, 0, 0xff, 0, 0, 1, 2, 3, 4])
-  const socket = (stranger.socket as unknown as { _socket: Socket })._socket
+  const socket = (rawClient.socket as unknown as { _socket: Socket })._socket
   socket.write(Buffer.concat([head, Buffer.alloc(2 * MAX_UNAUTHENTICATED_BYTES)]))
-  await stranger.hungUp()
+  await rawClient.hungUp()
 })
 
 /** A connection on which nothing is said. */
@@ -259,11 +259,11 @@ test('beyond so many bytes under way a client is refused', async () => {
   let refused = 0
   // A slow machine takes so long a turn for a pause: then all are answered as unknown, and none is under way.
   for (let round = 0; round < 5 && refused === 0; round++) {
-    const stranger = await Stranger.admitted(replicas.url(0))
-    stranger.socket.send(requests)
-    await until(() => stranger.responses.length === count, 'all answers')
-    refused = stranger.responses.filter(({ code }) => code === 'busy').length
-    await stranger.leave()
+    const rawClient = await RawClient.admitted(replicas.url(0))
+    rawClient.socket.send(requests)
+    await until(() => rawClient.responses.length === count, 'all answers')
+    refused = rawClient.responses.filter(({ code }) => code === 'busy').length
+    await rawClient.leave()
   }
   assert.ok(refused > 0 && refused < count / 2, `${refused} of ${count}`)
 })
@@ -276,7 +276,7 @@ async function dropped(): Promise<number> {
 
 test('a client that does not take its answers is hung up on, the others go on', async () => {
   await ask(replicas.url(0), 'PUT', '/kv/large', new Uint8Array(1 << 20))
-  const lazy = await Stranger.admitted(replicas.url(0))
+  const lazy = await RawClient.admitted(replicas.url(0))
   const group = encodeGroup([getCommand('large')])
   const before = await dropped()
   let asked = 0
@@ -285,7 +285,7 @@ test('a client that does not take its answers is hung up on, the others go on', 
     for (let i = 0; i < 8; i++) lazy.socket.send(encodeRequest(asked++, group))
     assert.ok(asked < 100 * (MAX_UNSENT_BYTES >>> 20), 'it is never hung up on')
   }
-  const busy = await Stranger.admitted(replicas.url(0))
+  const busy = await RawClient.admitted(replicas.url(0))
   busy.socket.send(encodeRequest(1, encodeGroup([getCommand('none')])))
   await until(() => busy.responses.length === 1, 'an answer to another client')
   lazy.socket.resume()
@@ -295,33 +295,33 @@ test('a client that does not take its answers is hung up on, the others go on', 
 })
 
 test('large answers that are taken arrive whole and in order', async () => {
-  const stranger = await Stranger.admitted(replicas.url(0))
+  const rawClient = await RawClient.admitted(replicas.url(0))
   const group = encodeGroup([getCommand('large')])
-  stranger.socket.send(frame(Array.from({ length: 40 }, (_, i) => encodeRequest(i, group))))
-  await until(() => stranger.responses.length === 40, '40 MiB of answers')
-  for (const { results } of stranger.responses) assert.is(onlyResult(results).length, 1 + (1 << 20))
-  await stranger.leave()
+  rawClient.socket.send(frame(Array.from({ length: 40 }, (_, i) => encodeRequest(i, group))))
+  await until(() => rawClient.responses.length === 40, '40 MiB of answers')
+  for (const { results } of rawClient.responses) assert.is(onlyResult(results).length, 1 + (1 << 20))
+  await rawClient.leave()
 })
 
 test('a client that asks for more stale reads than it takes is refused some, and stays', async () => {
-  const stranger = await Stranger.admitted(replicas.url(0))
+  const rawClient = await RawClient.admitted(replicas.url(0))
   const group = encodeGroup([getCommand('large')])
   const count = 2 * (MAX_UNSENT_BYTES >>> 20)
   const before = await dropped()
   const requests = Array.from({ length: count }, (_, i) => encodeRequest(i, group, { consistency: 'stale' }).slice())
-  stranger.socket.send(frame(requests))
-  await until(() => stranger.responses.length === count, 'all answers')
-  const codes = new Set(stranger.responses.map(({ code }) => code))
+  rawClient.socket.send(frame(requests))
+  await until(() => rawClient.responses.length === count, 'all answers')
+  const codes = new Set(rawClient.responses.map(({ code }) => code))
   assert.equal([...codes].sort(), ['', 'busy'])
   assert.is(await dropped(), before)
-  await stranger.leave()
+  await rawClient.leave()
 })
 
 test('the answers of a client that has gone are dropped', async () => {
   for (let i = 0; i < 20; i++) {
-    const stranger = await Stranger.admitted(replicas.url(0))
-    stranger.socket.send(encodeRequest(1, encodeGroup([incrementCommand('gone')])))
-    await stranger.leave()
+    const rawClient = await RawClient.admitted(replicas.url(0))
+    rawClient.socket.send(encodeRequest(1, encodeGroup([incrementCommand('gone')])))
+    await rawClient.leave()
   }
   assert.is(replicas.replica(0).notReady, null)
 })
@@ -337,16 +337,16 @@ test('mutated frames never stop the replica', async () => {
     encodeHello({ version: CLIENT_VERSION, proof: new Uint8Array(32) }),
   ].map((bytes) => bytes.slice())
   const count = rounds(500)
-  let stranger = await Stranger.admitted(replicas.url(0))
+  let rawClient = await RawClient.admitted(replicas.url(0))
   for (let i = 0; i < count; i++) {
-    if (stranger.closed) stranger = await Stranger.admitted(replicas.url(0))
+    if (rawClient.closed) rawClient = await RawClient.admitted(replicas.url(0))
     const bytes = random.pick(frames).slice()
     for (let n = 1 + random.below(3); n > 0; n--) bytes[random.below(bytes.length)] = random.below(256)
-    stranger.socket.send(random.chance(0.1) ? bytes.subarray(0, random.below(bytes.length)) : bytes)
+    rawClient.socket.send(random.chance(0.1) ? bytes.subarray(0, random.below(bytes.length)) : bytes)
     if (i % 20 === 0) await new Promise((resolve) => setImmediate(resolve))
   }
-  await stranger.leave()
-  const good = await Stranger.admitted(replicas.url(0))
+  await rawClient.leave()
+  const good = await RawClient.admitted(replicas.url(0))
   good.socket.send(encodeRequest(1, encodeGroup([putCommand('alive', 'yes')])))
   await until(() => good.responses.length === 1, `an answer after all, seed ${seed}`)
   assert.is(good.responses[0]?.outcome, ResponseOutcome.done, `seed ${seed}`)

@@ -123,11 +123,11 @@ test('says what is wrong, as Redis does', () => {
 
 test('a client that has not proved itself sends short commands only', () => {
   const parser = new Parser()
-  parser.ofStranger = true
+  parser.isUnauthenticated = true
   parser.push(Buffer.from('*11\r\n'))
   throws(() => parser.next(), [ProtocolError, /unauthenticated multibulk length$/])
   const other = new Parser()
-  other.ofStranger = true
+  other.isUnauthenticated = true
   other.push(Buffer.from('*1\r\n$20000\r\n'))
   throws(() => other.next(), [ProtocolError, /unauthenticated bulk length$/])
 })

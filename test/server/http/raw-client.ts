@@ -10,24 +10,24 @@ import { CLIENT_VERSION } from '../../../src/consensus/codec/limits.ts'
 import { until } from '../../support/until.ts'
 
 /** A hand-driven client: sends what a test wants, and keeps what it receives. */
-export class Stranger {
+export class RawClient {
   readonly socket: WebSocket
   /** The messages of each frame. */
   readonly frames: FromServer[][] = []
   closed = false
 
-  static async open(url: string): Promise<Stranger> {
-    const stranger = new Stranger(`${url.replace('http', 'ws')}/client`)
-    await stranger.hears(1, 'a challenge')
-    return stranger
+  static async open(url: string): Promise<RawClient> {
+    const rawClient = new RawClient(`${url.replace('http', 'ws')}/client`)
+    await rawClient.hears(1, 'a challenge')
+    return rawClient
   }
 
   /** Connected, and admitted if no secret is needed. */
-  static async admitted(url: string): Promise<Stranger> {
-    const stranger = await Stranger.open(url)
-    stranger.socket.send(encodeHello({ version: CLIENT_VERSION, proof: new Uint8Array(0) }))
-    await stranger.hears(2, 'a welcome')
-    return stranger
+  static async admitted(url: string): Promise<RawClient> {
+    const rawClient = await RawClient.open(url)
+    rawClient.socket.send(encodeHello({ version: CLIENT_VERSION, proof: new Uint8Array(0) }))
+    await rawClient.hears(2, 'a welcome')
+    return rawClient
   }
 
   private constructor(url: string) {
