@@ -7,15 +7,15 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { ErrorCode } from '../src/consensus/errors.ts'
-import { CommandExit, MEANINGS, ReplicaExit, UNKNOWN_STATUS } from '../src/server/outcomes.ts'
+import { CommandExit, ERROR_MAPPINGS, ReplicaExit, UNKNOWN_STATUS } from '../src/server/outcomes.ts'
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..')
 const target = join(root, 'docs/errors.md')
 
 const OF_REQUEST = ['HTTP', 'exit code']
-const ofRequest = (code) => [MEANINGS[code].status, MEANINGS[code].command]
+const ofRequest = (code) => [ERROR_MAPPINGS[code].status, ERROR_MAPPINGS[code].command]
 const OF_PROCESS = ['exit code']
-const ofProcess = (code) => [MEANINGS[code].replica]
+const ofProcess = (code) => [ERROR_MAPPINGS[code].replica]
 
 const GROUPS = [
   {

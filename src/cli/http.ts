@@ -4,7 +4,7 @@ import { buffer } from 'node:stream/consumers'
 import { setTimeout as pause } from 'node:timers/promises'
 import { CommandError, ErrorCode, reasonOf } from '../consensus/errors.ts'
 import { readPem } from '../consensus/tls/certificate.ts'
-import { CommandExit, commandExit, MEANINGS } from '../server/outcomes.ts'
+import { CommandExit, commandExit, ERROR_MAPPINGS } from '../server/outcomes.ts'
 import { complain } from './complain.ts'
 import { printed } from './output.ts'
 import { defined, type Given, integer, readSecret, secretFlags, text, tlsFlags, wrong } from './settings.ts'
@@ -177,7 +177,7 @@ export function jsonOf(target: Target, { body }: Answer): unknown {
 function answerIn(status: number, body: Uint8Array) {
   const error = errorIn(body)
   /** Whether this is an error that a replica reports. Whatever is between may answer, too, with any status. */
-  const isRefusal = Object.hasOwn(MEANINGS, error?.code ?? '')
+  const isRefusal = Object.hasOwn(ERROR_MAPPINGS, error?.code ?? '')
   const said = error === null ? `HTTP status ${status}` : `${error.message} (${error.code})`
   /** The replica's explanation of an error, for people. */
   const message = isRefusal ? said : `${said} is not what a replica answers to clients`

@@ -4,7 +4,7 @@ import type { ErrorCode } from '../consensus/errors.ts'
  * How an error code maps to an HTTP status and to the exit codes of a CLI command and of a replica. Command results map
  * to error codes in `errorOf` (consensus/execution/results.ts) and `failureOf` (store/command-results.ts).
  */
-export interface Meaning {
+export interface ErrorMapping {
   /** The HTTP status if the request was definitely not applied; otherwise it is {@link UNKNOWN_STATUS}. */
   readonly status: number
   /** The exit code of a command, such as `epaxos put`; see `CommandExit`. */
@@ -51,7 +51,7 @@ export const UNKNOWN_STATUS = 504
 const { refused, unmet, usage } = CommandExit
 const { internal, configuration, directory, storage, refusedByPeers, contradiction } = ReplicaExit
 
-export const MEANINGS: { readonly [code in ErrorCode]: Meaning } = {
+export const ERROR_MAPPINGS: { readonly [code in ErrorCode]: ErrorMapping } = {
   configuration: { status: 500, command: refused, replica: configuration },
   foreign_directory: { status: 500, command: refused, replica: directory },
   exists: { status: 500, command: refused, replica: directory },
@@ -98,7 +98,7 @@ export const MEANINGS: { readonly [code in ErrorCode]: Meaning } = {
 /** The exit code of a CLI command whose HTTP request failed with this status. */
 export function commandExit(status: number): number {
   if (status === UNKNOWN_STATUS) return CommandExit.unknown
-  return Object.values(MEANINGS).find((meaning) => meaning.status === status)?.command ?? CommandExit.refused
+  return Object.values(ERROR_MAPPINGS).find((mapping) => mapping.status === status)?.command ?? CommandExit.refused
 }
 
 /** The exit code for the error that stopped a replica. */
@@ -106,5 +106,5 @@ export function replicaExit(error: unknown): number {
   const { code } = error as { code?: string }
   // The port is in use or privileged, or the address does not belong to this machine.
   if (code === 'EADDRINUSE' || code === 'EADDRNOTAVAIL' || code === 'EACCES') return ReplicaExit.configuration
-  return MEANINGS[code as ErrorCode]?.replica ?? ReplicaExit.internal
+  return ERROR_MAPPINGS[code as ErrorCode]?.replica ?? ReplicaExit.internal
 }

@@ -5,7 +5,7 @@ import { errorOf, Status } from '../../src/consensus/execution/results.ts'
 import {
   CommandExit,
   commandExit,
-  MEANINGS,
+  ERROR_MAPPINGS,
   ReplicaExit,
   replicaExit,
   UNKNOWN_STATUS,
@@ -15,8 +15,8 @@ import { failureOf, ResultOutcome } from '../../src/store/command-results.ts'
 const test = suite('what outcomes mean outside of the library')
 
 test('each code has a meaning, and codes with one HTTP status have one exit code', () => {
-  assert.equal(Object.keys(MEANINGS).sort(), Object.values(ErrorCode).sort())
-  for (const [code, { status, command }] of Object.entries(MEANINGS)) {
+  assert.equal(Object.keys(ERROR_MAPPINGS).sort(), Object.values(ErrorCode).sort())
+  for (const [code, { status, command }] of Object.entries(ERROR_MAPPINGS)) {
     assert.is(commandExit(status), command, code)
     assert.is.not(status, UNKNOWN_STATUS, `${code}: a status that says "refused"`)
   }

@@ -3,7 +3,7 @@ import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
 import { formatAddress, isAnyHost, isLoopback } from '../../consensus/node/identity/addresses.ts'
 import type { StoreRequests } from '../../store/requests.ts'
 import type { Accounts, Principal } from '../auth/accounts.ts'
-import type { Reply } from './exchange.ts'
+import type { HttpReply } from './exchange.ts'
 import type { Head } from './request.ts'
 
 /** The paths that can be served without authentication: probes and metrics, never keys. */
@@ -121,7 +121,7 @@ const REMEMBERED_S = 86_400
  * Adds the CORS headers for a request whose origin has been checked. If the request is a preflight, responds to it and
  * returns true: a preflight carries no credentials and reads no key.
  */
-export function handleCors({ method, origin, header }: Head, reply: Reply): boolean {
+export function handleCors({ method, origin, header }: Head, reply: HttpReply): boolean {
   if (origin === '') return false
   reply.mark('Access-Control-Allow-Origin', origin)
   reply.mark('Vary', 'Origin')

@@ -1,6 +1,6 @@
 import { Hash, List, MemberSet, SortedSet, Stream } from '../../client/collections.ts'
 import { CommandError, EpaxosError, ErrorCode } from '../../consensus/errors.ts'
-import { type Call, read, readArguments, submit } from './key-routes.ts'
+import { type HttpCall, read, readArguments, submit } from './key-routes.ts'
 import { type CollectionTarget, checkNoRead, consistencyOf, malformed } from './request.ts'
 
 /** The client library's class for each path, and the method that a `GET` calls. */
@@ -18,7 +18,7 @@ const OR_BYTES = ' or a Uint8Array'
 type Methods = Readonly<Record<string, (...args: unknown[]) => Promise<unknown>>>
 
 /** Calls a collection method of the client library; the body holds the arguments. */
-export function callCollection({ type, key, method }: CollectionTarget, call: Call): void {
+export function callCollection({ type, key, method }: CollectionTarget, call: HttpCall): void {
   const { reply, head } = call
   const [Type, contents] = COLLECTIONS[type]
   const methods = Object.getOwnPropertyNames(Type.prototype).filter((name) => name !== 'constructor')

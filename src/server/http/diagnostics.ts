@@ -9,7 +9,7 @@ import type { StoreRequests } from '../../store/requests.ts'
 import { notLinkedTo } from '../../tools/dashboard/verdict.ts'
 import { type Packed, pack, type ReplicaStatus, type Told } from '../../tools/dashboard/wire.ts'
 import { builtPages } from './built-pages.ts'
-import { ContentType, type Reply } from './exchange.ts'
+import { ContentType, type HttpReply } from './exchange.ts'
 import { accountFor, historiesOf, type InstancesRequest, PeerQueries } from './peer-queries.ts'
 
 const MAX_VIEWERS = 16
@@ -63,7 +63,7 @@ export class Diagnostics {
   }
 
   /** Serves the dashboard page. It needs no authentication, because it contains no cluster data. */
-  page(reply: Reply): void {
+  page(reply: HttpReply): void {
     this.#page ??= readPage()
     if (this.#page === null)
       return reply.refuse(
@@ -75,7 +75,7 @@ export class Diagnostics {
   }
 
   /** Never rejects. */
-  async histories(reply: Reply, asked: InstancesRequest): Promise<void> {
+  async histories(reply: HttpReply, asked: InstancesRequest): Promise<void> {
     const rows = this.#replica.members().members.length
     if ('row' in asked && asked.row >= rows)
       return reply.refuse(ErrorCode.malformed, `invalid row: must be from 0 to ${rows - 1}, got ${asked.row}`)
@@ -92,7 +92,7 @@ export class Diagnostics {
   }
 
   /** Sends events until the client disconnects or the port is closed. Never rejects. */
-  async events(reply: Reply): Promise<void> {
+  async events(reply: HttpReply): Promise<void> {
     if (this.isFull) return reply.refuse(ErrorCode.busy, 'too many clients are connected to /events')
     const viewer = new Viewer()
     if (this.#viewers.size === 0) this.#begin()

@@ -2,7 +2,7 @@ import { type IncomingMessage, type ServerResponse, STATUS_CODES } from 'node:ht
 import type { Socket } from 'node:net'
 import { setTimeout as pause } from 'node:timers/promises'
 import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
-import { MEANINGS, UNKNOWN_STATUS } from '../outcomes.ts'
+import { ERROR_MAPPINGS, UNKNOWN_STATUS } from '../outcomes.ts'
 import { BadRequest } from './request.ts'
 
 export const ContentType = {
@@ -32,15 +32,15 @@ const LINGER_BYTES = 8 << 20
  */
 export class HttpConnection {
   readonly #socket: Socket
-  readonly #serve: (reply: Reply) => void
-  readonly #waiting: Reply[] = []
-  #running: Reply | null = null
+  readonly #serve: (reply: HttpReply) => void
+  readonly #waiting: HttpReply[] = []
+  #running: HttpReply | null = null
   #failure: BadRequest | null = null
   #ended = false
   /** True until the client has sent an authorized request. */
   isUnauthenticated = true
 
-  constructor(socket: Socket, serve: (reply: Reply) => void) {
+  constructor(socket: Socket, serve: (reply: HttpReply) => void) {
     this.#socket = socket
     this.#serve = serve
     socket.once('close', () => this.closeAfterResponse())
@@ -55,7 +55,7 @@ export class HttpConnection {
     return this.#running !== null
   }
 
-  take(reply: Reply): void {
+  take(reply: HttpReply): void {
     if (this.ended) return
     reply.request.on('error', () => {})
     reply.response.on('error', () => {})
@@ -89,7 +89,7 @@ export class HttpConnection {
     if (this.#running === null) this.#end(failure)
   }
 
-  #run(reply: Reply): void {
+  #run(reply: HttpReply): void {
     this.#running = reply
     // The timeout for reading the previous response does not apply to this request.
     this.#socket.setTimeout(0)
@@ -147,7 +147,7 @@ let receivingBytes = 0
 const OK = 200
 
 /** One HTTP request and its response, which is sent at most once and never after the client has disconnected. */
-export class Reply {
+export class HttpReply {
   readonly request: IncomingMessage
   readonly response: ServerResponse
   readonly connection: HttpConnection
@@ -226,7 +226,7 @@ export class Reply {
 
   /** Responds with an error for a request that was definitely not applied. */
   refuse(code: ErrorCode, message: string, headers: Record<string, string> = {}): void {
-    this.send(ContentType.json, errorBody(code, message), headers, MEANINGS[code].status)
+    this.send(ContentType.json, errorBody(code, message), headers, ERROR_MAPPINGS[code].status)
   }
 
   /** Responds with an unknown outcome: the request may have been applied, or may still be. */
@@ -245,7 +245,7 @@ export class Reply {
   }
 
   /** Like {@link refuse}, but closes the connection: no later request on it runs. */
-  hangUp(code: ErrorCode, message: string, status = MEANINGS[code].status): void {
+  hangUp(code: ErrorCode, message: string, status = ERROR_MAPPINGS[code].status): void {
     this.#write(status, { 'Content-Type': ContentType.json }, Buffer.from(errorBody(code, message)), true)
   }
 

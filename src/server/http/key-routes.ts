@@ -30,7 +30,7 @@ import { jsonCall } from '../../store/json/call.ts'
 import { type KeyRange, MAX_PAGE_KEYS, type PageEntry, pageCommand, readPage, ScanType } from '../../store/queries.ts'
 import type { StoreRequests } from '../../store/requests.ts'
 import type { Principal } from '../auth/accounts.ts'
-import { ContentType, type Reply } from './exchange.ts'
+import { ContentType, type HttpReply } from './exchange.ts'
 import { changeJson, jsonBytes, parseJson, parseTransaction, transactionJson } from './json.ts'
 import {
   checkNoRead,
@@ -46,10 +46,10 @@ import {
 } from './request.ts'
 
 /** One HTTP request, with the context that its asynchronous handlers need. */
-export interface Call {
+export interface HttpCall {
   readonly replica: StoreRequests
   readonly principal: Principal
-  readonly reply: Reply
+  readonly reply: HttpReply
   readonly head: Head
   readonly session: GroupOptions | undefined
   /** The client's token: a `min` read must see it, and the response's token includes it. Empty for none. */
@@ -57,7 +57,7 @@ export interface Call {
 }
 
 /** Submits one command that may write. */
-export function submit(command: Uint8Array, call: Call, onResult: (result: Uint8Array) => void): void {
+export function submit(command: Uint8Array, call: HttpCall, onResult: (result: Uint8Array) => void): void {
   call.principal.submit(encodeGroup([command], call.session), responding(call, false, onResult))
 }
 
@@ -67,7 +67,7 @@ export function submit(command: Uint8Array, call: Call, onResult: (result: Uint8
  * because it is safe to retry.
  */
 export function responding(
-  { replica, reply, token }: Call,
+  { replica, reply, token }: HttpCall,
   onlyReads: boolean,
   onResult: (result: Uint8Array) => void,
 ): Respond {
@@ -90,7 +90,7 @@ export function responding(
 
 const NO_KEY = new EpaxosError(ErrorCode.notFound, 'key not found')
 
-function refuseOutcome(reply: Reply, outcome: ResultOutcome, where = ''): void {
+function refuseOutcome(reply: HttpReply, outcome: ResultOutcome, where = ''): void {
   const { code, message } = failureOf(outcome, where) ?? NO_KEY
   reply.refuse(code, message)
 }
@@ -101,7 +101,7 @@ const MAX_JSON_BYTES = 4 << 20
 /** The size limit for the body of an increment: digits and surrounding white space. */
 const MAX_STEP_BYTES = 64
 
-export function getValue(key: Uint8Array, call: Call): void {
+export function getValue(key: Uint8Array, call: HttpCall): void {
   const { reply, head } = call
   read(statCommand(key, { value: true }), consistencyOf(head.query), call, (result) => {
     const onResult = readResult(result)
@@ -114,7 +114,7 @@ export function getValue(key: Uint8Array, call: Call): void {
   })
 }
 
-export function listKeys(call: Call): void {
+export function listKeys(call: HttpCall): void {
   const range = rangeOf(call.head.query)
   const onResult = (result: Uint8Array) => call.reply.json(pageJson(range, readPage(result)))
   read(pageCommand(range, range.values, true), range.consistency, call, onResult)
@@ -123,7 +123,7 @@ export function listKeys(call: Call): void {
 export function read(
   command: Uint8Array,
   consistency: Consistency,
-  call: Call,
+  call: HttpCall,
   onResult: (result: Uint8Array) => void,
 ): void {
   const { replica, reply, principal, token } = call
@@ -136,7 +136,7 @@ export function read(
   principal.read(encodeGroup([command]), consistency, respond, token)
 }
 
-export function putValue(key: Uint8Array, call: Call): void {
+export function putValue(key: Uint8Array, call: HttpCall): void {
   const { reply, head } = call
   const ttlMs = ttlOf(head.query)
   const condition = head.hasOptions ? conditionOf(head.header, key) : null
@@ -146,7 +146,7 @@ export function putValue(key: Uint8Array, call: Call): void {
   })
 }
 
-export function deleteValue(key: Uint8Array, call: Call): void {
+export function deleteValue(key: Uint8Array, call: HttpCall): void {
   const { reply, head } = call
   checkNoRead(head.query)
   const condition = conditionOf(head.header, key)
@@ -154,7 +154,7 @@ export function deleteValue(key: Uint8Array, call: Call): void {
   else submit(deleteCommand(key), call, (result) => respondEmpty(reply, readResult(result)))
 }
 
-function submitIf(condition: Condition, operation: Operation, call: Call): void {
+function submitIf(condition: Condition, operation: Operation, call: HttpCall): void {
   submit(transactionCommand({ if: [condition], then: [operation] }), call, (bytes) => {
     const { succeeded, results } = readTransactionResult(bytes)
     if (succeeded) respondEmpty(call.reply, results[0] as CommandResult)
@@ -162,12 +162,12 @@ function submitIf(condition: Condition, operation: Operation, call: Call): void 
   })
 }
 
-function respondEmpty(reply: Reply, { outcome }: CommandResult): void {
+function respondEmpty(reply: HttpReply, { outcome }: CommandResult): void {
   if (outcome === ResultOutcome.done) reply.noContent()
   else refuseOutcome(reply, outcome)
 }
 
-export function increment(key: Uint8Array, call: Call): void {
+export function increment(key: Uint8Array, call: HttpCall): void {
   const { reply } = call
   reply.read(MAX_STEP_BYTES, (body) => {
     const text = Buffer.from(body).toString('latin1').trim()
@@ -181,7 +181,7 @@ export function increment(key: Uint8Array, call: Call): void {
   })
 }
 
-export function transact(call: Call): void {
+export function transact(call: HttpCall): void {
   const { reply } = call
   reply.read(MAX_JSON_BYTES, (body) => {
     const transaction = parseTransaction(body)
@@ -196,7 +196,7 @@ export function transact(call: Call): void {
 }
 
 /** Calls a command of a `jsonMachine`; the body holds the arguments. A command without a result responds with null. */
-export function callFunction(name: string, call: Call): void {
+export function callFunction(name: string, call: HttpCall): void {
   readArguments(call, (args) => {
     const { command, parse } = jsonCall<unknown>(name, args)
     submit(command, call, (result) => call.reply.json(parse(result) ?? null))
@@ -206,7 +206,7 @@ export function callFunction(name: string, call: Call): void {
 const NO_LIST = 'invalid arguments: must be a JSON array, such as ["12A", "Ada"]'
 
 /** Reads the arguments from the body: a JSON array, or an empty body for none. */
-export function readArguments({ reply }: Call, use: (args: unknown[]) => void): void {
+export function readArguments({ reply }: HttpCall, use: (args: unknown[]) => void): void {
   reply.read(MAX_JSON_BYTES, (body) => {
     const args = body.length === 0 ? [] : parseJson(body, NO_LIST)
     if (!Array.isArray(args)) throw malformed(NO_LIST)
@@ -289,7 +289,7 @@ export function watchOf(query: string, last: string): WatchRequest {
  * with 200 and a `retry` delay. Never rejects.
  */
 export async function sendChanges(
-  reply: Reply,
+  reply: HttpReply,
   replica: Pick<StoreRequests, 'read'>,
   asked: WatchRequest,
   listeners: Subscribers,

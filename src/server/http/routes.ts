@@ -9,13 +9,13 @@ import { type Accounts, Principal } from '../auth/accounts.ts'
 import { type Access, handleCors } from './access.ts'
 import { callCollection } from './collection-routes.ts'
 import type { Diagnostics } from './diagnostics.ts'
-import { ContentType, type Reply } from './exchange.ts'
+import { ContentType, type HttpReply } from './exchange.ts'
 import { type ParsedChange, parseChange } from './json.ts'
 import {
-  type Call,
   callFunction,
   deleteValue,
   getValue,
+  type HttpCall,
   increment,
   listKeys,
   putValue,
@@ -59,7 +59,7 @@ interface ClientPort {
   /** See `ServeOptions.isPrepared`. */
   isPrepared(): boolean
   /** Marks the connection of this request as authenticated. */
-  admitted(reply: Reply): void
+  admitted(reply: HttpReply): void
 }
 
 /** The HTTP routes of the client port: the key-value API and the operator endpoints. */
@@ -77,7 +77,7 @@ export class Routes {
   }
 
   /** Handles a request. Every request gets a response, however malformed it is. */
-  handle(reply: Reply): void {
+  handle(reply: HttpReply): void {
     const { request } = reply
     const { access, accounts } = this.#port
     try {
@@ -106,7 +106,7 @@ export class Routes {
   }
 
   /** Authorizes and validates an authenticated request, then routes it. Throws if the request is invalid. */
-  #enter(target: Target, reply: Reply, head: Head, principal: Principal, isOpen: boolean): void {
+  #enter(target: Target, reply: HttpReply, head: Head, principal: Principal, isOpen: boolean): void {
     const replica = this.#replica
     const { method, header, hasOptions } = head
     if (reply.connection.isUnauthenticated && (!isOpen || this.#port.accounts.isOpen)) this.#port.admitted(reply)
@@ -136,7 +136,7 @@ export class Routes {
     else reply.read(MAX_IGNORED_BODY_BYTES, () => this.#route(target, call))
   }
 
-  #route(target: Target, call: Call): void {
+  #route(target: Target, call: HttpCall): void {
     const { reply, head } = call
     const { method, query } = head
     // These routes leave the readiness check to the replica, which still serves reads that need no quorum.
@@ -173,7 +173,7 @@ export class Routes {
   }
 
   /** With `for=writes`, only replicas that accept writes are ready: for proxies that cannot tell reads from writes. */
-  #ready(reply: Reply, isForWrites: boolean): void {
+  #ready(reply: HttpReply, isForWrites: boolean): void {
     if (!this.#port.isPrepared())
       return reply.refuse(ErrorCode.notReady, 'warming up; client requests are already served')
     const { id, forWrites } = this.#replica
@@ -182,7 +182,7 @@ export class Routes {
   }
 
   /** Never rejects. The Prometheus library is loaded on first use: it would add 10% to the CPU time of startup. */
-  async #metrics(reply: Reply): Promise<void> {
+  async #metrics(reply: HttpReply): Promise<void> {
     try {
       const { prometheusText } = await import('../../consensus/metrics/prometheus.ts')
       const { id, cluster, version, format, durability, engine, server } = this.#replica.quickStatus()
@@ -195,7 +195,7 @@ export class Routes {
   }
 
   /** Never rejects. */
-  async #backup(call: Call): Promise<void> {
+  async #backup(call: HttpCall): Promise<void> {
     const { reply } = call
     if (this.#backups === MAX_BACKUPS) return reply.refuse(ErrorCode.busy, 'too many concurrent backups')
     this.#backups++
@@ -213,12 +213,12 @@ export class Routes {
     }
   }
 
-  #events(call: Call): void {
+  #events(call: HttpCall): void {
     if (!this.#port.diagnostics.isFull) this.#endWith(call)
     void this.#port.diagnostics.events(call.reply)
   }
 
-  #watch(call: Call): void {
+  #watch(call: HttpCall): void {
     const { reply, head, principal } = call
     const asked = watchOf(head.query, head.header('last-event-id'))
     this.#endWith(call)
@@ -226,7 +226,7 @@ export class Routes {
   }
 
   /** Aborts a streamed response when its user is changed or removed. */
-  #endWith({ principal, reply }: Call): void {
+  #endWith({ principal, reply }: HttpCall): void {
     if (!reply.open) return
     reply.response.once(
       'close',
@@ -235,7 +235,7 @@ export class Routes {
   }
 
   /** Never rejects. The change continues if the client disconnects. */
-  async #change({ change, force }: ParsedChange, reply: Reply): Promise<void> {
+  async #change({ change, force }: ParsedChange, reply: HttpReply): Promise<void> {
     try {
       reply.json(await this.#replica.change(change, force))
     } catch (error) {

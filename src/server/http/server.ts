@@ -13,11 +13,11 @@ import { UnauthenticatedConnections, watchHandshakes } from '../../consensus/tra
 import { WsLinks } from '../../consensus/transport/ws-links.ts'
 import { assertServable, type StoreRequests } from '../../store/requests.ts'
 import { Accounts } from '../auth/accounts.ts'
-import { MEANINGS } from '../outcomes.ts'
+import { ERROR_MAPPINGS } from '../outcomes.ts'
 import { Access } from './access.ts'
 import { CLIENT_LINKS, ClientLinks } from './client-links.ts'
 import { Diagnostics } from './diagnostics.ts'
-import { HttpConnection, Reply } from './exchange.ts'
+import { HttpConnection, HttpReply } from './exchange.ts'
 import { BadRequest, bad, CLIENT_PATH, NO_WEBSOCKET, readHead } from './request.ts'
 import { Routes } from './routes.ts'
 
@@ -192,7 +192,7 @@ class ClientPort {
     return { connections: this.#connections.size, clientLinks, clientsDropped }
   }
 
-  admitted({ connection, request }: Reply): void {
+  admitted({ connection, request }: HttpReply): void {
     connection.isUnauthenticated = false
     this.#unauthenticated.delete(request.socket)
   }
@@ -291,7 +291,7 @@ class ClientPort {
   #onRequest(request: IncomingMessage, response: ServerResponse, expected: boolean): void {
     const connection = this.#connectionOf(request.socket)
     if (isOfferWithBody(request)) response.shouldKeepAlive = false
-    connection.take(new Reply(request, response, connection, expected))
+    connection.take(new HttpReply(request, response, connection, expected))
   }
 
   #onUpgrade(request: IncomingMessage, socket: Socket, head: Buffer): void {
@@ -308,7 +308,7 @@ class ClientPort {
     } catch (error) {
       if (!(error instanceof EpaxosError)) throw error
       const { code, message } = error
-      connection.fail(error instanceof BadRequest ? error : new BadRequest(MEANINGS[code].status, code, message))
+      connection.fail(error instanceof BadRequest ? error : new BadRequest(ERROR_MAPPINGS[code].status, code, message))
     }
   }
 

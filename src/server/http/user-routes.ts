@@ -9,18 +9,18 @@ import { grantText, parseGrant, Roles } from '../../store/roles.ts'
 import { deleteUserCommand, MAX_USERS, putUserCommand, type User } from '../../store/users.ts'
 import type { Accounts } from '../auth/accounts.ts'
 import { type Fields, parseJson, record } from './json.ts'
-import { type Call, responding, submit } from './key-routes.ts'
+import { type HttpCall, responding, submit } from './key-routes.ts'
 import { malformed } from './request.ts'
 
 /** The size limit for a user in JSON: enough for the maximum number of roles. */
 const MAX_USER_BYTES = 64 << 10
 
 /** Calls `done` once the local state includes every write acknowledged so far by any replica. */
-function whenNew(call: Call, done: () => void): void {
+function whenNew(call: HttpCall, done: () => void): void {
   call.replica.read(encodeGroup([sizesCommand()]), 'linearizable', responding(call, true, done))
 }
 
-export function listUsers(call: Call): void {
+export function listUsers(call: HttpCall): void {
   const { replica, principal, reply } = call
   if (!principal.isAdmin)
     throw new EpaxosError(ErrorCode.forbidden, 'permission denied: listing users requires the admin role')
@@ -30,7 +30,7 @@ export function listUsers(call: Call): void {
   })
 }
 
-export function changeUser(name: string, call: Call, accounts: Accounts, logger: Logger): void {
+export function changeUser(name: string, call: HttpCall, accounts: Accounts, logger: Logger): void {
   const { replica, reply, principal, head } = call
   if (!principal.isAdmin)
     throw new EpaxosError(ErrorCode.forbidden, 'permission denied: changing users requires the admin role')

@@ -4,23 +4,23 @@ import { storedKey } from '../../store/databases.ts'
 import { effortOf } from '../../store/glob.ts'
 import type { StoreRequests } from '../../store/requests.ts'
 import type { Accounts, Principal } from '../auth/accounts.ts'
-import type { Channels, Kind } from './channels.ts'
+import type { Channels, SubscriptionKind } from './channels.ts'
 import { type Args, MAX_NAME_BYTES } from './parser.ts'
-import { NO_INTEGER, type Plan, Refusal } from './plan.ts'
+import { NO_INTEGER, type Plan, ReplyError } from './plan.ts'
 import type { PutBacks } from './put-backs.ts'
-import type { Reply } from './reply.ts'
-import type { KnownScripts } from './scripts.ts'
+import type { ReplyWriter } from './reply.ts'
+import type { ScriptCache } from './scripts.ts'
 import type { Session } from './session.ts'
 import type { Waiters } from './waiting.ts'
 
 /** Plans a command. Returns null if it cannot be planned until all earlier commands have their replies. */
-export type Run = (call: Call) => Plan | null
+export type CommandHandler = (call: Call) => Plan | null
 
 /** The command flags that `COMMAND` reports. */
 export type Flag = 'readonly' | 'write' | 'fast' | 'denyoom' | 'pubsub' | 'no_auth' | 'no_multi'
 
 /** One entry of the command table. */
-export interface Command {
+export interface RedisCommand {
   /** The lower-case name; `container|name` for a subcommand. */
   readonly name: string
   /** The arguments, as the help shows them. */
@@ -33,26 +33,26 @@ export interface Command {
   readonly keys: readonly [first: number, last: number, step: number]
   /** Finds the key positions, if they depend on the arguments. */
   readonly keysAt?: (call: Call) => readonly number[]
-  readonly run: Run
+  readonly run: CommandHandler
   /** The subcommands by lower-case name. */
-  readonly subcommands: ReadonlyMap<string, Command>
+  readonly subcommands: ReadonlyMap<string, RedisCommand>
 }
 
 /** Commands that the help shows together. */
 export interface CommandGroup {
   readonly name: string
-  readonly commands: readonly Command[]
+  readonly commands: readonly RedisCommand[]
 }
 
 /** All commands, by name. */
 export interface Table {
-  readonly commands: readonly Command[]
+  readonly commands: readonly RedisCommand[]
   /** Finds the command or subcommand for the arguments. Throws a `ReplyError` with Redis's text. */
-  find(args: Args): Command
+  find(args: Args): RedisCommand
   /** Finds a command by the name that `COMMAND` reports, such as `container|name`; undefined if there is none. */
-  named(name: string): Command | undefined
+  named(name: string): RedisCommand | undefined
   /** The name of the group that a command belongs to. */
-  groupOf(command: Command): string
+  groupOf(command: RedisCommand): string
 }
 
 /** What all connections of a Redis port share. */
@@ -65,7 +65,7 @@ export interface Port {
   readonly sessions: ReadonlySet<Session>
   readonly channels: Channels
   readonly listeners: Subscribers
-  readonly scripts: KnownScripts
+  readonly scripts: ScriptCache
   readonly waiters: Waiters
   readonly putBacks: PutBacks
   /** The ids of the other members whose Redis ports are known. */
@@ -88,12 +88,12 @@ export interface Port {
   /** Sends a message to the subscribers on all replicas; returns the number of local receivers. */
   publish(kind: 'channels' | 'shardChannels', channel: Buffer, message: Buffer): number
   /** Returns a plan that replies once all reachable replicas have reported their subscriber counts. */
-  ask(question: Question, reply: (counted: ReadonlyMap<string, number>, out: Reply) => void): Plan
+  ask(question: CountQuery, reply: (counted: ReadonlyMap<string, number>, out: ReplyWriter) => void): Plan
 }
 
 /** A query for the subscriber count of each name; with `names` null, of all names that have subscribers. */
-export interface Question {
-  readonly kind: Kind
+export interface CountQuery {
+  readonly kind: SubscriptionKind
   readonly names: readonly string[] | null
 }
 
@@ -113,7 +113,7 @@ const MIN_INT64 = -(2n ** 63n)
 const MAX_INT64 = 2n ** 63n - 1n
 
 /** The context in which a command is planned. */
-export interface Context {
+export interface CallContext {
   readonly session: Session
   readonly port: Port
   /** All earlier commands of the client have their replies. */
@@ -134,7 +134,7 @@ export class Call {
   readonly isQueued: boolean
   #nowMs: number | undefined
 
-  constructor(args: Args, { session, port, isFirst, isQueued, nowMs }: Context) {
+  constructor(args: Args, { session, port, isFirst, isQueued, nowMs }: CallContext) {
     this.args = args
     this.session = session
     this.port = port
@@ -166,13 +166,13 @@ export class Call {
   name(at: number): Buffer {
     const bytes = this.bytes(at)
     if (bytes.length <= MAX_NAME_BYTES) return bytes
-    throw new Refusal(`ERR pattern or name too long: must be at most ${MAX_NAME_BYTES} bytes`)
+    throw new ReplyError(`ERR pattern or name too long: must be at most ${MAX_NAME_BYTES} bytes`)
   }
 
   pattern(at: number): Buffer {
     const bytes = this.name(at)
     if (effortOf(bytes) <= MAX_EFFORT) return bytes
-    throw new Refusal(`ERR pattern too complex: must have at most ${MAX_EFFORT} bytes from its first * to its last`)
+    throw new ReplyError(`ERR pattern too complex: must have at most ${MAX_EFFORT} bytes from its first * to its last`)
   }
 
   text(at: number): string {
@@ -191,13 +191,13 @@ export class Call {
       const number = BigInt(text)
       if (number >= MIN_INT64 && number <= MAX_INT64) return number
     }
-    throw new Refusal(problem)
+    throw new ReplyError(problem)
   }
 
   /** Like {@link integer}, but returns a number within the given bounds. */
   number(at: number, min: number, max: number, problem = NO_INTEGER): number {
     const number = Number(this.integer(at, problem))
-    if (number < min || number > max) throw new Refusal(problem)
+    if (number < min || number > max) throw new ReplyError(problem)
     return number
   }
 }

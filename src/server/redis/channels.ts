@@ -1,12 +1,12 @@
 import { effortOf, matches } from '../../store/glob.ts'
 import { Role } from '../../store/roles.ts'
 import { COST_BYTES, MAX_NAME_BYTES } from './parser.ts'
-import { Reply, type Version } from './reply.ts'
+import { ReplyWriter, type RespVersion } from './reply.ts'
 import type { Session } from './session.ts'
 
 /** The kinds of subscription. A session has a set with each of these names. */
 export const KINDS = ['channels', 'patterns', 'shardChannels'] as const
-export type Kind = (typeof KINDS)[number]
+export type SubscriptionKind = (typeof KINDS)[number]
 
 /**
  * The prefix of keyspace notification channels (keyspace.ts) and their patterns. Each message on them is delivered only
@@ -17,18 +17,18 @@ export const OF_KEYS = '__key'
 export const SWITCHED = '+switch-master'
 
 /** The cost of a subscription: its memory in bytes, plus the steps that its pattern may take per message. */
-export function costOf(kind: Kind, name: string): number {
+export function costOf(kind: SubscriptionKind, name: string): number {
   const effort = kind === 'patterns' ? effortOf(Buffer.from(name, 'latin1')) : 0
   return COST_BYTES + name.length + effort * MAX_NAME_BYTES
 }
 
-function isOfSwitches(kind: Kind, name: string): boolean {
+function isOfSwitches(kind: SubscriptionKind, name: string): boolean {
   if (kind === 'patterns') return matches(Buffer.from(name, 'latin1'), Buffer.from(SWITCHED))
   return kind === 'channels' && name === SWITCHED
 }
 
 type Message = Buffer | ((session: Session) => Buffer)
-type Writer = (out: Reply, message: Buffer) => void
+type Writer = (out: ReplyWriter, message: Buffer) => void
 
 /** The pub/sub subscriptions of this replica's clients. Names are Latin-1 strings: one character per byte. */
 export class Channels {
@@ -41,7 +41,7 @@ export class Channels {
   #ofKeys = 0
   /** The number of subscriptions that match {@link SWITCHED}. */
   #ofSwitches = 0
-  readonly #out = new Reply()
+  readonly #out = new ReplyWriter()
 
   /** Whether any client subscribes to keyspace notifications. */
   get listensToKeys(): boolean {
@@ -53,7 +53,7 @@ export class Channels {
     return this.#ofSwitches > 0
   }
 
-  add(kind: Kind, name: string, session: Session): void {
+  add(kind: SubscriptionKind, name: string, session: Session): void {
     if (session[kind].has(name)) return
     if (name.startsWith(OF_KEYS)) this.#ofKeys++
     if (isOfSwitches(kind, name)) this.#ofSwitches++
@@ -64,7 +64,7 @@ export class Channels {
     else listeners.add(session)
   }
 
-  delete(kind: Kind, name: string, session: Session): void {
+  delete(kind: SubscriptionKind, name: string, session: Session): void {
     if (!session[kind].delete(name)) return
     if (name.startsWith(OF_KEYS)) this.#ofKeys--
     if (isOfSwitches(kind, name)) this.#ofSwitches--
@@ -82,11 +82,11 @@ export class Channels {
   }
 
   /** The names that have subscribers. */
-  names(kind: Kind): Iterable<string> {
+  names(kind: SubscriptionKind): Iterable<string> {
     return this.#listeners[kind].keys()
   }
 
-  count(kind: Kind, name: string): number {
+  count(kind: SubscriptionKind, name: string): number {
     return this.#listeners[kind].get(name)?.size ?? 0
   }
 
@@ -126,7 +126,7 @@ export class Channels {
 
   /** Encodes a message once per RESP version, and sends it to the subscribers. */
   #push(listeners: Iterable<Session> = [], about: Uint8Array | null, message: Message, write: Writer): number {
-    const byVersion = new Map<Version, Buffer>()
+    const byVersion = new Map<RespVersion, Buffer>()
     let count = 0
     // Iterate over a copy: a subscriber that does not read is disconnected, which removes it.
     for (const session of [...listeners]) {

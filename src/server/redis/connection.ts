@@ -4,12 +4,12 @@ import { ErrorCode } from '../../consensus/errors.ts'
 import { plainHost } from '../../consensus/node/identity/addresses.ts'
 import type { GroupResponse } from '../../consensus/node/requests.ts'
 import type { Runtime, Timer } from '../../consensus/runtime.ts'
-import type { Context, Port } from './call.ts'
+import type { CallContext, Port } from './call.ts'
 import { planOf } from './execute.ts'
-import { Group } from './group.ts'
+import { PlanGroup } from './group.ts'
 import { type Args, Parser, ProtocolError } from './parser.ts'
 import { type Plan, refused } from './plan.ts'
-import type { Reply } from './reply.ts'
+import type { ReplyWriter } from './reply.ts'
 import { Session, type Wire } from './session.ts'
 
 /** Input is buffered while a group is in flight; beyond this many bytes, the socket is paused. */
@@ -52,7 +52,7 @@ export interface ConnectionOptions {
   /** The client's address, `HOST:PORT`. */
   readonly address: string
   /** The shared reply buffer; it is empty between calls. */
-  readonly out: Reply
+  readonly out: ReplyWriter
   /** Called when there is output to {@link Connection.flush}. */
   readonly wrote: () => void
   /** Flushes all connections that have written. */
@@ -76,13 +76,13 @@ export class Connection implements Wire {
   readonly #runtime: Runtime
   readonly #parser = new Parser()
   /** The contexts for the first command of a group, and for the others. */
-  readonly #first: Context
-  readonly #other: Context
+  readonly #first: CallContext
+  readonly #other: CallContext
   /** The next command, while it waits for the replies to earlier ones: its plan, or its arguments. */
   #heldPlan: Plan | null = null
   #heldArgs: Args | null = null
   /** A follow-up group that must be submitted before that command. */
-  #heldGroup: Group | null = null
+  #heldGroup: PlanGroup | null = null
   #isInFlight = false
   #isWorking = false
   #unsent: Buffer[] = []
@@ -267,11 +267,11 @@ export class Connection implements Wire {
     if (isKept) this.#compare()
   }
 
-  #nextGroup(): Group {
+  #nextGroup(): PlanGroup {
     const held = this.#heldGroup
     this.#heldGroup = null
     if (held !== null) return held
-    const group = new Group()
+    const group = new PlanGroup()
     const { session } = this
     try {
       while (!group.isFull && !session.isOver) {
@@ -302,7 +302,7 @@ export class Connection implements Wire {
     return plan
   }
 
-  #submit(group: Group): void {
+  #submit(group: PlanGroup): void {
     if (group.isReady) return this.#response(group, null)
     this.#isInFlight = true
     const { port, flush } = this.#options
@@ -317,7 +317,7 @@ export class Connection implements Wire {
     })
   }
 
-  #response(group: Group, response: GroupResponse | null): void {
+  #response(group: PlanGroup, response: GroupResponse | null): void {
     const { putBacks } = this.#options.port
     if (response?.outcome === 'unknown' && group.hasPops) {
       response.onLateResults?.((results) => this.#guard(() => group.putBack(results, putBacks)))
@@ -331,12 +331,12 @@ export class Connection implements Wire {
   }
 
   /** The connection has closed before any reply of the group was sent. */
-  #discard(group: Group, response: GroupResponse | null): void {
+  #discard(group: PlanGroup, response: GroupResponse | null): void {
     if (response?.outcome === 'done') group.putBack(response.results, this.#options.port.putBacks)
   }
 
   /** Writes replies within this turn's time budget, then continues in the next turn. All are sent together. */
-  #write(replies: Generator<void, Group | null>, group: Group, response: GroupResponse | null): void {
+  #write(replies: Generator<void, PlanGroup | null>, group: PlanGroup, response: GroupResponse | null): void {
     if (!this.#socket.writable) return this.#discard(group, response)
     const { out } = this.#options
     out.version = this.session.version

@@ -7,10 +7,10 @@ import { Code, MAX_VALUE_BYTES } from '../../store/commands.ts'
 import type { StoreRequests } from '../../store/requests.ts'
 import { MAX_SCRIPT_REPLY_BYTES, wideScript, withMaxReplyBudget, withText } from '../../store/script-command.ts'
 import type { Principal } from '../auth/accounts.ts'
+import { failed, missing, NO_TIME, notDone } from './errors.ts'
 import { asOne, type Plan, replyOf } from './plan.ts'
 import type { PutBacks } from './put-backs.ts'
-import { failed, missing, NO_TIME, notDone } from './refusals.ts'
-import type { Reply } from './reply.ts'
+import type { ReplyWriter } from './reply.ts'
 
 /** A group is closed at this many commands or bytes; later commands go into the next group. */
 const MAX_COMMANDS = 4096
@@ -28,7 +28,7 @@ const MAX_BUDGET = 7 * MAX_VALUE_BYTES
 const NONE: readonly CommandResult[] = []
 
 /** Commands of one client that are submitted to the replica together, and whose replies are written in order. */
-export class Group {
+export class PlanGroup {
   readonly #plans: Plan[] = []
   readonly #commands: Uint8Array[] = []
   #bytes = 0
@@ -131,7 +131,7 @@ export class Group {
    * retried (their results did not fit, took too long, or would be out of order), or with a script that must be retried
    * in another form. It includes all later plans, which the replicas have refused.
    */
-  *reply(response: GroupResponse | null, out: Reply): Generator<void, Group | null> {
+  *reply(response: GroupResponse | null, out: ReplyWriter): Generator<void, PlanGroup | null> {
     const isBegun = this.#plans[0]?.isBegun === true
     const error =
       response === null || response.outcome === 'done'
@@ -142,7 +142,8 @@ export class Group {
       const plan = this.#plans[at] as Plan
       if (commandOf(plan) === undefined) {
         const next = plan.next?.() ?? null
-        if (next !== null) return new Group([asOne(next), ...this.#plans.slice(at + 1), ...this.#later], this.#asker)
+        if (next !== null)
+          return new PlanGroup([asOne(next), ...this.#plans.slice(at + 1), ...this.#later], this.#asker)
         replyOf(plan, NONE, out)
       } else if (results === null) {
         fail(plan, error, out)
@@ -153,20 +154,20 @@ export class Group {
         if (status !== Status.applied && status !== Status.kept) {
           const rest = this.#plans.slice(at)
           if (rest.every(({ reads }) => reads) && (at > 0 || !this.#isSlow)) {
-            return new Group([...rest, ...this.#later], this.#asker, true)
+            return new PlanGroup([...rest, ...this.#later], this.#asker, true)
           }
           fail(plan, missing(status, plan.reads), out)
           continue
         }
         const next = write(plan, result, out)
         if (next !== null) {
-          return new Group([next, ...this.#plans.slice(at + 1), ...this.#later].map(asWide), this.#asker)
+          return new PlanGroup([next, ...this.#plans.slice(at + 1), ...this.#later].map(asWide), this.#asker)
         }
       }
       if (plan.rest !== undefined) yield* plan.rest(out)
       else if (plan.isLong) yield
     }
-    return this.#later.length === 0 ? null : new Group(this.#later, this.#asker)
+    return this.#later.length === 0 ? null : new PlanGroup(this.#later, this.#asker)
   }
 }
 
@@ -181,7 +182,7 @@ export function commandOf({ command, operations }: Plan): Uint8Array | undefined
 }
 
 /** Writes the reply, or returns the follow-up plan that must run first. */
-export function write(plan: Plan, result: Uint8Array, out: Reply): Plan | null {
+export function write(plan: Plan, result: Uint8Array, out: ReplyWriter): Plan | null {
   const isOne = plan.command === undefined
   if (result[0] === ResultOutcome.undeclared) {
     plan.repeated?.(isOne ? 0 : readTransactionResult(result).failedAt)
@@ -219,7 +220,7 @@ export function write(plan: Plan, result: Uint8Array, out: Reply): Plan | null {
   return null
 }
 
-function fail(plan: Plan, message: string, out: Reply): void {
+function fail(plan: Plan, message: string, out: ReplyWriter): void {
   plan.failed?.()
   out.error(message)
 }

@@ -2,11 +2,11 @@ import { formatAddress, isAnyHost, isLoopback } from '../../consensus/node/ident
 import { MAX_NOTICE_BYTES, type Members } from '../../consensus/node/requests.ts'
 import { type Runtime, systemRuntime, type Timer } from '../../consensus/runtime.ts'
 import type { StoreRequests } from '../../store/requests.ts'
-import type { Question } from './call.ts'
-import { type Channels, KINDS, type Kind } from './channels.ts'
+import type { CountQuery } from './call.ts'
+import { type Channels, KINDS, type SubscriptionKind } from './channels.ts'
 import { partsOf } from './commands/sentinel.ts'
 import { type Args, Parser } from './parser.ts'
-import { Reply } from './reply.ts'
+import { ReplyWriter } from './reply.ts'
 
 /** A member that does not respond to a query within this time is left out. */
 const QUERY_TIMEOUT_MS = 500
@@ -27,7 +27,7 @@ export const MAX_TOLD_BYTES = MAX_NOTICE_BYTES - 128
 const STAR = 0x2a
 
 /** A pending query to the other ports. */
-interface Open {
+interface PendingQuery {
   readonly counted: Map<string, number>
   /** The ids of the members that have not responded. */
   readonly missing: Set<number>
@@ -52,8 +52,8 @@ export class Notices {
   readonly #replica: StoreRequests
   readonly #channels: Channels
   readonly #runtime: Runtime
-  readonly #out = new Reply()
-  readonly #open = new Map<string, Open>()
+  readonly #out = new ReplyWriter()
+  readonly #open = new Map<string, PendingQuery>()
   #asked = 0
   #address = ''
   #timer: Timer | null = null
@@ -88,12 +88,12 @@ export class Notices {
   }
 
   /** Adds the other members' subscriber counts to `counted`, then calls `done`. */
-  count({ kind, names }: Question, counted: Map<string, number>, done: () => void): void {
+  count({ kind, names }: CountQuery, counted: Map<string, number>, done: () => void): void {
     const missing = new Set(this.#others().filter((id) => this.addresses.has(id)))
     if (missing.size === 0) return done()
     const number = String(++this.#asked)
     const timer = this.#runtime.after(QUERY_TIMEOUT_MS, () => open.done())
-    const open: Open = {
+    const open: PendingQuery = {
       counted,
       missing,
       done: () => {
@@ -215,7 +215,7 @@ function read(bytes: Uint8Array): Args {
   return parser.next() ?? []
 }
 
-function kindOf(word: Buffer | undefined): Kind | null {
+function kindOf(word: Buffer | undefined): SubscriptionKind | null {
   return KINDS.find((kind) => kind === word?.toString()) ?? null
 }
 

@@ -1,14 +1,14 @@
 import { ALL_ROLES, Role } from '../../store/roles.ts'
-import type { Command } from './call.ts'
+import type { RedisCommand } from './call.ts'
 import { OF_KEYS, SWITCHED } from './channels.ts'
 import { commandOf } from './group.ts'
-import { type Plan, Refusal } from './plan.ts'
+import { type Plan, ReplyError } from './plan.ts'
 import type { Session } from './session.ts'
 
 const REFUSED = 'NOPERM this user has no permissions to'
 
 /** A permission error. Between `MULTI` and `EXEC`, it aborts the whole transaction. */
-export class Forbidden extends Refusal {}
+export class Forbidden extends ReplyError {}
 
 /** Commands that every user may run: they reveal nothing secret, or affect only the client's own connection. */
 const FREE: ReadonlySet<string> = new Set([
@@ -76,7 +76,7 @@ const FREE: ReadonlySet<string> = new Set([
  * Throws a {@link Forbidden} if the client may not run the command at all. Reads and writes are authorized later, by
  * their keys. Any other command that is not listed above requires the admin role.
  */
-export function checkRun({ name, flags }: Command, { principal }: Session): void {
+export function checkRun({ name, flags }: RedisCommand, { principal }: Session): void {
   const { roles } = principal
   if (roles === ALL_ROLES || FREE.has(name) || name.endsWith('|help') || flags.includes('no_auth')) return
   if (flags.includes('readonly') || flags.includes('write') || flags.includes('denyoom')) return

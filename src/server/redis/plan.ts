@@ -2,8 +2,8 @@ import { isOutOfMemory } from '../../consensus/errors.ts'
 import { GROUP_HEADER_BYTES, MAX_GROUP_BYTES } from '../../consensus/execution/groups.ts'
 import { type CommandResult, ResultOutcome } from '../../store/command-results.ts'
 import { type Condition, sequenceCommand } from '../../store/commands.ts'
-import { failed } from './refusals.ts'
-import type { Reply } from './reply.ts'
+import { failed } from './errors.ts'
+import type { ReplyWriter } from './reply.ts'
 
 /**
  * The store operations of a Redis command, and how to write its reply. Plans are made, and their replies written, in
@@ -14,7 +14,7 @@ export interface Plan {
   readonly operations: readonly Uint8Array[]
   /** Unless all conditions hold, nothing is applied, and {@link unmet} writes the reply. */
   readonly conditions?: readonly Condition[]
-  unmet?(out: Reply): void
+  unmet?(out: ReplyWriter): void
   /** The operations and conditions as one store command; absent for a single operation. See {@link asOne}. */
   readonly command?: Uint8Array
   /** The plan only reads, so it is safe to retry. */
@@ -55,13 +55,13 @@ export interface Plan {
    * @param results one per operation; valid only during the call
    * @param result the encoded result, if there is exactly one operation
    */
-  reply(out: Reply, results: readonly CommandResult[], result: Uint8Array): void
+  reply(out: ReplyWriter, results: readonly CommandResult[], result: Uint8Array): void
   /** Continues the reply, yielding after each part that {@link isLong}. */
-  rest?(out: Reply): Iterable<void>
+  rest?(out: ReplyWriter): Iterable<void>
 }
 
 /** An error reply. Its message has the Redis format `CODE text`. */
-export class Refusal extends Error {}
+export class ReplyError extends Error {}
 
 export const SYNTAX = 'ERR syntax error'
 export const NO_INTEGER = 'ERR value is not an integer or out of range'
@@ -70,7 +70,7 @@ const NONE: readonly Uint8Array[] = []
 const NOTHING: Uint8Array = new Uint8Array(0)
 
 /** A plan that replies without the store. */
-export function replying(reply: (out: Reply) => void): Plan {
+export function replying(reply: (out: ReplyWriter) => void): Plan {
   return { operations: NONE, reads: true, budget: 0, reply }
 }
 
@@ -78,7 +78,7 @@ export function replying(reply: (out: Reply) => void): Plan {
  * Like {@link replying}, for commands that change how later commands are handled or which messages are delivered. Later
  * commands wait until this reply is written.
  */
-export function alone(reply: (out: Reply) => void): Plan {
+export function alone(reply: (out: ReplyWriter) => void): Plan {
   return { ...replying(reply), isAlone: true }
 }
 
@@ -105,7 +105,7 @@ export function asOne(plan: Plan): Plan {
   if (operations.length < 2 && conditions === undefined) return plan
   const command = sequenceCommand(operations, conditions)
   if (command.length <= MAX_STORE_BYTES) return { ...plan, command }
-  throw new Refusal(
+  throw new ReplyError(
     `ERR atomic operation too large: must be at most ${MAX_STORE_BYTES} bytes, including per-command overhead`,
   )
 }
@@ -120,7 +120,12 @@ export function writing(operations: readonly Uint8Array[], reply: Plan['reply'],
  * result comes from a different state machine. The one exception is running out of memory in a script, which is
  * rethrown and stops the replica.
  */
-export function replyOf(plan: Plan, results: readonly CommandResult[], out: Reply, result: Uint8Array = NOTHING): void {
+export function replyOf(
+  plan: Plan,
+  results: readonly CommandResult[],
+  out: ReplyWriter,
+  result: Uint8Array = NOTHING,
+): void {
   const { length } = out
   try {
     const isWrong = results.length === 1 && results[0]?.outcome === ResultOutcome.wrongType && plan.ofAnyType !== true
@@ -129,6 +134,6 @@ export function replyOf(plan: Plan, results: readonly CommandResult[], out: Repl
   } catch (error) {
     if (out.isReplicated && isOutOfMemory(error)) throw error
     out.rewind(length)
-    out.error(error instanceof Refusal ? error.message : `ERR ${(error as Error).message}`)
+    out.error(error instanceof ReplyError ? error.message : `ERR ${(error as Error).message}`)
   }
 }

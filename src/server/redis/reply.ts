@@ -7,11 +7,11 @@ const SHORT = 24
 const CR = 0x0d
 const LF = 0x0a
 
-export type Version = 2 | 3
+export type RespVersion = 2 | 3
 
 /** Encodes a sequence of replies in RESP2 or RESP3. */
-export class Reply {
-  version: Version = 2
+export class ReplyWriter {
+  version: RespVersion = 2
   #bytes = Buffer.allocUnsafeSlow(64 << 10)
   #end = 0
   /** Whether every replica writes these replies, as for the commands of a script, and must write the same bytes. */

@@ -11,20 +11,20 @@ import { ALL_ROLES } from '../../store/roles.ts'
 import type { AppliedCommand, FoundScript, ScriptResult, ScriptRunner } from '../../store/script.ts'
 import { type SentScript, TextForm } from '../../store/script-command.ts'
 import type { Principal } from '../auth/accounts.ts'
-import { Call, type Command, type Port } from './call.ts'
+import { Call, type Port, type RedisCommand } from './call.ts'
 import { BITS } from './commands/bits.ts'
 import { BLOCKING } from './commands/blocking.ts'
 import { HASHES, LISTS, OTHERS, SETS, SORTED_SETS, STREAMS } from './commands/collections.ts'
 import { TABLE } from './commands/index.ts'
 import { KEYS } from './commands/keys.ts'
 import { STRINGS } from './commands/strings.ts'
+import { NO_TIME } from './errors.ts'
 import { NO_MEMORY, refusalOf } from './execute.ts'
 import { commandOf, write } from './group.ts'
 import { lua } from './lua.ts'
 import { checkRun, Forbidden } from './permission.ts'
-import { asOne, type Plan, Refusal, replying, replyOf } from './plan.ts'
-import { NO_TIME } from './refusals.ts'
-import { Reply, type Version } from './reply.ts'
+import { asOne, type Plan, ReplyError, replying, replyOf } from './plan.ts'
+import { ReplyWriter, type RespVersion } from './reply.ts'
 import { type Message, withMessages } from './script-messages.ts'
 import { Session } from './session.ts'
 import { takes } from './table.ts'
@@ -39,13 +39,13 @@ const LONG: ReadonlySet<string> = new Set(['flushall', 'flushdb', 'lcs'])
 const PUBLISHING: readonly string[] = ['publish', 'spublish']
 
 /** The commands that scripts may call: they depend on no replica-local state. */
-const ALLOWED: ReadonlySet<Command> = new Set([
+const ALLOWED: ReadonlySet<RedisCommand> = new Set([
   ...[STRINGS, BITS, KEYS, HASHES, LISTS, SETS, SORTED_SETS, STREAMS, ...BLOCKING, ...OTHERS]
     .flatMap(({ commands }) => commands)
     .filter(({ name }) => !LONG.has(name))
     .flatMap((command) => [command, ...command.subcommands.values()]),
   ...['ping', 'echo', 'select', 'time', 'scan', 'keys', 'dbsize', ...PUBLISHING].map(
-    (name) => TABLE.named(name) as Command,
+    (name) => TABLE.named(name) as RedisCommand,
   ),
 ])
 const TRY_AGAIN = '-TRYAGAIN '
@@ -59,7 +59,7 @@ const NO_ACCESS =
  * identically on all replicas.
  */
 export class RedisScripts implements ScriptRunner {
-  readonly #out = new Reply({ isReplicated: true })
+  readonly #out = new ReplyWriter({ isReplicated: true })
 
   nameOf(text: Uint8Array): Uint8Array {
     return createHash('sha1').update(text).digest()
@@ -75,7 +75,7 @@ export class RedisScripts implements ScriptRunner {
       ...script,
       isPaid: script.form === TextForm.name,
       keys: script.keys.map((key) => shownKey(script.database, key) ?? key),
-      call: (args, version) => commands.call(args, version as Version),
+      call: (args, version) => commands.call(args, version as RespVersion),
     })
     const work = STEP_WORK * steps + CALL_WORK * commands.count
     const { messages, lacksTime } = commands
@@ -93,7 +93,7 @@ class ScriptCommands {
   lacksTime = false
   readonly #script: SentScript
   readonly #apply: (command: Uint8Array) => AppliedCommand
-  readonly #out: Reply
+  readonly #out: ReplyWriter
   readonly #session: Session
   #hasWritten = false
   readonly #port = {
@@ -103,7 +103,7 @@ class ScriptCommands {
     },
   } as unknown as Port
 
-  constructor(script: SentScript, apply: (command: Uint8Array) => AppliedCommand, out: Reply) {
+  constructor(script: SentScript, apply: (command: Uint8Array) => AppliedCommand, out: ReplyWriter) {
     this.#script = script
     this.#apply = apply
     this.#out = out
@@ -112,7 +112,7 @@ class ScriptCommands {
   }
 
   /** @param args valid during the call */
-  call(args: Buffer[], version: Version): CallResult {
+  call(args: Buffer[], version: RespVersion): CallResult {
     this.count++
     const out = this.#out
     out.version = this.#session.version = version
@@ -146,7 +146,7 @@ class ScriptCommands {
         replyOf(plan, [], this.#out)
         break
       }
-      if (!this.#mayDo(plan, command)) throw new Refusal(NO_ACCESS)
+      if (!this.#mayDo(plan, command)) throw new ReplyError(NO_ACCESS)
       const applied = this.#applied(command)
       bytes += applied.bytes * (plan.effort ?? 1)
       plan = write(plan, applied.result, this.#out)
@@ -182,7 +182,7 @@ class ScriptCommands {
       const command = commandOf(plan)
       return command === undefined || this.#mayDo(plan, command)
     } catch (error) {
-      if (!(error instanceof Refusal) || error.message.startsWith('ERR Invalid command')) throw error
+      if (!(error instanceof ReplyError) || error.message.startsWith('ERR Invalid command')) throw error
       return !(error instanceof Forbidden)
     } finally {
       session.database = database
@@ -193,21 +193,21 @@ class ScriptCommands {
     const command = find(args, 'ERR Unknown Redis command called from script')
     const { name, flags } = command
     const { isReadOnly, lacksMemory, nowMs } = this.#script
-    if (!ALLOWED.has(command)) throw new Refusal('ERR This Redis command is not allowed from script')
-    if (!takes(command, args.length)) throw new Refusal('ERR Wrong number of args calling Redis command from script')
+    if (!ALLOWED.has(command)) throw new ReplyError('ERR This Redis command is not allowed from script')
+    if (!takes(command, args.length)) throw new ReplyError('ERR Wrong number of args calling Redis command from script')
     if (args.some(({ length }) => length > MAX_VALUE_BYTES)) {
-      throw new Refusal(`ERR argument too large: must be at most ${MAX_VALUE_BYTES} bytes`)
+      throw new ReplyError(`ERR argument too large: must be at most ${MAX_VALUE_BYTES} bytes`)
     }
     if (isReadOnly && (flags.includes('write') || PUBLISHING.includes(name))) {
-      throw new Refusal('ERR Write commands are not allowed from read-only scripts.')
+      throw new ReplyError('ERR Write commands are not allowed from read-only scripts.')
     }
-    if (lacksMemory && !this.#hasWritten && flags.includes('denyoom')) throw new Refusal(NO_MEMORY)
+    if (lacksMemory && !this.#hasWritten && flags.includes('denyoom')) throw new ReplyError(NO_MEMORY)
     this.#hasWritten ||= flags.includes('write')
     if (name === 'time') return timePlan(nowMs)
     const own = name.includes('|') ? args.slice(1) : args
     const context = { session: this.#session, port: this.#port, isFirst: true, isQueued: true, nowMs: nowMs ?? 0 }
     const plan = command.run(new Call(own, context))
-    if (plan === null) throw new Refusal('ERR This Redis command is not allowed from script')
+    if (plan === null) throw new ReplyError('ERR This Redis command is not allowed from script')
     return plan
   }
 }
@@ -215,16 +215,16 @@ class ScriptCommands {
 /** Wraps a failure of the store itself, as opposed to an error of the command. */
 class Failure extends Error {}
 
-function find(args: Buffer[], problem: string): Command {
+function find(args: Buffer[], problem: string): RedisCommand {
   try {
     return TABLE.find(args)
   } catch (error) {
-    throw error instanceof Refusal ? new Refusal(problem) : error
+    throw error instanceof ReplyError ? new ReplyError(problem) : error
   }
 }
 
 /** Replies with the script's time, never the local clock. */
 function timePlan(nowMs: number | null): Plan {
-  if (nowMs === null) throw new Refusal(NO_TIME)
+  if (nowMs === null) throw new ReplyError(NO_TIME)
   return replying((out) => out.texts([`${Math.floor(nowMs / 1000)}`, `${(nowMs % 1000) * 1000}`]))
 }

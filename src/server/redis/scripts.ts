@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto'
 import { replyBudgetFor } from '../../store/script-command.ts'
-import { Refusal } from './plan.ts'
+import { ReplyError } from './plan.ts'
 
 /** The size limit of the script cache, in bytes. Clients send the text again after `NOSCRIPT`. */
 const KEPT_BYTES = 64 << 20
@@ -9,7 +9,7 @@ const KEPT_BYTES = 64 << 20
 const FIRST_BUDGET = 64 << 10
 
 /** A script in the port's cache. */
-export class KnownScript {
+export class CachedScript {
   readonly sha: string
   readonly text: Uint8Array
   /** The script has a shebang line, which can carry flags. */
@@ -62,28 +62,28 @@ const FLAGS: ReadonlySet<string> = new Set([
 function flagsOf(text: Uint8Array): readonly string[] | null {
   if (text[0] !== 0x23 || text[1] !== 0x21) return null
   const end = text.indexOf(0x0a)
-  if (end < 0) throw new Refusal('ERR Invalid script shebang')
+  if (end < 0) throw new ReplyError('ERR Invalid script shebang')
   const [engine, ...options] = Buffer.from(text.subarray(0, end)).toString('latin1').trim().split(/ +/)
-  if (engine !== '#!lua') throw new Refusal(`ERR Unexpected engine in script shebang: ${engine}`)
+  if (engine !== '#!lua') throw new ReplyError(`ERR Unexpected engine in script shebang: ${engine}`)
   const flags = options.flatMap((option) => {
     if (option.startsWith('flags=')) return option.slice(6).split(',')
-    throw new Refusal(`ERR Unknown lua shebang option: ${option}`)
+    throw new ReplyError(`ERR Unknown lua shebang option: ${option}`)
   })
   const wrong = flags.find((flag) => flag !== '' && !FLAGS.has(flag))
-  if (wrong !== undefined) throw new Refusal(`ERR Unexpected flag in script shebang: ${wrong}`)
+  if (wrong !== undefined) throw new ReplyError(`ERR Unexpected flag in script shebang: ${wrong}`)
   return flags
 }
 
 /** The scripts that clients of this port have sent, by the SHA-1 of their texts. */
-export class KnownScripts {
-  readonly #bySha = new Map<string, KnownScript>()
+export class ScriptCache {
+  readonly #bySha = new Map<string, CachedScript>()
   #bytes = 0
 
-  add(given: Uint8Array): KnownScript {
+  add(given: Uint8Array): CachedScript {
     const sha = createHash('sha1').update(given).digest('hex')
     const known = this.find(sha)
     if (known !== undefined) return known
-    const script = new KnownScript(sha, Uint8Array.from(given))
+    const script = new CachedScript(sha, Uint8Array.from(given))
     this.#bySha.set(sha, script)
     this.#bytes += given.length
     for (const [oldest, { text }] of this.#bySha) {
@@ -101,7 +101,7 @@ export class KnownScripts {
   }
 
   /** @param sha in upper or lower case */
-  find(sha: string): KnownScript | undefined {
+  find(sha: string): CachedScript | undefined {
     const key = sha.toLowerCase()
     const known = this.#bySha.get(key)
     if (known === undefined) return undefined

@@ -11,7 +11,7 @@ import { UnauthenticatedConnections, watchHandshakes } from '../../consensus/tra
 import { assertServable, type StoreRequests } from '../../store/requests.ts'
 import type { Principal } from '../auth/accounts.ts'
 import { Accounts } from '../auth/accounts.ts'
-import type { Counts, Port, Question } from './call.ts'
+import type { CountQuery, Counts, Port } from './call.ts'
 import { Channels } from './channels.ts'
 import { TABLE } from './commands/index.ts'
 import { partsOf } from './commands/sentinel.ts'
@@ -22,10 +22,10 @@ import { prepareLua } from './lua.ts'
 import { atHost, atHostOf, Notices } from './notices.ts'
 import { type Plan, replying } from './plan.ts'
 import { PutBacks } from './put-backs.ts'
-import { Reply } from './reply.ts'
-import { KnownScripts } from './scripts.ts'
+import { ReplyWriter } from './reply.ts'
+import { ScriptCache } from './scripts.ts'
 import type { Session } from './session.ts'
-import { Switches } from './switches.ts'
+import { MasterSwitches } from './switches.ts'
 import { Waiters } from './waiting.ts'
 
 /** The limit on unauthenticated connections; beyond it, the oldest is closed. */
@@ -99,7 +99,7 @@ export class RedisPort implements Port, RedisServer {
   readonly accounts: Accounts
   readonly table = TABLE
   readonly channels = new Channels()
-  readonly scripts = new KnownScripts()
+  readonly scripts = new ScriptCache()
   readonly waiters: Waiters
   readonly putBacks: PutBacks
   readonly host: string
@@ -112,11 +112,11 @@ export class RedisPort implements Port, RedisServer {
   readonly #advertise: string | undefined
   readonly #notices: Notices
   readonly #keyspace: KeyspaceEvents
-  readonly #switches = new Switches(this)
+  readonly #switches = new MasterSwitches(this)
   readonly #connections = new Map<Session, Connection>()
   readonly #maxConnections: number
   readonly #logger: Logger
-  readonly #out = new Reply()
+  readonly #out = new ReplyWriter()
   readonly #server: Server
   #endHandshakes = () => {}
   readonly #unauthenticated: UnauthenticatedConnections<Session>
@@ -254,7 +254,7 @@ export class RedisPort implements Port, RedisServer {
     return this.channels.publish(kind, channel, message)
   }
 
-  ask(question: Question, reply: (counted: ReadonlyMap<string, number>, out: Reply) => void): Plan {
+  ask(question: CountQuery, reply: (counted: ReadonlyMap<string, number>, out: ReplyWriter) => void): Plan {
     const { kind, names } = question
     const counted = new Map<string, number>()
     return {

@@ -1,7 +1,7 @@
 import type { KeyWatch, WatchedKey } from '../../store/key-watches.ts'
 import type { Principal } from '../auth/accounts.ts'
 import type { Args } from './parser.ts'
-import type { Version } from './reply.ts'
+import type { RespVersion } from './reply.ts'
 import type { Woken } from './waiting.ts'
 
 /** The commands between `MULTI` and `EXEC`. */
@@ -49,7 +49,7 @@ export class Session {
   principal: Principal
   /** Unsubscribes from changes of the client's user. */
   unsubscribe: () => void = () => {}
-  version: Version = 2
+  version: RespVersion = 2
   database = 0
   queue: Queue | null = null
   watched: Watched | null = null

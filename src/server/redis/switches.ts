@@ -7,7 +7,7 @@ import type { Session } from './session.ts'
  * Publishes Sentinel's `+switch-master` when a replica is down, or stops accepting writes while others accept them, so
  * that its clients fail over.
  */
-export class Switches {
+export class MasterSwitches {
   readonly #port: Port
   /** The ids of the replicas that accepted writes at the last check; null while there are no subscribers. */
   #up: ReadonlySet<number> | null = null

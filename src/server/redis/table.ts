@@ -1,13 +1,13 @@
-import type { Command, Flag, Run } from './call.ts'
+import type { CommandHandler, Flag, RedisCommand } from './call.ts'
 import { replying } from './plan.ts'
 
-const NO_SUBCOMMANDS: ReadonlyMap<string, Command> = new Map()
+const NO_SUBCOMMANDS: ReadonlyMap<string, RedisCommand> = new Map()
 
 /**
  * Builds a table entry from its help line: the name, then the arguments. Arguments in brackets are optional, and a word
  * that ends with `key` is a key.
  */
-export function row(line: string, summary: string, flags: string, run: Run): Command {
+export function row(line: string, summary: string, flags: string, run: CommandHandler): RedisCommand {
   const [name = '', ...words] = line.split(' ')
   const required = requiredWords(line)
   return {
@@ -35,11 +35,11 @@ function requiredWords(line: string): number {
 }
 
 /** Whether the command accepts `count` arguments, including its name. */
-export function takes({ arity }: Command, count: number): boolean {
+export function takes({ arity }: RedisCommand, count: number): boolean {
   return arity > 0 ? count === arity : count >= -arity
 }
 
-function keysOf(words: readonly string[]): Command['keys'] {
+function keysOf(words: readonly string[]): RedisCommand['keys'] {
   const first = words.findIndex((word) => /^\[?(\w+-)?key$/.test(word)) + 1
   // Keys that are located by a count or a keyword have no fixed positions.
   if (first === 0 || words.includes('numkeys') || words.includes('STREAMS')) return [0, 0, 0]
@@ -55,7 +55,12 @@ function keysOf(words: readonly string[]): Command['keys'] {
  * Builds a command with subcommands.
  * @param run handles a call without a subcommand, which by default is an error
  */
-export function container(name: string, summary: string, rows: readonly Command[], run?: Run): Command {
+export function container(
+  name: string,
+  summary: string,
+  rows: readonly RedisCommand[],
+  run?: CommandHandler,
+): RedisCommand {
   const help = row('help', 'Prints this help.', '', () => replying((out) => out.texts(helpOf(name, rows))))
   const subcommands = [...rows, help].map((command) => {
     const { arity, keys } = command
@@ -70,7 +75,7 @@ export function container(name: string, summary: string, rows: readonly Command[
   }
 }
 
-function helpOf(name: string, rows: readonly Command[]): string[] {
+function helpOf(name: string, rows: readonly RedisCommand[]): string[] {
   const lines = rows.flatMap((command) => [
     `${command.name.toUpperCase()} ${command.syntax}`.trim(),
     `    ${command.summary}`,

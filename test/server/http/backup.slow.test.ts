@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { BackupFile } from '../../../src/consensus/storage/backup-file.ts'
-import { ContentType, HttpConnection, Reply } from '../../../src/server/http/exchange.ts'
+import { ContentType, HttpConnection, HttpReply } from '../../../src/server/http/exchange.ts'
 import { runCli, withFolder } from '../../support/cli.ts'
 import { Replicas } from '../../support/replicas.ts'
 
@@ -78,7 +78,7 @@ test('a long body leaves turns of the event loop to others, however fast its cli
     }
   }
   const server = createServer((request, response) => {
-    const reply = new Reply(request, response, new HttpConnection(request.socket, () => {}), false)
+    const reply = new HttpReply(request, response, new HttpConnection(request.socket, () => {}), false)
     void reply.stream(ContentType.bytes, 50 * (128 << 10), pieces())
   })
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
@@ -100,7 +100,7 @@ test('a body whose pieces end early is cut, not ended, and the reason is known',
     throw new Error('corrupt')
   }
   const server = createServer((request, response) => {
-    const reply = new Reply(request, response, new HttpConnection(request.socket, () => {}), false)
+    const reply = new HttpReply(request, response, new HttpConnection(request.socket, () => {}), false)
     void reply.stream(ContentType.bytes, 2000, pieces()).then((error) => {
       reason = error
     })

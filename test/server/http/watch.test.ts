@@ -2,7 +2,7 @@ import { createServer, get, type IncomingMessage } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { setTimeout as pause } from 'node:timers/promises'
 import * as assert from 'uvu/assert'
-import { ContentType, HttpConnection, Reply } from '../../../src/server/http/exchange.ts'
+import { ContentType, HttpConnection, HttpReply } from '../../../src/server/http/exchange.ts'
 import { Replicas } from '../../support/replicas.ts'
 import { serverSuite } from '../../support/servers.ts'
 import { until } from '../../support/until.ts'
@@ -137,7 +137,7 @@ test('a browser that knows another cluster, of before a restore, gets all keys',
 test('what comes when the client has just gone ends the answer, too', async () => {
   let ended: Promise<void> | null = null
   const server = createServer((request, response) => {
-    const reply = new Reply(request, response, new HttpConnection(request.socket, () => {}), false)
+    const reply = new HttpReply(request, response, new HttpConnection(request.socket, () => {}), false)
     let goOn = () => {}
     const gone = new Promise<void>((resolve) => (goOn = resolve))
     async function* late() {

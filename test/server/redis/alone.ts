@@ -1,14 +1,14 @@
 import { ResultBuffer } from '../../../src/consensus/execution/result-buffer.ts'
 import { systemRuntime } from '../../../src/consensus/runtime.ts'
 import type { Principal } from '../../../src/server/auth/accounts.ts'
-import type { Context, Port } from '../../../src/server/redis/call.ts'
+import type { CallContext, Port } from '../../../src/server/redis/call.ts'
 import { TABLE } from '../../../src/server/redis/commands/index.ts'
 import { planOf } from '../../../src/server/redis/execute.ts'
 import { commandOf, write } from '../../../src/server/redis/group.ts'
 import type { Plan } from '../../../src/server/redis/plan.ts'
 import { replyOf } from '../../../src/server/redis/plan.ts'
-import { Reply, type Version } from '../../../src/server/redis/reply.ts'
-import { KnownScripts } from '../../../src/server/redis/scripts.ts'
+import { ReplyWriter, type RespVersion } from '../../../src/server/redis/reply.ts'
+import { ScriptCache } from '../../../src/server/redis/scripts.ts'
 import { Session } from '../../../src/server/redis/session.ts'
 import { KeyValueStore } from '../../../src/server/redis/store.ts'
 import type { KeyValueMachine } from '../../../src/store/key-value.ts'
@@ -24,8 +24,8 @@ export class Alone {
     isValid: true,
     may: () => true,
   } as never as Principal)
-  readonly #context: Context
-  readonly #out = new Reply()
+  readonly #context: CallContext
+  readonly #out = new ReplyWriter()
   readonly #result = new ResultBuffer()
   nowMs = 1_700_000_000_000
   /** If false, commands are stamped as by a replica that does not know the agreed time. */
@@ -39,13 +39,13 @@ export class Alone {
       counts: { commands: 0 },
       memoryLimit: 0,
       replica: { keys: store },
-      scripts: new KnownScripts(),
+      scripts: new ScriptCache(),
     }
     this.#context = { session: this.#session, port: port as never as Port, isFirst: true, isQueued: false }
   }
 
   /** What Redis would answer, as bytes of its protocol. */
-  ask(args: readonly (string | Uint8Array)[], version: Version = 2): Buffer {
+  ask(args: readonly (string | Uint8Array)[], version: RespVersion = 2): Buffer {
     this.#session.version = this.#out.version = version
     const given = args.map((arg) => Buffer.from(arg))
     for (let plan: Plan | null = planOf(given, false, this.#context); plan !== null; ) {

@@ -1,4 +1,4 @@
-import type { Version } from '../../../src/server/redis/reply.ts'
+import type { RespVersion } from '../../../src/server/redis/reply.ts'
 import type { KeyValueMachine } from '../../../src/store/key-value.ts'
 import { Alone } from './alone.ts'
 import { endOf } from './conversation.ts'
@@ -47,10 +47,10 @@ export class Differential {
   readonly #redisWatcher: RealRedis
   readonly #client: Alone
   readonly #watcher: Alone
-  readonly #version: Version
+  readonly #version: RespVersion
 
   /** Call {@link reset} first. */
-  constructor(redis: RealRedis, store: KeyValueMachine, version: Version) {
+  constructor(redis: RealRedis, store: KeyValueMachine, version: RespVersion) {
     this.#redis = redis
     this.#redisWatcher = redis.anotherClient()
     this.#client = new Alone(store)

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { Group } from '../../../src/server/redis/group.ts'
+import { PlanGroup } from '../../../src/server/redis/group.ts'
 import { type RedisServer, serveRedis } from '../../../src/server/redis/index.ts'
 import { writing } from '../../../src/server/redis/plan.ts'
 import { KeyValueStore } from '../../../src/server/redis/store.ts'
@@ -70,7 +70,7 @@ test('a long pipeline of scripts is asked in parts, so that each is answered in 
   const text = Buffer.from('return 1')
   const script = { text, keys: [], args: [], database: 0, seed: 0, version: 2, isReadOnly: false } as const
   const plan = writing([scriptCommand(script)], () => {})
-  const group = new Group()
+  const group = new PlanGroup()
   let count = 0
   for (; !group.isFull; count++) group.add(plan, null)
   assert.is(count, 100)

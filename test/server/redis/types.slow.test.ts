@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { Version } from '../../../src/server/redis/reply.ts'
+import type { RespVersion } from '../../../src/server/redis/reply.ts'
 import { KeyValueStore } from '../../../src/server/redis/store.ts'
 import { Random } from '../../support/random.ts'
 import { rounds, volume } from '../../support/volumes.ts'
@@ -29,7 +29,7 @@ for (const version of [2, 3] as const) {
   else test(title, () => compare(program, version))
 }
 
-async function compare(program: string, version: Version): Promise<void> {
+async function compare(program: string, version: RespVersion): Promise<void> {
   const seed = Number(process.env.EPAXOS_SEED ?? 1)
   const random = new Random(2 * seed + version)
   const redis = await RealRedis.start(program)

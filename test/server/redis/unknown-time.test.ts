@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { EpaxosError } from '../../../src/consensus/errors.ts'
-import { errorText } from '../../../src/server/redis/refusals.ts'
+import { errorText } from '../../../src/server/redis/errors.ts'
 import { done } from '../../../src/store/calls.ts'
 import { collectionCommand } from '../../../src/store/collection-command.ts'
 import { apply } from '../../support/apply.ts'

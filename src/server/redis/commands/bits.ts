@@ -2,7 +2,7 @@ import { ResultOutcome } from '../../../store/command-results.ts'
 import { getCommand, MAX_VALUE_BYTES } from '../../../store/commands.ts'
 import { setBitCommand } from '../../../store/string-commands.ts'
 import type { Call, CommandGroup } from '../call.ts'
-import { type Plan, Refusal, reading, SYNTAX, writing } from '../plan.ts'
+import { type Plan, ReplyError, reading, SYNTAX, writing } from '../plan.ts'
 import { row } from '../table.ts'
 import { writeNumber } from './numbers.ts'
 
@@ -30,7 +30,7 @@ function setBit(call: Call): Plan {
   const offset = call.number(2, 0, MAX_OFFSET, NO_OFFSET)
   const bit = call.number(3, 0, 1, 'ERR bit is not an integer or out of range') as 0 | 1
   if (offset >= 8 * MAX_VALUE_BYTES) {
-    throw new Refusal(`ERR string exceeds maximum allowed size (${MAX_VALUE_BYTES} bytes)`)
+    throw new ReplyError(`ERR string exceeds maximum allowed size (${MAX_VALUE_BYTES} bytes)`)
   }
   return writing([setBitCommand(call.key(1), offset, bit)], writeNumber)
 }
@@ -53,7 +53,7 @@ function rangeOf(call: Call, at: number): (bytes: number) => readonly [first: nu
   const start = call.count > at ? Number(call.integer(at)) : 0
   const end = call.count > at + 1 ? Number(call.integer(at + 1)) : -1
   const unit = call.count > at + 2 ? call.word(at + 2) : 'BYTE'
-  if (call.count > at + 3 || (unit !== 'BYTE' && unit !== 'BIT')) throw new Refusal(SYNTAX)
+  if (call.count > at + 3 || (unit !== 'BYTE' && unit !== 'BIT')) throw new ReplyError(SYNTAX)
   return (bytes) => {
     const length = unit === 'BIT' ? 8 * bytes : bytes
     if (start < 0 && end < 0 && start > end) return [0, -1]
@@ -67,7 +67,7 @@ function rangeOf(call: Call, at: number): (bytes: number) => readonly [first: nu
 const ONES = Uint8Array.from({ length: 256 }, (_, byte) => byte.toString(2).replaceAll('0', '').length)
 
 function bitCount(call: Call): Plan {
-  if (call.count === 3) throw new Refusal(SYNTAX)
+  if (call.count === 3) throw new ReplyError(SYNTAX)
   const range = rangeOf(call, 2)
   return reading([getCommand(call.key(1))], MAX_VALUE_BYTES, (out, [result]) => {
     const value = result?.outcome === ResultOutcome.done ? result.value : new Uint8Array(0)

@@ -2,11 +2,11 @@ import { latin1 } from '../../../consensus/execution/bytes.ts'
 import type { Timer } from '../../../consensus/runtime.ts'
 import { collectionCommand } from '../../../store/collection-command.ts'
 import { type CommandResult, ResultOutcome } from '../../../store/command-results.ts'
-import type { Call, Command, CommandGroup } from '../call.ts'
+import type { Call, CommandGroup, RedisCommand } from '../call.ts'
+import { notDone } from '../errors.ts'
 import { checkKeys } from '../permission.ts'
-import { type Plan, Refusal, refused, replying, SYNTAX } from '../plan.ts'
-import { notDone } from '../refusals.ts'
-import { type Reply, textsOf } from '../reply.ts'
+import { type Plan, ReplyError, refused, replying, SYNTAX } from '../plan.ts'
+import { type ReplyWriter, textsOf } from '../reply.ts'
 import { row } from '../table.ts'
 import type { Awaited, Waiter, Woken } from '../waiting.ts'
 import { ELEMENT_BUDGET, keysAt, optionAt, planOf } from './collections.ts'
@@ -15,12 +15,12 @@ import { ELEMENT_BUDGET, keysAt, optionAt, planOf } from './collections.ts'
 const MAX_TIMER_MS = 2 ** 31 - 1
 
 /** Builds the table entry of a blocking command. */
-function waiting(line: string, summary: string, rules: Waiting): Command {
+function waiting(line: string, summary: string, rules: Waiting): RedisCommand {
   const command = row(line, summary, 'write', (call) => blocking(command, call, rules))
   return { ...command, keysAt: (call) => keysAt(command, call) }
 }
 
-function readingOn(line: string, summary: string, flags: string): Command {
+function readingOn(line: string, summary: string, flags: string): RedisCommand {
   const command = row(line, summary, flags, (call) => blockingRead(command, call))
   return { ...command, keysAt: (call) => keysAt(command, call) }
 }
@@ -86,7 +86,7 @@ interface Waiting {
 }
 
 /** Plans a blocking pop or move. In transactions and scripts it does not block. */
-function blocking(command: Command, call: Call, { type, timeoutAt, isOfFirst = false }: Waiting): Plan | null {
+function blocking(command: RedisCommand, call: Call, { type, timeoutAt, isOfFirst = false }: Waiting): Plan | null {
   const { operations, reads, budget, reply, isPop = false } = planOf(command, call, { budget: ELEMENT_BUDGET })
   const timeoutMs = timeoutOf(call, timeoutAt < 0 ? call.count + timeoutAt : timeoutAt)
   if (call.isQueued) return { operations, reads, budget, reply }
@@ -96,10 +96,10 @@ function blocking(command: Command, call: Call, { type, timeoutAt, isOfFirst = f
   const last = places.at(-1) as number
   // Errors in the arguments after the keys are reported before blocking.
   const isSide = (at: number) => (type === 'list' ? /^(LEFT|RIGHT)$/ : /^(MIN|MAX)$/).test(call.word(at))
-  if (command.name === 'blmove' && !(isSide(last + 1) && isSide(last + 2))) throw new Refusal(SYNTAX)
+  if (command.name === 'blmove' && !(isSide(last + 1) && isSide(last + 2))) throw new ReplyError(SYNTAX)
   if (timeoutAt === 1) {
     const hasCount = call.count === last + 4 && call.word(last + 2) === 'COUNT'
-    if (!isSide(last + 1) || !(hasCount || call.count === last + 2)) throw new Refusal(SYNTAX)
+    if (!isSide(last + 1) || !(hasCount || call.count === last + 2)) throw new ReplyError(SYNTAX)
     if (hasCount) call.number(last + 3, 1, Infinity, 'ERR count should be greater than 0')
   }
   const keys = places.map((at) => call.key(at))
@@ -109,13 +109,13 @@ function blocking(command: Command, call: Call, { type, timeoutAt, isOfFirst = f
 }
 
 /** Plans `XREAD` and `XREADGROUP`, which block with the option `BLOCK`. */
-function blockingRead(command: Command, call: Call): Plan | null {
+function blockingRead(command: RedisCommand, call: Call): Plan | null {
   const places = keysAt(command, call)
   const at = optionAt(call, 'BLOCK')
   const attempt = planOf(command, call)
   if (at < 0 || call.isQueued) return attempt
   const timeoutMs = call.number(at + 1, -Infinity, Infinity, 'ERR timeout is not an integer or out of range')
-  if (timeoutMs < 0) throw new Refusal('ERR timeout is negative')
+  if (timeoutMs < 0) throw new ReplyError('ERR timeout is negative')
   // A client must not hold a place in a line before its command can be sent.
   if (!call.isFirst) return null
   const keys = places.map((place) => call.key(place))
@@ -140,8 +140,8 @@ function blockingRead(command: Command, call: Call): Plan | null {
 
 function timeoutOf(call: Call, at: number): number {
   const seconds = /^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i.test(call.text(at)) ? Number(call.text(at)) : Number.NaN
-  if (!(Math.abs(seconds) < 2 ** 53 / 1000)) throw new Refusal('ERR timeout is not a float or out of range')
-  if (seconds < 0) throw new Refusal('ERR timeout is negative')
+  if (!(Math.abs(seconds) < 2 ** 53 / 1000)) throw new ReplyError('ERR timeout is not a float or out of range')
+  if (seconds < 0) throw new ReplyError('ERR timeout is negative')
   return Math.ceil(1000 * seconds)
 }
 
@@ -253,7 +253,7 @@ class Wait implements Waiter {
     return this.keys.every((key) => replica.keys?.typeOf(key) === 'stream')
   }
 
-  #reply(out: Reply): void {
+  #reply(out: ReplyWriter): void {
     const why = this.#why
     if (typeof why === 'object') out.error(notDone(why))
     // Redis sends no further replies either.

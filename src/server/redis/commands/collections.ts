@@ -2,12 +2,12 @@ import { collectionCommand } from '../../../store/collection-command.ts'
 import { MAX_TAKEN_BYTES, takesSeveral } from '../../../store/collections/apply.ts'
 import { type CommandResult, ResultOutcome } from '../../../store/command-results.ts'
 import { MAX_KEY_BYTES, MAX_VALUE_BYTES } from '../../../store/commands.ts'
-import type { Call, Command, CommandGroup } from '../call.ts'
+import type { Call, CommandGroup, RedisCommand } from '../call.ts'
+import { failed } from '../errors.ts'
 import type { Args } from '../parser.ts'
-import { type Plan, Refusal, SYNTAX } from '../plan.ts'
+import { type Plan, ReplyError, SYNTAX } from '../plan.ts'
 import { isPop } from '../pops.ts'
-import { failed } from '../refusals.ts'
-import type { Reply } from '../reply.ts'
+import type { ReplyWriter } from '../reply.ts'
 import { container, row } from '../table.ts'
 
 /** The reply budget for one popped element, with its key and score: see `Plan.budget`. */
@@ -27,19 +27,19 @@ const FIELDS = 'FIELDS numfields field [field …]'
  * Builds the entry of a collection command from its help line. The store implements the command (store/collections);
  * the port only locates its keys.
  */
-function typed(line: string, summary: string, flags: string): Command {
+function typed(line: string, summary: string, flags: string): RedisCommand {
   const command = row(line, summary, flags, (call) => planOf(command, call))
   return { ...command, keysAt: (call) => keysAt(command, call) }
 }
 
 /** Like {@link typed}, for a subcommand. */
-function typedIn(name: string, line: string, summary: string, flags: string): Command {
+function typedIn(name: string, line: string, summary: string, flags: string): RedisCommand {
   const command = row(line, summary, flags, (call) => planOf(command, call, { name: `${name}|${command.name}` }))
   return command
 }
 
 /** Like {@link typed}, for a write that returns one or more elements. */
-function taking(line: string, summary: string, flags: string): Command {
+function taking(line: string, summary: string, flags: string): RedisCommand {
   const command = row(line, summary, flags, (call) => planOf(command, call, { budget: ELEMENT_BUDGET }))
   return command
 }
@@ -308,7 +308,7 @@ function sort(call: Call): Plan {
 }
 
 /** The positions of the keys in a call. */
-export function keysAt({ name, keys: [first, last, step], syntax }: Command, call: Call): readonly number[] {
+export function keysAt({ name, keys: [first, last, step], syntax }: RedisCommand, call: Call): readonly number[] {
   if (first > 0) {
     const end = last < 0 ? call.count + last : last
     const places: number[] = []
@@ -323,9 +323,9 @@ export function keysAt({ name, keys: [first, last, step], syntax }: Command, cal
     ? `ERR at least 1 input key is needed for '${name}' command`
     : 'ERR numkeys should be greater than 0'
   const count = call.number(numberAt, -Infinity, Infinity, isCombined ? undefined : problem)
-  if (count < 1) throw new Refusal(problem)
+  if (count < 1) throw new ReplyError(problem)
   if (count > call.count - numberAt - 1) {
-    throw new Refusal(name === 'sintercard' ? "ERR Number of keys can't be greater than number of args" : SYNTAX)
+    throw new ReplyError(name === 'sintercard' ? "ERR Number of keys can't be greater than number of args" : SYNTAX)
   }
   const keys = Array.from({ length: count }, (_, i) => numberAt + 1 + i)
   // A key before `numkeys` is the destination.
@@ -335,14 +335,14 @@ export function keysAt({ name, keys: [first, last, step], syntax }: Command, cal
 /** `STREAMS` is followed by the keys, and then by one id per key. */
 function streamsAt(name: string, call: Call): readonly number[] {
   const at = optionAt(call, 'STREAMS')
-  if (at < 0) throw new Refusal(SYNTAX)
+  if (at < 0) throw new ReplyError(SYNTAX)
   const count = (call.count - at - 1) / 2
   if (count < 1 || !Number.isInteger(count)) {
     // Errors in earlier arguments are reported first.
     const limit = optionAt(call, 'COUNT')
     if (limit > 0) call.number(limit + 1, -Infinity, Infinity)
     const ids = name === 'xread' ? "an ID, '+', or '$'" : "an ID or '>'"
-    throw new Refusal(`ERR Unbalanced '${name}' list of streams: for each stream key ${ids} must be specified.`)
+    throw new ReplyError(`ERR Unbalanced '${name}' list of streams: for each stream key ${ids} must be specified.`)
   }
   return Array.from({ length: count }, (_, i) => at + 1 + i)
 }
@@ -356,7 +356,7 @@ interface PlanOptions {
   readonly budget?: number
 }
 
-export function planOf(command: Command, call: Call, options: PlanOptions = {}): Plan {
+export function planOf(command: RedisCommand, call: Call, options: PlanOptions = {}): Plan {
   const { name = command.name, given = call.args, budget = 0 } = options
   const places = keysAt(command, call)
   const keys = places.map((at) => call.key(at))
@@ -378,7 +378,7 @@ function without(args: Args, places: ReadonlySet<number>): Args {
 }
 
 /** Writes a result that the store has already encoded as RESP. */
-export function writeEncoded(out: Reply, [result]: readonly CommandResult[]): void {
+export function writeEncoded(out: ReplyWriter, [result]: readonly CommandResult[]): void {
   if (result?.outcome === ResultOutcome.done) out.written(result.value)
   else out.error(failed(result?.outcome ?? ResultOutcome.invalid))
 }

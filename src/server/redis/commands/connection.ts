@@ -2,8 +2,8 @@ import { EpaxosError, ErrorCode } from '../../../consensus/errors.ts'
 import { DATABASES } from '../../../store/databases.ts'
 import { DEFAULT_USER } from '../../../store/users.ts'
 import type { Call, CommandGroup } from '../call.ts'
-import { alone, OK, type Plan, Refusal, refused, replying, SYNTAX } from '../plan.ts'
-import type { Version } from '../reply.ts'
+import { alone, OK, type Plan, ReplyError, refused, replying, SYNTAX } from '../plan.ts'
+import type { RespVersion } from '../reply.ts'
 import type { Session } from '../session.ts'
 import { container, row } from '../table.ts'
 import { REDIS_VERSION } from '../version.ts'
@@ -37,11 +37,11 @@ export const CONNECTION: CommandGroup = {
 }
 
 function ping(call: Call): Plan {
-  if (call.count > 2) throw new Refusal("ERR wrong number of arguments for 'ping' command")
+  if (call.count > 2) throw new ReplyError("ERR wrong number of arguments for 'ping' command")
   const { session, port, isQueued } = call
   // Health checks use PING. In a script, all replicas must give the same reply.
   const notReady = isQueued ? null : port.replica.notReady
-  if (notReady !== null) throw new Refusal(`LOADING ${notReady}`)
+  if (notReady !== null) throw new ReplyError(`LOADING ${notReady}`)
   return replying((out) => {
     if (call.count === 1 && !session.onlyListens) return out.status('PONG')
     if (session.onlyListens) {
@@ -57,11 +57,11 @@ function hello(call: Call): Plan {
   let { version } = session
   if (call.count > 1) {
     const wanted = call.number(1, -Infinity, Infinity, 'ERR Protocol version is not an integer or out of range')
-    if (wanted !== 2 && wanted !== 3) throw new Refusal('NOPROTO unsupported protocol version')
+    if (wanted !== 2 && wanted !== 3) throw new ReplyError('NOPROTO unsupported protocol version')
     // The store encodes all replies of a transaction before this one is written.
     if (call.isQueued && wanted !== version)
-      throw new Refusal('ERR the protocol version cannot be changed inside a transaction')
-    version = wanted as Version
+      throw new ReplyError('ERR the protocol version cannot be changed inside a transaction')
+    version = wanted as RespVersion
   }
   let [authAt, name] = [0, session.name]
   for (let at = 2; at < call.count; ) {
@@ -72,11 +72,11 @@ function hello(call: Call): Plan {
     } else if (option === 'SETNAME' && at + 1 < call.count) {
       name = nameOf(call, at + 1)
       at += 2
-    } else throw new Refusal(`ERR Syntax error in HELLO option '${call.text(at)}'`)
+    } else throw new ReplyError(`ERR Syntax error in HELLO option '${call.text(at)}'`)
   }
   if (authAt === 0 && !session.isAdmitted) {
     const how = 'HELLO <proto> AUTH <user> <pass>'
-    throw new Refusal(
+    throw new ReplyError(
       `NOAUTH HELLO must be called with the client already authenticated, otherwise the ${how} option can be used to ` +
         'authenticate the client and select the RESP protocol version at the same time',
     )
@@ -98,9 +98,9 @@ function hello(call: Call): Plan {
 }
 
 function auth(call: Call): Plan {
-  if (call.count > 3) throw new Refusal(SYNTAX)
+  if (call.count > 3) throw new ReplyError(SYNTAX)
   if (call.count === 2 && !call.port.accounts.secret.isNeeded) {
-    throw new Refusal(
+    throw new ReplyError(
       'ERR AUTH <password> called without any password configured for the default user. Are you sure your ' +
         'configuration is correct?',
     )
@@ -115,7 +115,7 @@ function proving(call: Call, user: string, password: Buffer, plan: Plan): Plan {
   const { session, port, isQueued } = call
   const { accounts } = port
   if (user === DEFAULT_USER) {
-    if (!accounts.isOpen && !(accounts.secret.isNeeded && accounts.secret.is(password))) throw new Refusal(WRONG)
+    if (!accounts.isOpen && !(accounts.secret.isNeeded && accounts.secret.is(password))) throw new ReplyError(WRONG)
     port.admitted(session, accounts.isOpen ? accounts.anonymous : accounts.administrator)
     return plan
   }
@@ -126,7 +126,7 @@ function proving(call: Call, user: string, password: Buffer, plan: Plan): Plan {
     port.admitted(session, known)
     return plan
   }
-  if (isQueued) throw new Refusal('ERR AUTH with a username is not allowed inside a transaction')
+  if (isQueued) throw new ReplyError('ERR AUTH with a username is not allowed inside a transaction')
   let problem: EpaxosError | null = null
   return {
     ...plan,
@@ -154,7 +154,7 @@ function proving(call: Call, user: string, password: Buffer, plan: Plan): Plan {
 
 function select(call: Call): Plan {
   const index = call.integer(1)
-  if (index < 0n || index >= DATABASES) throw new Refusal('ERR DB index is out of range')
+  if (index < 0n || index >= DATABASES) throw new ReplyError('ERR DB index is out of range')
   call.session.database = Number(index)
   return OK
 }
@@ -190,7 +190,7 @@ function setName(call: Call): Plan {
 function nameOf(call: Call, at: number): string {
   const name = call.name(at).toString()
   if (/^[!-~]*$/.test(name)) return name
-  throw new Refusal('ERR Client names cannot contain spaces, newlines or special characters.')
+  throw new ReplyError('ERR Client names cannot contain spaces, newlines or special characters.')
 }
 
 function setInfo(call: Call): Plan {
@@ -210,7 +210,7 @@ function list(call: Call): Plan {
     )
     chosen = chosen.filter(({ id }) => ids.has(id))
   } else if (call.count === 3 && call.word(1) === 'TYPE') chosen = chosen.filter(ofType(call, 2))
-  else if (call.count > 1) throw new Refusal(SYNTAX)
+  else if (call.count > 1) throw new ReplyError(SYNTAX)
   return replying((out) => out.verbatim(chosen.map((session) => line(session, call.port.runtime.now())).join('')))
 }
 
@@ -219,7 +219,7 @@ const TYPES: readonly string[] = ['normal', 'pubsub', 'master', 'replica', 'slav
 /** Whether a client is of the type that an argument names. Replicas do not connect here. */
 function ofType(call: Call, at: number): (session: Session) => boolean {
   const type = call.text(at).toLowerCase()
-  if (!TYPES.includes(type)) throw new Refusal(`ERR Unknown client type '${call.text(at)}'`)
+  if (!TYPES.includes(type)) throw new ReplyError(`ERR Unknown client type '${call.text(at)}'`)
   return ({ subscriptions, shardChannels }) => type === (subscriptions + shardChannels.size > 0 ? 'pubsub' : 'normal')
 }
 
@@ -255,12 +255,12 @@ function kill(call: Call): Plan {
   let isOfType = (_: Session) => true
   for (let at = 1; at < call.count && !isOld; at += 2) {
     const option = call.word(at)
-    if (at + 1 === call.count) throw new Refusal(SYNTAX)
+    if (at + 1 === call.count) throw new ReplyError(SYNTAX)
     if (option === 'ID') id = call.number(at + 1, 1, Number.MAX_SAFE_INTEGER, 'ERR client-id should be greater than 0')
     else if (option === 'ADDR') address = call.text(at + 1)
     else if (option === 'TYPE') isOfType = ofType(call, at + 1)
     else if (option === 'SKIPME') skipsMe = call.word(at + 1) !== 'NO'
-    else throw new Refusal(SYNTAX)
+    else throw new ReplyError(SYNTAX)
   }
   const meant = [...call.port.sessions].filter(
     (session) =>
@@ -285,7 +285,7 @@ function unblock(call: Call): Plan {
   const id = call.number(1, -Infinity, Infinity)
   const how = call.count > 2 ? call.word(2) : 'TIMEOUT'
   if (call.count > 3 || (how !== 'TIMEOUT' && how !== 'ERROR'))
-    throw new Refusal('ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR')
+    throw new ReplyError('ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR')
   const waiting = [...call.port.sessions].find((session) => session.id === id && session.endWait !== null)
   return replying((out) => {
     waiting?.endWait?.(how === 'ERROR' ? 'unblocked' : 'timeout')

@@ -4,14 +4,14 @@ import { databasePrefix, shownKey } from '../../../store/databases.ts'
 import { readScan } from '../../../store/queries.ts'
 import { clearCommand } from '../../../store/string-commands.ts'
 import type { Call } from '../call.ts'
-import { type Plan, Refusal, SYNTAX, writing } from '../plan.ts'
-import type { Reply } from '../reply.ts'
-import { MAX_KEYS, query, step } from './walks.ts'
+import { type Plan, ReplyError, SYNTAX, writing } from '../plan.ts'
+import type { ReplyWriter } from '../reply.ts'
+import { MAX_KEYS, query, step } from './scans.ts'
 
 const TOO_MANY = 'ERR too many keys to flush one database atomically: use FLUSHDB outside MULTI'
 
 const isDone = ({ outcome }: CommandResult) => outcome === ResultOutcome.done
-const ok = (out: Reply) => out.ok()
+const ok = (out: ReplyWriter) => out.ok()
 
 export function flushAll(call: Call): Plan {
   checkFlush(call)
@@ -46,5 +46,5 @@ function deletion(database: number, cursor: number): Plan {
 }
 
 function checkFlush(call: Call): void {
-  if (call.count > 2 || (call.count === 2 && !/^A?SYNC$/.test(call.word(1)))) throw new Refusal(SYNTAX)
+  if (call.count > 2 || (call.count === 2 && !/^A?SYNC$/.test(call.word(1)))) throw new ReplyError(SYNTAX)
 }

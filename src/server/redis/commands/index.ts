@@ -1,6 +1,6 @@
-import type { Command, CommandGroup, Table } from '../call.ts'
+import type { CommandGroup, RedisCommand, Table } from '../call.ts'
 import type { Args } from '../parser.ts'
-import { Refusal } from '../plan.ts'
+import { ReplyError } from '../plan.ts'
 import { ACL } from './acl.ts'
 import { BITS } from './bits.ts'
 import { BLOCKING } from './blocking.ts'
@@ -8,12 +8,12 @@ import { HASHES, LISTS, OTHERS, SETS, SORTED_SETS, STREAMS } from './collections
 import { CONNECTION } from './connection.ts'
 import { KEYS } from './keys.ts'
 import { PUBSUB } from './pubsub.ts'
+import { WALKS } from './scans.ts'
 import { SCRIPTS } from './scripts.ts'
 import { SENTINEL } from './sentinel.ts'
 import { SERVER } from './server.ts'
 import { STRINGS } from './strings.ts'
 import { TRANSACTIONS } from './transactions.ts'
-import { WALKS } from './walks.ts'
 
 /** How much of the arguments the error for an unknown command repeats. */
 const SHOWN = 128
@@ -62,21 +62,21 @@ class AllCommands implements Table {
     }),
   )
 
-  groupOf(command: Command): string {
+  groupOf(command: RedisCommand): string {
     return GROUPS.find(({ commands }) => commands.includes(command))?.name ?? ''
   }
 
-  find(args: Args): Command {
+  find(args: Args): RedisCommand {
     const command = this.#byLetters.get(lettersOf(args[0] as Buffer)) ?? this.#byName.get(wordOf(args, 0).toLowerCase())
     if (command === undefined) throw unknownCommand(wordOf(args, 0), args)
     if (command.subcommands.size === 0 || args.length === 1) return command
     const word = wordOf(args, 1)
     const subcommand = command.subcommands.get(word.toLowerCase())
     if (subcommand !== undefined) return subcommand
-    throw new Refusal(`ERR unknown subcommand '${word.slice(0, SHOWN)}'. Try ${command.name.toUpperCase()} HELP.`)
+    throw new ReplyError(`ERR unknown subcommand '${word.slice(0, SHOWN)}'. Try ${command.name.toUpperCase()} HELP.`)
   }
 
-  named(name: string): Command | undefined {
+  named(name: string): RedisCommand | undefined {
     const [first = '', second] = name.toLowerCase().split('|')
     const command = this.#byName.get(first)
     return second === undefined ? command : command?.subcommands.get(second)
@@ -86,12 +86,12 @@ class AllCommands implements Table {
 export const TABLE: Table = new AllCommands()
 
 /** Clients read this text: it must name the command and its arguments as they were sent. */
-function unknownCommand(name: string, args: Args): Refusal {
+function unknownCommand(name: string, args: Args): ReplyError {
   let shown = ''
   for (let at = 1; at < args.length && shown.length < SHOWN; at++) {
     shown += `'${wordOf(args, at).slice(0, SHOWN - shown.length)}' `
   }
-  return new Refusal(`ERR unknown command '${name.slice(0, SHOWN)}', with args beginning with: ${shown}`)
+  return new ReplyError(`ERR unknown command '${name.slice(0, SHOWN)}', with args beginning with: ${shown}`)
 }
 
 function wordOf(args: Args, at: number): string {

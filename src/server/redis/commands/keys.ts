@@ -4,8 +4,8 @@ import { deleteCommand, statCommand } from '../../../store/commands.ts'
 import { DATABASES, storedKey } from '../../../store/databases.ts'
 import { copyCommand, existsCommand, expireCommand, renameCommand } from '../../../store/string-commands.ts'
 import type { Call, CommandGroup } from '../call.ts'
-import { type Plan, Refusal, reading, SYNTAX, writing } from '../plan.ts'
-import { NO_TIME } from '../refusals.ts'
+import { NO_TIME } from '../errors.ts'
+import { type Plan, ReplyError, reading, SYNTAX, writing } from '../plan.ts'
 import { container, row } from '../table.ts'
 import { writeEncoded } from './collections.ts'
 import { flushAll, flushDb } from './flush.ts'
@@ -105,9 +105,9 @@ const CONFLICTS = [
 function expire(call: Call, unit: bigint, isTime = false): Plan {
   const options = new Set(call.args.slice(3).map((_, at) => call.word(at + 3)))
   for (const [at, option] of [...options].entries()) {
-    if (!['NX', 'XX', 'GT', 'LT'].includes(option)) throw new Refusal(`ERR Unsupported option ${call.text(at + 3)}`)
+    if (!['NX', 'XX', 'GT', 'LT'].includes(option)) throw new ReplyError(`ERR Unsupported option ${call.text(at + 3)}`)
   }
-  for (const [conflict, message] of CONFLICTS) if (conflict.test([...options].join())) throw new Refusal(message)
+  for (const [conflict, message] of CONFLICTS) if (conflict.test([...options].join())) throw new ReplyError(message)
   const ttl = checkedTtl(call, call.integer(2) * unit, isTime)
   return writing([expireCommand(call.key(1), ttl, conditionOf(options))], doneCount)
 }
@@ -171,15 +171,15 @@ function copy(call: Call): Plan {
     const option = call.word(at)
     if (option === 'REPLACE') replaces = true
     else if (option === 'DB' && at + 1 < call.count) database = databaseOf(call, ++at)
-    else throw new Refusal(SYNTAX)
+    else throw new ReplyError(SYNTAX)
   }
-  if (database === call.session.database && call.bytes(1).equals(call.bytes(2))) throw new Refusal(SAME)
+  if (database === call.session.database && call.bytes(1).equals(call.bytes(2))) throw new ReplyError(SAME)
   return writing([copyCommand(call.key(1), storedKey(database, call.bytes(2)), replaces)], doneCount)
 }
 
 function move(call: Call): Plan {
   const database = databaseOf(call, 2)
-  if (database === call.session.database) throw new Refusal(SAME)
+  if (database === call.session.database) throw new ReplyError(SAME)
   return writing([renameCommand(call.key(1), storedKey(database, call.bytes(1)), true)], doneCount)
 }
 
@@ -191,7 +191,7 @@ function ofExisting(call: Call, number: number): Plan {
 }
 
 function noFrequency(): Plan {
-  throw new Refusal(
+  throw new ReplyError(
     'ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching ' +
       'between policies at runtime LRU and LFU data will take some time to adjust.',
   )

@@ -1,7 +1,7 @@
 import { getCommand, MAX_VALUE_BYTES } from '../../../store/commands.ts'
 import type { Call } from '../call.ts'
-import { type Plan, Refusal, reading, SYNTAX } from '../plan.ts'
-import type { Reply } from '../reply.ts'
+import { type Plan, ReplyError, reading, SYNTAX } from '../plan.ts'
+import type { ReplyWriter } from '../reply.ts'
 
 /** The limit on the product of both lengths, so that no turn takes long. */
 const MAX_CELLS = 1 << 18
@@ -18,10 +18,10 @@ export function lcs(call: Call): Plan {
     else if (option === 'IDX') wantsPlaces = true
     else if (option === 'WITHMATCHLEN') withLengths = true
     else if (option === 'MINMATCHLEN' && at + 1 < call.count) min = Number(call.integer(++at))
-    else throw new Refusal(SYNTAX)
+    else throw new ReplyError(SYNTAX)
   }
   if (wantsLength && wantsPlaces) {
-    throw new Refusal('ERR If you want both the length and indexes, please just use IDX.')
+    throw new ReplyError('ERR If you want both the length and indexes, please just use IDX.')
   }
   const operations = [getCommand(call.key(1)), getCommand(call.key(2))]
   const plan = reading(operations, 2 * MAX_VALUE_BYTES, (out, results) => {
@@ -40,7 +40,7 @@ export function lcs(call: Call): Plan {
   return { ...plan, isLong: true }
 }
 
-function writeMatch([inA, inB]: Match, withLength: boolean, out: Reply): void {
+function writeMatch([inA, inB]: Match, withLength: boolean, out: ReplyWriter): void {
   out.array(withLength ? 3 : 2)
   for (const [first, last] of [inA, inB]) {
     out.array(2)
@@ -53,7 +53,7 @@ function writeMatch([inA, inB]: Match, withLength: boolean, out: Reply): void {
 /** The matches come from the end to the beginning. */
 function common(a: Uint8Array, b: Uint8Array): { readonly bytes: Uint8Array; readonly matches: readonly Match[] } {
   const width = b.length + 1
-  if ((a.length + 1) * width > MAX_CELLS) throw new Refusal('ERR values too long for LCS')
+  if ((a.length + 1) * width > MAX_CELLS) throw new ReplyError('ERR values too long for LCS')
   /** The LCS length for each pair of prefix lengths. */
   const lengths = new Uint32Array((a.length + 1) * width)
   const at = (i: number, j: number) => lengths[i * width + j] as number

@@ -1,6 +1,6 @@
 import { ResultOutcome } from '../../../store/command-results.ts'
+import { failed } from '../errors.ts'
 import type { Plan } from '../plan.ts'
-import { failed } from '../refusals.ts'
 
 /** Replies with the integer that the store returned in ASCII, or with the error. */
 export const writeNumber: Plan['reply'] = (out, [result]) => {

@@ -1,11 +1,11 @@
 import { effortOf, matches } from '../../../store/glob.ts'
 import { Role } from '../../../store/roles.ts'
 import type { Call, CommandGroup } from '../call.ts'
-import { costOf, type Kind } from '../channels.ts'
+import { costOf, type SubscriptionKind } from '../channels.ts'
 import { MAX_TOLD_BYTES } from '../notices.ts'
 import { checkChannel } from '../permission.ts'
-import { alone, type Plan, Refusal, replying } from '../plan.ts'
-import type { Reply } from '../reply.ts'
+import { alone, type Plan, ReplyError, replying } from '../plan.ts'
+import type { ReplyWriter } from '../reply.ts'
 import type { Session } from '../session.ts'
 import { container, row } from '../table.ts'
 
@@ -51,7 +51,7 @@ const TOO_MANY =
 const WORDS = { channels: 'subscribe', patterns: 'psubscribe', shardChannels: 'ssubscribe' } as const
 
 /** As in Redis, shard channels are counted separately. */
-function countOf(session: Session, kind: Kind): number {
+function countOf(session: Session, kind: SubscriptionKind): number {
   return kind === 'shardChannels' ? session.shardChannels.size : session.subscriptions
 }
 
@@ -59,14 +59,14 @@ function nameOf(call: Call, at: number): string {
   return call.name(at).toString('latin1')
 }
 
-function listen(call: Call, kind: Kind): Plan {
+function listen(call: Call, kind: SubscriptionKind): Plan {
   const names = call.args
     .slice(1)
     .map((_, at) => (kind === 'patterns' ? call.pattern(at + 1) : call.name(at + 1)).toString('latin1'))
   const { session, port } = call
   if (kind !== 'patterns') for (const name of call.args.slice(1)) checkChannel(Role.read, name, session)
   const cost = names.reduce((sum, name) => sum + costOf(kind, name), session.listenedCost)
-  if (cost > MAX_LISTENED_COST) throw new Refusal(TOO_MANY)
+  if (cost > MAX_LISTENED_COST) throw new ReplyError(TOO_MANY)
   return alone((out) => {
     port.listeners.add(session, () => session.wire.leave())
     for (const name of names) {
@@ -76,7 +76,7 @@ function listen(call: Call, kind: Kind): Plan {
   })
 }
 
-function unlisten(call: Call, kind: Kind): Plan {
+function unlisten(call: Call, kind: SubscriptionKind): Plan {
   const given = call.args.slice(1).map((_, at) => nameOf(call, at + 1))
   const { session, port } = call
   return alone((out) => {
@@ -90,7 +90,7 @@ function unlisten(call: Call, kind: Kind): Plan {
 }
 
 /** Writes the confirmation for one name. */
-function confirm(out: Reply, word: string, name: string | null, count: number): void {
+function confirm(out: ReplyWriter, word: string, name: string | null, count: number): void {
   out.push(3)
   out.text(word)
   if (name === null) out.nothing()
@@ -103,7 +103,7 @@ function publish(call: Call, kind: 'channels' | 'shardChannels'): Plan {
   const [channel, message] = [call.name(1), call.bytes(2)]
   checkChannel(Role.write, channel, call.session)
   if (channel.length + message.length > MAX_TOLD_BYTES) {
-    throw new Refusal(`ERR message too large: channel and message must total at most ${MAX_TOLD_BYTES} bytes`)
+    throw new ReplyError(`ERR message too large: channel and message must total at most ${MAX_TOLD_BYTES} bytes`)
   }
   return { ...replying((out) => out.integer(call.port.publish(kind, channel, message))), isLong: true }
 }
@@ -111,11 +111,12 @@ function publish(call: Call, kind: 'channels' | 'shardChannels'): Plan {
 /** The limit on the steps for matching all channels against a pattern. */
 const MAX_STEPS = 1 << 24
 
-function names(call: Call, kind: Kind): Plan {
+function names(call: Call, kind: SubscriptionKind): Plan {
   const pattern = call.count > 1 ? call.pattern(1) : Buffer.from('*')
   return call.port.ask({ kind, names: null }, (counted, out) => {
     const bytes = [...counted.keys()].reduce((sum, { length }) => sum + length, 0)
-    if (bytes * effortOf(pattern) > MAX_STEPS) throw new Refusal('ERR too many channels to match against this pattern')
+    if (bytes * effortOf(pattern) > MAX_STEPS)
+      throw new ReplyError('ERR too many channels to match against this pattern')
     const found = [...counted.keys()].filter((name) => matches(pattern, Buffer.from(name, 'latin1')))
     out.array(found.length)
     for (const name of found) out.bytes(Buffer.from(name, 'latin1'))
@@ -125,10 +126,10 @@ function names(call: Call, kind: Kind): Plan {
 /** The framing overhead of each name in a notice. */
 const LENGTH_BYTES = 16
 
-function counts(call: Call, kind: Kind): Plan {
+function counts(call: Call, kind: SubscriptionKind): Plan {
   const names = call.args.slice(1).map((_, at) => nameOf(call, at + 1))
   const bytes = names.reduce((sum, { length }) => sum + length + LENGTH_BYTES, 0)
-  if (bytes > MAX_TOLD_BYTES) throw new Refusal('ERR too many channels in one command')
+  if (bytes > MAX_TOLD_BYTES) throw new ReplyError('ERR too many channels in one command')
   return call.port.ask({ kind, names }, (counted, out) => {
     out.array(2 * names.length)
     for (const name of names) {

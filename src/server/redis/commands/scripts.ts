@@ -2,12 +2,12 @@ import { ResultOutcome } from '../../../store/command-results.ts'
 import { Role } from '../../../store/roles.ts'
 import { scriptCommand, TextForm, wideScript } from '../../../store/script-command.ts'
 import type { Call, CommandGroup } from '../call.ts'
+import { failed } from '../errors.ts'
 import { lacksMemory, NO_MEMORY } from '../execute.ts'
 import { lua } from '../lua.ts'
-import { OK, type Plan, Refusal, replying } from '../plan.ts'
-import { failed } from '../refusals.ts'
+import { OK, type Plan, ReplyError, replying } from '../plan.ts'
 import { type Message, takeMessages } from '../script-messages.ts'
-import type { KnownScript } from '../scripts.ts'
+import type { CachedScript } from '../scripts.ts'
 import { container, row } from '../table.ts'
 
 const INPUT = 'numkeys [key …] [arg …]'
@@ -31,27 +31,27 @@ export const SCRIPTS: CommandGroup = {
 const textOf = (call: Call) => call.port.scripts.add(call.bytes(1))
 
 /** Finds a script by its SHA-1: in the port's cache, or in the store if it has run through any replica. */
-function shaOf(call: Call): KnownScript {
+function shaOf(call: Call): CachedScript {
   const { scripts, replica } = call.port
   const sha = call.text(1)
   const known = scripts.find(sha)
   if (known !== undefined) return known
   const text = sha.length === 40 ? replica.keys?.texts.find(Buffer.from(sha, 'hex')) : undefined
-  if (text === undefined) throw new Refusal('NOSCRIPT No matching script. Please use EVAL.')
+  if (text === undefined) throw new ReplyError('NOSCRIPT No matching script. Please use EVAL.')
   return scripts.add(text)
 }
 
-function evaluate(call: Call, find: (call: Call) => KnownScript, isReadOnly = false): Plan {
+function evaluate(call: Call, find: (call: Call) => CachedScript, isReadOnly = false): Plan {
   const count = call.number(2, Number.NEGATIVE_INFINITY, Number.POSITIVE_INFINITY)
-  if (count < 0) throw new Refusal("ERR Number of keys can't be negative")
-  if (count > call.count - 3) throw new Refusal("ERR Number of keys can't be greater than number of args")
+  if (count < 0) throw new ReplyError("ERR Number of keys can't be negative")
+  if (count > call.count - 3) throw new ReplyError("ERR Number of keys can't be greater than number of args")
   const { session } = call
   const { roles } = session.principal
   const script = find(call)
   const { budget } = script
   const { isWide } = script
   const isShort = !script.mayGrow && lacksMemory(call.port)
-  if (isShort && script.hasFlags) throw new Refusal(NO_MEMORY)
+  if (isShort && script.hasFlags) throw new ReplyError(NO_MEMORY)
   const { isKept } = script
   // Later commands will find the text in the store.
   script.isKept = true
@@ -106,12 +106,12 @@ function exists(call: Call): Plan {
 
 function flush(call: Call): Plan {
   if (call.count > 2 || (call.count === 2 && !/^A?SYNC$/.test(call.word(1)))) {
-    throw new Refusal('ERR SCRIPT FLUSH only support SYNC|ASYNC option')
+    throw new ReplyError('ERR SCRIPT FLUSH only support SYNC|ASYNC option')
   }
   call.port.scripts.flush()
   return OK
 }
 
 function kill(): Plan {
-  throw new Refusal('NOTBUSY No scripts in execution right now.')
+  throw new ReplyError('NOTBUSY No scripts in execution right now.')
 }

@@ -1,6 +1,6 @@
 import type { Call, CommandGroup, Port } from '../call.ts'
 import { type Plan, replying } from '../plan.ts'
-import type { Reply } from '../reply.ts'
+import type { ReplyWriter } from '../reply.ts'
 import { container, row } from '../table.ts'
 
 /**
@@ -86,7 +86,7 @@ function sentinels({ port, session }: Call): Plan {
 }
 
 function writeFields(
-  out: Reply,
+  out: ReplyWriter,
   name: string,
   address: string,
   flags: string,

@@ -6,16 +6,16 @@ import { statCommand } from '../../../store/commands.ts'
 import { matches } from '../../../store/glob.ts'
 import { sizesCommand } from '../../../store/queries.ts'
 import { EVERYTHING, Role } from '../../../store/roles.ts'
-import { Call, type Command, type CommandGroup } from '../call.ts'
+import { Call, type CommandGroup, type RedisCommand } from '../call.ts'
+import { NO_TIME } from '../errors.ts'
 import { infoOf } from '../info.ts'
 import type { Args } from '../parser.ts'
-import { OK, type Plan, Refusal, reading, refused, replying } from '../plan.ts'
-import { NO_TIME } from '../refusals.ts'
-import type { Reply } from '../reply.ts'
+import { OK, type Plan, ReplyError, reading, refused, replying } from '../plan.ts'
+import type { ReplyWriter } from '../reply.ts'
 import { container, row, takes } from '../table.ts'
 import { writeEncoded } from './collections.ts'
+import { sizesOf } from './scans.ts'
 import { changeSetting, settingsOf } from './settings.ts'
-import { sizesOf } from './walks.ts'
 
 /** The errors for unsupported commands. */
 const NO_MONITOR = 'ERR MONITOR is not supported: other replicas also accept commands. See INFO and GET /metrics'
@@ -120,7 +120,7 @@ function role(): Plan {
 function wait(call: Call): Plan {
   call.integer(1)
   if (call.integer(2, 'ERR timeout is not an integer or out of range') < 0n)
-    throw new Refusal('ERR timeout is negative')
+    throw new ReplyError('ERR timeout is negative')
   return replying((out) => out.integer(Math.floor(call.port.replica.members().members.length / 2)))
 }
 
@@ -139,7 +139,7 @@ function configGet(call: Call): Plan {
 }
 
 function configSet(call: Call): Plan {
-  if (call.count % 2 === 0) throw new Refusal("ERR wrong number of arguments for 'config|set' command")
+  if (call.count % 2 === 0) throw new ReplyError("ERR wrong number of arguments for 'config|set' command")
   const changes = call.args.slice(1).map((_, at) => call.text(at + 1))
   return replying((out) => {
     for (let at = 0; at < changes.length; at += 2) {
@@ -149,10 +149,10 @@ function configSet(call: Call): Plan {
   })
 }
 
-const nameOf = ({ name }: Command) => name
+const nameOf = ({ name }: RedisCommand) => name
 
 /** The commands named by the arguments from `first` on, with null for unknown names; all commands if none is named. */
-function chosen(call: Call, first: number): readonly (Command | null)[] {
+function chosen(call: Call, first: number): readonly (RedisCommand | null)[] {
   const { table } = call.port
   if (call.count <= first) return table.commands
   return call.args.slice(first).map((_, at) => table.named(call.text(at + first)) ?? null)
@@ -166,7 +166,7 @@ function details(call: Call, first: number): Plan {
   })
 }
 
-function writeDetails(command: Command | null, out: Reply): void {
+function writeDetails(command: RedisCommand | null, out: ReplyWriter): void {
   if (command === null) return out.nothing()
   const { name, arity, flags, keys, subcommands } = command
   out.array(10)
@@ -190,7 +190,7 @@ function docs(call: Call): Plan {
 }
 
 /** redis-cli shows this as its help. The arguments are one string, because no client needs their structure. */
-function writeDocs({ name, summary, syntax, subcommands }: Command, group: string, out: Reply): void {
+function writeDocs({ name, summary, syntax, subcommands }: RedisCommand, group: string, out: ReplyWriter): void {
   out.text(name)
   const isContainer = subcommands.size > 0
   const hasArguments = syntax !== '' && !isContainer
@@ -209,11 +209,11 @@ function writeDocs({ name, summary, syntax, subcommands }: Command, group: strin
 }
 
 /** The keys of a command: by `numkeys` for a script, otherwise by fixed positions. */
-function keysIn({ syntax, keys: [first, end, step] }: Command, args: Args): Args {
+function keysIn({ syntax, keys: [first, end, step] }: RedisCommand, args: Args): Args {
   const countAt = syntax.split(' ').indexOf('numkeys') + 1
   const count = Number(args[countAt])
   if (countAt > 0) return count < args.length - countAt ? args.slice(countAt + 1, countAt + 1 + Math.max(count, 0)) : []
-  if (first === 0) throw new Refusal('ERR The command has no key arguments')
+  if (first === 0) throw new ReplyError('ERR The command has no key arguments')
   const last = end < 0 ? args.length + end : end
   return args.filter((_, at) => at >= first && at <= last && (at - first) % step === 0)
 }
@@ -221,7 +221,7 @@ function keysIn({ syntax, keys: [first, end, step] }: Command, args: Args): Args
 function getKeys(call: Call): Plan {
   const args = call.args.slice(1)
   const command = call.port.table.find(args)
-  if (!takes(command, args.length)) throw new Refusal('ERR Invalid number of arguments specified for command')
+  if (!takes(command, args.length)) throw new ReplyError('ERR Invalid number of arguments specified for command')
   const own = new Call(command.name.includes('|') ? args.slice(1) : args, { ...call, isFirst: true, isQueued: true })
   const found = command.keysAt?.(own).map((at) => own.bytes(at)) ?? keysIn(command, args)
   return replying((out) => {

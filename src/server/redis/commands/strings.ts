@@ -11,9 +11,9 @@ import {
   type Ttl,
 } from '../../../store/string-commands.ts'
 import type { Call, CommandGroup } from '../call.ts'
-import { type Plan, Refusal, reading, SYNTAX, writing } from '../plan.ts'
-import { failed } from '../refusals.ts'
-import type { Reply } from '../reply.ts'
+import { failed } from '../errors.ts'
+import { type Plan, ReplyError, reading, SYNTAX, writing } from '../plan.ts'
+import type { ReplyWriter } from '../reply.ts'
 import { row } from '../table.ts'
 import { lcs } from './lcs.ts'
 import { writeNumber } from './numbers.ts'
@@ -68,7 +68,7 @@ function get(call: Call): Plan {
 
 const valueOrNothing: Plan['reply'] = (out, [result]) => writeValue(out, result)
 
-function writeValue(out: Reply, result: CommandResult | undefined): void {
+function writeValue(out: ReplyWriter, result: CommandResult | undefined): void {
   if (result?.outcome === ResultOutcome.done) out.bytes(result.value)
   else out.nothing()
 }
@@ -82,7 +82,7 @@ function set(call: Call): Plan {
     else if (option === 'GET') returnOld = true
     else if (option === 'KEEPTTL' && ttl === undefined) ttl = 'keep'
     else if (isTtlOption(option) && ttl === undefined && at + 1 < call.count) ttl = parseTtl(call, option, ++at)
-    else throw new Refusal(SYNTAX)
+    else throw new ReplyError(SYNTAX)
   }
   const options = { ...(onlyIf && { onlyIf }), ...(ttl && { ttl }), returnOld }
   const operations = [setCommand(call.key(1), call.bytes(2), options)]
@@ -123,7 +123,7 @@ function getEx(call: Call): Plan {
   const option = call.word(2)
   let ttl: Ttl | 'persist' = 'persist'
   if (isTtlOption(option) && call.count === 4) ttl = parseTtl(call, option, 3)
-  else if (option !== 'PERSIST' || call.count !== 3) throw new Refusal(SYNTAX)
+  else if (option !== 'PERSIST' || call.count !== 3) throw new ReplyError(SYNTAX)
   return writing([getAndExpireCommand(call.key(1), ttl)], valueOrNothing, MAX_VALUE_BYTES)
 }
 
@@ -151,7 +151,7 @@ function mSetNx(call: Call): Plan {
 
 function putsOf(call: Call): Uint8Array[] {
   const name = call.word(0).toLowerCase()
-  if (call.count % 2 === 0) throw new Refusal(`ERR wrong number of arguments for '${name}' command`)
+  if (call.count % 2 === 0) throw new ReplyError(`ERR wrong number of arguments for '${name}' command`)
   const puts: Uint8Array[] = []
   for (let at = 1; at < call.count; at += 2) puts.push(setCommand(call.key(at), call.bytes(at + 1)))
   return puts
@@ -171,7 +171,7 @@ function strLen(call: Call): Plan {
 
 function getRange(call: Call): Plan {
   const [start, end] = [Number(call.integer(2)), Number(call.integer(3))]
-  return reading([getCommand(call.key(1))], MAX_VALUE_BYTES, (out: Reply, [result]) => {
+  return reading([getCommand(call.key(1))], MAX_VALUE_BYTES, (out: ReplyWriter, [result]) => {
     const { value, outcome } = result ?? { value: new Uint8Array(0), outcome: ResultOutcome.absent }
     const { length } = value
     const first = start < 0 ? Math.max(0, length + start) : start
@@ -183,10 +183,10 @@ function getRange(call: Call): Plan {
 
 function setRange(call: Call): Plan {
   const offset = call.number(2, -Infinity, Infinity)
-  if (offset < 0) throw new Refusal('ERR offset is out of range')
+  if (offset < 0) throw new ReplyError('ERR offset is out of range')
   const part = call.bytes(3)
   if (part.length > 0 && offset + part.length > MAX_VALUE_BYTES) {
-    throw new Refusal(`ERR string exceeds maximum allowed size (${MAX_VALUE_BYTES} bytes)`)
+    throw new ReplyError(`ERR string exceeds maximum allowed size (${MAX_VALUE_BYTES} bytes)`)
   }
   return writing([setRangeCommand(call.key(1), part.length === 0 ? 0 : offset, part)], writeNumber)
 }
@@ -197,14 +197,14 @@ function add(call: Call, step: bigint): Plan {
 
 function decrBy(call: Call): Plan {
   const step = call.integer(2)
-  if (step === -(2n ** 63n)) throw new Refusal('ERR decrement would overflow')
+  if (step === -(2n ** 63n)) throw new ReplyError('ERR decrement would overflow')
   return add(call, -step)
 }
 
 function incrByFloat(call: Call): Plan {
   const step = call.text(2)
-  if (/^[+-]?inf(inity)?$/i.test(step)) throw new Refusal(NO_FINITE)
-  if (!/^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i.test(step)) throw new Refusal(NO_FLOAT)
+  if (/^[+-]?inf(inity)?$/i.test(step)) throw new ReplyError(NO_FINITE)
+  if (!/^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i.test(step)) throw new ReplyError(NO_FLOAT)
   return writing([incrementFloatCommand(call.key(1), step)], (out, [result]) => {
     if (result?.outcome === ResultOutcome.done) out.bytes(result.value)
     else if (result?.outcome === ResultOutcome.notCounter) out.error(NO_FLOAT)

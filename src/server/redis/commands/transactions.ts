@@ -5,7 +5,7 @@ import type { Call, CommandGroup, Port } from '../call.ts'
 import { checkMemory, refusalOf, run } from '../execute.ts'
 import type { Args } from '../parser.ts'
 import { checkKeys, Forbidden } from '../permission.ts'
-import { OK, type Plan, Refusal, reading, refused, replying, replyOf } from '../plan.ts'
+import { OK, type Plan, ReplyError, reading, refused, replying, replyOf } from '../plan.ts'
 import type { Session } from '../session.ts'
 import { row } from '../table.ts'
 
@@ -30,7 +30,7 @@ function multi({ session }: Call): Plan {
 }
 
 function discard({ session, port }: Call): Plan {
-  if (session.queue === null) throw new Refusal('ERR DISCARD without MULTI')
+  if (session.queue === null) throw new ReplyError('ERR DISCARD without MULTI')
   session.queue = null
   endWatch(session, port)
   return OK
@@ -53,7 +53,7 @@ function watch(call: Call): Plan {
   const watched = session.watched ?? { conditions: [], watches: [], pending: 0 }
   const keys = call.args.slice(1).map((_, at) => Uint8Array.from(call.key(at + 1)))
   if (watched.conditions.length + keys.length > MAX_WATCHED)
-    throw new Refusal(`ERR too many watched keys: must be at most ${MAX_WATCHED}`)
+    throw new ReplyError(`ERR too many watched keys: must be at most ${MAX_WATCHED}`)
   const looks = keys.map((key) => statCommand(key, { time: false }))
   const plan = reading(looks, 0, (out, results) => {
     const conditions = keys.map((key, at) => {
@@ -78,7 +78,7 @@ function watch(call: Call): Plan {
 function exec(call: Call): Plan | null {
   const { session, port } = call
   const { queue, watched, database } = session
-  if (queue === null) throw new Refusal('ERR EXEC without MULTI')
+  if (queue === null) throw new ReplyError('ERR EXEC without MULTI')
   // Earlier commands may still change the watched keys.
   if (watched !== null && !call.isFirst) return null
   session.queue = null
@@ -90,7 +90,7 @@ function exec(call: Call): Plan | null {
   try {
     if (adds) checkMemory(port)
   } catch (error) {
-    return refused(`EXECABORT Transaction discarded because of: ${(error as Refusal).message}`)
+    return refused(`EXECABORT Transaction discarded because of: ${(error as ReplyError).message}`)
   }
   let plans: readonly Plan[]
   try {

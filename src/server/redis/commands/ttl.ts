@@ -1,6 +1,6 @@
 import type { Ttl } from '../../../store/string-commands.ts'
 import type { Call } from '../call.ts'
-import { Refusal } from '../plan.ts'
+import { ReplyError } from '../plan.ts'
 
 const MAX_INT64 = 2n ** 63n - 1n
 
@@ -28,6 +28,6 @@ export function checkedTtl(call: Call, ms: bigint, isTime: boolean): Ttl {
   return isTime ? { atMs: Number(ms) } : { inMs: Number(ms) }
 }
 
-function invalid(call: Call): Refusal {
-  return new Refusal(`ERR invalid expire time in '${call.word(0).toLowerCase()}' command`)
+function invalid(call: Call): ReplyError {
+  return new ReplyError(`ERR invalid expire time in '${call.word(0).toLowerCase()}' command`)
 }

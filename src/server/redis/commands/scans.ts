@@ -4,8 +4,8 @@ import { effortOf, matches } from '../../../store/glob.ts'
 import { readScan, readSizes, ScanType, scanCommand, sizesCommand } from '../../../store/queries.ts'
 import { Role } from '../../../store/roles.ts'
 import type { Call, CommandGroup } from '../call.ts'
-import { type Plan, Refusal, SYNTAX } from '../plan.ts'
-import type { Reply } from '../reply.ts'
+import { type Plan, ReplyError, SYNTAX } from '../plan.ts'
+import type { ReplyWriter } from '../reply.ts'
 import type { Session } from '../session.ts'
 import { row } from '../table.ts'
 
@@ -67,13 +67,13 @@ function scan(call: Call): Plan {
   let [pattern, count, type]: [Buffer | null, number, number] = [null, FEW, ScanType.any]
   for (let at = 2; at < call.count; at += 2) {
     const option = call.word(at)
-    if (at + 1 === call.count) throw new Refusal(SYNTAX)
+    if (at + 1 === call.count) throw new ReplyError(SYNTAX)
     if (option === 'MATCH') pattern = call.pattern(at + 1)
     else if (option === 'COUNT') {
       count = call.number(at + 1, -Infinity, Infinity)
-      if (count < 1) throw new Refusal(SYNTAX)
+      if (count < 1) throw new ReplyError(SYNTAX)
     } else if (option === 'TYPE') type = typeOf(call.word(at + 1).toLowerCase())
-    else throw new Refusal(SYNTAX)
+    else throw new ReplyError(SYNTAX)
   }
   const max = Math.min(count, pattern === null ? MAX_KEYS : keysFor(pattern))
   return query(step(database, cursor, max, type), {
@@ -99,7 +99,7 @@ function typeOf(name: string): number {
   return at < 0 ? ScanType.none : ScanType.string + at
 }
 
-function writeKeys(out: Reply, keys: readonly Uint8Array[]): void {
+function writeKeys(out: ReplyWriter, keys: readonly Uint8Array[]): void {
   out.array(keys.length)
   for (const key of keys) out.bytes(key)
 }
