@@ -5,7 +5,7 @@
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { Alone } from '../test/server/redis/alone.ts'
-import { RealRedis, redisProgram } from '../test/server/redis/real-redis.ts'
+import { RealRedis, redisBinary } from '../test/server/redis/real-redis.ts'
 import { runPart } from './part.ts'
 import { type Row, round } from './result.ts'
 
@@ -54,7 +54,7 @@ async function heldBytes(): Promise<number> {
 }
 
 async function bytesAtRedis(add: (typeof ADDS)[string]): Promise<number> {
-  const redis = await RealRedis.start(redisProgram() ?? 'redis-server')
+  const redis = await RealRedis.start(redisBinary() ?? 'redis-server')
   const used = async () => Number(/used_memory:(\d+)/.exec(String(await redis.ask([['info', 'memory']])))?.[1])
   try {
     const before = await used()

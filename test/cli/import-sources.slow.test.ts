@@ -10,7 +10,7 @@ import { connect } from '../../src/client/index.ts'
 import { type RedisServer, serveRedis } from '../../src/server/redis/index.ts'
 import { KeyValueStore } from '../../src/server/redis/store.ts'
 import { converse } from '../server/redis/conversation.ts'
-import { RealRedis, redisProgram } from '../server/redis/real-redis.ts'
+import { RealRedis, redisBinary } from '../server/redis/real-redis.ts'
 import { type CliResult, killAllCli, runCli } from '../support/cli.ts'
 import { freePorts } from '../support/ports.ts'
 import { Replicas } from '../support/replicas.ts'
@@ -18,7 +18,7 @@ import { rejects } from '../support/throws.ts'
 
 const test = suite('epaxos import checks its source and its copies')
 
-const program = redisProgram()
+const program = redisBinary()
 
 let replicas: Replicas
 /** The Redis ports of two replicas of the target cluster. */

@@ -6,7 +6,7 @@ import { type RedisServer, serveRedis } from '../../src/server/redis/index.ts'
 import { KeyValueStore } from '../../src/server/redis/store.ts'
 import { converse } from '../server/redis/conversation.ts'
 import { randomCommand } from '../server/redis/random-commands.ts'
-import { RealRedis, redisProgram } from '../server/redis/real-redis.ts'
+import { RealRedis, redisBinary } from '../server/redis/real-redis.ts'
 import { type CliResult, killAllCli, runCli } from '../support/cli.ts'
 import { Random } from '../support/random.ts'
 import { Replicas } from '../support/replicas.ts'
@@ -18,7 +18,7 @@ const NAMES = ['h', 'l', 's', 'z', 'x', 'a', 'b', 'c']
 /** These choose other databases, or all keys. */
 const OTHER = /^(select|swapdb|move|flush|rename|copy)/i
 
-const program = redisProgram()
+const program = redisBinary()
 if (program === null) console.log('there is no Redis 8: see .ci/run')
 else {
   let redis: RealRedis

@@ -75,8 +75,8 @@ function placed(name: string, servers: readonly { readonly port: number }[], por
           for (let i = 0; i < 6; i++) {
             const client = new Client(redisPort)
             client.write('sentinel myid\r\n')
-            await until(() => client.heard !== '' || client.isClosed, 'an answer, or none')
-            ids.add(Number(client.heard.split(' ')[1]))
+            await until(() => client.received !== '' || client.isClosed, 'an answer, or none')
+            ids.add(Number(client.received.split(' ')[1]))
             client.close()
           }
           await pause(20)

@@ -37,25 +37,25 @@ test('a replica ends with the exit code of its reason; what is no error of ours 
   assert.is(replicaExit(new Error('?')), ReplicaExit.internal)
 })
 
-const said = (status: Status, how = {}): string => {
+const output = (status: Status, how = {}): string => {
   const error = errorOf(status, how)
   return error === null ? 'done' : `${error.code} ${error.outcome}`
 }
 
 test('a command without a result is unknown unless nothing else can have done it', () => {
-  assert.is(said(Status.kept), 'done')
-  assert.is(said(Status.expired), 'session_expired unknown')
-  assert.is(said(Status.expired, { once: true }), 'session_expired refused')
-  assert.is(said(Status.refused), 'busy unknown')
-  assert.is(said(Status.refused, { once: true }), 'busy refused')
-  assert.is(said(Status.gone, { once: true }), 'result_gone unknown')
+  assert.is(output(Status.kept), 'done')
+  assert.is(output(Status.expired), 'session_expired unknown')
+  assert.is(output(Status.expired, { once: true }), 'session_expired refused')
+  assert.is(output(Status.refused), 'busy unknown')
+  assert.is(output(Status.refused, { once: true }), 'busy refused')
+  assert.is(output(Status.gone, { once: true }), 'result_gone unknown')
 })
 
 test('a result that had no room is refused only for a read, which can be sent again', () => {
-  assert.is(said(Status.omitted, { once: true }), 'too_large unknown')
-  assert.is(said(Status.omitted, { onlyReads: true }), 'too_large refused')
-  assert.is(said(Status.crowded, { once: true }), 'busy unknown')
-  assert.is(said(Status.crowded, { onlyReads: true }), 'busy refused')
+  assert.is(output(Status.omitted, { once: true }), 'too_large unknown')
+  assert.is(output(Status.omitted, { onlyReads: true }), 'too_large refused')
+  assert.is(output(Status.crowded, { once: true }), 'busy unknown')
+  assert.is(output(Status.crowded, { onlyReads: true }), 'busy refused')
 })
 
 test('what the key-value store did not do is certainly not done', () => {

@@ -77,10 +77,10 @@ export class Access {
   principalOf(authorization: string, address: string): Principal | Promise<Principal> {
     const accounts = this.#accounts
     if (accounts.isOpen) return accounts.anonymous
-    const [, scheme = '', given = ''] = /^(Bearer|Basic) +(.+)$/i.exec(authorization) ?? []
+    const [, scheme = '', encoded = ''] = /^(Bearer|Basic) +(.+)$/i.exec(authorization) ?? []
     const isBasic = scheme.toLowerCase() === 'basic'
     // Node's parser returns each byte of a line as one character.
-    const bytes = Buffer.from(given, isBasic ? 'base64' : 'latin1')
+    const bytes = Buffer.from(encoded, isBasic ? 'base64' : 'latin1')
     if (!isBasic && accounts.secret.isNeeded && accounts.secret.is(bytes)) return accounts.administrator
     const [, name, password] = /^([^:]+):(.*)$/s.exec(bytes.toString()) ?? []
     if (name !== undefined && password !== undefined) {
@@ -100,7 +100,7 @@ export class Access {
 }
 
 /** The request headers that CORS allows, besides the safelisted ones. */
-const SENT = [
+const ALLOWED_HEADERS = [
   'Authorization',
   'Content-Type',
   'If-Match',
@@ -112,10 +112,10 @@ const SENT = [
   'Epaxos-Token',
 ].join(', ')
 
-const READ = 'ETag, Epaxos-Token, Epaxos-Age-Ms, Epaxos-Ttl'
+const EXPOSED_HEADERS = 'ETag, Epaxos-Token, Epaxos-Age-Ms, Epaxos-Ttl'
 
 /** The max-age of preflight responses; browsers apply a lower cap of their own. */
-const REMEMBERED_S = 86_400
+const PREFLIGHT_MAX_AGE_S = 86_400
 
 /**
  * Adds the CORS headers for a request whose origin has been checked. If the request is a preflight, responds to it and
@@ -123,15 +123,15 @@ const REMEMBERED_S = 86_400
  */
 export function handleCors({ method, origin, header }: Head, reply: HttpReply): boolean {
   if (origin === '') return false
-  reply.mark('Access-Control-Allow-Origin', origin)
-  reply.mark('Vary', 'Origin')
+  reply.setHeader('Access-Control-Allow-Origin', origin)
+  reply.setHeader('Vary', 'Origin')
   if (method !== 'options' || header('access-control-request-method') === '') {
-    reply.mark('Access-Control-Expose-Headers', READ)
+    reply.setHeader('Access-Control-Expose-Headers', EXPOSED_HEADERS)
     return false
   }
-  reply.mark('Access-Control-Allow-Methods', 'GET, HEAD, PUT, POST, DELETE')
-  reply.mark('Access-Control-Allow-Headers', SENT)
-  reply.mark('Access-Control-Max-Age', String(REMEMBERED_S))
+  reply.setHeader('Access-Control-Allow-Methods', 'GET, HEAD, PUT, POST, DELETE')
+  reply.setHeader('Access-Control-Allow-Headers', ALLOWED_HEADERS)
+  reply.setHeader('Access-Control-Max-Age', String(PREFLIGHT_MAX_AGE_S))
   reply.noContent()
   return true
 }

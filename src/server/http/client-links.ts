@@ -48,7 +48,7 @@ export const MAX_UNSENT_BYTES = 64 << 20
 /** An idle client is pinged first; its link is closed if it stays silent for this long. */
 const SILENT_CLIENT_MS = 32_000
 
-const TOO_MUCH = new EpaxosError(ErrorCode.busy, 'too many requests or unread responses in flight for this client')
+const OVER_LIMIT = new EpaxosError(ErrorCode.busy, 'too many requests or unread responses in flight for this client')
 
 export const CLIENT_LINKS: LinkOptions = {
   maxMessageBytes: MAX_FRAME_BYTES,
@@ -97,7 +97,7 @@ export class ClientLinks {
   readonly #links = new Set<ClientLink>()
   #linksToFlush: ClientLink[] = []
   /** The client URLs last sent to all admitted clients. */
-  #told: readonly string[]
+  #sentUrls: readonly string[]
   /** The number of links dropped for a protocol violation, a failed handshake, or unread responses. */
   dropped = 0
 
@@ -113,7 +113,7 @@ export class ClientLinks {
     this.#secret = secret
     this.#logger = logger
     this.#runtime = runtime
-    this.#told = replica.clientUrls
+    this.#sentUrls = replica.clientUrls
   }
 
   get links(): number {
@@ -122,7 +122,7 @@ export class ClientLinks {
 
   /** Sends the responses of this turn, and the members' URLs if they have changed. */
   flush(): void {
-    if (this.#told !== this.#replica.clientUrls) this.#tell()
+    if (this.#sentUrls !== this.#replica.clientUrls) this.#sendWelcomes()
     const linksToFlush = this.#linksToFlush
     this.#linksToFlush = []
     for (const link of linksToFlush) this.#send(link)
@@ -131,8 +131,8 @@ export class ClientLinks {
   /**
    * Sends a new welcome, so that clients follow membership changes without reconnecting, and leave a removed replica.
    */
-  #tell(): void {
-    this.#told = this.#replica.clientUrls
+  #sendWelcomes(): void {
+    this.#sentUrls = this.#replica.clientUrls
     for (const link of this.#links) if (link.stage === 'admitted') this.#response(link, this.#welcome())
   }
 
@@ -155,8 +155,8 @@ export class ClientLinks {
     socket.send(encodeChallenge({ nonce: link.nonce, needsSecret: !this.#accounts.isOpen }))
     return {
       message: (bytes, binary) => this.#onMessage(link, bytes, binary),
-      drained: () => this.#sendOn(link),
-      closed: () => this.#forget(link),
+      drained: () => this.#writeFrames(link),
+      closed: () => this.#detach(link),
     }
   }
 
@@ -256,7 +256,7 @@ export class ClientLinks {
   /** Fails the handshake. A response sent before the welcome carries the reason. */
   #refuse(link: ClientLink, code: ErrorCode, message: string): void {
     link.socket?.send(encodeNotDone(0, 'refused', code, message))
-    this.note(message)
+    this.logDropped(message)
     this.#hangUp(link, 1008)
   }
 
@@ -268,7 +268,7 @@ export class ClientLinks {
       // Validate the token before executing anything: the response merges it with the replica's token.
       if (min !== '') readToken(min, this.#replica.clusterId ?? '')
       const unread = consistency === 'log' ? 0 : link.unsentBytes
-      if (link.inFlightBytes + cost > MAX_IN_FLIGHT_BYTES || unread > MAX_IN_FLIGHT_BYTES) throw TOO_MUCH
+      if (link.inFlightBytes + cost > MAX_IN_FLIGHT_BYTES || unread > MAX_IN_FLIGHT_BYTES) throw OVER_LIMIT
     } catch (error) {
       const { code, message } = error as EpaxosError
       return this.#response(link, encodeNotDone(id, 'refused', code, message))
@@ -293,7 +293,7 @@ export class ClientLinks {
     }
     // This stale read was queued behind others whose large results are still unread.
     if (consistency === 'stale' && link.unsentBytes > MAX_IN_FLIGHT_BYTES) {
-      return this.#response(link, encodeNotDone(id, 'refused', TOO_MUCH.code, TOO_MUCH.message))
+      return this.#response(link, encodeNotDone(id, 'refused', OVER_LIMIT.code, OVER_LIMIT.message))
     }
     const token = tokens ? union(this.#replica.token, min) : ''
     const ageMs = consistency === 'stale' ? this.#replica.ageMs : null
@@ -311,12 +311,12 @@ export class ClientLinks {
     link.parts = []
     if (link.socket === null) return
     for (const frame of frames(parts, FRAME_BYTES)) link.unsent.push(frame)
-    this.#sendOn(link)
+    this.#writeFrames(link)
     if (link.unsentBytes > MAX_UNSENT_BYTES) this.#cutOff(link, 'client is not reading its responses')
   }
 
   /** Writes frames while the socket accepts them. The rest stay queued and counted until the socket drains. */
-  #sendOn(link: ClientLink): void {
+  #writeFrames(link: ClientLink): void {
     const { socket, unsent } = link
     while (socket !== null && link.socket === socket && unsent.length > 0) {
       if (socket.bufferedBytes > SEND_BELOW_BYTES) return
@@ -328,20 +328,20 @@ export class ClientLinks {
 
   #drop(link: ClientLink, why: string): void {
     if (link.socket === null) return
-    this.note(why)
+    this.logDropped(why)
     this.#hangUp(link, 1008)
   }
 
   /** Closes the link without a close frame, which would only queue behind the unread responses. */
   #cutOff(link: ClientLink, why: string): void {
     const { socket } = link
-    this.note(why)
-    this.#forget(link)
+    this.logDropped(why)
+    this.#detach(link)
     socket?.close()
   }
 
   /** Counts and logs a dropped connection. Logging is sampled, so that garbage traffic cannot flood the log. */
-  note(why: string): void {
+  logDropped(why: string): void {
     this.dropped++
     if (this.dropped > 100 && this.dropped % 1000 !== 0) return
     this.#logger.warn({ reason: why, dropped: this.dropped }, 'dropped client connection')
@@ -349,12 +349,12 @@ export class ClientLinks {
 
   #hangUp(link: ClientLink, code: number): void {
     const { socket } = link
-    this.#forget(link)
+    this.#detach(link)
     socket?.end(code)
   }
 
   /** Detaches the link from its socket, and releases its state. */
-  #forget(link: ClientLink): void {
+  #detach(link: ClientLink): void {
     if (link.socket === null) return
     link.socket = null
     link.unsubscribe()

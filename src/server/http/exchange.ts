@@ -158,7 +158,7 @@ export class HttpReply {
   readonly #expected: boolean
   /** The body bytes received; they count against {@link MAX_RECEIVING_BYTES} until the response is sent. */
   #bodyBytes = 0
-  readonly #marks: Record<string, string> = {}
+  readonly #headers: Record<string, string> = {}
   #ended: () => void = () => {}
 
   /** @param expected the client waits for `100 Continue` before it sends the body */
@@ -200,8 +200,8 @@ export class HttpReply {
   }
 
   /** Sets a header that is sent with any response, including an error. */
-  mark(name: string, value: string): void {
-    this.#marks[name] = value
+  setHeader(name: string, value: string): void {
+    this.#headers[name] = value
   }
 
   /** Calls `listener` when the response is sent or the client disconnects. Replaces the previous listener. */
@@ -294,7 +294,7 @@ export class HttpReply {
   #begin(headers: Record<string, string | number>): boolean {
     if (!this.open) return false
     this.end()
-    this.response.writeHead(OK, { ...headers, ...this.#marks })
+    this.response.writeHead(OK, { ...headers, ...this.#headers })
     this.request.socket.setTimeout(STALLED_MS)
     return true
   }
@@ -311,7 +311,7 @@ export class HttpReply {
     if (closes) this.connection.closeAfterResponse()
     this.end()
     const length = body === null ? {} : { 'Content-Length': body.length }
-    response.writeHead(status, { ...headers, ...this.#marks, ...length, ...(closes && { Connection: 'close' }) })
+    response.writeHead(status, { ...headers, ...this.#headers, ...length, ...(closes && { Connection: 'close' }) })
     request.socket.setTimeout(STALLED_MS)
     if (body !== null && request.method !== 'HEAD') response.write(body)
     if (!closes) response.end()

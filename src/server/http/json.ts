@@ -17,11 +17,11 @@ export type Fields = Readonly<Record<string, unknown>>
 const strictDecoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 
 /** Checks that `given` is an object with no fields other than `names`. */
-export function record(given: unknown, what: string, names: readonly string[]): Fields {
-  if (typeof given !== 'object' || given === null || Array.isArray(given)) throw malformed(`${what} must be an object`)
-  for (const name of Object.keys(given))
+export function record(input: unknown, what: string, names: readonly string[]): Fields {
+  if (typeof input !== 'object' || input === null || Array.isArray(input)) throw malformed(`${what} must be an object`)
+  for (const name of Object.keys(input))
     if (!names.includes(name)) throw malformed(`unknown field ${JSON.stringify(name).slice(0, 80)} in ${what}`)
-  return given as Fields
+  return input as Fields
 }
 
 /** Parses a UTF-8 JSON body, and refuses duplicate fields. */
@@ -135,8 +135,8 @@ export function changeJson({ type, expired, keyBytes, valueBytes }: Change): Fie
   return type === 'delete' ? { ...jsonBytes('delete', keyBytes), ...(expired && { expired }) } : { [type]: true }
 }
 
-function condition(given: unknown): Condition {
-  const fields = record(given, 'a condition', ['key', 'equals', 'equals64', 'absent', 'present'])
+function condition(input: unknown): Condition {
+  const fields = record(input, 'a condition', ['key', 'equals', 'equals64', 'absent', 'present'])
   const key = keyOf(fields, 'key')
   if (Object.keys(fields).length === 2) {
     if (fields.absent === true) return { key, absent: true }
@@ -148,8 +148,8 @@ function condition(given: unknown): Condition {
   )
 }
 
-function operation(given: unknown): Operation {
-  const fields = record(given, 'an operation', [
+function operation(input: unknown): Operation {
+  const fields = record(input, 'an operation', [
     'put',
     'value',
     'value64',
@@ -175,13 +175,13 @@ function operation(given: unknown): Operation {
   )
 }
 
-function parseTtl(given: unknown): number | undefined {
-  if (given === undefined || (Number.isSafeInteger(given) && (given as number) >= 1)) return given as number | undefined
+function parseTtl(input: unknown): number | undefined {
+  if (input === undefined || (Number.isSafeInteger(input) && (input as number) >= 1)) return input as number | undefined
   throw malformed('"ttlMs" must be an integer of 1 or more')
 }
 
-function step(given: unknown): number {
-  if (Number.isSafeInteger(given)) return given as number
+function step(input: unknown): number {
+  if (Number.isSafeInteger(input)) return input as number
   throw malformed('"by" must be an integer within ±(2^53-1)')
 }
 
@@ -198,17 +198,17 @@ function bytesOf(fields: Fields, name: 'value' | 'equals'): Uint8Array {
   return bytes
 }
 
-function utf8(given: unknown, name: string): Uint8Array {
-  if (typeof given !== 'string') throw malformed(`${name} must be a string`)
-  if (/\p{Surrogate}/u.test(given)) throw malformed(`${name} contains an unpaired surrogate`)
-  return encoder.encode(given)
+function utf8(input: unknown, name: string): Uint8Array {
+  if (typeof input !== 'string') throw malformed(`${name} must be a string`)
+  if (/\p{Surrogate}/u.test(input)) throw malformed(`${name} contains an unpaired surrogate`)
+  return encoder.encode(input)
 }
 
 /** Parses an array field; an error names the index of the invalid element. */
-function each<T>(fields: Fields, name: string, read: (given: unknown) => T): T[] {
-  return list(fields, name).map((given, i) => {
+function each<T>(fields: Fields, name: string, read: (input: unknown) => T): T[] {
+  return list(fields, name).map((input, i) => {
     try {
-      return read(given)
+      return read(input)
     } catch (error) {
       const { code, message } = error as EpaxosError
       throw new EpaxosError(code, `"${name}"[${i}]: ${message}`)

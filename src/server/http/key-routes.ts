@@ -39,9 +39,9 @@ import {
   fieldsOf,
   type Head,
   headersOf,
-  isKnown,
   keyPart,
   malformed,
+  matchesEtag,
   ttlOf,
 } from './request.ts'
 
@@ -75,7 +75,7 @@ export function responding(
     if (!reply.open) return
     try {
       if (response.outcome === 'done') {
-        reply.mark('Epaxos-Token', union(replica.token, token))
+        reply.setHeader('Epaxos-Token', union(replica.token, token))
         onResult(onlyResult(response.results, onlyReads))
       } else if (response.outcome === 'refused') reply.refuse(response.code, response.message)
       else reply.unknown(response.code, response.message)
@@ -106,11 +106,11 @@ export function getValue(key: Uint8Array, call: HttpCall): void {
   read(statCommand(key, { value: true }), consistencyOf(head.query), call, (result) => {
     const onResult = readResult(result)
     if (onResult.outcome !== ResultOutcome.done) return refuseOutcome(reply, onResult.outcome)
-    const look = readStat(onResult) as KeyStat
-    const headers = headersOf(look)
-    for (const [name, value] of Object.entries(headers)) reply.mark(name, value)
-    if (isKnown(head.header('if-none-match'), headers.ETag)) reply.noContent(304)
-    else reply.send(ContentType.bytes, look.value)
+    const stat = readStat(onResult) as KeyStat
+    const headers = headersOf(stat)
+    for (const [name, value] of Object.entries(headers)) reply.setHeader(name, value)
+    if (matchesEtag(head.header('if-none-match'), headers.ETag)) reply.noContent(304)
+    else reply.send(ContentType.bytes, stat.value)
   })
 }
 
@@ -130,7 +130,7 @@ export function read(
   if (token === '' && consistency === 'min') throw malformed('consistency=min requires the Epaxos-Token header')
   const respond = responding(call, true, (result) => {
     const { ageMs } = replica
-    if (consistency === 'stale') reply.mark('Epaxos-Age-Ms', ageMs === null ? 'unknown' : String(Math.ceil(ageMs)))
+    if (consistency === 'stale') reply.setHeader('Epaxos-Age-Ms', ageMs === null ? 'unknown' : String(Math.ceil(ageMs)))
     onResult(result)
   })
   principal.read(encodeGroup([command]), consistency, respond, token)

@@ -345,8 +345,8 @@ export function headersOf({ tag, remainingMs }: KeyStat): Record<string, string>
 }
 
 /** Whether the `If-None-Match` of a GET names this ETag. */
-export function isKnown(given: string, etag: string | undefined): boolean {
-  return given.replace(WEAK, '') === etag
+export function matchesEtag(header: string, etag: string | undefined): boolean {
+  return header.replace(WEAK, '') === etag
 }
 
 function etagOf(tag: Uint8Array): string {
@@ -407,14 +407,14 @@ export function sessionOf(header: (name: string) => string): GroupOptions | unde
     throw malformed('Epaxos-Request and Epaxos-Acknowledged require Epaxos-Session')
   }
   if (!SESSION.test(session)) throw malformed('invalid Epaxos-Session: must be 1 to 64 visible ASCII characters')
-  const first = wholeNumber('Epaxos-Request', request)
-  const acknowledged = acknowledgement === '' ? 0 : wholeNumber('Epaxos-Acknowledged', acknowledgement)
+  const first = parseInteger('Epaxos-Request', request)
+  const acknowledged = acknowledgement === '' ? 0 : parseInteger('Epaxos-Acknowledged', acknowledgement)
   if (first < 1) throw malformed('invalid Epaxos-Request: must be 1 or more')
   if (acknowledged >= first) throw malformed('invalid Epaxos-Acknowledged: must be less than Epaxos-Request')
   return { session, first, acknowledged }
 }
 
-function wholeNumber(name: string, text: string): number {
+function parseInteger(name: string, text: string): number {
   const number = NUMBER.test(text) ? Number(text) : Number.NaN
   if (!(number < Number.MAX_SAFE_INTEGER)) throw malformed(`invalid ${name}: must be a non-negative integer below 2^53`)
   return number

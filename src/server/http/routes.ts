@@ -87,7 +87,7 @@ export class Routes {
       access.checkOrigin(head.origin, head.host)
       if (handleCors(head, reply)) return
       if (head.path === CLIENT_PATH) {
-        reply.mark('Upgrade', 'websocket')
+        reply.setHeader('Upgrade', 'websocket')
         throw WEBSOCKET_ONLY
       }
       const target = targetOf(head.method, head.path)

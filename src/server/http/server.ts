@@ -242,7 +242,7 @@ class ClientPort {
       unauthenticated: this.#unauthenticated,
       hasCapacity: (handshaking) => !this.#isFull(handshaking + 1) || this.#evictConnection(),
       opened: (socket) => this.#onConnection(socket),
-      failed: (why, isGone) => isGone || this.#links.note(why),
+      failed: (why, isGone) => isGone || this.#links.logDropped(why),
     })
     return server
   }

@@ -16,7 +16,7 @@ import { malformed } from './request.ts'
 const MAX_USER_BYTES = 64 << 10
 
 /** Calls `done` once the local state includes every write acknowledged so far by any replica. */
-function whenNew(call: HttpCall, done: () => void): void {
+function afterReadBarrier(call: HttpCall, done: () => void): void {
   call.replica.read(encodeGroup([sizesCommand()]), 'linearizable', responding(call, true, done))
 }
 
@@ -24,7 +24,7 @@ export function listUsers(call: HttpCall): void {
   const { replica, principal, reply } = call
   if (!principal.isAdmin)
     throw new EpaxosError(ErrorCode.forbidden, 'permission denied: listing users requires the admin role')
-  whenNew(call, () => {
+  afterReadBarrier(call, () => {
     const users = [...(replica.users?.all.values() ?? [])]
     reply.json(usersJson(users.filter((user) => principal.roles.manages(user.roles))))
   })
@@ -39,7 +39,7 @@ export function changeUser(name: string, call: HttpCall, accounts: Accounts, log
    * change it has no effect. `roles` are the user's new roles; null if the user is removed.
    */
   const change = (roles: Roles | null, command: (expected?: Lanes) => Uint8Array) =>
-    whenNew(call, () => {
+    afterReadBarrier(call, () => {
       accounts.checkChange(name, roles)
       submit(command(replica.users?.hash), call, (result) => {
         const { outcome } = readResult(result)
@@ -70,7 +70,7 @@ export function changeUser(name: string, call: HttpCall, accounts: Accounts, log
 }
 
 /** The fields of stored credentials, for clients that hash the password themselves. */
-const KEPT = ['salt', 'iterations', 'storedKey', 'serverKey'] as const
+const CREDENTIAL_FIELDS = ['salt', 'iterations', 'storedKey', 'serverKey'] as const
 
 const MAX_PASSWORD_LENGTH = 1024
 
@@ -87,7 +87,7 @@ interface UserRequest {
  * `too_large`.
  */
 function parseUser(body: Uint8Array): UserRequest {
-  const fields = record(parseJson(body), 'the user', ['roles', 'password', ...KEPT])
+  const fields = record(parseJson(body), 'the user', ['roles', 'password', ...CREDENTIAL_FIELDS])
   const { roles, password } = fields
   if (!Array.isArray(roles) || !roles.every((role) => typeof role === 'string')) {
     throw malformed('"roles" must be an array of strings of the form ROLE or ROLE:PREFIX')
@@ -96,9 +96,9 @@ function parseUser(body: Uint8Array): UserRequest {
 }
 
 function credentialsIn(fields: Fields, password: unknown): UserRequest['credentials'] {
-  const kept = KEPT.filter((name) => name in fields)
+  const kept = CREDENTIAL_FIELDS.filter((name) => name in fields)
   if (password === undefined && kept.length === 0) return async () => null
-  if (password === undefined && kept.length === KEPT.length) {
+  if (password === undefined && kept.length === CREDENTIAL_FIELDS.length) {
     const credentials = {
       salt: bytesOf(fields, 'salt', SALT_BYTES),
       iterations: iterationsOf(fields.iterations),
@@ -110,7 +110,7 @@ function credentialsIn(fields: Fields, password: unknown): UserRequest['credenti
   const isPassword = typeof password === 'string' && password.length > 0 && password.length <= MAX_PASSWORD_LENGTH
   if (isPassword && kept.length === 0) return (hash) => hash(password)
   throw malformed(
-    `invalid credentials: must be "password" (1 to ${MAX_PASSWORD_LENGTH} characters) or all of ${KEPT.join(', ')}`,
+    `invalid credentials: must be "password" (1 to ${MAX_PASSWORD_LENGTH} characters) or all of ${CREDENTIAL_FIELDS.join(', ')}`,
   )
 }
 
@@ -124,8 +124,8 @@ function bytesOf(fields: Fields, name: string, length: number): Uint8Array {
 /**
  * All users must have the same count: unauthenticated clients can see it, so another would reveal that a user exists.
  */
-function iterationsOf(given: unknown): number {
-  if (given === ITERATIONS) return ITERATIONS
+function iterationsOf(input: unknown): number {
+  if (input === ITERATIONS) return ITERATIONS
   throw malformed(`"iterations" must be ${ITERATIONS}`)
 }
 

@@ -12,7 +12,7 @@ export type SubscriptionKind = (typeof KINDS)[number]
  * The prefix of keyspace notification channels (keyspace.ts) and their patterns. Each message on them is delivered only
  * to clients that may read its key.
  */
-export const OF_KEYS = '__key'
+export const KEYSPACE_PREFIX = '__key'
 /** The channel on which Sentinels announce a new master. */
 export const SWITCHED = '+switch-master'
 
@@ -38,27 +38,27 @@ export class Channels {
     shardChannels: new Map<string, Set<Session>>(),
   }
   /** The number of subscriptions to keyspace notifications. */
-  #ofKeys = 0
+  #keyspaceCount = 0
   /** The number of subscriptions that match {@link SWITCHED}. */
-  #ofSwitches = 0
+  #switchCount = 0
   readonly #out = new ReplyWriter()
 
   /** Whether any client subscribes to keyspace notifications. */
-  get listensToKeys(): boolean {
-    return this.#ofKeys > 0
+  get hasKeyspaceSubscribers(): boolean {
+    return this.#keyspaceCount > 0
   }
 
   /** Whether any client subscribes to Sentinel's master switches. */
-  get listensToSwitches(): boolean {
-    return this.#ofSwitches > 0
+  get hasSwitchSubscribers(): boolean {
+    return this.#switchCount > 0
   }
 
   add(kind: SubscriptionKind, name: string, session: Session): void {
     if (session[kind].has(name)) return
-    if (name.startsWith(OF_KEYS)) this.#ofKeys++
-    if (isOfSwitches(kind, name)) this.#ofSwitches++
+    if (name.startsWith(KEYSPACE_PREFIX)) this.#keyspaceCount++
+    if (isOfSwitches(kind, name)) this.#switchCount++
     session[kind].add(name)
-    session.listenedCost += costOf(kind, name)
+    session.subscriptionCost += costOf(kind, name)
     const listeners = this.#listeners[kind].get(name)
     if (listeners === undefined) this.#listeners[kind].set(name, new Set([session]))
     else listeners.add(session)
@@ -66,9 +66,9 @@ export class Channels {
 
   delete(kind: SubscriptionKind, name: string, session: Session): void {
     if (!session[kind].delete(name)) return
-    if (name.startsWith(OF_KEYS)) this.#ofKeys--
-    if (isOfSwitches(kind, name)) this.#ofSwitches--
-    session.listenedCost -= costOf(kind, name)
+    if (name.startsWith(KEYSPACE_PREFIX)) this.#keyspaceCount--
+    if (isOfSwitches(kind, name)) this.#switchCount--
+    session.subscriptionCost -= costOf(kind, name)
     const listeners = this.#listeners[kind].get(name) as Set<Session>
     listeners.delete(session)
     if (listeners.size === 0) this.#listeners[kind].delete(name)

@@ -22,11 +22,11 @@ const MAX_UNREAD_BYTES = 4 << 20
  * Many clients write a whole pipeline before they read any reply, so their input is buffered up to this limit. Beyond
  * it, the socket is paused, and a client that still reads nothing is disconnected.
  */
-const MAX_KEPT_BYTES = 128 << 20
+const MAX_BUFFERED_BYTES = 128 << 20
 const SILENT_MS = 10_000
 
 /** The limit for all clients together is checked whenever one client's buffers have grown by this much. */
-const LOOK_BYTES = 1 << 20
+const CHECK_BYTES = 1 << 20
 
 /** The limit on a subscriber's unread messages; beyond it, the subscriber is disconnected, as in Redis. */
 const MAX_PUSHED_BYTES = 32 << 20
@@ -79,22 +79,22 @@ export class Connection implements Wire {
   readonly #first: CallContext
   readonly #other: CallContext
   /** The next command, while it waits for the replies to earlier ones: its plan, or its arguments. */
-  #heldPlan: Plan | null = null
-  #heldArgs: Args | null = null
+  #pendingPlan: Plan | null = null
+  #pendingArgs: Args | null = null
   /** A follow-up group that must be submitted before that command. */
-  #heldGroup: PlanGroup | null = null
+  #pendingGroup: PlanGroup | null = null
   #isInFlight = false
   #isWorking = false
   #unsent: Buffer[] = []
   /** The replies of a partly written group. They are held back, so that no pub/sub message comes between them. */
   #begun: Buffer[] = []
-  #parting: Timer | null = null
+  #disconnectTimer: Timer | null = null
   /** Disconnects the client unless it reads before the timer fires. */
   #silence: Timer | null = null
   /** The unsent bytes of pushed messages only. */
   #unsentBytes = 0
   /** The buffered bytes at the last check of the limit for all clients. */
-  #lookedBytes = 0
+  #checkedBytes = 0
 
   constructor(socket: ClientSocket, options: ConnectionOptions) {
     this.#socket = socket
@@ -107,16 +107,16 @@ export class Connection implements Wire {
     this.#first = { session: this.session, port, isFirst: true, isQueued: false }
     this.#other = { ...this.#first, isFirst: false }
     socket.on('data', (chunk) => {
-      if (this.session.isOver) return
+      if (this.session.isClosing) return
       this.session.lastMs = this.#runtime.now()
       this.#parser.push(chunk)
-      this.#go()
+      this.#advance()
     })
-    socket.on('drain', () => this.#go())
+    socket.on('drain', () => this.#advance())
     socket.on('end', () => {
       this.session.hasEnded = true
       this.session.endWait?.('gone')
-      this.#go()
+      this.#advance()
     })
     socket.once('close', () => {
       this.session.hasEnded = true
@@ -126,7 +126,7 @@ export class Connection implements Wire {
   }
 
   /** The bytes buffered for this client: unread output and unprocessed input. */
-  get keptBytes(): number {
+  get bufferedBytes(): number {
     return this.#socket.writableLength + this.#parser.waiting
   }
 
@@ -137,7 +137,7 @@ export class Connection implements Wire {
     this.#unsentBytes = 0
     if (this.#socket.destroyed || this.#socket.writableEnded) return
     this.#socket.write(unsent.length === 1 ? (unsent[0] as Buffer) : Buffer.concat(unsent))
-    if (this.session.isOver && !this.#isBusy) this.leave()
+    if (this.session.isClosing && !this.#isBusy) this.leave()
   }
 
   /** Sends an out-of-band message. A client that does not read its messages is disconnected. */
@@ -145,7 +145,7 @@ export class Connection implements Wire {
     this.#send(bytes)
     this.#unsentBytes += bytes.length
     if (this.#socket.writableLength + this.#unsentBytes > MAX_PUSHED_BYTES) this.cutOff()
-    else this.#compare()
+    else this.#checkBuffered()
   }
 
   close(): void {
@@ -160,11 +160,11 @@ export class Connection implements Wire {
     this.close()
   }
 
-  #compare(): void {
-    const { keptBytes } = this
-    if (keptBytes < this.#lookedBytes) this.#lookedBytes = keptBytes
-    if (keptBytes < this.#lookedBytes + LOOK_BYTES) return
-    this.#lookedBytes = keptBytes
+  #checkBuffered(): void {
+    const { bufferedBytes } = this
+    if (bufferedBytes < this.#checkedBytes) this.#checkedBytes = bufferedBytes
+    if (bufferedBytes < this.#checkedBytes + CHECK_BYTES) return
+    this.#checkedBytes = bufferedBytes
     this.#options.grown()
   }
 
@@ -183,28 +183,28 @@ export class Connection implements Wire {
 
   /** Closes the connection gracefully: pending output is sent, within the given time. */
   leave(timeoutMs = SILENT_MS): void {
-    this.session.isOver = true
-    part(this.#socket, timeoutMs, this.#runtime)
+    this.session.isClosing = true
+    closeGracefully(this.#socket, timeoutMs, this.#runtime)
   }
 
   /** Whether commands are in progress. They get their replies even if the connection is closing. */
   get #isBusy(): boolean {
-    return this.#isInFlight || this.#heldGroup !== null
+    return this.#isInFlight || this.#pendingGroup !== null
   }
 
-  #partLater(): void {
-    const partIfRefusing = () => {
-      this.#parting = null
+  #disconnectIfRefusing(): void {
+    const check = () => {
+      this.#disconnectTimer = null
       const { id, forWrites } = this.#options.port.replica
       if ((id !== null && forWrites.includes(id)) || this.#socket.destroyed) return
-      this.session.isOver = true
+      this.session.isClosing = true
       if (!this.#isBusy) this.leave()
     }
-    this.#parting ??= this.#runtime.after(REFUSING_MS, partIfRefusing).unref()
+    this.#disconnectTimer ??= this.#runtime.after(REFUSING_MS, check).unref()
   }
 
-  #go(): void {
-    this.#guard(() => this.#work())
+  #advance(): void {
+    this.#guard(() => this.#processInput())
     this.#options.flush()
   }
 
@@ -216,7 +216,7 @@ export class Connection implements Wire {
       const { out, failed } = this.#options
       failed(error as Error)
       this.#isInFlight = false
-      this.session.isOver = true
+      this.session.isClosing = true
       out.rewind(0)
       out.error(`ERR internal: ${(error as Error).message}`)
       this.#send(out.take())
@@ -224,7 +224,7 @@ export class Connection implements Wire {
   }
 
   /** Processes buffered commands, as far as backpressure allows. */
-  #work(): void {
+  #processInput(): void {
     if (this.#isWorking) return
     this.#isWorking = true
     try {
@@ -253,37 +253,37 @@ export class Connection implements Wire {
     const isIdle = !this.#isInFlight && !isUnread
     if (isIdle && this.session.hasEnded) {
       // Pending replies are flushed first.
-      this.session.isOver = true
+      this.session.isClosing = true
       if (this.#unsent.length === 0) this.leave()
     }
     // The disconnect of a blocked client is noticed only if its socket is still being read.
     const isKept = isUnread || this.session.endWait !== null
-    const max = isKept ? MAX_KEPT_BYTES : MAX_WAITING_BYTES
+    const max = isKept ? MAX_BUFFERED_BYTES : MAX_WAITING_BYTES
     const isTooMuch = this.#parser.waiting >= max
     // An incomplete command may be longer than the buffer limit.
     if (isIdle || !isTooMuch) this.#socket.resume()
     else this.#socket.pause()
     this.#isSilent(isUnread && isTooMuch)
-    if (isKept) this.#compare()
+    if (isKept) this.#checkBuffered()
   }
 
   #nextGroup(): PlanGroup {
-    const held = this.#heldGroup
-    this.#heldGroup = null
-    if (held !== null) return held
+    const pending = this.#pendingGroup
+    this.#pendingGroup = null
+    if (pending !== null) return pending
     const group = new PlanGroup()
     const { session } = this
     try {
-      while (!group.isFull && !session.isOver) {
+      while (!group.isFull && !session.isClosing) {
         const plan = this.#nextPlan(group.isEmpty)
         if (plan === null) break
         if (group.add(plan, session.principal)) continue
-        this.#heldPlan = plan
+        this.#pendingPlan = plan
         break
       }
     } catch (error) {
       if (!(error instanceof ProtocolError)) throw error
-      session.isOver = true
+      session.isClosing = true
       group.add(refused(`ERR ${error.message}`), session.principal)
     }
     return group
@@ -291,14 +291,14 @@ export class Connection implements Wire {
 
   #nextPlan(isFirst: boolean): Plan | null {
     const { session } = this
-    const held = this.#heldPlan
-    this.#heldPlan = null
-    if (held !== null) return held
+    const pending = this.#pendingPlan
+    this.#pendingPlan = null
+    if (pending !== null) return pending
     this.#parser.isUnauthenticated = !session.isAdmitted
-    const args = this.#heldArgs ?? this.#parser.next()
+    const args = this.#pendingArgs ?? this.#parser.next()
     if (args === null) return null
     const plan = planOf(args, this.#parser.isTooLong, isFirst ? this.#first : this.#other)
-    this.#heldArgs = plan === null ? args : null
+    this.#pendingArgs = plan === null ? args : null
     return plan
   }
 
@@ -310,7 +310,7 @@ export class Connection implements Wire {
       this.#isInFlight = false
       this.#guard(() => {
         this.#response(group, response)
-        this.#work()
+        this.#processInput()
       })
       // The response did not come from the replica, so no end of a turn will flush it.
       if (response === null) flush()
@@ -323,7 +323,7 @@ export class Connection implements Wire {
       response.onLateResults?.((results) => this.#guard(() => group.putBack(results, putBacks)))
     }
     if (!this.#socket.writable) return this.#discard(group, response)
-    if (response?.outcome === 'refused' && ELSEWHERE.includes(response.code)) this.#partLater()
+    if (response?.outcome === 'refused' && ELSEWHERE.includes(response.code)) this.#disconnectIfRefusing()
     // Copy the results: their buffer is reused in later turns.
     const isKept = group.isLong && response?.outcome === 'done'
     const kept = isKept ? { ...response, results: response.results.slice() } : response
@@ -351,17 +351,17 @@ export class Connection implements Wire {
       this.#runtime.soon(() => {
         this.#isInFlight = false
         this.#guard(() => this.#write(replies, group, response))
-        this.#go()
+        this.#advance()
       })
       return
     }
     for (const bytes of this.#begun.splice(0)) this.#send(bytes)
-    this.#heldGroup = next.value
+    this.#pendingGroup = next.value
   }
 }
 
 /** Closes a connection after its pending output, even if the other side never closes its end. */
-export function part(socket: ClientSocket, timeoutMs: number, runtime: Runtime): void {
+export function closeGracefully(socket: ClientSocket, timeoutMs: number, runtime: Runtime): void {
   const closeIn = (ms: number) => runtime.after(ms, () => socket.destroy()).unref()
   socket.once('finish', () => closeIn(CLOSE_MS))
   socket.end()

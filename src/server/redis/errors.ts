@@ -4,7 +4,7 @@ import type { GroupResponse } from '../../consensus/node/requests.ts'
 import { failureOf, ResultOutcome } from '../../store/command-results.ts'
 
 /** The RESP error prefixes that Redis clients act on; all other codes use `ERR`. */
-const WORDS: { readonly [code in ErrorCode]?: string } = {
+const PREFIXES: { readonly [code in ErrorCode]?: string } = {
   // Clients reconnect, and find another replica.
   not_ready: 'LOADING',
   closed: 'LOADING',
@@ -18,7 +18,7 @@ const WORDS: { readonly [code in ErrorCode]?: string } = {
 
 /** The RESP error for a command that the port or the store refused before applying anything. */
 export function errorText({ code, message }: Pick<EpaxosError, 'code' | 'message'>): string {
-  return `${WORDS[code] ?? 'ERR'} ${message}`
+  return `${PREFIXES[code] ?? 'ERR'} ${message}`
 }
 
 export const NO_TIME = 'TRYAGAIN the replicas have not agreed on the time yet'
@@ -32,7 +32,7 @@ export function notDone(response: Exclude<GroupResponse, { outcome: 'done' }>): 
 export function missing(status: Status, reads: boolean): string {
   const error = errorOf(status, { onlyReads: reads, once: true })
   if (error?.outcome === 'unknown') return unknown(error.message)
-  return `${WORDS[error?.code ?? ErrorCode.busy] ?? 'ERR'} ${error?.message}`
+  return `${PREFIXES[error?.code ?? ErrorCode.busy] ?? 'ERR'} ${error?.message}`
 }
 
 /** No Redis client retries automatically after this prefix. */

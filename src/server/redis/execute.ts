@@ -7,10 +7,10 @@ import { asOne, type Plan, ReplyError, refused, replying } from './plan.ts'
 import { takes } from './table.ts'
 
 /** These commands run immediately between `MULTI` and `EXEC`; all others are queued. */
-const AT_ONCE: ReadonlySet<string> = new Set(['exec', 'discard', 'multi', 'watch', 'quit', 'reset'])
+const NOT_QUEUED: ReadonlySet<string> = new Set(['exec', 'discard', 'multi', 'watch', 'quit', 'reset'])
 
 /** The commands that a RESP2 subscriber may send, besides the subscription commands. */
-const WHILE_LISTENING: ReadonlySet<string> = new Set(['ping', 'quit', 'reset'])
+const WHILE_SUBSCRIBED: ReadonlySet<string> = new Set(['ping', 'quit', 'reset'])
 
 const QUEUED: Plan = replying((out) => out.status('QUEUED'))
 
@@ -32,7 +32,7 @@ export function planOf(args: Args, isTooLong: boolean, context: CallContext): Pl
   port.counts.commands++
   try {
     if (isWebPage(args)) {
-      session.isOver = true
+      session.isClosing = true
       return refused('ERR HTTP is not supported on the Redis port')
     }
     // Even the command name was too long.
@@ -41,7 +41,7 @@ export function planOf(args: Args, isTooLong: boolean, context: CallContext): Pl
     session.lastCommand = command.name
     if (isTooLong) throw new ReplyError(TOO_LONG)
     check(command, args, context)
-    if (queue === null || AT_ONCE.has(command.name)) {
+    if (queue === null || NOT_QUEUED.has(command.name)) {
       const plan = run(command, args, context)
       return plan === null ? null : asOne(plan)
     }
@@ -94,7 +94,7 @@ function check(command: RedisCommand, args: Args, { session, port }: CallContext
   if (!session.isAdmitted && !flags.includes('no_auth')) throw new ReplyError('NOAUTH Authentication required.')
   checkRun(command, session)
   if (flags.includes('denyoom')) checkMemory(port)
-  if (session.onlyListens && !flags.includes('pubsub') && !WHILE_LISTENING.has(name)) {
+  if (session.isSubscriberOnly && !flags.includes('pubsub') && !WHILE_SUBSCRIBED.has(name)) {
     throw new ReplyError(
       `ERR Can't execute '${name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this ` +
         'context',

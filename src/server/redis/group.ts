@@ -39,14 +39,14 @@ export class PlanGroup {
   #isLong = false
   readonly #isSlow: boolean
   /** The principal that submits the group; null while no command needs the replica. */
-  #asker: Principal | null = null
+  #principal: Principal | null = null
   /** The plans that did not fit; they go into the next group. */
   readonly #later: readonly Plan[]
 
   /** @param isSlow sends the group through the log even if it only reads */
-  constructor(plans: readonly Plan[] = [], asker: Principal | null = null, isSlow = false) {
+  constructor(plans: readonly Plan[] = [], principal: Principal | null = null, isSlow = false) {
     this.#isSlow = isSlow
-    const end = plans.findIndex((plan) => !this.add(plan, asker))
+    const end = plans.findIndex((plan) => !this.add(plan, principal))
     this.#later = end < 0 ? [] : plans.slice(end)
   }
 
@@ -78,17 +78,17 @@ export class PlanGroup {
    * Adds the next plan, as returned by {@link asOne}. Returns false if it must wait for the next group.
    * @param principal the client's identity when the plan was made
    */
-  add(plan: Plan, asker: Principal | null): boolean {
+  add(plan: Plan, principal: Principal | null): boolean {
     if (plan.isAlone && !this.isEmpty) return false
     const command = commandOf(plan)
     // The follow-up plan will need a principal.
-    if (plan.next !== undefined) this.#asker = asker
+    if (plan.next !== undefined) this.#principal = principal
     if (command !== undefined) {
-      if (this.#asker !== null && this.#asker !== asker) return false
+      if (this.#principal !== null && this.#principal !== principal) return false
       const exceedsBudget = this.#budget + plan.budget > MAX_BUDGET || (this.#isUnbounded && plan.budget > 0)
       const isTooMuch = this.#bytes + command.length > 2 * MAX_BYTES || (!plan.reads && exceedsBudget)
       if (isTooMuch && this.#commands.length > 0) return false
-      this.#asker = asker
+      this.#principal = principal
       this.#commands.push(command)
       this.#bytes += command.length
       if (command[0] === Code.script) this.#scripts++
@@ -109,7 +109,7 @@ export class PlanGroup {
     const group = encodeGroup(this.#commands)
     // A filtered plan bypasses authorization: its reply omits the keys that the client may not read.
     const isFiltered = this.#plans[0]?.isFiltered === true
-    const asked = isFiltered ? replica : (this.#asker as Principal)
+    const asked = isFiltered ? replica : (this.#principal as Principal)
     if (this.#reads) asked.read(group, this.#isSlow ? 'log' : 'ordered', respond)
     else asked.submit(group, respond)
   }
@@ -143,7 +143,7 @@ export class PlanGroup {
       if (commandOf(plan) === undefined) {
         const next = plan.next?.() ?? null
         if (next !== null)
-          return new PlanGroup([asOne(next), ...this.#plans.slice(at + 1), ...this.#later], this.#asker)
+          return new PlanGroup([asOne(next), ...this.#plans.slice(at + 1), ...this.#later], this.#principal)
         replyOf(plan, NONE, out)
       } else if (results === null) {
         fail(plan, error, out)
@@ -154,20 +154,20 @@ export class PlanGroup {
         if (status !== Status.applied && status !== Status.kept) {
           const rest = this.#plans.slice(at)
           if (rest.every(({ reads }) => reads) && (at > 0 || !this.#isSlow)) {
-            return new PlanGroup([...rest, ...this.#later], this.#asker, true)
+            return new PlanGroup([...rest, ...this.#later], this.#principal, true)
           }
           fail(plan, missing(status, plan.reads), out)
           continue
         }
         const next = write(plan, result, out)
         if (next !== null) {
-          return new PlanGroup([next, ...this.#plans.slice(at + 1), ...this.#later].map(asWide), this.#asker)
+          return new PlanGroup([next, ...this.#plans.slice(at + 1), ...this.#later].map(asWide), this.#principal)
         }
       }
       if (plan.rest !== undefined) yield* plan.rest(out)
       else if (plan.isLong) yield
     }
-    return this.#later.length === 0 ? null : new PlanGroup(this.#later, this.#asker)
+    return this.#later.length === 0 ? null : new PlanGroup(this.#later, this.#principal)
   }
 }
 

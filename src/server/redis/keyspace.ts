@@ -7,7 +7,7 @@ import type { StoreRequests } from '../../store/requests.ts'
 import type { Channels } from './channels.ts'
 
 /** The delay before the watch is restarted after an error. */
-const AGAIN_MS = 1000
+const RETRY_MS = 1000
 
 /**
  * Publishes keyspace notifications to this replica's clients, as Redis does: the event on `__keyspace@N__:KEY`, and the
@@ -21,7 +21,7 @@ export class KeyspaceEvents {
   readonly #logger: Logger
   readonly #runtime: Runtime
   #watch: Watch | null = null
-  #isOver = false
+  #isClosed = false
 
   /** @param flush sends what was published */
   constructor(replica: StoreRequests, channels: Channels, flush: () => void, logger: Logger, runtime: Runtime) {
@@ -33,8 +33,8 @@ export class KeyspaceEvents {
   }
 
   /** Starts the watch for the first subscriber, and stops it after the last one has left. */
-  look(): void {
-    if (this.#isOver || this.#channels.listensToKeys === (this.#watch !== null)) return
+  refresh(): void {
+    if (this.#isClosed || this.#channels.hasKeyspaceSubscribers === (this.#watch !== null)) return
     if (this.#watch !== null) return this.#stop()
     const watch = new Watch(new Uint8Array(0), {}, askReplica(this.#replica))
     this.#watch = watch
@@ -43,15 +43,15 @@ export class KeyspaceEvents {
       const retry = () => {
         if (this.#watch !== watch) return
         this.#watch = null
-        this.look()
+        this.refresh()
       }
-      this.#runtime.after(AGAIN_MS, retry).unref()
+      this.#runtime.after(RETRY_MS, retry).unref()
     })
   }
 
   /** Stops for good, even if there are subscribers: their connections are about to close. */
   close(): void {
-    this.#isOver = true
+    this.#isClosed = true
     this.#stop()
   }
 
@@ -67,13 +67,13 @@ export class KeyspaceEvents {
       for (const change of changes) {
         if (change.type === 'compacted') isEvent = false
         else if (change.type === 'current') isEvent = true
-        else if (isEvent) this.#tell(change)
+        else if (isEvent) this.#publishChange(change)
       }
       this.#flush()
     }
   }
 
-  #tell({ type, expired, keyBytes }: Change): void {
+  #publishChange({ type, expired, keyBytes }: Change): void {
     const [database, shown] = databaseOf(keyBytes)
     const key = Buffer.from(shown)
     const event = type === 'put' ? 'set' : expired ? 'expired' : 'del'

@@ -15,13 +15,13 @@ const QUERY_TIMEOUT_MS = 500
 const PIECE_BYTES = 64 << 10
 
 /** While a member's Redis address is unknown, this port checks at this interval whether to announce itself. */
-const LOOK_MS = 500
+const CHECK_MS = 500
 
 /** The number of checks between announcements doubles up to this limit, and resets when a member comes up. */
 const MAX_CHECKS = 128
 
 /** The payload limit of a notice (a channel and a message, or names), leaving space for its framing. */
-export const MAX_TOLD_BYTES = MAX_NOTICE_BYTES - 128
+export const MAX_NOTICE_PAYLOAD_BYTES = MAX_NOTICE_BYTES - 128
 
 /** The first byte of every notice of this port, which is a RESP array. */
 const STAR = 0x2a
@@ -60,7 +60,7 @@ export class Notices {
   /** The ids of the other members that were up at the last check. */
   #up: readonly number[] = []
   /** The number of checks until the next announcement, and between that one and the one after it. */
-  #looks = 0
+  #checksLeft = 0
   #pause = 1
   #end: () => void = () => {}
 
@@ -73,8 +73,8 @@ export class Notices {
   /** @param address at which clients reach this port */
   start(address: string): void {
     this.#address = address
-    this.#end = this.#replica.onBroadcast((from, bytes) => this.#heard(from, bytes))
-    this.#look()
+    this.#end = this.#replica.onBroadcast((from, bytes) => this.#onBroadcast(from, bytes))
+    this.#announce()
   }
 
   close(): void {
@@ -84,7 +84,7 @@ export class Notices {
   }
 
   publish(kind: 'channels' | 'shardChannels', channel: Buffer, message: Buffer): void {
-    this.#tell(['publish', kind, channel, message])
+    this.#broadcast(['publish', kind, channel, message])
   }
 
   /** Adds the other members' subscriber counts to `counted`, then calls `done`. */
@@ -102,7 +102,7 @@ export class Notices {
       },
     }
     this.#open.set(number, open)
-    this.#tell(['count', number, kind, ...(names === null ? ['all'] : ['of', ...names.map(bytesOf)])])
+    this.#broadcast(['count', number, kind, ...(names === null ? ['all'] : ['of', ...names.map(bytesOf)])])
   }
 
   /** The ids of the other members that are up. */
@@ -115,24 +115,24 @@ export class Notices {
    * Announces this port's address until all other members have announced theirs: promptly after a member comes up, and
    * rarely if a member has no Redis port.
    */
-  #look(): void {
+  #announce(): void {
     const { members } = this.#replica.members()
     if (members.length > 0 && members.every(({ id }) => id === this.#replica.id || this.addresses.has(id))) return
     const up = this.#others()
     if (up.some((id) => !this.#up.includes(id))) {
-      this.#looks = 0
+      this.#checksLeft = 0
       this.#pause = 1
     }
     this.#up = up
-    if (this.#looks-- === 0) {
-      this.#tell(['here', this.#address, 'ask'])
-      this.#looks = this.#pause - 1
+    if (this.#checksLeft-- === 0) {
+      this.#broadcast(['here', this.#address, 'ask'])
+      this.#checksLeft = this.#pause - 1
       this.#pause = Math.min(2 * this.#pause, MAX_CHECKS)
     }
-    this.#timer = this.#runtime.after(LOOK_MS, () => this.#look()).unref()
+    this.#timer = this.#runtime.after(CHECK_MS, () => this.#announce()).unref()
   }
 
-  #tell(words: readonly (string | Buffer)[]): void {
+  #broadcast(words: readonly (string | Buffer)[]): void {
     this.#out.array(words.length)
     for (const word of words) this.#out.bytes(typeof word === 'string' ? Buffer.from(word) : word)
     const notice = this.#out.take()
@@ -140,7 +140,7 @@ export class Notices {
   }
 
   /** Ignores malformed and unknown notices: nothing may throw within the turn of a replica. */
-  #heard(from: number, bytes: Uint8Array): void {
+  #onBroadcast(from: number, bytes: Uint8Array): void {
     if (bytes[0] !== STAR) return
     try {
       this.#take(from, read(bytes))
@@ -155,7 +155,7 @@ export class Notices {
     else if (word === 'here') {
       const member = this.#replica.members().members.find(({ id }) => id === from)
       this.addresses.set(from, atHostOf(first.toString(), member))
-      if (args.length > 2) this.#tell(['here', this.#address])
+      if (args.length > 2) this.#broadcast(['here', this.#address])
     } else if (word === 'count') this.#onCountQuery(args)
     else if (word === 'counted') this.#onCounts(from, args)
   }
@@ -177,11 +177,11 @@ export class Notices {
       words.push(bytesOf(name), String(this.#channels.count(asked, name)))
       bytes += name.length + 16
       if (bytes < PIECE_BYTES) continue
-      this.#tell(['counted', number as Buffer, 'more', ...words])
+      this.#broadcast(['counted', number as Buffer, 'more', ...words])
       words = []
       bytes = 0
     }
-    this.#tell(['counted', number as Buffer, 'last', ...words])
+    this.#broadcast(['counted', number as Buffer, 'last', ...words])
   }
 
   #onCounts(from: number, [, number, end, ...pairs]: Args): void {

@@ -106,7 +106,7 @@ export class Parser {
       if (this.#bytes[this.#at] !== STAR) {
         const line = this.#line()
         if (line === null) return null
-        if (line.length > 0) return this.#whole(line)
+        if (line.length > 0) return this.#complete(line)
         continue
       }
       const count = this.#header('invalid multibulk length', MAX_ARGUMENTS)
@@ -117,10 +117,10 @@ export class Parser {
       this.#missing = Math.max(0, count)
     }
     for (; this.#missing > 0; this.#missing--) if (!this.#argument()) return null
-    return this.#whole(this.#args)
+    return this.#complete(this.#args)
   }
 
-  #whole(args: Buffer[]): Args {
+  #complete(args: Buffer[]): Args {
     this.isTooLong = this.#drops
     this.#args = []
     this.#size = 0

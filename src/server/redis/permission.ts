@@ -1,6 +1,6 @@
 import { ALL_ROLES, Role } from '../../store/roles.ts'
 import type { RedisCommand } from './call.ts'
-import { OF_KEYS, SWITCHED } from './channels.ts'
+import { KEYSPACE_PREFIX, SWITCHED } from './channels.ts'
 import { commandOf } from './group.ts'
 import { type Plan, ReplyError } from './plan.ts'
 import type { Session } from './session.ts'
@@ -96,6 +96,6 @@ export function checkKeys(plan: Plan, { principal }: Session): void {
 export function checkChannel(role: Role, channel: Uint8Array, { principal }: Session): void {
   if (principal.roles.has(role, channel)) return
   const name = Buffer.from(channel).toString('latin1')
-  if (role === Role.read && (name.startsWith(OF_KEYS) || name === SWITCHED)) return
+  if (role === Role.read && (name.startsWith(KEYSPACE_PREFIX) || name === SWITCHED)) return
   throw new Forbidden(`${REFUSED} access one of the channels used as arguments`)
 }

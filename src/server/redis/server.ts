@@ -16,7 +16,7 @@ import { Channels } from './channels.ts'
 import { TABLE } from './commands/index.ts'
 import { partsOf } from './commands/sentinel.ts'
 import { endWatch } from './commands/transactions.ts'
-import { CLOSE_MS, type ClientSocket, Connection, part } from './connection.ts'
+import { CLOSE_MS, type ClientSocket, Connection, closeGracefully } from './connection.ts'
 import { KeyspaceEvents } from './keyspace.ts'
 import { prepareLua } from './lua.ts'
 import { atHost, atHostOf, Notices } from './notices.ts'
@@ -33,7 +33,7 @@ const MAX_UNAUTHENTICATED = 256
 const EVICTION_GRACE_MS = 250
 
 /** The limit on the bytes buffered for all clients together. */
-const MAX_KEPT_BYTES = 256 << 20
+const MAX_BUFFERED_BYTES = 256 << 20
 
 /** Connections allowed beyond the limit while their refusal is being delivered. */
 const MAX_REFUSED = 8
@@ -282,7 +282,7 @@ export class RedisPort implements Port, RedisServer {
       flush: () => this.#flush(),
       grown: () => this.#bound(),
       unread: () => {
-        const fields = { address: connection.session.address, bytes: connection.keptBytes }
+        const fields = { address: connection.session.address, bytes: connection.bufferedBytes }
         this.#warn(fields, 'disconnected Redis client: it is not reading its replies')
       },
       failed: ({ message, stack }) => {
@@ -308,14 +308,14 @@ export class RedisPort implements Port, RedisServer {
   /** If the buffers of all clients exceed the limit, disconnects the client with the most buffered bytes. */
   #bound(): void {
     const connections = [...this.#connections.values()]
-    if (connections.reduce((sum, { keptBytes }) => sum + keptBytes, 0) <= MAX_KEPT_BYTES) return
-    connections.reduce((max, next) => (next.keptBytes > max.keptBytes ? next : max)).cutOff()
+    if (connections.reduce((sum, { bufferedBytes }) => sum + bufferedBytes, 0) <= MAX_BUFFERED_BYTES) return
+    connections.reduce((max, next) => (next.bufferedBytes > max.bufferedBytes ? next : max)).cutOff()
   }
 
   #refuse(socket: ClientSocket): void {
     this.#refused()
     socket.write('-ERR max number of clients reached\r\n')
-    part(socket, CLOSE_MS, this.runtime)
+    closeGracefully(socket, CLOSE_MS, this.runtime)
     socket.resume()
   }
 
@@ -335,8 +335,8 @@ export class RedisPort implements Port, RedisServer {
   /** Sends the replies of this turn, in one write per connection. */
   #flush(): void {
     this.accounts.refresh()
-    this.#switches.look()
-    this.#keyspace.look()
+    this.#switches.refresh()
+    this.#keyspace.refresh()
     const written = this.#written
     this.#written = []
     for (const connection of written) connection.flush()

@@ -54,7 +54,7 @@ export class Session {
   queue: Queue | null = null
   watched: Watched | null = null
   /** The connection is closing: further input is ignored. */
-  isOver = false
+  isClosing = false
   /** The client has half-closed the connection. Commands already received still run, but do not block. */
   hasEnded = false
   /** Unblocks the client; null unless it is in a blocking command. */
@@ -66,7 +66,7 @@ export class Session {
   readonly patterns = new Set<string>()
   readonly shardChannels = new Set<string>()
   /** The total cost of the subscriptions: see `costOf`. */
-  listenedCost = 0
+  subscriptionCost = 0
 
   constructor(id: number, address: string, wire: Wire, principal: Principal) {
     this.id = id
@@ -81,7 +81,7 @@ export class Session {
   }
 
   /** In RESP2, messages cannot be distinguished from replies, so a subscriber may send only a few commands. */
-  get onlyListens(): boolean {
+  get isSubscriberOnly(): boolean {
     return this.version === 2 && this.subscriptions + this.shardChannels.size > 0
   }
 

@@ -17,9 +17,9 @@ export class MasterSwitches {
   }
 
   /** Call this after each turn of the replica, in which links may have changed, and after client input. */
-  look(): void {
+  refresh(): void {
     const { channels, replica } = this.#port
-    if (!channels.listensToSwitches) {
+    if (!channels.hasSwitchSubscribers) {
       this.#up = null
       return
     }
@@ -27,12 +27,12 @@ export class MasterSwitches {
     if (replica.notReady !== null) return
     const { others, master } = this.#port
     const masters = new Set(replica.forWrites.filter((id) => id === replica.id || others.includes(id)))
-    for (const id of this.#up ?? []) if (!masters.has(id) && master !== null) this.#tell(id, master)
+    for (const id of this.#up ?? []) if (!masters.has(id) && master !== null) this.#publishSwitch(id, master)
     this.#up = masters
   }
 
   /** @param from the id of the replica that clients should leave; `to` is that of another one */
-  #tell(from: number, to: number): void {
+  #publishSwitch(from: number, to: number): void {
     const { masterNames, channels } = this.#port
     for (const name of masterNames) {
       const message = (session: Session) => {

@@ -22,7 +22,7 @@ export interface Waiter {
   /** The consumer group of an `XREADGROUP`, with one character per byte. */
   readonly group?: string | undefined
   /** The client's command is in flight. */
-  isAsking: boolean
+  isInFlight: boolean
   /** The positions of the streams at the last attempt of an `XREAD`. */
   seen: string
   /** Called once after each {@link Waiters.wait}. */
@@ -62,7 +62,7 @@ export class Waiters {
   readonly #queues = new Map<string, Queue>()
   readonly #changed = new Set<Queue>()
   /** The waiters whose timeouts have expired, pending confirmation that there is no data for them. */
-  readonly #ending = new Set<Waiter>()
+  readonly #timedOut = new Set<Waiter>()
   #isConfirmDue = false
   #confirmedMs = Number.NEGATIVE_INFINITY
 
@@ -75,7 +75,7 @@ export class Waiters {
   get count(): number {
     const lines = [...this.#queues.values()].flatMap((queue) => [...queue.lines.values()])
     const all = new Set(lines.flatMap((line) => [...line]))
-    return [...all].filter(({ isAsking }) => !isAsking).length
+    return [...all].filter(({ isInFlight }) => !isInFlight).length
   }
 
   /** Enqueues the waiter, which may then send its command or {@link wait}. */
@@ -86,12 +86,12 @@ export class Waiters {
       lines.set(name, (lines.get(name) ?? new Set<Waiter>()).add(waiter))
     }
     waiter.seen = this.#progressOf(waiter)
-    waiter.isAsking = true
+    waiter.isInFlight = true
   }
 
   /** Blocks a waiter that found no data. Calls `woken` when there is data, or after {@link end}. */
   wait(waiter: Waiter): void {
-    waiter.isAsking = false
+    waiter.isInFlight = false
     // Data may have arrived since the last attempt.
     const name = lineOf(waiter)
     if (name !== READERS) for (const queue of this.#queuesOf(waiter)) this.#serve(queue, name)
@@ -100,7 +100,7 @@ export class Waiters {
 
   /** Removes a waiter that has been served, or has given up. */
   leave(waiter: Waiter): void {
-    this.#ending.delete(waiter)
+    this.#timedOut.delete(waiter)
     const queues = this.#queuesOf(waiter)
     const name = lineOf(waiter)
     for (const { key, watch, lines } of queues) {
@@ -118,7 +118,7 @@ export class Waiters {
    * Times a waiter out: it is woken with `timeout` once a read confirms that there is no data. Waiters share the read.
    */
   end(waiter: Waiter): void {
-    this.#ending.add(waiter)
+    this.#timedOut.add(waiter)
     if (this.#isConfirmDue) return
     this.#isConfirmDue = true
     this.#runtime.after(Math.max(0, this.#confirmedMs + CONFIRM_MS - this.#runtime.now()), () => this.#confirm())
@@ -129,12 +129,12 @@ export class Waiters {
    */
   #confirm(): void {
     this.#isConfirmDue = false
-    const ending = [...this.#ending]
-    if (ending.length === 0) return
+    const timedOut = [...this.#timedOut]
+    if (timedOut.length === 0) return
     this.#confirmedMs = this.#runtime.now()
     this.#replica.read(encodeGroup([sizesCommand()]), 'linearizable', (response) => {
-      for (const waiter of ending) {
-        if (!this.#ending.delete(waiter) || waiter.isAsking) continue
+      for (const waiter of timedOut) {
+        if (!this.#timedOut.delete(waiter) || waiter.isInFlight) continue
         if (response.outcome !== 'done') waiter.woken(response)
         else if (this.#hasSomething(waiter)) this.#ask(waiter)
         else waiter.woken('timeout')
@@ -147,11 +147,11 @@ export class Waiters {
   }
 
   #open(key: Uint8Array): Queue {
-    const told = () => {
+    const onChange = () => {
       if (this.#changed.size === 0) queueMicrotask(() => this.#serveChanged())
       this.#changed.add(queue)
     }
-    const watch = this.#replica.keys?.watch([{ key, unchanged: new Uint8Array(0) }], told) as KeyWatch
+    const watch = this.#replica.keys?.watch([{ key, unchanged: new Uint8Array(0) }], onChange) as KeyWatch
     const queue: Queue = { key, watch, lines: new Map() }
     this.#queues.set(latin1(key), queue)
     return queue
@@ -163,7 +163,7 @@ export class Waiters {
     for (const queue of queues) {
       for (const [name, line] of queue.lines) {
         if (name !== READERS) this.#serve(queue, name)
-        else for (const reader of line) if (!reader.isAsking && this.#hasSomething(reader)) this.#ask(reader)
+        else for (const reader of line) if (!reader.isInFlight && this.#hasSomething(reader)) this.#ask(reader)
       }
     }
   }
@@ -174,7 +174,7 @@ export class Waiters {
     for (const waiter of lines.get(name) ?? []) {
       left ??= this.#available(key, waiter)
       if (left-- === 0) break
-      if (!waiter.isAsking) this.#ask(waiter)
+      if (!waiter.isInFlight) this.#ask(waiter)
     }
   }
 
@@ -187,7 +187,7 @@ export class Waiters {
   }
 
   #ask(waiter: Waiter): void {
-    waiter.isAsking = true
+    waiter.isInFlight = true
     waiter.seen = this.#progressOf(waiter)
     waiter.woken('ask')
   }

@@ -85,9 +85,9 @@ export async function atOnce(port: number, requests: readonly Uint8Array[], betw
   sockets.forEach((socket, i) => {
     socket.write((requests[i] as Uint8Array).subarray(-1))
   })
-  const heard = await Promise.all(responses)
+  const received = await Promise.all(responses)
   for (const socket of sockets) socket.destroy()
-  return heard
+  return received
 }
 
 function opened(port: number): Promise<Socket> {

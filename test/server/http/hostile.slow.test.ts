@@ -102,8 +102,8 @@ test('clients that go before their answer, or in the middle of their body, leave
 })
 
 test('unfinished bodies are bounded together: 429 beyond', async () => {
-  const most = MAX_RECEIVING_BYTES >>> 20
-  const sockets = Array.from({ length: most + 2 }, () => connect(port(), '127.0.0.1'))
+  const max = MAX_RECEIVING_BYTES >>> 20
+  const sockets = Array.from({ length: max + 2 }, () => connect(port(), '127.0.0.1'))
   let refused = 0
   for (const socket of sockets) {
     socket.on('data', (bytes) => {

@@ -15,7 +15,7 @@ class Linked extends FakeRequests {
 
   override broadcast(notice?: Uint8Array): void {
     for (const other of this.others)
-      for (const heard of other.#listeners) heard(this.id as number, notice as Uint8Array)
+      for (const received of other.#listeners) received(this.id as number, notice as Uint8Array)
   }
 
   override onBroadcast(listener?: BroadcastListener): () => void {

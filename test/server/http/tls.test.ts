@@ -60,14 +60,14 @@ async function ask(path: string, options: RequestOptions = {}): Promise<string> 
 
 /** Resolves with what came until the other side closed, and the code of the error, if there was one. */
 function untilClosed(socket: Socket): Promise<string> {
-  let heard = ''
+  let received = ''
   socket.on('data', (bytes) => {
-    heard += bytes.toString('latin1')
+    received += bytes.toString('latin1')
   })
   socket.on('error', ({ code }: NodeJS.ErrnoException) => {
-    heard += ` ${code}`
+    received += ` ${code}`
   })
-  return new Promise((resolve) => socket.once('close', () => resolve(heard)))
+  return new Promise((resolve) => socket.once('close', () => resolve(received)))
 }
 
 function dial(port: number, options: ConnectionOptions & { readonly allowHalfOpen?: boolean } = {}): TLSSocket {
@@ -160,12 +160,12 @@ test('a new certificate serves for new connections, and open ones go on; a bad o
   write(good)
   await replica.security.refresh()
   for (const port of [http.port, redis.port]) assert.is.not(await serialNow(port), serial)
-  let heard = ''
+  let received = ''
   before.on('data', (bytes) => {
-    heard += bytes
+    received += bytes
   })
   before.write('ping\r\n')
-  await until(() => heard === '+PONG\r\n', 'the answer on the old connection')
+  await until(() => received === '+PONG\r\n', 'the answer on the old connection')
   before.destroy()
 })
 

@@ -61,7 +61,7 @@ test('a push at one replica reaches those who wait at another one, the first one
   assert.is(await clientOf(0).ask('rpush jobs a b'), ':2')
   assert.equal(await first.replies(1), ['*2 $4 jobs $1 a'])
   assert.equal(await second.replies(1), ['*2 $4 jobs $1 b'])
-  assert.is(third.heard, '')
+  assert.is(third.received, '')
   assert.is(await clientOf(2).ask('rpush jobs c'), ':1')
   assert.equal(await third.replies(1), ['*2 $4 jobs $1 c'])
 })
@@ -94,12 +94,12 @@ test('a wait ends with its time, with its client, and by CLIENT UNBLOCK', async 
 
 test('a client that ends its side while it waits hears nothing, as from Redis', async () => {
   const socket = connect((servers[1] as RedisServer).port, '127.0.0.1')
-  const heard = text(socket)
+  const received = text(socket)
   const other = clientOf(1)
   socket.write('blpop nothing 0\r\nset behind 1\r\n')
   await other.untilReply('info clients', /blocked_clients:1/)
   socket.end()
-  assert.is(await heard, '')
+  assert.is(await received, '')
   assert.is(await other.ask('exists behind'), ':0')
 })
 

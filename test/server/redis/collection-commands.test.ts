@@ -67,8 +67,8 @@ test('whatever a client of its own sends is refused, or has a result: nothing is
       send(store, collectionCommand('xadd', ['x'], ['1-1', 'f', 'g']))
       send(store, collectionCommand('xgroup|create', ['x'], ['g', '0']))
     }
-    const some = (most: number, all: readonly string[]) =>
-      Array.from({ length: random.below(most + 1) }, () => random.pick(all))
+    const some = (max: number, all: readonly string[]) =>
+      Array.from({ length: random.below(max + 1) }, () => random.pick(all))
     const name = random.pick(NAMES)
     const keys = [random.pick(['h', 'l', 's', 'z', 'x']), ...some(2, ['h', 'l', 's', 'z', 'x', 'none'])]
     const args = some(6, WORDS)
@@ -124,15 +124,15 @@ test('an image has the scripts of its moment: a replica that begins with it does
   const store = new KeyValueStore()
   send(store, collectionCommand('lpush', ['jobs'], ['1', '2', '3']))
   send(store, scriptCommand({ ...how, text: Buffer.from('return 1'), form: TextForm.kept }))
-  const image = store.capture()
+  const snapshot = store.capture()
   const later = [
     scriptCommand({ ...how, text: createHash('sha1').update(text).digest(), form: TextForm.name }),
     scriptCommand({ ...how, text, form: TextForm.kept }),
   ]
   const replies = later.map((command) => send(store, command))
   const other = new KeyValueStore()
-  other.restore([...image.chunks].map((chunk) => chunk.slice()))
-  image.release()
+  other.restore([...snapshot.chunks].map((chunk) => chunk.slice()))
+  snapshot.release()
   assert.equal(
     later.map((command) => send(other, command)),
     replies,
@@ -182,10 +182,10 @@ test('a count that a stream cannot keep is refused, and not cut off', () => {
     ['xclaim s g c 0 1 RETRYCOUNT', 2 ** 32 - 1, 'xpending s g - + 1'],
     ['xsetid s 1 ENTRIESADDED', 2 ** 52, 'xinfo stream s'],
   ] as const
-  for (const [line, most, question] of counts) {
-    assert.is(ask(`${line} ${most + 1}`), `-ERR value is out of range, must be at most ${most}`)
-    ask(`${line} ${most}`)
-    assert.match(ask(question), `:${most}`)
+  for (const [line, max, question] of counts) {
+    assert.is(ask(`${line} ${max + 1}`), `-ERR value is out of range, must be at most ${max}`)
+    ask(`${line} ${max}`)
+    assert.match(ask(question), `:${max}`)
   }
   // As in Redis, a group has read at most what was added.
   ask(`xgroup setid s g 1 ENTRIESREAD ${2 ** 53}`)
@@ -208,13 +208,13 @@ test('nobody hears of the end of a key that gets something else by the same comm
   const alone = new Alone()
   const ask = (line: string) => alone.ask(line.split(' '))
   for (const line of ['sadd s 1', 'set v 1', 'rpush l 1', 'set target 1']) ask(line)
-  const heard: string[] = []
+  const received: string[] = []
   alone.store.changed = (bytes, start, end, value) => {
-    if (String(Buffer.from(bytes.subarray(start, end))) === 'target') heard.push(value === null ? 'gone' : 'put')
+    if (String(Buffer.from(bytes.subarray(start, end))) === 'target') received.push(value === null ? 'gone' : 'put')
   }
   const lines = ['sunionstore target s', 'zunionstore target 1 s', 'sort l store target', 'bitop not target v']
   for (const line of [...lines, 'copy s target replace', 'rename l target', 'sunionstore target none']) ask(line)
-  assert.is(heard.join(), 'put,put,put,put,put,put,gone')
+  assert.is(received.join(), 'put,put,put,put,put,put,gone')
 })
 
 test('SORT with patterns changes nothing, unless it stores: it works where nothing may be written', () => {

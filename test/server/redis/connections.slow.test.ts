@@ -192,7 +192,7 @@ test('refuses connections beyond its limit, and tells them so', async () => {
   const [one, other] = [client(0, small), client(0, small)]
   assert.is(await one.ask('ping'), '+PONG')
   await until(() => other.isClosed, 'the end of the second connection')
-  assert.is(other.heard, '-ERR max number of clients reached')
+  assert.is(other.received, '-ERR max number of clients reached')
   await small.close()
 })
 
@@ -230,10 +230,10 @@ test('a message reaches the subscribers of all replicas, and they are counted to
   assert.is(await one.ask('pubsub channels'), '*1 $4 news')
   assert.is(await one.ask('pubsub numpat'), ':1')
   assert.is(await one.ask('publish news hello'), ':1')
-  await until(() => listeners.every(({ heard }) => heard !== ''), 'all to have heard it')
-  const heard = listeners.map((listener) => listener.take())
+  await until(() => listeners.every(({ received }) => received !== ''), 'all to have heard it')
+  const received = listeners.map((listener) => listener.take())
   const message = '$7 message $4 news $5 hello'
-  assert.equal(heard, [`*3 ${message}`, `>3 ${message}`, '*4 $8 pmessage $2 n* $4 news $5 hello'])
+  assert.equal(received, [`*3 ${message}`, `>3 ${message}`, '*4 $8 pmessage $2 n* $4 news $5 hello'])
 })
 
 test('as a Sentinel, names this replica if it is ready, and tells when another one is gone', async () => {
@@ -247,9 +247,9 @@ test('as a Sentinel, names this replica if it is ready, and tells when another o
   assert.match(await other.ask('sentinel master another'), /^\*/)
   await other.ask('psubscribe *')
   await replicas.stop(2)
-  await until(() => one.heard !== '' && / another /.test(other.heard), 'the messages')
+  await until(() => one.received !== '' && / another /.test(other.received), 'the messages')
   const from = `127.0.0.1 ${servers[2]?.port}`
-  assert.match(one.heard, `any ${from} 127.0.0.1 ${servers[0]?.port}`)
+  assert.match(one.received, `any ${from} 127.0.0.1 ${servers[0]?.port}`)
 })
 
 test('an address for listening is told to nobody: clients learn the one at which they have come in', async () => {
@@ -278,9 +278,9 @@ test('an address for listening is told to nobody: clients learn the one at which
       listeners.push(one)
     }
     await others.stop(2)
-    await until(() => listeners.every(({ heard }) => heard !== ''), 'the messages')
-    const heard = listeners.map((listener) => listener.heard.split(' any ')[1])
-    assert.equal(heard, [`127.0.0.1 ${c} 127.0.0.1 ${a}`, `127.0.0.2 ${c} 127.0.0.2 ${a}`])
+    await until(() => listeners.every(({ received }) => received !== ''), 'the messages')
+    const received = listeners.map((listener) => listener.received.split(' any ')[1])
+    assert.equal(received, [`127.0.0.1 ${c} 127.0.0.1 ${a}`, `127.0.0.2 ${c} 127.0.0.2 ${a}`])
   } finally {
     await others.close()
     await Promise.all(opened.map((server) => server.close()))

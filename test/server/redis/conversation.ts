@@ -25,13 +25,13 @@ const END = /(\*2\r\n\$4\r\npong\r\n)?\$3\r\nend\r\n$/
 /** A client that sends lines and shows replies. */
 export class Client {
   readonly #socket
-  #heard = ''
+  #received = ''
   isClosed = false
 
   constructor(port: number, host = '127.0.0.1') {
     this.#socket = connect(port, host).setNoDelay(true)
     this.#socket.on('data', (chunk) => {
-      this.#heard += chunk.toString('latin1')
+      this.#received += chunk.toString('latin1')
     })
     this.#socket.on('error', () => {})
     this.#socket.on('close', () => {
@@ -40,8 +40,8 @@ export class Client {
   }
 
   /** What was heard and not returned, in one line. */
-  get heard(): string {
-    return shown(this.#heard)
+  get received(): string {
+    return shown(this.#received)
   }
 
   write(bytes: string | Uint8Array): void {
@@ -52,7 +52,7 @@ export class Client {
   async ask(command: string): Promise<string> {
     const isOne = !SEVERAL.test(command)
     this.write(isOne ? `${command}\r\n` : `${command}\r\nping end\r\n`)
-    const isWhole = () => (isOne ? endOf(this.#heard, 0) === this.#heard.length : END.test(this.#heard))
+    const isWhole = () => (isOne ? endOf(this.#received, 0) === this.#received.length : END.test(this.#received))
     await until(isWhole, `the reply to ${command}`)
     return this.take().replace(/ (\*2 \$4 pong )?\$3 end$/, '')
   }
@@ -71,21 +71,21 @@ export class Client {
     const replies: string[] = []
     let at = 0
     const readNext = () => {
-      for (let end = endOf(this.#heard, at); end <= this.#heard.length; end = endOf(this.#heard, at)) {
-        replies.push(shown(this.#heard.slice(at, end)))
+      for (let end = endOf(this.#received, at); end <= this.#received.length; end = endOf(this.#received, at)) {
+        replies.push(shown(this.#received.slice(at, end)))
         at = end
       }
       return replies.length >= count
     }
     await until(readNext, `${count} replies`)
-    this.#heard = this.#heard.slice(at)
+    this.#received = this.#received.slice(at)
     return replies
   }
 
   take(): string {
-    const { heard } = this
-    this.#heard = ''
-    return heard
+    const { received } = this
+    this.#received = ''
+    return received
   }
 
   /** Reads nothing from now on. */

@@ -86,15 +86,15 @@ test('has one answer, and harms nobody', async () => {
     const isEnded = () => {
       // Some commands wait, and what is behind them, too.
       waker.write(`client unblock ${id}\r\n`)
-      return client.isClosed || client.heard.endsWith('+RESET')
+      return client.isClosed || client.received.endsWith('+RESET')
     }
     await until(isEnded, `an answer to all (EPAXOS_SEED=${seed}, ${round})`)
     assert.not(client.isClosed, `EPAXOS_SEED=${seed}, round ${round}`)
-    assert.not(DEFECT.test(client.heard), `EPAXOS_SEED=${seed}, round ${round}: ${client.heard}`)
+    assert.not(DEFECT.test(client.received), `EPAXOS_SEED=${seed}, round ${round}: ${client.received}`)
     if (isCounted) {
       const replies = await client.replies(sent.length + 1)
       assert.is(replies.at(-1), '+RESET', `EPAXOS_SEED=${seed}, round ${round}`)
-      assert.is(client.heard, '', `EPAXOS_SEED=${seed}, round ${round}`)
+      assert.is(client.received, '', `EPAXOS_SEED=${seed}, round ${round}`)
     }
     client.close()
     assert.is(await other.ask('ping'), '+PONG')

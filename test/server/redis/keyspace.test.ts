@@ -13,18 +13,18 @@ test('who subscribes hears what happens at all replicas, in each database, witho
     [0, 1].map((id) => serveRedis(replicas.replica(id), { host: '127.0.0.1', port: 0 })),
   )
   const [listener, writer] = servers.map(({ port }) => new Client(port)) as [Client, Client]
-  let heard = ''
+  let received = ''
   const hears = async (words: string) => {
     await until(() => {
-      heard += listener.take()
-      return heard.includes(words)
+      received += listener.take()
+      return received.includes(words)
     }, words)
   }
   await listener.ask('psubscribe __key*__:*')
   // It begins when somebody listens.
-  while (!heard.includes('__keyspace@0__:first')) {
+  while (!received.includes('__keyspace@0__:first')) {
     await writer.ask('set first x')
-    heard += listener.take()
+    received += listener.take()
   }
   await writer.ask('set k v px 100')
   await hears('__keyspace@0__:k $3 set')
@@ -34,7 +34,7 @@ test('who subscribes hears what happens at all replicas, in each database, witho
   await writer.ask('del other')
   await hears('__keyevent@3__:set $5 other')
   await hears('__keyspace@3__:other $3 del')
-  assert.not(heard.includes('__keyevent@0__:del'))
+  assert.not(received.includes('__keyevent@0__:del'))
   for (const client of [listener, writer]) client.close()
   await replicas.close()
   await Promise.all(servers.map((server) => server.close()))

@@ -94,7 +94,7 @@ test('an error that nobody has thought of ends the connection that met it, and n
   assert.is(await two.ask('ping'), '+PONG')
   one.write('set a 1\r\nset b 1\r\n')
   await until(() => one.isClosed, 'the end of the connection')
-  assert.is(one.heard, '-ERR internal: no such thing')
+  assert.is(one.received, '-ERR internal: no such thing')
   assert.is(logged.length, 1)
   assert.is(await two.ask('get a'), '$-1')
   await other.close()
@@ -122,8 +122,8 @@ test('a client that has sent everything still gets its answers', async () => {
   for (const sent of ['ping\r\n', 'set half 1\r\n', 'get half\r\nincr half\r\n']) {
     const socket = connect(server.port, '127.0.0.1')
     socket.end(sent)
-    const heard = (await text(socket)).replaceAll('\r\n', ' ')
-    assert.is(heard, { p: '+PONG ', s: '+OK ', g: '$1 1 :2 ' }[sent[0] as string])
+    const received = (await text(socket)).replaceAll('\r\n', ' ')
+    assert.is(received, { p: '+PONG ', s: '+OK ', g: '$1 1 :2 ' }[sent[0] as string])
   }
 })
 
@@ -136,7 +136,7 @@ test('replies that take long leave turns to others, also in a transaction', asyn
   ]) {
     one.write(`${before}${'lcs a b len\r\n'.repeat(200)}${behind}`)
     let turns = 0
-    for (; !one.heard.endsWith(':509'); turns++) await other.ask('ping')
+    for (; !one.received.endsWith(':509'); turns++) await other.ask('ping')
     assert.ok(turns > 10, `${turns} turns`)
     one.take()
   }

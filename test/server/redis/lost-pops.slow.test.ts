@@ -69,7 +69,7 @@ test('a pop that is applied after its UNKNOWN reply is put back; other commands 
     worker.write(`${lines.join('\r\n')}\r\n`)
     return worker.replies(lines.length)
   })
-  for (const heard of await Promise.all(replies)) assert.match(heard.at(-1) as string, /^-UNKNOWN/)
+  for (const received of await Promise.all(replies)) assert.match(received.at(-1) as string, /^-UNKNOWN/)
   resume()
   await until(() => replicas.replica(0).keys?.has(Buffer.from('text')) === false, 'the late commands')
   await replicas.ready()
@@ -101,7 +101,7 @@ test('a pop is put back if its connection is closed while the replies behind it 
   await admin.untilReply('llen computed', /^:0$/)
   await admin.ask(`client kill id ${id}`)
   await until(() => worker.isClosed, 'the end of the connection')
-  assert.is(worker.heard, '')
+  assert.is(worker.received, '')
   await admin.untilReply('lrange computed 0 -1', /^\*1 \$1 a$/)
 })
 
@@ -118,7 +118,7 @@ test('an element is put back if its blocked client disconnects between the wake-
     for (let i = 0; i < 2; i++) await admin.ask('ping')
     release()
     await until(() => worker.isClosed, 'the end of the connection')
-    assert.is(worker.heard, '')
+    assert.is(worker.received, '')
     await admin.untilReply('lrange woken 0 -1', /^\*1 \$3 job$/)
   } finally {
     producer.close()

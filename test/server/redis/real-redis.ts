@@ -9,12 +9,12 @@ import { endOf } from './conversation.ts'
 const OWN = join(import.meta.dirname, '../../../.ci/redis/bin/redis-server')
 
 /** The program of a Redis 8, or of a later one; null if there is none. */
-export function redisProgram(): string | null {
+export function redisBinary(): string | null {
   for (const program of [OWN, 'redis-server']) {
     if (program === OWN && !existsSync(OWN)) continue
     try {
-      const said = execFileSync(program, ['--version'], { encoding: 'utf8', stdio: 'pipe' })
-      if (Number(/v=(\d+)/.exec(said)?.[1]) >= 8) return program
+      const output = execFileSync(program, ['--version'], { encoding: 'utf8', stdio: 'pipe' })
+      if (Number(/v=(\d+)/.exec(output)?.[1]) >= 8) return program
     } catch {
       // It is not there.
     }
@@ -27,7 +27,7 @@ export class RealRedis {
   readonly port: number
   readonly #process: ChildProcess
   readonly #socket: Socket
-  #heard = ''
+  #received = ''
   #wake = () => {}
 
   private constructor(port: number, process: ChildProcess, socket: Socket) {
@@ -35,7 +35,7 @@ export class RealRedis {
     this.#process = process
     this.#socket = socket
     socket.on('data', (chunk) => {
-      this.#heard += chunk.toString('latin1')
+      this.#received += chunk.toString('latin1')
       this.#wake()
     })
   }
@@ -48,8 +48,8 @@ export class RealRedis {
     await new Promise<void>((resolve, reject) => {
       server.once('error', reject)
       server.once('exit', () => reject(new Error('redis-server has ended')))
-      server.stdout.on('data', (said) => {
-        if (/Ready to accept connections|Sentinel ID is/.test(String(said))) resolve()
+      server.stdout.on('data', (output) => {
+        if (/Ready to accept connections|Sentinel ID is/.test(String(output))) resolve()
       })
     })
     return new RealRedis(port, server, connect(port, '127.0.0.1').setNoDelay(true))
@@ -67,13 +67,13 @@ export class RealRedis {
       Buffer.from(`*${args.length}\r\n`),
       ...args.flatMap((arg) => [Buffer.from(`$${Buffer.byteLength(arg)}\r\n`), Buffer.from(`${arg}\r\n`)]),
     ])
-    this.#heard = ''
+    this.#received = ''
     this.#socket.write(Buffer.concat(parts))
     const replies: string[] = []
     for (let at = 0; replies.length < commands.length; ) {
-      const end = endOf(this.#heard, at)
-      if (end <= this.#heard.length) {
-        replies.push(this.#heard.slice(at, end))
+      const end = endOf(this.#received, at)
+      if (end <= this.#received.length) {
+        replies.push(this.#received.slice(at, end))
         at = end
       } else {
         await new Promise<void>((resolve) => {

@@ -7,7 +7,7 @@ import { rounds, volume } from '../../support/volumes.ts'
 import { Alone } from './alone.ts'
 import { Differential } from './differential.ts'
 import { keysIn, mayRound, randomCommand, randomMix } from './random-commands.ts'
-import { RealRedis, redisProgram } from './real-redis.ts'
+import { RealRedis, redisBinary } from './real-redis.ts'
 
 /**
  * Random commands of all types run here and on a real Redis: the replies are the same bytes, the keys are equal
@@ -20,7 +20,7 @@ const test = suite('all types answer like a Redis beside them')
 const ROUNDS = rounds(40)
 const COMMANDS = 200
 
-const program = redisProgram()
+const program = redisBinary()
 if (program === null) console.log('there is no Redis 8: see .ci/run')
 
 for (const version of [2, 3] as const) {

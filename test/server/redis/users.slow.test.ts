@@ -149,12 +149,12 @@ test('messages and events of keys come to those who may read them', async () => 
   assert.is(await other.ask('publish w/news hello'), ':1')
   assert.match((await listener.replies(1))[0] as string, /w\/news.*hello/)
   // The watch behind the events begins with the first subscription.
-  while (listener.heard === '') {
+  while (listener.received === '') {
     await root.ask('set x/1 secret')
     await root.ask('set r/1 v')
   }
-  assert.match(listener.heard, '__keyspace@0__:r/1 $3 set')
-  assert.not.match(listener.heard, 'x/1')
+  assert.match(listener.received, '__keyspace@0__:r/1 $3 set')
+  assert.not.match(listener.received, 'x/1')
   await listener.ask('punsubscribe')
 })
 
@@ -197,10 +197,10 @@ test('an element stays that is being taken while its user is changed', async () 
     assert.is(await client.ask('auth worker horse'), '+OK')
     await root.ask(`rpush ${key}${' job'.repeat(500)}`)
     client.write(`blpop ${key} 0\r\n`.repeat(500))
-    await until(() => client.heard !== '', 'a job')
+    await until(() => client.received !== '', 'a job')
     await removeUser(replicas.replica(0), 'worker')
     await until(() => client.isClosed, 'the end of the connection')
-    const taken = client.heard.split('job').length - 1
+    const taken = client.received.split('job').length - 1
     await root.untilReply(`llen ${key}`, new RegExp(`^:${500 - taken}$`))
     await root.ask(`del ${key}`)
   }
@@ -312,8 +312,8 @@ test('whatever a user sends, he neither sees nor changes what is not his', async
     client.write(lines.join(''))
     assert.is(await root.ask('append x/2 TOPSECRET'), `:${9 * (round + 2)}`, `EPAXOS_SEED=${seed}, round ${round}`)
     client.write('reset\r\n')
-    await until(() => client.isClosed || client.heard.endsWith('+RESET'), `an answer to all, EPAXOS_SEED=${seed}`)
-    assert.not.match(client.heard, 'TOPSECRET', `EPAXOS_SEED=${seed}, round ${round}`)
+    await until(() => client.isClosed || client.received.endsWith('+RESET'), `an answer to all, EPAXOS_SEED=${seed}`)
+    assert.not.match(client.received, 'TOPSECRET', `EPAXOS_SEED=${seed}, round ${round}`)
     client.close()
     volume('commands of a user with any arguments', lines.length)
   }

@@ -35,7 +35,7 @@ test('nobody gives up while any of its keys has something that was answered else
   const waiters = new Waiters(behind())
   const why = await new Promise<Woken>((woken) => {
     const keys = ['first', 'second'].map((key) => Buffer.from(key))
-    const waiter: Waiter = { keys, type: 'list', isAsking: false, seen: '', woken }
+    const waiter: Waiter = { keys, type: 'list', isInFlight: false, seen: '', woken }
     waiters.enter(waiter)
     waiters.wait(waiter)
     waiters.end(waiter)
@@ -57,7 +57,7 @@ function empty() {
 }
 
 function waiting(waiters: Waiters, woken: Waiter['woken'], type: Waiter['type'] = 'list'): Waiter {
-  const waiter: Waiter = { keys: [Buffer.from('jobs')], type, isAsking: false, seen: '', woken }
+  const waiter: Waiter = { keys: [Buffer.from('jobs')], type, isInFlight: false, seen: '', woken }
   waiters.enter(waiter)
   waiters.wait(waiter)
   return waiter
@@ -73,7 +73,7 @@ test('a worker comes and goes without a look at the others that wait for its key
     }
     Object.defineProperty(
       waiting(waiters, () => {}, type),
-      'isAsking',
+      'isInFlight',
       { get },
     )
     waiters.leave(waiting(waiters, () => {}, type))
@@ -83,17 +83,17 @@ test('a worker comes and goes without a look at the others that wait for its key
 
 test('timeouts that follow each other share their reads, and one who has gone hears nothing', async () => {
   const { replica, waiters } = empty()
-  const heard: Woken[] = []
+  const received: Woken[] = []
   const startedMs = performance.now()
   for (let i = 0; i < 50; i++) {
-    waiters.end(waiting(waiters, (why) => heard.push(why)))
+    waiters.end(waiting(waiters, (why) => received.push(why)))
     await pause(2)
   }
-  const gone = waiting(waiters, () => heard.push('unblocked'))
+  const gone = waiting(waiters, () => received.push('unblocked'))
   waiters.end(gone)
   waiters.leave(gone)
-  await until(() => heard.length >= 50, 'all timeouts')
-  assert.equal(heard, Array(50).fill('timeout'))
+  await until(() => received.length >= 50, 'all timeouts')
+  assert.equal(received, Array(50).fill('timeout'))
   assert.ok(replica.reads <= 2 + (performance.now() - startedMs) / 100, `${replica.reads} reads`)
 })
 

@@ -92,8 +92,8 @@ function blocking(command: RedisCommand, call: Call, { type, timeoutAt, isOfFirs
   if (call.isQueued) return { operations, reads, budget, reply }
   // The client is enqueued only after its earlier commands have completed, so that it sees their writes.
   if (!call.isFirst) return null
-  const places = keysAt(command, call)
-  const last = places.at(-1) as number
+  const positions = keysAt(command, call)
+  const last = positions.at(-1) as number
   // Errors in the arguments after the keys are reported before blocking.
   const isSide = (at: number) => (type === 'list' ? /^(LEFT|RIGHT)$/ : /^(MIN|MAX)$/).test(call.word(at))
   if (command.name === 'blmove' && !(isSide(last + 1) && isSide(last + 2))) throw new ReplyError(SYNTAX)
@@ -102,7 +102,7 @@ function blocking(command: RedisCommand, call: Call, { type, timeoutAt, isOfFirs
     if (!isSide(last + 1) || !(hasCount || call.count === last + 2)) throw new ReplyError(SYNTAX)
     if (hasCount) call.number(last + 3, 1, Infinity, 'ERR count should be greater than 0')
   }
-  const keys = places.map((at) => call.key(at))
+  const keys = positions.map((at) => call.key(at))
   // Idle workers get here thousands of times a second: an object spread would add 10% to their time.
   const attempt = { operations, reads, room: budget, reply, isPop }
   return new Wait(call, attempt, isOfFirst ? keys.slice(0, 1) : keys, type, timeoutMs).plan
@@ -110,7 +110,7 @@ function blocking(command: RedisCommand, call: Call, { type, timeoutAt, isOfFirs
 
 /** Plans `XREAD` and `XREADGROUP`, which block with the option `BLOCK`. */
 function blockingRead(command: RedisCommand, call: Call): Plan | null {
-  const places = keysAt(command, call)
+  const positions = keysAt(command, call)
   const at = optionAt(call, 'BLOCK')
   const attempt = planOf(command, call)
   if (at < 0 || call.isQueued) return attempt
@@ -118,21 +118,22 @@ function blockingRead(command: RedisCommand, call: Call): Plan | null {
   if (timeoutMs < 0) throw new ReplyError('ERR timeout is negative')
   // A client must not hold a place in a line before its command can be sent.
   if (!call.isFirst) return null
-  const keys = places.map((place) => call.key(place))
+  const keys = positions.map((position) => call.key(position))
   if (command.name === 'xreadgroup') {
     const group = call.args[optionAt(call, 'GROUP') + 1] as Buffer
     return new Wait(call, attempt, keys, 'stream', timeoutMs, latin1(group)).plan
   }
   const wait = (plan: Plan) => new Wait(call, plan, keys, 'stream', timeoutMs).plan
-  const isOpen = (place: number) => call.word(place + places.length) === '$'
-  if (!places.some(isOpen)) return wait(attempt)
+  const isOpen = (position: number) => call.word(position + positions.length) === '$'
+  if (!positions.some(isOpen)) return wait(attempt)
   // Resolve `$` to the current last entry.
   const last = collectionCommand('xlast', keys, [], 2)
   const more = (_: Uint8Array, [result]: readonly CommandResult[]) => {
     const ids = result?.outcome === ResultOutcome.done ? textsOf(result.value) : []
-    if (ids.length < places.length) return null
+    if (ids.length < positions.length) return null
     const args = [...call.args]
-    for (const [i, place] of places.entries()) if (isOpen(place)) args[place + places.length] = ids[i] as Buffer
+    for (const [i, position] of positions.entries())
+      if (isOpen(position)) args[position + positions.length] = ids[i] as Buffer
     return wait(planOf(command, call, { given: args }))
   }
   return { ...attempt, operations: [last], isAlone: true, more }
@@ -150,12 +151,12 @@ class Wait implements Waiter {
   readonly keys: readonly Uint8Array[]
   readonly type: Awaited
   readonly group: string | undefined
-  isAsking = false
+  isInFlight = false
   seen = ''
   readonly #call: Call
   readonly #attempt: Plan
   #timer: Timer | undefined
-  #isOver = false
+  #isFinished = false
   #hasWaited = false
   #why: Woken = 'ask'
   #done: (() => void) | null = null
@@ -184,7 +185,7 @@ class Wait implements Waiter {
     session.endWait = (why) => this.woken(why)
     if (session.hasEnded) this.woken('gone')
     const isThere = this.type === 'stream' || this.keys.some((key) => port.replica.keys?.has(key) !== false)
-    return isThere ? this.#asking : this.#waiting
+    return isThere ? this.#attempting : this.#waiting
   }
 
   woken(why: Woken): void {
@@ -192,12 +193,12 @@ class Wait implements Waiter {
     this.#done = null
     this.#why = why
     // The command is in flight, and must not block again.
-    if (done === null) this.#isOver = true
+    if (done === null) this.#isFinished = true
     if (why !== 'ask' || done === null) this.#leave()
     done?.()
   }
 
-  get #asking(): Plan {
+  get #attempting(): Plan {
     return {
       ...this.#attempt,
       isAlone: true,
@@ -212,7 +213,7 @@ class Wait implements Waiter {
         const isRefused = this.#hasWaited && this.type === 'stream' && head.startsWith('-')
         // `XREAD` keeps waiting for a stream, even if the key holds another type in the meantime.
         const isEmpty = /^(\*-1|\$-1|_)/.test(head) || (isRefused && this.#attempt.reads)
-        if (isEmpty && !this.#isOver) return this.#waiting
+        if (isEmpty && !this.#isFinished) return this.#waiting
         this.#leave()
         if (isEmpty && this.#why !== 'ask') return this.#ending
         return isRefused && !this.#isStream ? refused('UNBLOCKED the stream key no longer exists') : null
@@ -234,7 +235,7 @@ class Wait implements Waiter {
       isAlone: true,
       wait: (done) => {
         // The wait ended before this plan was submitted.
-        if (this.#isOver) return port.runtime.soon(done)
+        if (this.#isFinished) return port.runtime.soon(done)
         this.#done = done
         this.#hasWaited = true
         // Without a quorum no data can arrive, so the client is disconnected and can try another replica.
@@ -243,7 +244,7 @@ class Wait implements Waiter {
       },
       next: () => {
         port.listeners.delete(this)
-        return this.#why === 'ask' ? this.#asking : null
+        return this.#why === 'ask' ? this.#attempting : null
       },
     }
   }
@@ -257,15 +258,15 @@ class Wait implements Waiter {
     const why = this.#why
     if (typeof why === 'object') out.error(notDone(why))
     // Redis sends no further replies either.
-    else if (why === 'gone') this.#call.session.isOver = true
+    else if (why === 'gone') this.#call.session.isClosing = true
     else if (why === 'unblocked') out.error('UNBLOCKED client unblocked via CLIENT UNBLOCK')
     else if (this.type === 'list' && /^b(lmove|rpoplpush)$/.test(this.#call.word(0).toLowerCase())) out.nothing()
     else out.noArray()
   }
 
   #end(): void {
-    this.#isOver = true
-    if (!this.isAsking) this.#call.port.waiters.end(this)
+    this.#isFinished = true
+    if (!this.isInFlight) this.#call.port.waiters.end(this)
   }
 
   #leave(): void {

@@ -311,9 +311,9 @@ function sort(call: Call): Plan {
 export function keysAt({ name, keys: [first, last, step], syntax }: RedisCommand, call: Call): readonly number[] {
   if (first > 0) {
     const end = last < 0 ? call.count + last : last
-    const places: number[] = []
-    for (let at = first; at <= end; at += step) places.push(at)
-    return places
+    const positions: number[] = []
+    for (let at = first; at <= end; at += step) positions.push(at)
+    return positions
   }
   const words = syntax.split(' ')
   if (words.includes('STREAMS')) return streamsAt(name, call)
@@ -358,10 +358,10 @@ interface PlanOptions {
 
 export function planOf(command: RedisCommand, call: Call, options: PlanOptions = {}): Plan {
   const { name = command.name, given = call.args, budget = 0 } = options
-  const places = keysAt(command, call)
-  const keys = places.map((at) => call.key(at))
-  const isOne = places.length === 1 && places[0] === 1
-  const args = isOne ? given.slice(2) : without(given, new Set([0, ...places]))
+  const positions = keysAt(command, call)
+  const keys = positions.map((at) => call.key(at))
+  const isOne = positions.length === 1 && positions[0] === 1
+  const args = isOne ? given.slice(2) : without(given, new Set([0, ...positions]))
   const reads = command.flags.includes('readonly')
   return {
     operations: [collectionCommand(name, keys, args, call.session.version)],
@@ -373,8 +373,8 @@ export function planOf(command: RedisCommand, call: Call, options: PlanOptions =
   }
 }
 
-function without(args: Args, places: ReadonlySet<number>): Args {
-  return args.filter((_, at) => !places.has(at))
+function without(args: Args, positions: ReadonlySet<number>): Args {
+  return args.filter((_, at) => !positions.has(at))
 }
 
 /** Writes a result that the store has already encoded as RESP. */

@@ -43,8 +43,8 @@ function ping(call: Call): Plan {
   const notReady = isQueued ? null : port.replica.notReady
   if (notReady !== null) throw new ReplyError(`LOADING ${notReady}`)
   return replying((out) => {
-    if (call.count === 1 && !session.onlyListens) return out.status('PONG')
-    if (session.onlyListens) {
+    if (call.count === 1 && !session.isSubscriberOnly) return out.status('PONG')
+    if (session.isSubscriberOnly) {
       out.array(2)
       out.text('pong')
     }
@@ -94,7 +94,7 @@ function hello(call: Call): Plan {
     out.text('modules')
     out.array(0)
   })
-  return authAt === 0 ? greeting : proving(call, call.text(authAt + 1), call.bytes(authAt + 2), greeting)
+  return authAt === 0 ? greeting : authenticating(call, call.text(authAt + 1), call.bytes(authAt + 2), greeting)
 }
 
 function auth(call: Call): Plan {
@@ -105,13 +105,13 @@ function auth(call: Call): Plan {
         'configuration is correct?',
     )
   }
-  return proving(call, call.count === 3 ? call.text(1) : DEFAULT_USER, call.bytes(call.count - 1), OK)
+  return authenticating(call, call.count === 3 ? call.text(1) : DEFAULT_USER, call.bytes(call.count - 1), OK)
 }
 
 const WRONG = 'WRONGPASS invalid username-password pair or user is disabled.'
 
 /** Authenticates the client, and then runs `plan`. The password of the user `default` is the secret. */
-function proving(call: Call, user: string, password: Buffer, plan: Plan): Plan {
+function authenticating(call: Call, user: string, password: Buffer, plan: Plan): Plan {
   const { session, port, isQueued } = call
   const { accounts } = port
   if (user === DEFAULT_USER) {
@@ -173,7 +173,7 @@ function reset({ session, port }: Call): Plan {
 }
 
 function quit({ session }: Call): Plan {
-  session.isOver = true
+  session.isClosing = true
   return OK
 }
 
@@ -272,7 +272,7 @@ function kill(call: Call): Plan {
   return replying((out) => {
     for (const session of meant) {
       // The calling client gets its replies first.
-      if (session === call.session) session.isOver = true
+      if (session === call.session) session.isClosing = true
       else session.wire.close()
     }
     if (!isOld) out.integer(meant.length)

@@ -8,7 +8,7 @@ import { HASHES, LISTS, OTHERS, SETS, SORTED_SETS, STREAMS } from './collections
 import { CONNECTION } from './connection.ts'
 import { KEYS } from './keys.ts'
 import { PUBSUB } from './pubsub.ts'
-import { WALKS } from './scans.ts'
+import { SCANS } from './scans.ts'
 import { SCRIPTS } from './scripts.ts'
 import { SENTINEL } from './sentinel.ts'
 import { SERVER } from './server.ts'
@@ -29,7 +29,7 @@ const GROUPS: readonly CommandGroup[] = [
   ...BLOCKING,
   ...OTHERS,
   KEYS,
-  WALKS,
+  SCANS,
   TRANSACTIONS,
   SCRIPTS,
   PUBSUB,

@@ -20,7 +20,7 @@ export const KEYS: CommandGroup = {
     row('unlink key [key …]', 'Deletes keys.', 'write fast', del),
     row('exists key [key …]', 'Counts the keys that exist.', 'readonly fast', exists),
     row('touch key [key …]', 'Counts the keys that exist.', 'readonly fast', exists),
-    row('type key', 'Returns the type of a key, or none.', 'readonly fast', (call) => told(call, 'type')),
+    row('type key', 'Returns the type of a key, or none.', 'readonly fast', (call) => inspect(call, 'type')),
     row(`expire key seconds ${ONLY_IF}`, 'Sets a TTL in seconds.', 'write fast', (call) => expire(call, 1000n)),
     row(`pexpire key milliseconds ${ONLY_IF}`, 'Sets a TTL in ms.', 'write fast', (call) => expire(call, 1n)),
     row(`expireat key seconds ${ONLY_IF}`, 'Sets an expiry time in Unix seconds.', 'write fast', (call) =>
@@ -43,7 +43,9 @@ export const KEYS: CommandGroup = {
     row('flushdb [ASYNC | SYNC]', 'Deletes all keys of the database.', 'write', flushDb),
     row('flushall [ASYNC | SYNC]', 'Deletes all keys of all databases.', 'write', flushAll),
     container('object', 'Inspects the value of a key.', [
-      row('encoding key', 'Returns the encoding that Redis would use.', 'readonly', (call) => told(call, 'encoding')),
+      row('encoding key', 'Returns the encoding that Redis would use.', 'readonly', (call) =>
+        inspect(call, 'encoding'),
+      ),
       row('refcount key', 'Always returns 1.', 'readonly', (call) => ofExisting(call, 1)),
       row('idletime key', 'Always returns 0: access times are not tracked.', 'readonly', (call) => ofExisting(call, 0)),
       row('freq key', 'Not supported: access frequency is not tracked.', 'readonly', noFrequency),
@@ -92,7 +94,7 @@ function exists(call: Call): Plan {
 }
 
 /** Plans a query about a key of any type. */
-function told(call: Call, name: 'type' | 'encoding'): Plan {
+function inspect(call: Call, name: 'type' | 'encoding'): Plan {
   return reading([collectionCommand(name, [call.key(1)], [], call.session.version)], 0, writeEncoded)
 }
 
@@ -124,20 +126,20 @@ const NO_EXPIRY = -1
 
 function remaining(call: Call, unit: number): Plan {
   return reading([statCommand(call.key(1))], 0, (out, [result]) => {
-    const look = result && readStat(result)
-    if (!look) out.integer(NO_KEY)
-    else if (look.expiresAt === null) out.integer(NO_EXPIRY)
-    else if (look.remainingMs === null) out.error(NO_TIME)
-    else out.integer(Math.floor((look.remainingMs + unit / 2) / unit))
+    const stat = result && readStat(result)
+    if (!stat) out.integer(NO_KEY)
+    else if (stat.expiresAt === null) out.integer(NO_EXPIRY)
+    else if (stat.remainingMs === null) out.error(NO_TIME)
+    else out.integer(Math.floor((stat.remainingMs + unit / 2) / unit))
   })
 }
 
 function expiryTime(call: Call, unit: number): Plan {
   return reading([statCommand(call.key(1), { time: false })], 0, (out, [result]) => {
-    const look = result && readStat(result)
-    if (!look) out.integer(NO_KEY)
-    else if (look.expiresAt === null) out.integer(NO_EXPIRY)
-    else out.integer(Math.floor((look.expiresAt + unit / 2) / unit))
+    const stat = result && readStat(result)
+    if (!stat) out.integer(NO_KEY)
+    else if (stat.expiresAt === null) out.integer(NO_EXPIRY)
+    else out.integer(Math.floor((stat.expiresAt + unit / 2) / unit))
   })
 }
 

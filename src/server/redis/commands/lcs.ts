@@ -11,16 +11,16 @@ type Match = readonly [readonly [number, number], readonly [number, number]]
 
 /** The longest common subsequence of two values. */
 export function lcs(call: Call): Plan {
-  let [wantsLength, wantsPlaces, withLengths, min] = [false, false, false, 0]
+  let [wantsLength, wantsIndexes, withLengths, min] = [false, false, false, 0]
   for (let at = 3; at < call.count; at++) {
     const option = call.word(at)
     if (option === 'LEN') wantsLength = true
-    else if (option === 'IDX') wantsPlaces = true
+    else if (option === 'IDX') wantsIndexes = true
     else if (option === 'WITHMATCHLEN') withLengths = true
     else if (option === 'MINMATCHLEN' && at + 1 < call.count) min = Number(call.integer(++at))
     else throw new ReplyError(SYNTAX)
   }
-  if (wantsLength && wantsPlaces) {
+  if (wantsLength && wantsIndexes) {
     throw new ReplyError('ERR If you want both the length and indexes, please just use IDX.')
   }
   const operations = [getCommand(call.key(1)), getCommand(call.key(2))]
@@ -28,7 +28,7 @@ export function lcs(call: Call): Plan {
     const [a, b] = results.map(({ value }) => value) as [Uint8Array, Uint8Array]
     const { bytes, matches } = common(a, b)
     if (wantsLength) return out.integer(bytes.length)
-    if (!wantsPlaces) return out.bytes(bytes)
+    if (!wantsIndexes) return out.bytes(bytes)
     out.map(2)
     out.text('matches')
     const long = matches.filter(([[first, last]]) => last - first + 1 >= min)

@@ -2,7 +2,7 @@ import { effortOf, matches } from '../../../store/glob.ts'
 import { Role } from '../../../store/roles.ts'
 import type { Call, CommandGroup } from '../call.ts'
 import { costOf, type SubscriptionKind } from '../channels.ts'
-import { MAX_TOLD_BYTES } from '../notices.ts'
+import { MAX_NOTICE_PAYLOAD_BYTES } from '../notices.ts'
 import { checkChannel } from '../permission.ts'
 import { alone, type Plan, ReplyError, replying } from '../plan.ts'
 import type { ReplyWriter } from '../reply.ts'
@@ -10,20 +10,28 @@ import type { Session } from '../session.ts'
 import { container, row } from '../table.ts'
 
 /** In a transaction, messages would come between its replies. */
-const LISTENS = 'pubsub no_multi'
+const SUBSCRIBE_FLAGS = 'pubsub no_multi'
 
 export const PUBSUB: CommandGroup = {
   name: 'pubsub',
   commands: [
-    row('subscribe channel [channel …]', 'Subscribes to channels.', LISTENS, (call) => listen(call, 'channels')),
-    row('psubscribe pattern [pattern …]', 'Subscribes to patterns.', LISTENS, (call) => listen(call, 'patterns')),
-    row('ssubscribe channel [channel …]', 'Subscribes to shard channels.', LISTENS, (call) =>
-      listen(call, 'shardChannels'),
+    row('subscribe channel [channel …]', 'Subscribes to channels.', SUBSCRIBE_FLAGS, (call) =>
+      subscribe(call, 'channels'),
     ),
-    row('unsubscribe [channel …]', 'Unsubscribes from channels.', LISTENS, (call) => unlisten(call, 'channels')),
-    row('punsubscribe [pattern …]', 'Unsubscribes from patterns.', LISTENS, (call) => unlisten(call, 'patterns')),
-    row('sunsubscribe [channel …]', 'Unsubscribes from shard channels.', LISTENS, (call) =>
-      unlisten(call, 'shardChannels'),
+    row('psubscribe pattern [pattern …]', 'Subscribes to patterns.', SUBSCRIBE_FLAGS, (call) =>
+      subscribe(call, 'patterns'),
+    ),
+    row('ssubscribe channel [channel …]', 'Subscribes to shard channels.', SUBSCRIBE_FLAGS, (call) =>
+      subscribe(call, 'shardChannels'),
+    ),
+    row('unsubscribe [channel …]', 'Unsubscribes from channels.', SUBSCRIBE_FLAGS, (call) =>
+      unsubscribe(call, 'channels'),
+    ),
+    row('punsubscribe [pattern …]', 'Unsubscribes from patterns.', SUBSCRIBE_FLAGS, (call) =>
+      unsubscribe(call, 'patterns'),
+    ),
+    row('sunsubscribe [channel …]', 'Unsubscribes from shard channels.', SUBSCRIBE_FLAGS, (call) =>
+      unsubscribe(call, 'shardChannels'),
     ),
     row('publish channel message', 'Publishes to a channel.', 'fast', (call) => publish(call, 'channels')),
     row('spublish channel message', 'Publishes to a shard channel.', 'fast', (call) => publish(call, 'shardChannels')),
@@ -44,7 +52,7 @@ export const PUBSUB: CommandGroup = {
 }
 
 /** The limit on the cost of a client's subscriptions, so that matching a channel against them takes under 100 ms. */
-const MAX_LISTENED_COST = 16 << 20
+const MAX_SUBSCRIPTION_COST = 16 << 20
 const TOO_MANY =
   "ERR subscription limit reached: this client's subscriptions use too much memory or pattern-matching time"
 
@@ -59,14 +67,14 @@ function nameOf(call: Call, at: number): string {
   return call.name(at).toString('latin1')
 }
 
-function listen(call: Call, kind: SubscriptionKind): Plan {
+function subscribe(call: Call, kind: SubscriptionKind): Plan {
   const names = call.args
     .slice(1)
     .map((_, at) => (kind === 'patterns' ? call.pattern(at + 1) : call.name(at + 1)).toString('latin1'))
   const { session, port } = call
   if (kind !== 'patterns') for (const name of call.args.slice(1)) checkChannel(Role.read, name, session)
-  const cost = names.reduce((sum, name) => sum + costOf(kind, name), session.listenedCost)
-  if (cost > MAX_LISTENED_COST) throw new ReplyError(TOO_MANY)
+  const cost = names.reduce((sum, name) => sum + costOf(kind, name), session.subscriptionCost)
+  if (cost > MAX_SUBSCRIPTION_COST) throw new ReplyError(TOO_MANY)
   return alone((out) => {
     port.listeners.add(session, () => session.wire.leave())
     for (const name of names) {
@@ -76,7 +84,7 @@ function listen(call: Call, kind: SubscriptionKind): Plan {
   })
 }
 
-function unlisten(call: Call, kind: SubscriptionKind): Plan {
+function unsubscribe(call: Call, kind: SubscriptionKind): Plan {
   const given = call.args.slice(1).map((_, at) => nameOf(call, at + 1))
   const { session, port } = call
   return alone((out) => {
@@ -102,8 +110,10 @@ function confirm(out: ReplyWriter, word: string, name: string | null, count: num
 function publish(call: Call, kind: 'channels' | 'shardChannels'): Plan {
   const [channel, message] = [call.name(1), call.bytes(2)]
   checkChannel(Role.write, channel, call.session)
-  if (channel.length + message.length > MAX_TOLD_BYTES) {
-    throw new ReplyError(`ERR message too large: channel and message must total at most ${MAX_TOLD_BYTES} bytes`)
+  if (channel.length + message.length > MAX_NOTICE_PAYLOAD_BYTES) {
+    throw new ReplyError(
+      `ERR message too large: channel and message must total at most ${MAX_NOTICE_PAYLOAD_BYTES} bytes`,
+    )
   }
   return { ...replying((out) => out.integer(call.port.publish(kind, channel, message))), isLong: true }
 }
@@ -129,7 +139,7 @@ const LENGTH_BYTES = 16
 function counts(call: Call, kind: SubscriptionKind): Plan {
   const names = call.args.slice(1).map((_, at) => nameOf(call, at + 1))
   const bytes = names.reduce((sum, { length }) => sum + length + LENGTH_BYTES, 0)
-  if (bytes > MAX_TOLD_BYTES) throw new ReplyError('ERR too many channels in one command')
+  if (bytes > MAX_NOTICE_PAYLOAD_BYTES) throw new ReplyError('ERR too many channels in one command')
   return call.port.ask({ kind, names }, (counted, out) => {
     out.array(2 * names.length)
     for (const name of names) {

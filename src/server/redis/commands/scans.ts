@@ -12,7 +12,7 @@ import { row } from '../table.ts'
 const FLAGS = 'readonly no_multi'
 
 /** Commands that read many keys. Each runs alone in its group, and never in a transaction. */
-export const WALKS: CommandGroup = {
+export const SCANS: CommandGroup = {
   name: 'generic',
   commands: [
     row('scan cursor [MATCH pattern] [COUNT count] [TYPE type]', 'Iterates over the keys.', FLAGS, scan),

@@ -163,9 +163,9 @@ function append(call: Call): Plan {
 
 function strLen(call: Call): Plan {
   return reading([statCommand(call.key(1), { time: false })], 0, (out, [result]) => {
-    const look = result && readStat(result)
-    if (look?.isCollection) out.error(failed(ResultOutcome.wrongType))
-    else out.integer(look?.length ?? 0)
+    const stat = result && readStat(result)
+    if (stat?.isCollection) out.error(failed(ResultOutcome.wrongType))
+    else out.integer(stat?.length ?? 0)
   })
 }
 

@@ -54,11 +54,11 @@ function watch(call: Call): Plan {
   const keys = call.args.slice(1).map((_, at) => Uint8Array.from(call.key(at + 1)))
   if (watched.conditions.length + keys.length > MAX_WATCHED)
     throw new ReplyError(`ERR too many watched keys: must be at most ${MAX_WATCHED}`)
-  const looks = keys.map((key) => statCommand(key, { time: false }))
-  const plan = reading(looks, 0, (out, results) => {
+  const stats = keys.map((key) => statCommand(key, { time: false }))
+  const plan = reading(stats, 0, (out, results) => {
     const conditions = keys.map((key, at) => {
-      const look = readStat(results[at] as CommandResult)
-      return { key, unchanged: look?.tag ?? NO_TAG }
+      const stat = readStat(results[at] as CommandResult)
+      return { key, unchanged: stat?.tag ?? NO_TAG }
     })
     watched.pending--
     out.ok()

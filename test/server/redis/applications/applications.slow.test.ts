@@ -17,7 +17,7 @@ const TIMES = 5
 interface Run {
   readonly cli: Cli
   /** Its output before the first kill, between the kills, and after the second one. */
-  readonly said: string[]
+  readonly output: string[]
 }
 
 const all = readdirSync(FOLDER).filter((file) => extname(file) in programs && !file.startsWith('usual.'))
@@ -29,7 +29,7 @@ const runs = new Map<string, Run>()
 /** Of each replica: how many clients worked with it before the first one was killed. */
 let atWork: readonly number[]
 
-const timesDone = (said: string) => said.match(/^done/gm)?.length ?? 0
+const timesDone = (output: string) => output.match(/^done/gm)?.length ?? 0
 
 /** Waits until each has done its work so many times more, or has ended. */
 async function goOn(): Promise<void> {
@@ -37,7 +37,7 @@ async function goOn(): Promise<void> {
   const haveDone = () => wanted.every(({ cli, times }) => cli.ended || timesDone(cli.stdout) >= times)
   // Those that hang are found by their own tests.
   await until(haveDone, 'all applications').catch(() => {})
-  for (const { cli, said } of runs.values()) said.push(cli.stdout.slice(said.join('').length))
+  for (const { cli, output } of runs.values()) output.push(cli.stdout.slice(output.join('').length))
 }
 
 test.before(() =>
@@ -45,7 +45,7 @@ test.before(() =>
     const addresses = cluster.ids.map((id) => `127.0.0.1:${cluster.redisPort(id)}`)
     for (const file of files) {
       const program = programs[extname(file)]
-      if (program) runs.set(file, { cli: new Cli([join(FOLDER, file), ...addresses], {}, [program]), said: [] })
+      if (program) runs.set(file, { cli: new Cli([join(FOLDER, file), ...addresses], {}, [program]), output: [] })
     }
     await goOn()
     atWork = await clientsOf(cluster)
@@ -74,13 +74,13 @@ for (const file of files) {
     continue
   }
   test(title, () => {
-    const { cli, said } = runs.get(file) as Run
-    const after = said.slice(1).join('')
+    const { cli, output } = runs.get(file) as Run
+    const after = output.slice(1).join('')
     const pauses = Array.from(after.matchAll(/^done after (\d+) ms/gm), ([, ms]) => Number(ms))
     const failures = new Set(after.match(/^failed: .*/gm)?.map((line) => line.slice(0, 200)))
     console.log([`${name}: at most ${Math.max(...pauses)} ms without an answer`, ...failures].join('\n  '))
     assert.is(cli.stderr, '')
-    assert.ok(said.length === 3 && said.every((part) => timesDone(part) >= TIMES), cli.stdout.slice(-1000))
+    assert.ok(output.length === 3 && output.every((part) => timesDone(part) >= TIMES), cli.stdout.slice(-1000))
   })
 }
 

@@ -20,7 +20,7 @@ const MANY = 300
 
 /** These take a job without acknowledging it: one that a worker was taking at a kill is lost. Each has 4 workers. */
 const LOSING: readonly string[] = ['celery-tasks', 'rq-jobs', 'sidekiq-jobs']
-const MOST_LOST = 2 * 4
+const MAX_LOST = 2 * 4
 
 /** After so long, a library has given a job to another worker if it ever does. */
 const RETURN_MS = 30_000
@@ -86,7 +86,7 @@ async function killTwice(cluster: LiveCluster, cli: Cli, name: string): Promise<
   console.log(`${name}: ${done} jobs, ${again} begun again, ${lost().length} of ${taken} lost that a worker was taking`)
   volume('jobs of queues', done)
   assert.equal(twice, [], 'done twice')
-  assert.ok(lost().length <= (mayLose ? MOST_LOST : 0), `lost: ${lost()}`)
+  assert.ok(lost().length <= (mayLose ? MAX_LOST : 0), `lost: ${lost()}`)
   // Celery tells that it takes care of what was on its way.
   assert.is(cli.stderr.replace(/^Restoring \d+ unacknowledged message.*\n/gm, ''), '')
 }
