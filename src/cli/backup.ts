@@ -10,9 +10,9 @@ import { Exit, listed, progressOf, reportFailure } from './output.ts'
 import type { Given } from './settings.ts'
 import { stopSignal } from './stop.ts'
 
-/** Whoever waits for so long is told why. */
+/** After this delay, the command explains what it is waiting for. */
 const PREPARING_MS = 1000
-const PREPARING = 'backup: waits for the replica, which may take a checkpoint first'
+const PREPARING = 'backup: waiting for the replica, which may need to write a checkpoint first'
 
 export async function runBackup(given: Given<typeof backup.flags>): Promise<number> {
   const target = targetOf(given)
@@ -56,31 +56,31 @@ export async function runBackup(given: Given<typeof backup.flags>): Promise<numb
       throw new CommandError(
         ErrorCode.busy,
         'refused',
-        'the members changed while the backup was taken: it is not final',
+        'the membership changed during the backup, so the backup is not final',
       )
     })
-    if (final) text += listed([['writes', 'refused since then, at every replica: `epaxos resume` ends that']])
+    if (final) text += listed([['writes', 'disabled on all replicas; run `epaxos resume` to re-enable them']])
     process.stdout.write(text)
     return Exit.done
   } catch (error) {
     await file?.abandon()
-    if (mayHaveEnded) complain('backup: writes may be refused from now on: run it again, or `epaxos resume`')
+    if (mayHaveEnded) complain('backup: writes may now be disabled: retry the backup, or run `epaxos resume`')
     if (signal.aborted) return Exit.failed
     return reportFailure(error)
   }
 }
 
-/** So answers a version that knows no such change of the members. */
+/** The status that an older version returns, because it does not support read-only mode. */
 const BAD_REQUEST = 400
-const NO_FINAL = 'its version has no final backup: keep all clients away, and make one without --final'
+const NO_FINAL = 'this version does not support final backups: stop all clients, then take a backup without --final'
 
-/** From now on no write of a client is done, at any replica; resolves with the epoch of which that is true. */
+/** Makes the cluster read-only. Resolves with the first epoch in which no replica applies client writes. */
 async function endWrites(target: Target): Promise<number> {
   const answer = await ask(target, 'POST', '/members', JSON.stringify({ readOnly: true }), whileItLives)
   if (answer.status === 200) {
     const { epoch, readOnly } = jsonOf(target, answer) as Members
     if (readOnly) return epoch
-    throw new CommandError(ErrorCode.busy, 'refused', 'somebody let clients write again meanwhile: there is no backup')
+    throw new CommandError(ErrorCode.busy, 'refused', 'writes were re-enabled concurrently; no backup was taken')
   }
   const outcome = answer.isRefusal && answer.status !== UNKNOWN_STATUS ? 'refused' : 'unknown'
   const why = answer.isRefusal && answer.status === BAD_REQUEST ? NO_FINAL : answer.message
@@ -94,14 +94,14 @@ export function backupText(path: string, { about, digest, bytes, reader }: Backu
   return listed([
     ['backup', `${path}, ${bytes} bytes`],
     ['digest', digest],
-    ['taken', `${takenAt} from replica ${id} of ${replicas}, by its clock`],
-    ['cluster', `${cluster}, id ${clusterId ?? 'none: it was never founded'}`],
+    ['taken', `${takenAt} (replica clock) from replica ${id} of ${replicas}`],
+    ['cluster', `${cluster}, id ${clusterId ?? 'none: never bootstrapped'}`],
     ['state', `epoch ${epoch}, executed ${executed.join(' ')}${after > 0 ? ` and ${after} after gaps` : ''}`],
     ['sections', reader.sections.map(({ name, bytes }) => `${name} ${bytes}`).join(', ')],
   ])
 }
 
 export function runResume(given: Given<typeof askingFlags>): Promise<number> {
-  const tell = ({ epoch }: Members) => `The cluster takes writes, from epoch ${epoch} on.\n`
+  const tell = ({ epoch }: Members) => `The cluster accepts writes as of epoch ${epoch}.\n`
   return askAndPrint('resume', given, ['POST', '/members', JSON.stringify({ readOnly: false }), whileItLives], tell)
 }

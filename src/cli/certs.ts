@@ -12,10 +12,10 @@ import { wrong } from './settings.ts'
 const DAY_MS = 86_400_000
 const AUTHORITY_DAYS = 3650
 
-/** The clocks of the machines may differ. */
+/** Certificates are backdated by this much to tolerate clock skew. */
 const EARLY_MS = 3_600_000
 
-/** Commands on the machine itself may dial these. */
+/** Added to every certificate, so that local commands can connect over loopback. */
 const LOCAL = ['localhost', '127.0.0.1', '::1']
 
 export async function runCerts({ settings, positionals }: Given<typeof certs.flags>): Promise<number> {
@@ -23,10 +23,10 @@ export async function runCerts({ settings, positionals }: Given<typeof certs.fla
   const names = machines.map(namesOf)
   try {
     makeDirectory(folder)
-    const authority = await pair(folder, 'ca', () => createCa('epaxos authority', validFor(AUTHORITY_DAYS)))
+    const authority = await pair(folder, 'ca', () => createCa('epaxos CA', validFor(AUTHORITY_DAYS)))
     for (const own of names) {
       const all = [...new Set([...own, ...LOCAL])]
-      // An address of IPv6 has colons, which not every system allows in names of files.
+      // IPv6 addresses contain colons, which some systems do not allow in file names.
       const file = (own[0] as string).replaceAll(':', '-')
       await pair(folder, file, () => issue(authority, { names: all, ...validFor(settings.days) }))
     }
@@ -41,9 +41,9 @@ export async function runCerts({ settings, positionals }: Given<typeof certs.fla
 function namesOf(machine: string): string[] {
   const names = machine.split(',')
   for (const name of names) {
-    if (isIP(name) === 0 && !isHostName(name)) throw wrong(`not the name or address of a machine: ${name}`)
+    if (isIP(name) === 0 && !isHostName(name)) throw wrong(`invalid MACHINE: must be a host name or IP address, got ${name}`)
   }
-  if (names[0]?.toLowerCase() === 'ca') throw wrong('the files of the authority are called ca')
+  if (names[0]?.toLowerCase() === 'ca') throw wrong('invalid MACHINE: the name ca is reserved for the CA files')
   return names
 }
 
@@ -56,18 +56,18 @@ function validFor(days: number): Validity {
   return { notBefore: new Date(now - EARLY_MS), notAfter: new Date(now + days * DAY_MS) }
 }
 
-/** What the folder has under this name, or else what `make` makes. */
+/** Loads the certificate and key called `name`, or creates them with `make` if they do not exist. */
 async function pair(folder: string, name: string, make: () => Promise<Issued>): Promise<Issued> {
   const [cert, key] = [join(folder, `${name}.crt`), join(folder, `${name}.key`)]
   const [hasCert, hasKey] = [existsSync(cert), existsSync(key)]
   if (hasCert !== hasKey) throw new Error(`${hasCert ? cert : key} exists without ${hasCert ? key : cert}`)
   if (hasCert) {
-    process.stdout.write(`kept  ${cert}  ${key}\n`)
+    process.stdout.write(`kept     ${cert}  ${key}\n`)
     return { cert: readFileSync(cert, 'latin1'), key: readFileSync(key, 'latin1') }
   }
   const made = await make()
   writeFileSync(key, made.key, { mode: 0o600, flag: 'wx' })
   writeFileSync(cert, made.cert, { flag: 'wx' })
-  process.stdout.write(`made  ${cert}  ${key}\n`)
+  process.stdout.write(`created  ${cert}  ${key}\n`)
   return made
 }

@@ -38,7 +38,7 @@ export async function runCluster(given: Given<typeof cluster.flags>): Promise<nu
   const members = membersOf(plan)
   let worst: number = Exit.done
   let wasReady = false
-  /** Members that were removed, or are refused for good, by id. */
+  /** Ids of members that were removed or permanently rejected by their peers. */
   const out = new Set<number>()
   const environment = childEnvironment(common.secretFile === undefined ? secret : undefined)
   const needsSecret = secret !== undefined && common.secretFile === undefined
@@ -46,13 +46,13 @@ export async function runCluster(given: Given<typeof cluster.flags>): Promise<nu
     if (stop.aborted) return
     worst = Math.max(worst, child.exitCode ?? Exit.failed)
     if (child.exitCode === ReplicaExit.refusedByPeers) out.add(member.id)
-    // Once the cluster was ready, nobody founds it again.
+    // A cluster that has been ready must never be bootstrapped again.
     const line = quoted(commandOf([...member.args, ...(wasReady ? ['--no-founding'] : [])]))
     say(`replica ${member.id} ${endOf(child)}${adviceAfter(child, common.durability, needsSecret, line)}`)
   })
   onSecondSignal(() => children.kill())
   for (const { id, url } of members) say(`replica ${id}  pid ${children.pids[id]}  ${url}`)
-  if (redisPort > 0) say(`clients of Redis: ${redisCli(redisPort, secret !== undefined, tls?.ca)}`)
+  if (redisPort > 0) say(`Redis clients: ${redisCli(redisPort, secret !== undefined, tls?.ca)}`)
 
   const ready = allReady(
     members.map(({ url }) => ({ url, ...authority })),
@@ -81,14 +81,14 @@ function redisCli(port: number, needsSecret: boolean, ca: string | undefined): s
 }
 
 function endOf({ exitCode, signalCode }: ChildProcess): string {
-  return signalCode === null ? `ended with exit code ${exitCode}` : `was ended by ${signalCode}`
+  return signalCode === null ? `exited with code ${exitCode}` : `was terminated by ${signalCode}`
 }
 
-/** Whether it can come back, and how: by the command line. */
+/** Explains whether the replica can be restarted, and with which command line. */
 function adviceAfter({ exitCode }: ChildProcess, durability: string, needsSecret: boolean, line: string): string {
-  if (exitCode === ReplicaExit.refusedByPeers) return ': it was removed, or its peers refuse it for good'
-  if (durability === 'memory') return ': its state was in memory, so its peers do not take it back'
-  return `; start it again with${needsSecret ? ' EPAXOS_SECRET in its environment, and' : ''}: ${line}`
+  if (exitCode === ReplicaExit.refusedByPeers) return ': it was removed, or its peers permanently reject it'
+  if (durability === 'memory') return ': its state was in memory only, so it cannot rejoin'
+  return `; ${needsSecret ? 'set EPAXOS_SECRET and ' : ''}restart it with: ${line}`
 }
 
 function say(line: string): void {
@@ -105,7 +105,7 @@ export interface Plan extends Pick<Settings<typeof cluster.flags>, 'replicas' | 
   readonly common: Partial<Settings<typeof commonFlags>> & { readonly logLevel: string }
 }
 
-/** With the arguments after the program's name. */
+/** A replica to start. `args` excludes the program name. */
 export type PlannedReplica = ReturnType<typeof membersOf>[number]
 
 export function membersOf(plan: Plan) {
@@ -124,7 +124,7 @@ export function membersOf(plan: Plan) {
 /** Settings that name a file. */
 const FILES: ReadonlySet<string> = new Set(['secretFile', ...Object.keys(tlsFlags)])
 
-/** Leaves out what is the default of a replica. */
+/** Converts settings to arguments, omitting those that equal the replica's default. */
 function commonArgs({ secret: _, ...common }: Plan['common']): string[] {
   return Object.entries(common).flatMap(([name, value]) => {
     const { fallback } = replica.flags[name as keyof typeof common]
@@ -138,7 +138,7 @@ export async function checkPorts({ replicas, clientPort, peerPort, redisPort = 0
   const all = [[clientPort, '--client-port'] as const, [peerPort, '--peer-port'] as const]
   const ports = redisPort === 0 ? all : [...all, [redisPort, '--redis-port'] as const]
   for (const [at, [first, flag]] of ports.entries()) {
-    if (first + replicas - 1 > 65_535) throw wrong('the last port would be above 65535')
+    if (first + replicas - 1 > 65_535) throw wrong('invalid port range: the last port would exceed 65535')
     const other = ports.slice(0, at).find(([port]) => Math.abs(first - port) < replicas)
     if (other !== undefined) throw wrong(`the ports of ${other[1]} and ${flag} overlap`)
   }
@@ -148,12 +148,12 @@ export async function checkPorts({ replicas, clientPort, peerPort, redisPort = 0
       if (problem === null) continue
       const more = [...ports.map(([, other]) => other).filter((other) => other !== flag), '--data'].join(', ')
       const own = `a second cluster also needs its own ${more}`
-      throw wrong(`cannot listen on port ${port} (${problem}): choose others with ${flag}; ${own}`)
+      throw wrong(`cannot listen on port ${port} (${problem}): choose other ports with ${flag}; ${own}`)
     }
   }
 }
 
-/** A replica that does not stop in time ends itself, and says so; this much later it is killed. */
+/** A replica that does not stop in time logs that and terminates itself. It is killed this much later. */
 const KILL_MS = 2000
 
 /** The replicas of a cluster as children of this process: they stop when it ends. */
@@ -162,7 +162,7 @@ export class Children {
   readonly #ends: Promise<void>[]
   #killed = false
 
-  /** Starts them all; calls `ended` for each that ends. */
+  /** Starts all replicas, and calls `ended` whenever one exits. */
   constructor(
     members: readonly PlannedReplica[],
     environment: Environment,
@@ -174,13 +174,13 @@ export class Children {
       return spawn(program, rest, { stdio: ['ignore', 'ignore', 'inherit', 'ipc'], env: environment })
     })
     this.#ends = this.#processes.map(async (child, i) => {
-      // It rejects if the process could not be started.
+      // `once` rejects if the process could not be spawned.
       await once(child, 'exit').catch(() => {})
       ended(members[i] as PlannedReplica, child)
     })
   }
 
-  /** By replica. */
+  /** Process ids, indexed by replica. */
   get pids(): readonly number[] {
     return this.#processes.map(({ pid }) => pid ?? 0)
   }
@@ -190,9 +190,10 @@ export class Children {
     await Promise.all(this.#ends)
   }
 
-  /** Asks all to stop, and kills those that do not. Resolves with whether none had to be killed. */
+  /** Asks all replicas to stop, and kills those that do not. Resolves with true if none had to be killed. */
   async stop(requestTimeoutMs: number): Promise<boolean> {
-    // No signal: one from the terminal may have reached them already, and a second one ends them at once.
+    // Disconnect instead of signalling: the terminal may have signalled them already, and a second signal terminates
+    // them immediately.
     for (const child of this.#processes) if (child.connected) child.disconnect()
     const killer = setTimeout(() => this.kill(), requestTimeoutMs + STOP_GRACE_MS + KILL_MS)
     await this.allEnded()
@@ -210,12 +211,12 @@ export function commandOf(args: readonly string[]): string[] {
   return [process.execPath, ...process.execArgv, process.argv[1] as string, ...args]
 }
 
-/** As a shell reads it. */
+/** Joins words into a shell-quoted command line. */
 export function quoted(words: readonly string[]): string {
   return words.map((word) => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`)).join(' ')
 }
 
-/** With large pages, the processor finds one of many keys sooner. Other C libraries than glibc ignore it. */
+/** Huge pages speed up lookups in a large keyspace. C libraries other than glibc ignore this variable. */
 const LARGE_PAGES = { GLIBC_TUNABLES: 'glibc.malloc.hugetlb=1' }
 
 /** The environment of the replicas: their command lines hold all settings, except the secret. */
@@ -227,16 +228,15 @@ export function childEnvironment(secret: string | undefined): Environment {
 const POLL_MS = 50
 
 /**
- * A reason that lasts this long is worth a line: longer than a replica practises. One that just starts cannot be
- * reached yet.
+ * A not-ready reason is reported once it has lasted this long, which exceeds the warm-up. An unreachable replica gets
+ * `STARTING_MS`, because it may still be starting.
  */
 const LASTING_MS = 4000
 const STARTING_MS = 20_000
 
 /**
- * Resolves when every replica answers clients, except those that `never` will; rejects with the reason of the signal
- * when that is aborted. `waits` is called with a replica's position and why it is not ready, once for each reason that
- * lasts.
+ * Resolves when every replica is ready, except those for which `never` returns true. Rejects with the abort reason if
+ * `signal` is aborted. Calls `waits` with a replica's index once for each persistent reason why it is not ready.
  */
 export async function allReady(
   replicas: readonly Pick<Target, 'url' | 'ca'>[],
@@ -259,7 +259,7 @@ export async function allReady(
   }
 }
 
-/** Null if it is ready. */
+/** Resolves with null if the replica is ready. */
 async function whyNotReady(
   target: Pick<Target, 'url' | 'ca'>,
 ): Promise<{ readonly why: string; readonly isReached: boolean } | null> {
@@ -272,7 +272,7 @@ async function whyNotReady(
   }
 }
 
-/** Makes the folder that `--data` names, unless it exists. Throws an `EpaxosError` with code `configuration`. */
+/** Creates the `--data` directory if it is missing. Throws an `EpaxosError` with code `configuration`. */
 export function makeDataFolder(path: string): void {
   try {
     makeDirectory(path)

@@ -3,13 +3,13 @@ import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
 import type { Arguments, Given } from './settings.ts'
 import { type Flags, flagName, variableName, wrong } from './settings.ts'
 
-/** What the help says of a command, and what its command line may hold. */
+/** A command's help text and the arguments and flags that it accepts. */
 export interface Description<F extends Flags = Flags> {
   readonly name: string
   readonly alias?: string
-  /** Its arguments, as commander writes them: `<REQUIRED>`, `[OPTIONAL]`. */
+  /** Arguments in commander's notation: `<REQUIRED>`, `[OPTIONAL]`. */
   readonly args?: readonly string[]
-  /** What the help shows after the name, if not the arguments. */
+  /** Replaces the generated usage line. */
   readonly usage?: string
   readonly summary: string
   readonly flags: F
@@ -23,9 +23,9 @@ export interface Description<F extends Flags = Flags> {
   readonly logs?: boolean
 }
 
-/** One word after `epaxos`. */
+/** A subcommand of `epaxos`. */
 export interface Command extends Description {
-  /** Resolves with the exit code. Errors with the code `configuration` are the caller's fault. */
+  /** Resolves with the exit code. Errors with code `configuration` are usage errors. */
   run(given: Given<Flags>): Promise<number>
 }
 
@@ -36,7 +36,7 @@ export function command<F extends Flags>(
   return { ...description, run: run as Command['run'] }
 }
 
-/** A command line that cannot be run; `help` is the command line that shows what can. */
+/** An invalid command line. `help` is the command that prints the relevant help. */
 export class UsageError extends EpaxosError {
   readonly help: string
 
@@ -46,11 +46,11 @@ export class UsageError extends EpaxosError {
   }
 }
 
-/** The command for commander, which calls `run` with a function that says what the command line holds. */
+/** Builds the commander command. It calls `run` with a function that returns the parsed arguments. */
 export function parserOf(definition: Command, run: (given: () => Arguments) => Promise<void>): Parser {
   const { name, alias, args = [], usage, summary, flags } = definition
   const parser = quiet(new Parser(name), `epaxos ${name} --help`)
-  parser.summary(summary).description(summary).helpOption('-h, --help', 'print this text')
+  parser.summary(summary).description(summary).helpOption('-h, --help', 'print this help')
   for (const arg of args) parser.argument(arg)
   if (alias !== undefined) parser.alias(alias)
   if (usage !== undefined) parser.usage(usage)
@@ -72,7 +72,7 @@ export function quiet(parser: Parser, help: string): Parser {
 
 function textAfter({ flags, notes, examples }: Command): string {
   const first = Object.entries(flags).find(([, { hidden }]) => !hidden)?.[0]
-  const order = `A flag overrides its environment variable (${variableName(first ?? '')}, …), which overrides the file.`
+  const order = `Precedence: flag, then environment variable (${variableName(first ?? '')}, …), then --config file.`
   return [
     ...(first === undefined ? [] : ['', order]),
     ...(notes === undefined ? [] : ['', notes]),
@@ -84,8 +84,8 @@ function textAfter({ flags, notes, examples }: Command): string {
 const CONFIG = 'config'
 
 /**
- * Adds the flags to a command of commander. The result, called when the command line is parsed, says what it holds; it
- * throws an `EpaxosError` with code `configuration` if a flag is given twice.
+ * Adds the flags to a commander command. Call the returned function after parsing to get the arguments; it throws an
+ * `EpaxosError` with code `configuration` if a flag is given twice.
  */
 export function addFlags(parser: Parser, flags: Flags): () => Arguments {
   const texts = new Map<string, string[]>()
@@ -105,7 +105,7 @@ export function addFlags(parser: Parser, flags: Flags): () => Arguments {
       add(new Option(`--no-${flag}`).hideHelp(), name, 'false')
     }
   }
-  add(new Option(`--${CONFIG} <FILE>`, 'a JSON object with any of these settings, by name'), CONFIG)
+  add(new Option(`--${CONFIG} <FILE>`, 'JSON file with any of these settings, keyed by name'), CONFIG)
   return () => {
     const said = new Map<string, readonly string[]>()
     for (const [name, values] of texts) {
@@ -122,10 +122,10 @@ export function addFlags(parser: Parser, flags: Flags): () => Arguments {
   }
 }
 
-/** What follows a flag is its value; if it begins with a dash, it more likely is the next flag. */
+/** Returns the value of a flag. A value that starts with a dash is rejected: it is more likely the next flag. */
 function valueAfter(flag: string, text: string): string {
   if (!text.startsWith('-')) return unshielded(text)
-  throw wrong(`${flag} has no value, or one that begins with a dash: then write ${flag}=${text}`)
+  throw wrong(`${flag} requires a value; if the value starts with a dash, write ${flag}=${text}`)
 }
 
 function shownFallback(flag: string, fallback: unknown): string {
@@ -134,12 +134,12 @@ function shownFallback(flag: string, fallback: unknown): string {
 }
 
 /**
- * Put in front of what begins with a dash and is not a flag: an argument like `-5`, which is a number, and the value in
- * `--flag=-value`. No argument contains this character.
+ * Prefix for text that starts with a dash but is not a flag: a negative number such as `-5`, or the value in
+ * `--flag=-value`. No argument can contain this character.
  */
 const SHIELD = '\0'
 
-/** The arguments in the form in which commander gets them. */
+/** Escapes the arguments for commander. */
 export function shielded(args: readonly string[]): string[] {
   return args.map((arg) => (/^-\d/.test(arg) ? SHIELD + arg : arg.replace(/^(--[^=]+=)(?=-)/, `$1${SHIELD}`)))
 }

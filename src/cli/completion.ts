@@ -2,24 +2,24 @@ import type { Command } from './command.ts'
 import { SHELLS } from './commands.ts'
 import { flagName, wrong } from './settings.ts'
 
-/** What may stand for a value: one of these words, the name of a file, or anything. */
+/** Completions for a value: one of these words, a file name, or anything. */
 type Values = readonly string[] | 'file' | 'any'
 
 interface FlagWords {
   /** Without the two dashes. */
   readonly flag: string
   readonly help: string
-  /** Stands for the value in the help; empty for a switch, which has no value. */
+  /** Names the value in the help; empty for a boolean flag. */
   readonly placeholder: string
   readonly repeatable?: boolean
 }
 
-/** What may follow `epaxos`, and what may follow that. */
+/** The completions for one subcommand. */
 type CommandWords = ReturnType<typeof wordsOf>[number]
 
 /** Flags of every command. */
 const COMMON: readonly FlagWords[] = [
-  { flag: 'config', help: 'a JSON object with any of these settings, by name', placeholder: 'FILE' },
+  { flag: 'config', help: 'JSON file with any of these settings, keyed by name', placeholder: 'FILE' },
   { flag: 'help', help: 'print the help', placeholder: '' },
 ]
 
@@ -28,7 +28,7 @@ const SCRIPTS = { bash: bashScript, zsh: zshScript, fish: fishScript }
 /** Resolves with the exit code. Rejects with an `EpaxosError` with code `configuration` if the shell is unknown. */
 export async function runCompletion(name: string | undefined, commands: readonly Command[]): Promise<number> {
   const shell = SHELLS.find((one) => one === name)
-  if (shell === undefined) throw wrong(`there is a completion for ${SHELLS.join(', ')}, not for ${name}`)
+  if (shell === undefined) throw wrong(`invalid shell: must be one of ${SHELLS.join(', ')}, got ${name}`)
   process.stdout.write(SCRIPTS[shell](wordsOf(commands)))
   return 0
 }
@@ -39,7 +39,7 @@ function wordsOf(commands: readonly Command[]) {
   const words = listed.map(({ name, summary, flags, args = [] }) => {
     const shown = Object.entries(flags).filter(([, { hidden }]) => !hidden)
     const own = shown.map(([key, { help, placeholder, repeatable, fallback }]): FlagWords => {
-      // What is on by default is worth a word only to turn it off.
+      // A flag that is on by default is offered only in its `--no-` form.
       if (fallback === true) return { flag: `no-${flagName(key)}`, help: `turns off: ${help}`, placeholder }
       return { flag: flagName(key), help, placeholder, repeatable }
     })
@@ -49,13 +49,13 @@ function wordsOf(commands: readonly Command[]) {
   return [...words, { name: 'help', summary: 'Prints the help, or that of a command.', flags: [], args: [names] }]
 }
 
-/** A placeholder lists the words that it stands for, `fsync|memory`, or says what it is, `FILE`. */
+/** A placeholder either lists the allowed values (`fsync|memory`) or names a kind of value (`FILE`). */
 function valuesOf(placeholder: string): Values {
   if (/^[a-z\d-]+(\|[a-z\d-]+)+$/.test(placeholder)) return placeholder.split('|')
   return /^(DIR|FILE)(\||$)/.test(placeholder) ? 'file' : 'any'
 }
 
-/** What stands for the values in a script: by their kind, or made from the words. */
+/** Renders the completions for a value: the snippet for its kind, or `ofWords` applied to its choices. */
 function offered(values: Values, kinds: { file: string; any: string }, ofWords: (words: string) => string): string {
   return typeof values === 'string' ? kinds[values] : ofWords(values.join(' '))
 }

@@ -4,8 +4,8 @@ import { type askingFlags, targetOf } from './http.ts'
 import { defined, type Given, readSecret } from './settings.ts'
 
 /**
- * A client of the library, which goes on at another replica when the first one fails. Rejects with a `CommandError`, or
- * with an `EpaxosError` with code `configuration`.
+ * Connects a library client, which fails over to another replica. Rejects with a `CommandError`, or with an
+ * `EpaxosError` with code `configuration`.
  */
 export async function clientOf(given: Pick<Given<typeof askingFlags>, 'settings' | 'origins'>): Promise<Client> {
   const { url, ca, timeoutMs } = targetOf(given)

@@ -22,7 +22,7 @@ const IDS = [0, 1, 2] as const
 const VICTIM = 2
 const POLL_MS = 10
 
-/** Fractions of the commands: when one replica is killed, and what is proposed before it is back. */
+/** Fractions of the commands: completed before one replica is killed, and proposed before it is back. */
 const BEFORE_KILL = 1 / 3
 const BEFORE_RETURN = 2 / 3
 
@@ -36,14 +36,14 @@ export async function runDemo(settings: Settings<typeof demo.flags>): Promise<nu
   const folder = data === undefined ? mkdtempSync(join(tmpdir(), 'epaxos-demo-')) : emptyFolder(resolve(data))
   const members = await membersIn(folder, settings)
   const over = new AbortController()
-  const timer = setTimeout(() => over.abort(new Error(`it did not end within ${limitMs / 1000} s`)), limitMs)
+  const timer = setTimeout(() => over.abort(new Error(`timed out after ${limitMs / 1000} s`)), limitMs)
   void untilAborted(stop).then(() => over.abort())
   const replicas: Children[] = []
   const start = (member: PlannedReplica) => {
     over.signal.throwIfAborted()
     const one = new Children([member], childEnvironment(undefined), ({ id }, { exitCode, signalCode }) => {
       const isMeant = exitCode === 0 || signalCode === 'SIGKILL'
-      if (!isMeant) over.abort(new Error(`replica ${id} ended (${signalCode ?? `exit code ${exitCode}`})`))
+      if (!isMeant) over.abort(new Error(`replica ${id} exited (${signalCode ?? `exit code ${exitCode}`})`))
     })
     replicas.push(one)
     return one
@@ -53,7 +53,7 @@ export async function runDemo(settings: Settings<typeof demo.flags>): Promise<nu
     return await Promise.race([perform(settings, members, start, over.signal), ended])
   } catch (error) {
     if (!stop.aborted) complain(`demo: ${(error as Error).message}`)
-    // The clients still wait for answers.
+    // The clients are still waiting for responses.
     askToStop()
     return Exit.failed
   } finally {
@@ -64,12 +64,12 @@ export async function runDemo(settings: Settings<typeof demo.flags>): Promise<nu
   }
 }
 
-/** Throws an `EpaxosError` with code `configuration` if it holds anything, such as the data of a cluster. */
+/** Creates the directory. Throws an `EpaxosError` with code `configuration` if it is not empty. */
 function emptyFolder(path: string): string {
   makeDataFolder(path)
   const [name] = readdirSync(path)
   if (name === undefined) return path
-  throw wrong(`--data ${path}: the demo needs an empty folder, and this one contains ${name}`)
+  throw wrong(`--data ${path}: the demo needs an empty directory, but this one contains ${name}`)
 }
 
 type DemoReplica = Awaited<ReturnType<typeof membersIn>>[number]
@@ -85,7 +85,7 @@ async function membersIn(folder: string, { durability, engine }: Settings<typeof
   })
 }
 
-/** Everything until all have executed everything, and have stopped; resolves with the exit code. */
+/** Runs the demo until all replicas have executed all commands and stopped. Resolves with the exit code. */
 async function perform(
   { commands, outstanding, durability, limitMs }: Settings<typeof demo.flags>,
   members: readonly DemoReplica[],
@@ -99,7 +99,7 @@ async function perform(
   const lines = members.map(({ id }) => Array.from({ length: share }, (_, i) => `client ${id} says ${i + 1}`))
   const expected = lines.flat()
   let answered = 0
-  /** Each client uses the replica with its number. While that is gone, it uses another one. */
+  /** Each client uses the replica with the same id, and fails over while that replica is down. */
   const propose = async (id: number, from: number, to: number) => {
     const urls = [...members.slice(id), ...members.slice(0, id)].map(({ url }) => url)
     const client = await connect(urls, { learn: false, openTimeoutMs: limitMs, requestTimeoutMs: limitMs })
@@ -117,11 +117,11 @@ async function perform(
     while (answered < expected.length * BEFORE_KILL) await pause(POLL_MS, undefined, { signal })
     replicas[VICTIM]?.kill()
     await replicas[VICTIM]?.allEnded()
-    say(`replica ${VICTIM} killed after ${answered} answered commands`)
+    say(`replica ${VICTIM} killed after ${answered} acknowledged commands`)
     const victim = members[VICTIM] as DemoReplica
     replicas[VICTIM] = start(victim)
     await allReady([victim], signal)
-    say(`replica ${VICTIM} is back, pid ${replicas[VICTIM].pids}, after ${answered} answered commands`)
+    say(`replica ${VICTIM} is back, pid ${replicas[VICTIM].pids}, after ${answered} acknowledged commands`)
   }
   const before = Math.floor(share * BEFORE_RETURN)
   await Promise.all([...IDS.map((id) => propose(id, 0, before)), durability === 'fsync' && killAndRestart()])
@@ -144,13 +144,13 @@ async function allPrinted(transcripts: readonly string[], bytes: number, signal:
 function judge(files: readonly string[], expected: readonly string[], status: readonly Status[]): number {
   const transcripts = files.map((file) => readFileSync(file))
   const faults = faultsOf(transcripts, expected)
-  say('', 'a piece of the transcript:', ...sampleOf(transcripts[0] as Buffer).map((line) => `  ${line}`), '')
+  say('', 'transcript excerpt:', ...sampleOf(transcripts[0] as Buffer).map((line) => `  ${line}`), '')
   const total = (of: (status: Status) => number) => status.reduce((sum, one) => sum + of(one), 0)
   say(
     `commands                     ${expected.length}`,
-    `components larger than one   ${Math.max(...status.map(({ counts }) => counts.cycles))}`,
+    `dependency cycles            ${Math.max(...status.map(({ counts }) => counts.cycles))}`,
     `fast path / slow path        ${total(({ counts }) => counts.fast)} / ${total(({ counts }) => counts.slow)}`,
-    `recovered, of these no-ops   ${total(({ counts }) => counts.recovered)}, ${total(({ counts }) => counts.noop)}`,
+    `recovered, of which no-ops   ${total(({ counts }) => counts.recovered)}, ${total(({ counts }) => counts.noop)}`,
     faults.length === 0 ? 'the three transcripts are equal, byte for byte, and nothing is missing' : 'FAILED:',
     ...faults.map((fault) => `  ${fault}`),
   )
@@ -163,9 +163,7 @@ function say(...lines: readonly string[]): void {
 
 const SAMPLE_LINES = 12
 
-/**
- * What is wrong with transcripts that should be equal and contain each expected line once; empty if nothing is wrong.
- */
+/** Checks that the transcripts are equal and contain each expected line once. Returns the problems found. */
 export function faultsOf(transcripts: readonly Buffer[], expected: readonly string[]): string[] {
   const faults: string[] = []
   const [first, ...others] = transcripts as [Buffer, ...Buffer[]]
@@ -179,7 +177,7 @@ export function faultsOf(transcripts: readonly Buffer[], expected: readonly stri
     if (count !== 1) faults.push(`${count} times: ${line}`)
     counts.delete(line)
   }
-  for (const line of counts.keys()) faults.push(`nobody proposed: ${line}`)
+  for (const line of counts.keys()) faults.push(`never proposed: ${line}`)
   return faults
 }
 
@@ -201,7 +199,7 @@ function linesOf(transcript: Buffer): string[] {
   return transcript.toString('utf8').split('\n').slice(0, -1)
 }
 
-/** Not the name of a cluster that somebody runs: neither takes the other's data for its own. */
+/** A distinct cluster name, so that the demo and a real cluster reject each other's data. */
 const CLUSTER = 'demo'
 
 /** One replica of the printing machine: writes what it executes to a file. */

@@ -9,15 +9,16 @@ export const explain = {
   name: 'explain',
   args: ['<ROW.SLOT|KEY>'],
   summary:
-    'Tells the story of an instance, or of the last ones that touched a key: who, when, and what they waited for.',
+    'Traces an instance, or the latest instances that touched a key: proposer, timing and dependencies.',
   flags: {
     ...askingFlags,
-    key: toggle('ask for a key that looks like an instance'),
-    json: toggle('print what each replica knows, as JSON'),
+    key: toggle('treat the argument as a key even if it looks like an instance id'),
+    json: toggle("print each replica's trace as JSON"),
   },
   notes: [
-    'An instance is a batch of commands: 0.17 is the 17th of the replica in row 0. Replicas remember a few thousand.',
-    'Exit codes: 0 done, 2 wrong usage, 4 the replica cannot be reached, or refuses.',
+    'An instance is a batch of commands: 0.17 is the 17th instance of the replica in row 0. Replicas keep traces of',
+    'the last few thousand.',
+    'Exit codes: 0 success, 2 usage error, 4 replica unreachable, or request refused.',
   ].join('\n'),
   examples: [
     ['epaxos explain users/7', 'the last instances that touched the key'],
@@ -34,9 +35,9 @@ export function runExplain(given: Given<typeof explain.flags>): Promise<number> 
 
 function livesText(lives: Lives, wanted: string): string {
   const texts = livesIn(lives).map(lifeText)
-  if (texts.length === 0) texts.push(`This replica remembers no command for ${wanted}.\n`)
+  if (texts.length === 0) texts.push(`This replica has no trace of a command for ${wanted}.\n`)
   if (lives.reach) texts.push(`${wrapped(reachText(lives.reach)).join('\n')}\n`)
-  if (lives.silent.length > 0) texts.push(`Without an answer: replica ${lives.silent.join(', ')}.\n`)
+  if (lives.silent.length > 0) texts.push(`No response from replica ${lives.silent.join(', ')}.\n`)
   return texts.join('\n')
 }
 

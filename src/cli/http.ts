@@ -9,45 +9,45 @@ import { complain } from './complain.ts'
 import { printed } from './output.ts'
 import { defined, type Given, integer, readSecret, secretFlags, text, tlsFlags, wrong } from './settings.ts'
 
-/** A replica, as its clients see it. */
+/** The replica to send requests to, and how to connect to it. */
 export interface Target {
   /** `http://HOST:PORT`. */
   readonly url: string
-  /** Or `USER:PASSWORD`. */
+  /** The shared secret, or `USER:PASSWORD`. */
   readonly secret?: string
-  /** For https: the authority of its certificate, in PEM; those of the system if absent. */
+  /** CA certificate for https, in PEM. Defaults to the system's CAs. */
   readonly ca?: string
   readonly timeoutMs: number
 }
 
-/** What is answered, by a replica or by whatever is between. */
+/** An HTTP response from a replica or from a proxy. */
 export type Answer = ReturnType<typeof answerIn>
 
-/** Rejects when it is time to give up, and says why. It ends, too, when `over` is aborted. */
+/** A timeout policy: rejects with the reason when the request should be abandoned, or when the signal is aborted. */
 type Patience = (target: Target, over: AbortSignal) => Promise<never>
 
-/** A replica that works on something long is asked this often whether it lives; one answer may get lost. */
+/** During a long request, liveness is probed at this interval. One failed probe is tolerated. */
 const LIFE_MS = 2000
 const LOOKS = 2
 
-/** What a proxy says if it does not reach the replica. */
+/** Statuses that a proxy returns when it cannot reach the replica. */
 const GONE: ReadonlySet<number> = new Set([502, 503, 504])
 
-/** Whatever is between forgets a silent connection, or the replica's machine is gone: the system notices by these. */
+/** TCP keep-alive stops middleboxes from dropping an idle connection, and detects a dead machine. */
 const KEEP_ALIVE_MS = 10_000
 
 const forTheTimeout: Patience = async ({ timeoutMs }, over) => {
   await pause(timeoutMs, undefined, { signal: over })
-  throw new Error(`no answer within ${timeoutMs} ms`)
+  throw new Error(`no response within ${timeoutMs} ms`)
 }
 
-/** For a request that takes long: until the replica no longer answers on other connections. */
+/** Timeout policy for long requests: waits as long as the replica responds to liveness probes. */
 export const whileItLives: Patience = async (target, over) => {
   const shortly: Patience = (target, answered) => forTheTimeout(target, AbortSignal.any([over, answered]))
   for (let failed = 0; ; ) {
     await pause(LIFE_MS, undefined, { signal: over })
     const why = await ask(target, 'GET', '/livez', undefined, shortly).then(
-      // Any other status comes from something that reaches the replica, or is one. A busy replica refuses, and lives.
+      // Any other status shows that the replica is reachable. A busy replica refuses the probe, but is alive.
       ({ status, message, isRefusal }) => (GONE.has(status) && !isRefusal ? new Error(message) : null),
       (error) => error as Error,
     )
@@ -56,10 +56,10 @@ export const whileItLives: Patience = async (target, over) => {
   }
 }
 
-/** Gives the request up when it is time to; the result ends that. */
+/** Destroys the request when the timeout policy rejects. Returns a function that cancels the timeout. */
 function limited(request: ClientRequest, target: Target, patience: Patience): () => void {
   const over = new AbortController()
-  // Who reads an answer that has begun hears why only from the answer.
+  // Once the response has started, the reader sees an error only if the response itself is destroyed.
   let open: ClientRequest | IncomingMessage = request
   request.once('response', (response) => (open = response))
   patience(target, over.signal).catch((why) => over.signal.aborted || open.destroy(why))
@@ -67,8 +67,8 @@ function limited(request: ClientRequest, target: Target, patience: Patience): ()
 }
 
 /**
- * One HTTP request on a connection of its own. Resolves with any answer. Rejects with a `CommandError`: `refused` if it
- * certainly did not reach the replica, `unknown` otherwise.
+ * Sends one HTTP request on a new connection. Resolves with the response, whatever its status. Rejects with a
+ * `CommandError`: `refused` if the request certainly did not reach the replica, `unknown` otherwise.
  */
 export async function ask(
   target: Target,
@@ -85,7 +85,7 @@ export async function ask(
     return answerIn(response.statusCode as number, await buffer(response))
   } catch (error) {
     const message = reasonOf(error as Error)
-    if (connected()) throw new CommandError(ErrorCode.timeout, 'unknown', `${target.url} did not answer: ${message}`)
+    if (connected()) throw new CommandError(ErrorCode.timeout, 'unknown', `${target.url} did not respond: ${message}`)
     throw new CommandError(ErrorCode.unreachable, 'refused', `${target.url} cannot be reached: ${message}`)
   } finally {
     stop()
@@ -93,8 +93,8 @@ export async function ask(
 }
 
 /**
- * The body of the answer to a GET, as it comes. Ends by a `CommandError` if the replica refuses, stands still, or does
- * not send all of it.
+ * Streams the response body of a GET. Throws a `CommandError` if the replica refuses the request, stalls, or sends an
+ * incomplete body.
  */
 export async function* bodyOf(
   target: Target,
@@ -108,7 +108,7 @@ export async function* bodyOf(
     const { statusCode = 0, headers } = response
     if (statusCode !== 200) throw new Error(answerIn(statusCode, await buffer(response)).message)
     stopWaiting()
-    const stalled = () => response.destroy(new Error(`nothing came for ${stallMs} ms`))
+    const stalled = () => response.destroy(new Error(`no data received for ${stallMs} ms`))
     if (stallMs !== undefined) request.setTimeout(stallMs, stalled)
     for await (const bytes of response as AsyncIterable<Uint8Array>) {
       yield { bytes, ofBytes: Number(headers['content-length']) }
@@ -127,7 +127,7 @@ async function answerTo(request: ClientRequest, body: string | Uint8Array = ''):
   return response
 }
 
-/** A request that waits for its body. */
+/** Creates a request whose body has not been sent yet. */
 async function requestTo(
   target: Target,
   method: string,
@@ -136,13 +136,13 @@ async function requestTo(
   signal?: AbortSignal,
 ): Promise<ClientRequest> {
   const { protocol, hostname, port } = new URL(target.url)
-  // Loaded late: it takes longer than a request without it.
+  // Loaded lazily: importing it takes longer than a plain HTTP request.
   const send = protocol === 'https:' ? (await import('node:https')).request : httpRequest
   const request = send({
     host: hostname.replace(/^\[|\]$/g, ''),
     port,
     method,
-    // Not through URL, which treats `/kv/..` as a way up.
+    // The path bypasses URL, which would normalize `/kv/..`.
     path,
     agent: false,
     ...defined({ ca: target.ca, signal }),
@@ -152,12 +152,12 @@ async function requestTo(
       ...(target.secret !== undefined && { authorization: `Bearer ${Buffer.from(target.secret).toString('latin1')}` }),
     },
   })
-  // One that is given up fails once more, when nobody waits for its answer.
+  // An abandoned request emits another error after its caller has stopped listening.
   request.on('error', () => {}).on('socket', (socket) => socket.setKeepAlive(true, KEEP_ALIVE_MS))
   return request
 }
 
-/** Tells whether the request has been connected. */
+/** Returns a function that reports whether the request has connected. */
 function connectionOf(target: Target, request: ClientRequest): () => boolean {
   let connected = false
   const event = target.url.startsWith('https:') ? 'secureConnect' : 'connect'
@@ -165,22 +165,22 @@ function connectionOf(target: Target, request: ClientRequest): () => boolean {
   return () => connected
 }
 
-/** The body of an answer in JSON. Throws a `CommandError` (`unknown`): something else than a replica answers there. */
+/** Parses a JSON response. Throws a `CommandError` (`unknown`) if it is not JSON, so not from a replica. */
 export function jsonOf(target: Target, { body }: Answer): unknown {
   try {
     return JSON.parse(new TextDecoder().decode(body))
   } catch {
-    throw new CommandError(ErrorCode.malformed, 'unknown', `${target.url} answers with something that is not JSON`)
+    throw new CommandError(ErrorCode.malformed, 'unknown', `${target.url} returned a response that is not JSON`)
   }
 }
 
 function answerIn(status: number, body: Uint8Array) {
   const error = errorIn(body)
-  /** Whether this is an error that a replica reports. Whatever is between may answer, too, with any status. */
+  /** Whether a replica reported this error. A proxy may also respond, with any status. */
   const isRefusal = Object.hasOwn(ERROR_MAPPINGS, error?.code ?? '')
   const said = error === null ? `HTTP status ${status}` : `${error.message} (${error.code})`
-  /** The replica's explanation of an error, for people. */
-  const message = isRefusal ? said : `${said} is not what a replica answers to clients`
+  /** The human-readable error message. */
+  const message = isRefusal ? said : `${said}: the response is not from a replica's client port`
   return { status, body, isRefusal, message }
 }
 
@@ -195,40 +195,40 @@ function errorIn(body: Uint8Array): { readonly code: string; readonly message: s
 
 const DEFAULT_HOST = '127.0.0.1:7001'
 
-/** The settings of every command that asks a replica over HTTP. */
+/** The flags of every command that sends HTTP requests to a replica. */
 export const askingFlags = {
-  url: text('URL', `the replica to ask (default http://${DEFAULT_HOST}, with --tls-ca https://)`),
+  url: text('URL', `URL of a replica (default http://${DEFAULT_HOST}, with --tls-ca https://)`),
   ...secretFlags,
-  user: text('NAME', 'a user that asks: the secret is the password'),
+  user: text('NAME', 'user name; the secret is the password'),
   tlsCa: tlsFlags.tlsCa,
-  timeoutMs: integer('MS', 'time to wait for the answer', [1, 3_600_000], 10_000),
+  timeoutMs: integer('MS', 'response timeout', [1, 3_600_000], 10_000),
 } as const
 
-/** Which replica to ask, and with which settings. Throws an `EpaxosError` with code `configuration`. */
+/** Resolves the settings into a {@link Target}. Throws an `EpaxosError` with code `configuration`. */
 export function targetOf(given: Pick<Given<typeof askingFlags>, 'settings' | 'origins'>): Target {
   const { tlsCa, user, timeoutMs } = given.settings
   const { url = `${tlsCa === undefined ? 'http' : 'https'}://${DEFAULT_HOST}` } = given.settings
   const known = readSecret(given)
   if (user !== undefined && known === undefined) throw wrong('--user needs a password: --secret-file, EPAXOS_SECRET')
   const secret = user === undefined ? known : `${user}:${known}`
-  if (!/^https?:\/\/[^/?#@\\\s]+\/?$/.test(url) || !URL.canParse(url)) throw wrong(`not a URL http://HOST:PORT: ${url}`)
+  if (!/^https?:\/\/[^/?#@\\\s]+\/?$/.test(url) || !URL.canParse(url)) throw wrong(`invalid URL: must be http://HOST:PORT, got ${url}`)
   return { url, timeoutMs, ...defined({ secret }), ...authorityFor([url], tlsCa) }
 }
 
 /**
- * What a {@link Target} needs for URLs with TLS. Throws an `EpaxosError` with code `configuration`, also for a URL
- * without: nobody who names an authority wants to send a secret in the clear.
+ * Reads the CA certificate for a {@link Target}. Throws an `EpaxosError` with code `configuration`, also if a URL is
+ * not https: a user who configures a CA does not want the secret sent in plaintext.
  */
 export function authorityFor(urls: readonly string[], file: string | undefined): { readonly ca?: string } {
   if (file === undefined) return {}
   const plain = urls.find((url) => !url.startsWith('https:'))
-  if (plain !== undefined) throw wrong(`with --tls-ca (EPAXOS_TLS_CA) the URL is https://…, not ${plain}`)
-  return { ca: readPem(file, 'certificate of the authority') }
+  if (plain !== undefined) throw wrong(`with --tls-ca (EPAXOS_TLS_CA) the URL must be https://…, got ${plain}`)
+  return { ca: readPem(file, 'CA certificate') }
 }
 
 /**
- * Reports an answer that does not say that the command was done; returns the exit code. Only a replica knows that a
- * write was not done: a proxy may have forwarded it before it answered by itself.
+ * Reports an unsuccessful response and returns the exit code. Only a replica's own error proves that a write was not
+ * applied: a proxy may have forwarded the request before it responded.
  */
 export function refused(name: string, { status, message, isRefusal }: Answer, writes: boolean): number {
   complain(`${name}: ${message}`)
@@ -236,7 +236,7 @@ export function refused(name: string, { status, message, isRefusal }: Answer, wr
   return writes ? CommandExit.unknown : CommandExit.refused
 }
 
-/** What a command asks a replica for: the method, the path and the body of the request. */
+/** The method, path, body and timeout policy of a request. */
 type Question = readonly [method: 'GET' | 'POST', path: string, body?: string, patience?: Patience]
 
 interface Asking extends Pick<Given<typeof askingFlags>, 'origins'> {
@@ -244,8 +244,8 @@ interface Asking extends Pick<Given<typeof askingFlags>, 'origins'> {
 }
 
 /**
- * Asks a replica, and prints the JSON of its answer, or what `textOf` makes of it. Resolves with the exit code. Rejects
- * with an `EpaxosError` with code `configuration` if a setting is wrong.
+ * Sends a request and prints the response, as JSON or formatted by `textOf`. Resolves with the exit code. Rejects with
+ * an `EpaxosError` with code `configuration` if a setting is invalid.
  */
 export function askAndPrint<T>(
   name: string,
@@ -263,7 +263,7 @@ export function askAndPrint<T>(
   })
 }
 
-/** Resolves with the exit code of `work`, or of the `CommandError` by which it failed, and reports that. */
+/** Resolves with the exit code of `work`. A `CommandError` is reported and mapped to an exit code. */
 export async function reported(writes: boolean, work: () => Promise<number>): Promise<number> {
   try {
     return await work()

@@ -25,7 +25,7 @@ export async function runInspect({ settings, positionals }: Given<typeof inspect
     return contents.damages.length === 0 ? Exit.done : Exit.failed
   } catch (error) {
     const code = reportFailure(error)
-    // Damage of a directory is part of its contents.
+    // Corruption in a directory is reported as part of its contents.
     return isFile && (error as EpaxosError).code === ErrorCode.corrupt ? Exit.failed : code
   } finally {
     directory?.close()
@@ -49,44 +49,44 @@ function contentsText({ path, ...contents }: Contents): string {
   const records = Object.entries(journal.records).filter(([, count]) => count > 0)
   return listed([
     ['directory', path],
-    ['in use', inUse ? 'yes: a replica that is running uses it' : 'no'],
+    ['in use', inUse ? 'yes, by a running replica' : 'no'],
     ['replica', ownerText(contents)],
     ['epoch', String(members?.epoch ?? 0)],
     ['members', ...membersText(members, replicas)],
     ['format', String(formatVersion)],
     ['incarnation', incarnation],
-    ['origin', origin === undefined ? 'none: it began empty' : `the backup ${origin}`],
+    ['origin', origin === undefined ? 'none (started empty)' : `backup ${origin}`],
     ['starts', String(starts)],
     ['peers', ...peers.map((peer) => `${peer.id}: ${peer.incarnation}, start ${peer.start}${peer.met ? ', met' : ''}`)],
-    ['journal', last === 0 ? 'no values' : `values ${first} to ${last}, ${bytes} bytes`],
+    ['journal', last === 0 ? 'no entries' : `entries ${first} to ${last}, ${bytes} bytes`],
     ['records', records.map(([name, count]) => `${name} ${count}`).join(', ')],
     ['checkpoints', ...checkpoints.map(checkpointText)],
-    ['damage', ...damages],
+    ['corruption', ...damages],
   ])
 }
 
-/** The identity stays as the directory was made: from epoch 1 on only the checkpoints say which member it is. */
+/** The identity file never changes, so from epoch 1 on only the checkpoints have the member id. */
 function ownerText({ identity, members, checkpoints }: Omit<Contents, 'path'>): string {
   const { cluster, id, replicas } = identity
   const newest = checkpoints.at(-1)
   if (members !== null && newest !== undefined) return `${newest.header.id} of cluster ${cluster}`
-  return `${id < 0 ? 'a joiner' : `${id} of ${replicas}`} of cluster ${cluster}`
+  return `${id < 0 ? 'a learner' : `${id} of ${replicas}`} of cluster ${cluster}`
 }
 
-/** Before the first change of the members only the command lines have their addresses. */
+/** Until the first membership change, member addresses exist only on the command lines. */
 function membersText(members: Contents['members'], founders: number): string[] {
   if (members !== null) return members.members.map(({ id, address }) => `${id}: ${address}`)
-  return founders === 0 ? [] : [founders === 1 ? 'the founder' : `the ${founders} founders`]
+  return founders === 0 ? [] : [founders === 1 ? '1 initial member' : `${founders} initial members`]
 }
 
 function checkpointText({ number, header, sections }: CheckpointContents): string {
   const parts = sections.map(({ name, bytes }) => `${name} ${bytes}`).join(', ')
-  return `${number}: as of value ${header.journal}, executed ${header.executed.join(' ')}; bytes: ${parts}`
+  return `${number}: as of entry ${header.journal}, executed ${header.executed.join(' ')}; bytes: ${parts}`
 }
 
 const DAMAGES: readonly ErrorCode[] = [ErrorCode.corrupt, ErrorCode.malformed, ErrorCode.tooLarge]
 
-/** Damages beyond so many are only counted. */
+/** At most this many problems are listed. */
 const MAX_TOLD = 20
 
 const RECORD_NAMES = Object.entries(RecordType).map(([name, type]) => [type, name] as const)
@@ -94,11 +94,12 @@ const RECORD_NAMES = Object.entries(RecordType).map(([name, type]) => [type, nam
 type Contents = ReturnType<typeof readOnce>
 type CheckpointContents = ReturnType<Reading['checkpoint']>[number]
 
-/** Reads all of the directory. Throws an `EpaxosError` if it cannot be read; damage is part of the result. */
+/** Reads the whole directory. Throws an `EpaxosError` if it is unreadable; corruption is part of the result. */
 export function contentsOf(directory: InspectedDirectory): Contents {
   const contents = readOnce(directory)
   if (!directory.inUse || contents.damages.length === 0) return contents
-  // A replica that is running removes old checkpoints and values, also those that are being read. Damage stays.
+  // A running replica deletes old checkpoints and journal entries, even while they are being read. Only a problem that
+  // appears in both passes is corruption.
   const again = readOnce(directory)
   return { ...again, damages: again.damages.filter((damage) => contents.damages.includes(damage)) }
 }
@@ -107,7 +108,7 @@ function readOnce(directory: InspectedDirectory) {
   const reading = new Reading(directory)
   const { path, inUse, identity } = directory
   if (!isReadable(identity.formatVersion)) {
-    const why = `${path} has format ${identity.formatVersion}, and this program reads ${READABLE}`
+    const why = `${path} has format ${identity.formatVersion}, but this binary reads ${READABLE}`
     throw new EpaxosError(ErrorCode.foreignDirectory, why)
   }
   const checkpoints = directory.checkpoints.flatMap((number) => reading.checkpoint(number))
@@ -122,19 +123,19 @@ class Reading {
   readonly damages: string[] = []
   readonly #directory: InspectedDirectory
   readonly #founders: Membership
-  /** Of the epoch of the newest checkpoint; null in epoch 0. */
+  /** The membership in the epoch of the newest checkpoint; null in epoch 0. */
   members: Membership | null = null
-  /** Values of the journal up to here are of earlier epochs. */
+  /** Journal entries up to this number belong to earlier epochs. */
   #earlier = 0
-  /** With the number of the latest start that is recorded here. */
+  /** The known peers, each with its latest recorded start number. */
   readonly #peers = new Map<number, { readonly id: number; readonly incarnation: string; readonly start: number }>()
-  /** They have recorded all members, the same as this replica. */
+  /** Peers that have recorded the same set of members as this replica. */
   readonly #met = new Set<number>()
 
   constructor(directory: InspectedDirectory) {
     this.#directory = directory
     const { replicas, level = clusterVersionOf(directory.identity) } = directory.identity
-    // A joiner that was never a member has nothing of any.
+    // A learner that never became a member has no member count.
     const addresses = Array.from({ length: Math.max(1, replicas) }, (_, id) => `replica-${id}:1`)
     this.#founders = initialMembership(addresses, { clusterVersion: level })
   }
@@ -144,14 +145,14 @@ class Reading {
     return peers.map((peer) => ({ ...peer, met: this.#met.has(peer.id) }))
   }
 
-  /** Nothing if it is damaged. */
+  /** Reads and verifies a checkpoint. Returns an empty array if it is corrupt. */
   checkpoint(number: number) {
     return this.#try([], () => {
       const reader = this.#directory.checkpoint(number)
       const { header } = reader
       const start = epochStartOf(reader)
       if (start !== null) {
-        // Earlier formats did not name theirs: all of such a directory has the same.
+        // Older formats did not record their version in checkpoints; it is the same for the whole directory.
         const { clusterVersion: level } = start.members.clusterVersion.format > 0 ? start.members : this.#founders
         this.members = { ...start.members, clusterVersion: level }
         this.#earlier = header.journal
@@ -164,18 +165,18 @@ class Reading {
     })
   }
 
-  /** The numbers of the first and the last value, 0 if there is none; and how many records there are of each type. */
+  /** Returns the first and last entry numbers (0 if the journal is empty) and the record count per type. */
   journal() {
     let [first, last, bytes] = [0, 0, 0]
     const counts = new Map<number, number>()
     this.#try(undefined, () => {
       for (const { number, value } of this.#directory.journal()) {
         if (first === 0) first = number
-        else if (number !== last + 1) this.#damage(`the values ${last + 1} to ${number - 1} of the journal are missing`)
+        else if (number !== last + 1) this.#damage(`journal entries ${last + 1} to ${number - 1} are missing`)
         last = number
         bytes += value.length
         if (number <= this.#earlier) continue
-        this.#try(undefined, () => this.#decode(value, counts), `value ${number} of the journal: `)
+        this.#try(undefined, () => this.#decode(value, counts), `journal entry ${number}: `)
       }
     })
     const records = RECORD_NAMES.map(([type, name]) => [name, counts.get(type) ?? 0] as const)
@@ -188,8 +189,8 @@ class Reading {
     const before = newest?.header.journal ?? 0
     const beganEmpty = newest !== undefined || this.#directory.identity.origin === undefined
     if (first <= before + 1 && last >= before && beganEmpty) return
-    const start = newest === undefined ? 'there is no checkpoint' : `the last checkpoint is as of value ${before}`
-    this.#damage(`the journal has the values ${first} to ${last}, and ${start}`)
+    const start = newest === undefined ? 'there is no checkpoint' : `the last checkpoint is as of entry ${before}`
+    this.#damage(`the journal has entries ${first} to ${last}, but ${start}`)
   }
 
   #decode(value: Uint8Array, counts = new Map<number, number>()): void {
@@ -209,7 +210,7 @@ class Reading {
     }
   }
 
-  /** The result of the reading, or what stands for it if something is damaged. */
+  /** Returns the result of `read`. On corruption, records it and returns `otherwise`. */
   #try<T>(otherwise: NoInfer<T>, read: () => T, where = ''): T {
     try {
       return read()

@@ -17,11 +17,11 @@ interface KeyCommand<F extends typeof askingFlags> {
   readonly flags: F
   readonly examples: readonly (readonly [line: string, does: string])[]
   readonly request: (target: Target, args: readonly string[], settings: Settings<F>) => Promise<Answer>
-  /** The status and the body of the answer when it was done: other pages have another form, if that is possible. */
+  /** Matches the status and body of a successful response, strictly enough to exclude other web servers if possible. */
   readonly done: RegExp
-  /** The same if the condition was not met. */
+  /** Matches the response when the condition was not met. */
   readonly unmet?: RegExp
-  /** What is printed behind the body; without it, nothing is printed. */
+  /** Returns the suffix to print after the body. If absent, nothing is printed. */
   readonly prints?: (settings: Settings<F>) => string
 }
 
@@ -32,17 +32,17 @@ const put = keyCommand({
   summary: 'Sets a key to a value.',
   flags: {
     ...askingFlags,
-    ttl: duration('the key is deleted after this time, unless it is put again: 90s, 5m, 2h, 1d', ['1ms', '36500d']),
-    file: text('FILE', 'holds the value; without it and VALUE, the value is read from standard input'),
+    ttl: duration('expire the key after this long, unless it is put again: 90s, 5m, 2h, 1d', ['1ms', '36500d']),
+    file: text('FILE', 'read the value from FILE; without it or VALUE, the value is read from standard input'),
   },
   examples: [
-    ['epaxos put greeting hello', 'succeeds when a majority has it on disk'],
-    ['epaxos put session/7 Ada --ttl 30m', 'for half an hour'],
-    ['epaxos put logo < logo.png', 'any bytes, up to 1 MiB'],
+    ['epaxos put greeting hello', 'succeeds once the write is durable on a majority'],
+    ['epaxos put session/7 Ada --ttl 30m', 'expires after 30 minutes'],
+    ['epaxos put logo < logo.png', 'binary values up to 1 MiB'],
   ],
   request: async (target, [key, value], { ttl, file }) => {
     const path = `${pathOf(key)}${ttl === undefined ? '' : `?ttl=${ttl / 1000}`}`
-    if (value !== undefined && file !== undefined) throw wrong('VALUE and --file are given both')
+    if (value !== undefined && file !== undefined) throw wrong('VALUE and --file are mutually exclusive')
     return await ask(target, 'PUT', path, value ?? (await valueIn(file)))
   },
   done: /^204 /,
@@ -51,11 +51,11 @@ const put = keyCommand({
 const get = keyCommand({
   name: 'get',
   args: ['<KEY>'],
-  summary: 'Prints the value of a key, and a newline.',
-  flags: { ...askingFlags, newline: toggle('a newline behind the value', true) },
+  summary: 'Prints the value of a key.',
+  flags: { ...askingFlags, newline: toggle('print a newline after the value', true) },
   examples: [
     ['epaxos get greeting --url http://127.0.0.1:7002', 'the latest value, from another replica'],
-    ['epaxos get logo --no-newline > logo.png', 'exactly the bytes that were put'],
+    ['epaxos get logo --no-newline > logo.png', 'exactly the stored bytes'],
   ],
   request: (target, [key]) => ask(target, 'GET', pathOf(key)),
   done: /^200 /,
@@ -68,7 +68,7 @@ const del = keyCommand({
   args: ['<KEY>'],
   summary: 'Deletes a key.',
   flags: askingFlags,
-  examples: [['epaxos del greeting', 'exits with 1 if there was none']],
+  examples: [['epaxos del greeting', 'exits with 1 if the key did not exist']],
   request: (target, [key]) => ask(target, 'DELETE', pathOf(key)),
   done: /^204 /,
 })
@@ -76,9 +76,9 @@ const del = keyCommand({
 const incr = keyCommand({
   name: 'incr',
   args: ['<KEY>', '[STEP]'],
-  summary: 'Adds a step, 1 by default, to a counter, and prints the new number; an absent key counts as 0.',
+  summary: 'Adds STEP (default 1) to a counter and prints the result; a missing key counts as 0.',
   flags: askingFlags,
-  examples: [['epaxos incr visits -5', 'five less']],
+  examples: [['epaxos incr visits -5', 'subtract 5']],
   request: (target, [key, step = '1']) => ask(target, 'POST', `${pathOf(key)}/increment`, checkedStep(step)),
   done: /^200 -?\d+$/,
   prints: () => '\n',
@@ -87,9 +87,9 @@ const incr = keyCommand({
 const cas = keyCommand({
   name: 'cas',
   args: ['<KEY>', '<OLD>', '<NEW>'],
-  summary: 'Sets a key to NEW if its value is OLD.',
+  summary: 'Compare-and-set: sets a key to NEW if its value is OLD.',
   flags: askingFlags,
-  examples: [['epaxos cas greeting hello goodbye', 'exits with 1 if the key has another value, or none']],
+  examples: [['epaxos cas greeting hello goodbye', 'exits with 1 if the value differs or the key is missing']],
   request: (target, [key = '', old, value]) => {
     const transaction = { if: [{ key, equals: old }], then: [{ put: key, value }] }
     return ask(target, 'POST', '/transaction', JSON.stringify(transaction))
@@ -101,11 +101,11 @@ const cas = keyCommand({
 const call = keyCommand({
   name: 'call',
   args: ['<NAME>', '[ARGUMENT...]'],
-  summary: 'Calls a command of your own jsonMachine, and prints its answer as JSON.',
+  summary: 'Calls a command of a custom jsonMachine and prints the result as JSON.',
   flags: askingFlags,
   examples: [
-    ['epaxos call reserve 12A Ada', 'an argument that is no JSON is a text'],
-    [`epaxos call order 7 '"7"' '{"tea": 2}'`, 'a number, a text, and an object'],
+    ['epaxos call reserve 12A Ada', 'arguments that are not valid JSON are passed as strings'],
+    [`epaxos call order 7 '"7"' '{"tea": 2}'`, 'a number, a string, and an object'],
   ],
   request: (target, [name = '', ...args]) =>
     ask(target, 'POST', `/call/${encodeURIComponent(name)}`, `[${args.map(asJson).join()}]`),
@@ -113,23 +113,23 @@ const call = keyCommand({
   prints: () => '\n',
 })
 
-/** Each is one request. */
+/** The commands that consist of a single request. */
 export const KEY_COMMANDS = [put, get, del, incr, cas, call]
 
 export const keys = command(
   {
     name: 'keys',
     args: ['[PREFIX]'],
-    summary: 'Prints the keys in order: all, or those that begin with PREFIX.',
+    summary: 'Lists all keys, or those that start with PREFIX, in sorted order.',
     flags: {
       ...askingFlags,
-      values: toggle('print the value of each key, too, behind a tab'),
-      json: toggle('print a JSON object per key, as GET /keys has them'),
+      values: toggle('also print each value, after a tab'),
+      json: toggle('print one JSON object per key, in the format of GET /keys'),
     },
     notes: [
-      'What has control characters is printed as a JSON string, and of what is not UTF-8 only the length; --json has',
-      'all of it.',
-      'Exit codes: 0 done, 2 wrong usage, 4 no replica reached, or refused.',
+      'Text with control characters is printed as a JSON string, and data that is not UTF-8 as its length; --json',
+      'prints everything.',
+      'Exit codes: 0 success, 2 usage error, 4 no replica reachable, or request refused.',
     ].join('\n'),
     examples: [
       ['epaxos keys', 'all keys'],
@@ -146,7 +146,7 @@ export const keys = command(
     }
     return await reported(false, async () => {
       let query: string | null = `?values=${values}${prefix === '' ? '' : `&prefix=${encodeURIComponent(prefix)}`}`
-      // Whoever reads the output may have enough.
+      // Stop early if the reader has closed the pipe.
       while (query !== null && !wasAskedToStop()) {
         const answer = await ask(target, 'GET', `/keys${query}`)
         if (answer.status !== 200) return refused('keys', answer, false)
@@ -160,24 +160,24 @@ export const keys = command(
   },
 )
 
-/** What `GET /keys` has of a key: texts, or bytes in base64. */
+/** An entry of `GET /keys`. Binary keys and values are in base64. */
 interface Listed {
   readonly key?: string
   readonly key64?: string
   readonly value?: string
   readonly value64?: string
-  /** Only of a collection. */
+  /** Present only for collections. */
   readonly type?: string
 }
 
 function keyCommand<F extends typeof askingFlags>(definition: KeyCommand<F>): Command {
   const { name, args, request, done, unmet, prints, ...about } = definition
   const notes = [
-    'Exit codes: 0 done, 1 not found or condition not met, 2 wrong usage, 3 outcome unknown (it may be done),',
-    'or the output could not be written, 4 no replica reached, or refused (certainly not done).',
+    'Exit codes: 0 success, 1 not found or condition not met, 2 usage error, 3 outcome unknown (may have been',
+    'applied) or output not writable, 4 no replica reachable, or request refused (not applied).',
   ].join('\n')
   const dashed = `epaxos ${name} -- ${args.join(' ').replaceAll(/[<>[\]]/g, '')}`
-  const examples = [...about.examples, [dashed, 'for arguments that begin with a dash']] as const
+  const examples = [...about.examples, [dashed, 'for arguments that start with a dash']] as const
   return command({ ...about, name, args, notes, examples }, async (given) => {
     const target = targetOf(given)
     return await reported(true, async () => {
@@ -195,7 +195,7 @@ function keyCommand<F extends typeof askingFlags>(definition: KeyCommand<F>): Co
 }
 
 function pathOf(key = ''): string {
-  if (key === '') throw wrong('a key has at least 1 byte')
+  if (key === '') throw wrong('invalid KEY: must not be empty')
   return `/kv/${encodeURIComponent(key)}`
 }
 
@@ -210,12 +210,12 @@ function asJson(argument: string): string {
 
 function checkedStep(step: string): string {
   if (/^-?\d+$/.test(step) && Number.isSafeInteger(Number(step))) return step
-  throw wrong(`a step is a whole number within ±(2⁵³−1), not ${step}`)
+  throw wrong(`invalid STEP: must be an integer within ±(2⁵³−1), got ${step}`)
 }
 
 /** The whole file, or standard input. Rejects with an `EpaxosError` with code `configuration`. */
 async function valueIn(file: string | undefined): Promise<Uint8Array> {
-  const missing = "the VALUE is missing: an argument ('' for an empty one), --file FILE, or standard input"
+  const missing = "VALUE is missing: pass an argument ('' for an empty value), --file FILE, or standard input"
   if (file === undefined && process.stdin.isTTY) throw wrong(missing)
   const chunks: Buffer[] = []
   let length = 0
@@ -228,8 +228,8 @@ async function valueIn(file: string | undefined): Promise<Uint8Array> {
   } catch (error) {
     throw wrong(`${file === undefined ? 'standard input' : '--file'}: ${(error as Error).message}`)
   }
-  if (length > MAX_VALUE_BYTES) throw wrong(`a value has up to ${MAX_VALUE_BYTES} bytes`)
-  // Somebody forgot the value, where nobody types: a job of cron, for instance.
+  if (length > MAX_VALUE_BYTES) throw wrong(`value too large: the limit is ${MAX_VALUE_BYTES} bytes`)
+  // Empty non-interactive input, as in a cron job, usually means that the value was forgotten.
   if (length === 0 && file === undefined) throw wrong(missing)
   return Buffer.concat(chunks)
 }

@@ -9,30 +9,30 @@ import { ProcessSession } from './process-session.ts'
 import { type Given, LOCK_TOKEN, wrong } from './settings.ts'
 import { askToStop, endBy } from './stop.ts'
 
-/** Codes that few commands end with. The last two are those of shells. */
+/** Exit codes that few commands use themselves. The last two follow the shell convention. */
 const LockExit = { lost: 123, held: 124, refused: 125, notExecutable: 126, notFound: 127 } as const
 
-/** A shell reports a command that a signal has ended by this and the number of the signal. */
+/** Shells report termination by a signal as this value plus the signal number. */
 const BY_SIGNAL = 128
 
 const TTL_MS = 10_000
 
-/** How often somebody looks whether the lock was renewed: short against the shortest lifetime. */
+/** How often the lease is checked; short compared with the minimum TTL. */
 const LOOK_MS = 50
 
-/** The processes are gone some time after SIGKILL, which comes so long before the end, or a tenth of the lifetime. */
+/** SIGKILL is not instant, so it is sent this long before the lease expires, or a tenth of the TTL if that is less. */
 const KILL_MS = 1000
 
-/** Whoever waits for so long is told why. */
+/** After this delay, the command explains what it is waiting for. */
 const WAITING_MS = 1000
 
-/** How long the cluster may take for the release of a lock that ends soon by itself. */
+/** Timeout for releasing a lock that will soon expire anyway. */
 const FAREWELL_MS = 1000
 
-/** All that would end this process and can be caught: without it nobody looks after the command. */
+/** Catchable signals that would terminate this process and leave the command unsupervised. */
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2'] as const
 
-/** What a cluster says, or does not, that may soon be well again. */
+/** Transient errors, after which acquiring the lock is retried. */
 const AWAY: readonly ErrorCode[] = [ErrorCode.timeout, ErrorCode.notReady, ErrorCode.busy, ErrorCode.clock]
 const RETRY_MS = 1000
 
@@ -50,7 +50,7 @@ export function runElect(given: Given<typeof elect.flags>): Promise<number> {
   return runHolding('elect', given, (client, name, options) => client.elect(name, { ...options, value }))
 }
 
-/** Runs a command while this process has the lock, and gives that back. Resolves with the exit code. */
+/** Acquires the lock, runs the command, and releases the lock. Resolves with the exit code. */
 async function runHolding(word: string, given: Given<CommonFlags>, take: Take): Promise<number> {
   if (process.platform === 'win32') throw wrong(`${word} needs process groups, which Windows does not have`)
   const [name = '', ...line] = given.positionals
@@ -58,7 +58,7 @@ async function runHolding(word: string, given: Given<CommonFlags>, take: Take): 
   const asked = new AbortController()
   let onSignal: (signal: NodeJS.Signals) => void = (signal) => asked.abort(signal)
   for (const signal of SIGNALS) process.on(signal, () => onSignal(signal))
-  process.on('SIGTSTP', () => complain(`${word}: it cannot be suspended, because the lock would be lost`))
+  process.on('SIGTSTP', () => complain(`${word}: cannot be suspended, because the lock would be lost`))
 
   const { ttl: ttlMs = TTL_MS, wait: waitMs, timeoutMs } = given.settings
   let waiting: ReturnType<typeof setTimeout> | undefined
@@ -66,7 +66,7 @@ async function runHolding(word: string, given: Given<CommonFlags>, take: Take): 
   let end: number | NodeJS.Signals
   try {
     client = await clientOf(given)
-    if (waitMs !== 0) waiting = setTimeout(() => complain(`${word}: waits for ${name}`), WAITING_MS)
+    if (waitMs !== 0) waiting = setTimeout(() => complain(`${word}: waiting for ${name}`), WAITING_MS)
     const lease = await patiently(word, waitMs, asked.signal, (options) => {
       return take(client as Client, name, { ...options, ttlMs, signal: asked.signal })
     })
@@ -80,18 +80,18 @@ async function runHolding(word: string, given: Given<CommonFlags>, take: Take): 
   }
   clearTimeout(waiting)
   onSignal = endBy
-  // This gives the lock back.
+  // Closing the client releases the lock.
   const isSlow = end === LockExit.lost || asked.signal.aborted
   if (client !== null) await Promise.race([client.close(), pause(isSlow ? FAREWELL_MS : timeoutMs)])
-  // What is still under way is given up.
+  // Abandon any requests that are still in flight.
   askToStop()
   if (typeof end === 'number') return end
-  // After Ctrl-C a shell leaves its loop or script only if this process ends in the same way.
+  // After Ctrl-C, a shell aborts its loop or script only if this process also dies from SIGINT.
   if (end === 'SIGINT' && process.pid !== 1) endBy(end)
   return BY_SIGNAL + constants.signals[end]
 }
 
-/** Whoever stands by must not give up while the cluster cannot answer, but stand in line again. */
+/** Acquires the lock, retrying on transient errors, so that a standby survives a cluster outage. */
 async function patiently(
   word: string,
   waitMs: number | undefined,
@@ -103,11 +103,11 @@ async function patiently(
     const leftMs = Math.max(Math.ceil(endMs - performance.now()), 0)
     try {
       const lease = await take(waitMs === undefined ? {} : { waitMs: leftMs })
-      // The answer may have come after its lifetime: nothing has run under it yet.
+      // The response may have arrived after the lease expired. Nothing has run under it yet, so retry.
       if (lease.held) return lease
     } catch (error) {
       if (!AWAY.includes((error as EpaxosError).code) || performance.now() + RETRY_MS >= endMs) throw error
-      complain(`${word}: waits on: ${(error as EpaxosError).message}`)
+      complain(`${word}: still waiting: ${(error as EpaxosError).message}`)
       await pause(RETRY_MS, undefined, { signal })
     }
   }
@@ -123,7 +123,7 @@ async function endOf(
   let isLost = false
   const look = () => {
     if (lease.held && lease.leftMs > ttlMs / 2) return
-    if (!isLost) complain(`${word}: ${lease.name} ${lease.held ? 'is not renewed' : 'is lost'}: the command must end`)
+    if (!isLost) complain(`${word}: ${lease.held ? 'failed to renew' : 'lost'} ${lease.name}; stopping the command`)
     const isLate = !lease.held || lease.leftMs < Math.min(KILL_MS, ttlMs / 10)
     if (isLate || !isLost) session.signal(isLate ? 'SIGKILL' : 'SIGTERM')
     isLost = true
@@ -131,7 +131,7 @@ async function endOf(
   const looking = setInterval(look, LOOK_MS)
   const kill = () => session.signal('SIGKILL')
   process.on('exit', kill)
-  const left = 'the command has ended, and the lock is held until all that it has started ends, too'
+  const left = 'the command has exited; holding the lock until its remaining processes exit'
   let telling: ReturnType<typeof setTimeout> | undefined
   try {
     const end = await session.commandEnded()
@@ -154,7 +154,7 @@ function reportedEnd(word: string, error: NodeJS.ErrnoException): number {
   }
   if (!syscall.startsWith('spawn')) throw error
   const isAbsent = code === 'ENOENT'
-  const shell = path.includes(' ') ? ` (for a line of a shell: sh -c '${path}')` : ''
-  complain(`${word}: ${isAbsent ? `there is no command ${path}${shell}` : `the command cannot be run: ${message}`}`)
+  const shell = path.includes(' ') ? ` (to run a shell command line: sh -c '${path}')` : ''
+  complain(`${word}: ${isAbsent ? `command not found: ${path}${shell}` : `failed to run the command: ${message}`}`)
   return isAbsent ? LockExit.notFound : LockExit.notExecutable
 }

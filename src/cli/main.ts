@@ -3,7 +3,7 @@ import { DESCRIPTORS_TO_LOAD, descriptorLimit } from '../consensus/system/limits
 import { complain } from './complain.ts'
 import { catchSignals } from './stop.ts'
 
-/** Commands that run until they are asked to stop, and their exit codes if that happens before they have begun. */
+/** Long-running commands, and their exit codes if they are stopped before they have started. */
 const EXIT_BEFORE_START = new Map([
   ['replica', 0],
   ['cluster', 0],
@@ -16,14 +16,14 @@ const EXIT_BEFORE_START = new Map([
   ['bench', 1],
 ])
 
-/** The codes of a lack of resources: descriptors (of this process or of the system) and memory. */
+/** Error codes for exhausted resources: file descriptors (per process or system-wide) and memory. */
 const SCARCE = new Set(['EMFILE', 'ENFILE', 'ENOMEM'])
 
-/** How the message of `lmdb` begins if its binary was not installed, or is for another system. */
+/** The start of `lmdb`'s error message when its native binary is missing or built for another platform. */
 const NO_BINARY = 'No native build was found'
 
-// Node.js 22 and newer load WebAssembly of their own together with `node:http`. Without memory for it they reject a
-// promise that nobody can reach. This program does not need it, and reports what its own WebAssembly lacks.
+// Node.js 22 and newer load a WebAssembly module together with `node:http`. Without enough memory for it, they reject a
+// promise that cannot be handled. This program does not need that module, and reports failures of its own modules.
 process.on('unhandledRejection', (error) => {
   if (!(error instanceof RangeError && error.message.startsWith('WebAssembly.'))) throw error
 })
@@ -40,9 +40,9 @@ try {
   const [what = ''] = (error as Error).message.split('\n')
   const isScarce = descriptors < DESCRIPTORS_TO_LOAD || SCARCE.has((error as NodeJS.ErrnoException).code ?? '')
   if (what.startsWith(NO_BINARY)) {
-    complain(`${what}: install the packages on this system, with the optional ones (unsupported_platform)`)
+    complain(`${what}: reinstall the packages on this platform, including optional dependencies (unsupported_platform)`)
   } else if (isScarce) {
-    complain(`out of file descriptors or memory (ulimit -n is ${descriptors}, see ulimit -v, too): ${what}`)
+    complain(`out of file descriptors or memory (ulimit -n is ${descriptors}; also check ulimit -v): ${what}`)
   } else throw error
   process.exitCode = 2
 }

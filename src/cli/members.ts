@@ -6,31 +6,32 @@ import { toggle, wrong } from './settings.ts'
 
 const membersFlags = {
   ...askingFlags,
-  force: toggle('change them even if fewer than a quorum of the new members are up'),
-  json: toggle('print the answer of the replica to GET /members'),
+  force: toggle('apply the change even if fewer than a quorum of the new members are up'),
+  json: toggle('print the JSON response of GET /members'),
 } as const
 
 export const members = {
   name: 'members',
   args: ['[add|remove|replace]', '[WHICH]', '[BY]'],
   usage: '[add HOST:PORT | remove ID | replace ID [HOST:PORT]] [options]',
-  summary: 'Prints who takes part, or changes it: adds a replica, removes one, or replaces one in a single step.',
+  summary: 'Lists the members, or adds, removes or atomically replaces one.',
   flags: membersFlags,
   notes: [
-    'HOST:PORT is where the members reach the new replica, which waits on an empty directory: because it was started',
-    'with --join, or has lost its disk. Without it, `replace` takes whoever waits at the address of that member.',
-    'The replica that is asked (--url) makes the change. A majority of the old members decides; then all members begin',
-    'the next epoch. It takes as long as the new replica needs for the state. Ids are never used twice. A removed',
-    'replica ends by itself, with exit code 5, when the others do not need it any more: do not stop it before.',
-    'Exit codes: 0 done, 1 such a change cannot be, 2 wrong usage, 3 outcome unknown (`epaxos members` tells), or the',
-    'output could not be written, 4 no replica reached, or refused (certainly not done).',
+    'HOST:PORT is the peer address of the new replica. It must be waiting with an empty data directory, either',
+    'because it was started with --join or because it lost its disk. Without HOST:PORT, `replace` uses the replica',
+    "that is waiting at the old member's address.",
+    'The replica at --url coordinates the change. A majority of the old members commits it, and all members then',
+    'start the next epoch. The command returns once the new replica has received the state. Ids are never reused. A',
+    'removed replica exits with code 5 once the others no longer need it: do not stop it earlier.',
+    'Exit codes: 0 success, 1 invalid change, 2 usage error, 3 outcome unknown (check with `epaxos members`) or',
+    'output not writable, 4 no replica reachable, or request refused (not applied).',
   ].join('\n'),
   examples: [
     ['epaxos members', 'the epoch, and each member: id, address, client URL, and whether it is up'],
-    ['epaxos members add d:7100', 'a fourth member'],
-    ['epaxos members replace 2', 'the replica that has lost its disk, and was started again by its command line'],
-    ['epaxos members replace 2 d:7100', 'another machine in the place of that replica'],
-    ['epaxos members remove 0 --url http://b:7000', 'asks another one than the one that goes'],
+    ['epaxos members add d:7100', 'add a member'],
+    ['epaxos members replace 2', 'readmit a replica that lost its disk and was restarted with the same command line'],
+    ['epaxos members replace 2 d:7100', 'replace a member with another machine'],
+    ['epaxos members remove 0 --url http://b:7000', 'send the request to a member that stays'],
   ],
 } as const
 
@@ -38,14 +39,14 @@ export const members = {
 export async function runMembers(given: Given<typeof membersFlags>): Promise<number> {
   const { force } = given.settings
   const change = await changeOf(given.positionals)
-  if (change === null && force) throw wrong('--force is for a change')
+  if (change === null && force) throw wrong('--force requires add, remove or replace')
   const body = JSON.stringify({ ...change, ...(force && { force }) })
   const question =
     change === null ? (['GET', '/members'] as const) : (['POST', '/members', body, whileItLives] as const)
   return askAndPrint('members', given, question, membersTable)
 }
 
-/** What `POST /members` takes; null if nothing is to be changed. */
+/** The body for `POST /members`; null if no change was requested. */
 async function changeOf([kind, which, by]: readonly string[]): Promise<object | null> {
   if (kind === undefined) return null
   if (kind === 'add') {
@@ -57,19 +58,19 @@ async function changeOf([kind, which, by]: readonly string[]): Promise<object | 
     return { remove: idOf(which) }
   }
   if (kind === 'replace') return { replace: idOf(which), ...(by !== undefined && { by: await addressOf(by) }) }
-  throw wrong(`members takes add, remove or replace, not ${kind}`)
+  throw wrong(`invalid subcommand: must be add, remove or replace, got ${kind}`)
 }
 
 function idOf(text: string | undefined): number {
-  if (text === undefined) throw wrong('the ID of a member is missing')
+  if (text === undefined) throw wrong('the member ID is missing')
   const id = /^\d{1,10}$/.test(text) ? Number(text) : Number.NaN
   if (id <= MAX_MEMBER_ID) return id
-  throw wrong(`the id of a member is a whole number from 0 to ${MAX_MEMBER_ID}, not ${text}`)
+  throw wrong(`invalid member ID: must be an integer from 0 to ${MAX_MEMBER_ID}, got ${text}`)
 }
 
 async function addressOf(text: string | undefined): Promise<string> {
   if (text === undefined) throw wrong('the address HOST:PORT of a new member is missing')
-  // Loaded late: its limits are those of the messages between replicas, which no other command here needs.
+  // Loaded lazily: it imports the limits of peer messages, which no other command here needs.
   const { peerAddress } = await import('../consensus/node/identity/addresses.ts')
   return peerAddress(text)
 }
@@ -80,8 +81,8 @@ function membersTable({ epoch, nextId, members, leaving, readOnly }: Members): s
   return [
     `epoch ${epoch}, the next id is ${nextId}`,
     ...aligned([['id', 'address', 'client', 'up'], ...rows]),
-    ...(readOnly ? ['the cluster takes no writes since its final backup: epaxos resume ends that'] : []),
-    ...(leaving ? ['the replica that was asked is no member any more'] : []),
+    ...(readOnly ? ['the cluster is read-only after a final backup; run `epaxos resume` to re-enable writes'] : []),
+    ...(leaving ? ['the queried replica is no longer a member'] : []),
     '',
   ].join('\n')
 }

@@ -4,18 +4,18 @@ import { CommandExit, replicaExit } from '../server/outcomes.ts'
 import { complain } from './complain.ts'
 import { askToStop } from './stop.ts'
 
-/** Why standard output could not be written although its reader is still there: a full disk, for instance. */
+/** A write error on standard output other than a closed pipe, such as a full disk. */
 let failure: NodeJS.ErrnoException | null = null
 
 /**
- * Call it once. If the output cannot be written, a command does not end with an error of its own: see {@link
- * exitCodeAfterOutput}.
+ * Handles write errors on standard output, so that they do not crash a command. Call it once. See
+ * {@link exitCodeAfterOutput}.
  */
 export function watchOutput(): void {
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
-    // The reader has enough: a long-running command stops in order, and one that is nearly done ends by itself.
+    // The reader closed the pipe: a long-running command shuts down gracefully, and a short one just finishes.
     if (error.code === 'EPIPE') return askToStop()
-    if (failure === null) complain(`standard output cannot be written: ${error.message}`)
+    if (failure === null) complain(`failed to write to standard output: ${error.message}`)
     failure = error
   })
 }
@@ -30,7 +30,7 @@ export function printed<T>(settings: { readonly json?: boolean }, value: T, text
   process.stdout.write(settings.json ? `${JSON.stringify(value, null, 2)}\n` : textOf(value))
 }
 
-/** Reports the error with its code; returns the exit code of `backup` and `restore`. Throws any other. */
+/** Reports an `EpaxosError` and returns the exit code for `backup` and `restore`. Rethrows other errors. */
 export function reportFailure(error: unknown): number {
   if (!(error instanceof EpaxosError)) throw error
   if (error instanceof CommandError) {
@@ -43,7 +43,7 @@ export function reportFailure(error: unknown): number {
 
 const INTERVAL_MS = 1000
 
-/** Says on standard error, once a second, how far something is that takes longer. */
+/** Returns a callback that reports progress on standard error, at most once per second. */
 export function progressOf(what: string): Progress {
   let toldMs = performance.now()
   const mebibytes = (bytes: number) => (bytes / (1 << 20)).toFixed(1)
@@ -66,7 +66,7 @@ export function cut(text: string, columns: number): string {
   return text.length <= columns ? text : `${text.slice(0, columns - 1)}…`
 }
 
-/** Lines that begin with names: each has one text or more, or `none`. */
+/** Formats labelled rows. A row has one line per text, or `none` if it has no texts. */
 export function listed(rows: readonly (readonly [name: string, ...texts: string[]])[]): string {
   const lines = rows.flatMap(([name, ...texts]) =>
     (texts.length === 0 ? ['none'] : texts).map((text, i) => `${(i === 0 ? name : '').padEnd(12)} ${text}`.trimEnd()),
@@ -74,7 +74,7 @@ export function listed(rows: readonly (readonly [name: string, ...texts: string[
   return `${lines.join('\n')}\n`
 }
 
-/** A key or a value, text or base64, on one line for people: a terminal must not obey what somebody has written. */
+/** Formats a key or value (text or base64) on one line, escaping control characters to prevent terminal injection. */
 export function shownText(text: string | undefined, base64: string | undefined): string {
   if (text === undefined) return `(${Buffer.byteLength(base64 ?? '', 'base64')} bytes)`
   if (!/^"|[\p{Cc}\p{Zl}\p{Zp}]/u.test(text)) return text
@@ -85,7 +85,7 @@ export function shownText(text: string | undefined, base64: string | undefined):
 /** The usual width of a terminal. */
 export const COLUMNS = 80
 
-/** A sentence in lines of the terminal, broken between words. */
+/** Word-wraps a sentence to the terminal width. */
 export function wrapped(sentence: string): string[] {
   const lines = ['']
   for (const word of sentence.split(' ')) {
@@ -96,12 +96,12 @@ export function wrapped(sentence: string): string[] {
   return lines
 }
 
-/** The exit codes of every command. Those of replicas and of `put`, `get`, … are in the table of outcomes.ts. */
+/** General exit codes. Those of replicas and of `put`, `get`, … are in the table in outcomes.ts. */
 export const Exit = {
   done: 0,
   failed: 1,
   usage: 2,
-  /** It was done, but standard output could not be written. */
+  /** The command succeeded, but standard output could not be written. */
   outputLost: 3,
   unreachable: 4,
 } as const

@@ -11,7 +11,7 @@ export async function runPlan(given: Given<typeof plan.flags>): Promise<number> 
     printed(given.settings, await resultOf(given), textOf)
     return Exit.done
   } catch (error) {
-    // The engines need addresses, and WebAssembly.
+    // The engines need virtual address space and WebAssembly support.
     const { code } = error as EpaxosError
     if (code !== ErrorCode.resources && code !== ErrorCode.unsupportedPlatform) throw error
     return reportFailure(error)
@@ -22,24 +22,24 @@ async function resultOf({ settings, positionals: [cloud], origins }: Given<typeo
   const { by, flushMs, replicas } = settings
   const written = (name: keyof typeof plan.flags) => origins.get(name)?.written
   if (cloud !== undefined && settings.regions !== undefined)
-    throw wrong(`${cloud} and ${written('regions')} are given both`)
+    throw wrong(`${cloud} and ${written('regions')} are mutually exclusive`)
   const table = settings.regions === undefined ? tableOf(cloud) : regionTable(readObject(settings.regions, '--regions'))
   const sites = positionsOf(table, settings.sites)
   if (sites.length > 0) {
-    if (replicas !== undefined) throw wrong(`${written('sites')} and ${written('replicas')} are given both`)
+    if (replicas !== undefined) throw wrong(`${written('sites')} and ${written('replicas')} are mutually exclusive`)
     if (sites.length < 3 || sites.length > 9)
-      throw wrong(`${written('sites')} names 3 to 9 regions, not ${sites.length}`)
+      throw wrong(`${written('sites')} must name 3 to 9 regions, got ${sites.length}`)
   }
   const named = positionsOf(table, settings.clients)
   const everywhere = sites.length > 0 ? sites : [...table.regions.keys()]
   const clients = named.length > 0 ? named : everywhere
-  // A table of four regions has no choice of five.
+  // A table with fewer than five regions cannot place five replicas.
   const usual = table.regions.length < 5 ? [3] : [3, 5]
   const plans = []
   for (const chosen of sites.length > 0 ? [sites] : replicas === undefined ? usual : [replicas]) {
     plans.push(await planOf(chosen, { table, clients, by, flushMs }))
   }
-  // "By client" means the order of these regions.
+  // Per-client arrays in the plans follow the order of `clients`.
   return { by, flushMs, clients: clients.map((client) => table.regions[client] as string), plans }
 }
 
@@ -47,7 +47,7 @@ function tableOf(cloud: string | undefined): RegionTable {
   const names = CLOUDS.join(', ')
   if (cloud === undefined) throw wrong(`name a cloud (${names}), or your own table with --regions FILE`)
   const found = CLOUDS.find((name) => name === cloud)
-  if (found === undefined) throw wrong(`there is no table of ${cloud}, but of ${names}`)
+  if (found === undefined) throw wrong(`unknown cloud ${cloud}: must be one of ${names}`)
   return cloudTable(found)
 }
 
@@ -58,7 +58,7 @@ export function cloudTable(cloud: (typeof CLOUDS)[number]): RegionTable {
 /** What `--json` prints. */
 export type PlanResult = Awaited<ReturnType<typeof resultOf>>
 
-/** More regions of clients than this are no columns: `--json` has them. */
+/** With more client regions than this, the per-region columns are omitted; `--json` still has them. */
 const MOST_COLUMNS = 5
 
 export function textOf({ clients, plans }: PlanResult): string {
@@ -71,15 +71,15 @@ function adviceOf({ sites, mayFail, mean, worst, answered, clients, leaders }: S
   const [leader] = leaders
   return [
     `${sites.length} replicas: ${sites.join(', ')}`,
-    `A write takes ${ms(mean)} ms on average, and ${ms(worst)} ms from ${slowest}.`,
-    `With one leader, best in ${leader?.region}, it takes ${ms(leader?.mean)} ms, at worst ${ms(leader?.worst)} ms.`,
+    `Write latency: ${ms(mean)} ms on average, ${ms(worst)} ms at worst (from ${slowest}).`,
+    `With a single leader in ${leader?.region}: ${ms(leader?.mean)} ms on average, ${ms(leader?.worst)} ms at worst.`,
     `${mayFail === 1 ? 'One replica' : `${mayFail} replicas`} may fail at the same time.`,
   ]
 }
 
 function writesOf({ clients }: SitePlan): string[] {
   return [
-    'Half of the writes are answered after so many ms, if a part of them meets others to the same key:',
+    'Median write latency in ms, by the share of writes that conflict on one key:',
     ...aligned([
       ['from', 'to the replica in', ...CONFLICTS.map((percent) => (percent === 0 ? 'none' : `${percent} %`))],
       ...clients.map(({ region, replica, writes }) => [
@@ -101,7 +101,7 @@ function othersOf({ down, leaders, mencius, others, ...plan }: SitePlan, clients
     row('all replicas are up', plan),
     ...down.map((one) => row(`${one.region} is down`, one)),
     ...leaders.map((one) => row(`a leader in ${one.region} (Multi-Paxos)`, one)),
-    row('leaders in turn (Mencius)', mencius),
+    row('rotating leader (Mencius)', mencius),
     ...others.map((one) => row(`instead: ${one.sites.join(', ')}`, one)),
   ])
 }

@@ -22,17 +22,17 @@ const HEADERS = {
 
 export async function runPlayground({ settings }: Given<typeof playground.flags>): Promise<number> {
   const { port, out } = settings
-  if (port !== undefined && out !== undefined) throw wrong('--port and --out are given both')
+  if (port !== undefined && out !== undefined) throw wrong('--port and --out are mutually exclusive')
   const file = builtPages('playground').find((url) => existsSync(url))
   if (file === undefined) {
-    complain('the page is not there; in a source tree, run `npm run build`')
+    complain('playground page not found; in a source tree, run `npm run build`')
     return Exit.failed
   }
   const page = readFileSync(file)
   return out === undefined ? servePage(page, port ?? 0) : writePage(page, out)
 }
 
-/** Nothing that is there is replaced. */
+/** Writes `index.html` into the directory, unless it already exists. */
 function writePage(page: Buffer, folder: string): number {
   const file = join(folder, 'index.html')
   try {
@@ -41,14 +41,14 @@ function writePage(page: Buffer, folder: string): number {
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException
     if (code === undefined) throw error
-    complain(code === 'EEXIST' ? `${file} exists already, and is left as it is` : message)
+    complain(code === 'EEXIST' ? `${file} already exists and was not overwritten` : message)
     return Exit.failed
   }
   process.stdout.write(`${file}\n`)
   return Exit.done
 }
 
-/** Until the process is asked to stop. */
+/** Serves the page until the process is asked to stop. */
 async function servePage(page: Buffer, port: number): Promise<number> {
   const stop = stopSignal()
   const server = createServer((request, response) => {
@@ -60,7 +60,7 @@ async function servePage(page: Buffer, port: number): Promise<number> {
   try {
     await once(server.listen({ host: HOST, port, exclusive: true }), 'listening')
   } catch (error) {
-    complain(`the page cannot be served: ${(error as Error).message}`)
+    complain(`failed to serve the page: ${(error as Error).message}`)
     return Exit.failed
   }
   process.stdout.write(`http://${HOST}:${(server.address() as AddressInfo).port}/\n`)

@@ -3,16 +3,16 @@ import { createServer } from 'node:net'
 const HOST = '127.0.0.1'
 
 /**
- * Below the range that systems use for outgoing connections: no such connection may take the port of a replica that is
- * down for a moment.
+ * The range lies below the ephemeral ports, so that no outgoing connection can take the port of a replica that is
+ * briefly down.
  */
 const FIRST = 15_000
 const LAST = 32_000
 
-/** Places that {@link freePortRange} tries. */
+/** The number of random ranges that {@link freePortRange} tries. */
 const TRIES = 100
 
-/** The first of so many adjacent ports of loopback that nothing listens on. Rejects if there are none. */
+/** Finds `count` consecutive free loopback ports and returns the first. Rejects if there are none. */
 export async function freePortRange(count: number): Promise<number> {
   let why: string | null = null
   for (let i = 0; i < TRIES; i++) {
@@ -21,15 +21,15 @@ export async function freePortRange(count: number): Promise<number> {
     why = taken.find((reason) => reason !== null) ?? null
     if (why === null) return first
   }
-  throw new Error(`no ${count} ports are free: ${why}`)
+  throw new Error(`failed to find ${count} consecutive free ports: ${why}`)
 }
 
-/** Why nobody can listen on the loopback port; null if it is free. */
+/** Resolves with the reason why the loopback port cannot be bound, or with null if it is free. */
 export function whyTaken(port: number): Promise<string | null> {
   return new Promise((resolve) => {
     const server = createServer()
     server.once('error', (error: NodeJS.ErrnoException) => {
-      resolve(error.code === 'EADDRINUSE' ? 'it is taken' : error.message)
+      resolve(error.code === 'EADDRINUSE' ? 'address in use' : error.message)
     })
     server.listen({ host: HOST, port, exclusive: true }, () => server.close(() => resolve(null)))
   })

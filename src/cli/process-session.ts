@@ -21,7 +21,7 @@ export class ProcessSession {
   /** Rejects if the command could not be started. */
   readonly #exited: Promise<unknown>
 
-  /** It shares the input and output of this process, but not its terminal: Ctrl-C reaches only this process. */
+  /** The command inherits stdio but not the controlling terminal, so Ctrl-C reaches only this process. */
   constructor([file = '', ...args]: readonly string[], env: NodeJS.ProcessEnv) {
     this.#leader = spawn(file, args, { stdio: 'inherit', detached: true, env })
     this.#exited = once(this.#leader, 'exit')

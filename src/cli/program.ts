@@ -17,7 +17,7 @@ import { wasAskedToStop } from './stop.ts'
 import { runUpgrade, upgrade } from './upgrade.ts'
 import { runUsers, users } from './users.ts'
 
-/** The words after `epaxos`, as the help shows them. What a command needs beyond HTTP is loaded when it runs. */
+/** The subcommands, grouped as in the help. Modules beyond the HTTP client are loaded on demand. */
 const GROUPS: Readonly<Record<string, readonly Command[]>> = {
   'Keys:': [
     ...KEY_COMMANDS,
@@ -42,7 +42,7 @@ const GROUPS: Readonly<Record<string, readonly Command[]>> = {
     command(commands.importing, async (given) => (await import('./import/run.ts')).runImport(given)),
     command(upgrade, runUpgrade),
   ],
-  'Looking:': [
+  'Diagnostics:': [
     command(status, runStatus),
     command(commands.top, async (given) => (await import('./top.ts')).runTop(given)),
     command(explain, runExplain),
@@ -65,30 +65,30 @@ export const COMMANDS: readonly Command[] = Object.values(GROUPS).flat()
 const HELP = 'epaxos --help'
 
 const AFTER_HELP = `
-\`epaxos COMMAND --help\` describes a command.
+Run \`epaxos COMMAND --help\` for details of a command.
 
-Pages, in ${fileURLToPath(new URL('../../docs', import.meta.url))}:
-  command-line.md keys, a prompt, and commands under a lock
-  start.md        three machines, step by step
-  deploy.md       systemd, containers, Kubernetes, Prometheus and Grafana
-  plan.md         where to put the replicas
-  monitoring.md   status, health checks, metrics and logs
-  upgrade.md      rolling upgrade and rollback
-  members.md      adding, replacing and removing replicas
-  users.md        users, and what each may do
-  backup.md       backup and restore
-  errors.md       every error code
-  http.md         every path of the client port
-  how-it-works.md how replicas agree, in seven short stories with pictures
-  consistency.md  kinds of reads, sessions, and what to do when an answer is lost
-  embed.md        a replica in your own process; see also state-machines.md, client.md and engine.md`
+Documentation, in ${fileURLToPath(new URL('../../docs', import.meta.url))}:
+  README.md           index of all documents
+  command-line.md     keys, the prompt, and commands under a lock
+  start.md            a three-machine cluster, step by step
+  deploy.md           systemd, containers, Kubernetes, Prometheus and Grafana
+  configuration.md    replica settings
+  monitoring.md       metrics, logs and health checks
+  troubleshooting.md  symptoms and remedies
+  members.md          adding, replacing and removing replicas
+  users.md            users and roles
+  backup.md           backup and restore
+  errors.md           error codes
+  http.md             the HTTP API
+  consistency.md      read consistency, sessions, and unknown outcomes
+  embed.md            running a replica in your own process`
 
 /** Runs the command line; resolves with the exit code. */
 export async function main(args: readonly string[]): Promise<number> {
   watchOutput()
   const isAlone = args.length === 0 && process.stdin.isTTY && process.stdout.isTTY
   const code = await exitCodeAfterOutput(await run(isAlone ? [prompt.name] : args))
-  // A command that was asked to stop has stopped what it started; whatever is still in progress is given up.
+  // A command that was asked to stop has already cleaned up; anything still in progress is abandoned.
   if (wasAskedToStop()) process.exit(code)
   return code
 }
@@ -108,7 +108,7 @@ async function run(args: readonly string[]): Promise<number> {
     // The help or the version was printed.
     if (error instanceof CommanderError) return Exit.done
     if (!(error instanceof UsageError)) throw error
-    complain(`${error.message}\n(${error.help} says what there is)`)
+    complain(`${error.message}\n(see ${error.help})`)
     return Exit.usage
   }
 }
@@ -116,9 +116,9 @@ async function run(args: readonly string[]): Promise<number> {
 function programOf(groups: typeof GROUPS, run: (command: Command, given: () => Arguments) => Promise<void>): Parser {
   const program = quiet(new Parser('epaxos'), HELP)
     .usage('COMMAND [options]')
-    .description('A leaderless replicated state machine: any replica takes reads and writes.')
+    .description('Leaderless consensus (EPaxos) and a Redis-compatible store: every replica accepts reads and writes.')
     .version(`${VERSION} (format ${FORMAT_VERSION})`, '--version', 'print the version')
-    .helpOption('-h, --help', 'print this text')
+    .helpOption('-h, --help', 'print this help')
     .helpCommand(false)
     .enablePositionalOptions()
     // The arguments of a command are in its own help.
@@ -137,7 +137,7 @@ function programOf(groups: typeof GROUPS, run: (command: Command, given: () => A
 
 /** `epaxos help`, and `epaxos help COMMAND`. */
 function helpCommand(program: Parser): Parser {
-  const parser = quiet(new Parser('help'), HELP).summary('prints this text, or that of a command').argument('[COMMAND]')
+  const parser = quiet(new Parser('help'), HELP).summary('Prints this help, or that of a command.').argument('[COMMAND]')
   return parser.action((word: string | undefined) => {
     const command = word === undefined ? program : program.commands.find((one) => one.name() === word)
     if (command === undefined) throw new UsageError(`unknown command ${word}`, HELP)

@@ -13,27 +13,27 @@ import { flagName, type Given, readSecret, variableName, wrong } from './setting
 
 const PROGRAM = fileURLToPath(new URL('./main.js', import.meta.url))
 
-/** Like those of other prompts, in the home directory. */
+/** The history file is in the home directory, like those of other shells. */
 const HISTORY = join(homedir(), '.epaxos_history')
 const HISTORY_LINES = 1000
 
-/** More keys than these help nobody who presses a tab. */
+/** Tab completion offers at most this many keys. */
 const OFFERED_KEYS = 100
 const OFFER_MS = 1000
 
 const ENDS = ['exit', 'quit']
 
-/** What the prompt knows of the command line. */
+/** The commands available at the prompt. */
 export interface Commands {
   readonly all: readonly Command[]
-  /** Each is one request, and runs here. The others may run for long, and get a process, which Ctrl-C ends. */
+  /** Single-request commands, which run in this process. Others run in a child process, which Ctrl-C stops. */
   readonly quick: readonly Command[]
   run(args: readonly string[]): Promise<number>
 }
 
 /** Reads command lines from the terminal until its user leaves. */
 export async function runPrompt(given: Given<typeof prompt.flags>, commands: Commands): Promise<number> {
-  if (!process.stdin.isTTY) throw wrong('a prompt needs a terminal: in a script, run each command by itself')
+  if (!process.stdin.isTTY) throw wrong('the prompt requires a terminal; in scripts, run each command separately')
   const target = targetOf(given)
   handOn(given)
   const lines = createInterface({
@@ -54,9 +54,9 @@ export async function runPrompt(given: Given<typeof prompt.flags>, commands: Com
     lines.write(null, { ctrl: true, name: 'e' })
     lines.write(null, { ctrl: true, name: 'u' })
   })
-  // It is for the command that has the terminal.
+  // Ignore SIGINT here: it is meant for the child process that has the terminal.
   process.on('SIGINT', () => {})
-  process.stdout.write(`epaxos ${VERSION}: \`help\` lists the commands, a tab completes them and keys, Ctrl-D ends.\n`)
+  process.stdout.write(`epaxos ${VERSION}: \`help\` lists the commands, Tab completes commands and keys, Ctrl-D exits.\n`)
   lines.prompt()
   for await (const line of lines) {
     const words = wordsOf(line)
@@ -71,7 +71,7 @@ export async function runPrompt(given: Given<typeof prompt.flags>, commands: Com
   return 0
 }
 
-/** What was given to the prompt counts for its commands, in whichever process. */
+/** Exports the prompt's settings as environment variables, so that they apply to all its commands. */
 function handOn(given: Given<typeof prompt.flags>): void {
   const secret = readSecret(given)
   const { url, user, tlsCa, timeoutMs } = given.settings
@@ -106,7 +106,7 @@ export function wordsOf(line: string): string[] {
   return (line.match(WORD) ?? []).map((word) => word.replaceAll(QUOTED, plain))
 }
 
-/** What may stand in the place of the last word, and that word. */
+/** Returns the completions for the last word of the line, and that word. */
 async function offered(line: string, all: readonly Command[], target: Target): Promise<[string[], string]> {
   const [last = ''] = /(?:\S|(?<=\\)\s)*$/.exec(line) ?? []
   const before = wordsOf(line.slice(0, line.length - last.length))
@@ -134,12 +134,12 @@ async function keysLike(prefix: string, target: Target): Promise<string[]> {
     const texts = keys.flatMap(({ key }) => (key === undefined || /\p{Cc}/u.test(key) ? [] : [key]))
     return texts.map((key) => key.replaceAll(/[\s'"\\]/g, String.raw`\$&`))
   } catch {
-    // Whoever runs the command learns why.
+    // Completion fails silently; running the command reports the error.
     return []
   }
 }
 
-/** The last line first. */
+/** Loads the history, newest line first. */
 function history(): string[] {
   try {
     return readFileSync(HISTORY, 'utf8').split('\n').filter(Boolean).reverse().slice(0, HISTORY_LINES)
@@ -148,7 +148,7 @@ function history(): string[] {
   }
 }
 
-/** Only for this user: values may be in it. As in shells, a line that begins with a blank is not kept. */
+/** Saves the history with mode 0600, since it may contain values. Lines that start with a space are omitted. */
 function keep(lines: string[]): void {
   if (lines[0]?.startsWith(' ')) lines.shift()
   try {

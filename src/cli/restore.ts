@@ -6,7 +6,7 @@ import { Exit, listed, progressOf, reportFailure } from './output.ts'
 import type { Given } from './settings.ts'
 import { wrong } from './settings.ts'
 
-/** Names of instances beyond so many are only counted. */
+/** At most this many instances are listed; the rest are only counted. */
 const MAX_NAMED = 10
 
 export async function runRestore({ settings, positionals }: Given<typeof restore.flags>): Promise<number> {
@@ -16,7 +16,7 @@ export async function runRestore({ settings, positionals }: Given<typeof restore
   if (data !== undefined && replicas === undefined) throw wrong('--replicas is missing')
   if (data !== undefined && id === undefined) throw wrong('--id is missing')
   if (id !== undefined && replicas !== undefined && id >= replicas) {
-    throw wrong(`--id ${id} is not a member of ${replicas}: ids count from 0`)
+    throw wrong(`invalid --id: must be less than --replicas (${replicas}), got ${id}`)
   }
   try {
     if (fromSurvivor !== undefined) await backUpDirectory(fromSurvivor, file)
@@ -36,7 +36,7 @@ async function restoreMember(options: Omit<RestoreBackupOptions, 'machine' | 'pr
   const rows = [
     ['restored', `${data}: replica ${id} of ${replicas} of cluster ${cluster}`],
     ['from', `${file}, taken ${about.takenAt} from cluster ${about.cluster}`],
-    ['digest', `${digest}: the same at every member of the new cluster`],
+    ['digest', `${digest} (must be the same on every member of the new cluster)`],
     ['locks', 'fencing tokens continue from the backup: see `epaxos raise-tokens --help`'],
   ] as const
   process.stdout.write(listed(rows))
@@ -48,14 +48,14 @@ async function backUpDirectory(data: string, file: string): Promise<void> {
   process.stdout.write(lostText(mayBeLost, header.id))
 }
 
-/** What an operator must know before clients come back. */
+/** Describes the possible data loss, which the operator must know before clients reconnect. */
 function lostText({ committed, undecided }: MayBeLost, id: number): string {
   return [
-    'May be lost, although it was answered:',
-    `  every update that had not been executed by replica ${id}: what the others had done without it is not known here`,
-    `  batches that were committed here, but waited for others that are not here: ${named(committed)}`,
-    `  batches that were proposed, and not known to be committed here: ${named(undecided)}`,
-    `  (replica ${id} itself may have answered the last of these, right before it was killed)`,
+    'Acknowledged writes that may be lost:',
+    `  any write that replica ${id} had not executed: it has no record of what the others committed without it`,
+    `  batches committed here whose dependencies are missing: ${named(committed)}`,
+    `  batches proposed but not known here to be committed: ${named(undecided)}`,
+    `  (replica ${id} itself may have acknowledged the last of these just before it was killed)`,
     '',
   ].join('\n')
 }

@@ -9,12 +9,12 @@ import { repeatedName } from '../server/json.ts'
  * the command line, `EPAXOS_REQUEST_TIMEOUT_MS=500` in the environment and `"requestTimeoutMs": 500` in a file.
  */
 export interface Flag<T> {
-  /** Stands for the value in the help; empty for a switch, which has no value. */
+  /** Names the value in the help; empty for a boolean flag. */
   readonly placeholder: string
   readonly help: string
   readonly fallback: T
   readonly repeatable: boolean
-  /** Not allowed on the command line, where everybody on the machine could read it. */
+  /** Not allowed on the command line, where other users of the machine could read it. */
   readonly hidden: boolean
   /** The type that a file may hold besides a string: JSON's `1.10` is not text. */
   readonly json: 'string' | 'number' | 'boolean'
@@ -53,23 +53,23 @@ export function choice<const T extends string>(choices: readonly T[], help: stri
 export function choice<const T extends string>(choices: readonly T[], help: string, fallback?: T): Flag<T | undefined> {
   return flag<T | undefined>(choices.join('|'), help, fallback, (value) => {
     const found = choices.find((choice) => choice === value)
-    if (found === undefined) throw wrong(`is ${choices.join(' or ')}, not ${shown(value)}`)
+    if (found === undefined) throw wrong(`must be ${choices.join(' or ')}, got ${shown(value)}`)
     return found
   })
 }
 
-/** The lowest and the highest value; without the latter there is no highest. */
+/** The minimum and the optional maximum. */
 type Range = readonly [min: number, max?: number]
 
 export function integer(placeholder: string, help: string, range: Range): Flag<number | undefined>
 export function integer(placeholder: string, help: string, range: Range, fallback: number): Flag<number>
 export function integer(placeholder: string, help: string, range: Range, fallback?: number): Flag<number | undefined> {
-  return { ...flag(placeholder, help, fallback, numberIn(range, /^\d{1,16}$/, 'whole number')), json: 'number' }
+  return { ...flag(placeholder, help, fallback, numberIn(range, /^\d{1,16}$/, 'an integer')), json: 'number' }
 }
 
 /** A number with a fraction. */
 export function decimal(placeholder: string, help: string, range: Required<Range>, fallback: number): Flag<number> {
-  return { ...flag(placeholder, help, fallback, numberIn(range, /^\d{1,16}(\.\d{1,9})?$/, 'number')), json: 'number' }
+  return { ...flag(placeholder, help, fallback, numberIn(range, /^\d{1,16}(\.\d{1,9})?$/, 'a number')), json: 'number' }
 }
 
 function numberIn([min, max]: Range, pattern: RegExp, what: string): (text: string) => number {
@@ -77,24 +77,24 @@ function numberIn([min, max]: Range, pattern: RegExp, what: string): (text: stri
     const number = pattern.test(text) ? Number(text) : Number.NaN
     if (number >= min && number <= (max ?? Number.MAX_SAFE_INTEGER)) return number
     throw wrong(
-      `is a ${what} ${max === undefined ? `of at least ${min}` : `from ${min} to ${max}`}, not ${shown(text)}`,
+      `must be ${what} ${max === undefined ? `of at least ${min}` : `from ${min} to ${max}`}, got ${shown(text)}`,
     )
   }
 }
 
 const UNITS_MS = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 } as const
 
-/** A time, read into ms: `500ms`, `30s`, `5m`, `2h` or `1d`; a number alone is seconds, as for `sleep`. */
+/** A duration, parsed to ms: `500ms`, `30s`, `5m`, `2h` or `1d`. A bare number is seconds, as for `sleep`. */
 export function duration(help: string, [min, max]: readonly [min: string, max: string]): Flag<number | undefined> {
   const parse = (text: string): number | undefined => {
     const ms = msOf(text)
     if (ms >= msOf(min) && ms <= msOf(max)) return ms
-    throw wrong(`is a time from ${min} to ${max}, such as 90s, 5m or 1.5h, not ${shown(text)}`)
+    throw wrong(`must be a duration from ${min} to ${max}, such as 90s, 5m or 1.5h, got ${shown(text)}`)
   }
   return { ...flag('TIME', help, undefined, parse), json: 'number' }
 }
 
-/** `NaN` if it is no time. */
+/** Returns `NaN` if the text is not a duration. */
 function msOf(text: string): number {
   const [, number, unit = 's'] = /^(\d{1,12}(?:\.\d{1,3})?)(ms|[smhd])?$/.exec(text) ?? []
   return Math.round(Number(number) * UNITS_MS[unit as keyof typeof UNITS_MS])
@@ -103,7 +103,7 @@ function msOf(text: string): number {
 /** On or off; `--no-NAME` turns off what is on by default. */
 export function toggle(help: string, fallback = false): Flag<boolean> {
   const parse = (value: string) => {
-    if (value !== 'true' && value !== 'false') throw wrong(`is true or false, not ${shown(value)}`)
+    if (value !== 'true' && value !== 'false') throw wrong(`must be true or false, got ${shown(value)}`)
     return value === 'true'
   }
   return { ...flag('', help, fallback, parse), json: 'boolean' }
@@ -129,10 +129,10 @@ export function flagName(name: string): string {
   return name.replaceAll(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)
 }
 
-/** Of all our environment variables. */
+/** The prefix of all epaxos environment variables. */
 export const PREFIX = 'EPAXOS_'
 
-/** What the command under a lock finds in its environment: the fencing token. No setting. */
+/** The variable that passes the fencing token to a command run under a lock. It is not a setting. */
 export const LOCK_TOKEN = `${PREFIX}LOCK_TOKEN`
 
 /** `requestTimeoutMs` → `EPAXOS_REQUEST_TIMEOUT_MS`. */
@@ -157,7 +157,7 @@ export interface Given<F extends Flags> {
   readonly positionals: readonly string[]
   /** The source of each setting that does not have its default: the flag, variable or key as it is written. */
   readonly origins: ReadonlyMap<string, Origin>
-  /** For people: what was not understood and is ignored. */
+  /** Warnings about input that was ignored. */
   readonly warnings: readonly string[]
 }
 
@@ -201,10 +201,10 @@ export function readSettings<F extends Flags>(
   return { settings: settings as Settings<F>, positionals, origins, warnings }
 }
 
-/** The level of the file, which is read strictly. */
+/** The precedence level of the config file, whose encoding is validated when it is read. */
 const FILE = 2
 
-export const UNREADABLE = 'is not UTF-8, or holds the character U+FFFD, which stands for what is none'
+export const UNREADABLE = 'is not valid UTF-8, or contains the replacement character U+FFFD'
 
 /** Whether Node.js has put U+FFFD for bytes that are not UTF-8, or cannot encode the text. */
 export function isUnreadable(text: string): boolean {
@@ -248,8 +248,8 @@ function readFile(flags: Flags, path: string | null): Said {
 function textsOfValue({ repeatable, json }: Flag<unknown>, value: unknown, written: string): string[] {
   const values = repeatable && Array.isArray(value) ? value : [value]
   if (values.every((element) => typeof element === 'string' || typeof element === json)) return values.map(String)
-  const kinds = json === 'string' ? 'a string' : `a ${json}, or a string that holds one`
-  throw wrong(`${written} is ${kinds}${repeatable ? ', or an array of such' : ''}`)
+  const kinds = json === 'string' ? 'a string' : `a ${json}, or a string that contains one`
+  throw wrong(`${written} must be ${kinds}${repeatable ? ', or an array of them' : ''}`)
 }
 
 /** A JSON object. Throws an `EpaxosError` with code `configuration` whose message begins with `written`. */
@@ -292,29 +292,29 @@ function readText(path: string, written: string): string {
 const OF_SERVICE =
   /^EPAXOS(_\w+)?_(SERVICE_(HOST|PORT(_\w+)?)=|PORT_\d+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?=|PORT=(tcp|udp|sctp):\/\/)/
 
-/** Whether Kubernetes sets this variable for a service whose name begins with ours. */
+/** Whether Kubernetes sets this variable for a service whose name starts with `epaxos`. */
 function isOfService(name: string, value: string): boolean {
   return OF_SERVICE.test(`${name}=${value}`)
 }
 
 /** The shared secret: from a file, or from the variable `EPAXOS_SECRET`; never from a flag. */
 export const secretFlags = {
-  secretFile: text('FILE', 'holds the secret that replicas and clients share; or the variable EPAXOS_SECRET'),
+  secretFile: text('FILE', 'file with the secret shared by replicas and clients; or set EPAXOS_SECRET'),
   secret: secretText('the secret itself'),
 }
 
-/** Of a replica; a command that asks one needs only the authority. */
+/** The TLS flags of a replica. Client commands need only the CA. */
 export const tlsFlags = {
-  tlsCert: text('FILE', 'its certificate for TLS on all ports, in PEM; also those between it and the authority'),
-  tlsKey: text('FILE', 'the key of --tls-cert'),
-  tlsCa: text('FILE', 'the authority of the certificates of all replicas'),
+  tlsCert: text('FILE', 'TLS certificate for all ports, in PEM, followed by any intermediate certificates'),
+  tlsKey: text('FILE', 'private key for --tls-cert'),
+  tlsCa: text('FILE', 'CA certificate that signs the certificates of all replicas'),
 } as const
 
-/** All three files or none. Throws an `EpaxosError` with code `configuration`. */
+/** Returns the three TLS files, or undefined if none is set. Throws an `EpaxosError` with code `configuration`. */
 export function tlsOf({ tlsCert: cert, tlsKey: key, tlsCa: ca }: Settings<typeof tlsFlags>): TlsFiles | undefined {
   if (cert !== undefined && key !== undefined && ca !== undefined) return { cert, key, ca }
   if (cert === undefined && key === undefined && ca === undefined) return undefined
-  throw wrong('--tls-cert, --tls-key and --tls-ca belong together: one is missing')
+  throw wrong('--tls-cert, --tls-key and --tls-ca must be given together')
 }
 
 /** The secret of the first source that has one; undefined if there is none. */
@@ -324,7 +324,7 @@ export function readSecret({
 }: Pick<Given<typeof secretFlags>, 'settings' | 'origins'>): string | undefined {
   const [direct, file] = [origins.get('secret'), origins.get('secretFile')]
   if (direct !== undefined && file !== undefined && direct.level === file.level) {
-    throw wrong(`${direct.written} and ${file.written} are given both`)
+    throw wrong(`${direct.written} and ${file.written} are mutually exclusive`)
   }
   if (secretFile === undefined || (direct !== undefined && file !== undefined && direct.level < file.level)) {
     return secret === undefined ? undefined : checkedSecret(secret, direct?.written)
@@ -335,13 +335,13 @@ export function readSecret({
 /** Refuses characters that HTTP would not carry, or would change. */
 function checkedSecret(secret: string, written: string | undefined): string {
   if (secret === '') throw wrong(`${written}: the secret is empty`)
-  if (secret.trim() !== secret) throw wrong(`${written}: the secret begins or ends with white space`)
+  if (secret.trim() !== secret) throw wrong(`${written}: the secret starts or ends with whitespace`)
   if (/[\p{Cc}\p{Zl}\p{Zp}]/u.test(secret))
-    throw wrong(`${written}: the secret is one line, without control characters`)
+    throw wrong(`${written}: the secret must be one line, without control characters`)
   return secret
 }
 
-/** The same without what is undefined: an option that is there has a value. */
+/** Returns a copy without the properties that are undefined. */
 export function defined<T extends object>(values: T): { [Name in keyof T]?: Exclude<T[Name], undefined> } {
   return Object.fromEntries(Object.entries(values).filter(([, value]) => value !== undefined)) as Partial<T> as never
 }

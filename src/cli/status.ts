@@ -8,23 +8,23 @@ import { toggle } from './settings.ts'
 
 const statusFlags = {
   ...askingFlags,
-  learn: toggle('also ask the other replicas, at the URLs that the first one names', true),
-  json: toggle('print a JSON array: the answer of each replica, or why there is none'),
+  learn: toggle('also query the other replicas, at their advertised URLs', true),
+  json: toggle("print a JSON array with each replica's status or error"),
 } as const
 
 export const status = {
   name: 'status',
-  summary: 'Prints the status of one replica, and of the others that it names.',
+  summary: 'Prints the status of all replicas.',
   flags: statusFlags,
-  notes: 'Exit codes: 0 done, 2 wrong usage, 4 the replica cannot be reached.',
+  notes: 'Exit codes: 0 success, 2 usage error, 4 replica unreachable.',
   examples: [
     ['epaxos status', 'a table'],
-    ['epaxos status --no-learn', 'only this replica: the secret goes to no URL that a replica names'],
-    ['epaxos status --json --url http://127.0.0.1:7002', 'the answer of each replica to GET /status'],
+    ['epaxos status --no-learn', 'only this replica: the secret is not sent to advertised URLs'],
+    ['epaxos status --json --url http://127.0.0.1:7002', "each replica's response to GET /status"],
   ],
 } as const
 
-/** The time limit for replicas that are only asked because another one named them. */
+/** The timeout for the other replicas, which the first one lists. */
 const OTHERS_TIMEOUT_MS = 3000
 
 export function runStatus(given: Given<typeof statusFlags>): Promise<number> {
@@ -36,8 +36,8 @@ export function runStatus(given: Given<typeof statusFlags>): Promise<number> {
 }
 
 /**
- * By row; first the replica that was asked, if it is no member. Rejects with a `CommandError` if that one does not
- * answer.
+ * Returns the reports in row order, preceded by the queried replica if it is not a member. Rejects with a
+ * `CommandError` if that replica does not respond.
  */
 async function askAll(target: Target): Promise<Report[]> {
   const first = await askOne(target)
@@ -45,15 +45,15 @@ async function askAll(target: Target): Promise<Report[]> {
   const members = await Promise.all(
     first.replicas.map(async ({ id, client }) => {
       if (id === first.id) return first
-      if (client === '') return { id, client, error: `replica ${first.id} has not met it yet` }
+      if (client === '') return { id, client, error: `replica ${first.id} has not connected to it yet` }
       if (target.url.startsWith('https:') && !client.startsWith('https:')) {
-        return { id, client, error: 'it has no TLS, so it does not get the secret' }
+        return { id, client, error: 'not queried: its URL is not https, which would expose the secret' }
       }
       const timeoutMs = Math.min(target.timeoutMs, OTHERS_TIMEOUT_MS)
       try {
         const status = await askOne({ ...target, url: client, timeoutMs })
         if (status.clusterId === first.clusterId || status.clusterId === null) return status
-        return { id, client, error: 'a replica of another cluster answers there' }
+        return { id, client, error: 'the replica at this URL belongs to another cluster' }
       } catch (error) {
         return { id, client, error: (error as Error).message }
       }
@@ -62,7 +62,7 @@ async function askAll(target: Target): Promise<Report[]> {
   return isMember ? members : [first, ...members]
 }
 
-/** Rejects with a `CommandError` if it does not answer. */
+/** Rejects with a `CommandError` if the replica does not respond. */
 export async function askOne(target: Target): Promise<Status> {
   const answer = await ask(target, 'GET', '/status')
   const { status, message } = answer
@@ -70,21 +70,21 @@ export async function askOne(target: Target): Promise<Status> {
   return jsonOf(target, answer) as Status
 }
 
-/** What one replica reports about itself, or why it does not report. */
+/** The status of one replica, or the reason why it is unavailable. */
 export type Report = Status | { readonly id: number; readonly client: string; readonly error: string }
 
 type Column = readonly [title: string, of: (status: Status) => string]
 
-/** The table is as wide as this at most, however long the URLs are. */
+/** The maximum table width. Long URLs are truncated to fit. */
 const COLUMNS = 100
 const LEAST_CLIENT = 10
 
-/** One line for each replica, and below them what is wrong with which. */
+/** Formats one line per replica, followed by errors and warnings. */
 function statusTable(reports: readonly Report[]): string {
   const known = reports.filter((report): report is Status => !('error' in report))
   const columns: Column[] = [
     ['version', ({ version }) => version],
-    // A replica of an older version does not tell it.
+    // Older versions do not report the format.
     ['format', ({ format = '' }) => String(format)],
     ['epoch', ({ epoch }) => String(epoch)],
     ['sees', ({ replicas }) => idsOf(replicas.filter(({ up }) => up))],
@@ -107,11 +107,11 @@ function statusTable(reports: readonly Report[]): string {
   return `${[...aligned(narrow), ...reports.flatMap(reasonsOf)].join('\n')}\n`
 }
 
-/** Enough to see whether two states are equal. */
+/** Enough hash digits to see whether two states are equal. */
 const STATE_DIGITS = 8
 
 function nameOf(id: number | null): string {
-  return id === null ? 'joins' : String(id)
+  return id === null ? 'learner' : String(id)
 }
 
 function reasonsOf(report: Report): string[] {

@@ -1,27 +1,26 @@
 /**
- * How a process is asked to stop: by a signal, or because nobody reads its output any more. This file imports nothing,
- * so that signals are caught before the rest of the program is loaded.
+ * Shutdown handling: a process is asked to stop by a signal or by a closed output pipe. This file has no imports, so
+ * that signals are caught before the rest of the program is loaded.
  */
 
 const SIGNALS = ['SIGTERM', 'SIGINT'] as const
 
-/** A signal that comes again sooner is the same request: a terminal and a parent may both have sent it. */
+/** Signals within this interval count as one request: both a terminal and a parent may have sent it. */
 const SAME_REQUEST_MS = 500
 
-/** How long a replica may take to stop, beyond the time in which it answers what is in flight. */
+/** How long a replica may take to stop, in addition to the timeout of requests in flight. */
 export const STOP_GRACE_MS = 10_000
 
 const asked = new AbortController()
-/** Ends the process when it is asked to stop before it has anything to stop; null once a caller stops it in order. */
+/** Exits immediately if a stop is requested during startup; null once a caller handles shutdown. */
 let endAtOnce: (() => never) | null = null
 let signalledMs: number | null = null
-/** What the second one does. */
+/** The handler for a second signal. */
 let insist: (signal: NodeJS.Signals) => void = endBy
 
 /**
- * From now on a signal asks the process to stop. Until {@link stopSignal} is called, a signal ends the process at once
- * with `exitCode`. A closed terminal sends SIGHUP; service managers send it to have files read again, so a process that
- * `outlivesHangUp` goes on.
+ * Installs the signal handlers. Until {@link stopSignal} is called, a signal exits immediately with `exitCode`. A
+ * closed terminal sends SIGHUP, but service managers use it to request a reload, so it is ignored if `outlivesHangUp`.
  */
 export function catchSignals(exitCode: number, outlivesHangUp: boolean): void {
   endAtOnce = () => process.exit(exitCode)
@@ -36,23 +35,20 @@ function caught(signal: NodeJS.Signals): void {
   askToStop()
 }
 
-/** A second signal ends the process at once. A process with children calls `act` instead, which ends those. */
+/** By default a second signal terminates the process. A parent registers `act` to kill its children instead. */
 export function onSecondSignal(act: () => void): void {
   insist = act
 }
 
-/**
- * Ends the process by a signal, whatever is still in progress. `process.exit` waits for threads, which may wait for a
- * disk that hangs.
- */
+/** Terminates the process with a signal. `process.exit` would wait for threads, which may be blocked on a hung disk. */
 export function endBy(signal: NodeJS.Signals): void {
   process.removeAllListeners(signal)
   process.kill(process.pid, signal)
-  // The first process of a container does not get what it sends to itself.
+  // PID 1 in a container does not receive signals that it sends to itself.
   process.abort()
 }
 
-/** Aborted when the process is asked to stop. The caller then stops it in order. */
+/** Returns a signal that is aborted when the process is asked to stop. The caller then handles shutdown. */
 export function stopSignal(): AbortSignal {
   endAtOnce = null
   return asked.signal
@@ -72,7 +68,7 @@ export function untilAborted(signal: AbortSignal): Promise<void> {
   return new Promise((resolve) => signal.addEventListener('abort', () => resolve(), { once: true }))
 }
 
-/** How the process of a replica ends: it is asked to stop, or it fails. */
+/** Tracks why a replica process shuts down: a stop request or a failure. */
 export class Ending {
   /** Resolves when the process is asked to stop; rejects with the reason why the replica failed. */
   readonly come: Promise<void>
@@ -80,10 +76,7 @@ export class Ending {
   failure: Error | null = null
   #fail: (error: Error) => void = () => {}
 
-  /**
-   * From now on the process stops in order when it is asked to stop, or when a parent that holds a channel to it has
-   * ended.
-   */
+  /** From now on the process shuts down gracefully when asked to stop, or when its IPC parent exits. */
   constructor() {
     const failed = new Promise<never>((_, reject) => {
       this.#fail = reject
@@ -95,7 +88,7 @@ export class Ending {
     if (process.send !== undefined && !process.connected) askToStop()
   }
 
-  /** The process has nothing more to do: a channel to its parent does not keep it alive. */
+  /** Closes the IPC channel to the parent, so that it does not keep the process alive. */
   static letGo(): void {
     if (process.connected) process.disconnect()
   }
@@ -105,7 +98,7 @@ export class Ending {
     this.#fail(error)
   }
 
-  /** Resolves with whether the work was done before the end came; rejects if either rejects. */
+  /** Resolves with true if the work finishes before shutdown starts. Rejects if the work or the replica fails. */
   async after(work: Promise<void>): Promise<boolean> {
     return await Promise.race([work.then(() => true), this.come.then(() => false)])
   }

@@ -11,13 +11,13 @@ import { bodyOf, type Target, targetOf } from './http.ts'
 import { aligned, COLUMNS, cut, wrapped } from './output.ts'
 import type { Given } from './settings.ts'
 
-/** After the replica was lost. */
+/** The delay before reconnecting to the replica. */
 const RETRY_MS = 1000
 
-/** Instances of each row that are looked at for keys which many write. */
+/** The number of instances per row that are searched for hot keys. */
 const INSTANCES = 500
 
-/** To the upper left corner; then what is below is cleared. */
+/** Moves the cursor to the top left corner and clears the screen. */
 const HOME = '\x1b[H\x1b[J'
 
 /** Resolves with the exit code; without `once`, a signal ends it (`main.ts`). */
@@ -42,7 +42,7 @@ export async function runTop(given: Given<typeof top.flags>): Promise<number> {
   }
 }
 
-/** Once a second, from the second one on: rates need two. Ends by a `CommandError`. */
+/** Yields once per second, starting with the second sample, since rates need two. Ends with a `CommandError`. */
 async function* healthOf(target: Target): AsyncIterable<Health> {
   const meter = new HealthMeter()
   const lines = new ToldReader()
@@ -62,17 +62,17 @@ async function* healthOf(target: Target): AsyncIterable<Health> {
       isFirst = false
     }
   }
-  throw new CommandError(ErrorCode.unreachable, 'refused', `${target.url} has ended the stream`)
+  throw new CommandError(ErrorCode.unreachable, 'refused', `${target.url} closed the event stream`)
 }
 
-/** A state that is longer says nothing more in a table; what is slow repeats it. */
+/** Longer states are truncated in the table; the list of slow things has the full text. */
 const STATE_COLUMNS = 18
 
 /** The health of a cluster in lines of at most 80 columns. */
 export function healthText(health: Health): string {
   const up = health.replicas.filter(({ isUp }) => isUp).length
   const own = health.replicas.find(({ id }) => id === health.by)
-  const head = ['id', 'state', 'commands/s', 'fast', 'disk write', 'behind', `from ${health.by}`]
+  const head = ['id', 'state', 'commands/s', 'fast', 'disk write', 'lag', `RTT from ${health.by}`]
   const rows = health.replicas.map(({ id, state, commandsPerSecond, fastRatio, journalWriteMs, behind }) => [
     ...[String(id), cut(state, STATE_COLUMNS), figure(commandsPerSecond), percent(fastRatio)],
     ...[journalWriteMs === null ? '-' : msText(journalWriteMs), figure(behind)],
@@ -83,7 +83,7 @@ export function healthText(health: Health): string {
   return [
     ...wrapped(`${verdict.sentence} ${verdict.meaning}`),
     '',
-    `${figure(health.commandsPerSecond)} commands/s, ${percent(health.fastRatio)} decided in one round trip, ` +
+    `${figure(health.commandsPerSecond)} commands/s, ${percent(health.fastRatio)} committed in one round trip, ` +
       `${up} of ${health.replicas.length} replicas up`,
     '',
     ...aligned([head, ...rows]).map((line) => cut(line, COLUMNS)),

@@ -5,20 +5,21 @@ import { type Given, toggle } from './settings.ts'
 
 const upgradeFlags = {
   ...askingFlags,
-  force: toggle('also if members are away or run the old version: they need the new one to come back'),
+  force: toggle('upgrade even if members are down or run the old binary; they need the new one to rejoin'),
 } as const
 
 export const upgrade = {
   name: 'upgrade',
   args: [],
-  summary: 'Lets the cluster use what the new version has, when all replicas run it.',
+  summary: 'Finalizes a rolling upgrade: raises the cluster version once all replicas run the new binary.',
   flags: upgradeFlags,
   notes: [
-    'First install the new version, and restart one replica after the other, each when the one before is ready. Until',
-    'this command every replica can go back to the old version, and afterwards none. Without it, the same happens a',
-    'day after the last restart, unless a replica has --upgrade-after never. Clients go on writing.',
-    'Exit codes: 0 done, or there is nothing new, 1 a replica lacks the new version, 2 wrong usage, 3 outcome unknown:',
-    'run it again, 4 no replica reached, or refused (certainly not done).',
+    'First install the new binary and restart the replicas one at a time, waiting for each to become ready. Until',
+    'you run this command, any replica can be rolled back to the old binary; afterwards none can. The cluster',
+    'upgrades automatically one day after the last restart, unless a replica has --upgrade-after never. Clients can',
+    'keep writing throughout.',
+    'Exit codes: 0 upgraded or already up to date, 1 a replica lacks the new binary, 2 usage error, 3 outcome',
+    'unknown (retry), 4 no replica reachable, or request refused (not applied).',
   ].join('\n'),
   examples: [['epaxos upgrade', 'after the last restart']],
 } as const

@@ -11,34 +11,33 @@ export const users = {
   name: 'users',
   args: ['[list|add|remove]', '[NAME]'],
   usage: '[list | add NAME --roles ROLE[:PREFIX],… | remove NAME] [options]',
-  summary: 'Prints the users, or changes one, at all replicas at once.',
+  summary: 'Lists, adds, updates or removes users, cluster-wide.',
   flags: {
     ...askingFlags,
-    roles: list('ROLE[:PREFIX],…', 'what the user may do: read, write or admin, for the keys with a prefix or for all'),
-    passwordFile: text('FILE', 'its first line is the password of the user; =- for standard input'),
-    keepPassword: toggle('only the roles change'),
-    json: toggle('print the answer of the replica to GET /users'),
+    roles: list('ROLE[:PREFIX],…', 'roles of the user: read, write or admin, optionally limited to a key prefix'),
+    passwordFile: text('FILE', 'read the password from the first line of FILE; =- for standard input'),
+    keepPassword: toggle('change only the roles'),
+    json: toggle('print the JSON response of GET /users'),
   },
   notes: [
-    'write includes read, and admin includes write. `add` also changes a user that there is. Without --password-file',
-    'it makes a password and prints it, also if the outcome is unknown. The password itself is not sent, and kept',
-    'nowhere. See docs/users.md.',
-    'Exit codes: 0 done, 1 there is no such user, or nobody could change users any more, or somebody else has just',
-    'changed some, 2 wrong usage, 3 outcome unknown (it may be done), 4 no replica reached, or refused (certainly not',
-    'done).',
+    'write includes read, and admin includes write. `add` also updates an existing user. Without --password-file, it',
+    'generates a password and prints it, even if the outcome is unknown. The password itself is never sent or',
+    'stored. See docs/users.md.',
+    'Exit codes: 0 success, 1 user not found, no admin would remain, or the users were changed concurrently, 2 usage',
+    'error, 3 outcome unknown (may have been applied), 4 no replica reachable, or request refused (not applied).',
   ].join('\n'),
   examples: [
-    ['epaxos users add root --roles admin', 'the first one: from now on all clients need a password'],
+    ['epaxos users add root --roles admin', 'the first user: all clients must now authenticate'],
     ['epaxos users add shop --roles write:shop/,read:prices/ --password-file shop.txt', 'for an application'],
-    ['epaxos users add shop --roles read:shop/ --keep-password', 'other roles'],
-    ['EPAXOS_SECRET=… epaxos users list --user root', 'as a user: the secret is the password then'],
+    ['epaxos users add shop --roles read:shop/ --keep-password', 'change the roles'],
+    ['EPAXOS_SECRET=… epaxos users list --user root', 'authenticate as a user: the secret is the password'],
   ],
 } as const
 
 /** Resolves with the exit code. Rejects with an `EpaxosError` with code `configuration` if an argument is wrong. */
 export async function runUsers(given: Given<typeof users.flags>): Promise<number> {
   const [change = 'list', name] = given.positionals
-  if (!['list', 'add', 'remove'].includes(change)) throw wrong(`users takes list, add or remove, not ${change}`)
+  if (!['list', 'add', 'remove'].includes(change)) throw wrong(`invalid subcommand: must be list, add or remove, got ${change}`)
   if ((change === 'list') !== (name === undefined)) {
     throw wrong(name === undefined ? 'the NAME of the user is missing' : `unexpected argument ${name}`)
   }
@@ -52,18 +51,18 @@ export async function runUsers(given: Given<typeof users.flags>): Promise<number
     const answer = await ask(target, asked === null ? 'DELETE' : 'PUT', path, asked?.body)
     return answer.status === 204 ? CommandExit.done : refused('users', answer, true)
   })
-  // If the outcome is unknown, there may be a user whose password nobody else knows.
+  // If the outcome is unknown, the user may exist, and this is the only copy of the password.
   const mayBe = code === CommandExit.done || code === CommandExit.unknown
   if (mayBe && generated !== '') process.stdout.write(`${generated}\n`)
   return code
 }
 
-/** What `PUT /users/NAME` takes, and the password if it was made here. */
+/** The body for `PUT /users/NAME`, and the password if it was generated here. */
 async function userOf({
   settings: { roles, passwordFile, keepPassword },
 }: Given<typeof users.flags>): Promise<{ readonly body: string; readonly generated: string }> {
   if (roles.length === 0) throw wrong('--roles is missing')
-  if (keepPassword && passwordFile !== undefined) throw wrong('--keep-password and --password-file are given both')
+  if (keepPassword && passwordFile !== undefined) throw wrong('--keep-password and --password-file are mutually exclusive')
   if (keepPassword) return { body: JSON.stringify({ roles }), generated: '' }
   const generated = passwordFile === undefined ? randomBytes(24).toString('base64url') : ''
   const { iterations, ...hashed } = await credentialsOf(generated || readPassword(passwordFile as string))
@@ -82,7 +81,7 @@ function readPassword(file: string): string {
     throw wrong(`--password-file: ${(error as Error).message}`)
   }
   const [line = ''] = bytes.toString().split(/\r?\n/)
-  if (line === '' || line.includes('\uFFFD')) throw wrong(`--password-file ${file}: its first line is no password`)
+  if (line === '' || line.includes('\uFFFD')) throw wrong(`--password-file ${file}: the first line is empty or not valid UTF-8`)
   return line
 }
 

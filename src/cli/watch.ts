@@ -15,8 +15,8 @@ export function runWatch(given: Given<typeof watch.flags>): Promise<number> {
     try {
       let isFirst = true
       for await (const { changes } of client.watch(given.positionals[0], { present }).batches()) {
-        // From the first answer on nothing is missed.
-        if (isFirst && process.stderr.isTTY) complain('watch: shows every change from now on, until Ctrl-C')
+        // No change is missed after the first response.
+        if (isFirst && process.stderr.isTTY) complain('watch: watching for changes; press Ctrl-C to stop')
         isFirst = false
         const lines = changes.map((change) => (json ? `${JSON.stringify(changeJson(change))}\n` : lineOf(change)))
         process.stdout.write(lines.join(''))
@@ -28,10 +28,10 @@ export function runWatch(given: Given<typeof watch.flags>): Promise<number> {
   })
 }
 
-/** Empty for what people need not see. */
+/** Formats a change as a line; returns an empty string for events that are not shown. */
 function lineOf(change: Change): string {
   if (change.type === 'current') return ''
-  if (change.type === 'compacted') return 'missed\tall keys that are there now follow\n'
+  if (change.type === 'compacted') return 'missed\tall existing keys follow\n'
   const { put, put64, value, value64, delete: gone, delete64 } = changeJson(change) as Record<string, string>
   if (change.type === 'put') return `put\t${shownText(put, put64)}\t${shownText(value, value64)}\n`
   return `${change.expired ? 'expired' : 'delete'}\t${shownText(gone, delete64)}\n`

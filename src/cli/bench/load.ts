@@ -6,34 +6,35 @@ import { readU32 } from '../../consensus/execution/bytes.ts'
 import { encodeGroup, type GroupOptions } from '../../consensus/execution/groups.ts'
 import { getCommand, ITEM_HEADER_BYTES, putCommand } from '../../store/commands.ts'
 
-/** A group stays below this, so that a replica accepts many groups of one client. */
+/** Size limit of a group, chosen so that a replica accepts many concurrent groups from one client. */
 const MAX_GROUP_BYTES = 1 << 20
 
-/** The pause before the next try when a replica refuses. */
+/** Backoff after a replica refuses a group. */
 const REFUSED_PAUSE_MS = 20
 
-/** How often a lane with a rate looks what is due. */
+/** How often a rate-limited lane checks which commands are due. */
 const TICK_MS = 1
 
 interface LaneOptions {
   readonly connection: Connection
   readonly maker: CommandMaker
   readonly latencies: Pick<Latencies, 'add'>
-  /** Null for commands that are not protected against being done twice. */
+  /** Null disables sessions, so commands are not deduplicated. */
   readonly session: string | null
-  /** How the commands are answered: by default through the log; anything else is for reads. */
+  /** By default commands go through the log; the other modes apply only to reads. */
   readonly consistency?: Consistency
 }
 
 /**
- * The load on one link. Either a closed loop: a fixed number of commands is in flight at any time, and what is answered
- * in a turn is replaced by one group. Or a rate: commands are sent when they are due, whatever is answered.
+ * Generates the load on one connection. In closed-loop mode a fixed number of commands is in flight, and those that
+ * complete in one event-loop turn are replaced by one group. In open-loop mode commands are sent at a fixed rate,
+ * regardless of responses.
  */
 export class Lane {
-  /** The measuring side reads and clears them. */
+  /** The benchmark reads and resets these counters. */
   readonly counts = { done: 0, refused: 0, unknown: 0 }
   readonly #options: LaneOptions
-  /** Unanswered groups by their first request number, in order. */
+  /** Groups in flight, keyed by their first request number, in send order. */
   readonly #open = new Map<number, { readonly count: number; readonly sentAt: number }>()
   #next = 1
   #answered = 0
@@ -50,8 +51,8 @@ export class Lane {
   }
 
   /**
-   * Sends so many commands a second until the lane stops or the link ends. If this process wakes up too late, the
-   * latency begins when it should have woken up. What fails is not tried again.
+   * Sends `perSecond` commands per second until the lane stops or the connection closes. If this process wakes up late,
+   * latency is measured from the scheduled time. Failed commands are not retried.
    */
   async pace(perSecond: number): Promise<void> {
     this.#isClosedLoop = false
@@ -68,13 +69,13 @@ export class Lane {
     }
   }
 
-  /** What has no answer yet has taken so long at least: a rate goes on while a replica stands still. */
+  /** Records the age of each pending command as its latency, so that a stalled replica shows in the results. */
   countUnanswered(): void {
     const now = performance.now()
     for (const { count, sentAt } of this.#open.values()) this.#options.latencies.add((now - sentAt) * 1000, count)
   }
 
-  /** Hangs up: nothing that is answered is replaced any more. */
+  /** Closes the connection and stops sending commands. */
   stop(): void {
     this.#stopped = true
     this.#options.connection.close()
@@ -104,7 +105,7 @@ export class Lane {
     }
   }
 
-  /** All answers of one frame come before the next microtask. */
+  /** Batches replacements: all responses of one frame arrive before the next microtask. */
   #replace(count: number): void {
     if (this.#answered === 0) queueMicrotask(() => this.#sendAnswered())
     this.#answered += count
@@ -117,7 +118,7 @@ export class Lane {
   }
 }
 
-/** In microseconds: an hour. What takes longer counts as this. */
+/** One hour in microseconds. Longer latencies are clamped to this value. */
 const LONGEST = 3.6e9
 
 /** Counts latencies in microseconds; many can be added at once. Quantiles are exact to 0.1 %. */
@@ -137,7 +138,7 @@ export class Latencies {
     return this.#histogram.count
   }
 
-  /** The latency that this fraction (above 0, to 1) does not exceed; NaN if nothing was counted. */
+  /** The latency at quantile `part` (above 0, at most 1); NaN if nothing was recorded. */
   quantile(part: number): number {
     return this.total === 0 ? Number.NaN : this.#histogram.percentile(100 * part)
   }
@@ -150,7 +151,7 @@ export class Latencies {
 const KEYS = 1_000_000
 const HOT_KEY = 0xffff_ffff
 
-/** In a group (groups.ts). */
+/** Field offsets in an encoded group (groups.ts). */
 const SIZE_AT = 0
 const COUNT_AT = 8
 
@@ -159,24 +160,21 @@ interface LoadShape {
   readonly valueSize: number
   /** The fraction of commands that all write one key: 0 to 1. */
   readonly conflicts: number
-  /**
-   * Which lane draws the keys, and of how many lanes: commands of different lanes do not conflict, except for
-   * `conflicts`.
-   */
+  /** The index of this lane among `lanes`. Lanes use disjoint keys, except for the `conflicts` fraction. */
   readonly lane: number
   readonly lanes: number
   /** Gets instead of puts. */
   readonly reads?: boolean
-  /** Above 0, all lanes draw from the same keys, some of them often: see {@link zipfian}. */
+  /** Above 0, all lanes share one key space with a skewed distribution: see {@link zipfian}. */
   readonly zipf?: number
   /** The number of keys over all lanes, {@link KEYS} by default. */
   readonly keys?: number
 }
 
-/** In the results of a group (results.ts): the header, and what each result takes beside its bytes. */
+/** Layout of the results of a group (results.ts). */
 const RESULTS_HEADER_BYTES = 8
 const RESULTS_COUNT_AT = 4
-/** Of a put: status, length, and one byte. */
+/** Size of the result of a put: status, length, and one byte. */
 const PUT_RESULT_BYTES = 6
 
 /**
@@ -186,9 +184,9 @@ const PUT_RESULT_BYTES = 6
 export class CommandMaker {
   readonly #shape: LoadShape
   readonly #command: Uint8Array
-  /** The key of a command that does not conflict. */
+  /** Returns the key for a non-conflicting command. */
   readonly #draw: () => number
-  /** A group whose first part is every smaller group. */
+  /** The largest group encoded so far. Smaller groups reuse a prefix of it. */
   #largest: Uint8Array = new Uint8Array(0)
   #headLength = 0
 
@@ -206,7 +204,7 @@ export class CommandMaker {
     return 4 + this.#command.length
   }
 
-  /** Whether these are the results of so many commands, all done. */
+  /** Whether `results` holds `count` successful results. */
   areDone(results: Uint8Array, count: number): boolean {
     if (!this.#shape.reads) return results.length === RESULTS_HEADER_BYTES + count * PUT_RESULT_BYTES
     return readU32(results, RESULTS_COUNT_AT) === count
@@ -237,9 +235,9 @@ export class CommandMaker {
 }
 
 /**
- * Draws numbers from 0 to `count - 1` of which few are drawn often: number i with a probability in proportion to
- * 1 / (i + 1)^exponent. The exponent is above 0 and below 1. (Gray et al., "Quickly generating billion-record synthetic
- * databases", 1994; other benchmarks draw their keys like this, too.)
+ * Draws Zipf-distributed integers from 0 to `count - 1`: i has a probability proportional to 1 / (i + 1)^exponent. The
+ * exponent is above 0 and below 1. (Gray et al., "Quickly generating billion-record synthetic databases", 1994; other
+ * benchmarks use the same distribution.)
  */
 export function zipfian(count: number, exponent: number): () => number {
   const second = 0.5 ** exponent

@@ -17,7 +17,7 @@ import { askOne } from '../status.ts'
 import { stopSignal, untilAborted } from '../stop.ts'
 import { CommandMaker, Lane, Latencies } from './load.ts'
 
-/** Under a deliberate overload, a late replica is not a dead one. */
+/** A long timeout, because a deliberately overloaded replica is slow but not dead. */
 const SILENCE_MS = 10_000
 const STATUS_TIMEOUT_MS = 10_000
 
@@ -25,7 +25,7 @@ const STATUS_TIMEOUT_MS = 10_000
 export async function runBench(given: Given<typeof bench.flags>): Promise<number> {
   const { settings } = given
   const secret = readSecret(given)
-  if (settings.pid.length > 0 && settings.url.length === 0) throw wrong('--pid is for --url')
+  if (settings.pid.length > 0 && settings.url.length === 0) throw wrong('--pid requires --url')
   const { tlsCa } = settings
   if (settings.url.length > 0) authorityFor(settings.url, tlsCa)
   const access = defined({ secret, ca: authorityFor([], tlsCa).ca })
@@ -106,9 +106,9 @@ async function measure(
     replicas: urls.length,
     durability: after[0]?.durability ?? '',
     engine: [...new Set(after.map(({ engine }) => engine))].join(','),
-    /** Of the peer port. */
+    /** The WebSocket server of the peer port. */
     server: [...new Set(after.map(({ server }) => server))].join(','),
-    /** Per replica, as the rate: commands in flight, or commands a second. */
+    /** Commands in flight per replica. `rate` is per replica too, in commands per second. */
     outstanding: rate > 0 ? null : outstanding,
     rate: rate > 0 ? rate : null,
     conflictsPercent: conflicts,
@@ -120,19 +120,21 @@ async function measure(
     seconds: round(elapsed, 3),
     commands: done,
     commandsPerSecond: Math.round(done / elapsed),
-    /** Of the writes, unless all commands read. */
+    /** Write latency, or read latency if the load has no writes. */
     latencyMs: (written ?? read)?.latencyMs ?? summaryOf(new Latencies()),
     reads: read === null ? null : { percent: reads, by: readsBy, ...read },
-    /** Of all measured processes together. */
+    /** Summed over all measured processes. */
     cpuMicrosPerCommand: pids.length === 0 || done === 0 ? null : round(cpu / done, 3),
-    /** Of the process that measures, which shares the machine. */
+    /** CPU time of the load generator, which shares the machine. */
     generatorCpuMicrosPerCommand: done === 0 ? null : round((user + system) / done, 3),
-    /** Instances, not commands: one instance carries a batch. */
-    ...{ fast, slow },
+    /** `fast` and `slow` count instances, not commands: one instance carries a batch. */
+    fast,
+    slow,
     fastPathRatio: fast + slow === 0 ? null : round(fast / (fast + slow), 4),
     recovered: delta(({ counts }) => counts.recovered),
-    /** Commands. */
-    ...{ refused, unknown },
+    /** `refused` and `unknown` count commands. */
+    refused,
+    unknown,
   }
 }
 
@@ -144,7 +146,7 @@ async function statuses(urls: readonly string[], access: Pick<Target, 'secret' |
   return await Promise.all(urls.map((url) => askOne({ url, timeoutMs: STATUS_TIMEOUT_MS, ...access })))
 }
 
-/** What so many commands in a hundred, a thousand and ten thousand do not exceed. */
+/** Latency percentiles in ms. */
 function summaryOf(latencies: Latencies) {
   const ms = (part: number) => round(latencies.quantile(part) / 1000, 3)
   return { p50: ms(0.5), p90: ms(0.9), p99: ms(0.99), p999: ms(0.999), p9999: ms(0.9999), max: ms(1) }
@@ -162,26 +164,33 @@ const REQUEST_TIMEOUT_MS = 10_000
 
 function runningReplicas({ url, pid }: Settings<typeof bench.flags>): Subject {
   const bad = pid.find((text) => !/^\d+$/.test(text))
-  if (bad !== undefined) throw wrong(`--pid is a process id, not ${bad}`)
+  if (bad !== undefined) throw wrong(`invalid --pid: must be a process id, got ${bad}`)
   return { urls: url, pids: pid.map(Number), end: async () => {} }
 }
 
-/** A cluster of its own, in a folder of its own; null if it was stopped before it was ready. */
+/** Starts a cluster in a temporary directory. Resolves with null if stopped before the cluster is ready. */
 async function ownCluster(settings: Settings<typeof bench.flags>, stop: AbortSignal) {
   const { replicas, durability, engine, server, data = tmpdir(), tlsCert, tlsKey, tlsCa } = settings
   const tls = tlsOf(settings)
   const folder = mkdtempSync(join(data, 'epaxos-bench-'))
   const clientPort = await freePortRange(2 * replicas)
   const common = {
-    ...{ durability, engine, server, requestTimeoutMs: REQUEST_TIMEOUT_MS, logLevel: 'error' },
-    // The load warms them up.
-    ...{ tlsCert, tlsKey, tlsCa, warmUpMs: 0 },
+    durability,
+    engine,
+    server,
+    requestTimeoutMs: REQUEST_TIMEOUT_MS,
+    logLevel: 'error',
+    tlsCert,
+    tlsKey,
+    tlsCa,
+    // The benchmark load warms up the replicas.
+    warmUpMs: 0,
   }
   const members = membersOf({ replicas, clientPort, peerPort: clientPort + replicas, data: folder, common })
   const died = new AbortController()
-  const impatience = setTimeout(() => died.abort(new Error('it takes too long')), READY_LIMIT_MS)
+  const impatience = setTimeout(() => died.abort(new Error('timed out')), READY_LIMIT_MS)
   const children = new Children(members, childEnvironment(undefined), ({ id }) => {
-    died.abort(new Error(`replica ${id} ended`))
+    died.abort(new Error(`replica ${id} exited`))
   })
   const end = async () => {
     await children.stop(REQUEST_TIMEOUT_MS)
@@ -214,11 +223,11 @@ export function cpuMicros(pids: readonly number[]): number {
   const ticks = pids.map((pid) => {
     try {
       const stat = readFileSync(`/proc/${pid}/stat`, 'latin1')
-      // The name in front of it may contain any character.
+      // The process name, which precedes the fields, may contain any character.
       const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
       return Number(fields[11]) + Number(fields[12])
     } catch (error) {
-      throw wrong(`process ${pid} cannot be measured: ${(error as Error).message}`)
+      throw wrong(`failed to read the CPU time of process ${pid}: ${(error as Error).message}`)
     }
   })
   // Linux counts in hundredths of a second, on every architecture that Node runs on.
@@ -232,13 +241,13 @@ export function resultText(result: BenchResult): string {
   const { replicas, durability, engine, latencyMs, cpuMicrosPerCommand, fastPathRatio } = result
   const rows: [name: string, text: string][] = [
     ['replicas', `${replicas}, durability ${durability}, engine ${engine}, server ${result.server}`],
-    result.rate === null ? ['outstanding', `${result.outstanding} at each`] : ['rate', `${result.rate}/s at each`],
+    result.rate === null ? ['outstanding', `${result.outstanding} per replica`] : ['rate', `${result.rate}/s per replica`],
     ['sessions', result.sessions ? 'on' : 'off'],
     ['load', `${result.conflictsPercent} % conflicts, keys ${result.keySize} bytes, values ${result.valueSize} bytes`],
     ['throughput', `${result.commandsPerSecond} commands/s (${result.commands} in ${result.seconds} s)`],
     ['latency', `p50 ${latencyMs.p50} ms, p99 ${latencyMs.p99} ms, p99.9 ${latencyMs.p999} ms`],
     ['CPU', cpuMicrosPerCommand === null ? 'not measured' : `${cpuMicrosPerCommand} us per command, all replicas`],
-    ['fast path', fastPathRatio === null ? 'no instance' : `${(100 * fastPathRatio).toFixed(2)} % of instances`],
+    ['fast path', fastPathRatio === null ? 'no instances' : `${(100 * fastPathRatio).toFixed(2)} % of instances`],
   ]
   const { refused, unknown, recovered, reads } = result
   if (reads !== null) {
@@ -247,6 +256,6 @@ export function resultText(result: BenchResult): string {
     rows.splice(5, 0, ['reads', what])
   }
   if (recovered > 0) rows.push(['recovered', `${recovered} instances`])
-  if (refused + unknown > 0) rows.push(['FAILED', `${refused} commands refused, ${unknown} of unknown outcome`])
+  if (refused + unknown > 0) rows.push(['FAILED', `${refused} commands refused, ${unknown} with unknown outcome`])
   return listed(rows)
 }

@@ -7,13 +7,13 @@ const CONNECT_MS = 5000
 
 const NEWLINE = Buffer.from('\r\n')
 
-/** One command of Redis with its arguments. */
+/** A Redis command with its arguments. */
 export type Line = readonly (Buffer | string)[]
 
-/** What a store answers; all texts are bytes. */
+/** A RESP reply. Strings are returned as bytes. */
 export type Reply = Buffer | number | null | readonly Reply[]
 
-/** A store has refused a command. */
+/** An error reply from the server. */
 export class ReplyError extends Error {}
 
 interface OpenArray {
@@ -27,22 +27,19 @@ interface Question {
 }
 
 export interface Login {
-  /** Certificates of the authority, in PEM; without them, those that Node.js trusts. */
+  /** CA certificates in PEM. Defaults to the CAs that Node.js trusts. */
   readonly ca?: string
   readonly username?: string
   readonly password?: string
 }
 
-/**
- * A connection to a Redis, in version 2 of its protocol. Many commands may be under way; their replies come in the same
- * order. A connection that breaks is not opened again: what is not answered then fails, and so does each later command.
- */
+/** A pipelined RESP2 connection. It does not reconnect: when it breaks, all pending and later commands fail. */
 export class Connection {
   readonly #socket: Socket
   readonly #questions: Question[] = []
   readonly #writer = new Writer()
   #ended: Error | null = null
-  /** What has arrived and is not read, and how much there must be before a reply can be read on. */
+  /** Unparsed input, its size, and the size needed before parsing can continue. */
   #chunks: Buffer[] = []
   #size = 0
   #needed = 1
@@ -51,17 +48,17 @@ export class Connection {
   private constructor(socket: Socket) {
     this.#socket = socket
     socket.on('data', (chunk) => this.#onData(chunk))
-    socket.on('close', () => this.#end(new Error('the connection has ended')))
+    socket.on('close', () => this.#end(new Error('connection closed')))
   }
 
-  /** Rejects if nobody answers at the URL, or if the login is refused. A login in the URL counts before another. */
+  /** Rejects if the server is unreachable or authentication fails. Credentials in the URL take precedence. */
   static async open(url: URL, { ca, username, password }: Login): Promise<Connection> {
     const host = url.hostname.replace(/^\[|\]$/g, '')
     const where = { host, port: Number(url.port || 6379) }
     const isSecure = url.protocol === 'rediss:'
     const tls = { ...where, ...(ca !== undefined && { ca }), ...(isIP(host) === 0 && { servername: host }) }
     const socket = isSecure ? connectTls(tls) : connect(where)
-    socket.setTimeout(CONNECT_MS, () => socket.destroy(new Error(`no answer within ${CONNECT_MS / 1000} s`)))
+    socket.setTimeout(CONNECT_MS, () => socket.destroy(new Error(`no response within ${CONNECT_MS / 1000} s`)))
     await once(socket, isSecure ? 'secureConnect' : 'connect')
     socket.setTimeout(0)
     const connection = new Connection(socket)
@@ -77,7 +74,7 @@ export class Connection {
     }
   }
 
-  /** Rejects with a {@link ReplyError} if the store refuses the command, or any of a transaction. */
+  /** Rejects with a {@link ReplyError} if the command, or any command of a transaction, fails. */
   readonly ask = (line: Line): Promise<Reply> =>
     new Promise((resolve, reject) => {
       if (this.#ended !== null) return reject(this.#ended)
@@ -107,7 +104,7 @@ export class Connection {
     this.#size -= at
   }
 
-  /** Reads one text, number or head of an array; returns where the next one begins, or 0 if this one is not whole. */
+  /** Parses one string, integer or array header. Returns the offset of the next one, or 0 if it is incomplete. */
   #read(bytes: Buffer, at: number): number {
     const lineEnd = bytes.indexOf(NEWLINE, at)
     this.#needed = bytes.length - at + 1
@@ -117,7 +114,7 @@ export class Connection {
     if (type === '+') this.#found(text)
     else if (type === '-') this.#found(new ReplyError(String(text)))
     else if (type === ':') this.#found(Number(text))
-    else if (type !== '$' && type !== '*') this.#socket.destroy(new Error('this is no Redis'))
+    else if (type !== '$' && type !== '*') this.#socket.destroy(new Error('invalid RESP reply: not a Redis server'))
     else if (Number(text) < 0) this.#found(null)
     else if (type === '*') {
       this.#open.push({ count: Number(text), items: [] })
@@ -143,7 +140,7 @@ export class Connection {
     else question?.resolve(reply)
   }
 
-  /** Ends the innermost array if it is whole. */
+  /** Closes the innermost array if it is complete. */
   #endArray(): void {
     const { count, items } = this.#open.at(-1) as OpenArray
     if (items.length < count) return

@@ -1,17 +1,17 @@
 import { type Line, type Reply, ReplyError } from './connection.ts'
 
-/** Sends a command to one store. Rejects with the error that it answers. */
+/** Sends a command to one server. Rejects with its error reply. */
 export type Ask = (line: Line) => Promise<Reply>
 
-/** The commands that make a key as it is, without its TTL; none for a missing key. Two keys are equal if these are. */
+/** The commands that recreate a key, without its TTL; empty for a missing key. Keys are compared by these. */
 export type Contents = readonly Line[]
 
-/** Arguments of one command: a large collection is made in pieces. */
+/** Maximum arguments per command: a large collection is written in chunks. */
 const PIECE = 500
-/** A piece ends when it has so many bytes: with a last field and its value, a command can still hold it. */
+/** A chunk ends at this size, which leaves space in the command for one more field and value. */
 const PIECE_BYTES = 1 << 20
 
-/** How each type is read and made again, under the name `into`. */
+/** For each type: reads `key` and returns the commands that recreate it as `into`. */
 const TYPES: { readonly [type: string]: (ask: Ask, key: Buffer, into: Buffer) => Promise<Contents> } = {
   async string(ask, key, into) {
     const value = (await ask(['GET', key])) as Buffer | null
@@ -33,12 +33,12 @@ const TYPES: { readonly [type: string]: (ask: Ask, key: Buffer, into: Buffer) =>
   stream: streamContents,
 }
 
-/** Rejects if the store refuses, or has a type that is not one of Redis itself. */
+/** Rejects on an error reply, or if the key has a module type. */
 export async function contentsOf(ask: Ask, key: Buffer, into: Buffer): Promise<Contents> {
   const type = String(await ask(['TYPE', key]))
   if (type === 'none') return []
   const read = TYPES[type]
-  if (read === undefined) throw new ReplyError(`the type ${type} is that of a module`)
+  if (read === undefined) throw new ReplyError(`unsupported module type ${type}`)
   return await read(ask, key, into)
 }
 
@@ -65,7 +65,7 @@ function pieces(command: Line, args: readonly (Buffer | string)[]): Contents {
   return parts(args).map((part) => [...command, ...part])
 }
 
-/** Each but the last has an even number of arguments, so pairs stay together. */
+/** Splits arguments into chunks. All but the last have an even length, so pairs stay together. */
 function parts<Arg extends Buffer | string>(args: readonly Arg[]): Arg[][] {
   const all: Arg[][] = []
   for (let start = 0, end = 0; start < args.length; start = end) {
@@ -112,7 +112,7 @@ async function expiryTimes(ask: Ask, key: Buffer, found: readonly [Buffer, Buffe
 
 type Fields = { readonly [name: string]: Reply }
 
-/** A map that Redis answers as a list of names and values. */
+/** Converts a flat list of names and values to an object. */
 const fieldsOf = (reply: Reply | undefined): Fields =>
   Object.fromEntries(pairs(reply as Reply[]).map(([name, value]) => [String(name), value]))
 
@@ -134,7 +134,7 @@ async function streamContents(ask: Ask, key: Buffer, into: Buffer): Promise<Cont
   const added = String(stream['entries-added'] ?? ids.length)
   const maxDeletedId = String(stream['max-deleted-entry-id'] ?? deleted.at(-1) ?? '0-0')
   return [
-    // A stream without entries begins with a group.
+    // An empty stream can only be created through a consumer group.
     ['XGROUP', 'CREATE', into, 'import', '0', 'MKSTREAM'],
     ['XGROUP', 'DESTROY', into, 'import'],
     ...ids.map((id) => ['XADD', into, id, ...(entries.get(id) ?? ['', ''])]),

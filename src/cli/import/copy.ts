@@ -10,7 +10,7 @@ export const UNFINISHED = 'epaxos:import:'
 /** The TTL of a temporary key, which removes what a killed import has left. */
 const UNFINISHED_MS = 3_600_000
 
-/** What became of a key of the source. */
+/** The outcome of copying one source key. */
 export type CopyOutcome = 'copied' | 'same' | 'replaced' | 'differs' | 'large' | 'inexact'
 
 /** A key as it was read from one side. */
@@ -57,13 +57,13 @@ async function read(ask: Ask, key: Buffer, into: Buffer): Promise<Side> {
   }
 }
 
-/** Null for a collection that the cluster has, and does not return in one reply. */
+/** Returns null for a collection that exists in the target but is too large for one reply. */
 function unlessTooLarge(error: Error): null {
   if (error instanceof ReplyError && error.message.includes('too large')) return null
   throw error
 }
 
-/** What is left of a key after the tolerance: whatever expires sooner may be gone from one side and not the other. */
+/** The contents that outlive the tolerance: anything that expires sooner may be gone on only one side. */
 function lasting({ contents, minExpiryMs }: Side): Contents {
   if (minExpiryMs <= performance.now() + EXPIRY_TOLERANCE_MS) return []
   return withoutFieldsExpiredAt(contents, Date.now() + EXPIRY_TOLERANCE_MS)

@@ -10,10 +10,10 @@ import { copyKey, UNFINISHED } from './copy.ts'
 import { Server, type ServerInfo } from './server.ts'
 import { Source } from './source.ts'
 
-/** Keys that are looked at together. */
+/** Keys per SCAN batch. */
 const TOGETHER = 100
 
-/** Keys that are named; the others are counted. */
+/** At most this many problem keys are listed; the rest are only counted. */
 const NAMED = 100
 
 const TOLD_MS = 1000
@@ -26,13 +26,13 @@ const OUTCOMES = {
   differs: 'differ; --replace overwrites them',
   large: 'too large to compare; --replace overwrites them',
   inexact: 'written, but read back differently',
-  removed: 'removed here',
-  extra: 'only here; --delete removes them',
+  removed: 'deleted from the target',
+  extra: 'only in the target; --delete removes them',
   failed: 'refused',
 } as const
 type Outcome = keyof typeof OUTCOMES
 
-/** With these the cluster is not as the Redis is. */
+/** Outcomes that leave the target different from the source. */
 const LEFT: readonly Outcome[] = ['differs', 'large', 'inexact', 'extra', 'failed']
 
 /** Resolves with the exit code. Rejects with an `EpaxosError` with code `configuration` if an argument is wrong. */
@@ -44,7 +44,7 @@ export async function runImport(given: Given<typeof importing.flags>): Promise<n
     throw wrong(`keys stay in their database: the source must end with ${toUrl.pathname} if --to does`)
   }
   const password = readSecret(given)
-  const authority = tlsCa === undefined ? {} : { ca: readPem(tlsCa, 'certificate of the authority') }
+  const authority = tlsCa === undefined ? {} : { ca: readPem(tlsCa, 'CA certificate') }
   const signal = stopSignal()
   const source = new Source()
   let target: Server | undefined
@@ -72,7 +72,7 @@ export async function runImport(given: Given<typeof importing.flags>): Promise<n
 
 function urlOf(text: string): URL {
   if (!/^rediss?:\/\/[^/?#]+(\/\d*)?$/.test(text) || !URL.canParse(text)) {
-    throw wrong(`not a URL redis://HOST:PORT: ${text.replace(/\/\/.*@/, '//…@')}`)
+    throw wrong(`invalid URL: must be redis://HOST:PORT, got ${text.replace(/\/\/.*@/, '//…@')}`)
   }
   if (/%(?![\da-f]{2})/i.test(text)) throw wrong('a percent sign in a URL must be written as %25')
   return new URL(text)
@@ -168,7 +168,7 @@ class Import {
     return missing
   }
 
-  /** Reports or deletes keys of the target that the source does not have, such as a queue that is done. */
+  /** Reports or deletes target keys that the source lacks, such as a queue that has been drained. */
   async #removeExtra(database: number, extra: readonly Buffer[]): Promise<void> {
     if (extra.length === 0) return
     // A missing key means something only if the source was complete when it said so.

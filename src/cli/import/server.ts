@@ -4,9 +4,9 @@ import type { Ask } from './contents.ts'
 /** What `INFO` says about a server whose keys can be trusted. */
 export interface ServerInfo {
   readonly isClusterNode: boolean
-  /** Names its data set: the same at a primary and its replicas, and at all replicas of an epaxos cluster. */
+  /** Identifies the data set: equal on a primary and its replicas, and on all replicas of an epaxos cluster. */
   readonly replicationId: string | undefined
-  /** The databases that have keys; null if this user may not know. */
+  /** The databases that have keys; null if this user may not list them. */
   readonly databases: readonly number[] | null
 }
 

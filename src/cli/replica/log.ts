@@ -6,10 +6,10 @@ import { shownText } from '../output.ts'
 const STANDARD_ERROR = 2
 
 /**
- * A log on standard error, with this level and above: text in a terminal, and one JSON object per line elsewhere. A
- * line that cannot be written does not end the process: it is lost, and the number of lost lines is logged later.
+ * Creates a logger for standard error: text in a terminal, otherwise one JSON object per line. A line that cannot be
+ * written is dropped, and the number of dropped lines is logged later.
  *
- * @param id of the replica: those of a cluster may share a terminal
+ * @param id the replica id, shown because the replicas of a local cluster share a terminal
  */
 export function openLog(level: string, id: number | undefined): Logger {
   const isRead = isatty(STANDARD_ERROR)
@@ -31,13 +31,13 @@ export function openLog(level: string, id: number | undefined): Logger {
     if (lost === 0) return
     const lines = lost
     lost = 0
-    logger.warn({ lines }, 'lines of the log are lost: standard error could not be written')
+    logger.warn({ lines }, 'log lines were dropped: failed to write to standard error')
   }
   const logger = pino({ level }, { write })
   return logger
 }
 
-/** A line of the log for people: the time of day, the replica, what happened, and the figures. */
+/** Formats a JSON log line for a terminal: time of day, replica, message and fields. */
 export function logText(json: string, id?: number): string {
   const { level, time, pid: _, hostname: __, msg, ...fields } = JSON.parse(json) as Record<string, unknown>
   const clock = new Date(time as number).toTimeString().slice(0, 8)

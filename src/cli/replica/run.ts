@@ -24,7 +24,7 @@ export async function runReplica(given: Given<typeof description.flags>): Promis
   tuneV8()
   const logger = openLog(given.settings.logLevel, given.settings.id)
   for (const warning of given.warnings) logger.warn({}, warning)
-  let hangUp = () => logger.info({}, 'SIGHUP: there is nothing to read again, the replica goes on')
+  let hangUp = () => logger.info({}, 'SIGHUP ignored: TLS is off, so there is nothing to reload')
   process.on('SIGHUP', () => hangUp())
   try {
     const ending = new Ending()
@@ -64,13 +64,13 @@ async function reloadCertificate(replica: Replica, logger: Logger): Promise<void
   try {
     await replica.reloadCertificate()
     const { certificateUntil } = replica.security.status
-    logger.info({ certificateUntil }, 'SIGHUP: new links have the certificate that was read now')
+    logger.info({ certificateUntil }, 'SIGHUP: certificate reloaded; it applies to new connections')
   } catch (error) {
-    logger.error({}, `SIGHUP: the certificate stays the one from before: ${(error as Error).message}`)
+    logger.error({}, `SIGHUP: failed to reload the certificate; keeping the old one: ${(error as Error).message}`)
   }
 }
 
-/** The ports of clients are open before the journal is replayed; they answer why the replica is not ready. */
+/** Opens the client ports before the journal is replayed, so that they can report why the replica is not ready. */
 async function serve(
   replica: Replica,
   given: Given<typeof description.flags>,
@@ -103,7 +103,7 @@ async function serve(
       logger.info({ id: replica.id, ...at, maxConnections }, 'started')
       if (warmUpMs > 0) {
         practising = warmUp(options, warmUpMs, practice).catch(({ message: error }: Error) => {
-          logger.warn({ error }, 'it could not practise: its first writes are slower')
+          logger.warn({ error }, 'warm-up failed; initial write latency will be higher')
         })
       }
       await ending.come
@@ -119,12 +119,12 @@ async function serve(
   }
 }
 
-/** A disk that hangs would keep the process for ever. */
+/** Terminates the process when shutdown times out; a hung disk would otherwise block it forever. */
 function giveUp(limitMs: number, { failure }: Ending, logger: Logger): void {
   const why =
-    'the replica does not stop in time, as when the disk hangs: it ends now, and nothing that was answered is lost'
+    'shutdown timed out, possibly on a hung disk; terminating now; no acknowledged write is lost'
   logger.error({ limitMs }, why)
-  // Service managers take a process that SIGTERM has ended for one that was stopped.
+  // Service managers treat termination by SIGTERM as a clean stop.
   endBy(failure === null ? 'SIGTERM' : 'SIGKILL')
 }
 
@@ -141,7 +141,7 @@ function optionsOf(
   if (client === undefined) throw wrong('--client is missing')
   if (data === undefined && durability === 'fsync') throw wrong('--data is missing')
   const address = parseAddress(client)
-  if (address.port === 0) throw wrong('--client needs a port that others can know, not 0')
+  if (address.port === 0) throw wrong('invalid --client: the port must not be 0')
   for (const origin of settings.allowedOrigins) checkOrigin(origin)
   const secret = readSecret(given)
   const tls = tlsOf(settings)
@@ -151,13 +151,19 @@ function optionsOf(
   }
   return {
     ...defined({ cluster, bootstrap: founding, exitIfRefused, data, durability, journal, engine, server, secret, tls }),
-    ...{ ...place, ...advertised(settings, address, place, logger), machine: new KeyValueStore(), logger, onFailure },
-    ...{ requestTimeoutMs, sessionTtlMs: sessionLifetimeMs, backlogLimitBytes: heldLimitBytes },
+    ...place,
+    ...advertised(settings, address, place, logger),
+    machine: new KeyValueStore(),
+    logger,
+    onFailure,
+    requestTimeoutMs,
+    sessionLifetimeMs,
+    heldLimitBytes,
     upgradeAfterMs: settings.upgradeAfter === 'never' ? Number.POSITIVE_INFINITY : UPGRADE_AFTER_MS,
   }
 }
 
-/** Which replica it is, or that it joins. Throws an `EpaxosError` with code `configuration`. */
+/** Returns either `id` and `peers`, or `join`. Throws an `EpaxosError` with code `configuration`. */
 function placeOf({
   settings,
   origins,
@@ -165,20 +171,20 @@ function placeOf({
   const { id, peers, join } = settings
   if (join === undefined) {
     if (id === undefined)
-      throw wrong('--id is missing, or --join; for a whole cluster on this machine run `epaxos cluster`')
+      throw wrong('--id or --join is required; to run a local cluster, use `epaxos cluster`')
     if (peers.length === 0) throw wrong('--peers is missing')
     return { id, peers }
   }
   const other = origins.get('id') ?? origins.get('peers')
-  if (other !== undefined) throw wrong(`${origins.get('join')?.written} is instead of ${other.written}`)
+  if (other !== undefined) throw wrong(`${origins.get('join')?.written} and ${other.written} are mutually exclusive`)
   return { join }
 }
 
 type Told = Pick<Given<typeof description.flags>['settings'], 'advertise' | 'client' | 'redis' | 'tlsCert'>
 
 /**
- * The URL that clients learn; none if those elsewhere could not reach it there. Where it listens on every address, that
- * has the host at which the members reach it.
+ * The client URL to advertise, unless remote clients could not reach it. A replica that listens on all interfaces
+ * advertises the host of its peer address.
  */
 function advertised(
   { advertise, redis, tlsCert }: Told,
@@ -190,9 +196,9 @@ function advertised(
   const ports = redis === undefined ? [client] : [client, parseAddress(redis)]
   const everywhere = ports.find(({ host }) => isAnyHost(host))
   if (everywhere !== undefined) {
-    const what = 'clients learn the host of --peers or --join, or the one at which they have come in'
-    const why = `listening on every address (${everywhere.host}): ${what}`
-    logger.warn({}, `${why}; if they cannot reach that, set --advertise`)
+    const what = 'advertising the host of --peers or --join, or the address that the client connected to'
+    const why = `listening on all interfaces (${everywhere.host}): ${what}`
+    logger.warn({}, `${why}; if clients cannot reach that, set --advertise`)
   }
   const own = join ?? peers?.[id ?? 0]
   const peer = own === undefined ? client : parseAddress(own)
@@ -201,23 +207,21 @@ function advertised(
   return { advertise: `${tlsCert === undefined ? 'http' : 'https'}://${formatAddress({ host, port: client.port })}` }
 }
 
-/** What clients of Redis learn instead of where it listens; null for nothing else. */
+/** The address to advertise to Redis clients; null to use the listen address. */
 function advertisedRedis({ port }: Address, { advertise, client, tlsCert }: Told): string | null {
   if (advertise !== undefined) return `${new URL(advertise).hostname}:${port}`
   const { host } = parseAddress(client as string)
-  // They compare it with the certificate, as the others do.
+  // Redis clients verify the host against the certificate, as other clients do.
   return tlsCert === undefined || isAnyHost(host) ? null : formatAddress({ host, port })
 }
 
-/** In the form that browsers send, because it is compared with their header. */
+/** Requires the form that browsers send, because it is compared with the `Origin` header. */
 function checkOrigin(text: string): void {
   if (URL.canParse(text) && new URL(text).origin === text) return
-  throw wrong(`--allowed-origins: not an origin, such as https://example.org or http://localhost:8080: ${text}`)
+  throw wrong(`invalid --allowed-origins: must be an origin, such as https://example.org or http://localhost:8080, got ${text}`)
 }
 
-/**
- * Descriptors of a replica besides its links: files, the event loop, the journal, the ports, and some that come and go.
- */
+/** File descriptors that a replica needs besides its links: files, event loop, journal, ports and temporary ones. */
 const OWN = 40
 
 /** A link in each direction, and the new links that replace them. */
@@ -227,8 +231,9 @@ const PER_PEER = 4
 const MIN_CLIENTS = 8
 
 /**
- * How many connections clients may have in a process with this limit of descriptors; the others are kept for the peers,
- * for strangers on their port, and for files. Throws an `EpaxosError` with code `resources` if that leaves too few.
+ * The maximum number of client connections under this file descriptor limit. The other descriptors are reserved for
+ * peers, unauthenticated connections on the peer port, and files. Throws an `EpaxosError` with code `resources` if too
+ * few remain.
  */
 export function clientConnections(limit: number, replicas: number): number {
   const leftAt = (limit: number) => {
@@ -238,6 +243,6 @@ export function clientConnections(limit: number, replicas: number): number {
   if (leftAt(limit) >= MIN_CLIENTS) return leftAt(limit)
   let least = limit
   while (leftAt(least) < MIN_CLIENTS) least++
-  const why = `this process may open ${limit} files and sockets (ulimit -n)`
-  throw new EpaxosError(ErrorCode.resources, `${why}: one of ${replicas} replicas needs at least ${least}`)
+  const why = `the file descriptor limit is ${limit} (ulimit -n)`
+  throw new EpaxosError(ErrorCode.resources, `${why}, but a replica in a cluster of ${replicas} needs at least ${least}`)
 }

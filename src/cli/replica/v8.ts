@@ -1,34 +1,32 @@
 import { getHeapStatistics, setFlagsFromString } from 'node:v8'
 
 /**
- * Every batch is an array outside of the heap. V8 counts these as growth and collects its whole heap several times a
- * second, although a short collection of the young objects would free them. So a small heap may grow by this much, in
- * percent, before V8 collects all of it.
+ * Every batch is an off-heap array. V8 counts these as heap growth and runs several major GCs per second, although a
+ * minor GC would free them. So a small heap may grow by this percentage before a major GC.
  */
 const SMALL_HEAP_GROWTH = 400
 const SMALL_HEAP_BYTES = 128 << 20
 
 /**
- * V8 forgets compiled code when it collects the whole heap and finds no object of a shape that the code names; and it
- * collects the heap when a process has rested for some seconds. The next writes would take half as long again. So
- * shapes and code stay, for as many collections as a process can have.
+ * V8 discards optimized code when a major GC finds no object with a shape that the code refers to, and it runs a major
+ * GC after a few idle seconds. The next writes would be 50 % slower. These flags retain shapes and code indefinitely.
  */
 const KEPT = ['--retain-maps-for-n-gc=1000000000', '--no-flush-bytecode']
 
 /**
- * From Node.js 24 on, V8 collects its whole heap after every 50 MB of large values that pass, even if none of them is
- * kept. With this flag it waits until the heap and the values have grown by a part of their size.
+ * Since Node.js 24, V8 runs a major GC after every 50 MB of external allocations, even short-lived ones. With the flag
+ * that is set below, it waits until heap and external memory together have grown by a fraction of their size.
  */
 const KNOWS_WHOLE_LIMIT = Number.parseInt(process.versions.node, 10) >= 24
 
-/** How often the size of the heap is looked at, and how long a replica is young. */
+/** How often the heap size is checked, and how long after startup the bytecode budget is lowered. */
 const LOOK_MS = 10_000
 
 /**
- * Bytecode that a function runs before it may be optimized: less than half of what V8 takes by itself. Of all supported
- * versions only Node.js 20 has this flag; later ones gain nothing by a similar one.
+ * The amount of bytecode that a function runs before it may be optimized: less than half of V8's default. Of the
+ * supported versions only Node.js 20 has this flag; later ones gain nothing from its equivalent.
  *
- * A young replica runs without it: its first thousands of commands would take a quarter more CPU.
+ * It is not set at startup, because the first few thousand commands would use 25 % more CPU.
  */
 const BYTECODE_BUDGET = 30_000
 
@@ -43,7 +41,7 @@ export function tuneV8(lookMs = LOOK_MS): void {
     const { used_heap_size: own, external_memory: external } = getHeapStatistics()
     const percent = growth(own + external)
     setFlagsFromString(`--heap-growing-percent=${percent}`)
-    // It is what collects the heap of a process that rests.
+    // The memory reducer is what collects the heap of an idle process.
     setFlagsFromString(percent === 0 ? '--memory-reducer' : '--no-memory-reducer')
   }
   look()

@@ -15,30 +15,30 @@ import { untilAborted } from '../stop.ts'
 const HOST = '127.0.0.1'
 const REPLICAS = 3
 
-/** Each has one write in flight. */
+/** The number of client connections. Each has one write in flight. */
 const LINKS = 30
 
 /** The file descriptors that a warm-up needs: both ends of each connection, and three replicas. About 100 are used. */
 export const WARM_UP_DESCRIPTORS = 2 * LINKS + 24 * REPLICAS
 
-/** Keys of a link: some writes make a new one, most do not. */
+/** Keys per connection: a few writes create a key, and most overwrite one. */
 const KEYS = 50
 
 /**
- * With less free space on the disk of the real replica, in bytes, it practises without a disk: the journals of its own
- * cluster could make that disk full.
+ * With less free disk space than this, in bytes, the warm-up runs in memory, because its journals could fill the disk
+ * of the real replica.
  */
 const ROOM_BYTES = 1 << 30
 
-/** What is in flight at the end gets no more than this. */
+/** Bounds how long requests in flight can delay the end of the warm-up. */
 const REQUEST_TIMEOUT_MS = 200
 
 /**
- * V8 compiles what runs often, and at the few writes a second of many clusters nothing does: for hours a write would
- * take half as long again. So the process of a replica practises, with a cluster of its own that has everything that a
- * real one has: servers, links, journals and clients. Nobody else hears of it: it is on loopback, and has a secret.
+ * Warms up the JIT. V8 optimizes only hot code, and at a few writes per second nothing gets hot: writes would be 50 %
+ * slower for hours. So the process runs a private cluster with everything that a real one has: servers, links, journals
+ * and clients. It listens on loopback and has a random secret.
  *
- * Resolves when the time is over, in ms, or `over` is aborted. Rejects if it cannot practise.
+ * Resolves after `ms`, or when `over` is aborted. Rejects if the warm-up fails.
  */
 export async function warmUp(
   { data, durability = 'fsync', journal, engine, server }: ReplicaOptions,
@@ -48,10 +48,12 @@ export async function warmUp(
   const timer = setTimeout(() => over.abort(), ms)
   const secret = randomUUID()
   const options = {
-    ...{ secret, requestTimeoutMs: REQUEST_TIMEOUT_MS, onFailure: () => {} },
+    secret,
+    requestTimeoutMs: REQUEST_TIMEOUT_MS,
+    onFailure: () => {},
     ...defined({ journal, engine, server }),
   }
-  // It may be the only place where the process can write. What is there was left by a process that was killed.
+  // The data directory may be the only writable location. Existing files are leftovers of a killed process.
   const folder = data === undefined || durability === 'memory' ? null : join(data, 'warm-up')
   const replicas: Replica[] = []
   const servers: ClientServer[] = []
@@ -82,10 +84,10 @@ export async function warmUp(
   }
 }
 
-/** One write after the other. */
+/** Sends sequential writes on one connection. */
 async function write(port: number, link: number, secret: string, over: AbortSignal): Promise<void> {
   const socket = connect(port, HOST)
-  // It ends with the server, also between two writes: an error that nobody hears would end the process.
+  // The server may close the socket between two writes, and an unhandled error would crash the process.
   socket.on('error', () => {})
   const head = `Host: ${HOST}\r\nAuthorization: Bearer ${secret}\r\nContent-Length: 5`
   for (let i = 0; !over.aborted; i++) {
