@@ -96,7 +96,7 @@ spec:
                 fieldRef:
                   fieldPath: metadata.namespace
             # Set this to false after the first start, so that losing all disks does not bootstrap an empty cluster.
-            - name: EPAXOS_FOUNDING
+            - name: EPAXOS_BOOTSTRAP
               value: "true"
             - name: EPAXOS_SECRET_FILE
               value: /secret/secret

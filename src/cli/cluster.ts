@@ -47,7 +47,7 @@ export async function runCluster(given: Given<typeof cluster.flags>): Promise<nu
     worst = Math.max(worst, child.exitCode ?? Exit.failed)
     if (child.exitCode === ReplicaExit.refusedByPeers) out.add(member.id)
     // A cluster that has been ready must never be bootstrapped again.
-    const line = quoted(commandOf([...member.args, ...(wasReady ? ['--no-founding'] : [])]))
+    const line = quoted(commandOf([...member.args, ...(wasReady ? ['--no-bootstrap'] : [])]))
     say(`replica ${member.id} ${endOf(child)}${adviceAfter(child, common.durability, needsSecret, line)}`)
   })
   onSecondSignal(() => children.kill())

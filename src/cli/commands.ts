@@ -25,13 +25,13 @@ export const commonFlags = {
   ...secretFlags,
   ...tlsFlags,
   requestTimeoutMs: integer('MS', 'request timeout, after which the outcome is reported as unknown', [1, 3_600_000], 2000),
-  sessionLifetimeMs: integer(
+  sessionTtlMs: integer(
     'MS',
     'minimum time a session is retained after its last use; a majority of replicas decides',
     [MIN_SESSION_TTL_MS],
     SESSION_TTL_MS,
   ),
-  heldLimitBytes: integer(
+  backlogLimitBytes: integer(
     'N',
     'maximum backlog retained for members that are down; an epoch rollover then drops it; 0: no limit',
     [0],
@@ -94,7 +94,7 @@ export const replica = {
     id: integer('I', 'replica id: its zero-based index in --peers', [0]),
     peers: list('HOST:PORT,…', 'peer addresses of all initial members, including this one'),
     join: text('HOST:PORT', 'join a running cluster, listening for peers at this address; replaces --id and --peers'),
-    founding: toggle('allow bootstrapping a new cluster from an empty data directory; disable after the first start', true),
+    bootstrap: toggle('allow bootstrapping a new cluster from an empty data directory; disable after the first start', true),
     exitIfRefused: toggle('exit with code 5 if the cluster knows this replica with a different data directory'),
     client: text('HOST:PORT', 'listen address for HTTP and WebSocket clients'),
     openPaths: list('PATH,…', 'paths that need no authentication: livez, readyz, metrics, or none (default livez,readyz)'),
@@ -122,7 +122,7 @@ export const replica = {
     '--durability fsync.',
     '',
     'The identity stored in the data directory overrides --id, --peers and --join, so the command line never needs',
-    'to change. Add --no-founding after the first start. A member that has lost its disk waits, and logs the `epaxos',
+    'to change. Add --no-bootstrap after the first start. A member that has lost its disk waits, and logs the `epaxos',
     'members replace ID` command that readmits it.',
   ].join('\n'),
   examples: [

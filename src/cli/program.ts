@@ -75,6 +75,7 @@ Documentation, in ${fileURLToPath(new URL('../../docs', import.meta.url))}:
   configuration.md    replica settings
   monitoring.md       metrics, logs and health checks
   troubleshooting.md  symptoms and remedies
+  upgrade.md          rolling upgrade and rollback
   members.md          adding, replacing and removing replicas
   users.md            users and roles
   backup.md           backup and restore

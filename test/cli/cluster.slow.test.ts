@@ -121,7 +121,7 @@ test('reports a replica that dies, goes on without it, and takes it back by its 
     const [a, b, c] = urls as [string, string, string]
     process.kill(pids[2] as number, 'SIGKILL')
     const [, line] = await cli.says(/^replica 2 was ended by SIGKILL; start it again with: (.+)$/m)
-    assert.match(line as string, / replica --id 2 .* --no-founding$/)
+    assert.match(line as string, / replica --id 2 .* --no-bootstrap$/)
     await expect(epaxos(a, 'put', 'k', 'without it'), 0)
     await expect(epaxos(c, 'put', 'k', 'v'), 4)
     const down = JSON.parse((await epaxos(b, 'status', '--json')).stdout) as object[]

@@ -10,7 +10,7 @@ const test = suite('epaxos completion')
 const inTerminal = requiring(test, 'script', 'bash')
 
 const TYPED = [
-  ['repl\t--durab\tf\t--no-f\t--id \t3', ['replica', '--durability', 'fsync', '--no-founding', '--id', '3']],
+  ['repl\t--durab\tf\t--no-b\t--id \t3', ['replica', '--durability', 'fsync', '--no-bootstrap', '--id', '3']],
   ['replica --journal=l\t', ['replica', '--journal=lmdb']],
   ['inspect a-fi\t', ['inspect', 'a-file']],
   ['replica --data a-fi\t', ['replica', '--data', 'a-file']],

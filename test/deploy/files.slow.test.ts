@@ -22,12 +22,12 @@ test('epaxos takes the command line of the unit, with the variables of a machine
   const [line = '', ...others] = commandsOfUnit(textOf('epaxos.service'))
   assert.equal(others, [])
   const settings = await settingsOf(line, { ...MACHINE, ...variablesOf(textOf('replica.env')) })
-  const { id, peers, client, data, secretFile, founding } = settings
-  assert.equal({ id, data, founding }, { id: 0, data: '/var/lib/epaxos', founding: true })
+  const { id, peers, client, data, secretFile, bootstrap } = settings
+  assert.equal({ id, data, bootstrap }, { id: 0, data: '/var/lib/epaxos', bootstrap: true })
   assert.is(secretFile, '/run/credentials/epaxos.service/secret')
   assert.is(client, (peers as string[])[0]?.replace('7100', '7000'))
   const [, later = ''] = /After the first start: (.*)/.exec(textOf('replica.env')) ?? []
-  assert.is((await settingsOf(line, { ...MACHINE, ...variablesOf(later) })).founding, false)
+  assert.is((await settingsOf(line, { ...MACHINE, ...variablesOf(later) })).bootstrap, false)
 })
 
 requiring(test, 'systemd-analyze')('systemd accepts the unit, and finds it well confined', () => {
@@ -136,7 +136,7 @@ requiring(test, 'kubectl')('kubectl adds what TLS changes to the manifest', () =
   const { status, stdout } = spawnSync('kubectl', ['kustomize', pathOf('.')], { encoding: 'utf8' })
   assert.is(status, 0)
   assert.is(stdout.match(/path: \/(livez|readyz)\n +port: clients\n +scheme: HTTPS/g)?.length, 2)
-  for (const word of ['name: EPAXOS_FOUNDING', 'name: EPAXOS_TLS_CERT', 'mountPath: /data', 'mountPath: /tls'])
+  for (const word of ['name: EPAXOS_BOOTSTRAP', 'name: EPAXOS_TLS_CERT', 'mountPath: /data', 'mountPath: /tls'])
     assert.ok(stdout.includes(word), word)
 })
 

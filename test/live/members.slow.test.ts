@@ -38,7 +38,7 @@ test('one member becomes three and five, loses two, replaces one, shrinks to thr
 })
 
 test('a member that stays away keeps its seat, however often the epoch is renewed, and comes back', () =>
-  LiveCluster.use({ flags: ['--held-limit-bytes', '20000'] }, async (cluster) => {
+  LiveCluster.use({ flags: ['--backlog-limit-bytes', '20000'] }, async (cluster) => {
     const client = await connect(cluster.urls(0).slice(0, 2))
     let ended = false
     const tally = load(

@@ -65,9 +65,9 @@ test('a founder that was alone, lost its volume and is started again does not an
     assert.is(await refused.ends(), 5)
   }))
 
-test('with --no-founding a replica waits, however long nobody dials it', () =>
+test('with --no-bootstrap a replica waits, however long nobody dials it', () =>
   ByHand.use(1, async (cluster) => {
-    const alone = await cluster.start(0, { flags: ['--no-founding'] })
+    const alone = await cluster.start(0, { flags: ['--no-bootstrap'] })
     await alone.notReady(/waiting to be added to a cluster/)
     await new Promise((resolve) => setTimeout(resolve, LISTEN_MS + 1000))
     assert.is((await alone.status()).id, null)
@@ -76,7 +76,7 @@ test('with --no-founding a replica waits, however long nobody dials it', () =>
     await founder.notReady(/^bootstrap: listening for 3 s/)
     await founder.ready()
     await founder.cli.kill()
-    await (await cluster.start(0, { flags: ['--no-founding'] })).ready()
+    await (await cluster.start(0, { flags: ['--no-bootstrap'] })).ready()
   }))
 
 test.run()

@@ -255,7 +255,7 @@ export class Faults {
 
   /**
    * Not all at a time: if all disks are lost it is a new cluster, which knows nothing of the old one. The same holds if
-   * all founders lose theirs: they need no later member to bootstrap another cluster (`--no-founding` prevents that).
+   * all founders lose theirs: they need no later member to bootstrap another cluster (`--no-bootstrap` prevents that).
    */
   #amnesia(replica: SimulatedReplica, forMs: number): boolean {
     if (replica.away || this.#isLastFounder(replica) || this.#isLast(replica)) return false

@@ -135,8 +135,8 @@ function optionsOf(
   onFailure: (error: Error) => void,
 ): ReplicaOptions & { readonly logger: Logger } {
   const { settings } = given
-  const { client, redis, data, durability, journal, engine, server, cluster, founding, exitIfRefused } = settings
-  const { requestTimeoutMs, sessionLifetimeMs, heldLimitBytes } = settings
+  const { client, redis, data, durability, journal, engine, server, cluster, bootstrap, exitIfRefused } = settings
+  const { requestTimeoutMs, sessionTtlMs, backlogLimitBytes } = settings
   const place = placeOf(given)
   if (client === undefined) throw wrong('--client is missing')
   if (data === undefined && durability === 'fsync') throw wrong('--data is missing')
@@ -150,15 +150,15 @@ function optionsOf(
     throw wrong(`serving clients beyond loopback (${host}) needs a secret: --secret-file or EPAXOS_SECRET`)
   }
   return {
-    ...defined({ cluster, bootstrap: founding, exitIfRefused, data, durability, journal, engine, server, secret, tls }),
+    ...defined({ cluster, bootstrap: bootstrap, exitIfRefused, data, durability, journal, engine, server, secret, tls }),
     ...place,
     ...advertised(settings, address, place, logger),
     machine: new KeyValueStore(),
     logger,
     onFailure,
     requestTimeoutMs,
-    sessionLifetimeMs,
-    heldLimitBytes,
+    sessionTtlMs,
+    backlogLimitBytes,
     upgradeAfterMs: settings.upgradeAfter === 'never' ? Number.POSITIVE_INFINITY : UPGRADE_AFTER_MS,
   }
 }
