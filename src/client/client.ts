@@ -35,20 +35,20 @@ import {
 import type { Watching } from './watching.ts'
 
 /**
- * A client of the key-value store; with {@link call} of a `jsonMachine`, and with {@link execute} of any state machine.
- * Made by `connect`. Calls are pipelined:
- * there is no need to wait for one before the next, and the calls of one turn travel together.
+ * A client of the key-value store, created by `connect`. {@link call} invokes commands of a `jsonMachine`, and
+ * {@link execute} those of any state machine. Calls are pipelined: there is no need to await one before making the
+ * next, and calls made in the same event-loop turn are sent as one batch.
  *
- * Every method rejects with a `CommandError` whose `outcome` says what is certain: `refused`, it is not done;
- * `unknown`, it may be done, now or later. Its codes: `timeout`, `not_ready`, `clock`, `foreign_cluster`, `busy`,
- * `disk_full`, `read_only`, `closed`, `session_expired`, `result_gone`, `bad_command`, `too_large`. Keys have 1 to 1024
- * bytes, values up to 1 MiB; a string is encoded as UTF-8.
+ * Every method rejects with a `CommandError`. Its `outcome` is `refused` if the command was certainly not applied, or
+ * `unknown` if it may have been applied, or may still be. Its `code` is one of `timeout`, `not_ready`, `clock`,
+ * `foreign_cluster`, `busy`, `disk_full`, `read_only`, `closed`, `session_expired`, `result_gone`, `bad_command` and
+ * `too_large`. Keys are 1 to 1024 bytes long, values up to 1 MiB; strings are encoded as UTF-8.
  */
 export class Client<Machine = unknown> {
   readonly #pipeline: Pipeline
   readonly #watching: Watching
   readonly #leases: Leases
-  /** Commands of a `jsonMachine` that have turned out to read only: they need no log. */
+  /** Commands of a `jsonMachine` that are known to be read-only, and so can bypass the log. */
   readonly #reading = new Set<string>()
 
   constructor(pipeline: Pipeline, watching: Watching, platform: Platform) {
@@ -57,16 +57,14 @@ export class Client<Machine = unknown> {
     this.#leases = new Leases(this, platform)
   }
 
-  /**
-   * The cluster that this client belongs to. Pass it to `connect` as `clusterId` to use no other cluster the next time.
-   */
+  /** The id of this client's cluster. Pass it to `connect` as `clusterId` to reject any other cluster. */
   get clusterId(): string {
     return this.#pipeline.links.clusterId
   }
 
   /**
-   * Names everything that the answers to this client have done and shown. A `min` read with this token sees all that,
-   * at any replica and in any client; empty before the first answer. The text may travel in HTTP headers.
+   * A causality token that covers everything this client has written or read; empty before the first response. A `min`
+   * read with this token sees all of that, on any replica and from any client. It is safe to use in HTTP headers.
    */
   get token(): string {
     return this.#pipeline.token
@@ -77,18 +75,19 @@ export class Client<Machine = unknown> {
   }
 
   /**
-   * The value as text; null if there is none. Rejects with code `malformed` if it is not UTF-8: see {@link getBytes}.
+   * Resolves with the value as a string, or null if the key does not exist. Rejects with code `malformed` if the value
+   * is not UTF-8: use {@link getBytes}.
    */
   async get(key: Bytes, options: ReadOptions = {}): Promise<string | null> {
     return this.#read(() => calls.get(key), options)
   }
 
-  /** The value; null if there is none. */
+  /** Resolves with the value, or null if the key does not exist. */
   async getBytes(key: Bytes, options: ReadOptions = {}): Promise<Uint8Array | null> {
     return this.#read(() => calls.getBytes(key), options)
   }
 
-  /** Like {@link getBytes}; says how new the value is. */
+  /** Like {@link getBytes}, but also returns the token and the staleness of the read. */
   async read(key: Bytes, options: ReadOptions = {}): Promise<ReadAnswer> {
     return this.#read(() => {
       const { command, parse } = calls.getBytes(key)
@@ -97,8 +96,8 @@ export class Client<Machine = unknown> {
   }
 
   /**
-   * How long the key will live, in ms: infinity if it does not expire, and null if there is no such key. Rejects with
-   * code `clock` while the replica does not know the time.
+   * Resolves with the remaining TTL in ms: `Infinity` if the key does not expire, null if it does not exist. Rejects
+   * with code `clock` while the replica does not know the agreed time.
    */
   async ttl(key: Bytes, options: ReadOptions = {}): Promise<number | null> {
     return this.#read(
@@ -107,7 +106,7 @@ export class Client<Machine = unknown> {
     )
   }
 
-  /** Gives the key another lifetime, or none (null), from now on. Resolves with whether there is such a key. */
+  /** Sets the key's TTL in ms from now, or removes the TTL (null). Resolves with whether the key exists. */
   async expire(key: Bytes, ttlMs: number | null): Promise<boolean> {
     return this.#update(() => ({
       command: expireCommand(key, ttlMs === null ? 'persist' : { inMs: ttlMs }),
@@ -121,9 +120,9 @@ export class Client<Machine = unknown> {
   }
 
   /**
-   * Adds `by` to a counter and resolves with the new number. A counter is decimal digits in ASCII; an absent key counts
-   * as 0. Rejects with code `not_counter` if the value is not a counter, or the sum is beyond ±(2⁵³−1). With a bigint,
-   * the counter has 64 bits, and the new number is a bigint.
+   * Adds `by` to a counter and resolves with the result. A counter is stored as ASCII decimal digits; a missing key
+   * counts as 0. Rejects with code `not_counter` if the value is not an integer, or the result exceeds ±(2⁵³−1). If
+   * `by` is a bigint, the counter has 64 bits and the result is a bigint.
    */
   async increment(key: Bytes, by?: number): Promise<number>
   async increment(key: Bytes, by: bigint): Promise<bigint>
@@ -147,8 +146,8 @@ export class Client<Machine = unknown> {
   }
 
   /**
-   * Does `then` if all conditions hold, `else` otherwise, atomically over all keys. Rejects like {@link increment};
-   * nothing changes then.
+   * Atomically runs the `then` operations if all conditions hold, and the `else` operations otherwise. Rejects like
+   * {@link increment}, in which case nothing is changed.
    */
   async transaction(transaction: Transaction): Promise<TransactionResponse> {
     const { command, parse } = this.#built(() => calls.transaction(transaction))
@@ -157,9 +156,10 @@ export class Client<Machine = unknown> {
   }
 
   /**
-   * A page of keys in order: of all, of those with a prefix, or as the options say. It holds whatever was answered
-   * before, by any replica. Of a walk over several pages: a key that is there all the time comes once; one that is put
-   * or deleted meanwhile may come or not. Rejects with code `malformed` if a key is not UTF-8: see {@link entries}.
+   * Resolves with one page of keys in sorted order: all keys, those with a prefix, or a range. By default the page
+   * reflects every write that any replica acknowledged before the call. Across pages, a key that exists throughout is
+   * returned exactly once; one that is put or deleted meanwhile may or may not be. Rejects with code `malformed` if a
+   * key is not UTF-8: use {@link entries}.
    */
   async keys(...which: KeysArguments): Promise<KeysPage> {
     return this.#page(which, false, ({ entries, more }) => {
@@ -168,7 +168,7 @@ export class Client<Machine = unknown> {
     })
   }
 
-  /** Like {@link keys}, with the values, and all as bytes. A page ends after a MiB. */
+  /** Like {@link keys}, but returns keys and values as bytes. A page ends after 1 MiB. */
   async entries(...which: KeysArguments): Promise<EntriesPage> {
     return this.#page(which, true, ({ entries, more }) => {
       const copies = entries.map(({ key, value }) => ({ key: key.slice(), value: value.slice() }))
@@ -176,58 +176,58 @@ export class Client<Machine = unknown> {
     })
   }
 
-  /** The list of a key. There is nothing to make: the first element makes it, and the last one ends it. */
+  /** A handle to the list at a key. The key is created with its first element and deleted with its last. */
   list(key: Bytes): List {
     return new List(this, key)
   }
 
-  /** Fields with values, under one key: see {@link list}. */
+  /** A handle to the hash at a key. It is created and deleted like a {@link list}. */
   hash(key: Bytes): Hash {
     return new Hash(this, key)
   }
 
-  /** Different members, under one key: see {@link list}. */
+  /** A handle to the set at a key. It is created and deleted like a {@link list}. */
   set(key: Bytes, ...more: readonly never[]): MemberSet {
-    // As other clients write a value.
-    if (more.length > 0) throw new CommandError(ErrorCode.badCommand, 'refused', 'put(key, value) writes a value')
+    // In other client libraries, set(key, value) writes a value.
+    if (more.length > 0) throw new CommandError(ErrorCode.badCommand, 'refused', 'use put(key, value) to write a value')
     return new MemberSet(this, key)
   }
 
-  /** MemberSet in the order of their scores, under one key: see {@link list}. */
+  /** A handle to the sorted set at a key. It is created and deleted like a {@link list}. */
   sortedSet(key: Bytes): SortedSet {
     return new SortedSet(this, key)
   }
 
-  /** Entries in the order in which they came, under one key. It stays also without entries. */
+  /** A handle to the stream at a key. A stream continues to exist when it is empty. */
   stream(key: Bytes): Stream {
     return new Stream(this, key)
   }
 
   /**
-   * What changes among the keys with a prefix, for `for await`: each change at least once, those of one key in their
-   * order, also when replicas fail. {@link Watch.token} names what was taken so far, for a later watch at any replica.
-   * It ends with a `break`, `close()` of the watch, or that of the client.
+   * Watches the keys with a prefix; iterate with `for await`. Each change is delivered at least once, in order per key,
+   * even across failovers. {@link Watch.token} marks the position, so that a later watch can resume on any replica. The
+   * watch ends on `break`, or when it or the client is closed.
    */
   watch(prefix: Bytes = '', options: WatchOptions = {}): Watch {
     return this.#watching.watch(prefix, options)
   }
 
   /**
-   * Waits for the lock with this name, and keeps it until it is released. Whoever waits first gets it first. Rejects
-   * with code `held` after `waitMs`. The lock can be lost: see {@link Lease.signal}.
+   * Acquires the named lock, and renews it until it is released. Waiters are served in FIFO order. Rejects with code
+   * `held` after `waitMs`. The lock can be lost: see {@link Lease.signal}.
    */
   lock(name: string, options: LockOptions = {}): Promise<Lease> {
     return this.#leases.lock(name, options)
   }
 
-  /** Waits until this client leads the job with this name: one leads at a time. Otherwise like {@link lock}. */
+  /** Waits until this client is the leader of the named election. Otherwise like {@link lock}. */
   elect(name: string, options: ElectOptions = {}): Promise<Leadership> {
     return this.#leases.elect(name, options)
   }
 
   /**
-   * Who leads the job with this name: now, and after each change; null while nobody does. For `for await`, which ends
-   * by a `break`, by the signal, or when the client is closed.
+   * Yields the current leader of the named election, and then each change; null while there is no leader. The iteration
+   * ends on `break`, when the signal aborts, or when the client is closed.
    */
   leaders(name: string, options: { signal?: AbortSignal } = {}): AsyncGenerator<Leader | null, void, undefined> {
     built(() => assertNames('leaders', options, ['signal']))
@@ -235,23 +235,23 @@ export class Client<Machine = unknown> {
   }
 
   /**
-   * Counts a use of `name`, and says whether it is within the limit: so many in each window, which the first use
-   * begins. It is exact whichever clients and replicas take part, and takes one round trip.
+   * Fixed-window rate limiter: counts one request for `name` and reports whether it is within the limit. The first
+   * request starts the window. The count is exact across all clients and replicas, and takes one round trip.
    */
   rateLimit(name: string, limit: RateLimit): Promise<Allowance> {
     return rateLimit(this, name, limit)
   }
 
   /**
-   * Calls a command of a `jsonMachine`, and resolves with its answer: see `Replica.call`. In TypeScript,
-   * `connect<typeof machine>(…)` knows the names, the arguments and the answers.
+   * Calls a command of a `jsonMachine` and resolves with its result: see `Replica.call`. In TypeScript, `connect<typeof
+   * machine>(…)` types the names, arguments and results.
    */
   async call<Name extends JsonName<Machine>>(
     name: Name,
     ...args: JsonArguments<Machine, Name>
   ): Promise<JsonResult<Machine, Name>> {
     if (!this.#pipeline.links.otherMachine) {
-      throw new CommandError(ErrorCode.badCommand, 'refused', 'this call is for a jsonMachine, not a key-value store')
+      throw new CommandError(ErrorCode.badCommand, 'refused', 'call() requires a jsonMachine, not a key-value store')
     }
     const { command, parse } = built(() => jsonCall<JsonResult<Machine, Name>>(name, args))
     const reads = this.#reading.has(name)
@@ -261,16 +261,16 @@ export class Client<Machine = unknown> {
     })
   }
 
-  /** Executes a command of any state machine, bytes to bytes. */
+  /** Executes a raw command on any state machine, and resolves with the raw result. */
   async execute(command: Uint8Array, options: ExecuteOptions = {}): Promise<Uint8Array> {
     built(() => assertBytes(command))
     const { reads = options.consistency === 'stale' || options.consistency === 'min', ...read } = options
     const how = this.#how(read)
-    // The command leaves at the end of this turn, and the caller may change its bytes at once.
+    // Copy the command: it is sent at the end of this turn, and the caller may reuse its buffer before that.
     return this.#pipeline.execute(new Uint8Array(command), reads, reads ? how : LOG, (result) => result.slice())
   }
 
-  /** Releases its locks, waits for the calls in flight, ends the session, and closes the link. */
+  /** Releases the client's locks, waits for calls in flight, ends the session, and closes the connection. */
   close(): Promise<void> {
     this.#leases.close()
     this.#watching.close()
@@ -287,10 +287,10 @@ export class Client<Machine = unknown> {
     return { token, ageMs }
   }
 
-  /** Another state machine would take the bytes for a command of its own. */
+  /** Builds a key-value command. Refuses if the cluster runs another state machine, which would misread it. */
   #built<Built>(build: () => Built): Built {
     if (!this.#pipeline.links.otherMachine) return built(build)
-    const why = 'this call is for a key-value store: for another state machine there are call() and execute()'
+    const why = 'this method requires the key-value store; use call() or execute() with a custom state machine'
     throw new CommandError(ErrorCode.badCommand, 'refused', why)
   }
 
@@ -324,7 +324,7 @@ export class Client<Machine = unknown> {
     const { consistency = 'linearizable', token } = options
     if (consistency !== 'min') return { consistency, min: '' }
     const min = token ?? this.token
-    // Nothing was seen: any state is as new as that.
+    // With an empty token, any state is recent enough.
     return min === '' ? { consistency: 'stale', min } : { consistency, min }
   }
 }

@@ -4,22 +4,22 @@ import { done, utf8 } from '../store/calls.ts'
 import { collectionCommand } from '../store/collection-command.ts'
 import type { Bytes } from '../store/commands.ts'
 
-/** What a collection needs of its client. */
+/** The part of the client that collections use. */
 interface Store {
   execute(command: Uint8Array, options?: { readonly reads?: boolean }): Promise<Uint8Array>
 }
 
-/** What the store answers: a text is that of bytes in UTF-8. */
+/** A decoded RESP reply. Strings are decoded as UTF-8. */
 type Reply = number | string | null | readonly Reply[]
 
-/** The codes for the first words of refusals. */
+/** Maps RESP error prefixes to error codes. */
 const CODES: { readonly [word: string]: ErrorCode } = { WRONGTYPE: ErrorCode.wrongType }
 
-const OTHER_TYPE = 'the key has a string, or a collection of another type: `epaxos keys KEY --values` shows which'
+const OTHER_TYPE = 'the key holds a value of another type; `epaxos keys KEY --values` shows which'
 
 /**
- * The collections of Redis, which clients of Redis see, too. All texts are UTF-8. Every method is one atomic command,
- * and rejects as those of the client do; with code `wrong_type` if the key has something else.
+ * Base class of the Redis data types; Redis clients see the same data. All strings are UTF-8. Each method is one atomic
+ * command and rejects like the client's methods, or with code `wrong_type` if the key holds another type.
  */
 abstract class Collection {
   readonly #store: Store
@@ -46,28 +46,28 @@ abstract class Collection {
 }
 
 function numberText(number: number): string {
-  if (Number.isNaN(number)) throw new CommandError(ErrorCode.badCommand, 'refused', 'a number is not NaN')
+  if (Number.isNaN(number)) throw new CommandError(ErrorCode.badCommand, 'refused', 'invalid number: must not be NaN')
   return Number.isFinite(number) ? String(number) : number > 0 ? 'inf' : '-inf'
 }
 
-/** Elements in order, with the first one at 0. A negative place counts from the end. */
+/** A Redis list. Indexes start at 0; negative indexes count from the end. */
 export class List extends Collection {
-  /** Adds elements behind the last one; resolves with the new length. */
+  /** Appends elements. Resolves with the new length. */
   async push(...elements: readonly Bytes[]): Promise<number> {
     return Number(await this.change('rpush', ...elements))
   }
 
-  /** Adds elements before the first one; the first of them will be the first. Resolves with the new length. */
+  /** Prepends elements, keeping their order. Resolves with the new length. */
   async unshift(...elements: readonly Bytes[]): Promise<number> {
     return Number(await this.change('lpush', ...[...elements].reverse()))
   }
 
-  /** Takes the last element; null if there is none. */
+  /** Removes and returns the last element; null if the list is empty. */
   async pop(): Promise<string | null> {
     return (await this.change('rpop')) as string | null
   }
 
-  /** Takes the first element; null if there is none. */
+  /** Removes and returns the first element; null if the list is empty. */
   async shift(): Promise<string | null> {
     return (await this.change('lpop')) as string | null
   }
@@ -76,16 +76,16 @@ export class List extends Collection {
     return Number(await this.read('llen'))
   }
 
-  /** The elements from one place to another one, both included; by default all. */
+  /** The elements from index `first` to `last`, inclusive; by default all. */
   async range(first = 0, last = -1): Promise<readonly string[]> {
     return (await this.read('lrange', first, last)) as readonly string[]
   }
 }
 
-/** Fields with values. */
+/** A Redis hash: a map from fields to values. */
 export class Hash extends Collection {
   async set(field: Bytes, value: Bytes): Promise<void>
-  /** Sets several fields at one moment. */
+  /** Sets several fields atomically. */
   async set(fields: Readonly<Record<string, Bytes>>): Promise<void>
   async set(given: Bytes | Readonly<Record<string, Bytes>>, value: Bytes = ''): Promise<void> {
     const isOne = typeof given === 'string' || given instanceof Uint8Array
@@ -96,17 +96,17 @@ export class Hash extends Collection {
     return (await this.read('hget', field)) as string | null
   }
 
-  /** All fields, in no order. */
+  /** All fields and values, in no particular order. */
   async entries(): Promise<ReadonlyMap<string, string>> {
     return new Map(pairsOf((await this.read('hgetall')) as readonly string[]))
   }
 
-  /** Resolves with how many of the fields were there. */
+  /** Deletes fields. Resolves with the number that existed. */
   async delete(...fields: readonly Bytes[]): Promise<number> {
     return Number(await this.change('hdel', ...fields))
   }
 
-  /** Adds a whole number to a field; an absent one counts as 0. Resolves with the sum, rounded beyond 2⁵³. */
+  /** Adds an integer to a field; a missing field counts as 0. Resolves with the result, rounded beyond 2⁵³. */
   async increment(field: Bytes, by = 1): Promise<number> {
     return Number(await this.change('hincrby', field, by))
   }
@@ -116,14 +116,14 @@ export class Hash extends Collection {
   }
 }
 
-/** Different members. */
+/** A Redis set: unordered, unique members. */
 export class MemberSet extends Collection {
-  /** Resolves with how many of them are new. */
+  /** Adds members. Resolves with the number that were new. */
   async add(...members: readonly Bytes[]): Promise<number> {
     return Number(await this.change('sadd', ...members))
   }
 
-  /** Resolves with how many of them were there. */
+  /** Removes members. Resolves with the number that existed. */
   async delete(...members: readonly Bytes[]): Promise<number> {
     return Number(await this.change('srem', ...members))
   }
@@ -132,7 +132,7 @@ export class MemberSet extends Collection {
     return (await this.read('sismember', member)) === 1
   }
 
-  /** All members, in no order. */
+  /** All members, in no particular order. */
   async values(): Promise<ReadonlySet<string>> {
     return new Set((await this.read('smembers')) as readonly string[])
   }
@@ -142,9 +142,9 @@ export class MemberSet extends Collection {
   }
 }
 
-/** Members with scores, from the lowest score on; those with the same one in the order of their bytes. */
+/** A Redis sorted set: members ordered by ascending score, and bytewise among equal scores. */
 export class SortedSet extends Collection {
-  /** Adds a member, or gives it another score. Resolves with whether it is new. */
+  /** Adds a member or updates its score. Resolves with whether it is new. */
   async set(member: Bytes, score: number): Promise<boolean> {
     return (await this.change('zadd', score, member)) === 1
   }
@@ -153,28 +153,28 @@ export class SortedSet extends Collection {
     return (await this.read('zscore', member)) as number | null
   }
 
-  /** Adds to the score of a member; an absent one has 0. Resolves with the sum. */
+  /** Adds to a member's score; a missing member counts as 0. Resolves with the new score. */
   async increment(member: Bytes, by = 1): Promise<number> {
     return Number(await this.change('zincrby', by, member))
   }
 
-  /** How many members are before this one; null if it is not there. */
+  /** The zero-based rank of a member; null if it does not exist. */
   async rank(member: Bytes): Promise<number | null> {
     return (await this.read('zrank', member)) as number | null
   }
 
-  /** The members from one rank to another one, both included, with their scores; by default all. */
+  /** The members from rank `first` to `last`, inclusive, with their scores; by default all. */
   async range(first = 0, last = -1): Promise<readonly (readonly [member: string, score: number])[]> {
     return (await this.read('zrange', first, last, 'WITHSCORES')) as unknown as readonly [string, number][]
   }
 
-  /** Takes the member with the lowest score; null if there is none. */
+  /** Removes and returns the member with the lowest score; null if the set is empty. */
   async shift(): Promise<readonly [member: string, score: number] | null> {
     const taken = (await this.change('zpopmin')) as unknown as readonly [string, number] | readonly []
     return taken.length === 0 ? null : taken
   }
 
-  /** Resolves with how many of them were there. */
+  /** Removes members. Resolves with the number that existed. */
   async delete(...members: readonly Bytes[]): Promise<number> {
     return Number(await this.change('zrem', ...members))
   }
@@ -185,25 +185,25 @@ export class SortedSet extends Collection {
 }
 
 export interface StreamEntry {
-  /** `MS-NUMBER`, larger than that of every entry before. */
+  /** `MS-SEQUENCE`; greater than the id of every earlier entry. */
   readonly id: string
   readonly fields: Readonly<Record<string, string>>
 }
 
-/** Entries that stay, in the order in which they came. */
+/** A Redis stream: an append-only log of entries. */
 export class Stream extends Collection {
   /**
-   * Adds an entry; resolves with its id.
-   * @param keep so many entries stay, the last ones; by default all
+   * Appends an entry and resolves with its id.
+   * @param keep trim the stream to this many newest entries; by default it is not trimmed
    */
   async add(fields: Readonly<Record<string, Bytes>>, keep?: number): Promise<string> {
     const trim = keep === undefined ? [] : ['MAXLEN', keep]
     return (await this.change('xadd', ...trim, '*', ...Object.entries(fields).flat())) as string
   }
 
-  /** Up to `limit` entries behind an id, which need not exist; by default from the first one on. */
-  async entries(behind = '0-0', limit = 1000): Promise<readonly StreamEntry[]> {
-    const found = (await this.read('xrange', `(${behind}`, '+', 'COUNT', limit)) as unknown
+  /** Up to `limit` entries after an id, which need not exist; by default from the start. */
+  async entries(after = '0-0', limit = 1000): Promise<readonly StreamEntry[]> {
+    const found = (await this.read('xrange', `(${after}`, '+', 'COUNT', limit)) as unknown
     return ((found ?? []) as readonly [string, readonly string[]][]).map(([id, fields]) => ({
       id,
       fields: Object.fromEntries(pairsOf(fields)),
@@ -219,7 +219,7 @@ function pairsOf(flat: readonly string[]): (readonly [string, string])[] {
   return Array.from({ length: flat.length / 2 }, (_, i) => [flat[2 * i] as string, flat[2 * i + 1] as string])
 }
 
-/** Reads version 3 of the protocol of Redis. A map is a list of its keys and values. */
+/** Parses RESP3. A map is returned as a flat list of keys and values. */
 class ReplyReader {
   readonly #bytes: Uint8Array
   #at = 0
@@ -228,7 +228,7 @@ class ReplyReader {
     this.#bytes = bytes
   }
 
-  /** Throws a `CommandError` for an error. */
+  /** Reads the next reply. Throws a `CommandError` for an error reply. */
   next(): Reply {
     const kind = String.fromCharCode(this.#bytes[this.#at++] ?? 0)
     const end = this.#bytes.indexOf(0x0d, this.#at)
@@ -247,7 +247,7 @@ class ReplyReader {
       this.#at = start + count + 2
       return utf8(this.#bytes.subarray(start, start + count))
     }
-    if (!'*~%'.includes(kind)) throw new EpaxosError(ErrorCode.malformed, 'the store answers something unknown')
+    if (!'*~%'.includes(kind)) throw new EpaxosError(ErrorCode.malformed, 'unknown RESP reply type')
     return Array.from({ length: kind === '%' ? 2 * count : count }, () => this.next())
   }
 }

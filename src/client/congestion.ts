@@ -1,12 +1,9 @@
 import type { Connection } from './connection.ts'
 
-/** The minimum in flight at a replica that reports that it is busy. */
+/** The lower bound of the in-flight limit at a busy replica. */
 const LEAST_BYTES = 64 << 10
 
-/**
- * The pause after a replica reported that it is busy: doubled each time, with jitter, until it has done something
- * again.
- */
+/** Backoff after a `busy` refusal: exponential with jitter, reset by the next success. */
 const FIRST_PAUSE_MS = 25
 const LONGEST_PAUSE_MS = 800
 
@@ -14,11 +11,10 @@ const LONGEST_PAUSE_MS = 800
 const MOST_PAUSES = 3
 
 /**
- * How much a client sends to a busy replica. All replicas execute all commands, so if one is busy, the cluster is.
- * Trying elsewhere at once, or repeating every refused command, would only add to the load. So one refusal pauses
- * everything that waits, and halves what may be in flight; each answer lets that grow again. After the pause one group
- * is sent as a probe. The others follow when something is done, or when as long as the pause has passed again without a
- * refusal.
+ * Client-side congestion control. All replicas execute all commands, so if one is busy, the whole cluster is: failing
+ * over or retrying immediately would only add load. One refusal therefore pauses all queued commands and halves the
+ * in-flight limit; each success raises it again. After the pause, one group is sent as a probe. The rest follow after a
+ * success, or after another pause without a refusal.
  */
 export class Congestion {
   readonly #mostBytes: number
@@ -32,19 +28,19 @@ export class Congestion {
   /** The next group is a probe: it has not been sent since the last refusal. */
   #careful = false
 
-  /** @param mostBytes what may be in flight at a replica that is not busy */
+  /** @param mostBytes the in-flight limit while the replica is not busy */
   constructor(mostBytes: number, random: () => number = Math.random) {
     this.#mostBytes = mostBytes
     this.limitBytes = mostBytes
     this.#random = random
   }
 
-  /** Whether the replica has done nothing since it reported that it is busy. */
+  /** Whether no request has succeeded since the last `busy` refusal. */
   get busy(): boolean {
     return this.#pauses > 0
   }
 
-  /** For how long nothing is sent, in ms; 0 or less for no pause. */
+  /** The remaining pause in ms; 0 or less if there is none. */
   pauseMs(nowMs: number): number {
     return this.#untilMs - nowMs
   }
@@ -56,8 +52,8 @@ export class Congestion {
   }
 
   /**
-   * A group that was sent at `sentMs` was refused because the replica is busy, while `outstandingBytes` were in flight.
-   * What was sent before the last refusal says nothing new. Returns whether it is time to try another replica.
+   * Records a `busy` refusal of a group sent at `sentMs`, with `outstandingBytes` in flight. Groups sent before the
+   * previous refusal are ignored. Returns whether the client should try another replica.
    */
   refused(outstandingBytes: number, sentMs: number, nowMs: number): boolean {
     if (sentMs <= this.#refusedMs) return false
@@ -77,10 +73,10 @@ export class Congestion {
   }
 }
 
-/** The cost of a group at a replica beside its bytes. */
+/** A replica's fixed cost per group, in addition to its bytes. */
 const GROUP_OVERHEAD_BYTES = 256
 
-/** What is under way at a replica, in bytes. */
+/** The cost of the requests in flight on a connection, in bytes. */
 export function costAt({
   outstandingBytes,
   outstanding,

@@ -9,25 +9,28 @@ import { Watching } from './watching.ts'
 
 export interface ConnectOptions extends ConnectionOptions {
   /**
-   * With a session (default) each command is done once, however often it was sent. The cluster opens and names the
-   * session, and closing the client ends it. If the replicas close it earlier, because all sessions together keep too
-   * much, another session replaces it. Your own session name is for programs that remember their last request: two
-   * clients must not use it at the same time, no request number may be used twice, and it is not ended. Without a
-   * session (`false`) an update whose answer was lost is not sent again.
+   * With a session (the default), each write is applied exactly once, however often it is retried. The cluster opens
+   * and names the session, and closing the client ends it. If the replicas evict it because sessions use too much
+   * memory, the client opens a new one.
+   *
+   * Pass a name if your program persists its last request number. Two clients must not use that name concurrently, no
+   * request number may be reused, and closing the client does not end the session.
+   *
+   * With `false`, a write whose response was lost is not retried.
    */
   readonly session?: boolean | string
   /**
-   * The number of the first request of a session with your own name; each update takes one number, and each command
-   * that goes through the log with it. Default 1.
+   * The first request number of a named session. Each write uses one number, as does every other command that goes
+   * through the log. Default 1.
    */
   readonly firstRequest?: number
-  /** Whether the client learns the URLs of other replicas. Default true; with false it uses only the given URLs. */
+  /** Whether to discover the URLs of the other replicas. Default true; with false only the given URLs are used. */
   readonly learn?: boolean
-  /** After this time a command is given up. Default 10 000. */
+  /** The timeout of a command in ms, including retries. Default 10,000. */
   readonly requestTimeoutMs?: number
 }
 
-/** Does what `connect` (index.ts) does, with the clocks and sockets of `platform`. */
+/** Implements `connect` (index.ts) with the clocks and sockets of `platform`. */
 export async function connectOn<Machine = unknown>(
   platform: Platform,
   urls: string | readonly string[],
@@ -56,10 +59,10 @@ function sessionName(session: boolean | string): PipelineOptions['session'] {
   if (session === true) return true
   const { length } = new TextEncoder().encode(session)
   if (length >= 1 && length <= MAX_SESSION_ID_BYTES) return session
-  throw new EpaxosError('configuration', `a session's name has 1 to ${MAX_SESSION_ID_BYTES} bytes, not ${length}`)
+  throw new EpaxosError('configuration', `invalid session name: must be 1 to ${MAX_SESSION_ID_BYTES} bytes, got ${length}`)
 }
 
 function positive(name: string, value: number): number {
   if (Number.isSafeInteger(value) && value >= 1) return value
-  throw new EpaxosError('configuration', `${name} is a whole number from 1, not ${value}`)
+  throw new EpaxosError('configuration', `invalid ${name}: must be a positive integer, got ${value}`)
 }

@@ -20,9 +20,9 @@ import { bytesOf, type ClientTls, type Socket } from './socket.ts'
 import { socketUrl } from './urls.ts'
 
 /**
- * How a group ended at one replica. results.ts describes the layout of `results`, for `ResultReader`: a view that is
- * valid until the callback returns. `token` is empty unless it was asked for; `ageMs` belongs to stale reads, null if
- * it is unknown.
+ * A replica's response to a group of commands. `results` is a view that is valid until the callback returns; read it
+ * with `ResultReader` (results.ts describes the layout). `token` is empty unless it was requested. `ageMs` is the
+ * staleness of a stale read, or null if unknown.
  */
 export type GroupAnswer =
   | { readonly outcome: 'done'; readonly results: Uint8Array; readonly token: string; readonly ageMs: number | null }
@@ -31,36 +31,36 @@ export type GroupAnswer =
 export interface ConnectionOptions {
   /** The secret of the cluster: bytes, or a string, which is encoded as UTF-8. */
   readonly secret?: Uint8Array | string
-  /** Who the client is, with his {@link password}, instead of the secret. The password itself is never sent. */
+  /** Authenticates as this user, with {@link password}, instead of the secret. The password itself is never sent. */
   readonly user?: string
   readonly password?: string
-  /** Whom the client believes, for `wss://` and `https://` in Node; in browsers the browser decides that. */
+  /** TLS settings for `wss://` and `https://` in Node. Browsers use their own trust store. */
   readonly tls?: ClientTls
   /** The cluster that the replica must belong to; by default any cluster. */
   readonly clusterId?: string
-  /** The time limit for each answer before the link is open. Default 1000. */
+  /** The timeout in ms for each step of connecting and of the handshake. Default 1000. */
   readonly openTimeoutMs?: number
-  /** A replica that owes answers is given up if it is silent for this long, and a round trip more. Default 800. */
+  /** With requests pending, disconnect after this many ms of silence plus one round trip. Default 800. */
   readonly silenceMs?: number
 }
 
 export const CONNECTION_OPTIONS: readonly string[] = [
-  ...['secret', 'user', 'password', 'tls', 'clusterId', 'openTimeoutMs', 'silenceMs'],
+  'secret', 'user', 'password', 'tls', 'clusterId', 'openTimeoutMs', 'silenceMs',
 ]
 
-/** Silence is counted in ticks, not in time: a long turn of this process is not the fault of the replica. */
+/** Silence is counted in ticks, not elapsed time, so that a stall of this process is not blamed on the replica. */
 const TICK_MS = 100
 
-/** After so many silent ticks, or this part of those that are allowed, the client asks whether the replica is there. */
+/** The client pings the replica after this many silent ticks, or this fraction of the limit if that is more. */
 const ASK_TICKS = 3
 const ASK_PART = 3 / 8
 
-/** While a link is opened: of the system, of TLS, of the server, two challenges, and the welcome. */
+/** The steps of connecting: TCP, TLS, the WebSocket upgrade, two challenges, and the welcome. */
 const MOST_ANSWERS = 6
 
 const NO_COMMANDS = encodeGroup([])
 
-/** A timer that is set for longer fires at once. */
+/** A timer with a longer delay fires immediately. */
 const MAX_TIMER_MS = 2 ** 31 - 1
 
 interface Pending {
@@ -69,17 +69,17 @@ interface Pending {
 }
 
 /**
- * One link to one replica: groups of commands go out, answers come back, in any order. A connection never sends
- * anything again; when the link breaks, everything unanswered is answered as unknown. In Node and in browsers.
+ * A low-level connection to one replica, for Node and browsers. It sends groups of commands; responses may arrive in
+ * any order. It never retries: when the connection breaks, all pending requests complete with outcome `unknown`.
  */
 export class Connection {
   /** The WebSocket URL of the replica. */
   readonly url: string
-  /** Called once when the link is closed, by either side, after the answers to everything unanswered. */
+  /** Called once when either side closes the connection, after all pending requests have completed. */
   onClose: () => void = () => {}
-  /** Called when the replica reports by itself that it cannot work at present. */
+  /** Called when the replica reports that it is not ready. */
   onNotReady: () => void = () => {}
-  /** Called when the replica says that {@link clientUrls} have changed, or that it is {@link leaving}. */
+  /** Called when the replica reports that {@link clientUrls} changed, or that it is {@link leaving}. */
   onUrls: () => void = () => {}
   readonly #socket: Socket
   readonly #runtime: Runtime
@@ -98,10 +98,10 @@ export class Connection {
   #bytesRead = 0
 
   /**
-   * Opens a link. Rejects with an `EpaxosError`: `configuration` if the text is not a URL or a time is wrong,
-   * `unreachable`, `unauthorized`, `malformed` for another version, `foreign_cluster`, `not_ready` if the cluster is
-   * not founded yet, or `timeout`.
-   * @param platform replaces the clocks and sockets of the system, in simulations
+   * Opens a connection. Rejects with an `EpaxosError`: `configuration` for an invalid URL or timeout, `unreachable`,
+   * `unauthorized`, `malformed` for an incompatible protocol version, `foreign_cluster`, `not_ready` if the cluster is
+   * not bootstrapped yet, or `timeout`.
+   * @param platform replaces the system's clocks and sockets, in simulations
    */
   static async open(
     url: string,
@@ -124,7 +124,7 @@ export class Connection {
     const connection = new Connection(socketUrl(url), socket, silentTicks, platform)
     try {
       await new Promise<void>((resolve, reject) => {
-        const why = `no answer from ${url} in ${openTimeoutMs} ms`
+        const why = `no response from ${url} within ${openTimeoutMs} ms`
         limit = () => {
           timer?.cancel()
           timer = platform.after(openTimeoutMs, () => reject(new EpaxosError(ErrorCode.timeout, why)))
@@ -139,8 +139,8 @@ export class Connection {
         socket.onopen = onAnswer
         connection.#greet(greeting, options.clusterId, onAnswer, resolve, reject)
       })
-      // The link may have ended in the turn of its welcome, before anybody could hear of that.
-      if (connection.closed) throw new EpaxosError(ErrorCode.unreachable, `${url} has closed the link`)
+      // The connection may have closed in the same turn as the welcome, before `onClose` could be set.
+      if (connection.closed) throw new EpaxosError(ErrorCode.unreachable, `${url} closed the connection`)
     } catch (error) {
       connection.close()
       throw error
@@ -173,22 +173,22 @@ export class Connection {
     return (this.#welcome as Welcome).clientUrls
   }
 
-  /** The epoch of these members. */
+  /** The epoch of the members in {@link clientUrls}. */
   get epoch(): number {
     return (this.#welcome as Welcome).epoch
   }
 
-  /** The replica is no member any more: it refuses whatever comes. */
+  /** Whether the replica is no longer a member, and so refuses all requests. */
   get leaving(): boolean {
     return (this.#welcome as Welcome).leaving
   }
 
-  /** The cluster has another state machine than the key-value store. */
+  /** Whether the cluster runs a custom state machine instead of the key-value store. */
   get otherMachine(): boolean {
     return (this.#welcome as Welcome).otherMachine
   }
 
-  /** Whether the replica takes requests that are `ordered`. */
+  /** Whether the replica supports `ordered` requests. */
   get takesOrdered(): boolean {
     return (this.#welcome as Welcome).version >= ORDERED_SINCE_VERSION
   }
@@ -197,24 +197,24 @@ export class Connection {
     return this.#closed
   }
 
-  /** Requests without an answer. */
+  /** The number of pending requests. */
   get outstanding(): number {
     return this.#pending.size
   }
 
-  /** Their bytes. */
+  /** The total size of the pending requests. */
   get outstandingBytes(): number {
     return this.#outstandingBytes
   }
 
   /**
-   * Sends one group (`encodeGroup`), together with all others of the same turn. `respond` is called exactly once,
-   * later. The bytes are copied.
-   * @param asked how it is answered; by default through the log, without a token
-   * @throws EpaxosError with code `too_large` for a group beyond 4 MiB, `closed` if the link is closed
+   * Sends one group (`encodeGroup`), batched with the others of this turn. The bytes are copied. `respond` is called
+   * exactly once, asynchronously.
+   * @param asked request options; by default the group goes through the log and no token is returned
+   * @throws EpaxosError with code `too_large` for a group over 4 MiB, or `closed` if the connection is closed
    */
   send(group: Uint8Array, respond: (answer: GroupAnswer) => void, asked: ReadOptions = {}): void {
-    if (this.#closed) throw new EpaxosError(ErrorCode.closed, 'the link is closed')
+    if (this.#closed) throw new EpaxosError(ErrorCode.closed, 'the connection is closed')
     const id = this.#nextId()
     const request = encodeRequest(id, group, asked)
     if (this.#parts.length === 0) queueMicrotask(() => this.#flush())
@@ -230,7 +230,7 @@ export class Connection {
   }
 
   close(): void {
-    this.#end('the link was closed')
+    this.#end('the connection was closed')
   }
 
   #greet(
@@ -248,8 +248,8 @@ export class Connection {
       why = error === undefined ? likelyReason() : `: ${reasonOf(error)}`
     }
     socket.onclose = () => {
-      fail(ErrorCode.unreachable, `no link to ${this.url}${why}`)
-      this.#end('the link broke before the answer')
+      fail(ErrorCode.unreachable, `failed to connect to ${this.url}${why}`)
+      this.#end('connection lost before the response arrived')
     }
     const onMessage = async (message: FromServer) => {
       answered()
@@ -262,7 +262,7 @@ export class Connection {
         fail(ErrorCode.foreignCluster, `${this.url} is a replica of another cluster: ${message.clusterId}`)
       } else {
         greeting.check(message)
-        // No answer comes sooner than after a round trip.
+        // Every response takes at least one round trip, so add that to the silence limit.
         this.#silentTicks += Math.round((this.#runtime.now() - helloMs) / TICK_MS)
         this.#welcome = message
         resolve()
@@ -279,7 +279,7 @@ export class Connection {
     this.#decode(data, (message) => {
       if (message.type === ClientMessageType.response) this.#onResponse(message)
       else if (message.type === ClientMessageType.welcome) this.#onWelcome(message)
-      else throw new EpaxosError(ErrorCode.malformed, 'handshake out of turn')
+      else throw new EpaxosError(ErrorCode.malformed, 'unexpected handshake message')
     })
   }
 
@@ -287,7 +287,7 @@ export class Connection {
     if (this.#closed) return
     try {
       const bytes = bytesOf(data)
-      if (bytes === null) throw new EpaxosError(ErrorCode.malformed, 'text instead of a frame')
+      if (bytes === null) throw new EpaxosError(ErrorCode.malformed, 'expected a binary frame, got text')
       decodeFromServer(bytes, handle)
     } catch (error) {
       if (!(error instanceof EpaxosError)) throw error
@@ -295,10 +295,10 @@ export class Connection {
     }
   }
 
-  /** It comes again when the URLs have changed. */
+  /** The replica sends the welcome again whenever the URLs change. */
   #onWelcome(welcome: Welcome): void {
     if (welcome.id !== this.id || welcome.clusterId !== this.clusterId) {
-      throw new EpaxosError(ErrorCode.malformed, 'the replica has become another one')
+      throw new EpaxosError(ErrorCode.malformed, 'the replica changed its id or cluster id')
     }
     this.#welcome = welcome
     this.onUrls()
@@ -334,18 +334,17 @@ export class Connection {
 
   #tick(): void {
     const { bufferedAmount, bytesRead = 0 } = this.#socket
-    // While the system continues to accept what was sent, somebody reads it; and what arrives in pieces comes from
-    // somebody.
+    // The replica is alive as long as the send buffer drains or part of a message arrives.
     const draining = bufferedAmount > 0 && bufferedAmount < this.#bufferedAmount
     const hearing = bytesRead > this.#bytesRead
     this.#bufferedAmount = bufferedAmount
     this.#bytesRead = bytesRead
     this.#ticks = draining || hearing ? 0 : this.#ticks + 1
     if (this.#ticks === this.#askTicks) this.#ask()
-    if (this.#ticks >= this.#silentTicks) this.#end('the replica has fallen silent')
+    if (this.#ticks >= this.#silentTicks) this.#end('the replica stopped responding')
   }
 
-  /** A stale read of nothing: any live replica answers it. */
+  /** Pings with an empty stale read, to which any live replica responds. */
   #ask(): void {
     this.send(
       NO_COMMANDS,
@@ -381,10 +380,10 @@ export class Connection {
 /** Throws an `EpaxosError` with code `configuration`. */
 function checkTime(name: string, ms: number, max: number): void {
   if (typeof ms === 'number' && ms >= 1 && ms <= max) return
-  throw new EpaxosError('configuration', `${name} is a time from 1 to ${max} ms, not ${ms}`)
+  throw new EpaxosError('configuration', `invalid ${name}: must be from 1 to ${max} ms, got ${ms}`)
 }
 
-/** Browsers do not tell pages why there is no link. */
+/** Browsers do not reveal why a connection failed, so this returns the likely causes. */
 function likelyReason(): string {
-  return typeof location === 'object' ? `: it does not answer, or does not allow pages of ${location.origin}` : ''
+  return typeof location === 'object' ? `: it is unreachable, or does not allow the origin ${location.origin}` : ''
 }

@@ -3,7 +3,7 @@ import { CLIENT_VERSION, NONCE_BYTES, OLDEST_CLIENT_VERSION } from '../consensus
 import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
 import { areEqual, MAX_ITERATIONS, MIN_ITERATIONS, proofOf, proveUser, saltedPassword } from '../store/credentials.ts'
 
-/** What a client shows of itself. */
+/** The credentials of a client, and the cluster that it expects. */
 export interface Shown {
   readonly secret?: Uint8Array | string
   readonly user?: string
@@ -11,33 +11,33 @@ export interface Shown {
   readonly clusterId?: string
 }
 
-/** Passwords that were hashed, so that the next link takes no time for it; by everything that they depend on. */
+/** Caches hashed passwords, keyed by password, salt and iterations, so that reconnecting is fast. */
 const hashed = new Map<string, Promise<Uint8Array>>()
 const MAX_HASHED = 16
 
 const NO_PROOF = new Uint8Array(0)
 
 /**
- * The client's part of one handshake. Whoever names a user talks only to replicas that know him: they prove it in their
- * welcome.
+ * The client side of one handshake. With a user, authentication is mutual: the replica proves in its welcome that it
+ * knows the user.
  */
 export class Greeting {
   readonly #shown: Shown
-  /** Returns the same promise; nobody waits for the replica meanwhile. */
+  /** Wraps the password hashing, so that the caller can suspend its timeout meanwhile. */
   pausing: (hashing: Promise<Uint8Array>) => Promise<Uint8Array> = (hashing) => hashing
   readonly #nonce = crypto.getRandomValues(new Uint8Array(NONCE_BYTES))
-  /** What the replica must answer; null before the proof. */
+  /** The proof expected from the replica; null until the client has sent its own. */
   #expected: Uint8Array | null = null
 
   /** Throws an `EpaxosError` with code `configuration`. */
   constructor(shown: Shown) {
     if ((shown.user === undefined) !== (shown.password === undefined)) {
-      throw new EpaxosError(ErrorCode.configuration, 'a user has a password, and a password has a user')
+      throw new EpaxosError(ErrorCode.configuration, 'user and password must be given together')
     }
     this.#shown = shown
   }
 
-  /** The hello for a challenge. Rejects with an `EpaxosError` if the client has nothing to show, or may not. */
+  /** Builds the hello for a challenge. Rejects with an `EpaxosError` if credentials are missing or unusable. */
   async answer(challenge: Challenge): Promise<Uint8Array> {
     const { secret, user, password, clusterId = '' } = this.#shown
     const hello = { version: CLIENT_VERSION, clusterId }
@@ -52,24 +52,24 @@ export class Greeting {
     if (!challenge.needsSecret) return encodeHello({ ...hello, proof: NO_PROOF })
     const bytes = typeof secret === 'string' ? new TextEncoder().encode(secret) : secret
     if (bytes === undefined) {
-      throw new EpaxosError(ErrorCode.unauthorized, 'the replica asks for a secret, or a user with his password')
+      throw new EpaxosError(ErrorCode.unauthorized, 'authentication required: pass a secret, or a user and password')
     }
     return encodeHello({ ...hello, proof: await proofOf(bytes, challenge.nonce) })
   }
 
-  /** Throws an `EpaxosError`: `malformed` for a replica that is too old, `unauthorized` if it knows no such user. */
+  /** Throws an `EpaxosError`: `malformed` if the replica is too old, `unauthorized` if its proof is invalid. */
   check({ version, proof }: Welcome): void {
     if (version < OLDEST_CLIENT_VERSION) {
-      throw new EpaxosError(ErrorCode.malformed, `the replica speaks version ${version}: it needs a newer one`)
+      throw new EpaxosError(ErrorCode.malformed, `the replica uses client protocol version ${version}: upgrade it`)
     }
     if (this.#shown.user === undefined) return
     if (this.#expected !== null && areEqual(proof, this.#expected)) return
-    throw new EpaxosError(ErrorCode.unauthorized, 'the replica does not know this user')
+    throw new EpaxosError(ErrorCode.unauthorized, 'the replica failed to prove that it knows this user')
   }
 
   async #prove({ nonce, salt, iterations }: Challenge, user: string, password: string): Promise<Uint8Array> {
     if (iterations < MIN_ITERATIONS || iterations > MAX_ITERATIONS) {
-      throw new EpaxosError(ErrorCode.malformed, `the replica asks for ${iterations} iterations`)
+      throw new EpaxosError(ErrorCode.malformed, `invalid iteration count from the replica: ${iterations}`)
     }
     const salted = await this.pausing(hashedOnce(password, salt, iterations))
     const exchange = { user, clientNonce: this.#nonce, serverNonce: nonce, salt, iterations }

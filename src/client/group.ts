@@ -4,11 +4,11 @@ import { encodeGroup, MAX_GROUP_COMMANDS } from '../consensus/execution/groups.t
 import { errorOf, ResultReader } from '../consensus/execution/results.ts'
 import type { Connection } from './connection.ts'
 
-/** How commands are answered, with the token of a `min` read. */
+/** The consistency mode of a command, with the token of a `min` read. */
 export interface How {
   readonly consistency: Consistency
   readonly min: string
-  /** It is a query (`Queries` in execution/machine.ts): groups of them hold nothing else. */
+  /** Marks a query (`Queries` in execution/machine.ts). Queries never share a group with other commands. */
   readonly query?: true
 }
 
@@ -17,11 +17,11 @@ export const LOG: How = { consistency: 'log', min: '' }
 /** One command, and its caller. */
 export interface Entry {
   readonly command: Uint8Array
-  /** It changes nothing, so it may run any number of times. */
+  /** Whether the command is read-only, and so safe to retry. */
   readonly reads: boolean
-  /** How it is answered; anything but the log is for reads. */
+  /** Modes other than `log` apply only to reads. */
   readonly how: How
-  /** Its place among all calls. */
+  /** The sequence number of the call. */
   readonly order: number
   readonly deadlineMs: number
   /** Called with the result as a view that is valid until this returns. */
@@ -29,34 +29,34 @@ export interface Entry {
   readonly fail: (error: CommandError) => void
 }
 
-/** Where the numbers of a group's commands come from. */
+/** The session and request numbers of a group. */
 export interface Numbering {
   readonly session: string | Uint8Array
-  /** Where the span is settled. */
+  /** The allocator that issued `span`. */
   readonly numbers: RequestNumbers
   readonly first: number
   readonly acknowledged: number
   readonly span: Span
 }
 
-/** Commands that are sent together, also when they are sent again: with the same request numbers, in the same bytes. */
+/** Commands that are sent together. A retry sends the same bytes with the same request numbers. */
 export class Group {
-  /** All are answered in the same way. */
+  /** All entries have the same consistency mode. */
   readonly entries: readonly Entry[]
   readonly how: How
   readonly numbering: Numbering | null
   readonly bytes: Uint8Array
-  /** That of its first command. */
+  /** The sequence number of the first command. */
   readonly order: number
   readonly deadlineMs: number
-  /** The link on which it is in flight. */
+  /** The connection on which the group is in flight. */
   connection: Connection | null = null
   sentMs = 0
-  /** A replica had it and may have done it. */
+  /** Whether a replica received the group and may have applied it. */
   mayBeDone = false
-  /** The last link on which it was not answered in time. */
+  /** The last connection on which the group timed out. */
   lateAt: Connection | null = null
-  /** Why the last replica certainly did not do it. */
+  /** Why the group was last refused. */
   refusal: { readonly code: ErrorCode; readonly message: string } | null = null
   settled = false
 
@@ -73,17 +73,17 @@ export class Group {
     this.deadlineMs = deadlineMs
   }
 
-  /** Whether one of its commands may change something. Such groups keep the order of their calls. */
+  /** Whether the group contains a write. Such groups are applied in call order. */
   get writes(): boolean {
     return this.entries.some(({ reads }) => !reads)
   }
 
-  /** Whether it certainly has no effect yet, and nothing else was asked for. */
+  /** Whether the group contains only writes, and certainly has not been applied. */
   get isNew(): boolean {
     return !this.mayBeDone && !this.entries.some(({ reads }) => reads)
   }
 
-  /** A group of some of the commands, under the same numbers: it shares this one's history. */
+  /** A sub-group with the same request numbers and retry state. */
   part(from: number, to: number): Group {
     const { numbering } = this
     const first = numbering === null ? null : { ...numbering, first: numbering.first + from }
@@ -99,10 +99,10 @@ const GROUP_BYTES = 256 << 10
 
 const COMMAND_HEADER_BYTES = 4
 
-/** A group is given up as a whole: commands whose deadlines differ by more do not travel together. */
+/** A group times out as a whole, so commands whose deadlines differ by more than this are not grouped. */
 const MOST_APART_MS = 50
 
-/** The commands of one turn, or what has waited for a session, in pieces of a group each. */
+/** Splits commands into groups by size, count and deadline. */
 export function* inGroups(entries: readonly Entry[]): Iterable<readonly Entry[]> {
   let first = 0
   let size = 0
@@ -119,7 +119,7 @@ export function* inGroups(entries: readonly Entry[]): Iterable<readonly Entry[]>
   if (first < entries.length) yield first === 0 ? entries : entries.slice(first)
 }
 
-/** Commands by how they are answered. */
+/** Partitions commands by consistency mode. */
 export function byAnswer(entries: readonly Entry[]): Iterable<readonly Entry[]> {
   const found = new Map<string, Entry[]>()
   for (const entry of entries) {
@@ -132,7 +132,7 @@ export function byAnswer(entries: readonly Entry[]): Iterable<readonly Entry[]> 
   return found.values()
 }
 
-/** A reader of the results of `count` commands, or what is wrong with them. */
+/** Returns a reader for the results of `count` commands, or an error if they are malformed. */
 export function readerOf(results: Uint8Array, count: number): ResultReader | EpaxosError {
   try {
     const reader = new ResultReader(results)
@@ -145,8 +145,8 @@ export function readerOf(results: Uint8Array, count: number): ResultReader | Epa
 }
 
 /**
- * Reports the result of a command; the reader is at that result.
- * @param mightHaveBeen it was sent before, and may have been done then
+ * Completes a command with the reader's current result.
+ * @param mightHaveBeen whether an earlier attempt may have been applied
  */
 export function tell(entry: Entry, { status, result }: ResultReader, mightHaveBeen: boolean): void {
   const error = errorOf(status, { onlyReads: entry.reads, once: !mightHaveBeen, result })
@@ -190,7 +190,7 @@ export class RequestNumbers {
     return span
   }
 
-  /** One number of the span is answered, or given up for ever. */
+  /** Settles one number of the span: its command has completed or was abandoned. */
   settle(span: Span): void {
     span.open--
     while (this.#spans[this.#settled]?.open === 0) this.#settled++

@@ -19,15 +19,15 @@ export type { EntriesPage, ExecuteOptions, KeysOptions, KeysPage, ReadAnswer, Re
 export type { ClientTls } from './socket.ts'
 
 /**
- * Connects to a cluster, in Node and in browsers. The URLs, `ws://HOST:PORT` (or http, wss, https), name one or more
- * replicas, from which the client learns the others. It uses one of them; when that fails, the next one takes over, and
- * unanswered commands go there.
+ * Connects to a cluster, from Node or a browser. `urls` are one or more replicas, as `ws://HOST:PORT` (or http, wss,
+ * https); the client discovers the others from them. It uses one replica at a time, and fails over to the next,
+ * retrying pending commands there.
  *
- * The client belongs to the cluster that it meets first, or to the one that `clusterId` names, and sends nothing to any
- * other cluster, wherever an address leads later. A client that came by `wss` never follows a learned URL without TLS.
+ * The client is pinned to the first cluster that it reaches, or to `clusterId`, and never sends commands to another
+ * cluster, even if an address is reused. A client connected over `wss` never follows a discovered URL without TLS.
  *
- * Rejects with an `EpaxosError`: `configuration`, `unreachable` if no replica of `urls` answers, `unauthorized`,
- * `foreign_cluster`, `not_ready` if the cluster is not founded yet.
+ * Rejects with an `EpaxosError`: `configuration`, `unreachable` if no replica in `urls` responds, `unauthorized`,
+ * `foreign_cluster`, or `not_ready` if the cluster is not bootstrapped yet.
  */
 export function connect<Machine = unknown>(
   urls: string | readonly string[],

@@ -8,8 +8,8 @@ import type { TransactionResponse } from '../store/calls.ts'
 import type { Transaction } from '../store/commands.ts'
 
 /**
- * How much time has passed since it was made; rather too much than too little. The monotonic clock stands still while
- * some machines sleep, and the wall clock may be set back: the one that has come further counts.
+ * A stopwatch that errs on the high side. The monotonic clock stops while some machines sleep, and the wall clock may
+ * be set back, so it uses whichever has advanced further.
  */
 export class Elapsed {
   readonly #runtime: Runtime
@@ -27,13 +27,13 @@ export class Elapsed {
   }
 }
 
-/** How the keys of a lock, a job or a limit begin. Throws an `EpaxosError` with code `bad_command`. */
+/** The key prefix of a lock, election or rate limit. Throws an `EpaxosError` with code `bad_command`. */
 export function keyOf(kind: 'locks' | 'leaders' | 'limits', name: string): string {
   if (typeof name === 'string') return `${kind}/${name}`
-  throw new EpaxosError(ErrorCode.badCommand, `the name of a lock, a job or a limit is a string, not ${typeof name}`)
+  throw new EpaxosError(ErrorCode.badCommand, `invalid name: must be a string, got ${typeof name}`)
 }
 
-/** What locks need of a client. */
+/** The part of the client that locks use. */
 export interface LeaseStore {
   get(key: string): Promise<string | null>
   ttl(key: string): Promise<number | null>
@@ -41,7 +41,7 @@ export interface LeaseStore {
   watch(prefix: string): Watch
 }
 
-/** The replicas may end a lifetime so much early, because their clocks differ. */
+/** A key may expire this much early, because the replicas' clocks differ. */
 const EARLY_MS = 200
 
 /**
@@ -50,58 +50,58 @@ const EARLY_MS = 200
  */
 const DRIFT = 0.001
 
-/** The keys of a lock, or of a leadership. Their last part says what they are, so no two names share a key. */
+/** The keys of a lock or election. The last segment names the role of the key, so no two names share a key. */
 export function leaseKeys(kind: 'locks' | 'leaders', name: string) {
   const prefix = `${built(() => keyOf(kind, name))}/`
   return {
-    /** Who has it; there is no such key while it is free. */
+    /** The current holder. The key does not exist while the lock is free. */
     holder: `${prefix}holder`,
-    /** The last fencing token. It stays for ever. */
+    /** The last fencing token. This key never expires. */
     token: `${prefix}token`,
-    /** Who came last among those that wait. */
+    /** The id of the last waiter in the queue. */
     last: `${prefix}last`,
-    /** Is there while this one waits; the value is who came before him, or nothing. */
+    /** Exists while this client waits. The value is the id of its predecessor, or empty. */
     waiting: (id: string) => `${prefix}${id}`,
   }
 }
 
 export type LeaseKeys = ReturnType<typeof leaseKeys>
 
-/** Who wants a lock. */
+/** One attempt to acquire a lock. */
 export interface Claim {
   readonly store: LeaseStore
   readonly runtime: Runtime
-  /** Of the lock, for people. */
+  /** The name of the lock, for messages. */
   readonly name: string
   readonly keys: LeaseKeys
   readonly id: string
-  /** Of the key that says who has it, which expires unless it is renewed. */
+  /** The value of the holder key, which expires unless it is renewed. */
   readonly value: string
   readonly ttlMs: number
-  /** Others cannot get the lock for so long after it was taken, even if it is released; 0 for no minimum. */
+  /** The minimum time for which others are excluded after acquisition, even if the lock is released; 0 for none. */
   readonly minHoldMs: number
 }
 
 export interface Got {
   readonly token: number
-  /** Since before the request was sent. */
+  /** Started before the request was sent. */
   readonly since: Elapsed
 }
 
 /**
- * A lock that this client has got. It is renewed all the time until it is released. If that does not succeed in time,
- * or this process stands still for too long, the lock is lost, and somebody else may get it.
+ * A lock held by this client. It is renewed in the background until it is released. If renewal does not succeed in
+ * time, or this process pauses for too long, the lock is lost and another client may acquire it.
  */
 export class Lease {
   readonly name: string
   /**
-   * The fencing token: greater than that of everybody who had this lock before. Send it along with what you change
-   * elsewhere, and have the other side refuse a smaller one than it has seen.
+   * The fencing token: greater than that of every earlier holder. Send it with your requests to the protected resource,
+   * and have the resource reject any token lower than the highest it has seen.
    */
   readonly token: number
   /**
-   * Aborts when the lock is lost, with an `EpaxosError` of code `lost`. `aborted` looks at the clock, so it is right
-   * also when this process has just woken up.
+   * Aborts when the lock is lost, with an `EpaxosError` of code `lost`. Reading `aborted` checks the clock, so it is
+   * accurate even right after a process pause.
    */
   readonly signal: AbortSignal
   readonly #claim: Claim
@@ -126,15 +126,15 @@ export class Lease {
     this.#renewal = claim.runtime.after(claim.ttlMs / 3, () => this.#renew())
   }
 
-  /** Whether this client certainly has the lock at this moment. */
+  /** Whether this client certainly holds the lock right now. */
   get held(): boolean {
     this.#look()
     return this.#released === null
   }
 
   /**
-   * Gives the lock back, if it is not lost. Should no replica answer, its lifetime ends it. It does not wait for the
-   * minimum hold time: the replicas keep the lock for the rest of that.
+   * Releases the lock, unless it is already lost. If no replica responds, the lock expires after its TTL. Does not wait
+   * for the minimum hold time: the replicas keep the lock for the remainder.
    */
   release(): Promise<void> {
     this.#released ??= this.#end()
@@ -146,21 +146,19 @@ export class Lease {
     return this.release()
   }
 
-  /**
-   * For how many more ms this client certainly has the lock if no renewal succeeds any more; 0 or less once it is lost.
-   */
+  /** How many more ms the lock is certainly held without another renewal; 0 or less once it is lost. */
   get leftMs(): number {
-    // By the clock here: the lifetime began after the request was sent.
+    // Measured on the local clock: the TTL started after the request was sent.
     const { ttlMs } = this.#claim
     return ttlMs * (1 - DRIFT) - EARLY_MS - this.#since.ms
   }
 
-  /** What remains of the minimum hold time; 0 or less once that is over. */
+  /** The remaining minimum hold time; 0 or less once it has passed. */
   get #minHoldLeftMs(): number {
     return this.#age === null ? 0 : Math.ceil(this.#claim.minHoldMs - this.#age.ms)
   }
 
-  /** A timer may fire a little early. Then some time is left, and it is set again. */
+  /** Schedules the expiry check. A timer that fires early is rescheduled. */
   #untilExpiry(): Timer {
     return this.#claim.runtime.after(this.leftMs, () => {
       if (this.held) this.#expiry = this.#untilExpiry()
@@ -171,9 +169,9 @@ export class Lease {
     if (this.#released === null && this.leftMs <= 0) this.lose('was not renewed in time')
   }
 
-  /** For the client: gives the lock back although somebody may still work under it, who learns it by the signal. */
+  /** Internal: releases the lock and aborts {@link signal}, because the application may still be using it. */
   lose(why: string): void {
-    // Others need not wait until its lifetime is over.
+    // Release now, so that others need not wait for the TTL.
     void this.release()
     this.#loss.abort(new EpaxosError(ErrorCode.lost, `${this.name} ${why}`))
   }
@@ -182,16 +180,16 @@ export class Lease {
     const { store, runtime, keys, value, ttlMs } = this.#claim
     const key = keys.holder
     const since = new Elapsed(runtime)
-    // The next one does not wait for the answer, which may never come.
+    // Schedule the next renewal now, because this response may never arrive.
     this.#renewal = runtime.after(ttlMs / 3, () => this.#renew())
     try {
       const { succeeded } = await store.transaction({
         if: [{ key, equals: value }],
         then: [{ put: key, value, ttlMs: Math.max(ttlMs, this.#minHoldLeftMs) }],
       })
-      // An answer that comes too late gives nothing back.
+      // A late response does not revive a lost lock.
       if (!this.held) return
-      if (!succeeded) return this.lose('was taken away')
+      if (!succeeded) return this.lose('was revoked')
       if (since.ms > this.#since.ms) return
       this.#since = since
       this.#expiry.cancel()
@@ -217,12 +215,12 @@ export class Lease {
   }
 }
 
-/** Deletes the key if it has this value, as well as that can be done: it expires anyway. */
+/** Deletes the key if it has this value. Best effort: it expires anyway. */
 export async function free(store: LeaseStore, key: string, value: string): Promise<void> {
   await store.transaction({ if: [{ key, equals: value }], then: [{ delete: key }] }).catch(() => {})
 }
 
-/** The same signal; whoever asks whether it is aborted has `look` called before. */
+/** Patches the signal so that `look` runs before every check of whether it is aborted. */
 function watchful(signal: AbortSignal, look: () => void): AbortSignal {
   const { get } = Object.getOwnPropertyDescriptor(AbortSignal.prototype, 'aborted') as { get(): boolean }
   Object.defineProperty(signal, 'aborted', {

@@ -11,41 +11,41 @@ export type { Lease } from './lease.ts'
 
 export interface LockOptions {
   /**
-   * How long others wait at most if this process dies or stands still: 1,000 to 86,400,000, by default 10,000. The lock
-   * is renewed three times as often.
+   * The TTL of the lock in ms: the longest that others wait if this process dies or pauses. From 1,000 to 86,400,000;
+   * default 10,000. The lock is renewed every third of its TTL.
    */
   readonly ttlMs?: number
-  /** Rejects with code `held` if others have it for longer; with 0 it does not wait. By default there is no limit. */
+  /** Rejects with code `held` after waiting this many ms; 0 does not wait. By default there is no limit. */
   readonly waitMs?: number
-  /** Ends the waiting: then the call rejects with its reason. */
+  /** Cancels the wait: the call rejects with the signal's reason. */
   readonly signal?: AbortSignal
   /**
-   * Nobody else gets the lock for so many ms after it was taken, even if it is released sooner or this process dies.
-   * With `waitMs: 0`, a short job that starts on several machines at about the same time runs once. Default 0.
+   * No other client acquires the lock for this many ms after acquisition, even if it is released sooner or this process
+   * dies. With `waitMs: 0`, a short job that starts on several machines at about the same time runs once. Default 0.
    */
   readonly minHoldMs?: number
 }
 
 export interface ElectOptions extends Omit<LockOptions, 'minHoldMs'> {
-  /** What the others learn about the leader, for example its address. */
+  /** A value that `leaders()` reports for this leader, such as its address. */
   readonly value?: string
 }
 
-/** Who leads, and since which term. */
+/** The current leader of an election, and its term. */
 export interface Leader {
   readonly term: number
   /** See {@link ElectOptions}. */
   readonly value: string
 }
 
-/** This client leads: it has a lock, whose token is the term. */
+/** The leadership of an election: a lock whose fencing token is the term. */
 export class Leadership extends Lease {
-  /** Greater than that of every leader before: the fencing token. */
+  /** The fencing token: greater than the term of every earlier leader. */
   get term(): number {
     return this.token
   }
 
-  /** Lets another one lead. */
+  /** Steps down, so that another candidate can lead. */
   resign(): Promise<void> {
     return this.release()
   }
@@ -55,10 +55,10 @@ const LOCK_OPTIONS = ['ttlMs', 'waitMs', 'signal']
 
 const LEAST_TTL_MS = 1000
 const MOST_TTL_MS = 86_400_000
-/** Timers take no longer time. */
+/** The maximum delay of a timer. */
 const MOST_WAIT_MS = 2 ** 31 - 1
 
-/** Characters of the random name that each holder has. */
+/** The length of a holder's random id, in characters. */
 const ID_LENGTH = 24
 
 /** The locks and leaderships of one client. */
@@ -100,7 +100,7 @@ export class Leases {
     let [last, lastTerm]: [string | null, number] = [null, -1]
     try {
       for await (const { changes } of watch.batches()) {
-        // A leader renews its key all the time.
+        // Skip the leader's periodic renewals.
         const isSame = changes.every(({ type, valueBytes }) => type === 'put' && utf8(valueBytes) === last)
         if (isSame && lastTerm >= 0) continue
         const { results } = await this.#store.transaction({ then: [{ get: keys.holder }, { get: keys.token }] })
@@ -116,12 +116,12 @@ export class Leases {
     }
   }
 
-  /** Gives everything back, without waiting for the answers. */
+  /** Cancels all waiters and releases all locks, without waiting for the responses. */
   close(): void {
     for (const waiter of this.#waiters) {
       waiter.close(new CommandError(ErrorCode.closed, 'refused', 'the client is closed'))
     }
-    for (const lease of this.#held) lease.lose('was given back: the client is closed')
+    for (const lease of this.#held) lease.lose('was released: the client is closed')
   }
 
   async #take<Kind extends Lease>(
@@ -144,7 +144,7 @@ export class Leases {
     this.#waiters.add(waiter)
     try {
       const got = await waiter.take(waitMs)
-      // From here on nothing comes in between: only the lease itself can give the lock back.
+      // No await follows, so from here on only the lease can release the lock.
       waiter.throwIfGivenUp()
       const lease = new Kind(claim, got, (ended) => this.#held.delete(ended))
       this.#held.add(lease)
@@ -158,6 +158,6 @@ export class Leases {
 
 function checkMs(field: string, value: number, least: number, most: number): void {
   if (Number.isInteger(value) && value >= least && value <= most) return
-  const message = `${field} is a whole number from ${least} to ${most}, not ${value}`
+  const message = `invalid ${field}: must be an integer from ${least} to ${most}, got ${value}`
   throw new CommandError(ErrorCode.badCommand, 'refused', message)
 }

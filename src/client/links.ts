@@ -3,18 +3,18 @@ import { Connection, type ConnectionOptions } from './connection.ts'
 import type { Platform } from './platform.ts'
 import { ReplicaUrls } from './urls.ts'
 
-/** Pauses between rounds over all replicas that failed: doubled from round to round, with jitter. */
+/** Backoff between rounds of failed connection attempts: exponential with jitter. */
 const FIRST_PAUSE_MS = 25
 const LONGEST_PAUSE_MS = 400
-/** While nothing waits for a link. */
+/** The maximum backoff while no request is waiting. */
 const LONGEST_IDLE_PAUSE_MS = 5000
 /**
- * While most replicas refuse the password of the user; a few may only lag. They slow down the address that wrong
- * passwords come from: more tries would keep out those there who have the new one.
+ * The backoff while most replicas reject the user's password; a minority may merely lag. Replicas throttle addresses
+ * that send wrong passwords, so more attempts would lock out other clients there that have the new password.
  */
 const REFUSED_PAUSE_MS = 60_000
 
-/** Reasons for the lack of a first link that say more than "unreachable". */
+/** Errors of the first connection that are more informative than `unreachable`. */
 const TELLING: readonly ErrorCode[] = ['unauthorized', 'configuration', 'foreign_cluster', 'not_ready']
 
 export interface LinksOptions extends ConnectionOptions {
@@ -23,20 +23,20 @@ export interface LinksOptions extends ConnectionOptions {
 }
 
 export interface LinksHandlers {
-  /** Whether anything is under way. */
+  /** Whether any request is pending. */
   wanted(): boolean
-  /** There is a link: `current`. */
+  /** Called when `current` has been connected. */
   up(): void
-  /** The replica of the current link is not ready: what is in flight there will take long. */
+  /** Called when the current replica is not ready, so that its pending requests will be slow. */
   notReady(connection: Connection): void
-  /** Every given URL leads to another cluster, and no other URL leads anywhere. */
+  /** Called when every given URL leads to another cluster, and no other URL is reachable. */
   foreign(): void
 }
 
 /**
- * The current link to one of the replicas, and the way to the next one: the one that was tried longest ago. There is a
- * link also while nothing is under way, because the members may change meanwhile. All links lead to one cluster: the
- * first one that was met, unless the caller names one.
+ * Maintains a connection to one replica, and fails over to the least recently tried one. It stays connected while idle,
+ * to learn of membership changes. All connections go to one cluster: the first one reached, unless the caller names
+ * one.
  */
 export class Links {
   readonly #urls: ReplicaUrls
@@ -47,19 +47,19 @@ export class Links {
   /** The cluster that all links must lead to; empty until one is known. */
   clusterId: string
   current: Connection | null = null
-  /** Links that are no longer used, but still owe answers. */
+  /** Connections that are no longer used but still have pending requests. */
   readonly #retired = new Set<Connection>()
   #order: string[]
-  /** Replicas that have refused the user, and did not let him in since. */
+  /** Replicas that have rejected the user since the last successful connection. */
   readonly #refusing = new Set<string>()
   /** Replicas tried since one last worked. */
   #tries = 0
   #dialling = false
-  /** The pause between two tries is one for which nothing waited. */
+  /** Whether the current backoff started with no request waiting. */
   #idles = false
   #closed = false
   #wake: () => void = () => {}
-  /** See {@link Connection.otherMachine}; of the last link. */
+  /** {@link Connection.otherMachine} of the latest connection. */
   otherMachine = false
   lastError: EpaxosError | null = null
 
@@ -94,23 +94,23 @@ export class Links {
     throw new EpaxosError(ErrorCode.unreachable, reasons.map(({ message }) => message).join('; '))
   }
 
-  /** Whether a link that is no longer used still owes answers. */
+  /** Whether a retired connection still has pending requests. */
   get hasRetired(): boolean {
     return this.#retired.size > 0
   }
 
-  /** Something waits for a link. */
+  /** Signals that a request is waiting for a connection. */
   want(): void {
     if (this.#idles) this.#wake()
     else this.#dial()
   }
 
-  /** The replica worked: the next failure counts as the first one again. */
+  /** Resets the backoff after a successful request. */
   praise(): void {
     this.#tries = 0
   }
 
-  /** The replica refuses or is slow: another one takes over. What is in flight may still be answered. */
+  /** Fails over from a replica that refuses or is slow. Its pending requests may still complete. */
   avoid(connection: Connection): void {
     if (connection !== this.current) return
     this.#leave(connection.url)
@@ -207,7 +207,7 @@ export class Links {
       : Math.min(FIRST_PAUSE_MS * 2 ** rounds, isWanted ? LONGEST_PAUSE_MS : LONGEST_IDLE_PAUSE_MS)
     await new Promise<void>((resolve) => {
       const timer = this.#platform.after(longest * (0.5 + 0.5 * this.#platform.random()), resolve)
-      // A process that has nothing else to do ends.
+      // An idle client must not keep the process alive.
       if (!isWanted) timer.unref()
       this.#wake = () => {
         timer.cancel()

@@ -11,16 +11,16 @@ import { Links, type LinksOptions } from './links.ts'
 import type { Platform } from './platform.ts'
 import { Tokens } from './tokens.ts'
 
-/** Header, session and the command's length, generously. */
+/** A generous bound on the group header, the session and the command's length field. */
 const GROUP_HEADROOM_BYTES = 256
 
 /**
- * In flight at one replica: half of what it accepts from one client (client-links.ts), so that it never refuses a
+ * The in-flight limit: half of what a replica accepts from one client (client-links.ts), so that it never refuses a
  * command for that reason.
  */
 const MAX_IN_FLIGHT_BYTES = 8 << 20
 
-/** Waiting here; beyond this, commands are refused. */
+/** The limit of the send queue; further commands are refused. */
 const MAX_WAITING_BYTES = 64 << 20
 
 /** Half of how far a replica lets request numbers be beyond the acknowledged one (session.ts). */
@@ -33,8 +33,8 @@ const EXPIRE_TIMEOUT_MS = 500
 
 export interface PipelineOptions extends LinksOptions {
   /**
-   * True for sessions that the pipeline opens and ends itself, when it needs one; or the name of a session. Null for
-   * none: an update that may have been done is then not sent again.
+   * True for a session that the pipeline opens on demand and ends itself, or the name of a session. Null for none: a
+   * write that may have been applied is then not retried.
    */
   readonly session: string | true | null
   readonly firstRequest: number
@@ -56,23 +56,23 @@ function byOrder(a: { readonly order: number }, b: { readonly order: number }): 
 }
 
 /**
- * From single commands to groups on a link, and back. The commands of one turn become one group; what a replica did not
- * answer goes to the next one under the same request numbers.
+ * Batches the commands of one turn into a group, sends it, and dispatches the results. Groups without a response are
+ * retried on the next replica with the same request numbers.
  */
 export class Pipeline {
   readonly #options: PipelineOptions
   readonly #platform: Platform
   readonly links: Links
   #session: Session | null
-  /** The commands of this turn that go through the log, the others, and the bytes of all. */
+  /** The commands of this turn that go through the log, those that do not, and their total size. */
   #logged: Entry[] = []
   #reads: Entry[] = []
   #gatheredBytes = 0
-  /** Commands that were called for. */
+  /** The number of calls so far. */
   #called = 0
   /** Groups to send, oldest first unless {@link #isMixed}. */
   #waiting: Group[] = []
-  /** An older group has come behind younger ones. */
+  /** Whether a retried group was queued behind newer ones. */
   #isMixed = false
   #waitingBytes = 0
   readonly #congestion: Congestion
@@ -82,7 +82,7 @@ export class Pipeline {
   #ticker: Timer | null = null
   #flushing = false
   readonly #tokens = new Tokens()
-  /** Of the answer that is being read now. */
+  /** The staleness of the response that is being dispatched. */
   ageMs: number | null = null
   /** Commands that wait until a session of the pipeline's own is open. */
   #held: Entry[] = []
@@ -107,10 +107,10 @@ export class Pipeline {
   }
 
   /**
-   * Sends one command, together with all others of this turn. `parse` reads its result, a view that is valid until it
-   * returns; the call rejects with what it throws.
-   * @param reads the command changes nothing
-   * @param how it is answered; anything but the log is for reads
+   * Sends one command, batched with the others of this turn. `parse` receives its result as a view that is valid until
+   * it returns; if it throws, the call rejects.
+   * @param reads whether the command is read-only
+   * @param how the consistency mode; modes other than `log` apply only to reads
    */
   execute<Result>(
     command: Uint8Array,
@@ -138,7 +138,7 @@ export class Pipeline {
     })
   }
 
-  /** Names all that the answers so far have done and shown; empty before the first. */
+  /** The causality token of all responses so far; empty before the first. */
   get token(): string {
     return this.#tokens.token
   }
@@ -163,7 +163,7 @@ export class Pipeline {
     const refused = (code: ErrorCode, message: string) => new CommandError(code, 'refused', message)
     if (this.#closing !== null) return refused(ErrorCode.closed, 'the client is closed')
     const most = MAX_GROUP_BYTES - GROUP_HEADROOM_BYTES
-    if (command.length > most) return refused(ErrorCode.tooLarge, `a command has at most ${most} bytes`)
+    if (command.length > most) return refused(ErrorCode.tooLarge, `command too large: the limit is ${most} bytes`)
     const full = this.#waitingBytes + this.#gatheredBytes + command.length > MAX_WAITING_BYTES
     const window = this.#session?.numbers.window ?? 0
     if (full || window + this.#held.length + this.#logged.length >= MAX_WINDOW) {
@@ -183,25 +183,29 @@ export class Pipeline {
     this.#pump()
   }
 
-  /** Gives commands their numbers as soon as there is a session; reads need none. */
+  /** Assigns request numbers as soon as there is a session; reads need none. */
   #number(entries: readonly Entry[]): void {
     const isOpen = this.#session !== null || this.#options.session !== true
     if (isOpen || (this.#held.length === 0 && entries.every(({ reads }) => reads))) {
       for (const some of inGroups(entries)) this.#wait(this.#numberedGroup(some))
     } else {
-      // One by one: there may be more than one call takes as its arguments.
+      // No spread: there may be more entries than a call accepts as arguments.
       for (const entry of entries) this.#held.push(entry)
       this.#openSession()
     }
   }
 
-  /** An opening may be sent any number of times: an unused session ends by itself. */
+  /** Opening a session is safe to retry: an unused session expires. */
   #openSession(): void {
     if (this.#opening) return
     this.#opening = true
     const { order, deadlineMs } = this.#held[0] as Entry
     const opening: Entry = {
-      ...{ command: NO_COMMAND, reads: true, how: LOG, order, deadlineMs },
+      command: NO_COMMAND,
+      reads: true,
+      how: LOG,
+      order,
+      deadlineMs,
       done: (name) => {
         this.#session = { name: name.slice(), numbers: new RequestNumbers(1) }
         this.#release(this.#held, () => false)
@@ -216,12 +220,12 @@ export class Pipeline {
     this.#wait(new Group([opening], null, encodeOpen()))
   }
 
-  /** The opening of a session has ended: commands that waited for it continue, or fail with its error. */
+  /** Resumes the commands that waited for the session to open, or fails them with its error. */
   #release(held: readonly Entry[], fails: (entry: Entry) => boolean, error?: CommandError): void {
     this.#opening = false
     this.#held = []
     for (const entry of held) if (error !== undefined && fails(entry)) entry.fail(error)
-    // Those whose session was closed come in the order of its answers.
+    // Commands of an evicted session were queued in response order, so sort them.
     this.#number(held.filter((entry) => !fails(entry)).sort(byOrder))
   }
 
@@ -278,13 +282,13 @@ export class Pipeline {
     return false
   }
 
-  /** Removes the first waiting group that only reads, and so has no place in the order of writes. */
+  /** Dequeues the first read-only group, which need not be ordered with the writes. */
   #takeRead(): Group | undefined {
     const at = this.#waiting.findIndex(({ writes }) => !writes)
     return at < 0 ? undefined : this.#waiting.splice(at, 1)[0]
   }
 
-  /** Whether nothing may be sent for a while; then this sees to it that it goes on afterwards. */
+  /** Whether sending is paused. If so, schedules the next attempt. */
   #pauses(): boolean {
     const pauseMs = this.#congestion.pauseMs(this.#platform.now())
     if (pauseMs <= 0) return false
@@ -333,8 +337,8 @@ export class Pipeline {
   }
 
   /**
-   * The replicas closed a session of the pipeline's own, because all sessions together kept too much: later commands
-   * get another session.
+   * Handles a session that the replicas evicted. Returns true if the pipeline manages its own sessions: later commands
+   * then open a new one.
    */
   #renews({ numbering }: Group): boolean {
     if (this.#options.session !== true) return false
@@ -343,8 +347,8 @@ export class Pipeline {
   }
 
   /**
-   * A result did not fit beside the others of its group, or of other groups: a command that may be done twice, or has a
-   * session, is sent again alone.
+   * Whether to retry a command alone because its result did not fit into a shared response. That is safe for reads and
+   * for commands with a session.
    */
   #asksAlone(group: Group, entry: Entry, status: Status): boolean {
     const mayFit = status === Status.crowded || (status === Status.omitted && group.entries.length > 1)
@@ -364,18 +368,18 @@ export class Pipeline {
     } else if (length === 1 || (refusal.code === ErrorCode.readOnly && group.isNew)) {
       this.#fail(group, refusal)
     } else {
-      // One of its commands is at fault: halves find it, and the others are done.
+      // One command caused the refusal: bisect the group to find it, so that the others succeed.
       this.#settle(group)
       this.#wait(group.part(0, length >>> 1))
       this.#wait(group.part(length >>> 1, length))
     }
   }
 
-  /** The link broke, or the replica was too slow for the second time: another replica is asked. */
+  /** Handles an unknown outcome. Fails over if the connection broke, or the group timed out there twice. */
   #onUnknown(group: Group, connection: Connection, { code, message }: Reason): void {
     group.mayBeDone = true
-    // It may still be at work, as on a slow line: there the same request joins the first one, and elsewhere it would
-    // load the line again.
+    // The replica may still be working on it, as over a slow network. A retry there joins the first request, whereas
+    // one elsewhere would load the network again.
     const mayGoOn = code === ErrorCode.timeout && !connection.closed && group.lateAt !== connection
     group.lateAt = connection
     if (!mayGoOn || this.#options.session === null) this.links.avoid(connection)
@@ -386,15 +390,15 @@ export class Pipeline {
     for (const entry of group.entries) if (!entry.reads) entry.fail(new CommandError(code, 'unknown', message))
   }
 
-  /** With a session, what is in flight is sent elsewhere at once; without one, it may still be answered. */
+  /** With a session, pending requests are retried elsewhere immediately; without one, they may still complete. */
   #onNotReady(connection: Connection): void {
     if (this.#options.session === null) this.links.avoid(connection)
     else connection.close()
   }
 
-  /** Waiting would not help: the replicas that answer do not belong to the cluster of this client. */
+  /** Fails the queued commands: the reachable replicas belong to another cluster, so waiting would not help. */
   #onForeign(): void {
-    const message = 'every URL that was given leads to another cluster than before'
+    const message = 'all given URLs now lead to a different cluster'
     this.#giveUp(
       ({ connection }) => connection === null,
       () => ({ code: ErrorCode.foreignCluster, message }),
@@ -409,7 +413,7 @@ export class Pipeline {
     )
   }
 
-  /** What waits no longer needs no room any more, with or without a link. */
+  /** Fails the matching groups and frees their queue space, whether or not there is a connection. */
   #giveUp(isLost: (group: Group) => boolean, why: (group: Group) => Reason): void {
     const lost = [...this.#open].filter(isLost)
     for (const group of lost) this.#fail(group, why(group))
@@ -429,16 +433,16 @@ export class Pipeline {
     const { requestTimeoutMs } = this.#options
     const { refusal, connection, mayBeDone } = group
     if (connection !== null || mayBeDone) {
-      return { code: ErrorCode.timeout, message: `not answered in ${requestTimeoutMs} ms` }
+      return { code: ErrorCode.timeout, message: `no response within ${requestTimeoutMs} ms` }
     }
     if (refusal !== null) return refusal
     if (this.#congestion.busy)
-      return { code: ErrorCode.busy, message: `not sent in ${requestTimeoutMs} ms: replicas are busy` }
-    const why = this.links.lastError?.message ?? 'too many commands were before it'
-    return { code: ErrorCode.timeout, message: `not sent in ${requestTimeoutMs} ms: ${why}` }
+      return { code: ErrorCode.busy, message: `not sent within ${requestTimeoutMs} ms: replicas are busy` }
+    const why = this.links.lastError?.message ?? 'too many commands were queued ahead of it'
+    return { code: ErrorCode.timeout, message: `not sent within ${requestTimeoutMs} ms: ${why}` }
   }
 
-  /** Gives up the commands of a group. */
+  /** Fails all commands of a group. */
   #fail(group: Group, { code, message }: Reason): void {
     const mayBeDone = group.mayBeDone || group.connection !== null
     this.#settle(group)
@@ -448,12 +452,12 @@ export class Pipeline {
     }
   }
 
-  /** One command of the group is settled for ever: its number, if it has one, needs no result any more. */
+  /** Settles the request number of one command, if it has one: its result is no longer needed. */
   #giveBack({ numbering }: Group): void {
     numbering?.numbers.settle(numbering.span)
   }
 
-  /** The group is done; the caller reports to its commands. */
+  /** Marks the group as settled. The caller completes its commands. */
   #settle(group: Group): void {
     group.settled = true
     this.#open.delete(group)
@@ -462,7 +466,7 @@ export class Pipeline {
     this.#ticker = null
   }
 
-  /** Best effort: little remains of a session that was not ended. */
+  /** Ends the session. Best effort: a session that is left open uses little memory. */
   #expire(): Promise<void> {
     const connection = this.links.current
     if (this.#session === null || this.#options.session !== true || connection === null) return Promise.resolve()

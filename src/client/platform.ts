@@ -4,7 +4,7 @@ import { openSocket } from './socket.ts'
 /** All that the client library takes from its environment. Implementations: {@link systemPlatform}, the simulator's. */
 export interface Platform extends Runtime {
   readonly openSocket: typeof openSocket
-  /** Returns bytes that no other client will draw. */
+  /** Returns random bytes that are unique across clients. */
   randomBytes(count: number): Uint8Array
 }
 

@@ -4,26 +4,26 @@ import type { TransactionResponse } from '../store/calls.ts'
 import type { Transaction } from '../store/commands.ts'
 import { keyOf } from './lease.ts'
 
-/** So many uses in each window. */
+/** Allows `limit` requests per window. */
 export interface RateLimit {
-  /** A whole number from 1. */
+  /** A positive integer. */
   readonly limit: number
-  /** How long a window is: a whole number from 1. */
+  /** The length of the window in ms: a positive integer. */
   readonly windowMs: number
 }
 
-/** The answer to one use. */
+/** The decision for one request. */
 export interface Allowance {
   readonly allowed: boolean
-  /** So many more uses are allowed in this window. */
+  /** The number of requests still allowed in this window. */
   readonly remaining: number
-  /** After this time the next use will be allowed: 0 if one would be now. */
+  /** The time until the next request will be allowed; 0 if it would be now. */
   readonly retryAfterMs: number
 }
 
 /**
- * The first use makes a key that expires with the window, and the others count there: one transaction for each, at any
- * replica. Those that are refused count, too, which does no harm: the window ends when it ends.
+ * The first request creates a key that expires with the window, and later ones increment it: one transaction each, on
+ * any replica. Rejected requests are counted too, which is harmless because they do not extend the window.
  */
 export async function rateLimit(
   store: { transaction(transaction: Transaction): Promise<TransactionResponse> },
@@ -34,7 +34,7 @@ export async function rateLimit(
   const { limit, windowMs } = asked
   for (const [field, value] of Object.entries({ limit, windowMs })) {
     if (Number.isSafeInteger(value) && value >= 1) continue
-    throw new CommandError(ErrorCode.badCommand, 'refused', `${field} is a whole number from 1, not ${value}`)
+    throw new CommandError(ErrorCode.badCommand, 'refused', `invalid ${field}: must be a positive integer, got ${value}`)
   }
   const key = built(() => keyOf('limits', name))
   const { succeeded, results } = await store.transaction({

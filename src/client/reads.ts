@@ -5,54 +5,54 @@ import { isBytes } from '../consensus/execution/bytes.ts'
 import type { Bytes } from '../store/commands.ts'
 import { assertPrefix, type KeyRange, type PageEntry } from '../store/queries.ts'
 
-// What reads ask for, and what they give.
+// Options and results of reads.
 
 export interface ReadOptions {
   /**
-   * - `linearizable` (default): the read sees everything that was answered before, by any replica. It asks a quorum.
-   * - `log`: the same, as a command in the log.
-   * - `stale`: the current value at one replica, which does not ask the others and may lack what they answered.
-   * - `min`: the value at one replica as soon as it is as new as `token`. It asks nobody.
+   * - `linearizable` (default): sees every write that any replica acknowledged before. Contacts a quorum.
+   * - `log`: the same guarantee, as a command in the log.
+   * - `stale`: the local value at one replica, which may lack acknowledged writes.
+   * - `min`: the local value at one replica, once it has caught up with `token`. Contacts no other replica.
    */
   readonly consistency?: 'linearizable' | 'log' | 'stale' | 'min'
-  /** Of a `min` read: `Client.token` of this or another client; by default of this one. */
+  /** For a `min` read: `Client.token` of any client. Defaults to this client's token. */
   readonly token?: string
 }
 
-/** A value, and how new it is. */
+/** A value with its causality token and staleness. */
 export interface ReadAnswer {
-  /** Null if there is none. */
+  /** Null if the key does not exist. */
   readonly value: Uint8Array | null
-  /** `Client.token` with this read: a `min` read with it sees all that this client has done and seen so far. */
+  /** `Client.token` after this read: a `min` read with it sees all that this client has written or read. */
   readonly token: string
   /**
-   * Of a stale read: it may lack what other replicas answered in so many last ms; null if that is not known. Of any
-   * other read: null.
+   * For a stale read: it may lack writes that other replicas acknowledged in the last `ageMs` ms. Null if that is
+   * unknown, and for other reads.
    */
   readonly ageMs: number | null
 }
 
-/** Which keys, and how new the answer is: {@link ReadOptions} without `log`. */
+/** A key range, and the consistency of the read: {@link ReadOptions} without `log`. */
 export interface KeysOptions extends KeyRange {
   readonly consistency?: 'linearizable' | 'stale' | 'min'
   readonly token?: string
 }
 
-/** Some keys, ascending by their bytes. */
+/** A page of keys in ascending byte order. */
 export interface KeysPage {
   readonly keys: readonly string[]
-  /** The last key, for `after` of the next page; null if there is none. */
+  /** Pass this as `after` to get the next page; null on the last page. */
   readonly next: string | null
 }
 
-/** The same with values, as bytes. */
+/** Like {@link KeysPage}, with keys and values as bytes. */
 export interface EntriesPage {
   readonly entries: readonly PageEntry[]
   readonly next: Uint8Array | null
 }
 
 export interface ExecuteOptions extends ReadOptions {
-  /** The command changes nothing, so it may be sent any number of times. */
+  /** Declares the command read-only, and so safe to retry. */
   readonly reads?: boolean
 }
 
@@ -61,10 +61,11 @@ export function assertRead(given: ReadOptions): void {
   assertNames('a read', given, ['consistency', 'token'])
   const { consistency = 'linearizable' } = given
   if (CONSISTENCIES.includes(consistency)) return
-  throw new EpaxosError(ErrorCode.badCommand, `consistency is ${CONSISTENCIES.join(', ')}, not ${consistency}`)
+  const expected = CONSISTENCIES.join(', ')
+  throw new EpaxosError(ErrorCode.badCommand, `invalid consistency: must be one of ${expected}, got ${consistency}`)
 }
 
-/** `keys()`, `keys(prefix)` or `keys(options)`; but `keys(undefined)` is a variable that is not set. */
+/** `keys()`, `keys(prefix)` or `keys(options)`. `keys(undefined)` is rejected as a likely unset variable. */
 export type KeysArguments = [prefixOrOptions?: Bytes | KeysOptions]
 
 /** Throws an `EpaxosError` with code `bad_command`. */

@@ -17,15 +17,15 @@ export interface Socket {
   onmessage: ((event: { readonly data: unknown }) => void) | null
   onopen: (() => void) | null
   onclose: (() => void) | null
-  /** Node only: with the reason. */
+  /** Only Node provides `error`. */
   onerror: ((event: { readonly error?: Error }) => void) | null
 }
 
-/** Each is a text in PEM, or the path of such a file. */
+/** Each field is PEM text or the path of a PEM file. */
 export interface ClientTls {
-  /** The authorities that a replica may have its certificate from; those of the system if absent. */
+  /** The trusted CA certificates. Defaults to the system's. */
   readonly ca?: string
-  /** For a proxy that asks its clients for a certificate; a replica does not. */
+  /** A client certificate, for proxies that require one; replicas do not. */
   readonly cert?: string
   readonly key?: string
 }
@@ -44,13 +44,13 @@ const NODE_OPTIONS = {
 
 type NodeWebSocket = new (url: string, options: object) => Socket
 
-/** For all clients of this process, in Node. */
+/** The DNS resolver shared by all clients of this process, in Node. */
 let lookup: NetLookup | null = null
 
 /**
- * Begins to open a WebSocket; its handlers learn the outcome. Rejects with code `unreachable` if that cannot even
- * begin, and `configuration` if `tls` cannot be used. Browsers do without it.
- * @param connected Node only: called when the other side has answered, once without TLS, twice with it
+ * Starts opening a WebSocket; its handlers report the outcome. Rejects with code `unreachable` if the socket cannot be
+ * created, or `configuration` if `tls` is unusable. Browsers ignore `tls`.
+ * @param connected Node only: called after the TCP handshake, and again after the TLS handshake
  */
 export async function openSocket(url: string, tls: ClientTls | null, connected: () => void): Promise<Socket> {
   const secure = isNode() && tls !== null ? await secureOptions(url, tls) : {}
@@ -61,7 +61,7 @@ export async function openSocket(url: string, tls: ClientTls | null, connected: 
     socket.binaryType = 'arraybuffer'
     return socket
   } catch (cause) {
-    throw new EpaxosError(ErrorCode.unreachable, `no WebSocket to ${url}: ${(cause as Error).message}`, { cause })
+    throw new EpaxosError(ErrorCode.unreachable, `failed to connect to ${url}: ${(cause as Error).message}`, { cause })
   }
 }
 
@@ -72,8 +72,8 @@ export function bytesOf(data: unknown): Uint8Array | null {
 }
 
 /**
- * The package `ws`, which bundlers for Node include. Null if it is missing, or does not run in the bundle, and Node has
- * a WebSocket of its own (since version 22): that one costs more CPU, and takes no certificates.
+ * Loads the package `ws`, which bundlers for Node include. Returns null if it fails to load and Node's built-in
+ * WebSocket (since version 22) will do; that one uses more CPU and does not accept certificates.
  */
 async function loadPackage(isNeeded: boolean): Promise<NodeWebSocket | null> {
   try {
@@ -84,11 +84,11 @@ async function loadPackage(isNeeded: boolean): Promise<NodeWebSocket | null> {
   }
 }
 
-/** Throws an `EpaxosError` with code `configuration`: nobody must take a link without TLS for one with it. */
+/** Throws an `EpaxosError` with code `configuration`, so that a plaintext URL is never mistaken for TLS. */
 async function secureOptions(url: string, tls: ClientTls): Promise<object> {
   assertNames('tls', tls, ['ca', 'cert', 'key'], ErrorCode.configuration)
   const { ca, cert, key } = tls
-  if (!url.startsWith('wss:')) throw new EpaxosError('configuration', `tls is for wss:// and https://, not ${url}`)
+  if (!url.startsWith('wss:')) throw new EpaxosError('configuration', `tls requires wss:// or https://, got ${url}`)
   const read = async (source: string): Promise<string> =>
     source.includes('-----BEGIN ') ? source : process.getBuiltinModule('node:fs/promises').readFile(source, 'latin1')
   try {
@@ -107,8 +107,8 @@ interface OpeningRequest {
 }
 
 /**
- * Modules of Node itself come by `getBuiltinModule`: bundlers for browsers would see an `import` of them, and some for
- * Node, such as that of Next.js, refuse one that hides its name.
+ * Node's built-in modules are loaded with `getBuiltinModule`: browser bundlers would follow an `import`, and some Node
+ * bundlers, such as that of Next.js, reject a computed one.
  */
 function nodeSocket(NodeWebSocket: NodeWebSocket, url: string, secure: object, connected: () => void): Socket {
   const names = process.getBuiltinModule('node:dns/promises')
@@ -123,7 +123,7 @@ function nodeSocket(NodeWebSocket: NodeWebSocket, url: string, secure: object, c
   const socket = new NodeWebSocket(url, { ...NODE_OPTIONS, ...secure, lookup, finishRequest }) as Socket & {
     readonly _socket?: { readonly bytesRead: number }
   }
-  // It then passes its own buffers on, without a copy.
+  // With this type, ws passes on its buffers without copying.
   socket.binaryType = 'nodebuffer'
   return Object.defineProperty(socket, 'bytesRead', { get: () => socket._socket?.bytesRead ?? 0 })
 }

@@ -1,20 +1,20 @@
 import { union } from '../consensus/codec/token.ts'
 
-/** Links whose tokens are kept one by one. */
+/** The number of connections whose tokens are kept separately. */
 const MAX_LINKS = 8
 
 /**
- * What a client has seen, as a token. Each answer brings the token of its replica. Those of one replica only grow, so
- * the last one of each link is enough; they are put together when somebody asks.
+ * Tracks a client's causality token. Each response carries its replica's token. A replica's tokens only grow, so the
+ * last one per connection is enough; they are merged on demand.
  */
 export class Tokens {
   readonly #last = new Map<object, string>()
-  /** What else was seen: over links that are gone, or by another client. */
+  /** The merged tokens of earlier connections and of other clients. */
   #others = ''
 
   /**
-   * An answer came over the link.
-   * @param min the token that its request had, or empty: the next answers over this link need not name that
+   * Records the token of a response.
+   * @param min the token of the request, or empty; kept because later responses need not cover it
    */
   heard(link: object, token: string, min: string): void {
     if (min !== '') this.#others = union(this.#others, min)
@@ -23,7 +23,7 @@ export class Tokens {
     if (this.#last.size > MAX_LINKS) this.#unite()
   }
 
-  /** Empty before the first answer. */
+  /** Empty before the first response. */
   get token(): string {
     this.#unite()
     return this.#others

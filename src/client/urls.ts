@@ -11,7 +11,7 @@ export function socketUrl(text: string): string {
   const url = URL.canParse(text) ? new URL(text) : null
   const protocol = url?.protocol.replace(/^http/, 'ws')
   if (url === null || (protocol !== 'ws:' && protocol !== 'wss:')) {
-    throw new EpaxosError('configuration', `not a URL of a replica, such as ws://127.0.0.1:7001: ${text}`)
+    throw new EpaxosError('configuration', `invalid replica URL: must be like ws://127.0.0.1:7001, got ${text}`)
   }
   const path = url.pathname.replace(/\/$/, '')
   return `${protocol}//${url.host}${path.endsWith(PATH) ? path : path + PATH}`
@@ -20,28 +20,28 @@ export function socketUrl(text: string): string {
 /** The client keeps at most this many learned replicas. */
 const MAX_URLS = 32
 
-/** Addresses to listen on; nobody can be reached there. */
+/** Wildcard listen addresses, which cannot be connected to. */
 const ANY_HOSTS = ['0.0.0.0', '[::]']
 
 /** The known replicas: those that were given, and those learned from them. */
 export class ReplicaUrls {
   readonly #given: readonly string[]
-  /** With the epoch in which each was last learned. */
+  /** Maps each discovered URL to the epoch in which it was last reported. */
   readonly #learned = new Map<string, number>()
   /** The latest epoch that a replica has reported. */
   #epoch = 0
-  /** Given URLs at which a replica of another cluster answered the last time. */
+  /** Given URLs that led to another cluster on the last attempt. */
   readonly #foreign = new Set<string>()
-  /** Learned URLs at which a replica of another cluster answered: they are not learned again in this epoch. */
+  /** Discovered URLs that led to another cluster. They are ignored for the rest of this epoch. */
   readonly #forgotten = new Set<string>()
 
   /** Throws an `EpaxosError` with code `configuration`. */
   constructor(urls: readonly string[]) {
     this.#given = [...new Set(urls.map(socketUrl))]
-    if (this.#given.length === 0) throw new EpaxosError('configuration', 'no URL of a replica')
+    if (this.#given.length === 0) throw new EpaxosError('configuration', 'at least one replica URL is required')
   }
 
-  /** The given ones first. */
+  /** All URLs, the given ones first. */
   get all(): string[] {
     return [...this.#given, ...this.#learned.keys()]
   }
@@ -52,12 +52,12 @@ export class ReplicaUrls {
   }
 
   /**
-   * The replica at `from` reported where the members of an epoch are; unknown URLs are empty. A report of an earlier
-   * epoch is outdated. One that has the URLs of all members replaces what was learned. Any other only adds to it: a
-   * replica that has just started knows few URLs, and whoever fails now may be back soon.
+   * Records the member URLs that the replica at `from` reported for an epoch; unknown URLs are empty. Reports of
+   * earlier epochs are ignored. A complete report replaces the discovered URLs. A partial one only adds to them: a
+   * replica that has just started knows few URLs, and one that is down may return soon.
    *
-   * Ignores what is not a URL. Also ignores a URL without TLS if `from` has TLS: everybody could read the traffic to
-   * it, and an address behind the proxy that speaks TLS is useless outside.
+   * Invalid URLs are ignored. So are URLs without TLS if `from` has TLS: their traffic would be plaintext, and an
+   * address behind a TLS-terminating proxy is useless from outside.
    */
   learn(urls: readonly string[], from: string, epoch: number): void {
     if (epoch < this.#epoch) return
@@ -71,14 +71,14 @@ export class ReplicaUrls {
     }
   }
 
-  /** Makes room for one more, if need be in the place of one of an earlier epoch. */
+  /** Whether another URL fits, if necessary after evicting one of an earlier epoch. */
   #hasRoom(): boolean {
     if (this.#given.length + this.#learned.size < MAX_URLS) return true
     const [old] = [...this.#learned].find(([, epoch]) => epoch < this.#epoch) ?? []
     return old !== undefined && this.#learned.delete(old)
   }
 
-  /** Records whether a replica of another cluster answered at `url`. A learned URL is dropped then. */
+  /** Records whether `url` led to another cluster. A discovered URL is then dropped. */
   tried(url: string, isForeign: boolean): void {
     if (this.#given.includes(url)) {
       if (isForeign) this.#foreign.add(url)

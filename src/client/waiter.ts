@@ -5,27 +5,27 @@ import { type OperationResult, utf8 } from '../store/calls.ts'
 import type { Operation } from '../store/commands.ts'
 import { type Claim, Elapsed, free, type Got } from './lease.ts'
 
-/** The time between two looks at a key whose time is over, at least. */
+/** The minimum interval between two checks of an expiring key. */
 const LOOK_MS = 100
 
-/** Timers take no longer time. */
+/** The maximum delay of a timer. */
 const MOST_TIMER_MS = 2 ** 31 - 1
 
 /**
- * Waits for a lock. Those who wait stand in line: each watches the one before him, and only the first one watches the
- * holder. A place in the line expires like a lock, if its owner does not renew it.
+ * Waits for a lock in a FIFO queue. Each waiter watches its predecessor, and only the first watches the holder. A queue
+ * entry expires like a lock unless its owner renews it.
  */
 export class Waiter {
   readonly #options: Claim
   readonly #mine: string
-  /** The first request is answered: only from then on it is known who is before this one. */
+  /** Whether the first request has completed. Only then is the predecessor known. */
   #isAnswered = false
-  /** Who is before this one; empty for nobody, as far as is known. */
+  /** The id of the predecessor; empty if none is known. */
   #ahead = ''
   #watch: Watch | null = null
-  /** Nothing of it is left at the replicas. */
+  /** Whether this waiter has removed its keys. */
   #hasLeft = false
-  /** Why it was given up; anything may be a reason. */
+  /** Why the wait was cancelled. The reason can be any value. */
   #end: { readonly reason: unknown } | null = null
 
   constructor(options: Claim) {
@@ -33,30 +33,31 @@ export class Waiter {
     this.#mine = options.keys.waiting(options.id)
   }
 
-  /** Ends the waiting: {@link take} rejects with the reason. Gives back what it may have got. */
+  /** Cancels the wait: {@link take} rejects with the reason. Releases the lock if it was just acquired. */
   giveUp(reason: unknown): void {
     if (this.#end !== null) return
     this.#end = { reason }
-    // Otherwise take() leaves, when it knows whom those behind must follow.
+    // Otherwise take() leaves the queue, once it knows the predecessor that its successors must follow.
     if (this.#isAnswered) this.#leave()
     this.#watch?.close()
   }
 
-  /** The same for a client that is being closed: it sends nothing later, so it leaves as well as it can. */
+  /** Like {@link giveUp}, but leaves the queue immediately, because a closing client sends nothing later. */
   close(reason: unknown): void {
     this.giveUp(reason)
     this.#leave()
   }
 
-  /** Throws the reason if it was given up: also since the lock was taken, before the caller learnt that. */
+  /** Throws the reason if the wait was cancelled, even after the lock was acquired but before the caller resumed. */
   throwIfGivenUp(): void {
     if (this.#end !== null) throw this.#end.reason
   }
 
   /**
-   * Takes the lock at once if it is free and nobody waits, however long the answer takes. Otherwise waits in line.
+   * Acquires the lock immediately if it is free and has no waiters, however long the response takes. Otherwise waits in
+   * the queue.
    *
-   * @param waitMs since the call; then it rejects with code `held`. 0 for no waiting, undefined for no limit
+   * @param waitMs rejects with code `held` this long after the call; 0 for no waiting, undefined for no limit
    */
   async take(waitMs: number | undefined): Promise<Got> {
     const { store, runtime, keys, id, ttlMs } = this.#options
@@ -117,7 +118,7 @@ export class Waiter {
   }
 
   get #held(): CommandError {
-    return new CommandError(ErrorCode.held, 'refused', `somebody else has ${this.#options.name}`)
+    return new CommandError(ErrorCode.held, 'refused', `${this.#options.name} is held by another client`)
   }
 
   get #taking(): Operation[] {
@@ -129,7 +130,7 @@ export class Waiter {
     return { put: key, value, ttlMs: this.#options.ttlMs }
   }
 
-  /** Keeps the place in the line. What fails is tried again soon. */
+  /** Renews the queue entry. Failures are ignored, since the next renewal follows soon. */
   #renew(): void {
     const { store, keys, id } = this.#options
     const ahead = this.#ahead
@@ -142,7 +143,7 @@ export class Waiter {
     }
   }
 
-  /** Those behind go on with whoever is before this one. */
+  /** Leaves the queue. The successor then follows this waiter's predecessor. */
   #leave(): void {
     if (this.#hasLeft) return
     this.#hasLeft = true
@@ -155,7 +156,7 @@ export class Waiter {
     }
     store.transaction({ if: [isLast], then: [{ delete: keys.last }] }).catch(() => {})
     store.transaction({ then: [{ delete: this.#mine }] }).catch(() => {})
-    // It may be taken at this moment, or was, and the answer is lost.
+    // An acquisition may be in flight, or may have succeeded with its response lost.
     void free(store, keys.holder, value)
   }
 
@@ -169,10 +170,10 @@ export class Waiter {
     const { length } = new TextEncoder().encode(key)
     let value = ''
     try {
-      // The first answer says from when on nothing is missed. An empty one comes every few seconds.
+      // No change is missed after the first batch. An empty batch arrives every few seconds.
       for await (const { changes } of watch.batches()) {
         for (const { type, keyBytes, valueBytes } of changes) {
-          // All keys here begin with this one.
+          // The watch is by prefix, so skip longer keys.
           if (keyBytes.length !== length) continue
           if (type === 'delete') return value
           value = utf8(valueBytes)
@@ -191,8 +192,8 @@ export class Waiter {
 }
 
 /**
- * Looks at the key when its time is over: that ends it at once, also if many others end at this moment. Returns how to
- * stop that.
+ * Reads the key's TTL when it is due to expire, which expires it immediately even if many other keys are due. Returns a
+ * function that stops this.
  */
 function endInTime({ store, runtime }: Claim, key: string): () => void {
   let timer: Timer | undefined
@@ -209,7 +210,7 @@ function endInTime({ store, runtime }: Claim, key: string): () => void {
   }
 }
 
-/** Of a get; empty if there is no value. */
+/** The value of a get as a string; empty if there is none. */
 function textOf(result: OperationResult | undefined): string {
   const { value } = result as { value: Uint8Array | null }
   return value === null ? '' : utf8(value)

@@ -6,18 +6,18 @@ import type { Connection, GroupAnswer } from './connection.ts'
 import { Links, type LinksOptions } from './links.ts'
 import type { Platform } from './platform.ts'
 
-/** While nothing changes, a replica answers every few seconds: it is not asked so often whether it is there. */
+/** An idle watch gets a response every few seconds, so its connection tolerates longer silence. */
 const SILENCE_MS = 3000
 
-/** After a replica that has no room for more watches, the next one is asked after this time: all may be full. */
+/** The delay before failing over from a replica that is at its watch limit, since all replicas may be. */
 const BUSY_MS = 200
 
-/** What the next replica may do better. */
+/** Errors after which the watch is retried on another replica. */
 const ELSEWHERE: readonly ErrorCode[] = [ErrorCode.notReady, ErrorCode.closed, ErrorCode.busy]
 
 /**
- * The watches of one client. They share a link of their own: answers that take long must neither hold up commands nor
- * look like a slow replica to them. When the link breaks, each watch asks the next replica with its last token.
+ * The watches of one client. They share a separate connection, so that long polls neither delay commands nor look like
+ * a slow replica. When the connection breaks, each watch resumes on the next replica from its last token.
  */
 export class Watching {
   readonly #urls: readonly string[]
@@ -26,11 +26,11 @@ export class Watching {
   #links: Links | null = null
   readonly #open = new Set<Watch>()
   #closed = false
-  /** Called when there is a link, or will be none. */
+  /** Callbacks to run when a connection is established, or none will be. */
   #waiting: (() => void)[] = []
   #foreign = false
 
-  /** @param options as they are when the first watch begins */
+  /** @param options evaluated when the first watch starts */
   constructor(urls: readonly string[], options: () => LinksOptions, platform: Platform) {
     this.#platform = platform
     this.#urls = urls
@@ -84,7 +84,7 @@ export class Watching {
     return null
   }
 
-  /** Null if it has to be looked for again. */
+  /** Resolves with the current connection, or with null if the caller should try again. */
   async #link(): Promise<Connection | null> {
     this.#links ??= new Links(this.#urls, withSilence(this.#options()), this.#platform, {
       wanted: () => this.#open.size > 0,
@@ -102,7 +102,7 @@ export class Watching {
       this.#links?.want()
     })
     if (!this.#foreign) return null
-    throw new CommandError(ErrorCode.foreignCluster, 'refused', 'every URL leads to another cluster than before')
+    throw new CommandError(ErrorCode.foreignCluster, 'refused', 'all URLs now lead to a different cluster')
   }
 }
 
@@ -110,7 +110,7 @@ function withSilence(options: LinksOptions): LinksOptions {
   return { ...options, silenceMs: Math.max(options.silenceMs ?? 0, SILENCE_MS) }
 }
 
-/** The results are valid until the callback returns. */
+/** Sends one watch request. Copies the result, which is valid only during the callback. */
 function asked(
   connection: Connection,
   group: Uint8Array,
