@@ -12,7 +12,7 @@ const test = suite('backup and restore, without a cluster')
 
 const NOWHERE = ['--url', 'http://127.0.0.1:1']
 
-test('whoever names a place that cannot be is told what is wrong with it', () =>
+test('an unusable path is reported with the reason', () =>
   withFolder(async (folder) => {
     const [file, backup] = [join(folder, 'file'), join(folder, 'backup')]
     writeFileSync(file, 'text')
@@ -52,11 +52,11 @@ test('a version without final backups is named as the reason', () =>
     server.closeAllConnections()
     server.close()
     assert.is(code, 4)
-    assert.match(stderr, /: its version has no final backup: keep all clients away, and make one without --final\n$/)
+    assert.match(stderr, /: this version does not support final backups: stop all clients, then take a backup without --final\n$/)
     assert.equal(readdirSync(folder), [])
   }))
 
-test('a backup is not called final if somebody let clients write again before it was taken', () =>
+test('a backup is not final if writes were re-enabled before it was taken', () =>
   withFolder(async (folder) => {
     const fake = new FakeRequests(0)
     const server = await serveClients(fake, { host: '127.0.0.1', port: 0 })
@@ -65,11 +65,11 @@ test('a backup is not called final if somebody let clients write again before it
     await server.close()
     assert.equal(fake.changes, [{ change: { kind: 'writes', isReadOnly: true }, force: false }])
     assert.is(code, 4)
-    assert.is(stderr, 'epaxos: somebody let clients write again meanwhile: there is no backup\n')
+    assert.is(stderr, 'epaxos: writes were re-enabled concurrently; no backup was taken\n')
     assert.equal(readdirSync(folder), [])
   }))
 
-test('whoever waits for the rest of an answer is told how long nothing came, and no part of a backup stays', () =>
+test('a stalled response is reported with its timeout, and leaves no partial backup', () =>
   withFolder(async (folder) => {
     const server = createServer(({ url }, response) => {
       if (url === '/livez') response.end()
@@ -82,10 +82,10 @@ test('whoever waits for the rest of an answer is told how long nothing came, and
     const value = await runCli(['get', 'key', ...asked])
     server.closeAllConnections()
     server.close()
-    assert.match(backup.stderr, /: nothing came for 300 ms\n$/)
+    assert.match(backup.stderr, /: no data received for 300 ms\n$/)
     assert.is(backup.code, 4)
     assert.equal(readdirSync(folder), [])
-    assert.match(value.stderr, / did not answer: no answer within 300 ms/)
+    assert.match(value.stderr, / did not respond: no response within 300 ms/)
   }))
 
 test.run()

@@ -53,17 +53,17 @@ test('reads are measured beside writes, and alone they make no instance', () =>
     assert.equal([alone.fast, alone.slow, alone.fastPathRatio], [0, 0, null])
   }))
 
-test('a rate is kept whatever is answered, and latency counts from when a command was due', () =>
+test('the rate is independent of responses, and latency counts from when a command was due', () =>
   withFolder(async (folder) => {
     const paced = await measure(folder, '--rate', '200', '--durability', 'memory', '--zipf', '0.99')
     assert.equal([paced.rate, paced.outstanding, paced.zipf, paced.refused], [200, null, 0.99, 0])
-    // What is answered late is not lost: it may come from before the measurement, or after it.
+    // Late responses are not lost: they may fall before or after the measured interval.
     assert.ok(paced.commands > 0 && paced.commandsPerSecond < 2 * 3 * 200, `${paced.commandsPerSecond}`)
     const { p50, p90, p99, p999, p9999, max } = paced.latencyMs
     assert.ok(p50 <= p90 && p90 <= p99 && p99 <= p999 && p999 <= p9999 && p9999 <= max)
   }))
 
-test('a paced lane sends while nothing is answered, and counts the time that it was late itself', async () => {
+test('a paced lane keeps sending without responses, and counts its own delay as latency', async () => {
   const sent: { count: number; answer: () => void }[] = []
   const connection = {
     closed: false,
@@ -81,7 +81,7 @@ test('a paced lane sends while nothing is answered, and counts the time that it 
   const lane = new Lane({ connection: connection as unknown as Connection, maker, latencies: { add }, session: null })
   const ended = lane.pace(10_000)
   const total = () => sent.reduce((sum, { count }) => sum + count, 0)
-  await until(() => total() >= 100, 'commands without an answer')
+  await until(() => total() >= 100, 'commands without a response')
   const before = sent.length
   const stoppedAt = performance.now()
   while (performance.now() - stoppedAt < 50);
@@ -146,7 +146,7 @@ test('quantiles are exact to a hundredth', () => {
   }
 })
 
-test('groups are what the replica takes, whatever their counts, and as many conflict as are asked for', () => {
+test('groups of any size are valid, and have the requested share of conflicts', () => {
   const maker = new CommandMaker({ keySize: 8, valueSize: 5, conflicts: 0.25, lane: 1, lanes: 3 })
   const reader = new GroupReader()
   let [hot, all, first] = [0, 0, 1]
@@ -168,13 +168,13 @@ test('groups are what the replica takes, whatever their counts, and as many conf
   assert.ok(Math.abs(hot / all - 0.25) < 0.06, `${hot} of ${all}`)
 })
 
-test('processes are named only for running replicas, and replicas that are not there are an error', async () => {
+test('--pid requires --url, and unreachable replicas are an error', async () => {
   const { code, stderr } = await runCli(['bench', '--pid', '1'])
   assert.is(code, 2)
-  assert.match(stderr, /--pid is for --url/)
+  assert.match(stderr, /--pid requires --url/)
   const unreachable = await runCli(['bench', '--url', 'http://127.0.0.1:1'])
   assert.is(unreachable.code, 4)
-  assert.match(unreachable.stderr, /^epaxos: no link to/)
+  assert.match(unreachable.stderr, /^epaxos: failed to connect to/)
 })
 
 test.run()

@@ -115,12 +115,12 @@ async function checkStatus(url: string): Promise<void> {
   for (const row of rows) assert.match(row, /\d +\d+ ms +[\da-f]{8}$/)
 }
 
-test('reports a replica that dies, goes on without it, and takes it back by its own command line', () =>
+test('reports a replica that dies, continues without it, and prints a command line that restarts it', () =>
   withFolder(async (folder) => {
     const { cli, urls, pids } = await start(folder)
     const [a, b, c] = urls as [string, string, string]
     process.kill(pids[2] as number, 'SIGKILL')
-    const [, line] = await cli.says(/^replica 2 was ended by SIGKILL; start it again with: (.+)$/m)
+    const [, line] = await cli.says(/^replica 2 was terminated by SIGKILL; restart it with: (.+)$/m)
     assert.match(line as string, / replica --id 2 .* --no-bootstrap$/)
     await expect(epaxos(a, 'put', 'k', 'without it'), 0)
     await expect(epaxos(c, 'put', 'k', 'v'), 4)
@@ -141,7 +141,7 @@ test('a removed replica is not to be started again, and the next start is ready 
     const { cli, urls, firstPort } = await start(folder)
     const [a, b] = urls as [string, string]
     assert.is((await epaxos(a, 'members', 'remove', '2')).code, 0)
-    await cli.says(/^replica 2 ended with exit code 5: it was removed, or its peers refuse it for good$/m)
+    await cli.says(/^replica 2 exited with code 5: it was removed, or its peers permanently reject it$/m)
     assert.is((await cli.kill('SIGINT')).code, 0)
     const again = await startAt(firstPort, folder)
     await again.cli.says(new RegExp(`^ready: ${a} ${b}$`, 'm'))
@@ -152,7 +152,7 @@ test('a replica whose state was in memory is not to be started again; all stop w
   withFolder(async (folder) => {
     const { cli, pids, firstPort } = await start(folder, '--durability', 'memory')
     process.kill(pids[2] as number, 'SIGKILL')
-    await cli.says(/^replica 2 was ended by SIGKILL: its state was in memory, so its peers do not take it back$/m)
+    await cli.says(/^replica 2 was terminated by SIGKILL: its state was in memory only, so it cannot rejoin$/m)
     await cli.kill('SIGKILL')
     await until(() => !pids.some(isRunning), 'all replicas to have ended')
     assert.ok(await allFree(firstPort))
@@ -173,7 +173,7 @@ test('refuses taken and overlapping ports, and the flags of a single replica, wi
         run(first + 2, first + 3),
         run(first + 2, first + 3, '--id', '1'),
       ])
-      const why = [/port \d+ .*taken.*--client-port/, /port \d+ .*taken.*--peer-port/, /overlap/, /'--id'/]
+      const why = [/port \d+ .*in use.*--client-port/, /port \d+ .*in use.*--peer-port/, /overlap/, /'--id'/]
       for (const [i, { code, stdout, stderr }] of results.entries()) {
         assert.is(code, 2)
         assert.is(stdout, '')
@@ -184,7 +184,7 @@ test('refuses taken and overlapping ports, and the flags of a single replica, wi
     }
   }))
 
-test('says for whom the first start waits; one that starts no replica ends with the code of its replicas', () =>
+test('reports which replica the bootstrap waits for; if no replica starts, exits with their code', () =>
   withFolder(async (folder) => {
     const ports = portsFrom(await freePortRange(9))
     const cli = new Cli(['cluster', '--data', join(folder, 'data'), ...ports], { group: true })
@@ -200,7 +200,7 @@ test('says for whom the first start waits; one that starts no replica ends with 
     const otherPorts = portsFrom(await freePortRange(9))
     const second = await runCli(['cluster', '--data', join(folder, 'data'), ...otherPorts])
     assert.is(second.code, 3)
-    assert.match(second.stdout, /replica 0 ended with exit code 3/)
+    assert.match(second.stdout, /replica 0 exited with code 3/)
     await cli.kill('SIGTERM')
   }))
 

@@ -27,7 +27,7 @@ inTerminal('in bash, a tab completes commands, flags, their values and files', (
     // What was typed, as the program would get it.
     const program = 'epaxos() { printf "<%s>" "$@" >> typed; echo >> typed; }'
     writeFileSync(join(folder, 'start'), `${script}${program}\n`)
-    // A terminal, in which somebody types.
+    // `script` provides a terminal to type into.
     const input = ['source start', ...TYPED.map(([keys]) => `epaxos ${keys}`), 'exit', ''].join('\n')
     const shell = ['-qec', 'bash --norc --noprofile -i', '/dev/null']
     const { stderr } = spawnSync('script', shell, { cwd: folder, input, encoding: 'utf8' })
@@ -54,7 +54,7 @@ for (const [shell, check] of [
 test('another shell is refused', async () => {
   const { code, stderr } = await runCli(['completion', 'csh'])
   assert.is(code, 2)
-  assert.match(stderr, /for bash, zsh, fish, not for csh/)
+  assert.match(stderr, /must be one of bash, zsh, fish, got csh/)
 })
 
 test.run()

@@ -19,7 +19,7 @@ test('three processes, one killed and restarted, print the same transcript, cycl
     assert.match(stdout, /replica 2 killed after \d+/)
     assert.match(stdout, /replica 2 is back/)
     assert.match(stdout, /equal, byte for byte/)
-    const cycles = Number(/components larger than one +(\d+)/.exec(stdout)?.[1])
+    const cycles = Number(/dependency cycles +(\d+)/.exec(stdout)?.[1])
     assert.ok(cycles > 0, stdout)
     const identity = readFileSync(join(folder, 'demo', '0', 'identity.json'), 'utf8')
     assert.is(JSON.parse(identity).cluster, 'demo', 'no replica of a real cluster takes it for its own data')
@@ -29,10 +29,10 @@ test('three processes, one killed and restarted, print the same transcript, cycl
     assert.is(new Set(lines).size, 1500)
     for (const transcript of transcripts) assert.ok(transcript.equals(transcripts[0] as Buffer))
     volume('commands of the demo', lines.length)
-    volume('components larger than one in the demo', cycles)
+    volume('dependency cycles in the demo', cycles)
   }))
 
-test('a folder that is not empty is refused with 2, and left as it is: it may be the data of a cluster', () =>
+test('a non-empty directory is refused with 2 and left untouched: it may hold the data of a cluster', () =>
   withFolder(async (folder) => {
     mkdirSync(join(folder, '0'))
     for (const [args, env] of [
@@ -41,25 +41,25 @@ test('a folder that is not empty is refused with 2, and left as it is: it may be
     ] as const) {
       const { code, stdout, stderr } = await runCli(['demo', ...args], { env })
       assert.equal([code, stdout], [2, ''])
-      assert.match(stderr, /the demo needs an empty folder, and this one contains 0/)
+      assert.match(stderr, /the demo needs an empty directory, but this one contains 0/)
     }
     assert.equal(readdirSync(folder, { recursive: true }), ['0'])
   }))
 
-test('a demo that does not end within its limit ends with it, and so do its processes', () =>
+test('a demo that exceeds its time limit exits, and so do its processes', () =>
   withFolder(async (folder) => {
     const cli = new Cli(['demo', '--commands', '100000', '--limit-ms', '8000', '--data', join(folder, 'demo')])
     const [, said = ''] = await cli.says(/pids (.+)/)
     const pids = said.split(', ').map(Number)
-    // Whatever the machine is: they do not end before the limit.
+    // Stopped replicas cannot finish before the limit, however fast the machine is.
     for (const pid of pids) process.kill(pid, 'SIGSTOP')
     await until(() => cli.ended, 'its end')
     const { code, stderr } = await cli.exited()
-    assert.equal([code, stderr], [1, 'epaxos: demo: it did not end within 8 s\n'])
+    assert.equal([code, stderr], [1, 'epaxos: demo: timed out after 8 s\n'])
     assert.not(pids.some(isRunning))
   }))
 
-test('a transcript that differs, lacks a line, has one twice or one that nobody proposed is found', () => {
+test('finds a transcript that differs, or has a missing, duplicate or never proposed line', () => {
   const of = (...lines: string[]) => Buffer.from(lines.map((line) => `${line}\n`).join(''))
   const good = of('a', 'b')
   assert.equal(faultsOf([good, good, good], ['b', 'a']), [])
@@ -67,7 +67,7 @@ test('a transcript that differs, lacks a line, has one twice or one that nobody 
   assert.match(faultsOf([good, of('a'), good], ['a', 'b']).join(), /transcript 1 differs/)
   assert.match(faultsOf([good, good, good], ['a', 'b', 'c']).join(), /0 times: c/)
   assert.match(faultsOf([of('a', 'a')], ['a']).join(), /2 times: a/)
-  assert.match(faultsOf([good], ['a']).join(), /nobody proposed: b/)
+  assert.match(faultsOf([good], ['a']).join(), /never proposed: b/)
 })
 
 test.run()

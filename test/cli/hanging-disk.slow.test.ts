@@ -21,7 +21,7 @@ const LATER_MS = 700
 /** No limit that a test reaches. */
 const LONG_MS = 3_000_000
 
-/** From now on the disk does not answer this process. */
+/** Makes all disk syncs of this process hang. */
 async function hang(pid: number): Promise<ChildProcess> {
   const calls = 'fsync,fdatasync,pwritev'
   const delay = ['-e', `trace=${calls}`, '-e', `inject=${calls}:delay_enter=600000000`]
@@ -57,7 +57,7 @@ async function endOf(
       assert.is(cli.stderr.split('the disk hangs"').length, 2, 'one line for one reason')
       await until(() => !isRunning(cli.pid), 'the end')
     } finally {
-      // Its parent and its clients learn of the end when nobody traces it any more.
+      // Its parent and clients see the exit only after the tracer has detached.
       strace.kill('SIGKILL')
     }
     await cli.exited()
@@ -69,7 +69,7 @@ for (const journal of JOURNAL_KINDS) {
   withStrace(`ends within a limit when it is asked to stop, and says why: journal ${journal}`, async () => {
     const signal = await endOf(journal, 100, async (cli) => {
       cli.process.kill('SIGTERM')
-      await until(() => /does not stop in time/.test(cli.stderr), 'the reason')
+      await until(() => /shutdown timed out/.test(cli.stderr), 'the reason')
     })
     assert.is(signal, 'SIGTERM')
   })

@@ -137,7 +137,7 @@ test('copies all of a Redis Cluster from any node, and deletes only what no node
   await target('set stale 1')
   const { code, stdout } = await runImport(first.port, ['--delete'])
   assert.equal([code, ...(await target('dbsize'))], [0, ':300'])
-  assert.match(stdout, /^300 keys +copied\n1 keys +removed here\n$/)
+  assert.match(stdout, /^300 keys +copied\n1 keys +deleted from the target\n$/)
   assert.match((await runImport((nodes[2] as RealRedis).port, ['--delete'])).stdout, /^300 keys +equal\n$/)
 })
 
@@ -239,7 +239,7 @@ test('--delete reaches the databases that the source cannot select, such as all 
     await ask(source, 'set stale 0')
     await target('set stale 0', 'select 3', 'set stale 3')
     const { code, stdout } = await runImport(source.port)
-    assert.equal([code, stdout.includes('only here')], [1, true])
+    assert.equal([code, stdout.includes('only in the target')], [1, true])
     assert.is((await runImport(source.port, ['--delete'])).code, 0)
     assert.equal(await target('dbsize', 'select 3', 'dbsize'), [':1', '+OK', ':0'])
   }

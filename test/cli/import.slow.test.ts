@@ -79,11 +79,11 @@ else {
     ])
     const second = await run()
     assert.is(second.code, 1)
-    assert.match(second.stdout, /^1 keys +copied\n.*equal\n2 keys +differ.*\n1 keys +only here/s)
+    assert.match(second.stdout, /^1 keys +copied\n.*equal\n2 keys +differ.*\n1 keys +only in the target/s)
     assert.match(second.stderr, /differ.*database 5: "long"/)
-    assert.match(second.stderr, /only here.*database 5: "wide"/)
+    assert.match(second.stderr, /only in the target.*database 5: "wide"/)
     const third = await run('--replace', '--delete')
-    assert.match(third.stdout, /equal\n2 keys +replaced\n1 keys +removed here\n$/)
+    assert.match(third.stdout, /equal\n2 keys +replaced\n1 keys +deleted from the target\n$/)
     assert.is((await run()).code, 0)
   })
 
@@ -112,7 +112,7 @@ else {
   })
 }
 
-test('a key whose lifetime ends while it is read is not copied without one', async () => {
+test('a key that expires while it is read is not copied without its TTL', async () => {
   const INFO = '$16\r\n# Keyspace\r\ndb0:'
   const answers = { INFO, SELECT: '+OK', SCAN: '*2\r\n$1\r\n0\r\n*1\r\n$4\r\nlock', TYPE: '+string' }
   const ending = { ...answers, PTTL: ':0', GET: '$1\r\nv', EXISTS: ':1' }
@@ -138,7 +138,7 @@ test('a key whose lifetime ends while it is read is not copied without one', asy
   }
 })
 
-test('says what is wrong with a command line, and who does not answer', async () => {
+test('reports an invalid command line, and an unreachable server', async () => {
   for (const args of [[], ['http://127.0.0.1:1'], ['redis://h', '--to', 'h:1']]) {
     assert.is((await runCli(['import', ...args])).code, 2)
   }
@@ -151,7 +151,7 @@ test('says what is wrong with a command line, and who does not answer', async ()
   const { port } = stranger.address() as AddressInfo
   const other = await runCli(['import', `redis://:secret@127.0.0.1:${port}`])
   stranger.close()
-  assert.equal([other.code, other.stderr], [4, `epaxos: import: 127.0.0.1:${port}: this is no Redis\n`])
+  assert.equal([other.code, other.stderr], [4, `epaxos: import: 127.0.0.1:${port}: invalid RESP reply: not a Redis server\n`])
 })
 
 test.run()

@@ -29,7 +29,7 @@ function start(number: number): MemberRecord {
   return { type: RecordType.start, number, nonce: new Uint8Array(16).fill(number) }
 }
 
-/** A directory whose journal has the values 3 and 4, after a checkpoint as of value 3. */
+/** Creates a directory whose journal has entries 3 and 4, after a checkpoint as of entry 3. */
 async function makeDirectory(path: string, kind = DEFAULT_JOURNAL): Promise<void> {
   const directory = await DataDirectory.open(path, OWNER, kind)
   const journal = await directory.openJournal()
@@ -37,8 +37,8 @@ async function makeDirectory(path: string, kind = DEFAULT_JOURNAL): Promise<void
   for (let number = 1; number <= 4; number++) journal.append(encodeRecords([start(number)], OWN_CLUSTER_VERSION))
   const store = await openCheckpoints(directory.checkpointsPath)
   const writer = store.begin({
-    ...{ formatVersion: FORMAT_VERSION, cluster: 'local', id: 1, epoch: 0, journal: 3 },
-    ...{ executed: [5, 0, 2], beyond: [[], [], []] },
+    formatVersion: FORMAT_VERSION, cluster: 'local', id: 1, epoch: 0, journal: 3,
+    executed: [5, 0, 2], beyond: [[], [], []],
   })
   const known = { ...peer, start: { number: 9, nonce: new Uint8Array(16).fill(1) } }
   await writer.append('members', encodeRecords([start(1), known, { type: RecordType.met, id: 2 }], OWN_CLUSTER_VERSION))
@@ -64,7 +64,7 @@ async function inspect(
   return await runCli(['inspect', path, ...args])
 }
 
-/** Of all files but those that LMDB locks with. */
+/** Hashes all files except LMDB's lock files. */
 function hashes(path: string): string[] {
   const files = readdirSync(path, { recursive: true, encoding: 'utf8' }).filter((name) => !name.endsWith('lock.mdb'))
   return files.sort().flatMap((name) => {
@@ -88,7 +88,7 @@ function flip(file: string, bytes: Uint8Array, offset: number): void {
 }
 
 for (const kind of JOURNAL_KINDS) {
-  test(`tells what is in a directory, and changes nothing: ${kind}`, () =>
+  test(`describes a directory, and changes nothing: ${kind}`, () =>
     withFolder(async (folder) => {
       await makeDirectory(folder, kind)
       const before = hashes(folder)
@@ -105,13 +105,13 @@ for (const kind of JOURNAL_KINDS) {
       assert.equal(checkpoint.sections.at(-1), { name: 'machine', bytes: 200_000 })
       const text = await inspect(folder)
       assert.is(text.code, 0)
-      assert.match(text.stdout, /^members {6}the 3 founders$/m)
-      assert.match(text.stdout, /^journal {6}values 3 to 4, \d+ bytes$/m)
+      assert.match(text.stdout, /^members {6}3 initial members$/m)
+      assert.match(text.stdout, /^journal {6}entries 3 to 4, \d+ bytes$/m)
       assert.match(
         text.stdout,
-        /^checkpoints {2}1: as of value 3, executed 5 0 2; bytes: members \d+, machine 200000$/m,
+        /^checkpoints {2}1: as of entry 3, executed 5 0 2; bytes: members \d+, machine 200000$/m,
       )
-      assert.match(text.stdout, /^damage {7}none$/m)
+      assert.match(text.stdout, /^corruption {3}none$/m)
       assert.equal(hashes(folder), before)
     }))
 
@@ -125,8 +125,8 @@ for (const kind of JOURNAL_KINDS) {
         await until(() => replica.notReady === null, 'the replica is ready')
         const { code, stdout } = await inspect(path)
         assert.is(code, 0, stdout)
-        assert.match(stdout, /^in use {7}yes: /m)
-        assert.match(stdout, /^damage {7}none$/m)
+        assert.match(stdout, /^in use {7}yes, /m)
+        assert.match(stdout, /^corruption {3}none$/m)
         await replica.propose(new TextEncoder().encode('')).catch(() => {})
         assert.is(replica.notReady, null)
       } finally {
@@ -146,11 +146,11 @@ inContainer('works from another container, where both have the same process id',
     const { code, stdout, stderr } = await new Cli(['inspect', folder], {}, program).exited()
     await replica.kill()
     assert.equal([code, stderr], [0, ''], stdout)
-    assert.match(stdout, /^in use {7}yes: /m)
+    assert.match(stdout, /^in use {7}yes, /m)
   }),
 )
 
-test('damage is found by its place, and ends with 1', () =>
+test('corruption is reported with its location, and exit code 1', () =>
   withFolder(async (folder) => {
     const cases: [name: string, act: (path: string) => void, found: RegExp, kind?: JournalKind][] = [
       [
@@ -162,7 +162,7 @@ test('damage is found by its place, and ends with 1', () =>
       [
         'a record',
         (path) => flip(join(path, 'journal/data.mdb'), encodeRecords([start(4)], OWN_CLUSTER_VERSION), 30),
-        /value 4 of the journal: .*checksum/,
+        /journal entry 4: .*checksum/,
       ],
       [
         'a chunk',
@@ -178,11 +178,11 @@ test('damage is found by its place, and ends with 1', () =>
       act(path)
       const { code, stdout } = await inspect(path)
       assert.is(code, 1, `${name}: ${stdout}`)
-      assert.match(stdout.slice(stdout.indexOf('\ndamage')), found)
+      assert.match(stdout.slice(stdout.indexOf('\ncorruption')), found)
     }
   }))
 
-test('a journal that does not go on where the checkpoint ends is damage', () =>
+test('a gap between the checkpoint and the journal is corruption', () =>
   withFolder(async (folder) => {
     const directory = await DataDirectory.open(folder, OWNER)
     const journal = await directory.openJournal()
@@ -192,17 +192,17 @@ test('a journal that does not go on where the checkpoint ends is damage', () =>
     await directory.close()
     const { code, stdout } = await inspect(folder)
     assert.is(code, 1)
-    assert.match(stdout, /the journal has the values 3 to 4, and there is no checkpoint/)
+    assert.match(stdout, /the journal has entries 3 to 4, but there is no checkpoint/)
   }))
 
-test('the directory of a joiner has nothing', () =>
+test('the directory of a learner is empty', () =>
   withFolder(async (folder) => {
     const joiner = join(folder, 'joiner')
     const owner = { ...OWNER, id: LEARNER_ID, replicas: 0 }
     await (await DataDirectory.open(joiner, owner)).close()
     const empty = await inspect(joiner)
     assert.equal([empty.code, empty.stderr], [0, ''])
-    assert.match(empty.stdout, /replica +a joiner of cluster local/)
+    assert.match(empty.stdout, /replica +a learner of cluster local/)
     const machine = new KeyValueMachine()
     const refused = await readSurvivor(joiner, machine, '').catch((error) => error)
     assert.equal([refused.code, /never a member/.test(refused.message)], ['foreign_directory', true])
@@ -217,7 +217,7 @@ test('what is no data directory, or has another format, is refused with 3; a wro
     await (await DataDirectory.open(newer, { ...OWNER, formatVersion: FORMAT_VERSION + 1 })).close()
     const refused = await inspect(newer)
     assert.is(refused.code, 3)
-    assert.match(refused.stderr, /has format \d+, and this program reads \d+/)
+    assert.match(refused.stderr, /has format \d+, but this binary reads \d+/)
     const absent = await inspect(join(folder, 'absent'))
     assert.is(absent.code, 3)
     assert.match(absent.stderr, /absent does not exist/)

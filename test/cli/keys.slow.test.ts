@@ -10,7 +10,7 @@ const test = suite('epaxos put, get, del, incr, cas')
 
 test.after(killAllCli)
 
-/** Runs `body` with the URL of a server that gives this answer. */
+/** Runs `body` with the URL of a server that sends this response. */
 async function withServer(
   answer: (response: ServerResponse) => void,
   body: (url: string) => Promise<void>,
@@ -55,7 +55,7 @@ function failing(status: number, code: string): (response: ServerResponse) => vo
     response.writeHead(status).end(JSON.stringify({ error: { code, message: `because of ${code}` } }))
 }
 
-test('each status of an answer has its exit code, and the reason is said', async () => {
+test('each HTTP status has its exit code, and the reason is printed', async () => {
   const statuses = [
     [400, 'malformed', 2],
     [401, 'unauthorized', 4],
@@ -66,7 +66,7 @@ test('each status of an answer has its exit code, and the reason is said', async
     [503, 'not_ready', 4],
     [504, 'timeout', 3],
   ] as const
-  for (const [status, code, exit] of some('statuses of answers', statuses, 3)) {
+  for (const [status, code, exit] of some('statuses of responses', statuses, 3)) {
     await withServer(failing(status, code), async (url) => {
       const { codes, said } = await runAll(url, commandsFor(status))
       assert.ok(
@@ -78,7 +78,7 @@ test('each status of an answer has its exit code, and the reason is said', async
   }
 })
 
-test('what no replica answers says nothing about a write, which may be done (3); a read is 4', async () => {
+test('after a response that is not from a replica, a write is unknown (3) and a read is refused (4)', async () => {
   const other = JSON.stringify({ error: { code: 502, message: 'the proxy lost the answer' } })
   const answers = [
     [502, '<html>Bad Gateway</html>'],
@@ -87,13 +87,13 @@ test('what no replica answers says nothing about a write, which may be done (3);
     [302, ''],
     [201, 'created'],
   ] as const
-  for (const [status, body] of some('answers of no replica', answers, 2)) {
+  for (const [status, body] of some('responses not from a replica', answers, 2)) {
     await withServer(
       (response) => response.writeHead(status).end(body),
       async (url) => {
         const { codes, said } = await runAll(url, commandsFor(status))
         assert.equal(codes, [3, 4, 3, 3, 3].slice(0, codes.length), `status ${status}`)
-        for (const text of said) assert.match(text, /is not what a replica answers/)
+        for (const text of said) assert.match(text, /the response is not from a replica/)
       },
     )
   }
@@ -110,14 +110,14 @@ test('what no replica answers says nothing about a write, which may be done (3);
   )
 })
 
-test('nobody there is 4: certainly not done', async () => {
+test('an unreachable replica is 4: not applied', async () => {
   const [port] = await freePorts(1)
   const { codes, said } = await runAll(`http://127.0.0.1:${port}`)
   assert.equal(codes, [4, 4, 4, 4, 4])
   for (const text of said) assert.match(text, /cannot be reached/)
 })
 
-test('a connection that breaks before the answer, or no answer in time, is 3: it may be done', async () => {
+test('a broken connection or a timeout is 3: outcome unknown', async () => {
   await withServer(
     (response) => response.socket?.destroy(),
     async (url) => assert.equal((await runAll(url)).codes, [3, 3, 3, 3, 3]),
@@ -127,12 +127,12 @@ test('a connection that breaks before the answer, or no answer in time, is 3: it
     async (url) => {
       const { codes, said } = await runAll(url, TWO, '--timeout-ms', '1000')
       assert.equal(codes, [3, 3])
-      for (const text of said) assert.match(text, /no answer within 1000 ms/)
+      for (const text of said) assert.match(text, /no response within 1000 ms/)
     },
   )
 })
 
-test('wrong usage is 2', async () => {
+test('a usage error is 2', async () => {
   const all = [
     ['put', 'k'],
     ['put', 'k', 'v', 'w'],
@@ -162,16 +162,16 @@ test('wrong usage is 2', async () => {
   })
 })
 
-test('an argument that is not UTF-8 is refused with 2, by its place: two keys never become one', async () => {
+test('an argument that is not UTF-8 is refused with 2 and its position, so two keys never collide', async () => {
   const [port] = await freePorts(1)
   const url = `http://127.0.0.1:${port}`
   const cases = [
-    [`put $'k\\xff' v`, /argument 1 \(KEY\) is not UTF-8/],
-    [`put k $'\\xe4'`, /argument 2 \(VALUE\) is not UTF-8/],
-    [`get $'\\xed\\xa0\\x80'`, /argument 1 \(KEY\) is not UTF-8/],
-    [`cas k $'a\\xc0\\x80' b`, /argument 2 \(OLD\) is not UTF-8/],
-    [`put -- k $'-\\x80'`, /argument 2 \(VALUE\) is not UTF-8/],
-    [`get k --secret-file $'\\xff'`, /--secret-file is not UTF-8/],
+    [`put $'k\\xff' v`, /argument 1 \(KEY\) is not valid UTF-8/],
+    [`put k $'\\xe4'`, /argument 2 \(VALUE\) is not valid UTF-8/],
+    [`get $'\\xed\\xa0\\x80'`, /argument 1 \(KEY\) is not valid UTF-8/],
+    [`cas k $'a\\xc0\\x80' b`, /argument 2 \(OLD\) is not valid UTF-8/],
+    [`put -- k $'-\\x80'`, /argument 2 \(VALUE\) is not valid UTF-8/],
+    [`get k --secret-file $'\\xff'`, /--secret-file is not valid UTF-8/],
   ] as const
   for (const [line, why] of cases) {
     const [word, ...rest] = line.split(' ')

@@ -72,7 +72,7 @@ test('too few descriptors are refused with 2 and a plain message, even if the pr
     }
   }))
 
-test('the number of clients follows from the limit, and the least limit is named', () => {
+test('the number of clients follows from the limit, and the minimum limit is reported', () => {
   assert.is(clientConnections(20_000, 3) > 19_000, true)
   assert.is(clientConnections(Number.POSITIVE_INFINITY, 3), Number.POSITIVE_INFINITY)
   for (let limit = 30; limit < 200; limit++) {
@@ -90,10 +90,10 @@ test('the number of clients follows from the limit, and the least limit is named
   }
 })
 
-test('the least limit that is named is enough to start a cluster', () =>
+test('the reported minimum limit is enough to start a cluster', () =>
   withFolder(async (folder) => {
     const { message } = caught(() => clientConnections(0, 3))
-    const [, least] = /one of 3 replicas needs at least (\d+)$/.exec(message) as RegExpExecArray
+    const [, least] = /a cluster of 3 needs at least (\d+)$/.exec(message) as RegExpExecArray
     const all = await places(3, folder)
     const replicas = all.map(({ args }) => limited(`-n ${least}`, args))
     await allReadyAt(all.map(({ url }) => url))
@@ -116,7 +116,7 @@ for (const [limit, warmsUp] of [
         assert.equal([...new Set(statuses)], [204])
       }
       for (const agent of agents) agent.destroy()
-      const warnings = replica.logs.map(({ msg }) => String(msg)).filter((msg) => /warm-up|practise/.test(msg))
+      const warnings = replica.logs.map(({ msg }) => String(msg)).filter((msg) => /warm-up/.test(msg))
       assert.equal(warnings, warmsUp ? [] : ['warm-up skipped: too few file descriptors; raise ulimit -n'])
       assert.is((await replica.kill('SIGTERM')).code, 0)
     }))
@@ -177,7 +177,7 @@ withProc('clients that hold connections take no descriptor from the peers, and c
 )
 
 withPrlimit(
-  'when descriptors run out later, what is open goes on, what is new is refused, and all goes on afterwards',
+  'when descriptors run out later, open connections keep working, new ones are refused, and the replica recovers',
   () =>
     withFolder(async (folder) => {
       for (const { kind: server } of testServers) {

@@ -39,7 +39,7 @@ test('a value comes from an argument, a file or standard input, and goes out as 
       [`epaxos put b --file ${file} && epaxos get b --no-newline | cmp - ${file}`, 0],
       ['printf text | epaxos put c && [ "$(epaxos get c)" = text ]', 0],
       ["epaxos put d '' && epaxos get d --no-newline | cmp - /dev/null", 0],
-      // Somebody forgot the value, where nobody types.
+      // The value was forgotten, and the input is not interactive.
       ['epaxos put e < /dev/null', 2],
       ['epaxos put e text --file x', 2],
       [`epaxos put e --file ${folder}/nothing`, 2],
@@ -59,7 +59,7 @@ test('put --ttl takes units, and the key is gone afterwards', async () => {
   for (const time of ['0', '1w', '-1', '1e3', '2000000d']) {
     const { code, stderr } = await epaxos('put', 'short', 'x', `--ttl=${time}`)
     assert.is(code, 2)
-    assert.match(stderr, /--ttl is a time from 1ms to 36500d/)
+    assert.match(stderr, /--ttl must be a duration from 1ms to 36500d/)
   }
 })
 
@@ -78,7 +78,7 @@ test('keys prints all of them, over pages, or those with a prefix; control chara
   assert.equal([code, stdout], [0, '"odd/1\\u001b[31m\\n"\t"two\\nlines"\nodd/2 &?ä\t(1 bytes)\nodd/3\t"\\""\n'])
   const lines = (await epaxos('keys', 'odd/2 &?', '--values', '--json')).stdout
   assert.equal(JSON.parse(lines), { key: 'odd/2 &?ä', value64: '/w==' })
-  // Whoever reads has enough.
+  // The reader closes the pipe early.
   const head = await shell('set -o pipefail; epaxos keys many/ | head -n 1; echo $?')
   assert.is(head.stdout, 'many/0000\n0\n')
 })

@@ -35,7 +35,7 @@ test('the exit code is that of the command; it finds a greater token each time',
   const run = async (...line: string[]) => await runCli(['lock', 'codes', '--url', url, '--', ...line])
   const absent = await run('echo hi')
   assert.is(absent.code, 127)
-  assert.match(absent.stderr, "there is no command echo hi (for a line of a shell: sh -c 'echo hi')")
+  assert.match(absent.stderr, "command not found: echo hi (to run a shell command line: sh -c 'echo hi')")
   assert.is((await run('/etc/passwd')).code, 126)
   assert.is((await locked('codes', 'echo $EPAXOS_LOCK_TOKEN').exited()).stdout, '5\n')
 })
@@ -57,12 +57,12 @@ test('elect is the same among candidates, and others learn the value', async () 
   await leader.says(/leads/)
   assert.match((await runCli(['get', 'leaders/job/holder', '--url', url])).stdout, /host-1\n$/)
   const other = await runCli(['elect', 'job', '--url', url, '--wait', '0', '--', 'true'])
-  assert.equal([other.code, other.stderr], [124, 'epaxos: elect: somebody else has job (held)\n'])
+  assert.equal([other.code, other.stderr], [124, 'epaxos: elect: job is held by another client (held)\n'])
   assert.is((await leader.kill('SIGTERM')).code, 128 + 15)
   assert.is((await runCli(['elect', 'job', '--url', url, '--wait', '0', '--', 'true'])).code, 0)
 })
 
-test('Ctrl-C reaches the command, and the lock is given back only when all that it started has ended', () =>
+test('Ctrl-C reaches the command, and the lock is released only when all its processes have exited', () =>
   withFolder(async (folder) => {
     const end = join(folder, 'end')
     const background = `(trap '' INT; until [ -e ${end} ]; do sleep 0.1; done; echo done) &`
@@ -74,7 +74,7 @@ test('Ctrl-C reaches the command, and the lock is given back only when all that 
     const next = locked('ctrl-c', 'echo next')
     holder.signalGroup('SIGINT')
     await holder.says(/ends/)
-    await until(() => holder.stderr.includes('until all that it has started ends'), 'the reason for the wait')
+    await until(() => holder.stderr.includes('until its remaining processes exit'), 'the reason for the wait')
     assert.is(next.stdout, '')
     writeFileSync(end, '')
     assert.equal([(await holder.exited()).code, holder.stdout], [5, 'runs\nends\ndone\n'])
@@ -85,7 +85,7 @@ test('a command that Ctrl-C ends takes the shell along, and so does one that nev
   const holder = locked('loop', 'echo runs; sleep 60')
   await holder.says(/runs/)
   const waiting = locked('loop', 'echo never')
-  await until(() => waiting.stderr.includes('waits for loop'), 'the reason for the wait')
+  await until(() => waiting.stderr.includes('waiting for loop'), 'the reason for the wait')
   for (const cli of [waiting, holder]) {
     cli.signalGroup('SIGINT')
     await cli.exited()
@@ -165,7 +165,7 @@ test('the cron example of the help runs a short job once, although the machines 
   assert.equal(codes, [0, 124, 124])
 })
 
-test('wrong usage is 2, and nobody there is 125', async () => {
+test('a usage error is 2, and an unreachable cluster is 125', async () => {
   for (const args of [['a'], ['a', '--ttl', '4s', '--', 'true'], ['a', 'ls', '-la'], ['a', '']]) {
     assert.is((await runCli(['lock', ...args, '--url', url])).code, 2, String(args))
   }
@@ -174,7 +174,7 @@ test('wrong usage is 2, and nobody there is 125', async () => {
   assert.match(stderr, /unreachable/)
 })
 
-test('whoever stands by waits on while there is no quorum, and --wait ends also then', async () => {
+test('a standby keeps waiting while there is no quorum, and --wait still applies', async () => {
   const others = [...cluster.stdout.matchAll(/pid (\d+)/g)].slice(1).map(([, pid]) => Number(pid))
   for (const pid of others) process.kill(pid, 'SIGSTOP')
   try {
@@ -182,7 +182,7 @@ test('whoever stands by waits on while there is no quorum, and --wait ends also 
     const patient = locked('away', 'echo got it', ...flags)
     const { code } = await locked('away', 'echo never', '--wait', '1s', ...flags).exited()
     assert.is(code, 125)
-    await until(() => patient.stderr.includes('waits on'), 'the reason for the wait')
+    await until(() => patient.stderr.includes('still waiting'), 'the reason for the wait')
     for (const pid of others) process.kill(pid, 'SIGCONT')
     assert.equal([(await patient.exited()).code, patient.stdout], [0, 'got it\n'])
   } finally {
@@ -192,7 +192,7 @@ test('whoever stands by waits on while there is no quorum, and --wait ends also 
 
 const TTL_MS = 6000
 
-test('when the cluster is gone, all get SIGTERM at half of the lifetime, and SIGKILL before its end', () =>
+test('when the cluster is gone, all processes get SIGTERM at half of the TTL, and SIGKILL before it ends', () =>
   withFolder(async (folder) => {
     const [told, beat] = [join(folder, 'told'), join(folder, 'beat')]
     const now = 'date +%s%3N'
@@ -208,8 +208,8 @@ test('when the cluster is gone, all get SIGTERM at half of the lifetime, and SIG
     cluster.signalGroup('SIGKILL')
     const { code, stderr } = await holder.exited()
     assert.equal([code, isRunning(Number(pid))], [123, false])
-    assert.match(stderr, /lost is not renewed: the command must end/)
-    // The last renewal was up to a third of the lifetime before.
+    assert.match(stderr, /failed to renew lost; stopping the command/)
+    // The last renewal was up to a third of the TTL earlier.
     const toldMs = Number(readFileSync(told, 'utf8')) - goneMs
     assert.ok(toldMs >= TTL_MS / 12 && toldMs <= TTL_MS / 2 + 500, `told after ${toldMs} ms`)
     const lastMs = Number(readFileSync(beat, 'utf8')) - goneMs

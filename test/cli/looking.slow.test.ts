@@ -23,7 +23,7 @@ test('top shows all replicas in 80 columns, once, for people and as JSON', async
   const lines = text!.stdout.split('\n')
   assert.is(lines[0], 'All is well. All 3 replicas are up. One of them may fail, and all goes on.')
   assert.match(lines[2]!, /^\d+ commands\/s, .* 3 of 3 replicas up$/)
-  assert.match(lines[4]!, /^id +state +commands\/s +fast +disk write +behind +from 0$/)
+  assert.match(lines[4]!, /^id +state +commands\/s +fast +disk write +lag +RTT from 0$/)
   assert.ok(
     lines.every((line) => line.length <= 80),
     text!.stdout,
@@ -35,7 +35,7 @@ test('top shows all replicas in 80 columns, once, for people and as JSON', async
   )
 })
 
-test('explain tells who wrote a key, and when it came where', async () => {
+test('explain shows which replica proposed a write, and when it reached each replica', async () => {
   await replicas.replica(2).put('greeting', 'hello')
   const { code, stdout } = await runCli(['explain', 'greeting', '--url', replicas.url(2)])
   assert.is(code, 0)
@@ -43,12 +43,12 @@ test('explain tells who wrote a key, and when it came where', async () => {
   assert.match(stdout, / {2}replica 2 +0\.0 ms/)
 })
 
-test('what was never there, or is forgotten, gets a clear answer', async () => {
+test('an unknown or truncated instance gets a clear message', async () => {
   const explain = async (...args: string[]) => await runCli(['explain', ...args, '--url', replicas.url(0)])
-  assert.match((await explain('nobody')).stdout, 'This replica remembers no command for nobody.')
+  assert.match((await explain('nobody')).stdout, 'This replica has no trace of a command for nobody.')
   assert.match((await explain('nobody')).stdout, /This replica remembers the keys of the last \d+ m?s\.\n$/)
   assert.match((await explain('0.99999')).stdout, 'No replica has heard of it.')
-  assert.match((await explain('--key', '0.1')).stdout, 'no command for 0.1.')
+  assert.match((await explain('--key', '0.1')).stdout, 'no trace of a command for 0.1.')
 })
 
 test('without a replica both say why, and exit with 4', async () => {

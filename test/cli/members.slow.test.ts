@@ -44,7 +44,7 @@ test('prints the epoch, and the id, the address, the URL of each member, and whe
   )
   fake.enter(4, [fakeMember(7)], true)
   const removed = await members()
-  assert.match(removed.stdout, /^epoch 4, [\s\S]*\nthe replica that was asked is no member any more\n$/)
+  assert.match(removed.stdout, /^epoch 4, [\s\S]*\nthe queried replica is no longer a member\n$/)
   const json = await members('--json')
   assert.equal(JSON.parse(json.stdout), fake.members())
 })
@@ -76,22 +76,22 @@ test('asks for each change, and prints the new members', async () => {
   ])
 })
 
-test('wrong usage is 2, and asks nobody', async () => {
+test('a usage error is 2, and sends no request', async () => {
   const cases: [args: string[], why: RegExp][] = [
-    [['ad', 'a:1'], /add, remove or replace, not ad/],
+    [['ad', 'a:1'], /add, remove or replace, got ad/],
     [['add'], /the address HOST:PORT of a new member is missing/],
     [['add', 'a'], /not an address HOST:PORT: a/],
     [['add', 'a:0'], /port 0/],
     [['add', '0.0.0.0:1'], /must not be a wildcard address/],
     [['add', 'a:1', 'b:1'], /unexpected argument b:1/],
-    [['remove'], /the ID of a member is missing/],
-    [['remove', '-1'], /a whole number from 0 to 4294967294, not -1/],
-    [['remove', '1.5'], /a whole number/],
-    [['remove', '4294967295'], /a whole number/],
+    [['remove'], /the member ID is missing/],
+    [['remove', '-1'], /an integer from 0 to 4294967294, got -1/],
+    [['remove', '1.5'], /an integer/],
+    [['remove', '4294967295'], /an integer/],
     [['remove', '1', '2'], /unexpected argument 2/],
-    [['replace', 'a:1', '1'], /a whole number/],
+    [['replace', 'a:1', '1'], /an integer/],
     [['replace', '1', 'a:1', 'x'], /unexpected argument x/],
-    [['--force'], /--force is for a change/],
+    [['--force'], /--force requires add/],
   ]
   const results = await Promise.all(cases.map(([args]) => members(...args)))
   for (const [i, [args, why]] of cases.entries()) {
@@ -136,7 +136,7 @@ test('a change is waited for as long as the replica lives, whatever the time lim
   silent.closeAllConnections()
   silent.close()
   assert.is(code, 3)
-  assert.match(stderr, /no answer within 1000 ms/)
+  assert.match(stderr, /no response within 1000 ms/)
 })
 
 test('a change is waited for behind a proxy that does not forward /livez', async () => {
@@ -150,7 +150,7 @@ test('a change is waited for behind a proxy that does not forward /livez', async
   proxy.close()
 })
 
-test('a change is waited for while the replica is too busy to say that it lives, or one answer is lost', async () => {
+test('a change is waited for while the replica refuses liveness probes as busy, or one probe is lost', async () => {
   const busy = JSON.stringify({ error: { code: 'busy', message: 'too many open connections' } })
   let looks = 0
   const full = createServer(({ url: path }, response) => {
@@ -179,7 +179,7 @@ test('a change that something else than a replica refuses is unknown: a proxy ma
   )
 })
 
-test('an answer that is no JSON is reported: of a change it is unknown', async () => {
+test('a response that is not JSON is reported, and makes the outcome of a change unknown', async () => {
   const other = createServer((request, response) => request.resume().once('end', () => response.end('<html>')))
   await new Promise<void>((resolve) => other.listen(0, '127.0.0.1', resolve))
   const at = ['--url', `http://127.0.0.1:${(other.address() as AddressInfo).port}`]
@@ -194,7 +194,7 @@ test('an answer that is no JSON is reported: of a change it is unknown', async (
     results.map(({ code }) => code),
     [4, 3, 4],
   )
-  for (const { stderr } of results) assert.match(stderr, /^epaxos: http:.* answers with something that is not JSON\n$/)
+  for (const { stderr } of results) assert.match(stderr, /^epaxos: http:.* returned a response that is not JSON\n$/)
 })
 
 test('waits for a change for as long as the replica says that it works on it', async () => {

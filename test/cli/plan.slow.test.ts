@@ -41,7 +41,7 @@ test('judges given sites of an own table, as text', () =>
     const args = ['plan', '--regions', 'table.json', '--sites', 'Oslo,Rome,Cairo', '--flush-ms', '0']
     const { code, stdout, stderr } = await runCli(args, { cwd })
     assert.is(code, 0, stderr)
-    assert.match(stdout, /^3 replicas: Oslo, Rome, Cairo\nA write takes 30 ms on average, and 50 ms from Cairo\.\n/)
+    assert.match(stdout, /^3 replicas: Oslo, Rome, Cairo\nWrite latency: 30 ms on average, 50 ms at worst \(from Cairo\)\.\n/)
     assert.match(stdout, /^Cairo +Cairo +50 +\d+ +\d+ +\d+$/m)
     assert.match(stdout, /^Rome is down +67 +80 +60 +80 +60$/m)
     assert.match(stdout, /^a leader in Cairo \(Multi-Paxos\) +87 +110 +110 +100 +50$/m)
@@ -49,16 +49,16 @@ test('judges given sites of an own table, as text', () =>
 
 const WRONG = [
   [['plan'], /^epaxos: name a cloud \(aws, gcp, ibm\), or your own table with --regions FILE\n/],
-  [['plan', 'azure'], /^epaxos: there is no table of azure, but of aws, gcp, ibm\n/],
-  [['plan', 'aws', '--regions', 'x.json'], /^epaxos: aws and --regions are given both\n/],
+  [['plan', 'azure'], /^epaxos: unknown cloud azure: must be one of aws, gcp, ibm\n/],
+  [['plan', 'aws', '--regions', 'x.json'], /^epaxos: aws and --regions are mutually exclusive\n/],
   [['plan', '--regions', 'nothing.json'], /^epaxos: --regions: ENOENT/],
   [['plan', 'aws', '--clients', 'us-east1'], /^epaxos: there is no region us-east1; the nearest names are us-east-1, /],
-  [['plan', 'aws', '--sites', 'us-east-1,us-east-2'], /^epaxos: --sites names 3 to 9 regions, not 2\n/],
+  [['plan', 'aws', '--sites', 'us-east-1,us-east-2'], /^epaxos: --sites must name 3 to 9 regions, got 2\n/],
   [
     ['plan', 'aws', '--replicas', '3', '--sites', 'us-east-1,us-east-2,us-west-1'],
-    /^epaxos: --sites and --replicas are given both\n/,
+    /^epaxos: --sites and --replicas are mutually exclusive\n/,
   ],
-  [['plan', 'aws', '--replicas', '2'], /^epaxos: --replicas is a whole number from 3 to 9, not 2\n/],
+  [['plan', 'aws', '--replicas', '2'], /^epaxos: --replicas must be an integer from 3 to 9, got 2\n/],
 ] as const
 
 test('says what is wrong with a command line, with exit code 2', async () => {

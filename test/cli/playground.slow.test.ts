@@ -18,7 +18,7 @@ test('serves the page on this machine, until it is asked to stop', () =>
     assert.is((await fetch(url, { method: 'POST', body: 'x' })).status, 405)
     const taken = await runCli(['playground', '--port', new URL(url).port])
     assert.is(taken.code, 1)
-    assert.match(taken.stderr, /the page cannot be served: .*EADDRINUSE/)
+    assert.match(taken.stderr, /failed to serve the page: .*EADDRINUSE/)
     assert.is((await cli.kill('SIGTERM')).code, 0)
   }))
 
@@ -30,10 +30,10 @@ test('writes a folder for a web server, and replaces nothing', () =>
     assert.is(readFileSync(join(cwd, 'public/epaxos/index.html'), 'utf8'), html)
     const again = await runCli(args, { cwd })
     assert.is(again.code, 1)
-    assert.match(again.stderr, /index\.html exists already, and is left as it is/)
+    assert.match(again.stderr, /index\.html already exists and was not overwritten/)
     const both = await runCli([...args, '--port', '7999'], { cwd })
     assert.is(both.code, 2)
-    assert.match(both.stderr, /--port and --out are given both/)
+    assert.match(both.stderr, /--port and --out are mutually exclusive/)
   }))
 
 test.run()

@@ -19,7 +19,7 @@ test.before(async () => {
 })
 test.after(() => replicas.close())
 
-/** Somebody types in a real terminal, each time when the screen shows what he waits for. */
+/** Types into a real terminal, each step as soon as the screen shows the expected text. */
 async function type(home: string, steps: readonly (readonly [shows: string, keys: string])[]): Promise<string> {
   const env = { ...plainEnvironment(), HOME: home, TERM: 'xterm', EPAXOS_URL: replicas.url(0) }
   // A shell that stays would get Ctrl-C, too, and end with 130: Debian's `sh` stays unless it is told not to.
@@ -55,7 +55,7 @@ inTerminal('opens a prompt, which completes commands and keys, and remembers its
       ['\n42', ' put hidden 1\r'],
       [prompt, 'watch\r'],
       // A command that goes on has a process of its own, and Ctrl-C ends only that.
-      ['until Ctrl-C', '\x03'],
+      ['press Ctrl-C', '\x03'],
       [prompt, 'get nothing\r'],
       ['(not_found)', 'exit\r'],
     ])
@@ -70,7 +70,7 @@ inTerminal('opens a prompt, which completes commands and keys, and remembers its
   }),
 )
 
-inTerminal('the log of a replica is text there, in which nothing obeys what others have sent', async () => {
+inTerminal('the log of a replica is text in a terminal, with control characters escaped', async () => {
   const line = `'${process.execPath}' '${PROGRAM}' replica --id 0 --client 127.0.0.1:1`
   const terminal = spawnSync('script', ['-qec', line, '/dev/null'], { env: plainEnvironment(), encoding: 'utf8' })
   assert.match(terminal.stdout, /^\d\d:\d\d:\d\d {2}replica 0 {2}fatal: --peers is missing {2}code=configuration\r\n$/)

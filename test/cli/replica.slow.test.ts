@@ -58,7 +58,7 @@ async function statusOf(url: string, path = '/readyz'): Promise<{ status: number
   }
 }
 
-/** Resolves when the replica answers with the status. */
+/** Resolves when the replica responds with the status. */
 async function answers(cli: Cli, url: string, status: number, text = /^/): Promise<void> {
   const end = performance.now() + HANG_MS
   for (let last = await statusOf(url); last.status !== status || !text.test(last.text); last = await statusOf(url)) {
@@ -121,7 +121,7 @@ test('packages that were installed for another system are refused with 2, and sa
     assert.is(code, 2)
     assert.match(
       stderr,
-      /^epaxos: No native build .*: install the packages on this system.*\(unsupported_platform\)\n$/,
+      /^epaxos: No native build .*: reinstall the packages on this platform.*\(unsupported_platform\)\n$/,
     )
   }))
 
@@ -132,11 +132,11 @@ withProc('a data directory that the file system does not make is refused with 4,
   endedWith(await cli.exited(), 4, /ENOENT.* '\/proc\/epaxos'/)
 })
 
-test('refuses what cannot be with 2, and leaves no data directory', () =>
+test('refuses invalid settings with 2, and leaves no data directory', () =>
   withFolder(async (folder) => {
     const { args } = await alone(folder)
     const all: [readonly string[], RegExp][] = [
-      [['replica'], /--id is missing, or --join; for a whole cluster on this machine run `epaxos cluster`/],
+      [['replica'], /--id or --join is required; to run a local cluster, use `epaxos cluster`/],
       [args.slice(0, 3), /--peers is missing/],
       [args.slice(0, 5), /--client is missing/],
       [args.slice(0, 7), /--data is missing/],
@@ -144,12 +144,12 @@ test('refuses what cannot be with 2, and leaves no data directory', () =>
       [with_(args, '--peers', 'localhost'), /must be HOST:PORT, got localhost/],
       [with_(args, '--peers', '127.0.0.1:1,127.0.0.1:1'), /occurs twice/],
       [with_(args, '--client', '127.0.0.1:99999'), /invalid address/],
-      [with_(args, '--client', '127.0.0.1:0'), /--client needs a port/],
+      [with_(args, '--client', '127.0.0.1:0'), /invalid --client: the port must not be 0/],
       [with_(args, '--client', '[::g]:1'), /invalid address/],
       [with_(args, '--client', '[1.2]:1'), /invalid address/],
       [with_(args, '--peers', '127.0.0.1:1,127.0.0.1:01'), /occurs twice/],
-      [with_(args, '--allowed-origins', 'https://example.org/'), /--allowed-origins: not an origin/],
-      [with_(args, '--allowed-origins', 'example.org'), /--allowed-origins: not an origin/],
+      [with_(args, '--allowed-origins', 'https://example.org/'), /invalid --allowed-origins: must be an origin/],
+      [with_(args, '--allowed-origins', 'example.org'), /invalid --allowed-origins: must be an origin/],
       [with_(args, '--cluster', 'a/b'), /invalid cluster name/],
       [with_(args, '--secret-file', join(folder, 'absent')), /--secret-file: ENOENT/],
       [[...args, '--advertise', 'db-0:7001'], /invalid advertise URL: must be a URL such as/],
@@ -163,7 +163,7 @@ test('refuses what cannot be with 2, and leaves no data directory', () =>
     throws(() => readFileSync(join(folder, '0', 'identity.json')), /ENOENT/)
   }))
 
-test('joins instead of having an id and peers: by flag, variable or file; what cannot be is refused with 2', () =>
+test('--join replaces --id and --peers, as flag, variable or file; invalid combinations are refused with 2', () =>
   withFolder(async (folder) => {
     const [client, peer] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`) as [string, string]
     const file = join(folder, 'config.json')
@@ -171,14 +171,14 @@ test('joins instead of having an id and peers: by flag, variable or file; what c
     const rest = ['--client', client, '--data', join(folder, '0')]
     const line = ['replica', '--join', peer, ...rest]
     const all: [args: readonly string[], env: Record<string, string>, why: RegExp][] = [
-      [['replica', ...rest], {}, /--id is missing, or --join/],
-      [[...line, '--id', '0'], {}, /--join is instead of --id/],
-      [[...line, '--peers', peer], {}, /--join is instead of --peers/],
-      [line, { EPAXOS_ID: '1' }, /--join is instead of EPAXOS_ID/],
+      [['replica', ...rest], {}, /--id or --join is required/],
+      [[...line, '--id', '0'], {}, /--join and --id are mutually exclusive/],
+      [[...line, '--peers', peer], {}, /--join and --peers are mutually exclusive/],
+      [line, { EPAXOS_ID: '1' }, /--join and EPAXOS_ID are mutually exclusive/],
       [
         ['replica', ...rest, '--config', file],
         { EPAXOS_PEERS: peer },
-        /"join" in .*config.json is instead of EPAXOS_PEERS/,
+        /"join" in .*config.json and EPAXOS_PEERS are mutually exclusive/,
       ],
       [['replica', ...rest, '--config', file], {}, /must be HOST:PORT, got x/],
       [['replica', ...rest], { EPAXOS_JOIN: 'y' }, /must be HOST:PORT, got y/],
@@ -212,7 +212,7 @@ test('listens beyond loopback only with a secret, for peers and for clients', ()
     const secret = 'a secret of many bytes'
     const open = { ...place, args: with_(args, '--client', everywhere) }
     const cli = await start(open, [], { env: { EPAXOS_SECRET: secret } })
-    assert.is(cli.logs.filter(({ msg }) => /if they cannot reach that, set --advertise/.test(String(msg))).length, 1)
+    assert.is(cli.logs.filter(({ msg }) => /if clients cannot reach that, set --advertise/.test(String(msg))).length, 1)
     assert.is((await runCli(['put', 'k', 'v', '--url', place.url])).code, 4)
     assert.is(
       (await runCli(['put', 'k', 'v', '--url', place.url], { env: { EPAXOS_SECRET: 'another secret' } })).code,
@@ -225,7 +225,7 @@ test('with the id of another machine it says whose address this one has, and sta
   withFolder(async (folder) => {
     const place = await alone(folder)
     const env = { EPAXOS_SECRET: 'a secret of many bytes' }
-    // Nobody has an address of this network.
+    // This network is reserved for documentation.
     const own = place.args[place.args.indexOf('--peers') + 1] as string
     const args = with_(place.args, '--peers', `${own},192.0.2.1:7100`)
     const why = /wrong id: replica 1 \(192.0.2.1:7100\) is not on this machine, but replica 0 is \(127/
@@ -308,7 +308,7 @@ test('stops with 0 at SIGTERM and at SIGINT, with logs in JSON and nothing on st
     }
   }))
 
-test('what was answered is there after kill -9', () =>
+test('acknowledged writes survive kill -9', () =>
   withFolder(async (folder) => {
     const place = await alone(folder)
     const cli = await start(place)
@@ -322,7 +322,7 @@ test('says 503 and why while it is not ready, and stops with 0 also then', () =>
   withFolder(async (folder) => {
     const [place] = (await places(3, folder)) as [Place]
     const cli = new Cli(place.args)
-    // It answers from its first moment on, and then has other reasons.
+    // It responds from the very start, at first with other reasons.
     const why = /bootstrap: waiting for replica 1 \(127\.0\.0\.1:\d+\), replica 2 /
     await answers(cli, place.url, 503, why)
     assert.is((await statusOf(place.url, '/livez')).status, 200)
@@ -343,7 +343,7 @@ test('refuses a directory that another process uses with 3 (scenario 29)', () =>
     await start(second)
   }))
 
-test('a directory knows who it is: it wins over --id, --peers and --join, and says so in one line', () =>
+test('the identity in the directory overrides --id, --peers and --join, which is logged once', () =>
   withFolder(async (folder) => {
     const place = await alone(folder)
     const [port] = await freePorts(1)

@@ -65,7 +65,7 @@ function refused(act: () => unknown, message: RegExp): void {
   throws(act, ['configuration', message])
 }
 
-test('what nobody says has its fallback', () => {
+test('unset settings have their defaults', () => {
   const { settings, positionals } = read([])
   assert.is(settings.id, undefined)
   assert.is(settings.requestTimeoutMs, 2000)
@@ -109,9 +109,9 @@ test('numbers below zero are arguments, and what follows -- is', () => {
 test('a value begins with a dash only where it cannot be taken for a flag', () => {
   refused(
     () => read(['--data', '--id', '1']),
-    /^--data has no value, or one that begins with a dash: then write --data=--id$/,
+    /^--data requires a value; if the value starts with a dash, write --data=--id$/,
   )
-  refused(() => read(['--data', '-x']), /^--data has no value/)
+  refused(() => read(['--data', '-x']), /^--data requires a value/)
   assert.is(read(['--data=-x']).settings.data, '-x')
   assert.is(read(['--data=--id']).settings.data, '--id')
   assert.is(read(['--data', '-5']).settings.data, '-5')
@@ -128,18 +128,18 @@ test('unknown flags and keys are refused by name, unknown variables of our prefi
 })
 
 test('wrong values are refused, saying where and why', () => {
-  refused(() => read(['--id', '10']), /^--id is a whole number from 0 to 9, not 10$/)
-  refused(() => read(['--id', '1.5']), /not 1\.5/)
-  refused(() => read(['--id', '-1']), /not -1/)
+  refused(() => read(['--id', '10']), /^--id must be an integer from 0 to 9, got 10$/)
+  refused(() => read(['--id', '1.5']), /got 1\.5/)
+  refused(() => read(['--id', '-1']), /got -1/)
   refused(() => read(['--id', '']), /^--id/)
-  refused(() => read(['--id', '0x1']), /not 0x1/)
-  refused(() => read(['--percent', '101']), /^--percent is a number from 0 to 100/)
-  refused(() => read([], { EPAXOS_DURABILITY: 'disk' }), /^EPAXOS_DURABILITY is fsync or memory, not disk$/)
+  refused(() => read(['--id', '0x1']), /got 0x1/)
+  refused(() => read(['--percent', '101']), /^--percent must be a number from 0 to 100/)
+  refused(() => read([], { EPAXOS_DURABILITY: 'disk' }), /^EPAXOS_DURABILITY must be fsync or memory, got disk$/)
   refused(() => read([], { EPAXOS_DATA: '' }), /^EPAXOS_DATA must not be empty/)
-  refused(() => withFile({ durability: 'disk' }), /^"durability" in .* is fsync or memory/)
-  refused(() => withFile({ durability: { a: 1 } }), /is a string/)
-  refused(() => withFile({ id: [1, 2] }), /is a number/)
-  refused(() => withFile({ id: null }), /is a number/)
+  refused(() => withFile({ durability: 'disk' }), /^"durability" in .* must be fsync or memory/)
+  refused(() => withFile({ durability: { a: 1 } }), /must be a string/)
+  refused(() => withFile({ id: [1, 2] }), /must be a number/)
+  refused(() => withFile({ id: null }), /must be a number/)
   refused(() => read(['--peers', 'a:1,,b:2']), /^--peers has an empty element/)
   refused(() => read(['--fast=no']), /--fast/)
 })
@@ -168,7 +168,7 @@ test('the variables that Kubernetes sets for services of our name are neither re
   assert.is(own.settings.clientPort, 8001)
   refused(
     () => readSettings(ports, argumentsOf(ports, []), { EPAXOS_CLIENT_PORT: 'tcp' }, known),
-    /^EPAXOS_CLIENT_PORT is a whole number/,
+    /^EPAXOS_CLIENT_PORT must be an integer/,
   )
   const { warnings: others } = readSettings(
     ports,
@@ -180,9 +180,9 @@ test('the variables that Kubernetes sets for services of our name are neither re
 })
 
 test('what is not UTF-8 is refused, saying where', () => {
-  refused(() => read(['--data', 'a\uFFFD']), /^--data is not UTF-8/)
-  refused(() => read(['--peers', 'a:1,b\uD800:2']), /^--peers is not UTF-8/)
-  refused(() => read([], { EPAXOS_DATA: '\uFFFD' }), /^EPAXOS_DATA is not UTF-8/)
+  refused(() => read(['--data', 'a\uFFFD']), /^--data is not valid UTF-8/)
+  refused(() => read(['--peers', 'a:1,b\uD800:2']), /^--peers is not valid UTF-8/)
+  refused(() => read([], { EPAXOS_DATA: '\uFFFD' }), /^EPAXOS_DATA is not valid UTF-8/)
   const latin1 = join(folder, 'latin1')
   writeFileSync(latin1, Buffer.from('{"data": "\xe4"}', 'latin1'))
   refused(() => read(['--config', latin1]), /^--config: .*latin1 is not UTF-8$/)
@@ -190,28 +190,28 @@ test('what is not UTF-8 is refused, saying where', () => {
 })
 
 test('a file holds each setting in its own kind of value', () => {
-  refused(() => read(['--config', fileOf('{"data": 1.10}')]), /^"data" in .* is a string$/)
-  refused(() => withFile({ data: true }), /^"data" in .* is a string$/)
-  refused(() => withFile({ peers: ['a:1', 2] }), /^"peers" in .* is a string, or an array of such$/)
-  refused(() => withFile({ fast: 1 }), /^"fast" in .* is a boolean/)
-  refused(() => withFile({ fast: 'yes' }), /is true or false, not yes/)
-  refused(() => withFile({ id: true }), /^"id" in .* is a number/)
-  refused(() => withFile({ id: ' 7 ' }), /is a whole number from 0 to 9, not " 7 "/)
-  refused(() => withFile({ requestTimeoutMs: 1e21 }), /not 1e\+21/)
+  refused(() => read(['--config', fileOf('{"data": 1.10}')]), /^"data" in .* must be a string$/)
+  refused(() => withFile({ data: true }), /^"data" in .* must be a string$/)
+  refused(() => withFile({ peers: ['a:1', 2] }), /^"peers" in .* must be a string, or an array of them$/)
+  refused(() => withFile({ fast: 1 }), /^"fast" in .* must be a boolean/)
+  refused(() => withFile({ fast: 'yes' }), /must be true or false, got yes/)
+  refused(() => withFile({ id: true }), /^"id" in .* must be a number/)
+  refused(() => withFile({ id: ' 7 ' }), /must be an integer from 0 to 9, got " 7 "/)
+  refused(() => withFile({ requestTimeoutMs: 1e21 }), /got 1e\+21/)
   assert.is(withFile({ id: '3', fast: 'false' }).settings.id, 3)
 })
 
-test('no text but a plain decimal number is a number', () => {
+test('no text but a plain decimal number must be a number', () => {
   for (const text of ['1e3', '0x10', ' 7', '7 ', '+7', '-7', '7.', '.7', '7_0', '７', '', '1,5', 'NaN', 'Infinity']) {
     refused(
       () => read(['--request-timeout-ms', text.replace(/^-/, '\u2212')]),
-      /^--request-timeout-ms is a whole number/,
+      /^--request-timeout-ms must be an integer/,
     )
-    refused(() => read([], { EPAXOS_PERCENT: text }), /^EPAXOS_PERCENT is a number/)
+    refused(() => read([], { EPAXOS_PERCENT: text }), /^EPAXOS_PERCENT must be a number/)
   }
 })
 
-test('what is said twice at once is refused', () => {
+test('a setting that is given twice in one source is refused', () => {
   refused(() => read(['--id', '1', '--id', '1']), /^--id is given more than once/)
   refused(() => read(['--fast', '--no-fast']), /^--fast is given more than once/)
   refused(() => read(['--id']), /--id/)
@@ -233,7 +233,7 @@ test('the secret comes from its file or its variable, whichever beats the other,
   assert.is(readSecret(read([], { EPAXOS_SECRET: 'variable' })), 'variable')
   assert.is(readSecret(read(['--secret-file', file], { EPAXOS_SECRET: 'variable' })), 'from the file')
   assert.is(readSecret(withFile({ secretFile: file }, [], { EPAXOS_SECRET: 'variable' })), 'variable')
-  refused(() => readSecret(read([], { EPAXOS_SECRET: 'a', EPAXOS_SECRET_FILE: file })), /are given both/)
+  refused(() => readSecret(read([], { EPAXOS_SECRET: 'a', EPAXOS_SECRET_FILE: file })), /are mutually exclusive/)
   refused(() => readSecret(read(['--secret-file', join(folder, 'absent')])), /^--secret-file: ENOENT/)
   refused(() => read(['--secret', 'x']), /unknown option '--secret'/)
 })
@@ -248,14 +248,14 @@ test('a secret file holds one line, and only its end is left out', () => {
   assert.is(secretOf('two words\n'), 'two words')
   assert.is(secretOf('two words\r\n'), 'two words')
   for (const content of ['a secret \n', ' a secret', 'a secret\n\n', '\tsecret']) {
-    refused(() => secretOf(content), /^--secret-file: the secret begins or ends with white space$/)
+    refused(() => secretOf(content), /^--secret-file: the secret starts or ends with whitespace$/)
   }
   refused(() => secretOf(''), /^--secret-file: the secret is empty$/)
   refused(() => secretOf('\n'), /^--secret-file: the secret is empty$/)
-  refused(() => secretOf('one\ntwo'), /^--secret-file: the secret is one line/)
-  refused(() => secretOf('nul\0'), /^--secret-file: the secret is one line/)
+  refused(() => secretOf('one\ntwo'), /^--secret-file: the secret must be one line/)
+  refused(() => secretOf('nul\0'), /^--secret-file: the secret must be one line/)
   refused(() => secretOf(Buffer.from([0x61, 0xff, 0x62])), /^--secret-file: .* is not UTF-8$/)
-  refused(() => readSecret(read([], { EPAXOS_SECRET: 'a secret ' })), /^EPAXOS_SECRET: the secret begins or ends/)
+  refused(() => readSecret(read([], { EPAXOS_SECRET: 'a secret ' })), /^EPAXOS_SECRET: the secret starts or ends/)
 })
 
 test.run()

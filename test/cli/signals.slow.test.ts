@@ -31,7 +31,7 @@ async function clusterFlags(folder: string): Promise<{ flags: string[]; firstPor
   return { flags: [...ports, '--data', join(folder, 'data')], firstPort }
 }
 
-withProc('a replica goes on at SIGHUP, at whatever moment it comes, and says so in one line', () =>
+withProc('a replica survives SIGHUP at any moment, and logs it once', () =>
   withFolder(async (folder) => {
     for (const delayMs of some('moments of signals', [0, 100, null], 1)) {
       const port = await freePortRange(2)
@@ -42,7 +42,7 @@ withProc('a replica goes on at SIGHUP, at whatever moment it comes, and says so 
       await pause(delayMs ?? 0)
       process.kill(cli.pid, 'SIGHUP')
       await started()
-      if (delayMs === null) await until(() => /"SIGHUP: /.test(cli.stderr), 'the line')
+      if (delayMs === null) await until(() => /"SIGHUP ignored/.test(cli.stderr), 'the line')
       assert.not.ok(cli.ended, `${delayMs} ms`)
       await allReadyAt([`http://127.0.0.1:${port + 1}`])
       assert.is((await runCli(['put', 'k', 'v', '--url', `http://127.0.0.1:${port + 1}`])).code, 0)
@@ -62,7 +62,7 @@ test('a cluster stops in order when its terminal is closed, which sends SIGHUP t
     cli.signalGroup('SIGHUP')
     const { code, stdout } = await cli.exited()
     assert.is(code, 0)
-    assert.not.match(stdout, /ended|killed/)
+    assert.not.match(stdout, /exited|terminated|killed/)
     assert.is(cli.stderr, '')
   }))
 
@@ -112,7 +112,7 @@ test('a cluster whose reader goes away stops its replicas in order, quietly', ()
   }))
 
 withProc(
-  'a bench and a demo whose reader goes away, or that are told to stop, leave no process and no folder behind',
+  'a bench or demo that is stopped, or whose reader goes away, leaves no process or directory behind',
   () =>
     withFolder(async (folder) => {
       const bench = new Cli(['bench', '--durability', 'memory', '--data', folder, '--seconds', '60'], { group: true })
@@ -135,7 +135,7 @@ withProc('output on a full disk is reported, with 3, and ends no cluster', () =>
   withFolder(async (folder) => {
     const { code, stderr } = await bash('$EPAXOS --help > /dev/full')
     assert.is(code, 3)
-    assert.match(stderr, /^epaxos: standard output cannot be written: ENOSPC[^\n]*\n$/)
+    assert.match(stderr, /^epaxos: failed to write to standard output: ENOSPC[^\n]*\n$/)
     const { flags, firstPort } = await clusterFlags(folder)
     const cli = new Cli(
       ['-c', `exec ${process.execPath} ${PROGRAM} cluster --replicas 1 ${flags.join(' ')} > /dev/full`],

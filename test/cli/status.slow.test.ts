@@ -12,7 +12,7 @@ const test = suite('epaxos status')
 
 test.after(killAllCli)
 
-test('says so where a replica of another cluster answers at an address that was learned', async () => {
+test('reports a replica of another cluster at an advertised address', async () => {
   const other = await Replicas.open({ count: 1 })
   const replicas = await Replicas.open({ advertise: ['', other.url(0)] })
   try {
@@ -22,7 +22,7 @@ test('says so where a replica of another cluster answers at an address that was 
     const reports = JSON.parse(stdout) as { error?: string }[]
     assert.equal(
       reports.map(({ error = '' }) => error),
-      ['', 'a replica of another cluster answers there', ''],
+      ['', 'the replica at this URL belongs to another cluster', ''],
     )
   } finally {
     await replicas.close()
@@ -64,7 +64,7 @@ function cells(text: string, ...titles: string[]): string[][] {
   return rows.map((row) => titles.map((title) => row[(head as string[]).indexOf(title)] as string))
 }
 
-test('ids are no positions: it shows the epoch and whom each hears, and asks each at its own URL', async () => {
+test('ids are not indexes: it shows the epoch and the visible peers, and queries each replica at its own URL', async () => {
   const text = await statusOf([fakeOf(9, 5, [4, 7, 9]), fakeOf(4, 5, [4, 7, 9]), fakeOf(7, 4, [2, 7, 4])])
   assert.equal(cells(text, 'id', 'epoch', 'sees', 'lag'), [
     ['4', '5', '4,7', '0'],
@@ -76,10 +76,10 @@ test('ids are no positions: it shows the epoch and whom each hears, and asks eac
   for (const client of urls) assert.match(client, /^http:/)
 })
 
-test('a joiner, and a replica that was removed, are shown beside the members', async () => {
+test('a learner and a removed replica are shown beside the members', async () => {
   const joiner = fakeOf(null, 0, [])
   joiner.clusterId = null
-  assert.equal(cells(await statusOf([joiner]), 'id', 'epoch'), [['joins', '0']])
+  assert.equal(cells(await statusOf([joiner]), 'id', 'epoch'), [['learner', '0']])
   const removed = await statusOf([fakeOf(0, 6, [4]), fakeOf(4, 6, [4])])
   assert.equal(cells(removed, 'id', 'sees'), [
     ['0', '4'],
@@ -95,7 +95,7 @@ test('a joiner, and a replica that was removed, are shown beside the members', a
   )
 })
 
-test('it has 100 columns, however long the URLs are, and below the table stands what is wrong', async () => {
+test('the table fits 100 columns however long the URLs are, and problems are listed below it', async () => {
   const ids = [0, 1, 2, 3, 4, 5, 6, 7, 8]
   const fakes = ids.slice(0, 8).map((id) => fakeOf(id, 10_000, ids))
   const why = 'it waits until the disk has space again, and for replicas that are down'
@@ -117,7 +117,7 @@ test('it has 100 columns, however long the URLs are, and below the table stands 
 test('it shows which replica runs which version, as an upgrade needs to know', async () => {
   const fakes = [0, 1, 2].map((id) => fakeOf(id, 0, [0, 1, 2]))
   Object.assign(fakes[1] as FakeRequests, { version: '1.3.0', format: 11 })
-  // A version that did not tell it yet.
+  // A version that does not report it yet.
   Object.assign(fakes[2] as FakeRequests, { version: undefined, format: undefined })
   assert.equal(cells(await statusOf(fakes), 'id', 'version', 'format'), [
     ['0', '1.2.0', '10'],
@@ -142,7 +142,7 @@ test('says so if the URL is that of another port of a replica, or has the wrong 
   try {
     const [redisPort, tlsPort] = await Promise.all([redis, tls].map(portOf))
     for (const [url, why] of [
-      [`http://127.0.0.1:${replicas.peerPort(0)}`, /HTTP status 404 is not what a replica answers to clients/],
+      [`http://127.0.0.1:${replicas.peerPort(0)}`, /HTTP status 404: the response is not from a replica's client port/],
       [replicas.url(0).replace('http:', 'https:'), /it speaks no TLS$/m],
       [`http://127.0.0.1:${redisPort}`, /it speaks no HTTP$/m],
       [`http://127.0.0.1:${tlsPort}`, /as a port with TLS does$/m],

@@ -23,7 +23,7 @@ test('`certs` makes what is missing, for its owner only, and overwrites nothing'
 
     const { code, stdout } = await make('a', 'b')
     assert.is(code, 0)
-    assert.match(stdout, /^kept .*ca\.crt .*\nkept .*a\.crt .*\nmade .*b\.crt /)
+    assert.match(stdout, /^kept .*ca\.crt .*\nkept .*a\.crt .*\ncreated .*b\.crt /)
     assert.equal(contents(), before)
 
     rmSync(file('a.crt'))
@@ -43,8 +43,8 @@ test('a cluster with TLS serves every command, and reads its certificate again a
     const port = await freePortRange(9)
     const env = { EPAXOS_TLS_CA: file('ca.crt'), EPAXOS_URL: `https://127.0.0.1:${port}` }
     const flags = {
-      ...{ data: join(folder, 'data'), 'client-port': port, 'peer-port': port + 3, 'redis-port': port + 6 },
-      ...{ 'tls-cert': file('127.0.0.1.crt'), 'tls-key': file('127.0.0.1.key'), 'log-level': 'info' },
+      data: join(folder, 'data'), 'client-port': port, 'peer-port': port + 3, 'redis-port': port + 6,
+      'tls-cert': file('127.0.0.1.crt'), 'tls-key': file('127.0.0.1.key'), 'log-level': 'info',
     }
     const line = Object.entries(flags).flatMap(([name, value]) => [`--${name}`, String(value)])
     const cluster = new Cli(['cluster', ...line], { env })
@@ -71,9 +71,9 @@ test('a cluster with TLS serves every command, and reads its certificate again a
     }
     for (const name of ['127.0.0.1.crt', '127.0.0.1.key']) rmSync(file(name))
     await epaxos('certs', certs, '127.0.0.1', '--days', '7')
-    await hangUp(/SIGHUP: new links have the certificate/)
+    await hangUp(/SIGHUP: certificate reloaded/)
     writeFileSync(file('127.0.0.1.crt'), 'no certificate')
-    await hangUp(/SIGHUP: the certificate stays the one from before: .* is no certificate in PEM/)
+    await hangUp(/SIGHUP: failed to reload the certificate; keeping the old one: .* is no certificate in PEM/)
     assert.is(await epaxos('get', 'greeting'), 'hello\n')
     assert.not.match(cluster.stderr, /disconnected from peer/)
 
@@ -105,8 +105,8 @@ test('TLS that is only half set up is an error, never a port without it', () =>
     }
     const own = files('127.0.0.1')
     for (const [args, why] of [
-      [own.slice(0, 4), /belong together/],
-      [own.slice(4), /belong together/],
+      [own.slice(0, 4), /must be given together/],
+      [own.slice(4), /must be given together/],
       [[...own, '--advertise', 'http://127.0.0.1:7001'], /https/],
       [[...own.slice(0, 4), '--tls-ca', join(folder, 'none')], /ENOENT/],
       [[...own.slice(0, 2), ...files('a').slice(2)], /failed to load the certificate and key/],

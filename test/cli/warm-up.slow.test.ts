@@ -15,7 +15,7 @@ import { freePorts } from '../support/ports.ts'
 import { rejects } from '../support/throws.ts'
 import { until } from '../support/until.ts'
 
-const test = suite('a replica that practises after its start')
+const test = suite('the warm-up of a replica')
 
 test.after(killAllCli)
 
@@ -40,7 +40,7 @@ for (const durability of ['fsync', 'memory']) {
       const first = start(LONG_MS)
       while (!/^503 .*practises/.test(await statusOf('GET', '/readyz'))) await pause(LOOK_MS)
       assert.match(await statusOf('PUT', '/kv/a'), /^204/)
-      // The place of a replica's disk is made when it begins.
+      // The warm-up directory is created when the warm-up starts.
       if (durability === 'fsync') await until(() => existsSync(practice), 'its folder')
       assert.is((await first.kill('SIGTERM')).code, 0)
       assert.not(existsSync(practice))
@@ -50,7 +50,7 @@ for (const durability of ['fsync', 'memory']) {
       const second = start('1000')
       while (!(await statusOf('GET', '/readyz')).startsWith('200')) await pause(LOOK_MS)
       await until(() => !existsSync(practice), 'the end of its folder')
-      assert.not(/could not practise/.test(second.stderr), second.stderr)
+      assert.not(/warm-up failed/.test(second.stderr), second.stderr)
       assert.is((await second.kill('SIGTERM')).code, 0)
     })
   })
@@ -64,13 +64,13 @@ test('where no port may be used, it gives up, and says why', async () => {
   }
   try {
     const practice = warmUp({ durability: 'memory', machine: new KeyValueMachine() }, 60_000, new AbortController())
-    await rejects(practice, /no 6 ports are free: listen EPERM/)
+    await rejects(practice, /failed to find 6 consecutive free ports: listen EPERM/)
   } finally {
     Server.prototype.listen = listen
   }
 })
 
-test('connections that are reset at its end harm nobody', async () => {
+test('connection resets at the end of the warm-up are harmless', async () => {
   const { destroy } = Socket.prototype
   Socket.prototype.destroy = function (this: Socket & { resetAndClosing?: boolean }, error) {
     this.resetAndClosing = true
