@@ -1,4 +1,4 @@
-/** Builds the live page: one HTML file that loads nothing but the data of its replica. */
+/** Bundles the dashboard into one HTML file that loads only its replica's data. */
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { build } from 'esbuild'

@@ -41,7 +41,8 @@ export async function runCerts({ settings, positionals }: Given<typeof certs.fla
 function namesOf(machine: string): string[] {
   const names = machine.split(',')
   for (const name of names) {
-    if (isIP(name) === 0 && !isHostName(name)) throw wrong(`invalid MACHINE: must be a host name or IP address, got ${name}`)
+    if (isIP(name) === 0 && !isHostName(name))
+      throw wrong(`invalid MACHINE: must be a host name or IP address, got ${name}`)
   }
   if (names[0]?.toLowerCase() === 'ca') throw wrong('invalid MACHINE: the name ca is reserved for the CA files')
   return names

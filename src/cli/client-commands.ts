@@ -58,10 +58,10 @@ export const lock = {
   summary: 'Runs a command while holding the distributed lock NAME.',
   flags: {
     ...lockFlags,
-    minHold: duration(
-      'hold the lock at least this long after COMMAND starts, even if COMMAND or epaxos exits sooner',
-      ['0s', '24d'],
-    ),
+    minHold: duration('hold the lock at least this long after COMMAND starts, even if COMMAND or epaxos exits sooner', [
+      '0s',
+      '24d',
+    ]),
   },
   examples: [
     ['epaxos lock backup -- ./backup.sh --all', 'wait until no other backup is running'],
@@ -73,7 +73,10 @@ export const elect = {
   ...holding,
   name: 'elect',
   summary: 'Runs a command on the elected leader only; another candidate takes over if it fails.',
-  flags: { ...lockFlags, value: text('TEXT', 'value that `leaders()` in the client library reports, such as an address') },
+  flags: {
+    ...lockFlags,
+    value: text('TEXT', 'value that `leaders()` in the client library reports, such as an address'),
+  },
   examples: [['epaxos elect scheduler -- node scheduler.js', 'on every machine: one is active, the rest stand by']],
 } as const
 

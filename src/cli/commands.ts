@@ -10,7 +10,11 @@ const LOG_LEVELS = ['trace', 'debug', 'info', 'warn', 'error', 'fatal', 'silent'
 
 /** The settings of any replica, alone or in a cluster on one machine. */
 export const commonFlags = {
-  durability: choice(['fsync', 'memory'], 'acknowledged writes survive power loss (fsync) or are lost on exit (memory)', 'fsync'),
+  durability: choice(
+    ['fsync', 'memory'],
+    'acknowledged writes survive power loss (fsync) or are lost on exit (memory)',
+    'fsync',
+  ),
   journal: choice(
     JOURNAL_KINDS,
     'write-ahead log format of a new data directory: LMDB, or files written once per sync',
@@ -24,7 +28,12 @@ export const commonFlags = {
   cluster: text('NAME', 'cluster name; replicas with a different name are rejected', 'local'),
   ...secretFlags,
   ...tlsFlags,
-  requestTimeoutMs: integer('MS', 'request timeout, after which the outcome is reported as unknown', [1, 3_600_000], 2000),
+  requestTimeoutMs: integer(
+    'MS',
+    'request timeout, after which the outcome is reported as unknown',
+    [1, 3_600_000],
+    2000,
+  ),
   sessionTtlMs: integer(
     'MS',
     'minimum time a session is retained after its last use; a majority of replicas decides',
@@ -94,10 +103,16 @@ export const replica = {
     id: integer('I', 'replica id: its zero-based index in --peers', [0]),
     peers: list('HOST:PORT,…', 'peer addresses of all initial members, including this one'),
     join: text('HOST:PORT', 'join a running cluster, listening for peers at this address; replaces --id and --peers'),
-    bootstrap: toggle('allow bootstrapping a new cluster from an empty data directory; disable after the first start', true),
+    bootstrap: toggle(
+      'allow bootstrapping a new cluster from an empty data directory; disable after the first start',
+      true,
+    ),
     exitIfRefused: toggle('exit with code 5 if the cluster knows this replica with a different data directory'),
     client: text('HOST:PORT', 'listen address for HTTP and WebSocket clients'),
-    openPaths: list('PATH,…', 'paths that need no authentication: livez, readyz, metrics, or none (default livez,readyz)'),
+    openPaths: list(
+      'PATH,…',
+      'paths that need no authentication: livez, readyz, metrics, or none (default livez,readyz)',
+    ),
     redis: text('HOST:PORT', 'listen address for Redis clients (default: disabled)'),
     advertise: text('URL', 'client URL advertised to clients and peers (default: derived from --client)'),
     data: text('DIR', 'the data directory'),
@@ -242,7 +257,11 @@ export const restore = {
     id: integer('I', 'member id: its zero-based index in --peers of the new cluster', [0]),
     replicas: integer('N', 'number of members in the new cluster', [1, MAX_REPLICAS]),
     cluster: text('NAME', 'name of the new cluster', 'local'),
-    journal: choice(JOURNAL_KINDS, 'write-ahead log format of the new directory, as for `epaxos replica`', DEFAULT_JOURNAL),
+    journal: choice(
+      JOURNAL_KINDS,
+      'write-ahead log format of the new directory, as for `epaxos replica`',
+      DEFAULT_JOURNAL,
+    ),
     fromSurvivor: text('DIR', 'first create FILE from the data directory of a stopped replica'),
   },
   notes: [
@@ -317,7 +336,11 @@ export const plan = {
     clients: list('REGION,…', 'regions of your clients (default: all regions, or --sites)'),
     replicas: integer('N', 'number of replicas (default: both 3 and 5)', [3, 9]),
     sites: list('REGION,…', 'evaluate these replica regions instead of searching for the best'),
-    by: choice(['mean', 'worst'], 'minimize the mean latency over client regions, or that of the slowest region', 'mean'),
+    by: choice(
+      ['mean', 'worst'],
+      'minimize the mean latency over client regions, or that of the slowest region',
+      'mean',
+    ),
     flushMs: decimal('MS', 'latency of a durable disk write; 0 for --durability memory', [0, 100], 0.5),
     json: toggle('print one JSON object instead of text'),
   },
@@ -337,8 +360,7 @@ export const plan = {
 
 export const playground = {
   name: 'playground',
-  summary:
-    'Serves an interactive tour of the consensus protocol, with simulated replicas. Needs no cluster.',
+  summary: 'Serves an interactive tour of the consensus protocol, with simulated replicas. Needs no cluster.',
   flags: {
     port: integer('PORT', 'local port to serve the page on (default: any free port)', [1, 65_535]),
     out: text('DIR', 'write the page to this directory instead of serving it'),
@@ -404,7 +426,11 @@ export const bench = {
     conflicts: decimal('PERCENT', 'percentage of commands that all write one key', [0, 100], 0),
     zipf: decimal('EXPONENT', 'skew of the key distribution: 0 is uniform, 0.99 is typical', [0, 0.999], 0),
     reads: decimal('PERCENT', 'percentage of commands that are reads', [0, 100], 0),
-    readsBy: choice(['linearizable', 'log', 'stale'], 'read consistency; log sends reads through consensus', 'linearizable'),
+    readsBy: choice(
+      ['linearizable', 'log', 'stale'],
+      'read consistency; log sends reads through consensus',
+      'linearizable',
+    ),
     // The load writes the number of a key into its first four bytes.
     keySize: integer('BYTES', 'size of each key', [4, MAX_KEY_BYTES], 8),
     valueSize: integer('BYTES', 'size of each value', [0, MAX_VALUE_BYTES], 8),

@@ -8,8 +8,7 @@ import { toggle } from './settings.ts'
 export const explain = {
   name: 'explain',
   args: ['<ROW.SLOT|KEY>'],
-  summary:
-    'Traces an instance, or the latest instances that touched a key: proposer, timing and dependencies.',
+  summary: 'Traces an instance, or the latest instances that touched a key: proposer, timing and dependencies.',
   flags: {
     ...askingFlags,
     key: toggle('treat the argument as a key even if it looks like an instance id'),

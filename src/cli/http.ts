@@ -211,7 +211,8 @@ export function targetOf(given: Pick<Given<typeof askingFlags>, 'settings' | 'or
   const known = readSecret(given)
   if (user !== undefined && known === undefined) throw wrong('--user needs a password: --secret-file, EPAXOS_SECRET')
   const secret = user === undefined ? known : `${user}:${known}`
-  if (!/^https?:\/\/[^/?#@\\\s]+\/?$/.test(url) || !URL.canParse(url)) throw wrong(`invalid URL: must be http://HOST:PORT, got ${url}`)
+  if (!/^https?:\/\/[^/?#@\\\s]+\/?$/.test(url) || !URL.canParse(url))
+    throw wrong(`invalid URL: must be http://HOST:PORT, got ${url}`)
   return { url, timeoutMs, ...defined({ secret }), ...authorityFor([url], tlsCa) }
 }
 

@@ -138,7 +138,9 @@ function programOf(groups: typeof GROUPS, run: (command: Command, given: () => A
 
 /** `epaxos help`, and `epaxos help COMMAND`. */
 function helpCommand(program: Parser): Parser {
-  const parser = quiet(new Parser('help'), HELP).summary('Prints this help, or that of a command.').argument('[COMMAND]')
+  const parser = quiet(new Parser('help'), HELP)
+    .summary('Prints this help, or that of a command.')
+    .argument('[COMMAND]')
   return parser.action((word: string | undefined) => {
     const command = word === undefined ? program : program.commands.find((one) => one.name() === word)
     if (command === undefined) throw new UsageError(`unknown command ${word}`, HELP)

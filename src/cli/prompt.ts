@@ -56,7 +56,9 @@ export async function runPrompt(given: Given<typeof prompt.flags>, commands: Com
   })
   // Ignore SIGINT here: it is meant for the child process that has the terminal.
   process.on('SIGINT', () => {})
-  process.stdout.write(`epaxos ${VERSION}: \`help\` lists the commands, Tab completes commands and keys, Ctrl-D exits.\n`)
+  process.stdout.write(
+    `epaxos ${VERSION}: \`help\` lists the commands, Tab completes commands and keys, Ctrl-D exits.\n`,
+  )
   lines.prompt()
   for await (const line of lines) {
     const words = wordsOf(line)

@@ -37,7 +37,8 @@ export const users = {
 /** Resolves with the exit code. Rejects with an `EpaxosError` with code `configuration` if an argument is wrong. */
 export async function runUsers(given: Given<typeof users.flags>): Promise<number> {
   const [change = 'list', name] = given.positionals
-  if (!['list', 'add', 'remove'].includes(change)) throw wrong(`invalid subcommand: must be list, add or remove, got ${change}`)
+  if (!['list', 'add', 'remove'].includes(change))
+    throw wrong(`invalid subcommand: must be list, add or remove, got ${change}`)
   if ((change === 'list') !== (name === undefined)) {
     throw wrong(name === undefined ? 'the NAME of the user is missing' : `unexpected argument ${name}`)
   }
@@ -62,7 +63,8 @@ async function userOf({
   settings: { roles, passwordFile, keepPassword },
 }: Given<typeof users.flags>): Promise<{ readonly body: string; readonly generated: string }> {
   if (roles.length === 0) throw wrong('--roles is missing')
-  if (keepPassword && passwordFile !== undefined) throw wrong('--keep-password and --password-file are mutually exclusive')
+  if (keepPassword && passwordFile !== undefined)
+    throw wrong('--keep-password and --password-file are mutually exclusive')
   if (keepPassword) return { body: JSON.stringify({ roles }), generated: '' }
   const generated = passwordFile === undefined ? randomBytes(24).toString('base64url') : ''
   const { iterations, ...hashed } = await credentialsOf(generated || readPassword(passwordFile as string))
@@ -81,7 +83,8 @@ function readPassword(file: string): string {
     throw wrong(`--password-file: ${(error as Error).message}`)
   }
   const [line = ''] = bytes.toString().split(/\r?\n/)
-  if (line === '' || line.includes('\uFFFD')) throw wrong(`--password-file ${file}: the first line is empty or not valid UTF-8`)
+  if (line === '' || line.includes('\uFFFD'))
+    throw wrong(`--password-file ${file}: the first line is empty or not valid UTF-8`)
   return line
 }
 

@@ -59,7 +59,10 @@ function sessionName(session: boolean | string): PipelineOptions['session'] {
   if (session === true) return true
   const { length } = new TextEncoder().encode(session)
   if (length >= 1 && length <= MAX_SESSION_ID_BYTES) return session
-  throw new EpaxosError('configuration', `invalid session name: must be 1 to ${MAX_SESSION_ID_BYTES} bytes, got ${length}`)
+  throw new EpaxosError(
+    'configuration',
+    `invalid session name: must be 1 to ${MAX_SESSION_ID_BYTES} bytes, got ${length}`,
+  )
 }
 
 function positive(name: string, value: number): number {

@@ -45,7 +45,13 @@ export interface ConnectionOptions {
 }
 
 export const CONNECTION_OPTIONS: readonly string[] = [
-  'secret', 'user', 'password', 'tls', 'clusterId', 'openTimeoutMs', 'silenceMs',
+  'secret',
+  'user',
+  'password',
+  'tls',
+  'clusterId',
+  'openTimeoutMs',
+  'silenceMs',
 ]
 
 /** Silence is counted in ticks, not elapsed time, so that a stall of this process is not blamed on the replica. */

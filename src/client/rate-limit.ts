@@ -34,7 +34,11 @@ export async function rateLimit(
   const { limit, windowMs } = asked
   for (const [field, value] of Object.entries({ limit, windowMs })) {
     if (Number.isSafeInteger(value) && value >= 1) continue
-    throw new CommandError(ErrorCode.badCommand, 'refused', `invalid ${field}: must be a positive integer, got ${value}`)
+    throw new CommandError(
+      ErrorCode.badCommand,
+      'refused',
+      `invalid ${field}: must be a positive integer, got ${value}`,
+    )
   }
   const key = built(() => keyOf('limits', name))
   const { succeeded, results } = await store.transaction({

@@ -52,7 +52,10 @@ test('a version without final backups is named as the reason', () =>
     server.closeAllConnections()
     server.close()
     assert.is(code, 4)
-    assert.match(stderr, /: this version does not support final backups: stop all clients, then take a backup without --final\n$/)
+    assert.match(
+      stderr,
+      /: this version does not support final backups: stop all clients, then take a backup without --final\n$/,
+    )
     assert.equal(readdirSync(folder), [])
   }))
 

@@ -151,7 +151,10 @@ test('reports an invalid command line, and an unreachable server', async () => {
   const { port } = stranger.address() as AddressInfo
   const other = await runCli(['import', `redis://:secret@127.0.0.1:${port}`])
   stranger.close()
-  assert.equal([other.code, other.stderr], [4, `epaxos: import: 127.0.0.1:${port}: invalid RESP reply: not a Redis server\n`])
+  assert.equal(
+    [other.code, other.stderr],
+    [4, `epaxos: import: 127.0.0.1:${port}: invalid RESP reply: not a Redis server\n`],
+  )
 })
 
 test.run()

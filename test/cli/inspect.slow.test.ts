@@ -37,8 +37,13 @@ async function makeDirectory(path: string, kind = DEFAULT_JOURNAL): Promise<void
   for (let number = 1; number <= 4; number++) journal.append(encodeRecords([start(number)], OWN_CLUSTER_VERSION))
   const store = await openCheckpoints(directory.checkpointsPath)
   const writer = store.begin({
-    formatVersion: FORMAT_VERSION, cluster: 'local', id: 1, epoch: 0, journal: 3,
-    executed: [5, 0, 2], beyond: [[], [], []],
+    formatVersion: FORMAT_VERSION,
+    cluster: 'local',
+    id: 1,
+    epoch: 0,
+    journal: 3,
+    executed: [5, 0, 2],
+    beyond: [[], [], []],
   })
   const known = { ...peer, start: { number: 9, nonce: new Uint8Array(16).fill(1) } }
   await writer.append('members', encodeRecords([start(1), known, { type: RecordType.met, id: 2 }], OWN_CLUSTER_VERSION))

@@ -21,7 +21,7 @@ test('top shows all replicas in 80 columns, once, for people and as JSON', async
   )
   assert.equal([text!.code, text!.stderr, json!.code], [0, '', 0])
   const lines = text!.stdout.split('\n')
-  assert.is(lines[0], 'All is well. All 3 replicas are up. One of them may fail, and all goes on.')
+  assert.is(lines[0], 'Cluster is healthy. All 3 replicas are up; it tolerates 1 failure.')
   assert.match(lines[2]!, /^\d+ commands\/s, .* 3 of 3 replicas up$/)
   assert.match(lines[4]!, /^id +state +commands\/s +fast +disk write +lag +RTT from 0$/)
   assert.ok(
@@ -39,15 +39,15 @@ test('explain shows which replica proposed a write, and when it reached each rep
   await replicas.replica(2).put('greeting', 'hello')
   const { code, stdout } = await runCli(['explain', 'greeting', '--url', replicas.url(2)])
   assert.is(code, 0)
-  assert.match(stdout, /^2\.\d+\nReplica 2 took 1 command, for greeting\.\n/)
+  assert.match(stdout, /^2\.\d+\nReplica 2 proposed 1 command, for greeting\.\n/)
   assert.match(stdout, / {2}replica 2 +0\.0 ms/)
 })
 
 test('an unknown or truncated instance gets a clear message', async () => {
   const explain = async (...args: string[]) => await runCli(['explain', ...args, '--url', replicas.url(0)])
   assert.match((await explain('nobody')).stdout, 'This replica has no trace of a command for nobody.')
-  assert.match((await explain('nobody')).stdout, /This replica remembers the keys of the last \d+ m?s\.\n$/)
-  assert.match((await explain('0.99999')).stdout, 'No replica has heard of it.')
+  assert.match((await explain('nobody')).stdout, /This replica has traces by key for the last \d+ m?s\.\n$/)
+  assert.match((await explain('0.99999')).stdout, 'No replica knows this instance.')
   assert.match((await explain('--key', '0.1')).stdout, 'no trace of a command for 0.1.')
 })
 

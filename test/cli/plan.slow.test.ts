@@ -41,7 +41,10 @@ test('judges given sites of an own table, as text', () =>
     const args = ['plan', '--regions', 'table.json', '--sites', 'Oslo,Rome,Cairo', '--flush-ms', '0']
     const { code, stdout, stderr } = await runCli(args, { cwd })
     assert.is(code, 0, stderr)
-    assert.match(stdout, /^3 replicas: Oslo, Rome, Cairo\nWrite latency: 30 ms on average, 50 ms at worst \(from Cairo\)\.\n/)
+    assert.match(
+      stdout,
+      /^3 replicas: Oslo, Rome, Cairo\nWrite latency: 30 ms on average, 50 ms at worst \(from Cairo\)\.\n/,
+    )
     assert.match(stdout, /^Cairo +Cairo +50 +\d+ +\d+ +\d+$/m)
     assert.match(stdout, /^Rome is down +67 +80 +60 +80 +60$/m)
     assert.match(stdout, /^a leader in Cairo \(Multi-Paxos\) +87 +110 +110 +100 +50$/m)

@@ -111,20 +111,18 @@ test('a cluster whose reader goes away stops its replicas in order, quietly', ()
     for (let i = 0; i < 6; i++) assert.ok(await isFree(firstPort + i))
   }))
 
-withProc(
-  'a bench or demo that is stopped, or whose reader goes away, leaves no process or directory behind',
-  () =>
-    withFolder(async (folder) => {
-      const bench = new Cli(['bench', '--durability', 'memory', '--data', folder, '--seconds', '60'], { group: true })
-      await until(() => childrenOf(bench.pid).length === 3, 'the replicas')
-      const replicas = childrenOf(bench.pid)
-      await pause(1500)
-      const { code, stderr } = await bench.kill('SIGTERM')
-      assert.equal([code, stderr], [1, ''])
-      assert.not.ok(replicas.some(isRunning))
-      assert.equal(readdirSync(folder), [])
-      assert.is((await bash('$EPAXOS demo | head -1')).stderr, '')
-    }),
+withProc('a bench or demo that is stopped, or whose reader goes away, leaves no process or directory behind', () =>
+  withFolder(async (folder) => {
+    const bench = new Cli(['bench', '--durability', 'memory', '--data', folder, '--seconds', '60'], { group: true })
+    await until(() => childrenOf(bench.pid).length === 3, 'the replicas')
+    const replicas = childrenOf(bench.pid)
+    await pause(1500)
+    const { code, stderr } = await bench.kill('SIGTERM')
+    assert.equal([code, stderr], [1, ''])
+    assert.not.ok(replicas.some(isRunning))
+    assert.equal(readdirSync(folder), [])
+    assert.is((await bash('$EPAXOS demo | head -1')).stderr, '')
+  }),
 )
 
 function childrenOf(pid: number): number[] {

@@ -43,8 +43,13 @@ test('a cluster with TLS serves every command, and reads its certificate again a
     const port = await freePortRange(9)
     const env = { EPAXOS_TLS_CA: file('ca.crt'), EPAXOS_URL: `https://127.0.0.1:${port}` }
     const flags = {
-      data: join(folder, 'data'), 'client-port': port, 'peer-port': port + 3, 'redis-port': port + 6,
-      'tls-cert': file('127.0.0.1.crt'), 'tls-key': file('127.0.0.1.key'), 'log-level': 'info',
+      data: join(folder, 'data'),
+      'client-port': port,
+      'peer-port': port + 3,
+      'redis-port': port + 6,
+      'tls-cert': file('127.0.0.1.crt'),
+      'tls-key': file('127.0.0.1.key'),
+      'log-level': 'info',
     }
     const line = Object.entries(flags).flatMap(([name, value]) => [`--${name}`, String(value)])
     const cluster = new Cli(['cluster', ...line], { env })

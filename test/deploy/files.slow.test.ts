@@ -161,7 +161,7 @@ test('what is wrong in a file is found', async () => {
   throws(() => parseYaml('a: b\na: c'), /line 2 of the file/)
   throws(() => at({ a: { b: 'c' } }, 'a', 'd'), /nothing at a.d/)
   await rejects(settingsOf('epaxos replica --nonsense', {}), /unknown option '--nonsense'/)
-  await rejects(settingsOf('epaxos replica', { EPAXOS_ID: 'x' }), /EPAXOS_ID is a whole number/)
+  await rejects(settingsOf('epaxos replica', { EPAXOS_ID: 'x' }), /EPAXOS_ID must be an integer/)
   await rejects(settingsOf('epaxos replica', { EPAXOS_NONSENSE: 'x' }), /unknown environment variable/)
   await rejects(settingsOf('echo hello', {}), /no command line of epaxos/)
 })

@@ -178,7 +178,7 @@ test('a backup that is killed, or whose replica is, leaves no file under its nam
 
       // The others go on, and give one.
       const { stderr: told } = await succeeds('backup', file, '--url', cluster.url(0))
-      assert.match(told, /may take a checkpoint/)
+      assert.match(told, /may need to write a checkpoint/)
       assert.equal(readdirSync(folder), ['backup'])
       await succeeds('inspect', file)
     })
@@ -287,7 +287,7 @@ test('the survivor of a lost majority has a state of the cluster, without what i
       assert.not(existsSync(file))
       await cluster.stop(0)
       const { stdout } = await succeeds('restore', file, '--from-survivor', data)
-      assert.match(stdout, /May be lost, although it was answered:\n.*had not been executed by replica 0/)
+      assert.match(stdout, /Acknowledged writes that may be lost:\n.*that replica 0 had not executed/)
       const again = await runCli(['restore', file, '--from-survivor', data])
       assert.equal([again.code, /\(exists\)/.test(again.stderr)], [3, true])
     })
@@ -320,7 +320,7 @@ test('a survivor that joined the cluster later gives a backup, too', () =>
       for (const site of [founder, joined]) await site.stop('SIGTERM')
       assert.match((await succeeds('inspect', joined.data)).stdout, /^replica +1 of cluster local$/m)
       const { stdout } = await succeeds('restore', file, '--from-survivor', joined.data)
-      assert.match(stdout, /had not been executed by replica 1:/)
+      assert.match(stdout, /that replica 1 had not executed:/)
     })
     await LiveCluster.use(clusterOf(file, 1), async (cluster) => assert.is(await get(cluster.url(0), 'k'), 'v'))
   }))

@@ -241,7 +241,9 @@ export function resultText(result: BenchResult): string {
   const { replicas, durability, engine, latencyMs, cpuMicrosPerCommand, fastPathRatio } = result
   const rows: [name: string, text: string][] = [
     ['replicas', `${replicas}, durability ${durability}, engine ${engine}, server ${result.server}`],
-    result.rate === null ? ['outstanding', `${result.outstanding} per replica`] : ['rate', `${result.rate}/s per replica`],
+    result.rate === null
+      ? ['outstanding', `${result.outstanding} per replica`]
+      : ['rate', `${result.rate}/s per replica`],
     ['sessions', result.sessions ? 'on' : 'off'],
     ['load', `${result.conflictsPercent} % conflicts, keys ${result.keySize} bytes, values ${result.valueSize} bytes`],
     ['throughput', `${result.commandsPerSecond} commands/s (${result.commands} in ${result.seconds} s)`],

@@ -121,8 +121,7 @@ async function serve(
 
 /** Terminates the process when shutdown times out; a hung disk would otherwise block it forever. */
 function giveUp(limitMs: number, { failure }: Ending, logger: Logger): void {
-  const why =
-    'shutdown timed out, possibly on a hung disk; terminating now; no acknowledged write is lost'
+  const why = 'shutdown timed out, possibly on a hung disk; terminating now; no acknowledged write is lost'
   logger.error({ limitMs }, why)
   // Service managers treat termination by SIGTERM as a clean stop.
   endBy(failure === null ? 'SIGTERM' : 'SIGKILL')
@@ -150,7 +149,18 @@ function optionsOf(
     throw wrong(`serving clients beyond loopback (${host}) needs a secret: --secret-file or EPAXOS_SECRET`)
   }
   return {
-    ...defined({ cluster, bootstrap: bootstrap, exitIfRefused, data, durability, journal, engine, server, secret, tls }),
+    ...defined({
+      cluster,
+      bootstrap: bootstrap,
+      exitIfRefused,
+      data,
+      durability,
+      journal,
+      engine,
+      server,
+      secret,
+      tls,
+    }),
     ...place,
     ...advertised(settings, address, place, logger),
     machine: new KeyValueStore(),
@@ -170,8 +180,7 @@ function placeOf({
 }: Given<typeof description.flags>): Pick<ReplicaOptions, 'id' | 'peers' | 'join'> {
   const { id, peers, join } = settings
   if (join === undefined) {
-    if (id === undefined)
-      throw wrong('--id or --join is required; to run a local cluster, use `epaxos cluster`')
+    if (id === undefined) throw wrong('--id or --join is required; to run a local cluster, use `epaxos cluster`')
     if (peers.length === 0) throw wrong('--peers is missing')
     return { id, peers }
   }
@@ -218,7 +227,9 @@ function advertisedRedis({ port }: Address, { advertise, client, tlsCert }: Told
 /** Requires the form that browsers send, because it is compared with the `Origin` header. */
 function checkOrigin(text: string): void {
   if (URL.canParse(text) && new URL(text).origin === text) return
-  throw wrong(`invalid --allowed-origins: must be an origin, such as https://example.org or http://localhost:8080, got ${text}`)
+  throw wrong(
+    `invalid --allowed-origins: must be an origin, such as https://example.org or http://localhost:8080, got ${text}`,
+  )
 }
 
 /** File descriptors that a replica needs besides its links: files, event loop, journal, ports and temporary ones. */
@@ -244,5 +255,8 @@ export function clientConnections(limit: number, replicas: number): number {
   let least = limit
   while (leftAt(least) < MIN_CLIENTS) least++
   const why = `the file descriptor limit is ${limit} (ulimit -n)`
-  throw new EpaxosError(ErrorCode.resources, `${why}, but a replica in a cluster of ${replicas} needs at least ${least}`)
+  throw new EpaxosError(
+    ErrorCode.resources,
+    `${why}, but a replica in a cluster of ${replicas} needs at least ${least}`,
+  )
 }

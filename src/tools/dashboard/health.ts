@@ -3,28 +3,28 @@ import type { Model } from './model.ts'
 import { SILENT, verdictOf } from './verdict.ts'
 import type { ReplicaStatus, Vitals } from './wire.ts'
 
-/** Rates are those of the last so many vitals. */
+/** Rates are computed over this many recent samples. */
 const MOST_KEPT = 6
 
-/** From here on a number is worth a sentence. */
+/** Thresholds above which a value is reported as slow. */
 const FAR_MS = 50
 const SLOW_DISK_MS = 10
 const OLD_MS = 1000
 const SLOW_RATIO = 0.1
 const LEAST_DECIDED = 10
 
-/** How a cluster is, for people. */
+/** A human-readable summary of cluster health. */
 export type Health = ReturnType<HealthMeter['take']>
 type ReplicaHealth = ReturnType<typeof healthOf>
 
-/** Makes the health of a cluster from what a replica says once a second. Two of them are needed for rates. */
+/** Computes cluster health from the vitals that a replica sends once per second. Rates need two samples. */
 export class HealthMeter {
   #kept: Vitals[] = []
 
-  /** @param hotKeys those that many write at one time, if that is known */
+  /** @param hotKeys keys with concurrent writes, if known */
   take(vitals: Vitals, hotKeys: readonly string[] = []) {
     const [{ epoch }] = vitals.replicas as [ReplicaStatus]
-    // Slots and counts begin anew with an epoch.
+    // Slots and counters restart in each epoch.
     if (this.#kept.at(-1)?.replicas[0]?.epoch !== epoch) this.#kept = []
     this.#kept.push(vitals)
     if (this.#kept.length > MOST_KEPT) this.#kept.shift()
@@ -33,13 +33,13 @@ export class HealthMeter {
     const replicas = members.map((member) => healthOf(member, this.#kept))
     const decided = members.map(({ id }) => decidedIn(pairOf(id, this.#kept)))
     return {
-      /** The id of the replica that sees it so. */
+      /** The id of the observing replica. */
       by: vitals.by,
       replicas: replicas as readonly ReplicaHealth[],
       fastRatio: ratioOf(decided),
       commandsPerSecond: Math.max(0, ...replicas.map((replica) => replica.commandsPerSecond ?? 0)),
       verdict: verdictOf(replicas, vitals.replicas),
-      /** What is slow, and why; empty if nothing is. */
+      /** Sentences that describe what is slow and why; empty if nothing is. */
       slow: [...whatIsFar(replicas, vitals), ...conflictsOf(decided, hotKeys)],
     }
   }
@@ -51,15 +51,16 @@ function healthOf({ id, up }: { readonly id: number; readonly up: boolean }, kep
   const { now, before, seconds } = pair
   return {
     id,
-    /** Whether the replica that sees it so is linked to it. */
+    /** Whether the observing replica is connected to this one. */
     isUp: up,
     /**
-     * `up`, or why it does not answer clients. `says nothing`: it is up, but the state of its client port is not known.
-     * A busy replica drops such questions, and one without a client port never answers them. Its numbers are null then.
+     * `up`, or why the replica does not serve clients. `no status` means that it is up but did not report its status,
+     * so its metrics are null: a busy replica drops status requests, and one without a client port never responds to
+     * them.
      */
     state: stateOf(now, up, silent[id]),
     commandsPerSecond: now && before ? rateOf(now.counts.commands - before.counts.commands, seconds) : null,
-    /** Of the instances that it has decided lately, how many in one round trip: 0 to 1; null if there were none. */
+    /** The share of its recently committed instances that took the fast path: 0 to 1; null if there were none. */
     fastRatio: ratioOf([decidedIn(pair)]),
     /** By the id of the peer. */
     roundTripMs: now?.roundTripMs ?? {},
@@ -69,7 +70,7 @@ function healthOf({ id, up }: { readonly id: number; readonly up: boolean }, kep
   }
 }
 
-/** What a replica says now, and what it said first: some answers are missing while it is busy. */
+/** The newest and oldest status of a replica in the window. Samples may be missing while it is busy. */
 function pairOf(id: number, kept: readonly Vitals[]) {
   const last = kept.at(-1) as Vitals
   const first = kept.find((vitals) => statusOf(vitals, id) !== undefined) ?? last
@@ -79,7 +80,7 @@ function pairOf(id: number, kept: readonly Vitals[]) {
 interface Decided {
   readonly fast: number
   readonly slow: number
-  /** With those that were recovered. */
+  /** Includes recovered instances. */
   readonly all: number
 }
 
@@ -94,7 +95,7 @@ function decidedIn({ now, before }: ReturnType<typeof pairOf>): Decided {
   return { fast, slow, all: fast + slow + now.counts.recovered - before.counts.recovered }
 }
 
-/** Not below 0: a replica that has started again counts anew. */
+/** Clamped to 0, because a restarted replica resets its counters. */
 function rateOf(count: number, seconds: number): number {
   return seconds > 0 ? Math.max(0, count / seconds) : 0
 }
@@ -121,11 +122,11 @@ function whatIsFar(replicas: readonly ReplicaHealth[], { by, replicas: statuses 
   const disks = replicas.map(({ id, journalWriteMs }) => [id, journalWriteMs ?? 0] as const)
   const oldMs = Math.max(0, ...statuses.map(({ oldestUncommittedMs }) => oldestUncommittedMs))
   return [
-    ...far.map(([id, ms]) => `Replica ${id} answers after ${msText(ms)}: it is far away, or has too little CPU.`),
+    ...far.map(([id, ms]) => `The round trip to replica ${id} takes ${msText(ms)}: it is far away or short of CPU.`),
     ...disks
       .filter(([, ms]) => ms >= SLOW_DISK_MS)
-      .map(([id, ms]) => `The disk of replica ${id} takes ${msText(ms)} per write: a faster one would help.`),
-    ...(oldMs >= OLD_MS ? [`Some commands have been waiting for ${msText(oldMs)}: too few replicas answer.`] : []),
+      .map(([id, ms]) => `Disk writes on replica ${id} take ${msText(ms)}: consider a faster disk.`),
+    ...(oldMs >= OLD_MS ? [`Some commands are uncommitted after ${msText(oldMs)}: too few replicas respond.`] : []),
   ]
 }
 
@@ -135,7 +136,7 @@ function conflictsOf(decided: readonly Decided[], hotKeys: readonly string[]): s
   if (all < LEAST_DECIDED || slow / all < SLOW_RATIO) return []
   const which = hotKeys.length === 0 ? '' : `: ${hotKeys.join(', ')}`
   const share = Math.round((100 * slow) / all)
-  return [`${share} % of the writes take twice as long, mostly because several replicas write the same keys${which}.`]
+  return [`${share} % of writes take the slow path, mostly because several replicas write the same keys${which}.`]
 }
 
 /** Keys of the instances that have waited for others, the most frequent first. */

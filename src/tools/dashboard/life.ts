@@ -1,25 +1,25 @@
 import type { InstanceEvent, InstanceReport, KeyCoverage, Phase } from '../../consensus/trace/events.ts'
 
-/** The answer to `GET /instances/ROW.SLOT` and to `GET /instances?key=KEY`. */
+/** The response to `GET /instances/ROW.SLOT` and `GET /instances?key=KEY`. */
 export interface Lives {
   readonly epoch: number
   /** The ids of the members, by row. */
   readonly members: readonly number[]
-  /** The last one first. */
+  /** Newest first. */
   readonly instances: readonly { readonly instance: string; readonly accounts: readonly InstanceReport[] }[]
-  /** The ids of the members that did not answer. */
+  /** The ids of the members that did not respond. */
   readonly silent: readonly number[]
-  /** Of the replica that was asked for a key; null if it was asked for an instance. */
+  /** How far back the queried replica's key index reaches; null for a query by instance. */
   readonly reach: KeyCoverage | null
 }
 
-/** A shorter wait is not worth a sentence. */
+/** Shorter waits are not reported. */
 const WORTH_MS = 2
 
 const PATHS = {
-  fast: 'The replicas agreed at once, in one round trip.',
-  slow: 'It took a second round trip, mostly because others wrote the same keys at that moment.',
-  recovered: 'Another replica finished it: the one that took it did not do so in time.',
+  fast: 'It committed on the fast path, in one round trip.',
+  slow: 'It took the slow path (two round trips), usually a sign of concurrent writes to the same keys.',
+  recovered: 'Another replica recovered it, because its proposer did not commit it in time.',
 } as const
 
 export function livesIn({ instances, members }: Lives): Life[] {
@@ -29,12 +29,12 @@ export function livesIn({ instances, members }: Lives): Life[] {
 export type Life = ReturnType<typeof lifeOf>
 
 /**
- * What the replicas know of one instance, for people: in sentences, and when each replica that remembers it reached
- * each phase, in ms after the first one anywhere.
+ * Explains one instance: a description in sentences, and the time at which each replica reached each phase, in ms after
+ * the earliest event.
  *
  * @param title `ROW.SLOT`
- * @param accounts of the replicas that have said anything
- * @param idOf the id of the replica that has this row
+ * @param accounts the traces of the replicas that responded
+ * @param idOf maps a row to its replica id
  */
 export function lifeOf(title: string, accounts: readonly InstanceReport[], idOf = (row: number) => row) {
   const events = accounts.flatMap((account) => account.events)
@@ -53,8 +53,8 @@ export function lifeOf(title: string, accounts: readonly InstanceReport[], idOf 
 
 function whyNothing(accounts: readonly InstanceReport[]): string {
   return accounts.some(({ state: standing }) => standing === 'forgotten')
-    ? 'It has executed everywhere, so long ago that no replica remembers more of it.'
-    : 'No replica has heard of it.'
+    ? 'It was executed everywhere, and its trace has been discarded.'
+    : 'No replica knows this instance.'
 }
 
 function storyOf(events: readonly InstanceEvent[], idOf: (row: number) => number): string[] {
@@ -62,24 +62,24 @@ function storyOf(events: readonly InstanceEvent[], idOf: (row: number) => number
   const commands = Math.max(...events.map((event) => event.commands))
   const keys = events.find((event) => event.keys.length > 0)?.keys ?? []
   const batch = commands === 0 ? 'a batch' : `${commands} ${commands === 1 ? 'command' : 'commands'}`
-  const proposed = `Replica ${idOf(row)} took ${batch}${keys.length > 0 ? `, for ${keys.join(', ')}` : ''}.`
+  const proposed = `Replica ${idOf(row)} proposed ${batch}${keys.length > 0 ? `, for ${keys.join(', ')}` : ''}.`
   const path = events.find((event) => event.path !== null)?.path ?? null
   const decided = events.find(({ phase }) => phase === 'committed' || phase === 'executed')
   const how = path === null ? [] : [PATHS[path]]
-  return [proposed, ...how, decided === undefined ? 'It is not decided yet.' : dependenciesOf(decided)]
+  return [proposed, ...how, decided === undefined ? 'It is not committed yet.' : dependenciesOf(decided)]
 }
 
 function dependenciesOf({ row: own, deps }: InstanceEvent): string {
-  if (deps.length === 0) return 'It ended without effect.'
+  if (deps.length === 0) return 'It was committed as a no-op.'
   const named = deps.flatMap((slot, row) => (slot === 0 || row === own ? [] : [`${row}.${slot}`]))
-  if (named.length === 0) return 'It had to wait for nothing that other replicas took.'
-  return `It comes after earlier commands for the same keys, up to ${named.join(' and ')}.`
+  if (named.length === 0) return 'It has no dependencies on instances of other replicas.'
+  return `It depends on earlier commands for the same keys, up to ${named.join(' and ')}.`
 }
 
 function waitOf({ events, state: standing, waitsFor }: InstanceReport, id: number): string[] {
   const timeOf = (phase: Phase) => events.find((event) => event.phase === phase)?.atMs ?? 0
   const [committedMs, executedMs] = [timeOf('committed'), timeOf('executed')]
-  const what = waitsFor === '' ? 'what it depends on' : waitsFor
+  const what = waitsFor === '' ? 'its dependencies' : waitsFor
   if (standing === 'open') {
     return events.some(({ phase }) => phase === 'committed') ? [`At replica ${id} it waits for ${what}.`] : []
   }
@@ -88,8 +88,8 @@ function waitOf({ events, state: standing, waitsFor }: InstanceReport, id: numbe
 }
 
 export function reachText({ lastMs, isTruncated: isCut }: KeyCoverage): string {
-  const cut = isCut ? ', but not all keys of the largest batches' : ''
-  return `This replica remembers the keys of the last ${msText(lastMs)}${cut}.`
+  const cut = isCut ? ', but not for all keys of the largest batches' : ''
+  return `This replica has traces by key for the last ${msText(lastMs)}${cut}.`
 }
 
 export function msText(ms: number): string {

@@ -4,9 +4,9 @@ import type { CommitPath, InstanceEvent, Phase } from '../../consensus/trace/eve
 export interface Shown {
   readonly row: number
   readonly slot: number
-  /** When it was first heard of, in ms. */
+  /** When it was first seen, in ms. */
   readonly sinceMs: number
-  /** The furthest phase that anybody who is watched has reached. */
+  /** The furthest phase that any observed replica has reached. */
   phase: Exclude<Phase, 'recovering'>
   /** When it reached that phase, in ms. */
   changedMs: number
@@ -17,36 +17,36 @@ export interface Shown {
   deps: readonly number[]
   /** 0 if it executed alone; otherwise the others of its component have the same number. */
   component: number
-  /** The instances that it names, and that had not executed when it did so. */
+  /** Its dependencies that had not executed when it named them. */
   readonly waitsFor: Shown[]
-  /** What was told of it, in the order in which it arrived. */
+  /** Its events, in arrival order. */
   readonly events: InstanceEvent[]
 }
 
 const RANK: Readonly<Record<Phase, number>> = { recovering: 0, preaccepted: 1, accepted: 2, committed: 3, executed: 4 }
 
-/** Events of one instance beyond this are not kept: recoveries can go on for long. */
+/** The limit on stored events per instance: a recovery can continue for a long time. */
 const MOST_EVENTS = 64
 
 /**
- * The dependency graph as it moves: takes events in any order, and keeps the last instances of each row. It knows no
- * clock, so the same events give the same picture.
+ * The live dependency graph. It accepts events in any order and keeps the latest instances of each row. It uses no
+ * clock, so the same events give the same graph.
  */
 export class Model {
   readonly rows: number
   readonly #most: number
-  /** By row, then by slot, in the order in which they were heard of. */
+  /** By row, then by slot, in the order first seen. */
   readonly #rows: Map<number, Shown>[]
   lastMs = 0
 
-  /** @param most of each row, the last so many instances are kept */
+  /** @param most the number of instances to keep per row */
   constructor({ rows, most = 2000 }: { readonly rows: number; readonly most?: number }) {
     this.rows = rows
     this.#most = most
     this.#rows = Array.from({ length: rows }, () => new Map())
   }
 
-  /** An event of a row that is not there is ignored. */
+  /** Events of unknown rows are ignored. */
   add(event: InstanceEvent): void {
     const row = this.#rows[event.row]
     if (row === undefined) return
@@ -69,7 +69,7 @@ export class Model {
     return this.#rows[row]?.get(slot)
   }
 
-  /** The instances of a row, in the order in which they were heard of. */
+  /** The instances of a row, in the order first seen. */
   of(row: number): Iterable<Shown> {
     return this.#rows[row]?.values() ?? []
   }
@@ -78,22 +78,33 @@ export class Model {
     for (const row of this.#rows) yield* row.values()
   }
 
-  /** Forgets everything, as when the members change: then slots begin anew. */
+  /** Removes all instances, as needed when slots restart in a new epoch. */
   clear(): void {
     for (const row of this.#rows) row.clear()
   }
 
   #begin(row: Map<number, Shown>, event: InstanceEvent): Shown {
     const instance: Shown = {
-      ...{ row: event.row, slot: event.slot, sinceMs: event.atMs, changedMs: event.atMs, phase: 'preaccepted' },
-      ...{ isRecovering: false, path: null, commands: 0, keys: [], deps: [], component: 0, waitsFor: [], events: [] },
+      row: event.row,
+      slot: event.slot,
+      sinceMs: event.atMs,
+      changedMs: event.atMs,
+      phase: 'preaccepted',
+      isRecovering: false,
+      path: null,
+      commands: 0,
+      keys: [],
+      deps: [],
+      component: 0,
+      waitsFor: [],
+      events: [],
     }
     row.set(event.slot, instance)
     if (row.size > this.#most) row.delete(row.keys().next().value as number)
     return instance
   }
 
-  /** In its own row every instance names the one before, so that says nothing about who waits for whom. */
+  /** Skips the instance's own row, in which every instance trivially depends on its predecessor. */
   #depend(instance: Shown, deps: readonly number[]): void {
     instance.deps = deps
     if (instance.phase === 'executed') return

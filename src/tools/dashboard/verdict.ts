@@ -1,17 +1,17 @@
 import type { ReplicaStatus } from './wire.ts'
 
-/** Whether all is well, for people who know nothing of the protocol. */
+/** A health summary that needs no knowledge of the protocol. */
 export interface Verdict {
-  /** `fair` if somebody should do something soon, `bad` if clients cannot do what they want here. */
+  /** `fair` if the operator should act soon, `bad` if this replica's clients are affected. */
   readonly tone: 'good' | 'fair' | 'bad'
   readonly sentence: string
-  /** What that means for those who use the cluster, or what helps. */
+  /** The consequence for clients, or the remedy. */
   readonly meaning: string
-  /** What is wrong, one by one; empty if nothing is. */
+  /** The individual problems; empty if there are none. */
   readonly details: readonly string[]
 }
 
-/** A member, as the replica sees it that looks. */
+/** A member, as the observing replica sees it. */
 interface Judged {
   readonly id: number
   readonly isUp: boolean
@@ -21,13 +21,13 @@ interface Judged {
 
 type Said = readonly [tone: Verdict['tone'], sentence: string, meaning: string]
 
-/** The state of a replica that is up, whose client port says nothing: it may be busy. */
-export const SILENT = 'says nothing'
+/** The state of a replica that is up but did not report its status; it may be busy. */
+export const SILENT = 'no status'
 
-/** The state of a replica that serves clients, and has no link to the one that looks. */
-export const notLinkedTo = (id: number | null) => `not linked to replica ${id}`
+/** The state of a replica that serves clients but is not connected to the observing replica. */
+export const notLinkedTo = (id: number | null) => `not connected to replica ${id}`
 
-/** @param statuses what replicas say of themselves, first the one that looks */
+/** @param statuses the statuses that the replicas report, the observing replica first */
 export function verdictOf(replicas: readonly Judged[], statuses: readonly ReplicaStatus[]): Verdict {
   const [own] = statuses as [ReplicaStatus]
   const missing = replicas.filter(({ state }) => state !== 'up' && state !== SILENT)
@@ -38,41 +38,40 @@ export function verdictOf(replicas: readonly Judged[], statuses: readonly Replic
   return { tone, sentence, meaning, details }
 }
 
-const WARNED = 'All works, and something needs your attention.'
+const WARNED = 'Cluster is available, with warnings.'
 
 function majorityOf({ length }: readonly Judged[]): number {
   return Math.floor(length / 2) + 1
 }
 
 function ofNotReady({ id, reason }: ReplicaStatus, replicas: readonly Judged[]): Said {
-  if (id === null) return ['fair', 'This replica belongs to no cluster yet.', `It says: ${reason}.`]
-  if (reason.startsWith('bootstrap')) return ['fair', 'The cluster is starting.', 'The first start needs all replicas.']
+  if (id === null) return ['fair', 'This replica has not joined a cluster yet.', `Status: ${reason}.`]
+  if (reason.startsWith('bootstrap')) return ['fair', 'Cluster is bootstrapping.', 'This requires all initial members.']
   if (replicas.some(({ state }) => state === notLinkedTo(id))) {
     return [
       'bad',
-      `Replica ${id} is cut off: use another one.`,
-      'Others serve clients, and this one does not hear them.',
+      `Replica ${id} is partitioned: use another one.`,
+      'Other replicas serve clients, but this one cannot reach them.',
     ]
   }
   const [up, majority] = [replicas.filter(({ isUp }) => isUp).length, majorityOf(replicas)]
-  if (up >= majority) return ['fair', `Replica ${id} serves nobody now: use another one.`, 'Nothing is lost.']
+  if (up >= majority) return ['fair', `Replica ${id} is not ready: use another one.`, 'No data is lost.']
   const verb = up === 1 ? 'is' : 'are'
   const needed = `${up} of ${replicas.length} replicas ${verb} up, and ${majority} are needed.`
-  return ['bad', 'No quorum: nobody can write.', `${needed} Start the others, and everything goes on.`]
+  return ['bad', 'No quorum: writes are unavailable.', `${needed} Start the others to restore service.`]
 }
 
 function ofReady({ readOnly }: ReplicaStatus, replicas: readonly Judged[], missing: readonly Judged[]): Said {
-  if (readOnly) return ['bad', 'Nobody can write: the cluster is read-only.', 'Everybody can read.']
+  if (readOnly) return ['bad', 'Cluster is read-only.', 'Reads are served, and writes are refused.']
   const all = replicas.length
   const spare = all - missing.length - majorityOf(replicas)
   if (missing.length === 0) {
-    if (all === 1) return ['good', 'All is well.', 'There is only this replica: without it, nobody can read or write.']
-    const mayFail =
-      spare === 0 ? 'None of them may fail' : `${spare === 1 ? 'One' : spare} of them may fail, and all goes on`
-    return ['good', 'All is well.', `All ${all} replicas are up. ${mayFail}.`]
+    if (all === 1) return ['good', 'Cluster is healthy.', 'It has a single replica, so it tolerates no failure.']
+    const failures = spare === 0 ? 'no failure' : `${spare} ${spare === 1 ? 'failure' : 'failures'}`
+    return ['good', 'Cluster is healthy.', `All ${all} replicas are up; it tolerates ${failures}.`]
   }
   const who = missing.length === 1 ? 'One replica is' : `${missing.length} replicas are`
-  const how = missing.every(({ state }) => state === 'down') ? 'down' : 'missing'
-  const next = spare > 0 ? 'also if another one fails' : 'until another one fails: start what is missing'
-  return ['fair', `${who} ${how}: nothing is lost.`, `Everybody can read and write, ${next}.`]
+  const how = missing.every(({ state }) => state === 'down') ? 'down' : 'unavailable'
+  const next = spare > 0 ? 'even if another replica fails' : 'but another failure would lose the quorum'
+  return ['fair', `${who} ${how}: no data is lost.`, `Reads and writes are available, ${next}.`]
 }

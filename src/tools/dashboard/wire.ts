@@ -1,8 +1,18 @@
 import type { InstanceEvent } from '../../consensus/trace/events.ts'
 
-const FIELDS = [
-  ...['atMs', 'replica', 'row', 'slot', 'phase', 'ballot', 'deps', 'path', 'component', 'commands', 'keys'],
-] as readonly (keyof InstanceEvent)[]
+const FIELDS: readonly (keyof InstanceEvent)[] = [
+  'atMs',
+  'replica',
+  'row',
+  'slot',
+  'phase',
+  'ballot',
+  'deps',
+  'path',
+  'component',
+  'commands',
+  'keys',
+]
 
 /** An event as an array of its fields: thousands of them are sent in a second. */
 export type Packed = readonly unknown[]
@@ -15,7 +25,7 @@ export function unpack(packed: Packed): InstanceEvent {
   return Object.fromEntries(FIELDS.map((field, i) => [field, packed[i]])) as unknown as InstanceEvent
 }
 
-/** What `GET /events` sends: one of these as the data of each event. */
+/** The data of one server-sent event of `GET /events`. */
 export type Told =
   | {
       /** Packed; see {@link pack}. */
@@ -29,15 +39,15 @@ export type Told =
 export interface Vitals {
   /** By the clock of that replica's machine, in ms since 1970. */
   readonly atMs: number
-  /** The id of the replica that says this. */
+  /** The id of the reporting replica. */
   readonly by: number | null
-  /** What the replicas say of themselves, this replica first. */
+  /** The statuses that the replicas report, the reporting replica first. */
   readonly replicas: readonly ReplicaStatus[]
-  /** The states of members that are not up and answer their clients nevertheless, by id. */
+  /** By id, the states of members that are not connected but still respond on their client ports. */
   readonly silent: Readonly<Record<string, string>>
 }
 
-/** The part of the answer to `GET /status` that is shown. */
+/** The displayed part of the response to `GET /status`. */
 export interface ReplicaStatus {
   readonly id: number | null
   readonly ready: boolean
@@ -56,16 +66,16 @@ export interface ReplicaStatus {
   readonly journalWriteMs: number
   readonly oldestUncommittedMs: number
   readonly executed: readonly number[]
-  /** What an operator should change, and whether nobody may write. Other versions do not say it. */
+  /** Warnings for the operator, and whether the cluster is read-only. Other versions may omit them. */
   readonly warnings?: readonly string[]
   readonly readOnly?: boolean
 }
 
-/** Reads the data of events from the pieces of a stream; what is not whole yet waits for the next piece. */
+/** Parses server-sent events from chunks of a stream, buffering an incomplete line. */
 export class ToldReader {
   #rest = ''
 
-  /** Throws a `SyntaxError` for what is no event of this stream. */
+  /** Throws a `SyntaxError` for data that is not JSON. */
   read(piece: string): Told[] {
     const lines = (this.#rest + piece).split('\n')
     this.#rest = lines.pop() as string

@@ -16,26 +16,26 @@ test('rates are those of the last seconds', () => {
   assert.is(health.commandsPerSecond, 1000)
   assert.is(health.fastRatio, 0.8)
   assert.is(health.slow.length, 1)
-  assert.match(health.slow[0]!, /^20 % of the writes take twice as long.*same keys: hot\.$/)
+  assert.match(health.slow[0]!, /^20 % of writes take the slow path.*same keys: hot\.$/)
 })
 
 test('a healthy cluster has nothing that is slow', () => {
   assert.equal(new HealthMeter().take(vitals(1000, [status(0), status(1), status(2)])).slow, [])
 })
 
-test('what is slow is said in words', () => {
+test('bottlenecks are described in sentences', () => {
   const slow = [
     status(0, { roundTripMs: { 1: 1, 2: 180 }, oldestUncommittedMs: 3000 }),
     status(1, { journalWriteMs: 40 }),
   ]
   assert.equal(new HealthMeter().take(vitals(1000, [...slow, status(2)])).slow, [
-    'Replica 2 answers after 180 ms: it is far away, or has too little CPU.',
-    'The disk of replica 1 takes 40 ms per write: a faster one would help.',
-    'Some commands have been waiting for 3000 ms: too few replicas answer.',
+    'The round trip to replica 2 takes 180 ms: it is far away or short of CPU.',
+    'Disk writes on replica 1 take 40 ms: consider a faster disk.',
+    'Some commands are uncommitted after 3000 ms: too few replicas respond.',
   ])
 })
 
-test('a replica that is up and says nothing is no alarm, and its numbers are not known', () => {
+test('a replica that is up but reports no status raises no alarm, and its metrics are null', () => {
   const meter = new HealthMeter()
   const all = (commands: number) => [0, 1, 2].map((id) => status(id, { counts: { ...NONE, commands } }))
   meter.take(vitals(1000, all(0).slice(0, 1), [1, 2]))
@@ -47,7 +47,7 @@ test('a replica that is up and says nothing is no alarm, and its numbers are not
     [
       [true, 'up', 1000],
       [true, 'up', 1000],
-      [true, 'says nothing', null],
+      [true, 'no status', null],
     ],
   )
 })

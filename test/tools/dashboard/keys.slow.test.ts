@@ -8,10 +8,10 @@ import { addUser } from '../../support/users.ts'
 
 const test = suite('the keys on the page of a replica')
 
-/** What would do harm if anybody took it for HTML. */
+/** An XSS payload. */
 const HTML = '<img src=x onerror=alert(1)>'
 
-/** Somebody at the page: he sees texts, and uses fields and buttons. */
+/** A user of the page, who reads text and operates fields and buttons. */
 class Reader {
   readonly browser: Browser
 
@@ -64,7 +64,7 @@ async function withReader(replicas: Replicas, use: (reader: Reader) => Promise<v
 if (!hasChromium) {
   test.skip(`no Chromium at ${chromium}: set CHROMIUM`, () => {})
 } else {
-  test('whoever comes first writes a key, sees it change, and overwrites nothing that he has not seen', async () => {
+  test('a user creates a key, sees it change, and cannot overwrite an unseen value', async () => {
     const replicas = await Replicas.open()
     const other = replicas.replica(1)
     await withReader(replicas, async (reader) => {
@@ -76,14 +76,14 @@ if (!hasChromium) {
       await reader.sees('Saved.', 'editor')
       assert.is(await other.get(HTML), `${HTML}\n2`)
       await other.put(HTML, 'three')
-      await reader.sees('It has just changed.', 'editor')
+      await reader.sees('The value has just changed.', 'editor')
       assert.is(await reader.value('value'), 'three')
       assert.equal(await faultsOf(reader.browser), [])
       await reader.types('mine', 'value')
       await other.put(HTML, 'four')
-      await reader.sees('Somebody has changed it meanwhile.', 'editor')
+      await reader.sees('Another client has changed this key.', 'editor')
       await reader.clicks('#save')
-      await reader.sees('Somebody has changed it meanwhile.', 'editor')
+      await reader.sees('Another client has changed this key.', 'editor')
       await reader.clicks('#close')
       assert.is(await other.get(HTML), 'four')
       await reader.sees('changed')
@@ -91,12 +91,12 @@ if (!hasChromium) {
       await reader.clicks('#delete')
       assert.is(await other.get(HTML), 'four')
       await reader.clicks('#delete')
-      await reader.sees('No key begins like that.')
+      await reader.sees('No keys with this prefix.')
       assert.is(await other.get(HTML), null)
     })
   })
 
-  test('what is large, or no text, is shown and stays as it is', async () => {
+  test('large and binary values are shown read-only', async () => {
     const replicas = await Replicas.open()
     const replica = replicas.replica(2)
     const values = {
@@ -120,10 +120,10 @@ if (!hasChromium) {
         await reader.clicks('#close')
         return [said, isFixed]
       }
-      const advice = 'To read and write all of it, use epaxos get and epaxos put.'
-      assert.equal(await says('binary'), [`These are 3 bytes, and no text. ${advice}`, true])
-      assert.equal(await says('large'), [`This is the beginning of 1048576 bytes. ${advice}`, true])
-      assert.equal(await says('mixed'), [`It has characters that a browser would change. ${advice}`, true])
+      const advice = 'Use epaxos get and epaxos put to read and write it.'
+      assert.equal(await says('binary'), [`Binary value, 3 bytes. ${advice}`, true])
+      assert.equal(await says('large'), [`Showing the start of 1048576 bytes. ${advice}`, true])
+      assert.equal(await says('mixed'), [`The value contains characters that a browser would alter. ${advice}`, true])
       assert.match(String(await says('..')), 'use epaxos get')
       await reader.opens('lines')
       await reader.types('a\nc\n', 'value')
@@ -133,7 +133,7 @@ if (!hasChromium) {
     })
   })
 
-  test('a user sees and writes what his roles allow, and learns what to do about the rest', async () => {
+  test('a user can read and write what the roles allow, and gets advice for the rest', async () => {
     const replicas = await Replicas.open()
     await replicas.replica(0).put('shop/cart', '3')
     await replicas.replica(0).put('prices/tea', '4')
@@ -144,13 +144,13 @@ if (!hasChromium) {
       await reader.types('shop', 'user')
       await reader.types('correct horse', 'secret')
       await reader.clicks('#sign-in [type=submit]')
-      await reader.sees('That needs the role read for all keys.', 'top')
+      await reader.sees('It requires the read role for all keys.', 'top')
       await reader.sees('You may not read these keys.')
       assert.equal(await faultsOf(reader.browser), [])
       await reader.opens('prices/tea')
       await reader.types('5', 'value')
       await reader.clicks('#save')
-      await reader.sees('You may not do that', 'editor')
+      await reader.sees('Not allowed', 'editor')
       await reader.clicks('#close')
       await reader.opens('shop/cart')
       await reader.types('4', 'value')

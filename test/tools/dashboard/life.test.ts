@@ -4,7 +4,7 @@ import type { InstanceReport, Phase } from '../../../src/consensus/trace/events.
 import { lifeOf } from '../../../src/tools/dashboard/life.ts'
 import { told } from './events.ts'
 
-const test = suite('the life of an instance')
+const test = suite('the explanation of an instance')
 
 function account(
   replica: number,
@@ -17,7 +17,7 @@ function account(
   return { replica, state: 'executed', events, waitsFor: '', ...more }
 }
 
-test('it says who proposed it, how it was decided, and who waited how long for what', () => {
+test('names the proposer, the commit path, and each wait for a dependency', () => {
   const decider = account(1, { preaccepted: 1000, committed: 1020, executed: 1020.5 })
   const events = decider.events.map((event) =>
     event.phase === 'committed' ? { ...event, path: 'fast' as const } : event,
@@ -25,9 +25,9 @@ test('it says who proposed it, how it was decided, and who waited how long for w
   const other = account(0, { preaccepted: 1010, committed: 1030, executed: 1065 }, { waitsFor: '0.5' })
   const { sentences, replicas } = lifeOf('1.8', [other, { ...decider, events }])
   assert.equal(sentences, [
-    'Replica 1 took 2 commands, for x.',
-    'The replicas agreed at once, in one round trip.',
-    'It comes after earlier commands for the same keys, up to 0.5.',
+    'Replica 1 proposed 2 commands, for x.',
+    'It committed on the fast path, in one round trip.',
+    'It depends on earlier commands for the same keys, up to 0.5.',
     'At replica 0 it waited 35 ms for 0.5.',
   ])
   assert.equal(replicas[0], { replica: 0, afterMs: { preaccepted: 10, committed: 30, executed: 65 } })
@@ -37,18 +37,18 @@ test('one that is open says what it waits for', () => {
   const open = account(2, { preaccepted: 1000, committed: 1020 }, { state: 'open', waitsFor: '0.5' })
   assert.ok(lifeOf('1.8', [open]).sentences.includes('At replica 2 it waits for 0.5.'))
   const young = account(2, { preaccepted: 1000 }, { state: 'open' })
-  assert.ok(lifeOf('1.8', [young]).sentences.includes('It is not decided yet.'))
+  assert.ok(lifeOf('1.8', [young]).sentences.includes('It is not committed yet.'))
 })
 
-test('one that is forgotten, and one that never was, get a clear answer', () => {
+test('a truncated or unknown instance gets a clear message', () => {
   const nothing = (standing: InstanceReport['state']) => lifeOf('1.8', [account(0, {}, { state: standing })]).sentences
-  assert.equal(nothing('forgotten'), ['It has executed everywhere, so long ago that no replica remembers more of it.'])
-  assert.equal(nothing('unheard'), ['No replica has heard of it.'])
+  assert.equal(nothing('forgotten'), ['It was executed everywhere, and its trace has been discarded.'])
+  assert.equal(nothing('unheard'), ['No replica knows this instance.'])
 })
 
 test('replicas have their ids, which are not always their rows', () => {
   const life = lifeOf('1.8', [account(1, { preaccepted: 1000 })], (row) => row + 4)
-  assert.match(life.sentences[0]!, 'Replica 5 took')
+  assert.match(life.sentences[0]!, 'Replica 5 proposed')
   assert.is(life.replicas[0]!.replica, 5)
 })
 

@@ -9,13 +9,13 @@ import { Replicas } from '../../support/replicas.ts'
 const test = suite('the live page in a browser')
 const SECRET = 'open sesame, ä'
 
-/** A key that would be a script if anybody took it for HTML. */
+/** A key that is an XSS payload. */
 const KEY = '<img src=x onerror=alert(1)>'
 
 if (!hasChromium) {
   test.skip(`no Chromium at ${chromium}: set CHROMIUM`, () => {})
 } else {
-  test('it asks for the secret, shows the cluster, and tells the story of an instance', async () => {
+  test('asks for the secret, shows the cluster, and explains an instance', async () => {
     const replicas = await Replicas.open({ secret: SECRET, durability: 'fsync' })
     const browser = await Browser.start()
     try {
@@ -27,18 +27,20 @@ if (!hasChromium) {
       await signIn('wrong')
       await browser.until(`document.getElementById('wrong').textContent !== ''`)
       await signIn(SECRET)
-      await browser.until(`document.getElementById('numbers').innerText.includes('commands a second')`)
+      await browser.until(`document.getElementById('metrics').innerText.includes('commands per second')`)
       await replicas.replica(1).put(KEY, 'x')
       // The keyboard chooses what a click would.
       await browser.until(`(() => {
         const graph = document.getElementById('graph')
         const { innerText } = document.getElementById('story')
         if (innerText === '') graph.dispatchEvent(new KeyboardEvent('keydown', { key: 'ArrowLeft' }))
-        return innerText.includes(' took ')
+        return innerText.includes(' proposed ')
       })()`)
       await browser.value(`document.getElementById('wanted').value = ${JSON.stringify(KEY)}
         document.getElementById('find').requestSubmit()`)
-      await browser.until(`document.getElementById('story').innerText.includes('Replica 1 took 1 command, for <img')`)
+      await browser.until(
+        `document.getElementById('story').innerText.includes('Replica 1 proposed 1 command, for <img')`,
+      )
       const db = await connect(replicas.urls, { secret: SECRET })
       await db.list('jobs').push('mail')
       await db.close()

@@ -5,7 +5,7 @@ import { told } from './events.ts'
 
 const test = suite('the model of the picture')
 
-test('an instance has the furthest phase that was told, in whatever order', () => {
+test('an instance has the furthest phase of its events, in any order', () => {
   const model = new Model({ rows: 3 })
   model.add(told('0.1', { phase: 'committed', atMs: 30, path: 'slow' }))
   model.add(told('0.1', { phase: 'preaccepted', atMs: 10, commands: 2, keys: ['a'] }))

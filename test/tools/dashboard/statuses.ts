@@ -4,11 +4,19 @@ export const MEMBERS = [0, 1, 2].map((id) => ({ id, client: '', up: true }))
 
 export const NONE = { fast: 0, slow: 0, recovered: 0, commands: 0 }
 
-/** What a replica of three says of itself. */
+/** The status of one of three replicas. */
 export function status(id: number, given: Partial<ReplicaStatus> = {}): ReplicaStatus {
   return {
-    ...{ id, ready: true, reason: '', epoch: 0, replicas: MEMBERS, roundTripMs: {}, journalWriteMs: 1 },
-    ...{ oldestUncommittedMs: 0, executed: [0, 0, 0], ...given },
+    id,
+    ready: true,
+    reason: '',
+    epoch: 0,
+    replicas: MEMBERS,
+    roundTripMs: {},
+    journalWriteMs: 1,
+    oldestUncommittedMs: 0,
+    executed: [0, 0, 0],
+    ...given,
     counts: { ...NONE, ...given.counts },
   }
 }

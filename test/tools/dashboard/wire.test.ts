@@ -6,8 +6,14 @@ import { told } from './events.ts'
 const test = suite('the stream of events')
 
 const EVENT = told('2.7', {
-  ...{ atMs: 1234.5, phase: 'committed', ballot: 3, deps: [1, 2, 6], path: 'recovered', component: 4 },
-  ...{ commands: 9, keys: ['a\n\ndata: b'] },
+  atMs: 1234.5,
+  phase: 'committed',
+  ballot: 3,
+  deps: [1, 2, 6],
+  path: 'recovered',
+  component: 4,
+  commands: 9,
+  keys: ['a\n\ndata: b'],
 })
 
 test('an event arrives as it was sent, however the stream is cut', () => {

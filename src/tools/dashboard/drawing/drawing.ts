@@ -4,12 +4,12 @@ import { Layout } from './layout.ts'
 import { MARKS } from './marks.ts'
 
 export interface DrawingOptions {
-  /** Its box has a size; the drawing fills it, and follows when it changes. */
+  /** The drawing fills the canvas's CSS box, and follows its size. */
   readonly canvas: HTMLCanvasElement
   readonly model: Model
-  /** What stands above the lane of a row. */
+  /** Returns the label above the lane of a row. */
   readonly nameOf: (row: number) => string
-  /** Somebody has chosen an instance, by a click or the keyboard; null if none is chosen any more. */
+  /** Called when the user selects an instance by mouse or keyboard, and with null when the selection is cleared. */
   readonly chosen: (instance: Shown | null) => void
 }
 
@@ -19,17 +19,17 @@ interface Picture {
   readonly dots: Uint32Array
 }
 
-/** A click may miss by so many pixels: what moves is hard to hit. */
+/** The click tolerance in pixels: moving marks are hard to hit. */
 const NEAR = 24
 
-/** More lines than these say nothing, and take time. */
+/** More dependency lines than this are unreadable and slow to draw. */
 const MOST_LINES = 1500
 
 const MARGIN = 4
 
 /**
- * Draws a model on a canvas: {@link draw} once for each frame. The arrow keys go from instance to instance, Escape
- * leaves. Whoever cannot see it needs the same in words beside it.
+ * Draws a model on a canvas; call {@link draw} once per frame. The arrow keys move the selection, and Escape clears it.
+ * For accessibility, the page must provide the same information as text.
  */
 export class Drawing {
   readonly layout: Layout
@@ -49,7 +49,7 @@ export class Drawing {
     this.layout = new Layout(model.rows)
     this.#context = canvas.getContext('2d') as CanvasRenderingContext2D
     canvas.tabIndex = 0
-    // So a screen reader leaves the arrow keys to it.
+    // With this role, screen readers pass the arrow keys through.
     canvas.setAttribute('role', 'application')
     canvas.addEventListener('click', (event) => this.#choose(this.#at(event.offsetX, event.offsetY)))
     canvas.addEventListener('keydown', (event) => {
@@ -100,11 +100,11 @@ export class Drawing {
     const context = this.#context
     const { width, height } = this.layout.size
     context.textAlign = 'center'
-    context.fillText('No writes now.', width / 2, height / 2 + 4)
+    context.fillText('No recent writes.', width / 2, height / 2 + 4)
     context.textAlign = 'start'
   }
 
-  /** Their pixels are copied one by one: for thousands of marks a canvas takes ten times as long. */
+  /** Copies the marks pixel by pixel: for thousands of marks, canvas calls are ten times slower. */
   #drawMarks(visible: readonly Shown[]): void {
     const { canvas } = this.#options
     const { width, height } = canvas
@@ -139,7 +139,7 @@ export class Drawing {
     }
   }
 
-  /** Who waits for whom: strong while it does. */
+  /** Draws the dependency lines, emphasizing those that still block execution. */
   #lines(visible: readonly Shown[]): void {
     const [waiting, waited] = [new Path2D(), new Path2D()]
     let left = MOST_LINES
@@ -169,7 +169,7 @@ export class Drawing {
     path.bezierCurveTo(x, between, toX, between, toX, toY)
   }
 
-  /** A band through the members: a rectangle would hold others, too. */
+  /** Draws each component as a band through its members; a rectangle would enclose other marks too. */
   #components(visible: readonly Shown[]): void {
     const bands = new Path2D()
     for (const members of componentsOf(visible)) {
@@ -215,7 +215,7 @@ export class Drawing {
     this.#options.chosen(instance)
   }
 
-  /** Returns whether the key means anything here. */
+  /** Handles a key press. Returns whether the key was used. */
   #key(key: string): boolean {
     if (key === 'Escape') this.#choose(null)
     else if (key === 'ArrowLeft' || key === 'ArrowRight') this.#step(key === 'ArrowLeft' ? -1 : 1)
@@ -224,7 +224,7 @@ export class Drawing {
     return true
   }
 
-  /** To the one before or after it in its row. */
+  /** Selects the previous or next instance in the same row. */
   #step(by: number): void {
     if (this.#chosen === null) return this.#begin()
     const row = [...this.#options.model.of(this.#chosen.row)]
@@ -232,7 +232,7 @@ export class Drawing {
     if (next !== undefined) this.#choose(next)
   }
 
-  /** To the instance of the next row with any that began closest to the chosen one. */
+  /** Selects the instance closest in time in the next non-empty row. */
   #change(by: number): void {
     const chosen = this.#chosen
     if (chosen === null) return this.#begin()
@@ -244,13 +244,13 @@ export class Drawing {
     }
   }
 
-  /** Chooses the last one. */
+  /** Selects the newest instance. */
   #begin(): void {
     const [last] = [...this.#options.model.all()].sort((a, b) => b.sinceMs - a.sinceMs)
     if (last !== undefined) this.#choose(last)
   }
 
-  /** The size of the canvas and the colours of the page, which both may change. */
+  /** Re-reads the size of the canvas and the colors of the page. */
   #measure(): void {
     const { canvas } = this.#options
     const { clientWidth: width, clientHeight: height } = canvas

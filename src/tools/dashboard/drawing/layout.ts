@@ -5,21 +5,21 @@ export interface Size {
   readonly height: number
 }
 
-/** The names of the rows stand above their lanes; the last moment is so far from the right edge. */
+/** The height of a lane's label, and the margin between the present and the right edge. */
 const NAME_HEIGHT = 22
 const RIGHT = 14
 
-/** Marks have this size, and the smaller one where there are many; with the space around them. */
+/** The normal mark size, the size in crowded lanes, and the spacing. */
 const MARK = 15
 const SMALL_MARK = 8
 const GAP = 2
 
-/** With more than so many for each 1,000 pixels of a lane, marks are small. It becomes calm again at half of that. */
+/** Marks shrink above this many per 1,000 pixels of a lane, and grow again below half of that. */
 const MANY = 90
 
 /**
- * Where instances are drawn: each row is a lane, and time goes to the right. Instances of one moment lie on tracks
- * below each other. An instance keeps its track, so that nothing jumps.
+ * Positions instances: each row is a lane, and time runs to the right. Simultaneous instances are stacked on tracks. An
+ * instance keeps its track, so that marks do not jump.
  */
 export class Layout {
   readonly #rows: number
@@ -52,7 +52,7 @@ export class Layout {
     this.restart()
   }
 
-  /** Gives out all tracks anew. */
+  /** Clears all track assignments. */
   restart(): void {
     this.#tracks = new WeakMap()
     this.#lastMs = []
@@ -67,7 +67,7 @@ export class Layout {
     return instance.row * this.laneHeight + NAME_HEIGHT + step / 2 + (this.#tracks.get(instance) ?? 0) * step
   }
 
-  /** Gives each instance a track, unless it has one: the first that is free, or the one that was free for longest. */
+  /** Assigns each new instance the first free track, or else the least recently used one. */
   place(instances: readonly Shown[]): void {
     const step = this.mark + GAP
     const tracks = Math.max(1, Math.floor((this.laneHeight - NAME_HEIGHT) / step))

@@ -8,18 +8,18 @@ export interface Mark {
   readonly isFilled: boolean
 }
 
-/** Shapes differ as much as colours: nobody has to tell blue from purple. */
+/** Phases differ in shape as well as color, for color-blind users. */
 export const MARKS: readonly Mark[] = [
   {
     phase: 'preaccepted',
-    says: 'sent to the others',
+    says: 'proposed',
     outline: 'M8 2.5A5.5 5.5 0 1 1 8 13.5A5.5 5.5 0 1 1 8 2.5Z',
     isFilled: false,
   },
-  { phase: 'accepted', says: 'needs a second round trip', outline: 'M8 1.8L14.6 13.6H1.4Z', isFilled: false },
-  { phase: 'committed', says: 'decided', outline: 'M8 1L15 8L8 15L1 8Z', isFilled: true },
-  { phase: 'executed', says: 'done', outline: 'M8 2A6 6 0 1 1 8 14A6 6 0 1 1 8 2Z', isFilled: true },
-  { phase: 'recovering', says: 'finished by another replica', outline: 'M3 3L13 13M13 3L3 13', isFilled: false },
+  { phase: 'accepted', says: 'slow path', outline: 'M8 1.8L14.6 13.6H1.4Z', isFilled: false },
+  { phase: 'committed', says: 'committed', outline: 'M8 1L15 8L8 15L1 8Z', isFilled: true },
+  { phase: 'executed', says: 'executed', outline: 'M8 2A6 6 0 1 1 8 14A6 6 0 1 1 8 2Z', isFilled: true },
+  { phase: 'recovering', says: 'in recovery', outline: 'M3 3L13 13M13 3L3 13', isFilled: false },
 ]
 
 const SVG = 'http://www.w3.org/2000/svg'

@@ -2,10 +2,10 @@ import { keyText } from '../../../consensus/trace/key-text.ts'
 import { the } from './elements.ts'
 import { ask, Refusal } from './stream.ts'
 
-/** A longer value is shown from its beginning, and cannot be changed here. */
+/** Longer values are truncated and read-only. */
 const MOST_CHARACTERS = 100_000
 
-/** So many bytes are shown of a value that is no text. */
+/** The number of bytes shown of a binary value. */
 const MOST_BYTES = 512
 
 const MOST_KEY_CHARACTERS = 512
@@ -13,18 +13,18 @@ const MOST_KEY_CHARACTERS = 512
 /** The second click on the button deletes. */
 const [DELETE, SURE] = ['Delete', 'Yes, delete it']
 
-/** One key in a dialog: whoever may can read its value, write and delete it. */
+/** The state of the dialog in which a key is viewed, edited or deleted. */
 
 interface Opened {
-  /** Null for a new one. */
+  /** Null for a new key. */
   readonly key: Uint8Array | null
-  /** Names the value that is shown; empty if there is none. */
+  /** The ETag of the displayed value; empty if there is none. */
   etag: string
-  /** What stood in the field before anybody changed it. */
+  /** The content of the value field before the user edited it. */
   text: string
-  /** The same of the lifetime. */
+  /** The content of the TTL field before the user edited it. */
   lifetime: string
-  /** Fields know only `\n`. */
+  /** The value's line ending; text areas normalize it to `\n`. */
   lineEnd: string
 }
 
@@ -34,7 +34,7 @@ let isChanging = false
 const dialog = () => the<HTMLDialogElement>('editor')
 const field = () => the<HTMLTextAreaElement>('value')
 const save = () => the<HTMLButtonElement>('save')
-const lifetime = () => the<HTMLInputElement>('lifetime')
+const lifetime = () => the<HTMLInputElement>('ttl')
 
 export function startEditor(): void {
   the('edit').addEventListener('submit', (event) => {
@@ -76,7 +76,7 @@ function open(key: Uint8Array | null): void {
   if (!dialog().open) dialog().showModal()
 }
 
-/** Looks whether the value has changed. */
+/** Reloads the value if it has changed. */
 export async function refreshEditor(): Promise<void> {
   const own = opened
   if (own === null || own.key === null || isChanging) return
@@ -89,7 +89,7 @@ export async function refreshEditor(): Promise<void> {
     const etag = response.headers.get('ETag') ?? ''
     if (etag === own.etag) return
     if (own.etag !== '' && field().value !== own.text) return say(CHANGED)
-    say(own.etag === '' ? '' : 'It has just changed.')
+    say(own.etag === '' ? '' : 'The value has just changed.')
     own.etag = etag
     showBytes(bytes)
   } catch (error) {
@@ -99,10 +99,10 @@ export async function refreshEditor(): Promise<void> {
   }
 }
 
-const CHANGED = 'Somebody has changed it meanwhile. To see the new value, close this and open it again.'
+const CHANGED = 'Another client has changed this key. Close and reopen it to see the new value.'
 
 function showLifetime(seconds: string | null): void {
-  // What somebody has typed stays.
+  // Keep what the user has typed.
   if (opened === null || lifetime().value !== opened.lifetime) return
   opened.lifetime = seconds === null ? '' : String(Math.ceil(Number(seconds)))
   lifetime().value = opened.lifetime
@@ -114,21 +114,21 @@ function showBytes(bytes: Uint8Array): void {
     text = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes)
   } catch {
     const shown = Array.from(bytes.subarray(0, MOST_BYTES), (byte) => byte.toString(16).padStart(2, '0')).join(' ')
-    return showFixed(shown, `These are ${bytes.length} bytes, and no text.`)
+    return showFixed(shown, `Binary value, ${bytes.length} bytes.`)
   }
   if (text.length > MOST_CHARACTERS) {
-    return showFixed(text.slice(0, MOST_CHARACTERS), `This is the beginning of ${bytes.length} bytes.`)
+    return showFixed(text.slice(0, MOST_CHARACTERS), `Showing the start of ${bytes.length} bytes.`)
   }
   showValue(text)
-  // Whoever saves it must not change what he does not see.
-  if (textToWrite() !== text) showFixed(text, 'It has characters that a browser would change.')
+  // Saving must not alter characters that the user cannot see.
+  if (textToWrite() !== text) showFixed(text, 'The value contains characters that a browser would alter.')
 }
 
 function showFixed(text: string, why: string): void {
   showValue(text)
   field().readOnly = true
   save().disabled = true
-  say(`${why} To read and write all of it, use epaxos get and epaxos put.`)
+  say(`${why} Use epaxos get and epaxos put to read and write it.`)
 }
 
 function showValue(text: string): void {
@@ -151,7 +151,7 @@ async function change(method: 'PUT' | 'DELETE'): Promise<void> {
   const { etag, key = null } = opened
   const named = key ?? new TextEncoder().encode(the<HTMLInputElement>('key').value)
   const isPut = method === 'PUT'
-  // So nobody overwrites what he has not seen. What cannot be shown can be deleted.
+  // The condition prevents overwriting a value that the user has not seen. Undisplayable values can be deleted.
   const condition = etag === '' ? (isPut ? { 'If-None-Match': '*' } : {}) : { 'If-Match': etag }
   const seconds = isPut && lifetime().value !== '' ? `?ttl=${lifetime().value}` : ''
   try {
@@ -164,7 +164,7 @@ async function change(method: 'PUT' | 'DELETE'): Promise<void> {
     say('Saved.')
   } catch (error) {
     const isTaken = key === null && error instanceof Refusal && error.code === 'changed'
-    say(isTaken ? 'There is such a key already.' : whyNot(error as Error))
+    say(isTaken ? 'This key already exists.' : whyNot(error as Error))
   } finally {
     isChanging = false
   }
@@ -173,18 +173,18 @@ async function change(method: 'PUT' | 'DELETE'): Promise<void> {
 function whyNot(error: Error): string {
   if (!(error instanceof Refusal)) {
     return error instanceof TypeError
-      ? 'The replica does not answer. Look again whether it was written.'
+      ? 'The replica is not responding. Check later whether the write was applied.'
       : error.message
   }
   if (error.code === 'changed') return CHANGED
-  if (error.code === 'not_found') return 'There is no such key any more.'
-  if (error.code === 'wrong_type') return 'It holds a list, a hash or another collection: open it with redis-cli.'
-  if (error.isUnknown) return 'Nobody knows yet whether it was written. Look again in a moment.'
-  if (error.code === 'forbidden') return `You may not do that: ${error.message}.`
-  return `That was not done: ${error.message}.`
+  if (error.code === 'not_found') return 'This key no longer exists.'
+  if (error.code === 'wrong_type') return 'This key holds a list, a hash or another collection: open it with redis-cli.'
+  if (error.isUnknown) return 'Outcome unknown: the write may have been applied. Check again in a moment.'
+  if (error.code === 'forbidden') return `Not allowed: ${error.message}.`
+  return `Request refused: ${error.message}.`
 }
 
-/** Throws an `Error` for keys that a browser takes for folders. */
+/** Throws an `Error` for keys that a browser would normalize as path segments. */
 function pathOf(key: Uint8Array): string {
   const codes = Array.from(key, (byte) => `%${byte.toString(16).padStart(2, '0')}`).join('')
   if (/^(%2e){1,2}$/.test(codes)) throw new Error('A browser cannot open the keys “.” and “..”: use epaxos get.')

@@ -2,7 +2,7 @@ export function the<E extends HTMLElement>(id: string): E {
   return document.getElementById(id) as E
 }
 
-/** An element with a text. What others have written is only ever text: it cannot become HTML. */
+/** Creates an element with text content, so that untrusted data never becomes HTML. */
 export function element(name: string, text = '', className = ''): HTMLElement {
   const made = document.createElement(name)
   made.textContent = text

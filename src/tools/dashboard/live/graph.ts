@@ -7,19 +7,19 @@ import { the } from './elements.ts'
 import { isOld } from './headline.ts'
 import { clearStory, tellStory } from './story.ts'
 
-/** The right edge is so far behind the replica: what happens there arrives ten times a second. */
+/** The right edge lags the replica by this much, because events arrive in batches, ten times per second. */
 const DELAY_MS = 250
 
-/** With each piece of the stream, the clock of the page may go slower by so much. */
+/** The page's clock offset may shrink by this much with each stream message. */
 const DRIFT_MS = 1
 
-/** For so long the page says that it does not draw everything. */
+/** How long the notice about skipped instances stays visible. */
 const SKIPPING_MS = 5000
 
 /** 30 frames a second are smooth, and half the work of 60. */
 const FRAME_MS = 1000 / 31
 
-/** The writes of the last seconds, as they move through the cluster. */
+/** The graph of the last few seconds of instances. */
 
 let model = new Model({ rows: 0 })
 let drawing: Drawing | null = null
@@ -29,7 +29,7 @@ let pausedMs = 0
 let drawnMs = 0
 /** When instances were last left out, in ms. */
 let skippedMs = Number.NEGATIVE_INFINITY
-/** Nothing is drawn while nobody can see it. */
+/** Nothing is drawn while the canvas is off screen. */
 let isSeen = false
 const seeing = new IntersectionObserver((entries) => (isSeen = entries.at(-1)?.isIntersecting ?? false))
 
@@ -40,7 +40,7 @@ export function startGraph(): void {
   requestAnimationFrame(draw)
 }
 
-/** Shows other members, whose rows and slots begin anew. */
+/** Starts a new graph for a new epoch, whose rows and slots start over. */
 export function showMembers(ids: readonly number[]): void {
   const old = the<HTMLCanvasElement>('graph')
   const canvas = old.cloneNode() as HTMLCanvasElement
@@ -49,7 +49,9 @@ export function showMembers(ids: readonly number[]): void {
   seeing.observe(canvas)
   model = new Model({ rows: ids.length, most: 4000 })
   drawing = new Drawing({
-    ...{ canvas, model, nameOf: (row) => `replica ${ids[row]}` },
+    canvas,
+    model,
+    nameOf: (row) => `replica ${ids[row]}`,
     chosen: (instance) => {
       if (instance === null) return clearStory()
       const name = `${instance.row}.${instance.slot}`
@@ -62,16 +64,16 @@ export function showMembers(ids: readonly number[]): void {
 export function addSteps({ instances, skipped }: Extract<Told, { instances: unknown }>): void {
   for (const packed of instances) model.add(unpack(packed))
   if (skipped > 0) skippedMs = performance.now()
-  // The first to arrive have been on their way for the shortest time; and clocks drift apart.
+  // The largest offset belongs to the message with the least delay; DRIFT_MS lets it follow clock drift.
   if (instances.length > 0) aheadMs = Math.max(aheadMs - DRIFT_MS, model.lastMs - performance.now())
 }
 
-/** Keys that many write at one time. */
+/** Keys with concurrent writes. */
 export function hotKeys(): string[] {
   return hotKeysOf(model)
 }
 
-/** The keys that were written last, shortened; in the order of their names, so that they seldom move. */
+/** The most recently written keys, truncated, and sorted by name so that they rarely move. */
 export function lastKeys(most: number): string[] {
   const newest = [...model.all()].sort((a, b) => b.sinceMs - a.sinceMs)
   return [...new Set(newest.slice(0, 10 * most).flatMap(({ keys }) => keys))].slice(0, most).sort()
@@ -87,7 +89,7 @@ function pause(): void {
   pausedMs = pausedMs === 0 ? nowMs() : 0
   const button = the('pause')
   button.setAttribute('aria-pressed', String(pausedMs > 0))
-  button.textContent = pausedMs > 0 ? 'Go on' : 'Pause'
+  button.textContent = pausedMs > 0 ? 'Resume' : 'Pause'
 }
 
 function nowMs(): number {

@@ -3,17 +3,17 @@ import type { ReplicaStatus } from '../wire.ts'
 import { element, the } from './elements.ts'
 import type { Refusal } from './stream.ts'
 
-/** Shapes, for those who do not see the colours. */
+/** Symbols that convey the tone without color. */
 const SIGNS = { good: '✓', fair: '!', bad: '✕' } as const
 
 const SECOND_MS = 1000
 
-/** When the replica last said how it is, by the clock of the page; 0 for never. */
+/** When the replica last sent its vitals, on the page's clock; 0 for never. */
 let heardMs = 0
 let id: number | null = null
 let counting = 0
 
-/** What people read first: whether all is well, and where the other replicas are. */
+/** Shows the headline: the health summary, and links to the other replicas. */
 export function showVerdict(verdict: Verdict, own: ReplicaStatus): void {
   heardMs = performance.now()
   id = own.id
@@ -24,7 +24,7 @@ export function showVerdict(verdict: Verdict, own: ReplicaStatus): void {
   the('pages').replaceChildren(...own.replicas.map((member) => linkTo(member, member.id === own.id)))
 }
 
-/** The replica of this page is gone, and what is shown gets old. */
+/** Shows that this page's replica is unreachable, and how stale the data is. */
 export function showLost(why: string): void {
   clearInterval(counting)
   the('main').classList.add('old')
@@ -32,37 +32,38 @@ export function showLost(why: string): void {
   const hasOthers = the('pages').querySelector('a') !== null
   say({
     tone: 'bad',
-    sentence: `${isKnown ? `Replica ${id}` : 'This replica'} does not answer.`,
-    meaning: `${hasOthers ? 'Open the page of another one. ' : ''}This page goes on when it is back.`,
+    sentence: `${isKnown ? `Replica ${id}` : 'This replica'} is not responding.`,
+    meaning: `${hasOthers ? 'Open the dashboard of another replica. ' : ''}This page reconnects automatically.`,
     details: [`${why}.`],
   })
   const tell = () => {
     const seconds = Math.round((performance.now() - heardMs) / SECOND_MS)
-    the('age').textContent = `What you see below is ${seconds} s old.`
+    the('age').textContent = `The data below is ${seconds} s old.`
   }
   if (!isKnown) return
   tell()
   counting = window.setInterval(tell, SECOND_MS)
 }
 
-/** The replica answers, and does not say how the cluster is. */
+/** Shows that the replica responds but refuses the event stream. */
 export function showRefused({ code, message }: Refusal): void {
   clearInterval(counting)
   the('age').textContent = ''
   the('main').classList.remove('old')
   say({
-    ...{ tone: 'fair', sentence: 'You cannot see how the cluster is.' },
-    meaning: code === 'forbidden' ? 'That needs the role read for all keys. You see the keys that you may read.' : '',
-    details: code === 'forbidden' ? [] : [`The replica says: ${message}.`],
+    tone: 'fair',
+    sentence: 'Cluster status is not available.',
+    meaning: code === 'forbidden' ? 'It requires the read role for all keys. Keys that you may read are shown.' : '',
+    details: code === 'forbidden' ? [] : [`The replica reports: ${message}.`],
   })
 }
 
-/** Whether the replica does not answer. */
+/** Whether the replica is unreachable, so that the displayed data is stale. */
 export function isOld(): boolean {
   return the('main').classList.contains('old')
 }
 
-/** A screen reader says what is replaced: so nothing is that stays the same. */
+/** Updates only the text that changed, because screen readers announce every replacement. */
 function say({ tone, sentence, meaning, details }: Verdict): void {
   the('top').dataset.tone = tone
   the('sign').textContent = SIGNS[tone]
@@ -79,7 +80,7 @@ function replaceText(name: string, text: string): void {
 
 function linkTo({ id, client, up }: ReplicaStatus['replicas'][number], isHere: boolean): HTMLElement {
   const name = `replica ${id}${up ? '' : ' (down)'}`
-  // Members say where they are: only such an address becomes a link.
+  // The URL comes from another member, so only known schemes become links.
   if (isHere || !/^(http|ws)s?:/.test(client)) return element('span', name, isHere ? 'here' : 'soft')
   const link = element('a', name) as HTMLAnchorElement
   link.href = client.replace(/^ws/, 'http')

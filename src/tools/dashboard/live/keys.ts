@@ -4,28 +4,28 @@ import { element, the } from './elements.ts'
 import { isOld } from './headline.ts'
 import { ask, Refusal } from './stream.ts'
 
-/** Keys that are shown at one time. */
+/** The page size of the key list. */
 const SHOWN = 50
 
-/** They are read so often: however much is written, an open page costs the replica no more than this. */
+/** The polling interval, which bounds the cost of an open page regardless of the write rate. */
 const READ_MS = 1000
 
-/** An answer with more characters holds large values: from then on only the keys are read. */
+/** A larger response indicates large values; from then on only keys are fetched. */
 const MOST_CHARACTERS = 100_000
 
-/** What has changed is marked for so long. */
+/** How long a changed key stays highlighted. */
 const MARKED_MS = 5000
 
 const MOST_KEY_CHARACTERS = 512
 const MOST_VALUE_CHARACTERS = 120
 
-/** What `GET /keys` says of a key. What is not UTF-8 is in base64. */
+/** An entry of `GET /keys`. Data that is not UTF-8 is in base64. */
 interface Entry {
   readonly key?: string
   readonly key64?: string
   readonly value?: string
   readonly value64?: string
-  /** Only of a collection of Redis. */
+  /** Present only for Redis collections. */
   readonly type?: string
 }
 
@@ -38,14 +38,14 @@ interface Row {
   changedMs: number
 }
 
-/** The keys of the store: who may read them can search and open them, and sees what changes. */
+/** The key browser: lists, filters and opens keys, and highlights changes. */
 
 let rows: ReadonlyMap<string, Row> = new Map()
-/** The part of a query that names the key before the first that is shown; empty for the beginning. */
+/** The `after` query parameter of the current page; empty for the first page. */
 let after = ''
 let next = ''
 let withValues = true
-/** Only the last question is answered. */
+/** Counts requests, so that only the response to the latest is shown. */
 let asked = 0
 let timer = 0
 
@@ -57,7 +57,7 @@ export function startKeys(): void {
   the('new').addEventListener('click', () => editNewKey(prefix()))
 }
 
-/** Shows what is being written anywhere in the store. Whoever chooses one of these keys finds it. */
+/** Shows the recently written keys as buttons that filter the list. */
 export function showWritten(keys: readonly string[]): void {
   const list = the('written')
   the('written-box').hidden = keys.length === 0
@@ -84,11 +84,11 @@ function turnTo(behind: string): void {
   void readKeys()
 }
 
-/** Reads them now, and then again and again. A replica that has lost the others answers, too. */
+/** Loads the keys now and then periodically. It uses stale reads, which work without a quorum. */
 export async function readKeys(): Promise<void> {
   clearTimeout(timer)
   const own = ++asked
-  // Whoever must sign in first would be taken for somebody who guesses.
+  // Do not poll before sign-in: the failed requests would look like password guessing.
   if (document.visibilityState === 'visible' && !the('main').hidden && !isOld()) {
     try {
       const answer = await askForKeys()
@@ -118,7 +118,7 @@ function show(entries: readonly Entry[], nextQuery: string): void {
   if (items.length !== list.children.length || items.some((item, i) => item !== list.children[i])) {
     const focused = document.activeElement as HTMLElement
     list.replaceChildren(...items)
-    // What is put in again has lost it.
+    // A reinserted element loses the focus.
     if (list.contains(focused)) focused.focus()
   }
   next = /after=[^&]*/.exec(nextQuery)?.[0] ?? ''
@@ -133,8 +133,8 @@ function nameOf({ key, key64 }: Entry): string {
 
 function emptyText(): string {
   if (after !== '') return 'There are no more keys.'
-  if (prefix() !== '') return 'No key begins like that. To write one, choose “New key”.'
-  return 'There are no keys yet. To write the first one, choose “New key”, or run: epaxos put greeting hello'
+  if (prefix() !== '') return 'No keys with this prefix. To create one, choose “New key”.'
+  return 'There are no keys yet. To create one, choose “New key”, or run: epaxos put greeting hello'
 }
 
 function rowOf(entry: Entry, isFirst: boolean): Row {
@@ -168,16 +168,16 @@ function bytesOf(text: string | undefined, base64 = ''): Uint8Array {
   return Uint8Array.from(atob(base64), (character) => character.charCodeAt(0))
 }
 
-/** Without rights, and without a store, people learn what to do. */
+/** Explains why the keys cannot be listed, and what to do. */
 function showProblem(error: Error): void {
   if (!(error instanceof Refusal)) return
   the('keys').replaceChildren()
   rows = new Map()
   for (const id of ['more', 'first']) the(id).hidden = true
   if (error.code === 'forbidden') {
-    say('You may not read these keys. Type the beginning of keys that you may read, or sign in as somebody else.')
-  } else if (error.code === 'not_found') say('This cluster has its own state machine, and no keys.')
-  else say(`The keys cannot be read now: ${error.message}.`)
+    say('You may not read these keys. Enter a prefix that you may read, or sign in as another user.')
+  } else if (error.code === 'not_found') say('This cluster runs a custom state machine, which has no keys.')
+  else say(`Failed to read the keys: ${error.message}.`)
 }
 
 function say(text: string): void {

@@ -9,7 +9,7 @@ import { showHealth } from './numbers.ts'
 import { tellStory } from './story.ts'
 import { follow, hasSecret, signIn, signOut } from './stream.ts'
 
-/** The page of a replica: how the cluster is, as the replica that serves this page sees it. */
+/** The dashboard: the state of the cluster as seen by the replica that serves the page. */
 
 const MOST_WRITTEN = 6
 
@@ -19,7 +19,9 @@ let members = ''
 
 function start(): void {
   void follow({
-    ...{ told: take, mustSignIn, lost: showLost },
+    told: take,
+    mustSignIn,
+    lost: showLost,
     refused: (why) => {
       showRefused(why)
       showParts({ cluster: false })
@@ -28,13 +30,13 @@ function start(): void {
 }
 
 function mustSignIn(isKnown: boolean): void {
-  the('wrong').textContent = isKnown ? 'The replica does not accept that.' : ''
+  the('wrong').textContent = isKnown ? 'Invalid credentials.' : ''
   signOut()
   showParts({ signIn: true })
   the('user').focus()
 }
 
-/** Whoever may not see the cluster may still see some of its keys. */
+/** A user who may not see the cluster may still see some of its keys. */
 function showParts({ signIn = false, cluster = true }): void {
   the('sign-in').hidden = !signIn
   the('sign-out').hidden = !hasSecret()

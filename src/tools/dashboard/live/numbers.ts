@@ -2,23 +2,23 @@ import type { Health } from '../health.ts'
 import { msText } from '../life.ts'
 import { type Cell, element, fillTable, the } from './elements.ts'
 
-/** The numbers of the cluster and of each replica, and what is slow. */
+/** Shows the metrics of the cluster and of each replica, and what is slow. */
 export function showHealth({ replicas, commandsPerSecond, fastRatio, slow }: Health): void {
   const numbers = [
-    ['commands a second', figure(commandsPerSecond)],
-    ['decided in one round trip', percent(fastRatio)],
+    ['commands per second', figure(commandsPerSecond)],
+    ['fast path (one round trip)', percent(fastRatio)],
   ]
   const pairs = numbers.map(([name, value]) => {
     const pair = element('div')
     pair.append(element('dt', name), element('dd', value))
     return pair
   })
-  the('numbers').replaceChildren(...pairs)
-  showSlow(slow.length === 0 ? ['Nothing.'] : slow)
+  the('metrics').replaceChildren(...pairs)
+  showSlow(slow.length === 0 ? ['None detected.'] : slow)
   showReplicas(replicas)
 }
 
-/** A screen reader says what changes: numbers alone are no news. */
+/** Replaces the list only when more than its numbers changed, because screen readers announce replacements. */
 function showSlow(sentences: readonly string[]): void {
   const list = the('slow')
   const said = sentences.join(' ').replaceAll(/\d+/g, '')
@@ -29,8 +29,8 @@ function showSlow(sentences: readonly string[]): void {
 }
 
 function showReplicas(replicas: Health['replicas']): void {
-  const head = ['replica', 'state', 'commands/s', 'one round trip', 'disk write', 'behind']
-  const peers = replicas.map(({ id }) => `to ${id}`)
+  const head = ['replica', 'state', 'commands/s', 'fast path', 'disk write', 'lag']
+  const peers = replicas.map(({ id }) => `RTT to ${id}`)
   const rows = replicas.map((replica): Cell[] => [
     String(replica.id),
     replica.state,

@@ -4,9 +4,9 @@ import { type Life, type Lives, livesIn, reachText } from '../life.ts'
 import { element, fillTable, the } from './elements.ts'
 import { ask } from './stream.ts'
 
-/** What became of a write, in words. */
+/** The panel that explains what happened to a write. */
 
-/** Only the last question is answered. */
+/** Counts requests, so that only the response to the latest is shown. */
 let asked = 0
 
 export function clearStory(): void {
@@ -15,22 +15,22 @@ export function clearStory(): void {
 }
 
 /**
- * Tells the lives of instances: of one that was clicked, or of the last ones that touched a key.
+ * Explains a selected instance, or the latest instances that touched a key.
  *
- * @param path what follows `/instances`
+ * @param path the part of the URL after `/instances`
  */
 export async function tellStory(path: string, wanted: string): Promise<void> {
   const own = ++asked
-  the('story').replaceChildren(element('h3', wanted), element('p', 'Asking the replicas…', 'soft'))
+  the('story').replaceChildren(element('h3', wanted), element('p', 'Querying the replicas…', 'soft'))
   let parts: HTMLElement[]
   try {
     const response = await ask(`/instances${path}`)
     const answer = (await response.json()) as Lives
     const lives = livesIn(answer)
     parts = lives.flatMap(partsOf)
-    if (lives.length === 0) parts.push(element('p', `This replica remembers no command for “${wanted}”.`))
+    if (lives.length === 0) parts.push(element('p', `This replica has no trace of a command for “${wanted}”.`))
     if (answer.reach !== null) parts.push(element('p', reachText(answer.reach), 'soft'))
-    if (answer.silent.length > 0) parts.push(element('p', `Without an answer: replica ${answer.silent}.`, 'soft'))
+    if (answer.silent.length > 0) parts.push(element('p', `No response from replica ${answer.silent}.`, 'soft'))
   } catch (error) {
     parts = [element('p', (error as Error).message, 'bad')]
   }

@@ -1,13 +1,13 @@
 import { type Told, ToldReader } from '../wire.ts'
 
-/** After the stream has ended, the page tries again: after half a second, then later and later. */
+/** The reconnect backoff of the event stream. */
 const FIRST_PAUSE_MS = 500
 const MOST_PAUSE_MS = 8000
 
-/** The replica says something each second: after so long without, it is gone, or cut off. */
+/** The replica sends vitals every second; after this much silence it counts as unreachable. */
 const SILENT_MS = 5000
 
-/** The tab remembers the secret under this name until it is closed. */
+/** The `sessionStorage` key of the secret. */
 const STORED = 'epaxos-secret'
 
 const NOT_MODIFIED = 304
@@ -15,11 +15,11 @@ const UNKNOWN = 504
 
 interface Listener {
   told(told: Told): void
-  /** `isKnown`: whether something was sent to prove it. */
+  /** `isKnown`: whether credentials were sent. */
   mustSignIn(isKnown: boolean): void
-  /** The stream was cut, or cannot be had: why. It comes back by itself. */
+  /** The stream broke or could not be opened. It is retried automatically. */
   lost(why: string): void
-  /** The replica answers, and does not give the stream: why. It is asked again. */
+  /** The replica refused the stream. It is retried automatically. */
   refused(why: Refusal): void
 }
 
@@ -35,7 +35,7 @@ export function hasSecret(): boolean {
   return sessionStorage.getItem(STORED) !== null
 }
 
-/** Follows what happens, until somebody must sign in. */
+/** Follows the event stream, reconnecting as needed, until authentication is required. */
 export async function follow({ told, mustSignIn, lost, refused }: Listener): Promise<void> {
   let pauseMs = FIRST_PAUSE_MS
   for (;;) {
@@ -44,12 +44,12 @@ export async function follow({ told, mustSignIn, lost, refused }: Listener): Pro
       const response = await ask('/events', { signal: silence.signal })
       pauseMs = FIRST_PAUSE_MS
       await readAll(response, told, silence)
-      lost('It has ended the connection')
+      lost('The replica closed the connection')
     } catch (error) {
       if (error instanceof Refusal && error.code === 'unauthorized') return mustSignIn(hasSecret())
       if (error instanceof Refusal) refused(error)
-      // Browsers say no more than that a request has failed.
-      else lost(error instanceof TypeError ? 'Nothing answers at its address' : (error as Error).message)
+      // Browsers give no details about a failed request.
+      else lost(error instanceof TypeError ? 'Its address is unreachable' : (error as Error).message)
     } finally {
       silence.end()
     }
@@ -66,7 +66,7 @@ async function readAll({ body }: Response, told: Listener['told'], silence: Sile
   }
 }
 
-/** Aborts a request that brings nothing for too long: a replica that is stopped keeps its connections. */
+/** Aborts a request after too much silence: a paused replica keeps its connections open. */
 class Silence {
   readonly #controller = new AbortController()
   #timer = 0
@@ -81,7 +81,7 @@ class Silence {
 
   begin(): void {
     this.end()
-    const why = new Error(`It has said nothing for ${SILENT_MS / 1000} s`)
+    const why = new Error(`No data received for ${SILENT_MS / 1000} s`)
     this.#timer = window.setTimeout(() => this.#controller.abort(why), SILENT_MS)
   }
 
@@ -90,10 +90,10 @@ class Silence {
   }
 }
 
-/** The replica answers, and does not do what it was asked. */
+/** An error response from the replica. */
 export class Refusal extends Error {
   readonly code: string
-  /** It may be done nevertheless. */
+  /** Whether the request may have been applied nevertheless. */
   readonly isUnknown: boolean
 
   constructor(status: number, code: string, message: string) {
@@ -104,8 +104,8 @@ export class Refusal extends Error {
 }
 
 /**
- * Asks the replica that serves the page. The secret stands in a header, never in a URL. Rejects with a `Refusal`, or
- * with a `TypeError` if nobody answers.
+ * Sends a request to the replica that serves the page. The secret goes in a header, never in the URL. Rejects with a
+ * `Refusal`, or with a `TypeError` if the replica is unreachable.
  */
 export async function ask(path: string, options: RequestInit = {}): Promise<Response> {
   // A header holds bytes: those of the secret in UTF-8, each as one character.
@@ -119,7 +119,7 @@ export async function ask(path: string, options: RequestInit = {}): Promise<Resp
     const { error } = JSON.parse(text) as { readonly error: { readonly code: string; readonly message: string } }
     throw new Refusal(response.status, error.code, error.message)
   } catch (error) {
-    // A proxy has answered.
+    // The response is not JSON, so it came from a proxy.
     throw error instanceof Refusal ? error : new Refusal(response.status, '', `HTTP status ${response.status}`)
   }
 }
