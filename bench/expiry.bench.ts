@@ -117,8 +117,8 @@ async function jump(): Promise<void> {
   for (let i = 0; !isOver; i++) {
     writeFileSync(join(replicas.folder, 'clock'), `${JUMPS[i % JUMPS.length]}\n`)
     await pause(JUMP_EVERY_MS)
-    const { time } = (await (await fetch(`${replicas.urls[2]}/status`)).json()) as { time: { offMs: number } }
-    offsMs.add(time.offMs)
+    const { time } = (await (await fetch(`${replicas.urls[2]}/status`)).json()) as { time: { offsetMs: number } }
+    offsMs.add(time.offsetMs)
   }
 }
 

@@ -17,12 +17,12 @@ interface StructuredMetrics {
   readonly executed: readonly number[]
   readonly refused: LabeledValues
   readonly unknown: LabeledValues
-  readonly answerMs: DurationHistogram
+  readonly responseMs: DurationHistogram
   readonly reads: LabeledValues
   /** Null without a disk. */
   readonly freeBytes: number | null
   /** Unix time in ms; null without TLS. */
-  readonly certificateUntilMs: number | null
+  readonly certificateExpiresAtMs: number | null
 }
 
 /** The metrics of a running replica. Counters start with the process; booleans are 1 or 0. */
@@ -58,7 +58,7 @@ export interface StatusMetrics {
     readonly deferred: number
   }
   /** Deduplication state: open sessions, the request numbers they retain, and the accounted size of their results. */
-  readonly sessions: { readonly open: number; readonly numbers: number; readonly bytes: number }
+  readonly sessions: { readonly open: number; readonly requests: number; readonly bytes: number }
   /**
    * `known` is 1 if the replica knows the agreed time; otherwise it is 0, and the replica cannot set TTLs. `offsetMs`
    * is how far the local clock is ahead of the agreed time.
@@ -83,24 +83,24 @@ export interface StatusMetrics {
   readonly replayMs: number
 }
 
-export function statusOf(numbers: Metrics): StatusMetrics {
-  const { epoch, renewals: rollovers, committed, executed, oldestUncommittedMs, replayMs } = numbers
-  const { fast, slow, recovered, noop, deferred, commands, cycles } = numbers
-  const { journalBytes, journalFileBytes, journalWriteMs, fetchedBytes: receivedBytes, fetchBytes: bytes } = numbers
-  const dropped = Object.values(numbers.dropped).reduce((sum, one) => sum + one, 0)
+export function statusOf(metrics: Metrics): StatusMetrics {
+  const { epoch, renewals: rollovers, committed, executed, oldestUncommittedMs, replayMs } = metrics
+  const { fast, slow, recovered, noop, deferred, commands, cycles } = metrics
+  const { journalBytes, journalFileBytes, journalWriteMs, fetchedBytes: receivedBytes, fetchBytes: bytes } = metrics
+  const dropped = Object.values(metrics.dropped).reduce((sum, one) => sum + one, 0)
   return {
     epoch,
     rollovers,
     counts: { fast, slow, recovered, noop, deferred, dropped, commands, cycles },
     committed,
     executed,
-    time: { known: numbers.timeKnown, offsetMs: numbers.timeOffMs },
+    time: { known: metrics.timeKnown, offsetMs: metrics.clockOffsetMs },
     oldestUncommittedMs,
-    sessions: { open: numbers.sessions, numbers: numbers.sessionNumbers, bytes: numbers.sessionBytes },
+    sessions: { open: metrics.sessions, requests: metrics.sessionRequests, bytes: metrics.sessionBytes },
     journalBytes,
     journalFileBytes,
     journalWriteMs,
-    catchUp: { installed: numbers.checkpointsInstalled, receivedBytes, bytes, remainingMs: numbers.fetchRemainingMs },
+    catchUp: { installed: metrics.checkpointsInstalled, receivedBytes, bytes, remainingMs: metrics.fetchRemainingMs },
     replayMs,
   }
 }

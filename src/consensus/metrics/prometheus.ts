@@ -14,24 +14,24 @@ let processRegistry: Registry | null = null
  *
  * @param info the labels of `epaxos_info`
  */
-export async function prometheusText(info: Readonly<Record<string, string>>, numbers: AllMetrics): Promise<string> {
-  const metrics = new Map<string, string[]>()
+export async function prometheusText(info: Readonly<Record<string, string>>, metrics: AllMetrics): Promise<string> {
+  const families = new Map<string, string[]>()
   const show = (row: MetricDefinition, value: AllMetrics[keyof AllMetrics], scale = 1) => {
     const { name, kind, help } = row
-    const lines = metrics.get(name) ?? [`# HELP ${name} ${help}`, `# TYPE ${name} ${kind}`]
-    metrics.set(name, [...lines, ...samplesOf(row, value, scale)])
+    const lines = families.get(name) ?? [`# HELP ${name} ${help}`, `# TYPE ${name} ${kind}`]
+    families.set(name, [...lines, ...samplesOf(row, value, scale)])
   }
   show(
     { name: 'epaxos_info', kind: 'gauge', help: 'Identity, version and configuration of this replica.', labels: info },
     1,
   )
-  for (const [number, row] of Object.entries(METRICS)) {
-    show(row, numbers[number as keyof AllMetrics], number.endsWith('Ms') ? 1e-3 : 1)
+  for (const [key, row] of Object.entries(METRICS)) {
+    show(row, metrics[key as keyof AllMetrics], key.endsWith('Ms') ? 1e-3 : 1)
   }
   processRegistry ??= createProcessRegistry()
   // Two back-to-back scrapes leave no event loop samples to average, which yields NaN.
   const process = (await processRegistry.metrics()).replaceAll(/^\S+ NaN\n/gim, '')
-  return [...[...metrics.values()].map((lines) => lines.join('\n')), process].join('\n\n')
+  return [...[...families.values()].map((lines) => lines.join('\n')), process].join('\n\n')
 }
 
 function createProcessRegistry(): Registry {

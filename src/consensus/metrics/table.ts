@@ -67,16 +67,16 @@ export const METRICS = {
     { by: 'row' },
   ),
   timeKnown: gauge('epaxos_agreed_time_known', 'Whether this replica knows the agreed time, which TTLs need (1 or 0).'),
-  timeOffMs: gauge('epaxos_clock_offset_seconds', 'How far the local clock is ahead of the agreed time.'),
+  clockOffsetMs: gauge('epaxos_clock_offset_seconds', 'How far the local clock is ahead of the agreed time.'),
   oldestUncommittedMs: gauge('epaxos_oldest_uncommitted_seconds', 'Age of the oldest uncommitted instance.'),
 
   instances: counter('epaxos_executed_instances_total', 'Executed instances.'),
-  instancesHeld: gauge(
+  backlogInstances: gauge(
     'epaxos_backlog_instances',
     'Instances retained because a member may not have executed them yet.',
   ),
-  heldBytes: gauge('epaxos_backlog_bytes', 'Approximate size of the backlog, in memory and in the journal.'),
-  instancesForgotten: counter(
+  backlogBytes: gauge('epaxos_backlog_bytes', 'Approximate size of the backlog, in memory and in the journal.'),
+  truncatedInstances: counter(
     'epaxos_truncated_instances_total',
     'Instances truncated after all members executed them.',
   ),
@@ -94,7 +94,7 @@ export const METRICS = {
     'Scripts from clients of this replica that accessed undeclared keys. They rerun and block all other commands.',
   ),
   sessions: gauge('epaxos_sessions', 'Open sessions.'),
-  sessionNumbers: gauge('epaxos_session_requests', 'Request numbers that sessions retain for deduplication.'),
+  sessionRequests: gauge('epaxos_session_requests', 'Request numbers that sessions retain for deduplication.'),
   sessionBytes: gauge('epaxos_session_result_bytes', 'Accounted size of the results that sessions retain for retries.'),
   tombstones: gauge('epaxos_session_tombstones', 'Names of closed sessions that are still retained.'),
   ticks: counter('epaxos_session_ticks_total', 'Ticks of the session clock since the cluster was bootstrapped.'),
@@ -103,7 +103,7 @@ export const METRICS = {
   done: counter('epaxos_responses_total', RESPONSES, { labels: { outcome: 'done' } }),
   refused: counter('epaxos_responses_total', RESPONSES, { labels: { outcome: 'refused' }, by: 'code' }),
   unknown: counter('epaxos_responses_total', RESPONSES, { labels: { outcome: 'unknown' }, by: 'code' }),
-  answerMs: {
+  responseMs: {
     ...gauge('epaxos_response_seconds', 'Latency of command groups with outcome done, from arrival to response.'),
     kind: 'histogram',
   },
@@ -137,8 +137,8 @@ export const METRICS = {
   checkpointFailures: counter('epaxos_checkpoint_failures_total', 'Failed checkpoint writes.'),
   checkpointBytes: gauge('epaxos_checkpoint_bytes', 'Size of the latest checkpoint.'),
   checkpointsInstalled: counter('epaxos_checkpoints_installed_total', 'Checkpoints received from peers and installed.'),
-  checkpointGivenBytes: counter('epaxos_checkpoint_sent_bytes_total', 'Checkpoint bytes sent to peers.'),
-  checkpointsNotYet: counter(
+  checkpointSentBytes: counter('epaxos_checkpoint_sent_bytes_total', 'Checkpoint bytes sent to peers.'),
+  checkpointRequestsDeferred: counter(
     'epaxos_checkpoint_requests_deferred_total',
     'Checkpoint requests from peers that were deferred because no checkpoint was recent enough.',
   ),
@@ -155,7 +155,7 @@ export const METRICS = {
   freeBytes: gauge('epaxos_disk_free_bytes', 'Free disk space at the latest check.'),
   nearlyFull: gauge('epaxos_disk_nearly_full', 'Whether writes are refused because the disk is nearly full (1 or 0).'),
   full: gauge('epaxos_disk_full', 'Whether the replica has stopped participating because the disk is full (1 or 0).'),
-  certificateUntilMs: gauge(
+  certificateExpiresAtMs: gauge(
     'epaxos_certificate_expiry_timestamp_seconds',
     'Unix time at which the TLS certificate or its CA expires.',
   ),

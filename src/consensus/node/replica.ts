@@ -352,8 +352,8 @@ export class Replica extends LocalCalls implements Requests {
   }
 
   metrics(): Metrics {
-    const certificateUntilMs = this.security.tls?.expiresAtMs ?? null
-    return { ...this.#runner.metrics, ...this.#runner.requests.responses.metrics, certificateUntilMs }
+    const certificateExpiresAtMs = this.security.tls?.expiresAtMs ?? null
+    return { ...this.#runner.metrics, ...this.#runner.requests.responses.metrics, certificateExpiresAtMs }
   }
 
   /**

@@ -54,7 +54,7 @@ export interface InstanceReport {
    * `open`: not yet executed here. `truncated`: executed by all members, and removed here. `unknown`: this replica does
    * not know the instance.
    */
-  readonly state: 'open' | 'executed' | 'forgotten' | 'unheard'
+  readonly state: 'open' | 'executed' | 'truncated' | 'unknown'
   /** The events in order. `atMs` is 0 for a step that is older than the recorded history. */
   readonly events: readonly InstanceEvent[]
   /** The instance that blocks this one here, or blocked it longest; empty if there is none or it is unknown. */

@@ -318,7 +318,7 @@ function readReason(fields: Fields): Refusal {
 }
 
 function readProof(fields: Fields): Proved {
-  const signedText = text(fields, 'said')
+  const signedText = text(fields, 'signedText')
   return { signedText, proof: fields.proof === null ? null : hexadecimal(fields, 'proof', PROOF_BYTES) }
 }
 

@@ -52,7 +52,7 @@ export function lifeOf(title: string, accounts: readonly InstanceReport[], idOf 
 }
 
 function whyNothing(accounts: readonly InstanceReport[]): string {
-  return accounts.some(({ state: standing }) => standing === 'forgotten')
+  return accounts.some(({ state: standing }) => standing === 'truncated')
     ? 'It was executed everywhere, and its trace has been discarded.'
     : 'No replica knows this instance.'
 }

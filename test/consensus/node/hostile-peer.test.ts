@@ -104,7 +104,7 @@ test('garbage, unknown types, rows, epochs and long frames are dropped and have 
       await peer.hungUp()
     }
     assert.is(victim.status().stateHash, before.stateHash)
-    assert.is(victim.instances.account(NOOP.row, NOOP.slot)?.state, 'unheard')
+    assert.is(victim.instances.account(NOOP.row, NOOP.slot)?.state, 'unknown')
     assert.is(Buffer.from((await victim.propose(incrementCommand('n', 1))).subarray(1)).toString(), '1')
     await until(() => other.status().stateHash === victim.status().stateHash, 'equal states')
   } finally {

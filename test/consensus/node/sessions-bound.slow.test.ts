@@ -32,7 +32,7 @@ test('176 sessions with 3 MiB of results each stay within the bound, and the sta
     const tookMs = quickestMs(() => replicas.replica(1).status())
     const { sessions } = replicas.replica(1).status()
     assert.ok(tookMs < 50, `the status took ${tookMs} ms`)
-    assert.equal([sessions.open, sessions.numbers], [SESSIONS, SESSIONS])
+    assert.equal([sessions.open, sessions.requests], [SESSIONS, SESSIONS])
 
     // A request whose result is gone is not done again, and says so; one whose result is kept is told again.
     const gone = await propose(0).catch((error: CommandError) => error)

@@ -131,7 +131,7 @@ test('an instance is explained with what every member knows, and so is a key', a
   const none = await explain(0, '/instances/2.999999')
   assert.equal(
     none.instances[0]!.accounts.map(({ state: standing }) => standing),
-    ['unheard', 'unheard', 'unheard'],
+    ['unknown', 'unknown', 'unknown'],
   )
   assert.equal((await explain(0, '/instances?key=nobody')).instances, [])
 })

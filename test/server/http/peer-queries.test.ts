@@ -57,7 +57,7 @@ test('a member that fails at a question answers null, and goes on', async () => 
 })
 
 test('while the members change, what was known before is told, and who went on counts as silent', async () => {
-  const account = (row: number): InstanceReport => ({ replica: row, state: 'unheard', events: [], waitsFor: '' })
+  const account = (row: number): InstanceReport => ({ replica: row, state: 'unknown', events: [], waitsFor: '' })
   const { own, peers } = asking((id) => {
     // One member is left: the row of the question is no more.
     own.enter(1, [fakeMember(0)])

@@ -42,8 +42,8 @@ test('one that is open says what it waits for', () => {
 
 test('a truncated or unknown instance gets a clear message', () => {
   const nothing = (standing: InstanceReport['state']) => lifeOf('1.8', [account(0, {}, { state: standing })]).sentences
-  assert.equal(nothing('forgotten'), ['It was executed everywhere, and its trace has been discarded.'])
-  assert.equal(nothing('unheard'), ['No replica knows this instance.'])
+  assert.equal(nothing('truncated'), ['It was executed everywhere, and its trace has been discarded.'])
+  assert.equal(nothing('unknown'), ['No replica knows this instance.'])
 })
 
 test('replicas have their ids, which are not always their rows', () => {

@@ -110,8 +110,8 @@ export class CatchUp implements TurnPart {
     const { receivedBytes = 0, bytes = 0, remainingMs = null } = progress ?? {}
     return {
       checkpointsInstalled: this.#installed,
-      checkpointGivenBytes: sentBytes,
-      checkpointsNotYet: notYet,
+      checkpointSentBytes: sentBytes,
+      checkpointRequestsDeferred: notYet,
       fetchedBytes: receivedBytes,
       fetchBytes: bytes,
       fetchRemainingMs: remainingMs ?? 0,

@@ -110,12 +110,12 @@ async function readState(directory: DataDirectory, machine: StateMachine, journa
   if (newest === null && replicas === 0) {
     throw new EpaxosError(ErrorCode.foreignDirectory, 'the directory belongs to a replica that was never a member')
   }
-  const founders = () =>
+  const initial = () =>
     initialMembership(
       Array.from({ length: replicas }, (_, row) => `replica-${row}:1`),
       { clusterVersion: directory.initialVersion },
     )
-  const members = newest?.start.members ?? founders()
+  const members = newest?.start.members ?? initial()
   directory.assertReads(members.clusterVersion)
   const id = newest?.id ?? initialId
   const engine = await loadEngine({ replicas: members.quorums.replicas })

@@ -157,10 +157,10 @@ export class AgreedTime {
     return Math.min(timeMs, this.#confirmedMs + (this.#aheadMs as number) + TOLERANCE_MS)
   }
 
-  get metrics(): { readonly timeKnown: number; readonly timeOffMs: number } {
+  get metrics(): { readonly timeKnown: number; readonly clockOffsetMs: number } {
     const timeMs = this.now()
-    const timeOffMs = timeMs === null ? 0 : Math.round(this.#options.clock.wall() - timeMs)
-    return { timeKnown: timeMs === null ? 0 : 1, timeOffMs }
+    const clockOffsetMs = timeMs === null ? 0 : Math.round(this.#options.clock.wall() - timeMs)
+    return { timeKnown: timeMs === null ? 0 : 1, clockOffsetMs }
   }
 
   /** See `WallClocks.heard`. */
@@ -230,7 +230,7 @@ export class AgreedTime {
     this.#reason = why
     const { logger } = this.#options
     if (why === null) {
-      if (this.#isLogged) logger.info({ offMs: this.metrics.timeOffMs }, 'the time is known again')
+      if (this.#isLogged) logger.info({ offMs: this.metrics.clockOffsetMs }, 'the time is known again')
       this.#unknownMs = Number.POSITIVE_INFINITY
       this.#isLogged = false
       return

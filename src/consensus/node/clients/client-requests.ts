@@ -205,8 +205,8 @@ class ResponseMetrics {
     }
   }
 
-  get metrics(): Pick<Metrics, 'done' | 'refused' | 'unknown' | 'answerMs'> {
+  get metrics(): Pick<Metrics, 'done' | 'refused' | 'unknown' | 'responseMs'> {
     const [refused, unknown] = [Object.fromEntries(this.#refused), Object.fromEntries(this.#unknown)]
-    return { done: this.#done, refused, unknown, answerMs: this.#durations }
+    return { done: this.#done, refused, unknown, responseMs: this.#durations }
   }
 }

@@ -6,7 +6,7 @@ import type { MemberParts } from './member-parts.ts'
 /** The numbers of a member, in its epoch. What its clients get is counted outside of it (`ResponseMetrics`). */
 export type MemberMetrics = Omit<
   Metrics,
-  'done' | 'refused' | 'unknown' | 'answerMs' | 'renewals' | 'certificateUntilMs'
+  'done' | 'refused' | 'unknown' | 'responseMs' | 'renewals' | 'certificateExpiresAtMs'
 >
 
 /** @param own what only the member itself knows */
@@ -19,7 +19,7 @@ export function metricsOf(
   const { reads: readKeys, readsWaited, readsBlocked } = core.counts
   const { complete, partial, timedOut: timed_out, abandoned, refused } = reads.counts
   const { instances, commands, halted, cycles, voidBatches } = executor.counts
-  const { sessions, numbers: sessionNumbers, bytes: sessionBytes, tombstones } = executor.sessions.kept
+  const { sessions, numbers: sessionRequests, bytes: sessionBytes, tombstones } = executor.sessions.kept
   const { members } = identity.members
   const up = members.map(({ id }, row) => [id, Number(core.alive(row))] as const)
   return {
@@ -48,11 +48,11 @@ export function metricsOf(
     cycles,
     voidBatches,
     undeclaredScripts: halted,
-    instancesHeld: core.backlog.instances,
-    heldBytes: backlogBytes(core, engine, checkpointer),
-    instancesForgotten: core.counts.truncatedInstances,
+    backlogInstances: core.backlog.instances,
+    backlogBytes: backlogBytes(core, engine, checkpointer),
+    truncatedInstances: core.counts.truncatedInstances,
     sessions,
-    sessionNumbers,
+    sessionRequests,
     sessionBytes,
     tombstones,
     ticks: executor.sessions.ticks,
@@ -78,8 +78,8 @@ function tenths(value: number): number {
 
 const NO_CATCH_UP = {
   checkpointsInstalled: 0,
-  checkpointGivenBytes: 0,
-  checkpointsNotYet: 0,
+  checkpointSentBytes: 0,
+  checkpointRequestsDeferred: 0,
   fetchedBytes: 0,
   fetchBytes: 0,
   fetchRemainingMs: 0,

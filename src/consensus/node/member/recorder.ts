@@ -185,9 +185,9 @@ export class Recorder {
       const waitsFor = hasExecuted ? this.#waitedFor(at) : instance?.committed ? nameOf(engine.blocker(row, slot)) : ''
       return { replica, state: hasExecuted ? 'executed' : 'open', events: this.#eventsAt(at, instance), waitsFor }
     }
-    if (hasExecuted) return { replica, state: 'forgotten', events: [], waitsFor: '' }
+    if (hasExecuted) return { replica, state: 'truncated', events: [], waitsFor: '' }
     if (instance === undefined || (instance.phase === 0 && instance.ballot === 0)) {
-      return { replica, state: 'unheard', events: [], waitsFor: '' }
+      return { replica, state: 'unknown', events: [], waitsFor: '' }
     }
     const phase = (['recovering', 'preaccepted', 'accepted', 'committed'] as const)[instance.phase]
     const text = instance.batch === null ? NO_TEXT : batchText(machine, instance.batch.commands)
