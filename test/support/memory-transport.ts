@@ -150,9 +150,9 @@ export class MemoryTransport implements Transport, LinkEnds, NetworkEnd {
       options.schedule(SILENCE_MS, () => end(unreachable(`no answer within ${SILENCE_MS} ms`)))
       this.#reach(link, address, (answer) => {
         if (answer === null) return end(unreachable('the connection closed during the handshake'))
-        if ('refusal' in answer) return end(probeError(address, 'refuses this one', answer.refusal))
+        if ('refusal' in answer) return end(probeError(address, 'refused this replica', answer.refusal))
         const refusal = this.#refusalOf(answer.welcome, answer.secret, id)
-        if (refusal !== null) return end(probeError(address, 'does not fit', refusal))
+        if (refusal !== null) return end(probeError(address, 'is incompatible', refusal))
         resolve(answer.welcome)
         end(unreachable('it has answered'))
       })

@@ -84,7 +84,7 @@ export interface StatusMetrics {
 }
 
 export function statusOf(metrics: Metrics): StatusMetrics {
-  const { epoch, renewals: rollovers, committed, executed, oldestUncommittedMs, replayMs } = metrics
+  const { epoch, rollovers, committed, executed, oldestUncommittedMs, replayMs } = metrics
   const { fast, slow, recovered, noop, deferred, commands, cycles } = metrics
   const { journalBytes, journalFileBytes, journalWriteMs, fetchedBytes: receivedBytes, fetchBytes: bytes } = metrics
   const dropped = Object.values(metrics.dropped).reduce((sum, one) => sum + one, 0)

@@ -52,7 +52,7 @@ export function lifeOf(title: string, accounts: readonly InstanceReport[], idOf 
 }
 
 function whyNothing(accounts: readonly InstanceReport[]): string {
-  return accounts.some(({ state: standing }) => standing === 'truncated')
+  return accounts.some(({ state }) => state === 'truncated')
     ? 'It was executed everywhere, and its trace has been discarded.'
     : 'No replica knows this instance.'
 }
@@ -76,11 +76,11 @@ function dependenciesOf({ row: own, deps }: InstanceEvent): string {
   return `It depends on earlier commands for the same keys, up to ${named.join(' and ')}.`
 }
 
-function waitOf({ events, state: standing, waitsFor }: InstanceReport, id: number): string[] {
+function waitOf({ events, state, waitsFor }: InstanceReport, id: number): string[] {
   const timeOf = (phase: Phase) => events.find((event) => event.phase === phase)?.atMs ?? 0
   const [committedMs, executedMs] = [timeOf('committed'), timeOf('executed')]
   const what = waitsFor === '' ? 'its dependencies' : waitsFor
-  if (standing === 'open') {
+  if (state === 'open') {
     return events.some(({ phase }) => phase === 'committed') ? [`At replica ${id} it waits for ${what}.`] : []
   }
   if (committedMs === 0 || executedMs - committedMs < WORTH_MS) return []

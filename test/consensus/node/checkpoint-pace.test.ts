@@ -18,7 +18,7 @@ const test = suite('the pace of a checkpoint')
 const BYTES_PER_MS = 1000
 
 /** A replica of one in virtual time; `rates` has the bytes a ms of each checkpoint that it took. */
-async function opened(leastBytes: number, leastInstances: number) {
+async function opened(minBytes: number, minInstances: number) {
   const time = new VirtualTime()
   const schedule = (written: () => void) => time.after(1, written)
   const identity = identityOf(0, 1)
@@ -31,8 +31,8 @@ async function opened(leastBytes: number, leastInstances: number) {
     ...{ identity, startNonce: new Uint8Array(16), engine: new ReferenceEngine(1), machine: new KeyValueMachine() },
     ...{ journal: new MemoryDisk({ schedule }).open(), checkpoints: checkpoints.open() },
     checkpointLimits: {
-      minBytes: leastBytes,
-      minInstances: leastInstances,
+      minBytes: minBytes,
+      minInstances: minInstances,
       sliceBytes: 4000,
       sliceMs: 3,
       bytesPerMs: BYTES_PER_MS,

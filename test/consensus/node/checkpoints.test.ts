@@ -20,8 +20,8 @@ import { until } from '../../support/until.ts'
 const test = suite('checkpoints of a replica')
 
 const LIMITS = {
-  leastBytes: 4000,
-  leastInstances: Number.POSITIVE_INFINITY,
+  minBytes: 4000,
+  minInstances: Number.POSITIVE_INFINITY,
   sliceBytes: 500,
   sliceMs: 3,
   bytesPerMs: 1000,
@@ -107,7 +107,7 @@ test('a restart needs the last checkpoint and the journal behind it; the journal
   const subject = new Subject()
   await subject.start()
   await subject.take(3)
-  assert.ok(subject.disk.bytes < 4 * LIMITS.leastBytes, `${subject.disk.bytes} bytes of journal`)
+  assert.ok(subject.disk.bytes < 4 * LIMITS.minBytes, `${subject.disk.bytes} bytes of journal`)
   assert.is(subject.checkpoints.count, 1)
   await subject.submit(putCommand('last', 'v'))
   const { state } = subject
@@ -214,7 +214,7 @@ test('a machine that refuses an undamaged checkpoint ends the replica, though th
 })
 
 test('none is begun while there is no space for it', async () => {
-  let free = LIMITS.leastBytes
+  let free = LIMITS.minBytes
   const subject = new Subject({ nearlyFullBytes: 2000, fullBytes: 1000, free: async () => free })
   await subject.start()
   for (let i = 0; i < 100; i++) await subject.submit(putCommand(`key ${i}`, 'x'.repeat(100)))

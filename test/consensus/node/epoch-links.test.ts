@@ -11,7 +11,7 @@ const test = suite('the links of a replica over its epochs')
 function links(): EpochLinks {
   const present = {
     identity: { members: members(2), id: 1 },
-    member: { handshakes: { admit: async () => 'yes', standing: { founded: true, clusterId: 'c' } } },
+    member: { handshakes: { admit: async () => 'yes', handshakeState: { bootstrapped: true, clusterId: 'c' } } },
     leaving: null,
     reconfiguration: { expects: ({ replicas }: Claim) => replicas === 0 },
     beginning: Promise.resolve(),
@@ -26,7 +26,7 @@ function links(): EpochLinks {
 const machine = (number: number) => ({ address: memberAddress(number), incarnation: new Uint8Array(16).fill(number) })
 
 const joiner = { id: 2, epoch: 0, replicas: 0, founded: false, clusterId: null, ...machine(4) }
-const member = { id: 2, epoch: 1, replicas: 3, founded: true, clusterId: 'c', ...machine(5) }
+const member = { id: 2, epoch: 1, replicas: 3, bootstrapped: true, clusterId: 'c', ...machine(5) }
 
 test('a joiner whose id another replica has got in a later epoch does not take the links of that one', async () => {
   const { handlers } = links()

@@ -20,7 +20,7 @@ function handshakesAmong(ids: readonly number[]): { handshakes: Handshakes; fail
   const failures: Error[] = []
   const log: string[] = []
   const members = ids.map((id) => ({ id, address: `replica-${id}:1`, incarnation: new Uint8Array(16).fill(id + 1) }))
-  const incarnations = { standing: { clusterId: CLUSTER, founded: true } } as unknown as Incarnations
+  const incarnations = { handshakeState: { clusterId: CLUSTER, bootstrapped: true } } as unknown as Incarnations
   const handshakes = new Handshakes({
     ...{ members: membership(2, members), incarnations, logger: loggerTo(log), mayWait: false },
     failed: (error) => failures.push(error),

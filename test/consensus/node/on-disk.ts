@@ -16,8 +16,8 @@ import { until } from '../../support/until.ts'
 
 /** Checkpoints often. */
 export const LIMITS = {
-  leastBytes: 20_000,
-  leastInstances: Number.POSITIVE_INFINITY,
+  minBytes: 20_000,
+  minInstances: Number.POSITIVE_INFINITY,
   sliceBytes: 4000,
   sliceMs: 3,
   bytesPerMs: 1000,

@@ -125,12 +125,12 @@ test('an instance is explained with what every member knows, and so is a key', a
   assert.is(accounts[1]!.events[0]!.phase, 'preaccepted')
   const same = await explain(0, `/instances/${instance}`)
   assert.equal(
-    same.instances[0]!.accounts.map(({ state: standing }) => standing),
+    same.instances[0]!.accounts.map(({ state }) => state),
     ['executed', 'executed', 'executed'],
   )
   const none = await explain(0, '/instances/2.999999')
   assert.equal(
-    none.instances[0]!.accounts.map(({ state: standing }) => standing),
+    none.instances[0]!.accounts.map(({ state }) => state),
     ['unknown', 'unknown', 'unknown'],
   )
   assert.equal((await explain(0, '/instances?key=nobody')).instances, [])

@@ -29,7 +29,7 @@ import { STATE_SECTIONS } from './write-checkpoint.ts'
 
 export interface RestoreOptions
   extends Pick<PartOptions, 'identity' | 'core' | 'executor' | 'machine' | 'clock' | 'logger'> {
-  readonly store: Pick<CheckpointStore, 'whole' | 'read' | 'settle'>
+  readonly store: Pick<CheckpointStore, 'complete' | 'read' | 'settle'>
   readonly makeEngine: (members: Membership) => Promise<Engine>
   readonly journal: Journal
   readonly incarnations: Pick<Incarnations, 'restore'>
@@ -120,7 +120,7 @@ async function restoreStateBefore(options: RestoreOptions, reader: CheckpointRea
   })
   const incarnations = { restore: () => {} }
   const before = {
-    whole: store.complete.filter((other) => other < number),
+    complete: store.complete.filter((other) => other < number),
     read: store.read.bind(store),
     settle: () => {},
   }

@@ -137,7 +137,7 @@ async function readState(directory: DataDirectory, machine: StateMachine, journa
     bootstrapped() {},
   })
   // Keep the previous checkpoint too: this directory may be the only copy left.
-  const kept = { whole: store.complete, read: (number: number) => store.read(number), settle: () => {} }
+  const kept = { complete: store.complete, read: (number: number) => store.read(number), settle: () => {} }
   const restored = origin === undefined ? {} : { origin }
   const identity = {
     cluster,

@@ -101,8 +101,8 @@ export class EpochRunner {
   }
 
   /** The numbers of the present epoch's member, or of the last one. */
-  get metrics(): MemberMetrics & Pick<Metrics, 'renewals'> {
-    return { ...(this.#current.member?.metrics ?? NO_MEMBER), renewals: this.#rollovers }
+  get metrics(): MemberMetrics & Pick<Metrics, 'rollovers'> {
+    return { ...(this.#current.member?.metrics ?? NO_MEMBER), rollovers: this.#rollovers }
   }
 
   /** Who takes part; null at a joiner. */

@@ -6,7 +6,7 @@ import type { MemberParts } from './member-parts.ts'
 /** The numbers of a member, in its epoch. What its clients get is counted outside of it (`ResponseMetrics`). */
 export type MemberMetrics = Omit<
   Metrics,
-  'done' | 'refused' | 'unknown' | 'responseMs' | 'renewals' | 'certificateExpiresAtMs'
+  'done' | 'refused' | 'unknown' | 'responseMs' | 'rollovers' | 'certificateExpiresAtMs'
 >
 
 /** @param own what only the member itself knows */
