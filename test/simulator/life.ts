@@ -123,7 +123,7 @@ export class Life {
       address: boot.kind === 'stranger' && newest === null ? memberAddress(id) : address,
       clientUrl: '',
       known: boot.program,
-      risesByItself: options.upgrades?.never !== id,
+      autoUpgrade: options.upgrades?.never !== id,
     }
     // Who comes back without a disk cannot know whether it is new.
     const newcomer = boot.line !== null && newest === null ? { initialMember: asMember(self), exits: false } : null
@@ -195,7 +195,7 @@ export class Life {
       get level() {
         return directory.level
       },
-      raise: (level, joins = false) =>
+      raiseVersion: (level, joins = false) =>
         new Promise((resolve) => {
           this.#world.time.after(this.#world.options.disk.mostMs, () => {
             if (joins || !supports(directory.level, level)) directory.level = level

@@ -117,11 +117,11 @@ export function createRunner(parts: ReplicaParts, hooks: Pick<EpochRunnerOptions
 function identityOf({ options, self, disk }: ReplicaParts): Identity {
   const { members, id, listen } = self
   const { cluster, clientUrl, known, upgradeAfterMs, machine } = options
-  const risesByItself = upgradeAfterMs < Number.POSITIVE_INFINITY
+  const autoUpgrade = upgradeAfterMs < Number.POSITIVE_INFINITY
   const incarnation = disk?.directory.incarnation ?? randomBytes(INCARNATION_BYTES)
   const origin = disk?.directory.origin ?? null
   const address = formatAddress(listen)
-  const named = { cluster, members, id, incarnation, address, clientUrl, known, risesByItself }
+  const named = { cluster, members, id, incarnation, address, clientUrl, known, autoUpgrade }
   const own = { ...named, ...(machine.names !== undefined && { names: machine.names }) }
   if (disk === null) return { ...own, durable: false }
   return { ...own, ...(origin !== null && { origin }) }

@@ -330,7 +330,7 @@ export class Dialler {
   }
 
   #onUp(link: OutgoingLink, welcome: Welcome): void {
-    const { cluster, epoch, replicas, clusterVersion: level, id, incarnation, address, clientUrl, known } = welcome
+    const { cluster, epoch, replicas, clusterVersion, id, incarnation, address, clientUrl, known } = welcome
     link.cancelTimer()
     this.#reported = ''
     link.stage = 'up'
@@ -341,7 +341,7 @@ export class Dialler {
       cluster,
       epoch,
       replicas,
-      clusterVersion: level,
+      clusterVersion,
       id,
       incarnation,
       address,

@@ -10,13 +10,13 @@ import { type Claim, type HandshakeState, type Identity, knownTo, type Refusal }
  * @param as the id that a learner announces
  */
 export function claimOf({ members, ...own }: Identity, handshakeState: HandshakeState, as: number): Claim {
-  const identity = { durable: true, risesByItself: true, ...own, known: knownTo({ members, ...own }) }
+  const identity = { durable: true, autoUpgrade: true, ...own, known: knownTo({ members, ...own }) }
   if (members === null) {
-    const nothing = { epoch: 0, replicas: 0, level: MIN_CLUSTER_VERSION, clusterId: null, founded: false }
+    const nothing = { epoch: 0, replicas: 0, clusterVersion: MIN_CLUSTER_VERSION, clusterId: null, bootstrapped: false }
     return { ...identity, ...handshakeState, ...nothing, id: as }
   }
-  const { epoch, clusterVersion: level, quorums } = members
-  return { ...identity, epoch, clusterVersion: level, replicas: quorums.replicas, ...handshakeState }
+  const { epoch, clusterVersion, quorums } = members
+  return { ...identity, epoch, clusterVersion, replicas: quorums.replicas, ...handshakeState }
 }
 
 /**

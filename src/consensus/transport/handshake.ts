@@ -173,12 +173,13 @@ const REASONS: readonly string[] = [
 
 type Fields = Readonly<Record<string, unknown>>
 
+/** The field names are part of the wire format. */
 function writtenClaim(claim: Claim): Fields {
   const {
     cluster,
     epoch,
     replicas,
-    clusterVersion: level,
+    clusterVersion,
     id,
     incarnation,
     address,
@@ -186,9 +187,9 @@ function writtenClaim(claim: Claim): Fields {
     durable = true,
     origin = null,
   } = claim
-  const { start, earlier, journal, clusterId, bootstrapped: founded, known, autoUpgrade: risesByItself = true } = claim
+  const { start, earlier, journal, clusterId, bootstrapped, known, autoUpgrade = true } = claim
   return {
-    version: level.format,
+    version: clusterVersion.format,
     cluster,
     epoch,
     replicas,
@@ -203,11 +204,11 @@ function writtenClaim(claim: Claim): Fields {
     earlier: hex(earlier),
     journal,
     clusterId,
-    founded,
-    machineVersion: level.machine,
+    founded: bootstrapped,
+    machineVersion: clusterVersion.machine,
     knownFormat: known.format,
     knownMachine: known.machine,
-    risesByItself,
+    risesByItself: autoUpgrade,
     ...(claim.names !== undefined && { names: claim.names }),
   }
 }
@@ -259,8 +260,8 @@ function readFields(bytes: Uint8Array): Fields {
 
 function readClaim(fields: Fields): Claim {
   const claim = readParts(fields)
-  const { epoch, clusterId, bootstrapped: founded } = claim
-  if (isLearner(claim) && (epoch !== 0 || clusterId !== null || founded))
+  const { epoch, clusterId, bootstrapped } = claim
+  if (isLearner(claim) && (epoch !== 0 || clusterId !== null || bootstrapped))
     throw malformed('a learner must not claim a cluster')
   return claim
 }

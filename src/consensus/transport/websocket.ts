@@ -263,7 +263,7 @@ function assertAnnounceable(identity: Identity): void {
     journal: 1,
     earlier: new Uint8Array(MAX_EARLIER_STARTS * EARLIER_START_BYTES),
     clusterId: '0'.repeat(2 * CLUSTER_ID_BYTES),
-    founded: false,
+    bootstrapped: false,
   }
   const text = helloText(
     claimOf(identity, handshakeState, 0),

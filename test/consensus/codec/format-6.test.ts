@@ -10,7 +10,7 @@ import { records } from './format-6.ts'
 const test = suite('format 6')
 
 const text = readFileSync(new URL('format-6.txt', import.meta.url), 'utf8')
-const founders = { ...members(3), level: { format: 6, machine: 0 } }
+const founders = { ...members(3), clusterVersion: { format: 6, machine: 0 } }
 const value = Uint8Array.from(Buffer.from(text, 'base64'))
 
 test('the records of an earlier version can be inspected', () => {

@@ -48,7 +48,7 @@ test('of a membership are the same in all programs with this format version', ()
   const found = ({ format }: ClusterVersion) => {
     const digest = createHash('sha256')
     for (const isReadOnly of [false, true]) {
-      const options = { nextId: 9, isReadOnly, level: { format, machine: 5 } }
+      const options = { nextId: 9, isReadOnly, clusterVersion: { format, machine: 5 } }
       digest.update(encodeMembership(membership(2, later, options)))
     }
     digest.update(encodeMembership(initialMembership(['a:1', 'b:2'], { clusterVersion: { format, machine: 0 } })))

@@ -25,7 +25,7 @@ function links(): EpochLinks {
 /** Where a replica that calls itself replica 2 is, and which directory it has. */
 const machine = (number: number) => ({ address: memberAddress(number), incarnation: new Uint8Array(16).fill(number) })
 
-const joiner = { id: 2, epoch: 0, replicas: 0, founded: false, clusterId: null, ...machine(4) }
+const joiner = { id: 2, epoch: 0, replicas: 0, bootstrapped: false, clusterId: null, ...machine(4) }
 const member = { id: 2, epoch: 1, replicas: 3, bootstrapped: true, clusterId: 'c', ...machine(5) }
 
 test('a joiner whose id another replica has got in a later epoch does not take the links of that one', async () => {

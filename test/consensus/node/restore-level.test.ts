@@ -17,7 +17,7 @@ test('is one that the program serves, also where the state is that of the epoch 
   const founders = initialMembership(['a:1'])
   const members = rolledOver(founders, () => incarnation)
   // Formats before the first that was named.
-  const previous = { ...founders, level: { format: 0, machine: 0 } }
+  const previous = { ...founders, clusterVersion: { format: 0, machine: 0 } }
   const store = new MemoryCheckpoints().open()
   const journal = new MemoryDisk().open()
   await writeFirstCheckpoint({

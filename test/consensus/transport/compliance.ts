@@ -35,7 +35,13 @@ function linkTests(test: Test, newFabric: () => Promise<Fabric>): void {
         for (let peer = 0; peer < 3; peer++) {
           if (peer === id) continue
           const { members: _members, ...own } = identityOf(peer, 3)
-          const announced = { ...own, epoch: peer, replicas: 3, level: OWN_CLUSTER_VERSION, known: OWN_CLUSTER_VERSION }
+          const announced = {
+            ...own,
+            epoch: peer,
+            replicas: 3,
+            clusterVersion: OWN_CLUSTER_VERSION,
+            known: OWN_CLUSTER_VERSION,
+          }
           assert.equal(seen.identities.get(peer), announced)
           assert.is(seen.ups.filter((up) => up === peer).length, 1)
         }

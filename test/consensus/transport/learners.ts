@@ -42,7 +42,7 @@ export function joinerTests(test: Test, newFabric: NewFabric): void {
       await fabric.until(() => nodes.every(({ seen }, id) => seen.linked.has(7 + id)), 'the links to the joiner')
       assert.equal(called.map(String).toSorted(), ['0,7,0', '0,7,1', '1,8,0', '1,8,1'])
       for (const [id, { transport, seen }] of nodes.entries()) {
-        const own = { id: 7 + id, epoch: 0, replicas: 0, clusterId: null, founded: false }
+        const own = { id: 7 + id, epoch: 0, replicas: 0, clusterId: null, bootstrapped: false }
         assert.equal(heard[id]?.map(({ dialled }) => dialled).toSorted(), [false, true])
         for (const { claim, as } of heard[id] ?? []) {
           assert.equal({ ...claim, ...own, as }, { ...claim, as: id })

@@ -90,7 +90,7 @@ test('a certificate that names another host serves for no replica, although its 
 
 test('only the host of a member, or one that the operator has named, may tell of a later epoch', () =>
   withVictim(async ({ port, seen }) => {
-    const later = { epoch: 5, clusterId: '0'.repeat(32), founded: true }
+    const later = { epoch: 5, clusterId: '0'.repeat(32), bootstrapped: true }
     const ask = async (host: string) => {
       const files = await authority.sign([host], { usages: null })
       const stranger = new Stranger(port, { ...files, ca: authority.ca })

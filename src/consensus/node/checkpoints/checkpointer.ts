@@ -357,7 +357,7 @@ export class Checkpointer implements TurnPart {
     }
     const execution = executor.capture()
     const contents = {
-      level: clusterVersion,
+      clusterVersion,
       start,
       members: incarnations.snapshot(),
       core: snapshot,

@@ -111,7 +111,7 @@ async function writeOnly(
   const store = await openCheckpoints(path)
   try {
     const contents = {
-      level: clusterVersion,
+      clusterVersion,
       start: null,
       members: [],
       core: core.snapshot(),

@@ -67,7 +67,7 @@ export function* slicesOf(contents: Contents, limits: CheckpointLimits, clock: C
 
 /** @param journal the checkpoint holds the effects of the journal's values up to this number */
 export function headerOf(
-  { cluster, id, clusterVersion }: Pick<WriteOptions, 'cluster' | 'id' | 'level'>,
+  { cluster, id, clusterVersion }: Pick<WriteOptions, 'cluster' | 'id' | 'clusterVersion'>,
   journal: number,
   { epoch, executed, beyond }: SnapshotHead,
 ): CheckpointHeader {

@@ -127,8 +127,8 @@ export class EpochLinks {
     return this.#claims.get(id)?.known ?? null
   }
 
-  /** See `Identity.risesByItself`. */
-  risesByItself(id: number): boolean {
+  /** See `Identity.autoUpgrade`. */
+  autoUpgrade(id: number): boolean {
     return this.#claims.get(id)?.autoUpgrade ?? true
   }
 

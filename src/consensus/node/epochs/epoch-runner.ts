@@ -155,7 +155,7 @@ export class EpochRunner {
     try {
       assertOwnDirectory(this.#current.identity, journal, checkpoints)
       // The last end may have come between the first checkpoint of an epoch and this.
-      if (this.members !== null) await needs?.raise(this.members.clusterVersion)
+      if (this.members !== null) await needs?.raiseVersion(this.members.clusterVersion)
       if (this.#current.member !== null) await this.#current.member.start()
       else if (this.isLeaving) await this.#leave(this.#options.startNonce)
       this.#current.otherEpochs = makeOtherEpochLinks(this.#context)
@@ -310,7 +310,7 @@ export class EpochRunner {
   async #begin(start: EpochStart, sessions: SessionTable | null): Promise<void> {
     const { transport, logger } = this.#options
     const { members, previous } = start
-    await this.#options.needs?.raise(members.clusterVersion, this.#epochs === null)
+    await this.#options.needs?.raiseVersion(members.clusterVersion, this.#epochs === null)
     const isRollover =
       members.isReadOnly === previous.isReadOnly &&
       isSameClusterVersion(members.clusterVersion, previous.clusterVersion)

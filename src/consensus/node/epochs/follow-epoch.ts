@@ -45,7 +45,7 @@ export async function follow(options: FollowOptions): Promise<EpochStart | null>
   if (id === undefined) {
     throw new EpaxosError(ErrorCode.malformed, 'a peer sent a checkpoint that does not list this replica as a member')
   }
-  const goesOn = () => {
+  const throwIfAborted = () => {
     if (options.isClosing()) throw new EpaxosError(ErrorCode.closed, 'the replica is closed')
     // It has votes there, which the checkpoint knows nothing of. An epoch begins before the identity tells it.
     if (current.identity !== identity || current.beginning !== beginning) {
@@ -53,10 +53,10 @@ export async function follow(options: FollowOptions): Promise<EpochStart | null>
     }
   }
   // A damaged one is found before this replica gives way.
-  for (const { name } of reader.sections) await inSlices(reader.chunks(name), clock, goesOn)
-  goesOn()
+  for (const { name } of reader.sections) await inSlices(reader.chunks(name), clock, throwIfAborted)
+  throwIfAborted()
   const records = (await current.member?.giveWay(start.members)) ?? []
-  const entering = { reader, start, store, cluster: identity.cluster, id, records, clock, goesOn }
+  const entering = { reader, start, store, cluster: identity.cluster, id, records, clock, throwIfAborted }
   await enterOrFail({ ...entering, journal: journal?.last ?? 0 }, options)
   return start
 }

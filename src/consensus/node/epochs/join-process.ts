@@ -62,7 +62,7 @@ export class JoinProcess {
       send,
       clock,
       failed,
-      goesOn: () => this.#assertRunning(),
+      throwIfAborted: () => this.#assertRunning(),
       ...(sessionLimits === undefined ? {} : { sessionLimits }),
       ended: (end) => this.#enter(end, reader.header.id),
       lost: () => {

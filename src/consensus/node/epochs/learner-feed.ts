@@ -131,7 +131,7 @@ export class LearnerFeed implements ExecutionListener {
     if (this.#keptBytes > MAX_KEPT_BYTES) this.stop(lost('the write rate is too high'))
   }
 
-  jumps(): void {
+  skipsAhead(): void {
     if (this.hasEnded) return
     this.stop(new EpaxosError(ErrorCode.notReady, 'the replica that received the request is itself catching up'))
   }

@@ -26,7 +26,7 @@ export interface LearnerStateOptions {
   /** The machine has thrown: the replica cannot go on. */
   readonly failed: (error: Error) => void
   /** Throws if the replica is closed. */
-  readonly goesOn: () => void
+  readonly throwIfAborted: () => void
 }
 
 /**
@@ -70,12 +70,12 @@ export class LearnerState {
 
   /** Loads the checkpoint of a member. Rejects with an `EpaxosError`: `corrupt` if it is not what its giver wrote. */
   static async load(reader: CheckpointReader, options: LearnerStateOptions): Promise<LearnerState> {
-    const { machine, sessionLimits, clock, goesOn } = options
+    const { machine, sessionLimits, clock, throwIfAborted } = options
     const replicas = reader.header.executed.length
     machine.useVersion?.(clusterVersionOf(reader.header))
     const follower = new Follower({ machine, replicas, ...(sessionLimits === undefined ? {} : { sessionLimits }) })
     const { steps, finish } = follower.beginRestore((section) => reader.chunks(section))
-    await inSlices(steps, clock, goesOn)
+    await inSlices(steps, clock, throwIfAborted)
     finish()
     return new LearnerState(options, reader, follower)
   }

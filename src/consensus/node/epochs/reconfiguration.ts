@@ -308,7 +308,7 @@ export class Reconfiguration {
     asked: (peer, ask) => this.#rollover.onCheckpointRequest(peer, ask),
     isPostponed: () => this.#rollover.isPostponed,
     executes: (row, slot, commands) => this.#feed?.executes(row, slot, commands),
-    jumps: () => this.#feed?.jumps(),
+    skipsAhead: () => this.#feed?.skipsAhead(),
     ends: (next, members) => this.#feed?.ends(next, members),
   }
 

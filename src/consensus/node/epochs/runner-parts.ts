@@ -79,9 +79,9 @@ export function makeReconfiguration(context: RunnerContext): Reconfiguration {
 export function makeUpgrade(context: RunnerContext): Upgrade {
   const { options, runner, current, links } = context
   const { upgradeAfterMs: afterMs = UPGRADE_AFTER_MS, clock, logger } = options
-  const { autoUpgrade: risesByItself = true } = options.identity
+  const { autoUpgrade = true } = options.identity
   const known = knownTo(options.identity)
-  const { needs = { level: known, raise: async () => {} } } = options
+  const { needs = { level: known, raiseVersion: async () => {} } } = options
   return new Upgrade({
     afterMs,
     clock,
@@ -91,7 +91,7 @@ export function makeUpgrade(context: RunnerContext): Upgrade {
     members: () => current().identity.members as Membership,
     id: () => runner.id,
     knownBy: (id) => links().knownBy(id),
-    autoUpgrades: (id) => (id === runner.id ? risesByItself : links().risesByItself(id)),
+    autoUpgrades: (id) => (id === runner.id ? autoUpgrade : links().autoUpgrade(id)),
     isUp: (id) => runner.isUp(id),
     notReady: () => runner.notReady,
     notify: (id, { format, machine }) => {

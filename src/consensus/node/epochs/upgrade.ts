@@ -18,7 +18,7 @@ export interface RequiredVersion {
    * From now on, also after a crash, it must know this level, too; and only this one if the replica `joins`, whatever
    * it needed to found a cluster. Rejects with an `EpaxosError`.
    */
-  raise(version: ClusterVersion, joins?: boolean): Promise<void>
+  raiseVersion(version: ClusterVersion, joins?: boolean): Promise<void>
 }
 
 export interface UpgradeOptions {
@@ -140,7 +140,7 @@ export class Upgrade {
 
   async #need(version: ClusterVersion): Promise<void> {
     const { needs, logger } = this.#options
-    await needs.raise(version)
+    await needs.raiseVersion(version)
     logger.info(version, 'recorded the new cluster version; older binaries can no longer open the data directory')
     this.#notify()
   }

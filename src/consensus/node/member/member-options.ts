@@ -106,7 +106,7 @@ export interface ExecutionListener {
   /** A batch begins to execute. The bytes stay as they are. */
   executes(row: number, slot: number, commands: Uint8Array): void
   /** The state is replaced by that of a peer: what executed there was not heard. */
-  jumps(): void
+  skipsAhead(): void
   /** The epoch ends with what has executed until now. `members`: what is known of those of the next one. */
   ends(next: EpochStart, members: readonly MemberRecord[]): void
 }
