@@ -10,8 +10,9 @@ import { rejectsBallotJump } from './ranges.ts'
 import { RecordType } from './records.ts'
 
 /**
- * The second phase of the slow path and of a recovery: Accept to all. In ballot 0 it leaves while the own vote is being
- * written: the own PRE is durable. The own vote counts when it is durable (protocol.md §9).
+ * Starts the second phase of the slow path or of a recovery by sending Accept to all. In ballot 0 the message is sent
+ * while the coordinator's own vote is still being written, because its PRE is already durable. The coordinator's vote
+ * counts once it is durable (protocol.md §9).
  */
 export function startAccept(
   context: Context,
@@ -40,7 +41,7 @@ export function startAccept(
   })
 }
 
-/** Sends Accept to those of `to` that have not voted, with the batch to those that may lack it. */
+/** Sends Accept to the replicas in `to` that have not voted, and includes the batch for those that may lack it. */
 export function resendAccept(context: Context, instance: Instance, attempt: Accepting, to: Votes): void {
   const { row, slot, command } = instance
   const { ballot, votes, holders } = attempt
@@ -69,7 +70,7 @@ export function onAccept(context: Context, from: number, message: Accept): void 
   if (instance === null) return
   if (rejectsBallotJump(context, instance, ballot)) return
   if (ballot < instance.ballot) return context.refuse(from, instance)
-  // An instance has one batch for ever: if one is known here, it is the right one.
+  // The batch of an instance never changes, so a batch that is already known here is the right one.
   if (command === CommandKind.batch && message.batch !== null) learnBatch(context, instance, message.batch)
   if (command === CommandKind.batch && !instance.known) return askFor(context, instance, from)
   const voted = instance.phase === Phase.accepted && instance.voteBallot === ballot

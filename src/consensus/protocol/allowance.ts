@@ -8,15 +8,15 @@ export function renewAllowances(context: Context): void {
   for (const { allowance } of context.peers.others) Object.assign(allowance, ALLOWANCE)
 }
 
-/** Whether the peer may get one more answer. The last answer may exceed the bytes. */
+/** Whether the peer may get one more response. The last response may exceed the byte allowance. */
 export function mayRespond(context: Context, peer: number): boolean {
   const { bytes, responses } = context.peers.of(peer).allowance
   return isLeft(context, bytes > 0 && responses > 0)
 }
 
 /**
- * Like {@link mayRespond}, for an answer to an Ask. Asks may use half of the bytes and of the answers, so that a peer
- * that catches up can still take part in recoveries.
+ * Like {@link mayRespond}, for a response to an Ask. Asks may use only half of the allowed bytes and responses, so that
+ * a peer that is catching up can still take part in recoveries.
  */
 export function mayRespondToAsk(context: Context, peer: number): boolean {
   const { bytes, responses, slots } = context.peers.of(peer).allowance
@@ -24,8 +24,8 @@ export function mayRespondToAsk(context: Context, peer: number): boolean {
 }
 
 /**
- * Whether the peer may get batches that may be on their way to it. It asks again, and a link may be full for as long as
- * clients write: so it gets one answer per round trip, which is longer the more there is on the way.
+ * Whether to resend batches that may still be in flight to the peer. The peer repeats its request, and a link can stay
+ * congested for as long as clients write, so it gets one response per round trip, which grows with the congestion.
  */
 export function mayRepeat({ peers, nowMs }: Context, id: number): boolean {
   const peer = peers.of(id)
@@ -34,10 +34,10 @@ export function mayRepeat({ peers, nowMs }: Context, id: number): boolean {
   return true
 }
 
-/** The cost of a Probe, in keys, beside its keys. */
+/** The fixed cost of a Probe, counted in keys. */
 const PROBE_KEYS = 16
 
-/** Charges the peer for a Probe of so many keys; returns whether it may be answered. */
+/** Charges the peer for a Probe with this many keys. Returns whether the Probe may get a response. */
 export function mayRespondToProbe(context: Context, peer: number, keys: number): boolean {
   const { allowance } = context.peers.of(peer)
   const may = isLeft(context, allowance.keys > 0)
@@ -61,8 +61,8 @@ export function chargeResponse(context: Context, peer: number, bytes: number): v
 }
 
 /**
- * Answers a request about an instance that has executed here, and of which too little is left to answer: never a vote
- * (protocol.md §10). The asker needs a checkpoint.
+ * Responds to a request about an instance that has executed here and whose data is truncated. The response is never a
+ * vote (protocol.md §10); the requester needs a checkpoint.
  */
 export function respondTruncated(context: Context, to: number, row: number, slot: number): void {
   context.counts.truncatedResponses++
@@ -71,13 +71,13 @@ export function respondTruncated(context: Context, to: number, row: number, slot
   context.sendNow(to, { type: MessageType.truncated, epoch: context.epoch, row, slot, executed })
 }
 
-/** The peer cannot tell the outcome of an instance any more. If it is still open here, only a checkpoint can. */
+/** The peer no longer has the outcome of an instance. If it is still open here, only a checkpoint can supply it. */
 export function onTruncated(context: Context, from: number, { row, slot }: Truncated): void {
   if (!isOpen(context, row, slot)) return
   context.peers.of(from).lacking = { row, slot }
 }
 
-/** An instance that is still open here, and that the peer has forgotten. */
+/** Returns an instance that is still open here and that the peer has truncated, or null. */
 export function lackingFrom(context: Context, id: number): InstanceId | null {
   const { lacking } = context.peers.of(id)
   return lacking !== null && isOpen(context, lacking.row, lacking.slot) ? lacking : null

@@ -1,21 +1,22 @@
 import { EpaxosError, ErrorCode } from '../errors.ts'
 
-/** A broken invariant: the replica must stop, because nothing that it sends can be trusted any more. */
+/** An invariant violation. The replica must stop, because nothing that it sends can be trusted any more. */
 export class ProtocolError extends Error {
   override readonly name = 'ProtocolError'
 }
 
 /**
- * What a peer says and what this replica knows cannot both be true. The replica that notices this must not continue:
- * one of the two has lost what it knew.
+ * Returns the error for a peer's message that contradicts this replica's state. The replica must not continue, because
+ * one of the two has lost data.
  */
 export function contradiction(what: string): EpaxosError {
   return new EpaxosError(ErrorCode.contradiction, what)
 }
 
 /**
- * Stays on in release.
- * @param about the instance that it is about, or its row; then `slot` is its slot. They become text only if it fails
+ * Throws a {@link ProtocolError} unless the condition holds. Assertions stay enabled in release builds.
+ *
+ * @param about the affected instance, or its row if `slot` is given. It is formatted only if the assertion fails
  */
 export function assert(condition: boolean, what: string, about?: unknown, slot?: number): asserts condition {
   if (condition) return

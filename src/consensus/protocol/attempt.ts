@@ -3,84 +3,84 @@ import type { Batch, Conflict, Mode, RecoverOk } from './messages.ts'
 import type { Votes } from './quorums.ts'
 
 /**
- * What a replica does as the coordinator of an instance: one state at a time, each with only its own fields. An attempt
- * belongs to one ballot. It is over when the replica promises a higher ballot or learns the outcome.
+ * The state of a replica as the coordinator of an instance. Each state has only the fields that it needs. An attempt
+ * belongs to one ballot, and ends when the replica promises a higher ballot or learns the outcome.
  */
 export type Attempt = PreAccepting | Accepting | Recovering | Validating | Waiting
 
 interface Common {
   readonly ballot: number
-  /** The replicas that have the batch: it is not sent to them again. */
+  /** The replicas that have the batch, so that it is not sent to them again. */
   holders: Votes
   sentMs: number
 }
 
-/** Ballot 0: PreAccept was sent; counts the answers (protocol.md §3). */
+/** Ballot 0: PreAccept was sent, and the coordinator collects the responses (protocol.md §3). */
 export interface PreAccepting extends Common {
   readonly kind: 'preAccepting'
-  /** Of a thrifty instance: the members that the fast path needs; 0 if it needs enough of all. */
+  /** For a thrifty instance, the members that the fast path needs; 0 if any fast quorum will do. */
   readonly quorum: Votes
-  /** The others were asked as well, because one of the chosen members does not answer. */
+  /** Whether the other replicas were asked as well, because a chosen member has not responded. */
   isOpen: boolean
   responded: Votes
   /**
-   * Those of `answered` that the fast path may count: their dependencies equal the initial ones, or, in a thrifty
-   * instance, those of the other members.
+   * The subset of `responded` that counts for the fast path: replicas whose dependencies equal the initial ones or, for
+   * a thrifty instance, those of the other members.
    */
   equal: Votes
-  /** The dependencies of a thrifty instance on which the first of the others insists; null before it has answered. */
+  /** For a thrifty instance, the dependencies in the first ok response of a peer; null until there is one. */
   agreed: Vector | null
-  /** Peers that have promised a ballot above 0: they will not answer any more. */
+  /** The peers that have promised a ballot above 0, and so will never respond. */
   refused: Votes
-  /** The union of the dependencies of `answered`. */
+  /** The union of the dependencies in all responses. */
   union: Vector
-  /** Once a quorum has answered: until when the coordinator waits for a better one, in ms; 0 before. */
+  /** Once a quorum has responded, the deadline for waiting for a better quorum, in ms; 0 before that. */
   deadlineMs: number
 }
 
-/** Accept was sent; counts the votes. */
+/** Accept was sent, and the coordinator counts the votes. */
 export interface Accepting extends Common {
   readonly kind: 'accepting'
   votes: Votes
   readonly recovery: boolean
 }
 
-/** Recover was sent; gathers the answers of Q (protocol.md §4). */
+/** Recover was sent, and the recoverer collects the responses of the recovery quorum Q (protocol.md §4). */
 export interface Recovering extends Common {
   readonly kind: 'recovering'
   readonly responses: (RecoverOk | undefined)[]
   responded: Votes
-  /** Once a quorum has answered: until when the recoverer waits for stragglers, in ms; 0 before. */
+  /** Once a quorum has responded, the deadline for waiting for stragglers, in ms; 0 before that. */
   deadlineMs: number
 }
 
 interface Validated extends Common {
-  /** Q. */
+  /** The recovery quorum Q. */
   quorum: Votes
-  /** |R|. */
+  /** The size of R: the members of Q whose pre-accept is consistent with a fast commit (protocol.md §4). */
   count: number
-  /** The initial coordinator is in Q, and may have committed it: then only a wide quorum can have (protocol.md §4). */
+  /** Whether the initial coordinator is in Q and may have committed, which takes a wide quorum (protocol.md §4). */
   mayHaveCommitted: boolean
   readonly batch: Batch
-  /** On which R agrees. */
+  /** The dependencies on which R agrees. */
   readonly deps: Vector
   readonly initDeps: Vector
   readonly mode: Mode
-  /** RecoverOks of this ballot that came from outside Q, after the decision on it. */
+  /** The RecoverOks of this ballot that arrived from outside Q, after Q was fixed. */
   readonly late: { readonly from: number; readonly response: RecoverOk }[]
 }
 
-/** Validate was sent to Q; gathers what invalidates the command. */
+/** Validate was sent to Q, and the recoverer collects the instances that may invalidate the command. */
 export interface Validating extends Validated {
   readonly kind: 'validating'
   responded: Votes
-  /** I, by instance. */
+  /** The set I of invalidating instances (protocol.md §4), keyed by `row.slot`. */
   readonly conflicts: Map<string, Conflict>
 }
 
-/** Waiting was sent; the outcome depends on the instances of I. */
+/** Waiting was sent, and the outcome depends on the instances in I. */
 export interface Waiting extends Validated {
   readonly kind: 'waiting'
-  /** The instances of I that are not known to be harmless. */
+  /** The instances in I that are not yet known to be harmless. */
   conflicts: readonly Conflict[]
 }

@@ -9,7 +9,7 @@ export class ChangeSums {
   /** `#sums[i]` covers the slots up to `#firstSlot + i`. The last entry covers the executed prefix. */
   #sums = [0]
   #firstSlot = 0
-  /** The changes of slots that have executed behind a gap; a slot without an entry has changed nothing. */
+  /** The changes of slots that have executed after a gap. A slot without an entry changed nothing. */
   readonly #early = new Map<number, number>()
 
   get #lastSlot(): number {
@@ -21,7 +21,7 @@ export class ChangeSums {
     return slot < this.#firstSlot || slot > this.#lastSlot ? null : (this.#sums[slot - this.#firstSlot] as number)
   }
 
-  /** Returns the change of a slot that has executed behind a gap. */
+  /** Returns the change of a slot that has executed after a gap. */
   earlyChange(slot: number): number {
     return this.#early.get(slot) ?? 0
   }
@@ -53,7 +53,7 @@ export class ChangeSums {
     this.#firstSlot = slot
   }
 
-  /** Replaces everything by what a checkpoint holds: the sum of its prefix, and the changes of the slots behind it. */
+  /** Replaces all sums with those of a checkpoint: the sum of its prefix, and the changes of the slots after it. */
   restore(prefix: number, sum: number, earlySlots: readonly number[], earlyChanges: readonly number[]): void {
     this.#firstSlot = prefix
     this.#sums = [sum]

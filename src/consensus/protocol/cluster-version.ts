@@ -1,19 +1,19 @@
 /**
- * The version of what replicas say to each other and write down: peer messages, journal, checkpoints, key hash; and of
- * what the commands of the key-value store do, scripts included. A program serves clusters of this version and of the
- * one before (`docs/internals/formats.md`).
+ * The version of everything that replicas exchange and store (peer messages, journal, checkpoints, key hash), and of
+ * the behavior of the key-value store's commands, including scripts. A binary supports clusters of this version and of
+ * the previous one (`docs/internals/formats.md`).
  */
 export const FORMAT_VERSION = 11
 
-/** The oldest version in which this program takes part. */
+/** The oldest format version in which this binary can be a member. */
 export const OLDEST_MEMBER_FORMAT = 11
 
-/** By format: the release that brought it. From then on its bytes, and what its commands do, never change. */
+/** The release that introduced each format. From that release on, its bytes and its commands' behavior are frozen. */
 export const RELEASES: Readonly<Record<number, string>> = { 11: '0.2.0' }
 
 /**
- * What the members of an epoch write, and which commands they execute: the same at all of them, however new their
- * programs are. Only a change of the members raises it (protocol.md §11, Levels).
+ * The formats that the members of an epoch write and the commands that they execute. It is the same for all of them,
+ * however new their binaries are. Only a membership change raises it (protocol.md §11, Cluster versions).
  */
 export interface ClusterVersion {
   /** See {@link FORMAT_VERSION}. */
@@ -22,13 +22,13 @@ export interface ClusterVersion {
   readonly machine: number
 }
 
-/** Of a cluster whose programs are all of this version, with a machine that declares none. */
+/** The version of a cluster in which all members run this binary, with a state machine that declares no version. */
 export const OWN_CLUSTER_VERSION: ClusterVersion = { format: FORMAT_VERSION, machine: 0 }
 
-/** Of whoever has nothing to take part in yet. */
+/** The version of a replica that does not belong to a cluster yet. */
 export const MIN_CLUSTER_VERSION: ClusterVersion = { format: OLDEST_MEMBER_FORMAT, machine: 0 }
 
-/** Whether who knows `known` can take part in an epoch of the level. */
+/** Whether a binary that supports versions up to `supported` can take part in an epoch with this cluster version. */
 export function supports(supported: ClusterVersion, clusterVersion: ClusterVersion): boolean {
   return supported.format >= clusterVersion.format && supported.machine >= clusterVersion.machine
 }
@@ -37,7 +37,7 @@ export function isSameClusterVersion(a: ClusterVersion, b: ClusterVersion): bool
   return a.format === b.format && a.machine === b.machine
 }
 
-/** The lowest level that includes all of these. */
+/** Returns the lowest cluster version that includes all of these. */
 export function maxClusterVersion(versions: readonly ClusterVersion[]): ClusterVersion {
   return {
     format: Math.max(...versions.map(({ format }) => format)),
@@ -45,10 +45,10 @@ export function maxClusterVersion(versions: readonly ClusterVersion[]): ClusterV
   }
 }
 
-/** A level in files, where one with a version of the machine is younger than one without. */
+/** A cluster version as stored in files. Older files have no machine version. */
 export interface StoredVersions {
   readonly formatVersion: number
-  /** 0 where absent. */
+  /** Absent means 0. */
   readonly machineVersion?: number
 }
 
@@ -60,7 +60,7 @@ export function clusterVersionOf({ formatVersion, machineVersion = 0 }: StoredVe
   return { format: formatVersion, machine: machineVersion }
 }
 
-/** For people. */
+/** Formats a cluster version for logs and error messages. */
 export function clusterVersionText({ format, machine }: ClusterVersion): string {
   return machine === 0 ? `format ${format}` : `format ${format}, version ${machine} of the state machine`
 }

@@ -11,8 +11,8 @@ import { wakeReads } from './reads.ts'
 import { type ComRecord, RecordType } from './records.ts'
 
 /**
- * The instance that a peer asks something about, made if it is not known here. Null if it is decided: then the peer
- * gets its Commit, or Truncated if that is forgotten, whatever it asked.
+ * Returns the instance that a peer's request refers to, and creates it if it is unknown. Returns null if the instance
+ * is decided: whatever the request was, the peer then gets the Commit, or Truncated if the instance is truncated.
  */
 export function requested(context: Context, from: number, row: number, slot: number): Instance | null {
   if (context.isTruncated(row, slot)) {
@@ -25,7 +25,7 @@ export function requested(context: Context, from: number, row: number, slot: num
   return null
 }
 
-/** The batch of an instance became known: from now on it is in the conflict index, whatever happens to the instance. */
+/** Stores the batch of an instance. From now on it stays in the conflict index, whatever the instance's outcome. */
 export function learnBatch(context: Context, instance: Instance, batch: Batch): void {
   if (instance.known) return
   instance.learn(batch)
@@ -33,7 +33,7 @@ export function learnBatch(context: Context, instance: Instance, batch: Batch): 
   wakeReads(context, instance.row, instance.slot)
 }
 
-/** This replica, as its coordinator, decides the instance and tells all. */
+/** Commits an instance that this replica coordinates, and broadcasts the Commit. */
 export function decide(
   context: Context,
   instance: Instance,
@@ -50,19 +50,20 @@ interface Decision {
   /** The replicas that have the batch. */
   readonly holders: Votes
   /**
-   * Of a fast commit that only its own record proves: who agrees so far. The message, the execution and the answer wait
-   * for the record, or for a wide quorum (protocol.md §9). Null if the votes of others prove the decision.
+   * For a fast commit that only the coordinator's own record will prove, the replicas that agree so far. The Commit
+   * message, the execution and the response to the client wait for that record or for a wide quorum (protocol.md §9).
+   * Null if the votes of other replicas prove the decision.
    */
   readonly unproved: Votes | null
   readonly path: CommitPath
 }
 
-/** Another replica has decided. */
+/** The decision was made by another replica. */
 const LEARNED = { unproved: null, path: null }
 
 function broadcastCommit(context: Context, instance: Instance, holders: Votes): void {
   const bare = commitMessage(context, instance, false)
-  // In ballot 0 the batch is already on its way to all that were asked; a replica that missed it asks.
+  // In ballot 0 the batch was already sent with the PreAccept; a replica that missed it requests it.
   const whole = instance.voteBallot === 0 && instance.mode === Mode.all ? bare : commitMessage(context, instance, true)
   for (const { id } of context.peers.others) context.send(id, instance, hasVote(holders, id) ? bare : whole)
 }
@@ -75,21 +76,18 @@ function commitMessage(context: Context, instance: Instance, whole: boolean): Co
 }
 
 /**
- * The batch of a committed instance, read back from the journal if it has left memory; null if the journal holds it no
- * longer, or if all members have executed it.
+ * Returns the batch of a committed instance, from the journal if it is no longer in memory. Returns null if the journal
+ * no longer has it, or if all members have executed it.
  */
 function batchOf(context: Context, instance: Instance): Batch | null {
   if (instance.batch !== null || context.readBatch === null) return instance.batch
   return instance.batchNumber === 0 ? null : context.readBatch(instance.batchNumber, instance.batchIndex)
 }
 
-/** A longer batch is not sent to peers that may have it, or to which it is on its way: they ask if they lack it. */
+/** A batch above this size is not sent to peers that may already have it or be receiving it: they request it. */
 export const SHORT_BYTES = 16 << 10
 
-/**
- * Any request about an instance that is committed here is answered with its Commit, including the batch unless that is
- * long.
- */
+/** Responds to any request about a committed instance with its Commit, including the batch unless that is large. */
 function respondWithCommit(context: Context, instance: Instance, to: number): void {
   if (!mayRespond(context, to)) return
   const gone = () => respondTruncated(context, to, instance.row, instance.slot)
@@ -97,8 +95,9 @@ function respondWithCommit(context: Context, instance: Instance, to: number): vo
 }
 
 /**
- * Sends the whole Commit; returns the bytes of the batch. If that is gone, or left to checkpoints, the Commit goes
- * without it, and behind what `gone` sends: who has the batch needs nothing else, and who has not needs a checkpoint.
+ * Sends the Commit with its batch, and returns the size of the batch. If the batch is gone, or is left to checkpoints,
+ * this calls `gone` first and then sends the Commit without it: a peer that has the batch needs nothing more, and a
+ * peer that lacks it needs a checkpoint.
  */
 export function sendCommit(
   context: Context,
@@ -107,8 +106,8 @@ export function sendCommit(
   gone: () => void,
   maxBytes = Number.POSITIVE_INFINITY,
 ): number {
-  // A peer that has executed what has not executed here can take no checkpoint of this replica, and perhaps of nobody:
-  // it gets every batch (protocol.md §10).
+  // A peer that has executed instances which this replica has not cannot install this replica's checkpoint, and perhaps
+  // no other replica's either, so it gets every batch (protocol.md §10).
   const isOwed = instance.batchNumber > context.leftToCheckpoints || context.peers.of(to).checkpointRefusals > 1
   const message = commitMessage(context, instance, instance.batch !== null || isOwed)
   if (message.command === CommandKind.batch && message.batch === null) gone()
@@ -156,14 +155,14 @@ function commit(
   if (context.waits.size > 0) context.onCommitted(context)
 }
 
-/** The consequences of a commit, at run time and in a replay. */
+/** Updates the bookkeeping after a commit, both at run time and during replay. */
 export function enterCommitted(context: Context, instance: Instance): void {
   if (instance.command === CommandKind.noop) context.counts.noop++
   context.mention(instance.deps as Vector)
   context.row(instance.row).advanceCommitted()
 }
 
-/** Decisions are final: a Commit counts whatever the own ballot is. */
+/** Decisions are final, so a Commit is applied whatever ballot this replica has promised. */
 export function onCommit(context: Context, from: number, message: Commit): void {
   if (context.isTruncated(message.row, message.slot)) return
   const instance = context.open(message.row, message.slot)
@@ -177,13 +176,13 @@ export function onCommit(context: Context, from: number, message: Commit): void 
   if (message.command === CommandKind.batch && !instance.known) return askFor(context, instance, from)
   const attempt = instance.attempt
   commit(context, instance, message.ballot, message.command, message.deps, LEARNED)
-  // A coordinator passes it on.
+  // If this replica was coordinating the instance, it forwards the Commit.
   if (attempt !== null) broadcastCommit(context, instance, addVote(attempt.holders, from))
 }
 
 /**
- * Whether the Commit contradicts a committed instance. An instance has one payload for ever, so a second payload is a
- * contradiction as well.
+ * Whether the Commit contradicts a committed instance. The payload of an instance never changes, so a different payload
+ * is a contradiction too.
  */
 function contradicts(context: Context, instance: Instance, { command, deps, batch }: Commit): boolean {
   if (instance.command !== command) return true
@@ -197,7 +196,7 @@ function sameBytes(a: Uint8Array, b: Uint8Array): boolean {
   return a.length === b.length && a.every((byte, i) => byte === b[i])
 }
 
-/** The batch is missing: asks the sender of a message that assumes it is known, unless it has said that it is gone. */
+/** Requests a missing batch from the sender of a message that omitted it, unless that peer has reported Truncated. */
 export function askFor(context: Context, instance: Instance, from: number): void {
   if (instance.askedMs > 0 && context.nowMs < instance.askedMs + context.timing.askMs) return
   if (lackingFrom(context, from) !== null) return

@@ -10,61 +10,60 @@ import { hasVote, type Quorums, type Votes } from './quorums.ts'
 import { type InstanceRecord, type JournalRecord, type MemberRecord, RecordType } from './records.ts'
 import type { Timing } from './timing.ts'
 
-/** The clocks of the members' machines, which may be wrong, and jump. */
+/** The wall clocks of the members' hosts, which may be wrong and may jump. */
 export interface WallClocks {
-  /** That of this machine, in ms since 1970. */
+  /** Returns the wall-clock time of this host, in ms since 1970. */
   now(): number
   /**
-   * What a heartbeat said about the clocks of a peer at the moment when it arrived, as if it had taken half of the
-   * round trip.
+   * Reports a peer's clocks as of the arrival of its heartbeat, assuming that the heartbeat took half a round trip.
    *
-   * @param wallMs since 1970
-   * @param ownMs of its monotonic clock
+   * @param wallMs the peer's wall clock, in ms since 1970
+   * @param ownMs the peer's monotonic clock
    */
   heard(peer: number, wallMs: number, ownMs: number, roundTripMs: number): void
 }
 
 export interface CoreOptions {
-  /** The members of the epoch that this core is for: an epoch has its own core. */
+  /** The membership of the epoch. Each epoch has its own core. */
   readonly members: Membership
-  /** The row of this replica: the core names members by their rows only. */
+  /** The row of this replica. The core identifies members only by their rows. */
   readonly id: number
   readonly engine: Engine
   readonly timing: Timing
-  /** Uniform in [0, 1): jitter is all it is used for. */
+  /** Returns a uniform random number in [0, 1). It is used only for jitter. */
   readonly random: () => number
   /**
-   * Reads a batch back from the journal, by the number of the value and the index of the record in it: batches leave
-   * memory once executed. It returns null if the journal holds the value no longer. Null where nothing is journaled:
-   * then batches stay in memory until every member has executed them.
+   * Reads a batch from the journal, given the number of the journal value and the index of the record in it; batches
+   * leave memory once they have executed. The function returns null if the journal no longer has the value. Without a
+   * journal the option is null, and batches stay in memory until every member has executed them.
    */
   readonly readBatch: ((number: number, index: number) => Batch | null) | null
-  /** Names this start among all starts of this replica: random, below 2^53. */
+  /** Identifies this run among all runs of this replica: a random number below 2^53. */
   readonly start: number
-  /** A hash, from 1 and below 2^53, of the state after exactly the executed prefixes; 0 where that cannot be said. */
+  /** Returns a hash (1 to below 2^53) of the state after exactly the executed prefixes, or 0 if none is available. */
   readonly stateHash?: () => number
-  /** What this replica refuses its clients, one of `Refuses`; by default nothing. */
+  /** Returns which client requests this replica refuses, as one of `Refuses`. Default: none. */
   readonly refuses?: () => number
-  /** Hears that the state is not that of the others. Without it, the replica stops. */
+  /** Called when the state has diverged from that of the peers. Without this callback, the replica stops. */
   readonly differs?: ((why: string) => void) | undefined
-  /** How far a row may reach beyond what is known of it; {@link MAX_SLOTS_AHEAD} by default. Smaller in tests. */
+  /** How far a message may reach beyond the known slots of a row. Default: {@link MAX_SLOTS_AHEAD}; less in tests. */
   readonly slotsAhead?: number | undefined
   /**
-   * Whether the next proposal is thrifty (protocol.md §12); by default while conflicts are frequent, which the argument
-   * says.
+   * Decides whether the next proposal is thrifty (protocol.md §12). By default it is while conflicts are frequent,
+   * which is passed as the argument.
    */
   readonly isThrifty?: ((isFrequent: boolean) => boolean) | undefined
-  /** The core knows no wall clock: it only carries what the clocks of the members say. */
+  /** The core does not use wall clocks itself; it only carries their readings in heartbeats. */
   readonly wallClocks?: WallClocks
   readonly progress?: Progress | undefined
-  /** Own slots that one record reserves at most; {@link MAX_RESERVED} by default. Smaller in tests. */
+  /** The maximum number of own slots that one record reserves. Default: {@link MAX_RESERVED}; less in tests. */
   readonly slotsReserved?: number | undefined
 }
 
 /**
- * A disk hangs if a write takes this many times as long as the longest one lately. Each write makes a little of that be
- * forgotten. One write makes the time after which a disk is said to hang at most twice as long, so a hang hides no
- * other one soon after, and a disk that is slow all the time is soon distinguished.
+ * The disk counts as hung when a write takes this many times as long as the longest recent write, whose duration decays
+ * slightly with each write. A single write can at most double the threshold, so one hang does not mask another soon
+ * after, while a disk that is always slow is soon recognized as such.
  */
 const HUNG_FACTOR = 4
 const WRITE_TIME_DECAY = 0.98
@@ -72,9 +71,7 @@ const WRITE_TIME_DECAY = 0.98
 const NO_RECORDS: readonly JournalRecord[] = []
 const NO_MESSAGES: readonly Envelope[] = []
 
-/**
- * What the phases share: the instances, the rules of votes, and the effects that gather until the driver takes them.
- */
+/** The state shared by all phases: the instances, the voting rules, and the effects that the driver has yet to take. */
 export class Context {
   readonly options: CoreOptions
   readonly id: number
@@ -85,62 +82,62 @@ export class Context {
   readonly random: () => number
   readonly readBatch: CoreOptions['readBatch']
   readonly progress: Progress | undefined
-  /** How often others name instances that an own proposal has not named: a rate from 0 to 1. */
+  /** The fraction of own proposals, from 0 to 1, to which other replicas added dependencies. */
   conflictRate = 0
-  /** No own proposal is thrifty before this time, in ms. */
+  /** No proposal is thrifty before this time, in ms. */
   thriftyFromMs = 0
   readonly rows: readonly Row[]
   readonly executed: ExecutedSet
   readonly durably: DurablyExecuted
   readonly peers: Peers
   /**
-   * Batches in the journal's values up to here are left to checkpoints, because the journal is long: a peer that lacks
-   * much takes one instead, which costs it less. 0 if the journal is short.
+   * When the journal is long, batches in journal values up to this number are not sent to peers: a peer that is far
+   * behind fetches a checkpoint instead, which is cheaper for it. 0 if the journal is short.
    */
   leftToCheckpoints = 0
   readonly counts = new ProtocolCounts()
-  /** Instances of which this replica coordinates the Waiting of a recovery. */
+  /** The instances whose recovery this replica coordinates and that are in the Waiting state. */
   readonly waits = new Set<Instance>()
-  /** Instances with an own attempt that has a deadline (patience). */
+  /** The instances for which this replica has an attempt with a deadline. */
   readonly timedAttempts = new Set<Instance>()
-  /** When the first of {@link timedAttempts} was or is due that waits only briefly, in ms; 0 for none so far. */
+  /** The earliest brief deadline among {@link timedAttempts}, in ms. It may be in the past, and is 0 initially. */
   firstBriefMs = 0
   /** Called after each commit while there are {@link waits}. */
   onCommitted: (context: Context) => void = () => {}
   readonly reads: OpenReads
 
-  /** All members know each other durably; until then this replica takes no part (protocol.md §9). */
+  /** Whether all members have durably recorded each other. Until then this replica is passive (protocol.md §9). */
   bootstrapped = false
   nowMs = 0
   tickedMs = 0
   /** When the next heartbeat is due. */
   heartbeatMs = 0
-  /** A: what every member has executed durably, as far as this replica knows (protocol.md §10). */
+  /** The floor A: what every member has durably executed, as far as this replica knows (protocol.md §10). */
   floor: Vector
-  /** What the next heartbeat says of it: what every proposal names that has not left yet. */
+  /** The floor that the next heartbeat announces. Every proposal that has not been sent yet already includes it. */
   announcedFloor: Vector
-  /** Images that are being read: nothing is forgotten meanwhile. */
+  /** The number of snapshots that are being read. Nothing is truncated while there are any. */
   openSnapshots = 0
-  /** What had executed, durably or not, at the last heartbeat. */
+  /** The executed prefixes, durable or not, at the time of the last heartbeat. */
   lastExecuted: readonly number[] = []
-  /** The last time at which a peer began to differ from this replica after the same instances, in ms. */
+  /** The last time at which a peer's state started to differ from this replica's after the same instances, in ms. */
   differentSinceMs = 0
-  /** When the open instances are checked again. */
+  /** When the open instances are next checked. */
   nextCheckMs = 0
-  /** When the reaches of the rows are updated to their highest slots. */
+  /** When the reach of each row is next updated from its highest slot. */
   followMs = 0
   /** The highest own slot in use. */
   slot = 0
   readonly ownSlots: OwnSlots
-  /** When records that nothing waits for are written at the latest. */
+  /** The deadline for writing lazy records, which are those that nothing waits for. */
   lazyMs = 0
   /** Everything in the journal up to this value is durable. */
   durableNumber = 0
-  /** How long a write takes until it is durable, on average over the last ones, in ms. */
+  /** The moving average of the time that a write takes to become durable, in ms. */
   writeMs = 0
-  /** Since when nothing has become durable although something waits for it, in ms. */
+  /** The time since which a write has been pending without any write becoming durable, in ms. */
   #writingMs = 0
-  /** The longest time that this took recently, and the time after which the disk is said to hang, in ms. */
+  /** The longest recent write, and the duration after which the disk counts as hung, in ms. */
   #longestWriteMs = 0
   #hungAfterMs: number
   /** The number of the journal value for the records of this turn. */
@@ -152,7 +149,7 @@ export class Context {
   #commits: Instance[] = []
   #rejected: Instance[] = []
   #readyReads: Read[] = []
-  /** What waits for the journal, by the number of the journal value. */
+  /** The actions that wait for the journal, by the number of the journal value. */
   readonly #waiting = new Map<number, (() => void)[]>()
 
   constructor(options: CoreOptions) {
@@ -175,7 +172,7 @@ export class Context {
     this.rows = Array.from({ length: replicas }, (_, row) => new Row(row))
     this.peers = new Peers(options.id, replicas, options.timing.suspectMs)
     this.reads = new OpenReads(replicas)
-    // After a restart the row goes on behind them, within the reach that peers allow it.
+    // After a restart the row continues after the reserved slots, which must be within the reach that peers allow.
     const max = Math.min(MAX_RESERVED, Math.floor((options.slotsAhead ?? Number.POSITIVE_INFINITY) / 4))
     this.ownSlots = new OwnSlots(options.slotsReserved ?? max)
   }
@@ -184,7 +181,7 @@ export class Context {
     return this.rows[row] as Row
   }
 
-  /** Per row: every slot up to here is forgotten. */
+  /** For each row, the slot up to which instances are truncated. */
   get dropped(): Vector {
     const dropped: number[] = []
     for (const row of this.rows) dropped.push(row.dropped)
@@ -195,14 +192,14 @@ export class Context {
     return slot <= (this.rows[row] as Row).dropped
   }
 
-  /** What is known of the instance, if anything; changes nothing. */
+  /** Returns the instance if it is known, without creating it. */
   find(row: number, slot: number): Instance | undefined {
     return (this.rows[row] as Row).find(slot)
   }
 
   /**
-   * The instance, made if nothing is known of it; it is not forgotten. An own slot that anybody mentions is in use
-   * (protocol.md §2).
+   * Returns the instance, which must not be truncated, and creates it if it is unknown. An own slot that any replica
+   * refers to counts as used (protocol.md §2).
    */
   open(row: number, slot: number): Instance {
     const instances = this.rows[row] as Row
@@ -212,7 +209,7 @@ export class Context {
     return instances.make(slot)
   }
 
-  /** An instance depends on these prefixes: what is open in them is looked after. */
+  /** Notes that an instance depends on these prefixes, so that the open instances in them get finished. */
   mention(deps: Vector): void {
     for (let r = 0; r < deps.length; r++) {
       const row = this.rows[r] as Row
@@ -220,7 +217,7 @@ export class Context {
     }
   }
 
-  /** Whether anything has to become durable: otherwise a restart is none, but a new replica. */
+  /** Whether this replica has a journal. Without one it cannot restart, and can come back only as a new replica. */
   get isJournaled(): boolean {
     return this.readBatch !== null
   }
@@ -232,33 +229,33 @@ export class Context {
     if (limit !== null) this.#records.push({ type: RecordType.row, epoch: this.epoch, limit })
   }
 
-  /** The journal value with everything that is known here now. */
+  /** The number of the journal value that covers everything known here so far. */
   get lastNumber(): number {
     return this.#records.length > 0 ? this.nextNumber : this.nextNumber - 1
   }
 
-  /** The journal is replayed up to value `number`. */
+  /** Notes that the journal has been replayed up to value `number`. */
   resumeAt(number: number): void {
     this.nextNumber = number + 1
     this.durableNumber = number
     this.durably.durable(number)
   }
 
-  /** Makes the transition and journals it. Messages of the instance rest on it: they wait for it. */
+  /** Applies the record to the instance and journals it. Messages about the instance wait until it is durable. */
   record(instance: Instance, record: InstanceRecord): void {
     this.recordLazily(instance, record)
     instance.gate = this.nextNumber
     this.#urgent = true
   }
 
-  /** The same if nothing waits for it: it is journaled with the next value that is written anyway, or soon. */
+  /** Like {@link record}, but nothing waits for the record: it is written with the next journal value, or soon. */
   recordLazily(instance: Instance, record: InstanceRecord): void {
     transition(instance, record)
     if (record.type === RecordType.com) instance.comNumber = this.nextNumber
     if ('batch' in record && record.batch !== null) {
       instance.batchNumber = this.nextNumber
       instance.batchIndex = this.#records.length
-      // It leaves memory when it has executed, and is then read back from the journal.
+      // The batch leaves memory once it has executed, and must then be readable from the journal.
       this.#urgent = true
     }
     this.#records.push(record)
@@ -270,14 +267,14 @@ export class Context {
     return this.nextNumber
   }
 
-  /** The batch for a record of the instance: once in the journal is enough. */
+  /** Returns the batch to include in a record, or null if the journal already has it. */
   batchToRecord(instance: Instance): Batch | null {
     return instance.batchNumber === 0 ? instance.batch : null
   }
 
   /**
-   * Does something when the journal is durable up to value `number`: at once if it is. The one way in which anything
-   * waits for the journal. Actions run in the order of their numbers, and in the order of the calls for each number.
+   * Runs `action` when the journal is durable up to value `number`, or immediately if it already is. This is the only
+   * way to wait for the journal. Actions run in the order of their numbers, and in call order for the same number.
    */
   afterDurable(number: number, action: () => void): void {
     if (number <= this.durableNumber) return action()
@@ -286,46 +283,47 @@ export class Context {
     else waiting.push(action)
   }
 
-  /** Something waits for the journal. */
+  /** Whether anything is waiting for the journal. */
   get isWriting(): boolean {
     return this.#urgent || this.durableNumber < this.nextNumber - 1
   }
 
-  /** When the records that nothing waits for are written at the latest, in ms; infinity if there are none. */
+  /** The deadline for writing the lazy records, in ms; infinity if there are none. */
   get lazyFlushMs(): number {
     return this.#records.length > 0 ? this.lazyMs : Number.POSITIVE_INFINITY
   }
 
-  /** Does something that rests on the instance's records. */
+  /** Runs `action` once the records of the instance are durable. */
   #afterRecords({ writing, gate }: Instance, action: () => void): void {
     if (writing === null) this.afterDurable(gate, action)
     else writing.waiting.push(action)
   }
 
-  /** Sends a message that rests on the instance's records. */
+  /** Sends a message once the records of the instance are durable. */
   send(to: number, instance: Instance, message: InstanceMessage): void {
     this.#afterRecords(instance, () => this.#messages.push({ to, message }))
   }
 
-  /** The same to some of the peers. */
+  /** Like {@link send}, to a set of peers. */
   sendTo(peers: Votes, instance: Instance, message: InstanceMessage): void {
     for (const { id } of this.peers.others) if (hasVote(peers, id)) this.send(id, instance, message)
   }
 
-  /** The instance has promised a higher ballot than that of the request. */
+  /** Sends a Nack, because this replica has promised a higher ballot than that of the request. */
   refuse(to: number, instance: Instance): void {
     const { row, slot, ballot } = instance
     this.send(to, instance, { type: MessageType.nack, epoch: this.epoch, row, slot, ballot })
   }
 
-  /** Sends a message that rests on no record. */
+  /** Sends a message that does not depend on any record being durable. */
   sendNow(to: number, message: Message): void {
     this.#messages.push({ to, message })
   }
 
   /**
-   * Hands a commit to the execution, as soon as it is one.
-   * @param path how it was decided, null if another replica did that; left out if it was committed before
+   * Hands a committed instance to the executor as soon as the commit is final.
+   *
+   * @param path how the instance was decided; null if by another replica, and omitted if it was committed earlier
    */
   execute(instance: Instance, path?: CommitPath | null): void {
     this.#afterRecords(instance, () => {
@@ -334,7 +332,7 @@ export class Context {
     })
   }
 
-  /** A fast commit was given to the journal: it is one when that is durable, or when a wide quorum agrees. */
+  /** Marks a fast commit as being journaled. It becomes final when its record is durable or a wide quorum agrees. */
   startWriting(instance: Instance, equal: Votes): void {
     instance.writing = { equal, waiting: [] }
     this.afterDurable(instance.gate, () => this.endWriting(instance))
@@ -347,7 +345,7 @@ export class Context {
     for (const action of writing?.waiting ?? []) action()
   }
 
-  /** What this replica coordinates for the instance is over. */
+  /** Ends this replica's attempt to coordinate the instance. */
   endAttempt(instance: Instance): void {
     instance.attempt = null
     this.timedAttempts.delete(instance)
@@ -358,25 +356,25 @@ export class Context {
     this.#rejected.push(instance)
   }
 
-  /** The state may be read for this read. */
+  /** Reports that the local state is now recent enough for the read. */
   markReadReady(read: Read): void {
     this.#readyReads.push(read)
   }
 
   /**
-   * Whether the disk makes nothing durable, although its recent writes took much less time. A slow disk does not hang:
-   * the replica sends nothing and finishes nothing until it is back.
+   * Whether a write has been pending for much longer than recent writes took. A disk that is merely slow is not hung.
+   * While the disk is hung, the replica sends nothing and finishes no instances.
    */
   get isDiskHung(): boolean {
     return this.durableNumber < this.nextNumber - 1 && this.nowMs - this.#writingMs > this.#hungAfterMs
   }
 
-  /** This replica was stopped, not its disk: the time of the current write begins anew. */
+  /** Restarts the timer of the current write after a process pause, which says nothing about the disk. */
   resetWriteTimer(): void {
     this.#writingMs = this.nowMs
   }
 
-  /** The journal is durable up to value `number`: {@link take} returns what waited for it. */
+  /** Notes that the journal is durable up to value `number`. {@link take} returns the effects that this releases. */
   durable(number: number): void {
     const first = this.durableNumber + 1
     if (number < first) return
@@ -397,8 +395,8 @@ export class Context {
   }
 
   /**
-   * The effects since the last call. Records that nothing waits for are held back until `lazyMs`, for a value that is
-   * written anyway.
+   * Returns the effects since the last call. Lazy records are held back until `lazyMs`, so that they can share a
+   * journal value that has to be written anyway.
    */
   take(): Effects {
     const due = this.#areRecordsDue
@@ -406,7 +404,8 @@ export class Context {
     const effects = {
       records: due ? this.#records : NO_RECORDS,
       number: due ? this.nextNumber++ : this.nextNumber - 1,
-      // Peers count on any replica that speaks: a replica that can promise nothing is silent until its disk is back.
+      // Peers wait for any replica that sends messages, so one that cannot promise stays silent until its disk
+      // recovers.
       messages: this.#messages.length > 0 && this.isDiskHung ? NO_MESSAGES : this.#messages,
       commits: this.#commits,
       rejected: this.#rejected,
@@ -434,7 +433,7 @@ export class Context {
     return this.#records.length > 0 && (this.#urgent || this.nowMs >= this.lazyMs)
   }
 
-  /** Records held back are written with the next {@link take}. */
+  /** Makes the next {@link take} return the lazy records. */
   flushLazyRecords(): void {
     this.#urgent = this.#records.length > 0
   }

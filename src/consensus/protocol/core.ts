@@ -58,20 +58,20 @@ const HANDLERS: { readonly [Type in InstanceMessage['type']]: Handler<Extract<In
 }
 
 /**
- * One replica's part in the protocol, as a pure state machine: no sockets, disks, clocks or randomness of its own. The
- * driver's whole loop:
+ * One replica's part in the protocol, as a pure state machine without sockets, disks, clocks or randomness. The
+ * driver's entire loop is:
  *
  *     for (const part of the last checkpoint, if there is one) core.restore(part)
- *     for (const { number, value } of journal.scan(1 or the number behind it)) {
+ *     for (const { number, value } of journal.scan(1 or the number after it)) {
  *       decode(value, (record, index) => core.replay(record, number, index))
  *     }
  *     core.start(journal.last, nowMs)
- *     once all members have met, now or later: core.found()
+ *     once all members have recorded each other, now or later: core.markBootstrapped()
  *     each turn:
  *       core.advance(nowMs); core.receive(from, message)…
  *       core.linksBehind(peers); core.tick(nowMs); core.propose(batch)…
  *       const { records, number, messages, commits, rejected } = core.take()
- *       journal `records` as value `number`, send `messages`, give `commits` to the execution,
+ *       journal `records` as value `number`, send `messages`, give `commits` to the executor,
  *       propose what was `rejected` again
  *     when the journal is durable up to n: core.advance(nowMs); core.durable(n), and another turn
  *     when an instance has executed: core.markExecuted(row, slot)
@@ -86,7 +86,7 @@ export class Core extends Context {
     this.onCommitted = reconsiderWaits
   }
 
-  /** Whether enough members are up to commit anything. */
+  /** Whether enough members are up to commit. */
   get hasQuorum(): boolean {
     return this.bootstrapped && this.peers.live >= this.quorums.slow
   }
@@ -95,14 +95,14 @@ export class Core extends Context {
     return this.peers.alive(peer)
   }
 
-  /** What a member refuses its clients, one of `Refuses`, as far as this one knows. */
+  /** Returns which client requests a member refuses, as one of `Refuses`, as far as this replica knows. */
   refuses(row: number): number {
     const { id, peers, options } = this
     if (row === id) return options.refuses?.() ?? Refuses.nothing
     return peers.alive(row) ? peers.of(row).refuses : Refuses.everything
   }
 
-  /** Per row: every slot up to here is committed here. */
+  /** For each row, the slot up to which all instances are committed here. */
   get committed(): number[] {
     return this.rows.map((row) => row.committedPrefix)
   }
@@ -113,7 +113,7 @@ export class Core extends Context {
     return { instances, bytes: instances * outcomeBytes(this.quorums.replicas) + batchBytes }
   }
 
-  /** The members for which anything is kept. */
+  /** The members for which this replica retains a backlog. */
   get lags(): Lag[] {
     return this.peers.others.flatMap(({ id, alive, executed }) => {
       const has = union(executed, this.dropped)
@@ -123,7 +123,7 @@ export class Core extends Context {
   }
 
   /**
-   * The peers that have forgotten what is still open here: this replica is behind, and needs a checkpoint of one of
+   * The peers that have truncated an instance that is still open here. This replica needs a checkpoint from one of
    * them.
    */
   get peersWithCheckpoint(): number[] {
@@ -131,15 +131,16 @@ export class Core extends Context {
   }
 
   /**
-   * The peer asked for a checkpoint and got none. `isAhead`: it has executed what has not executed here, if only for a
-   * moment.
+   * Notes that the peer requested a checkpoint and got none.
+   *
+   * @param isAhead whether the peer has executed instances that this replica has not, even if only briefly
    */
   refusedCheckpoint(peer: number, isAhead: boolean): void {
     const p = this.peers.of(peer)
     p.checkpointRefusals = isAhead ? p.checkpointRefusals + 1 : 0
   }
 
-  /** What one of {@link peersWithCheckpoint} has forgotten and is still open here; null for another peer. */
+  /** For one of {@link peersWithCheckpoint}, returns the open instance that it has truncated; otherwise null. */
   lackingFrom(peer: number): InstanceId | null {
     return lackingFrom(this, peer)
   }
@@ -148,7 +149,7 @@ export class Core extends Context {
     return this.rows[row]?.find(slot)
   }
 
-  /** How long the oldest known uncommitted instance has been known, in ms; 0 if there is none. */
+  /** The age of the oldest known uncommitted instance, in ms; 0 if there is none. */
   get oldestUncommittedMs(): number {
     let oldest = 0
     for (const row of this.rows) {
@@ -158,15 +159,15 @@ export class Core extends Context {
     return oldest
   }
 
-  /** Gives a record back, in the order of the journal, before {@link start}. {@link take} returns its commits. */
+  /** Replays a record, in journal order, before {@link start}. {@link take} returns the resulting commits. */
   replay(record: InstanceRecord | RowRecord, number: number, index: number): void {
     assert(!this.#started, 'records are replayed before the start')
     replay(this, record, number, index)
   }
 
   /**
-   * The core's part in a checkpoint, as of now (protocol.md §10); {@link CoreSnapshot.release} it. It contains the journal up
-   * to the last value that {@link take} returned: the checkpoint counts once the journal is durable up to there.
+   * Returns the core's part of a checkpoint (protocol.md §10); call {@link CoreSnapshot.release} afterwards. It covers
+   * the journal up to the last value that {@link take} returned, and is valid once the journal is durable up to there.
    */
   snapshot(): CoreSnapshot {
     assert(this.#started, 'an image is made after the start')
@@ -174,8 +175,8 @@ export class Core extends Context {
   }
 
   /**
-   * The lowest journal value that holds a batch which some member has not executed durably, as far as is known here: it
-   * may ask for it (protocol.md §10). Infinity if there is none.
+   * The lowest journal value with a batch that some member, as far as this replica knows, has not durably executed and
+   * may therefore request (protocol.md §10). Infinity if there is none.
    */
   get oldestOwedValue(): number {
     let lowest = Number.POSITIVE_INFINITY
@@ -188,53 +189,51 @@ export class Core extends Context {
     return lowest
   }
 
-  /** Takes over a part of an image, in order, before the first {@link replay} of what the journal holds behind it. */
+  /** Restores one part of a snapshot, in order, before the first {@link replay} of the journal that follows it. */
   restore(part: SnapshotPart): void {
     assert(!this.#started, 'a checkpoint is taken over before the start')
     restore(this, part)
   }
 
   /**
-   * Takes over what has executed at a peer, from its image (protocol.md §10); the execution takes over its state in the
-   * same moment, between two components. Nothing of it is announced before {@link settled}.
+   * Installs the executed instances from a peer's snapshot (protocol.md §10). The executor must switch to the peer's
+   * state atomically with this call, between two components. Nothing of it is announced before {@link settled}.
    */
   install(parts: Iterable<SnapshotPart>): InstallResult {
     assert(this.#started, 'a checkpoint is installed after the start')
     return install(this, parts)
   }
 
-  /** A checkpoint that was begun after the install, and holds this, is whole and synced. */
+  /** Notes that a checkpoint with this executed set, started after the install, is complete and synced. */
   settled({ executed, beyond }: Pick<SnapshotHead, 'executed' | 'beyond'>): void {
     this.durably.settle(executed, beyond)
   }
 
-  /** `number` is the last of the journal. */
+  /** Starts the core after the replay. `number` is the number of the last journal value. */
   start(number: number, nowMs: number): void {
     this.#started = true
     this.resumeAt(number)
     closeOwnSlots(this)
     this.tick(nowMs)
-    // Who is alone waits for no link.
+    // In a single-member cluster no link will ever come up to trigger the recoveries.
     if (this.quorums.recovery === 1) retryAfterReconnect(this)
   }
 
   /**
-   * All members have durably recorded who they are, so that nobody can come back without its votes unnoticed
-   * (protocol.md §9). Until then this replica proposes, promises, votes and recovers nothing, and is silent, so that
-   * nobody waits for it.
+   * Notes that all members have durably recorded each other's incarnations, so that none can come back without its
+   * votes unnoticed (protocol.md §9). Until then this replica does not propose, promise, vote or recover, and sends no
+   * heartbeats, so that no peer waits for it.
    */
   markBootstrapped(): void {
     this.bootstrapped = true
   }
 
-  /** Per key and row the last instance that writes the key, if it has not executed here; see `Engine.writersBeyond`. */
+  /** Returns, per key and row, the last writer of the key if it has not executed here; see `Engine.writersBeyond`. */
   unexecutedWriters(keys: Uint32Array): Float64Array {
     return this.engine.writersBeyond(keys, this.executed.vector)
   }
 
-  /**
-   * Proposes a batch as one instance. It is sent, becomes durable, and eventually comes out committed (or rejected).
-   */
+  /** Proposes a batch as one instance. {@link take} eventually returns the instance as committed or as rejected. */
   propose(batch: Batch): Instance {
     assert(this.#started, 'nothing is proposed before the start')
     assert(this.bootstrapped, 'nothing is proposed before the founding')
@@ -242,8 +241,9 @@ export class Core extends Context {
   }
 
   /**
-   * Begins linearizable reads of one key each, or of everything (protocol.md §7), which must have arrived before. Each
-   * comes out of {@link take} when the state of this replica may be read for it; one that finds no quorum never does.
+   * Starts linearizable reads of one key each, or of everything (protocol.md §7). The requests must already have
+   * arrived. {@link take} returns each read once the local state is recent enough for it, which never happens without a
+   * quorum.
    */
   read(reads: readonly Read[]): void {
     this.#mayRead()
@@ -251,8 +251,8 @@ export class Core extends Context {
   }
 
   /**
-   * Begins a read of one key that must see every instance up to the vector that writes the key. Nobody is asked, so it
-   * may miss what was answered elsewhere.
+   * Starts a read of one key that must see every write to the key up to the vector. No peer is contacted, so the read
+   * may miss writes that other replicas have acknowledged.
    */
   readUpTo(read: Read, upTo: Vector): void {
     this.#mayRead()
@@ -280,7 +280,7 @@ export class Core extends Context {
     }
     peer.lastReceivedMs = this.nowMs
     if (message.type === MessageType.heartbeat) return onHeartbeat(this, from, message)
-    // From a founded peer that does not know yet that this replica is not founded: it sends again.
+    // The sender is bootstrapped and does not know that this replica is not. It will resend the message.
     if (!this.bootstrapped) return
     if (message.type === MessageType.probe) return onProbe(this, from, message)
     if (message.type === MessageType.probeOk) return onProbeOk(this, from, message)
@@ -290,22 +290,22 @@ export class Core extends Context {
   }
 
   /**
-   * Time has advanced; `nowMs` never goes back. Call it before {@link receive} and {@link durable}. Nothing that is due
-   * is done yet: no peer is suspected before what it has said is read.
+   * Advances the time, which never goes backwards. Call it before {@link receive} and {@link durable}. It runs no
+   * timers, so that no peer is suspected before its pending messages have been read.
    */
   advance(nowMs: number): void {
     if (nowMs > this.nowMs) this.nowMs = nowMs
   }
 
   /**
-   * Does what is due because time has passed: call it in each turn, and at {@link dueMs}. Mostly that is nothing: a
-   * busy replica has many turns within a ms.
+   * Runs the timers that are due. Call it in every turn, and at {@link dueMs}. Most calls do nothing, because a busy
+   * replica has many turns per ms.
    */
   tick(nowMs: number): void {
     this.nowMs = Math.max(nowMs, this.nowMs)
     const pausedMs = this.nowMs - this.tickedMs
     this.tickedMs = this.nowMs
-    // This replica was stopped; its peers were not silent: their messages are still to be read.
+    // This process was paused. Its peers were not silent: their messages have yet to be read.
     if (pausedMs > this.timing.suspectMs) {
       this.peers.resetSilence(this.nowMs)
       this.resetWriteTimer()
@@ -316,20 +316,20 @@ export class Core extends Context {
     sendHeartbeats(this)
     followRows(this)
     truncate(this)
-    // Without a disk nothing can be finished.
+    // No instance can be finished while the disk is hung.
     if (this.isDiskHung) return
     checkOpenInstances(this)
     checkOpenReads(this)
   }
 
-  /** Whether a {@link tick} now sends heartbeats, or looks at the peers and at what is open. */
+  /** Whether a {@link tick} at this time would send heartbeats, or check the peers and the open instances. */
   isCheckDue(nowMs: number): boolean {
     return nowMs >= this.nextCheckMs || nowMs >= this.heartbeatMs
   }
 
   /**
-   * When a tick has something to do next, in ms, if nothing happens before; 0 while something is open, which needs
-   * ticks every few ms.
+   * When the next tick is needed, in ms, unless something happens first. It is 0 while anything is open, which requires
+   * a tick every few ms.
    */
   get dueMs(): number {
     if (!this.bootstrapped || !isIdle(this)) return 0
@@ -341,8 +341,8 @@ export class Core extends Context {
   }
 
   /**
-   * A deadline that is sooner than the next of the usual ticks, in ms; 0 for none. A fast commit waits so briefly for
-   * the rest of a wide quorum.
+   * A deadline that may be earlier than the next regular tick, in ms, or 0 for none. It ends the brief wait of a fast
+   * commit for the rest of a wide quorum.
    */
   get briefMs(): number {
     return this.timedAttempts.size > 0 ? this.firstBriefMs : 0
@@ -358,7 +358,7 @@ export class Core extends Context {
     p.sentMs = 0
     p.checkpointRefusals = 0
     if (isBack) retryAfterReconnect(this)
-    // How far this replica is comes first: it tells the peer what to believe of everything that follows (ranges.ts).
+    // A heartbeat goes first, because it tells the peer which slots to accept in later messages (ranges.ts).
     this.heartbeatMs = Math.min(this.heartbeatMs, this.nowMs)
     probePeer(this, peer)
   }
@@ -372,12 +372,12 @@ export class Core extends Context {
     onPeerDown(this, peer)
   }
 
-  /** Peers to which much of what was sent is still on its way: that is not sent to them again. */
+  /** Sets the peers whose links are congested. Messages that may still be in flight to them are not resent. */
   linksBehind(peers: Votes): void {
     this.peers.behind = peers
   }
 
-  /** The batch of a committed instance that is about to execute; null for a no-op. */
+  /** Returns the batch of a committed instance that is about to execute, or null for a no-op. */
   batchToExecute(row: number, slot: number): Batch | null {
     const instance = this.find(row, slot)
     const isDue = instance?.committed === true && !this.executed.has(row, slot)
@@ -388,8 +388,9 @@ export class Core extends Context {
   }
 
   /**
-   * The instance has executed here: its batch leaves memory, now or when every member has executed it.
-   * @param change the difference that it has made to `StateMachine.stateSum`, a signed 32-bit integer
+   * Marks the instance as executed. Its batch leaves memory now, or once every member has executed it.
+   *
+   * @param change the difference that it made to `StateMachine.stateSum`, as a signed 32-bit integer
    */
   markExecuted(row: number, slot: number, change = 0): void {
     const instance = this.find(row, slot)
@@ -398,9 +399,9 @@ export class Core extends Context {
     this.executed.add(row, slot)
     this.row(row).sums.add(slot, change, this.executed.prefix(row))
     this.progress?.(instance, 'executed', null)
-    // It may have waited for what became known a moment ago: a no-op, or a payload that does not interfere.
+    // The execution may depend on a record that is not durable yet: a no-op, or a payload that does not interfere.
     this.durably.executed(row, slot, Math.max(instance.comNumber, this.lastNumber))
-    // The journal before a checkpoint is gone, and with it the batches of what was open then.
+    // The journal before a checkpoint is deleted, and with it the batches of the instances that were open then.
     const isInJournal = this.readBatch !== null && instance.batchNumber > 0
     this.row(row).keep(slot, instance as InstanceOutcome, isInJournal ? null : batch)
     wakeReads(this, row, slot)

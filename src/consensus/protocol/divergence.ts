@@ -8,7 +8,7 @@ import type { Peer } from './peers.ts'
 // Replicas compare their states in heartbeats (protocol.md §9, Divergence): the whole hash while nothing executes, and
 // the sums of change-sums.ts at all times.
 
-/** A difference must last this long, in ms: every peer that is up has reported its state in that time. */
+/** A difference must persist this long, in ms, so that every peer that is up has reported its state meanwhile. */
 const LASTING_MS = 1000
 
 const RECOVERY =
@@ -16,9 +16,9 @@ const RECOVERY =
   'see docs/backup.md#replicas-have-diverged'
 
 /**
- * The hash of the state for a heartbeat, or 0. Only a state that has not changed since the last heartbeat is reported:
- * under load hashes would cost time, and nobody could compare them. It must be the state after what the heartbeat
- * names as executed, all of which is durable.
+ * Returns the state hash for a heartbeat, or 0. The hash is reported only if the state has not changed since the last
+ * heartbeat: under load, hashing would cost time and no peer could compare the result. The state must also correspond
+ * exactly to the durably executed prefixes that the heartbeat reports.
  */
 export function stateHashToReport(context: Context): number {
   const executed = context.executed.vector
@@ -27,7 +27,7 @@ export function stateHashToReport(context: Context): number {
   return stands ? (context.options.stateHash?.() ?? 0) : 0
 }
 
-/** Returns `Heartbeat.sums` for a heartbeat that names `executed`. */
+/** Returns `Heartbeat.sums` for a heartbeat that reports `executed`. */
 export function sumsToReport(context: Context, executed: Vector): Vector {
   return executed.map((slot, row) => reportedSum(context, row, slot))
 }
@@ -43,7 +43,7 @@ export function truncateSums(context: Context): void {
   for (const { sums, dropped } of context.rows) sums.truncate(dropped)
 }
 
-/** Compares what a heartbeat reports with the state of this replica. Throws `contradiction` if that is outvoted. */
+/** Compares a heartbeat with the state of this replica. Throws `contradiction` if this replica is outvoted. */
 export function compareStates(context: Context, peer: Peer, heartbeat: Heartbeat): void {
   compareHashes(context, peer, heartbeat)
   comparePending(context, peer)
@@ -51,7 +51,7 @@ export function compareStates(context: Context, peer: Peer, heartbeat: Heartbeat
     const slot = heartbeat.executed[row] as number
     if (sum === 0) continue
     if (slot <= context.executed.prefix(row)) compareSums(context, peer, row, slot, sum)
-    // The oldest report stays: a replica that always lags would never reach the newest one.
+    // The oldest report is kept, because a replica that always lags would never reach the newest one.
     else if (!peer.pendingSums.has(row)) peer.pendingSums.set(row, { slot, sum })
   }
   stopIfOutvoted(context)
@@ -83,8 +83,8 @@ function noteResult(context: Context, { differences }: Peer, compared: number | 
 }
 
 /**
- * The replica stops unless more members agree with it than differ: one broken member must not stop the others. A peer
- * that has been down since before the difference counts for neither side.
+ * Stops the replica unless more members agree with it than differ from it: one faulty member must not stop the others.
+ * A peer that has been down since before the difference appeared counts for neither side.
  */
 function stopIfOutvoted(context: Context): void {
   const { peers, differentSinceMs, nowMs, options } = context

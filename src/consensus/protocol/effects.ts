@@ -10,44 +10,44 @@ export interface Envelope {
 }
 
 /**
- * What the driver must do after its calls into the core. The core holds back what must wait for the journal. The driver
- * appends `records`, calls `durable(number)` when they are durable, and takes the effects that this releases.
+ * What the driver must do after its calls into the core. The core holds back whatever must wait for the journal. The
+ * driver appends `records`, calls `durable(number)` once they are durable, and takes the effects that this releases.
  */
 export interface Effects {
-  /** To be journaled as ONE value, whose number must be `number`; empty if there is nothing to journal. */
+  /** The records to append as ONE journal value, whose number must be `number`. Empty if there are none. */
   readonly records: readonly JournalRecord[]
   /** The number of the journal value that holds `records`. */
   readonly number: number
-  /** May be sent at once: everything that they rest on is durable. In order for each receiver. */
+  /** The messages to send, in order for each receiver. Every record that they depend on is durable. */
   readonly messages: readonly Envelope[]
-  /** Committed, and may be executed at once: everything that this rests on is durable. In order, each once. */
+  /** The committed instances to execute, in order and each once. Every record that they depend on is durable. */
   readonly commits: readonly Instance[]
-  /** Own instances that became no-ops: their batches were certainly not executed and may be proposed again. */
+  /** Own instances that became no-ops. Their batches were certainly not executed, and may be proposed again. */
   readonly rejected: readonly Instance[]
-  /** The state may be read for them: it contains everything that was answered before they began. */
+  /** The reads that may now use the local state: it reflects every write acknowledged before they started. */
   readonly reads: readonly Read[]
 }
 
 /**
- * How far an instance has come at one replica. `recovering`: the replica has promised a ballot above 0 to a member that
- * recovers the instance; the phase that it had before still stands, and may be none.
+ * The progress of an instance on one replica. `recovering` means that the replica has promised a ballot above 0 to a
+ * member that is recovering the instance; its previous phase, which may be none, is unchanged.
  */
 export type InstanceStep = 'preaccepted' | 'accepted' | 'recovering' | 'committed' | 'executed'
 
-/** One round trip, two, or decided by a replica that recovered the instance. */
+/** How an instance was decided: in one round trip, in two, or by a recovery. */
 export type CommitPath = 'fast' | 'slow' | 'recovered'
 
 /**
- * Called for each step of each instance, for those who watch the protocol. It must change nothing, and must not throw.
- * After a restart, what the journal holds says only that it executes again.
+ * An observer that is called for each step of each instance. It must not modify anything or throw. After a restart, the
+ * only step reported for instances from the journal is their re-execution.
  *
- * @param path said with `committed` by the replica that decided, and null otherwise
+ * @param path set for `committed` on the replica that made the decision, and null otherwise
  */
 export type Progress = (instance: Instance, step: InstanceStep, path: CommitPath | null) => void
 
 /**
- * Why a message is dropped: it is of another epoch, its slot is beyond the reach of its row, another field is out of
- * its range, it is a heartbeat that contradicts itself, or its ballot is from too far above.
+ * Why a message was dropped: it belongs to another epoch, its slot is beyond the reach of its row, another field is out
+ * of range, it is an inconsistent heartbeat, or its ballot is implausibly high.
  */
 export type DropReason = 'epoch' | 'slot' | 'field' | 'heartbeat' | 'ballot'
 
@@ -58,25 +58,25 @@ export class ProtocolCounts {
   slow = 0
   /** Instances that this replica committed by recovering them. */
   recovered = 0
-  /** Instances committed as no-ops here, by whomever. */
+  /** Instances committed here as no-ops, whichever replica decided them. */
   noop = 0
   recoveries = 0
-  /** Peers that were suspected although they only had been silent for long. */
+  /** Peers that were suspected to be down but were only slow. */
   falseSuspicions = 0
   readonly drops: Record<DropReason, number> = { epoch: 0, slot: 0, field: 0, heartbeat: 0, ballot: 0 }
-  /** Requests of peers beyond their allowance, which were not answered. */
+  /** Peer requests that exceeded their allowance and got no response. */
   deferred = 0
   /** Keys read without the log: by a quorum, or up to a given vector. */
   reads = 0
-  /** Those that had to wait for the execution of an instance, and those that waited for an unknown payload first. */
+  /** Reads that waited for an instance to execute, and those among them that first waited for an unknown payload. */
   readsWaited = 0
   readsBlocked = 0
-  /** Instances that were forgotten because every member has executed them. */
+  /** Instances that were truncated because every member has executed them. */
   truncatedInstances = 0
-  /** Requests that were answered with Truncated. */
+  /** Requests that got a Truncated response. */
   truncatedResponses = 0
 
-  /** Messages that no correct peer sends, or that name slots beyond their row's reach. */
+  /** Messages that no correct peer sends, or that refer to slots beyond the reach of their row. */
   get dropped(): number {
     return Object.values(this.drops).reduce((sum, count) => sum + count, 0)
   }

@@ -22,17 +22,17 @@ export function includes(deps: Vector, row: number, slot: number): boolean {
   return slot <= (deps[row] as number)
 }
 
-/** Slots that follow each other. */
+/** A range of consecutive slots in one row. */
 export interface SlotRange {
   readonly row: number
   readonly first: number
   readonly count: number
 }
 
-/** What has executed: a prefix per row, and the slots after the first gap of each row. */
+/** A set of executed instances: a prefix per row, and the slots after the first gap of each row. */
 export interface Executed {
   readonly prefix: Vector
-  /** By row, then ascending; between two of them slots are missing. */
+  /** Sorted by row and then by slot. There is a gap between any two ranges of a row. */
   readonly runs: readonly SlotRange[]
 }
 
@@ -41,7 +41,7 @@ export function executedOf(prefix: Vector, beyond: readonly (readonly number[])[
   return { prefix, runs: beyond.flatMap((slots, row) => runsOf(row, slots)) }
 }
 
-/** The runs of these slots, ascending, of a row. */
+/** Groups the ascending slots of a row into ranges. */
 export function runsOf(row: number, slots: readonly number[]): SlotRange[] {
   const runs: { row: number; first: number; count: number }[] = []
   for (const slot of slots) {
@@ -52,7 +52,7 @@ export function runsOf(row: number, slots: readonly number[]): SlotRange[] {
   return runs
 }
 
-/** Whether everything that has executed by `part` has executed by `whole`, too. */
+/** Whether every instance in `part` is also in `whole`. */
 export function contains(whole: Executed, part: Executed): boolean {
   const prefixes = part.prefix.map((last, row) => ({ row, first: 1, count: last }))
   return [...prefixes, ...part.runs].every((run) => covers(whole, run))
@@ -87,8 +87,8 @@ export function plus({ prefix, runs }: Executed, { row, slot }: InstanceId): Exe
 }
 
 /**
- * The same, or more: if there are more than `most` runs, each row has one, without its gaps. Whatever contains that
- * contains `executed`.
+ * Returns a superset of `executed` that is small to encode: if there are more than `max` ranges, those of each row are
+ * merged into one, including their gaps.
  */
 export function coarse(executed: Executed, max: number): Executed {
   if (executed.runs.length <= max) return executed
@@ -107,8 +107,8 @@ function covers({ prefix, runs }: Executed, { row, first, count }: SlotRange): b
 }
 
 /**
- * Which instances have executed at this replica: per row a prefix, and the slots beyond it. The core owns it, and
- * everybody else asks it. An instance is entered once, so a second execution is always noticed.
+ * The instances that have executed on this replica: a prefix per row, and the slots beyond it. The core owns the set,
+ * and other components only read it. Adding an instance twice fails, so a second execution is always detected.
  */
 export class ExecutedSet {
   readonly #prefix: number[]
@@ -119,12 +119,12 @@ export class ExecutedSet {
     this.#beyond = this.#prefix.map(() => new Set())
   }
 
-  /** Every slot of the row up to here has executed. */
+  /** Returns the slot up to which all instances of the row have executed. */
   prefix(row: number): number {
     return this.#prefix[row] as number
   }
 
-  /** Per row: every slot up to here has executed. */
+  /** For each row, the slot up to which all instances have executed. */
   get vector(): Vector {
     return [...this.#prefix]
   }
@@ -134,7 +134,7 @@ export class ExecutedSet {
     return [...(this.#beyond[row] as Set<number>)].sort((a, b) => a - b)
   }
 
-  /** All of it, as runs. */
+  /** The entire set, as prefixes and ranges. */
   get runs(): Executed {
     const prefix = this.vector
     return executedOf(
@@ -143,12 +143,12 @@ export class ExecutedSet {
     )
   }
 
-  /** Whether nothing has executed after a gap, so that the vector says everything. */
+  /** Whether nothing has executed after a gap, so that {@link vector} describes the entire set. */
   get isPrefix(): boolean {
     return this.#beyond.every(({ size }) => size === 0)
   }
 
-  /** From a checkpoint: replaces everything. */
+  /** Replaces the set with that of a checkpoint. */
   restore(vector: Vector, beyond: readonly (readonly number[])[]): void {
     for (const [row, slot] of vector.entries()) {
       this.#prefix[row] = slot
@@ -160,7 +160,7 @@ export class ExecutedSet {
     return slot <= (this.#prefix[row] as number) || (this.#beyond[row] as Set<number>).has(slot)
   }
 
-  /** Per row the highest executed slot; some below it may not have executed. */
+  /** For each row, the highest executed slot. Lower slots may not have executed. */
   get frontier(): Vector {
     return this.#prefix.map((last, row) => {
       let highest = last
@@ -183,31 +183,37 @@ export class ExecutedSet {
 }
 
 /**
- * What has executed here and will be found committed after a restart: E of protocol.md §10. Instances enter in the
- * order of execution, each when its COM is durable, so the set always contains what its members depend on.
+ * The instances that have executed here and will be found committed after a restart: E in protocol.md §10. They are
+ * added in execution order, each once its COM is durable, so the set is always closed under dependencies.
  */
 export class DurablyExecuted {
   readonly set: ExecutedSet
-  /** Executed, in order: row, slot and the journal value of the COM; the first ones have entered the set. */
+  /**
+   * A queue of (row, slot, journal value of the COM) in execution order. The first `#entered` numbers are in the set.
+   */
   #waiting: number[] = []
   #entered = 0
   #durable = 0
-  /** What comes behind this place rests on an image that is not durable yet; -1 if there is none. */
+  /**
+   * The queue index from which entries depend on an installed snapshot that is not durable yet; -1 if there is none.
+   */
   #isBlocked = -1
-  /** What that image holds. */
+  /** The executed set of that snapshot. */
   #snapshot: Executed | null = null
 
   constructor(rows: number) {
     this.set = new ExecutedSet(rows)
   }
 
-  /** The instance has executed; `number`: the journal value with its COM, and with all that its execution rests on. */
+  /**
+   * Queues an executed instance. `number` is the journal value that covers its COM and all that its execution needed.
+   */
   executed(row: number, slot: number, number: number): void {
     if (number <= this.#durable && this.#waiting.length === 0 && this.#isBlocked < 0) this.set.add(row, slot)
     else this.#waiting.push(row, slot, number)
   }
 
-  /** The journal is durable up to this value. */
+  /** Notes that the journal is durable up to this value. */
   durable(number: number): void {
     this.#durable = number
     const waiting = this.#waiting
@@ -217,30 +223,30 @@ export class DurablyExecuted {
       this.set.add(waiting[at] as number, waiting[at + 1] as number)
     }
     this.#entered = at
-    // What has entered goes when it is half of what is kept.
+    // The queue is compacted once half of it has been consumed.
     if (at === 0 || 2 * at < waiting.length) return
     this.#waiting = waiting.slice(at)
     this.#entered = 0
     if (this.#isBlocked >= 0) this.#isBlocked -= at
   }
 
-  /** The state was replaced by that of an image: what executes from now on is not durable before the image is. */
+  /** Notes that a snapshot was installed. Instances that execute from now on are not durable until the snapshot is. */
   blockUntilDurable(snapshot: Executed): void {
     if (this.#isBlocked < 0) this.#isBlocked = this.#waiting.length
     this.#snapshot = snapshot
   }
 
-  /** Whether there is an image that is not durable yet. */
+  /** Whether an installed snapshot is not durable yet. */
   get isBlocked(): boolean {
     return this.#isBlocked >= 0
   }
 
-  /** A checkpoint is whole and synced. One that was begun before the image was installed changes nothing. */
+  /** Notes that a checkpoint is complete and synced. One that was started before the install has no effect. */
   settle(executed: Vector, beyond: readonly (readonly number[])[]): void {
     if (this.#snapshot === null || !contains(executedOf(executed, beyond), this.#snapshot)) return
     this.#snapshot = null
     this.set.restore(executed, beyond)
-    // What the checkpoint holds need not wait for its COM.
+    // Instances in the checkpoint need not wait for their COM.
     const rest = this.#waiting.slice(Math.max(this.#isBlocked, 0))
     this.#isBlocked = -1
     this.#waiting = []

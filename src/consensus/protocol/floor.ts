@@ -2,12 +2,12 @@ import type { Vector } from '../engine/engine.ts'
 import type { Context } from './context.ts'
 import { union } from './executed.ts'
 
-/** Instances forgotten in one step: a turn stays short, however many a member held back. */
+/** Bounds the work of one turn, however large the backlog that a member has caused. */
 const MAX_TRUNCATED_PER_TURN = 2048
 
 /**
- * A of protocol.md §10: what every member has executed durably, as far as this replica and its peers know. It never
- * falls.
+ * Raises the floor, A in protocol.md §10, to what every member has durably executed, as far as this replica and its
+ * peers know. The floor never decreases.
  */
 export function raiseFloor(context: Context, known: Vector): void {
   const { peers, durably } = context
@@ -17,30 +17,30 @@ export function raiseFloor(context: Context, known: Vector): void {
   context.floor = union(context.floor, union(everywhere, known))
 }
 
-/** The floor as far as this replica has executed durably: it announces no more. */
+/** Returns the floor for a heartbeat, capped at what this replica has durably executed. */
 export function floorToAnnounce(context: Context): Vector {
   return context.durably.set.vector.map((own, row) => Math.min(own, context.floor[row] as number))
 }
 
-/** What is kept of committed instances because some member has not executed them. */
+/** The committed instances that are retained because some member has not executed them. */
 export interface Backlog {
   readonly instances: number
-  /** Of memory, besides the index: outcomes, and the batches that no journal holds. */
+  /** The memory used, excluding the conflict index: outcomes, and the batches that are not in the journal. */
   readonly bytes: number
 }
 
-/** A member that has not executed everything that is executed here, as far as this replica knows. */
+/** A member that, as far as this replica knows, has not executed everything that this replica has. */
 export interface Lag {
-  /** Its row. */
+  /** The row of the member. */
   readonly peer: number
   readonly isUp: boolean
-  /** The instances that it lacks. */
+  /** The number of instances that the member lacks. */
   readonly instances: number
 }
 
 /**
- * Forgets what every member has executed durably. It lags: a replica whose proposals do not name what others have
- * forgotten would lose the fast path, so first every peer that is up announces that it knows.
+ * Truncates the instances that every member has durably executed, once every peer that is up has announced that floor.
+ * Without the delay, a peer's proposals would omit instances that others have truncated, and lose the fast path.
  */
 export function truncate(context: Context): void {
   if (context.openSnapshots > 0) return

@@ -24,7 +24,7 @@ export function sendHeartbeats(context: Context): void {
   truncateSums(context)
   const sums = sumsToReport(context, executed)
   const floor = context.announcedFloor
-  // A proposal that was made until now may not name it, and leaves when its journal value is durable: it goes first.
+  // Earlier proposals may not include the new floor, and are sent only once they are durable. They must go first.
   const next = floorToAnnounce(context)
   context.afterDurable(context.lastNumber, () => {
     context.announcedFloor = next
@@ -50,19 +50,19 @@ export function sendHeartbeats(context: Context): void {
   }
 }
 
-/** Nothing is open, as far as is known here; there may be records that nothing waits for. */
+/** Whether nothing is open, as far as this replica knows. There may still be lazy records to write. */
 export function isIdle(context: Context): boolean {
   if (context.isWriting || context.timedAttempts.size + context.reads.probes.size > 0) return false
   return !context.rows.some((row) => isOpen(context, row))
 }
 
-/** Something in the row is not committed here, or known to be committed elsewhere. */
+/** Whether the row has an instance that is uncommitted here, or that is known to be committed only elsewhere. */
 function isOpen({ peers }: Context, row: Row): boolean {
   if (row.committedPrefix < row.highest || row.askDueMs > 0) return true
   return peers.others.some(({ alive, committed }) => alive && (committed[row.row] as number) > row.committedPrefix)
 }
 
-/** What is still open there would hold up whoever names it. */
+/** The row floor is announced only once it is committed: open slots would block every instance that depends on it. */
 function rowFloorToAnnounce({ ownSlots, id, rows }: Context): number {
   const { floor } = ownSlots
   return (rows[id] as Row).committedPrefix >= floor ? floor : 0
@@ -76,9 +76,9 @@ export function onHeartbeat(context: Context, from: number, message: Heartbeat):
   const peer = context.peers.of(from)
   if (peer.sentMs === 0) {
     askForLost(context, message.committed)
-    // Its link is up, too: what it answered before was lost.
+    // The peer's link is now up as well, so any responses that it sent earlier were lost.
     probePeer(context, from)
-    // Its answer tells the peer how long the way is: only then the peer can compare the clocks.
+    // An immediate heartbeat gives the peer the round-trip time, which it needs to compare the clocks.
     if (context.options.wallClocks !== undefined) context.heartbeatMs = context.nowMs
   }
   peer.sentMs = message.sentMs
@@ -103,8 +103,8 @@ export function onHeartbeat(context: Context, from: number, message: Heartbeat):
 }
 
 /**
- * Heartbeats that leave together wake idle replicas less often: one that is due before long leaves with that of a peer.
- * The pause of a busy replica is always between two, or replicas would answer each other without end.
+ * Sends a heartbeat early if one has just arrived and this replica's is due soon, because aligned heartbeats wake idle
+ * replicas less often. Heartbeats stay at least `heartbeatMs` apart, or replicas would trigger each other endlessly.
  */
 function alignHeartbeat(context: Context): void {
   const { heartbeatMs, idleHeartbeatMs } = context.timing
@@ -112,7 +112,7 @@ function alignHeartbeat(context: Context): void {
   if (isIdle(context) && dueMs < idleHeartbeatMs - heartbeatMs) context.heartbeatMs = context.nowMs
 }
 
-/** Peers that have just become silent for too long. */
+/** Marks the peers that have been silent for too long as down, and returns them. */
 export function suspect(context: Context): Peer[] {
   const silent = context.peers.others.filter(
     ({ alive, lastReceivedMs, suspicionTimeout: patience }) => alive && context.nowMs - lastReceivedMs > patience.ms,

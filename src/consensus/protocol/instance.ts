@@ -7,28 +7,28 @@ import { type Batch, batchBytes, CommandKind, Mode, Phase, type Waiting } from '
 import type { Votes } from './quorums.ts'
 import { type InstanceRecord, RecordType } from './records.ts'
 
-/** A fast commit whose record is on its way to the disk. */
+/** A fast commit whose record is not durable yet. */
 interface WritingCommit {
   /** The replicas whose dependencies equal the initial ones. */
   equal: Votes
-  /** What rests on the commit. */
+  /** The actions that wait for the commit to become final. */
   readonly waiting: (() => void)[]
 }
 
-/** So many replicas agree on these dependencies. */
+/** The contents of a Waiting message: `count` replicas agree on `deps`. */
 export type ReceivedWaiting = Pick<Waiting, 'count' | 'deps'>
 
-/** What one replica knows about one instance: the table of protocol.md §2, and where its batch is in the journal. */
+/** One replica's state of one instance: the fields of protocol.md §2, and the location of the batch in the journal. */
 export class Instance {
   readonly row: number
   readonly slot: number
   phase: Phase = Phase.none
-  /** The highest promised. */
+  /** The highest promised ballot. */
   ballot = 0
   /** The ballot of the last vote, or of the commit; a promise never changes it. */
   voteBallot = 0
   command: CommandKind = CommandKind.unknown
-  /** Set exactly if the initial command is known: only PreAccept and Validate set them. */
+  /** Set if and only if the initial command is known. Only PreAccept and Validate set either. */
   initDeps: Vector | null = null
   deps: Vector | null = null
   mode: Mode = Mode.all
@@ -37,31 +37,31 @@ export class Instance {
   /** Whether the batch was ever known here; it leaves memory after execution. */
   known = false
   batch: Batch | null = null
-  /** The journal value and the record in it that hold the batch; 0 if none does. */
+  /** The journal value that holds the batch (0 if none does), and the index of the record in it. */
   batchNumber = 0
   batchIndex = 0
-  /** The journal value with its COM; 0 if it is not committed. */
+  /** The journal value with the instance's COM record; 0 if it is not committed. */
   comNumber = 0
 
   /** Messages about this instance may be sent when the journal is durable up to this number. */
   gate = 0
-  /** Its fast commit is being written, and is none before that is done or a wide quorum agrees; null otherwise. */
+  /** Set while a fast commit is being written. It is not final until that write is durable or a wide quorum agrees. */
   writing: WritingCommit | null = null
-  /** This replica has proposed it, was restarted, and may have committed it before (protocol.md §9). */
+  /** Whether this replica proposed the instance before a restart, and may have committed it then (protocol.md §9). */
   mayHaveCommitted = false
-  /** It has executed, and this is what remains of it. */
+  /** Whether the instance has executed, so that this object is only a copy of its retained outcome. */
   kept = false
 
-  /** What this replica coordinates for the instance, if anything. */
+  /** This replica's attempt to coordinate the instance, if any. */
   attempt: Attempt | null = null
-  /** The highest ballot heard of, promised or not: the next own ballot is higher. */
+  /** The highest ballot seen, whether promised or not. This replica's next ballot is higher. */
   seenBallot = 0
-  /** What was heard in Waitings for this instance (protocol.md §4). */
+  /** The Waiting messages received for this instance (protocol.md §4). */
   waitings: readonly ReceivedWaiting[] = []
 
-  /** When something is done about it if it is still uncommitted, in ms; 0 if nothing is scheduled. */
+  /** The time of the next retry or recovery if the instance is still uncommitted, in ms; 0 if none is scheduled. */
   dueMs = 0
-  /** When a tick first found it uncommitted, in ms; 0 for never. */
+  /** When a tick first found the instance uncommitted, in ms; 0 if none has. */
   noticedMs = 0
   tries = 0
   askedMs = 0
@@ -75,7 +75,7 @@ export class Instance {
     return this.phase === Phase.committed
   }
 
-  /** Adopts the batch: an instance has one batch for ever. */
+  /** Stores the batch. The batch of an instance never changes. */
   learn(batch: Batch): void {
     this.known = true
     this.batch = batch
@@ -87,8 +87,8 @@ export class Instance {
 }
 
 /**
- * What a record does to its instance (protocol.md §2 and §9): when it is written, and again when it is replayed. State
- * that a restart must keep changes nowhere else.
+ * Applies a record to its instance (protocol.md §2 and §9), both when the record is written and when it is replayed.
+ * State that must survive a restart is modified nowhere else.
  */
 export function transition(instance: Instance, record: InstanceRecord): void {
   switch (record.type) {
@@ -123,14 +123,14 @@ export function transition(instance: Instance, record: InstanceRecord): void {
   }
 }
 
-/** What remains of an instance that has executed, until every member has executed it (protocol.md §10). */
+/** What is retained of an executed instance until every member has executed it (protocol.md §10). */
 export interface InstanceOutcome {
   /** `batch` or `noop`. */
   readonly command: CommandKind
   readonly deps: Vector
   readonly ballot: number
   readonly voteBallot: number
-  /** The journal value and the record in it that hold the batch; 0 if none does. */
+  /** The journal value that holds the batch (0 if none does), and the index of the record in it. */
   readonly batchNumber: number
   readonly batchIndex: number
 }
@@ -139,28 +139,28 @@ const NOTHING = 0
 const BATCH = 1
 const NOOP = 2
 
-/** Slots of a block. */
+/** The number of slots in a block. */
 const SLOTS = 512
 
-/** What is kept of one executed instance takes so much memory, besides its footprint. */
+/** Returns the bytes of memory retained per executed instance, excluding its footprint. */
 export function outcomeBytes(replicas: number): number {
   return 13 + 4 * replicas
 }
 
-/** The outcomes of neighbouring slots in flat arrays: {@link outcomeBytes} for each. */
+/** The outcomes of consecutive slots in flat arrays, {@link outcomeBytes} per slot. */
 class Block {
   count = 0
-  /** The lowest journal value that holds a batch of it, also of one that was dropped since. */
+  /** The lowest journal value that holds a batch of this block, including slots that were truncated since. */
   lowestValue = Number.POSITIVE_INFINITY
   readonly state = new Uint8Array(SLOTS)
   readonly numbers = new Float64Array(SLOTS)
   readonly indexes = new Uint32Array(SLOTS)
-  /** The low words of the dependencies. What is above them is in `high`, or the vector is one of `others`. */
+  /** The low 32 bits of the dependencies. The rest is in `#high`, unless the entire vector is in `others`. */
   readonly low: Uint32Array
-  /** Of the first batch. */
+  /** The high parts of the dependencies, taken from the first batch that was stored. */
   #high: readonly number[] | null = null
   readonly others = new Map<number, Vector>()
-  /** Ballots and vote ballots that are not 0: few instances are recovered. */
+  /** The ballots and vote ballots that are not 0. A map suffices, because few instances are recovered. */
   readonly ballots = new Map<number, readonly [number, number]>()
 
   constructor(replicas: number) {
@@ -202,9 +202,9 @@ class Block {
     if (this.state[at] === BATCH && number > 0) this.lowestValue = Math.min(this.lowestValue, number)
   }
 
-  /** The lowest journal value that holds a batch from this place on; Infinity if none does. */
+  /** Returns the lowest journal value that holds a batch at or after index `at`; Infinity if none does. */
   lowestValueFrom(at: number): number {
-    // What was dropped lies before.
+    // Truncated slots lie before the requested range, so the cached minimum does not include any.
     if (at <= 0) return this.lowestValue
     const values = this.numbers.subarray(at).filter((value, i) => value > 0 && this.state[at + i] === BATCH)
     return Math.min(...values)
@@ -222,36 +222,36 @@ function blockOf(slot: number): number {
   return Math.floor(slot / SLOTS)
 }
 
-/** The instances of one row, and how far they are all committed. */
+/** The instances of one row, and its committed prefix. */
 export class Row {
   readonly row: number
   readonly sums: ChangeSums = new ChangeSums()
-  /** What has not executed. */
+  /** The instances that have not executed. */
   readonly #instances = new Map<number, Instance>()
-  /** What has executed and is not forgotten. */
+  /** The outcomes of the instances that have executed and are not truncated. */
   readonly #kept = new Map<number, Block>()
-  /** The batches of these that no journal holds, and their bytes. */
+  /** The batches of those instances that are not in the journal, and their total size. */
   readonly #batches = new Map<number, Batch>()
   batchBytes = 0
-  /** Every slot up to here is forgotten: every member has executed it. */
+  /** Every slot up to here is truncated, because every member has executed it. */
   dropped = 0
   /** Every slot up to here is committed. */
   committedPrefix = 0
   /** The highest slot that was seen, or that an instance depends on. */
   highest = 0
   /**
-   * The highest slot that a message may name: as of the last second, and as the peers claim to have committed
-   * (ranges.ts).
+   * The highest slot that a message may refer to, as of the last periodic update; and the committed prefix that the
+   * peers claim (ranges.ts).
    */
   reach = 0
   claimed = 0
-  /** The peer that was asked, -1 for none. */
+  /** The peer to which the last Ask was sent; -1 for none. */
   askedPeer = -1
-  /** The last slot that a peer was asked for, 0 for none; and when to ask (again), in ms, 0 if nothing is missing. */
+  /** The last slot requested with an Ask, or 0. `askDueMs` is when to ask (again), or 0 if nothing is missing. */
   askedTo = 0
-  /** How often it has asked in vain. */
+  /** The number of consecutive Asks that brought no progress. */
   asks = 0
-  /** How far the row was committed when it asked, and at the last check. */
+  /** The committed prefix at the last Ask, and at the last check. */
   askedPrefix = 0
   checkedPrefix = 0
   askDueMs = 0
@@ -260,12 +260,12 @@ export class Row {
     this.row = row
   }
 
-  /** What is known of and has not executed. */
+  /** The known instances that have not executed. */
   get open(): Iterable<Instance> {
     return this.#instances.values()
   }
 
-  /** What is known of the instance. What remains of an executed one is a copy: changing it has no effect. */
+  /** Returns the instance if it is known. For an executed instance this is a copy, and modifying it has no effect. */
   find(slot: number): Instance | undefined {
     const open = this.#instances.get(slot)
     if (open !== undefined) return open
@@ -300,7 +300,7 @@ export class Row {
     return (this.#kept.get(blockOf(slot))?.state[slot % SLOTS] ?? NOTHING) !== NOTHING
   }
 
-  /** The instance has executed, here or elsewhere: little of it is kept. `batch` where no journal holds it. */
+  /** Replaces an executed instance with its compact outcome. Pass `batch` if it is not in the journal. */
   keep(slot: number, outcome: InstanceOutcome, batch: Batch | null): void {
     this.#instances.delete(slot)
     this.mention(slot)
@@ -316,7 +316,7 @@ export class Row {
     this.batchBytes += batchBytes(batch)
   }
 
-  /** The journal value and the record in it that hold the batch of an executed instance. */
+  /** Sets the journal value and the record index that hold the batch of an executed instance. */
   setBatchLocation(slot: number, number: number, index: number): void {
     const block = this.#kept.get(blockOf(slot))
     if (block?.state[slot % SLOTS] === BATCH) block.setBatchLocation(slot % SLOTS, number, index)
@@ -332,19 +332,19 @@ export class Row {
     return lowest
   }
 
-  /** There is an instance with this slot, or that depends on every slot up to it. */
+  /** Notes that an instance has this slot, or depends on every slot up to it. */
   mention(slot: number): void {
     if (slot > this.highest) this.highest = slot
   }
 
-  /** From a checkpoint, before anything else is known. */
+  /** Initializes an empty row from a checkpoint. */
   restore(dropped: number, executed: number): void {
     this.dropped = dropped
     this.committedPrefix = executed
     this.mention(executed)
   }
 
-  /** Forgets every slot up to this one; all have executed. */
+  /** Truncates every slot up to `upTo`. All of them must have executed. */
   drop(upTo: number): void {
     while (this.dropped < upTo) {
       const slot = ++this.dropped
@@ -363,19 +363,19 @@ export class Row {
   }
 }
 
-/** Slots that one record reserves: at first, and at most (protocol.md §9). */
+/** The initial and the maximum number of slots that one record reserves (protocol.md §9). */
 const FIRST_RESERVED = 8
 export const MAX_RESERVED = 64
 
 /**
- * The own row of an epoch. A PreAccept leaves before its own record is durable, so after a restart nothing else may say
- * that its slot is in use. Slots are reserved ahead instead: a PreAccept waits until the record is durable that
- * reserves its slot. After a restart, all reserved slots are closed.
+ * The slot reservations in this replica's own row. A PreAccept is sent before the coordinator's record of it is
+ * durable, so after a restart there may be no trace that its slot was used. Slots are therefore reserved in advance,
+ * and a PreAccept waits until the reservation of its slot is durable. After a restart, all reserved slots are closed.
  */
 export class OwnSlots {
   /**
-   * After a restart: up to here, slots may have been used in a way that this replica has forgotten. Every vector that
-   * it computes names them.
+   * The row floor: slots up to here may have been used before the last restart without leaving a record. Every
+   * dependency vector that this replica computes includes them.
    */
   floor = 0
   readonly #max: number
@@ -391,17 +391,17 @@ export class OwnSlots {
     this.#max = max
   }
 
-  /** From the journal or a checkpoint. */
+  /** Restores the limit from the journal or a checkpoint. */
   restore(limit: number): void {
     this.limit = Math.max(this.limit, limit)
   }
 
   /**
-   * Reserves more slots if at least half of the last ones are in use. A replica that is busy reserves more at once.
+   * Reserves more slots once over half of the last reservation is used. A busy replica reserves more at a time.
    *
-   * @param slot the highest in use
-   * @param number of the journal value that will say so
-   * @returns the new limit, null if there is none
+   * @param slot the highest slot in use
+   * @param number the journal value that will hold the reservation
+   * @returns the new limit, or null if nothing was reserved
    */
   reserve(slot: number, number: number): number | null {
     const left = this.limit - slot
@@ -414,7 +414,7 @@ export class OwnSlots {
     return this.limit
   }
 
-  /** The journal value that must be durable before a PreAccept for this slot leaves. */
+  /** Returns the journal value that must be durable before a PreAccept for this slot is sent. */
   reservedBy(slot: number): number {
     return slot <= this.#earlierLimit ? this.#earlierNumber : this.#number
   }

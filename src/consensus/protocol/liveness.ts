@@ -18,21 +18,21 @@ import { rejectsBallotJump } from './ranges.ts'
 import { decideRecover, postpone, recover, resendRecover } from './recover.ts'
 import { resendValidate, resendWaiting } from './validate.ts'
 
-/** Uncommitted slots checked per row and tick; an instance behind them waits for its turn. */
+/** The number of uncommitted slots checked per row and tick. Later instances wait until these are committed. */
 export const OPEN_PER_ROW = 256
 
-/** Slots that a row that is behind asks for at once. */
+/** The maximum number of slots in one Ask. */
 const ASK_COUNT = 256
 
-/** Bytes of batches in the answer to one Ask; the next Ask continues where it ended. */
+/** The maximum bytes of batches in the response to one Ask. The next Ask continues where it ended. */
 const ASK_RESPONSE_BYTES = 1 << 20
 
-/** Tries in one way before another way: a nudged replica recovers, or an attempt starts again with a higher ballot. */
+/**
+ * The number of tries before escalating: from TryRecover to recovering locally, or from resending to a higher ballot.
+ */
 const TRIES = 3
 
-/**
- * Takes care of what is open: deadlines at once; missing commits, and instances that nobody finishes, at an interval.
- */
+/** Drives open instances: checks deadlines on every call, and missing commits and stalled instances periodically. */
 export function checkOpenInstances(context: Context): void {
   if (context.timedAttempts.size > 0) expireTimeouts(context)
   if (context.nowMs < context.nextCheckMs) return
@@ -43,7 +43,7 @@ export function checkOpenInstances(context: Context): void {
     let seen = 0
     for (let slot = row.committedPrefix + 1; slot <= row.highest && seen < OPEN_PER_ROW; slot++) {
       if (row.isCommitted(slot)) continue
-      // An own slot that an instance depends on is in use, whoever used it.
+      // An own slot that an instance depends on counts as used, even if this replica never proposed it.
       const instance = context.open(row.row, slot)
       seen++
       if (instance.noticedMs === 0) instance.noticedMs = context.nowMs
@@ -58,15 +58,15 @@ export function checkOpenInstances(context: Context): void {
 }
 
 /**
- * Whether this replica may have used the own slot before a restart. Nobody else works on it, and others wait for it, so
- * it is recovered as soon as a quorum is up.
+ * Whether this replica may have used this own slot before a restart. No other replica is working on it and some may be
+ * waiting for it, so it is recovered as soon as a quorum is up.
  */
 function isClosed(context: Context, { row, slot, attempt }: Instance): boolean {
   const { ownSlots, peers, quorums } = context
   return row === context.id && slot <= ownSlots.floor && attempt === null && peers.live >= quorums.recovery
 }
 
-/** A peer went down: what it coordinates is due soon, and nobody waits for its answers any more. */
+/** Schedules the recovery of the instances of a peer that went down, and stops waiting for its responses. */
 export function onPeerDown(context: Context, peer: number): void {
   for (const instance of [...context.timedAttempts]) reconsider(context, instance)
   for (const instance of openIn(context.row(peer))) dueSoon(context, instance)
@@ -77,8 +77,8 @@ export function onPeerDown(context: Context, peer: number): void {
 }
 
 /**
- * A peer is back: what this replica tried in vain without it is tried anew, with the pauses of a first try. Own slots
- * that were closed in a restart are recovered at once.
+ * Called when a peer is back: resets the backoff of the attempts that failed without it, and retries them soon. Own
+ * slots that were closed by a restart are recovered immediately.
  */
 export function retryAfterReconnect(context: Context): void {
   for (const row of context.rows) {
@@ -116,11 +116,11 @@ function expireTimeouts(context: Context): void {
     if (!patient || nowMs >= attempt.deadlineMs) reconsider(context, instance)
     else if (attempt.deadlineMs <= nowMs + timing.recordMs) briefMs = Math.min(briefMs, attempt.deadlineMs)
   }
-  // The deadline that has passed was the first one: now it is the next one's turn.
+  // The earliest brief deadline has passed, so the next one takes its place.
   if (context.firstBriefMs <= nowMs && briefMs < Number.POSITIVE_INFINITY) context.firstBriefMs = briefMs
 }
 
-/** Decides an attempt that has waited for more answers, if possible now. */
+/** Decides an attempt that was waiting for more responses, if that is now possible. */
 function reconsider(context: Context, instance: Instance): void {
   const { attempt } = instance
   if (attempt?.kind === 'preAccepting') decidePreAccept(context, instance, attempt)
@@ -142,7 +142,7 @@ function act(context: Context, instance: Instance): void {
   else context.sendNow(responsible, { type: MessageType.tryRecover, epoch: context.epoch, row, slot })
 }
 
-/** Sends again what the attempt waits for, to those of `whom` that owe an answer and do not have it in flight. */
+/** Resends the attempt's message to the replicas in `whom` that owe a response and do not have it in flight. */
 function resend(context: Context, instance: Instance, whom: Votes): void {
   const { attempt } = instance
   if (attempt === null) return
@@ -163,8 +163,8 @@ function resend(context: Context, instance: Instance, whom: Votes): void {
 }
 
 /**
- * A nudge: finish the instance. If nobody coordinates it here, it is recovered, otherwise everybody would nudge for
- * ever.
+ * Handles a request to finish an instance. If this replica has no attempt for it, it starts a recovery: otherwise all
+ * replicas could keep sending TryRecover forever.
  */
 export function onTryRecover(context: Context, from: number, message: TryRecover): void {
   const instance = requested(context, from, message.row, message.slot)
@@ -173,7 +173,7 @@ export function onTryRecover(context: Context, from: number, message: TryRecover
     if (context.nowMs >= instance.attempt.sentMs + context.timing.recoverMs) resend(context, instance, ~0)
     return
   }
-  // Another replica has just been promised a ballot: it may finish.
+  // A ballot was recently promised to another replica, which may still finish the instance.
   const busy = instance.ballot > 0 && instance.dueMs > context.nowMs
   if (busy || !mayBeginRecovery(context, from)) return
   context.peers.of(from).allowance.recoveries--
@@ -183,8 +183,8 @@ export function onTryRecover(context: Context, from: number, message: TryRecover
 }
 
 /**
- * The first heartbeat since the link to the peer came up says what it has committed. What is missing here was probably
- * sent while there was no link, and is lost: it is asked for at once.
+ * Handles the committed prefixes in the first heartbeat on a new link. Commits that are missing here were probably sent
+ * while the link was down and are lost, so they are requested immediately.
  */
 export function askForLost(context: Context, committed: readonly number[]): void {
   for (const row of context.rows) {
@@ -192,10 +192,10 @@ export function askForLost(context: Context, committed: readonly number[]): void
   }
 }
 
-/** Asks a peer that is further for the commits that a row lacks, when that is due. */
+/** Requests the commits that a row lacks from a peer that is ahead, when that is due. */
 function askForMissing(context: Context, row: Row): void {
   const due = row.askDueMs > 0 && context.nowMs >= row.askDueMs
-  // An answer ends at its limit; when the row stands still, the whole answer has arrived.
+  // A response may stop at its size limit. Once the row no longer advances, the entire response has arrived.
   const stands = row.committedPrefix === row.checkedPrefix && row.committedPrefix > row.askedPrefix
   row.checkedPrefix = row.committedPrefix
   const progressed = row.askedTo > 0 && (row.committedPrefix >= row.askedTo || stands)
@@ -211,12 +211,15 @@ function askForMissing(context: Context, row: Row): void {
   else if (progressed || due) askForNext(context, row, peer, committed)
 }
 
-/** The peer that is up and claims most of the row; `silent`, which did not answer, only if no other peer is further. */
+/**
+ * Returns the live peer with the longest committed prefix in the row. `silent` is the peer that did not respond to the
+ * last Ask; it is chosen only if no other peer is ahead.
+ */
 function furthest(context: Context, row: Row, silent: number): number {
   const claimOf = ({ committed }: Peer): number => committed[row.row] as number
   const further = context.peers.others.filter((peer) => peer.alive && claimOf(peer) > row.committedPrefix)
   const others = further.filter(({ id }) => id !== silent)
-  // Of equal ones the first.
+  // Ties go to the first peer.
   const [best] = (others.length > 0 ? others : further).sort((a, b) => claimOf(b) - claimOf(a))
   return best?.id ?? context.id
 }
@@ -228,7 +231,7 @@ function askForNext(context: Context, row: Row, peer: number, committed: number)
   row.asks = row.committedPrefix === row.askedPrefix ? row.asks + 1 : 0
   row.askedPrefix = row.committedPrefix
   row.askedPeer = peer
-  // Whoever asks again before the answer can be here gets it many times, and nothing else gets through.
+  // Asking again before the response can arrive would fill the link with duplicate responses.
   const { askMs, maxRetryMs } = context.timing
   const pauseMs = Math.min(askMs * 3 * 2 ** Math.min(row.asks, 16), maxRetryMs)
   row.askDueMs = context.nowMs + pauseMs + Math.min(context.peers.of(peer).roundTripMs, maxRetryMs)
@@ -241,7 +244,7 @@ export function onAsk(context: Context, from: number, message: Ask): void {
   const end = message.slot + Math.min(message.count, ASK_COUNT)
   let bytes = 0
   let isReported = false
-  // One for the whole range: the asker needs a checkpoint, whatever else it lacks.
+  // One Truncated covers the entire range: the requester needs a checkpoint, whatever else it lacks.
   const gone = (slot: number) => {
     if (!isReported) respondTruncated(context, from, message.row, slot)
     isReported = true
@@ -253,7 +256,7 @@ export function onAsk(context: Context, from: number, message: Ask): void {
       if (context.isTruncated(message.row, slot)) gone(slot)
     } else if (instance.committed) bytes += sendCommit(context, instance, from, () => gone(slot))
     else if (instance.attempt !== null) {
-      // The asker lacks the batch.
+      // The requester lacks the batch.
       instance.attempt.holders &= ~addVote(0, from)
       resend(context, instance, addVote(0, from))
       const sent = instance.batch === null ? 0 : batchBytes(instance.batch)
@@ -271,7 +274,7 @@ export function onNack(context: Context, from: number, message: Nack): void {
   const { attempt } = instance
   if (attempt === null || attempt.ballot >= message.ballot) return
   if (attempt.kind !== 'preAccepting') return
-  // It will not answer the PreAccept.
+  // The sender will not respond to the PreAccept.
   attempt.refused = addVote(attempt.refused, from)
   decidePreAccept(context, instance, attempt)
 }

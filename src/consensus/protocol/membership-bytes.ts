@@ -1,27 +1,27 @@
 import { EpaxosError, ErrorCode } from '../errors.ts'
 import { INCARNATION_BYTES, MAX_MEMBER_ID, type MemberInfo, type Membership, membership } from './membership.ts'
 
-/** An address `HOST:PORT`, in bytes of UTF-8. */
+/** The maximum size of a `HOST:PORT` address, in bytes of UTF-8. */
 export const MAX_ADDRESS_BYTES = 262
 
 const HEADER_BYTES = 16
 const WORD_BYTES = 4
 const MEMBER_BYTES = 4 + INCARNATION_BYTES + 2
 
-/** In the place of an incarnation that is not known: no directory has it. */
+/** The placeholder for an unknown incarnation. No data directory has this one. */
 const NO_INCARNATION = new Uint8Array(INCARNATION_BYTES)
 
-/** The last word of a read-only epoch. No member has this id, and no machine this version. */
+/** The last word in the encoding of a read-only epoch. It is neither a valid member id nor a valid machine version. */
 const READ_ONLY = MAX_MEMBER_ID + 1
 
-/** Formats before this one named none, and no version of the machine. */
+/** Encodings before this format contain neither a format nor a machine version. */
 const FIRST_NAMED_FORMAT = 11
 
 const writeText = new TextEncoder()
 const readText = new TextDecoder('utf-8', { fatal: true })
 
 /**
- * The bytes of a membership, the same everywhere: in a Reconfigure, in checkpoints and in the answer `Closed`.
+ * Encodes a membership. The same encoding is used in a Reconfigure, in checkpoints and in the `Closed` response.
  * Little-endian, no padding:
  *
  * ```
@@ -59,7 +59,7 @@ export function encodeMembership({ epoch, nextId, isReadOnly, clusterVersion, me
   return bytes
 }
 
-/** Throws an `EpaxosError` with code `malformed` for bytes that {@link encodeMembership} does not give. */
+/** Throws an `EpaxosError` with code `malformed` for bytes that {@link encodeMembership} cannot have produced. */
 export function decodeMembership(bytes: Uint8Array): Membership {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   need(bytes.length >= HEADER_BYTES, 'its header')
@@ -114,7 +114,7 @@ function malformed(what: string, cause?: unknown): EpaxosError {
   return new EpaxosError(ErrorCode.malformed, `not a membership: ${what}`, { cause })
 }
 
-/** Like {@link decodeMembership}; null for bytes that it refuses. */
+/** Like {@link decodeMembership}, but returns null for invalid bytes. */
 export function tryDecodeMembership(bytes: Uint8Array): Membership | null {
   try {
     return decodeMembership(bytes)

@@ -3,59 +3,61 @@ import { assert } from './assert.ts'
 import { type ClusterVersion, isSameClusterVersion, OWN_CLUSTER_VERSION, supports } from './cluster-version.ts'
 import { MAX_REPLICAS, type Quorums, quorums } from './quorums.ts'
 
-/** The incarnation of a member: random, so that nobody guesses it and no two are equal. */
+/** The size of a member's incarnation, which is random so that it is unique and unguessable. */
 export const INCARNATION_BYTES = 16
 
 /** The highest epoch, and the highest id of a member: both are unsigned 32-bit numbers in messages. */
 const MAX_UINT32 = 2 ** 32 - 1
 
-/** The highest id of a member. There is always a next one. */
+/** The highest member id. It leaves room for `nextId`. */
 export const MAX_MEMBER_ID = MAX_UINT32 - 1
 
 /** One member of an epoch. */
 export interface MemberInfo {
-  /** Its own for ever: no other replica gets this id, in any epoch. */
+  /** The member's permanent id. No other replica gets it, in any epoch. */
   readonly id: number
-  /** Where it listens for the other members, `HOST:PORT`. */
+  /** The `HOST:PORT` on which the member listens for its peers. */
   readonly address: string
-  /** Names its data directory. Null in epoch 0: its members meet at the founding (protocol.md §9). */
+  /** Identifies the member's data directory. Null in epoch 0, whose members learn it at bootstrap (protocol.md §9). */
   readonly incarnation: Uint8Array | null
 }
 
 /**
- * Who takes part in an epoch, and everything that follows from their number. Replicas with equal memberships count the
- * same votes, and read and write the same messages. Epochs share no instances and no quorums (protocol.md §11).
+ * The members of an epoch, and the quorum sizes that follow from their number. Replicas with equal memberships count
+ * the same votes, and read and write the same messages. Epochs share no instances and no quorums (protocol.md §11).
  */
 export interface Membership {
   readonly epoch: number
   /**
-   * By row. The **row** of a member is its position here: instances, vectors, votes and ballots name rows. In epoch 0
-   * ids and rows are equal; in later epochs they differ.
+   * The members by row. The **row** of a member is its index here; instances, vectors, votes and ballots refer to rows.
+   * In epoch 0 ids and rows are equal; in later epochs they may differ.
    */
   readonly members: readonly MemberInfo[]
-  /** The id of the next replica that joins: above every id that was ever used. */
+  /** The id of the next replica that joins. It is higher than every id that was ever used. */
   readonly nextId: number
-  /** No client changes anything in this epoch, so a backup of it lacks nothing (protocol.md §11, Read-only epochs). */
+  /**
+   * Whether client writes are refused, so that a backup of this epoch is complete (protocol.md §11, Read-only epochs).
+   */
   readonly isReadOnly: boolean
-  /** Never lower than that of the epoch before. */
+  /** The cluster version is never lower than that of the previous epoch. */
   readonly clusterVersion: ClusterVersion
   readonly quorums: Quorums
 }
 
 interface MembershipOptions {
-  /** The smallest id above those of the members where absent. */
+  /** Default: the highest member id plus 1. */
   readonly nextId?: number
-  /** False where absent. */
+  /** Default: false. */
   readonly isReadOnly?: boolean
-  /** {@link OWN_CLUSTER_VERSION} where absent. */
+  /** Default: {@link OWN_CLUSTER_VERSION}. */
   readonly clusterVersion?: ClusterVersion
   /** See {@link quorums}. */
   readonly fastCrashes?: number | undefined
 }
 
 /**
- * Makes a membership. Throws a RangeError unless there are 1 to `MAX_REPLICAS` members, ids, addresses and incarnations
- * occur once, ids are below `nextId`, and incarnations are absent in epoch 0 and known in every other one.
+ * Creates a membership. Throws a RangeError unless there are 1 to `MAX_REPLICAS` members; ids, addresses and
+ * incarnations are unique; ids are below `nextId`; and incarnations are absent in epoch 0 and present in later epochs.
  */
 export function membership(epoch: number, members: readonly MemberInfo[], options: MembershipOptions = {}): Membership {
   const {
@@ -86,7 +88,9 @@ export function membership(epoch: number, members: readonly MemberInfo[], option
   })
 }
 
-/** The members that found a cluster: epoch 0, where ids are positions. Throws as {@link membership} does. */
+/**
+ * Returns the membership that bootstraps a cluster: epoch 0, in which ids equal rows. Throws like {@link membership}.
+ */
 export function initialMembership(
   addresses: readonly string[],
   options: Pick<MembershipOptions, 'clusterVersion' | 'fastCrashes'> = {},
@@ -101,7 +105,7 @@ export function rowOf({ members }: Membership, id: number): number {
   return -1
 }
 
-/** Where each member listens, by its id. */
+/** Returns the address of each member, by id. */
 export function addressesOf({ members }: Membership): ReadonlyMap<number, string> {
   return new Map(members.map(({ id, address }) => [id, address]))
 }
@@ -119,7 +123,7 @@ export function isSameMembership(a: Membership, b: Membership): boolean {
   )
 }
 
-/** Whether both have the same members, in whichever epochs: the later one is a renewal (protocol.md §11). */
+/** Whether both have the same members, in any epochs, which makes the later one a rollover (protocol.md §11). */
 export function haveSameMembers(a: Membership, b: Membership): boolean {
   return a.members.map(({ id }) => id).join() === b.members.map(({ id }) => id).join()
 }
@@ -145,33 +149,32 @@ function check(condition: boolean, what: string): asserts condition {
   if (!condition) throw new RangeError(`membership: ${what}`)
 }
 
-/** A replica that is to become a member, as it was found at its address. */
+/** A replica that is about to become a member, as it identified itself at its address. */
 export interface Learner {
   readonly address: string
-  /** 16 random bytes, made with its data directory. */
+  /** 16 random bytes, generated when its data directory was created. */
   readonly incarnation: Uint8Array
 }
 
-/** Replacing is one step: the cluster is never smaller in between (protocol.md §11). */
+/** A membership change. A replacement is a single step, so the cluster never shrinks in between (protocol.md §11). */
 export type MembershipChange =
   | { readonly kind: 'add'; readonly learner: Learner }
   | { readonly kind: 'remove'; readonly id: number }
   | { readonly kind: 'replace'; readonly id: number; readonly learner: Learner }
-  /** The same members take no writes of clients any more, or take them again. */
+  /** Keeps the members, and disables or enables client writes. */
   | { readonly kind: 'writes'; readonly isReadOnly: boolean }
-  /** The same members write and execute what this level has. */
+  /** Keeps the members, and raises the cluster version. */
   | { readonly kind: 'upgrade'; readonly clusterVersion: ClusterVersion }
 
-/** Names the directory of a member: in epoch 0 its membership does not. */
+/** Returns the incarnation of a member, which the membership of epoch 0 does not contain. */
 export type IncarnationOf = (member: MemberInfo) => Uint8Array
 
 /**
- * The membership after a change: that of the next epoch. Who stays keeps its id, and its place among those who stay; a
- * joiner gets an id that nobody ever had.
+ * Returns the membership of the next epoch. Remaining members keep their ids and their relative order; a learner gets
+ * an id that was never used.
  *
- * Throws an `EpaxosError` with code `bad_change` for a change that cannot be: of a member that is not there, the
- * removal of the last one, more members than there may be, or a joiner that is a member already, or at the address of
- * one that stays.
+ * Throws an `EpaxosError` with code `bad_change` if the member does not exist or is the last one, if there would be too
+ * many members, or if the learner is already a member or has the address of a remaining one.
  */
 export function applyChange(
   current: Membership,
@@ -200,8 +203,8 @@ export function applyChange(
 }
 
 /**
- * The same members in the next epoch: what the present one has kept goes with it, and nobody loses the seat
- * (protocol.md §11, Renewal).
+ * Returns the next epoch with the same members. That discards the backlog of the current epoch without removing the
+ * member that caused it (protocol.md §11, Rollover).
  */
 export function rolledOver(
   current: Membership,
@@ -216,12 +219,11 @@ export function rolledOver(
 }
 
 /**
- * Whether `next` may follow `current`: what every replica checks when a Reconfigure executes, with the same outcome.
- * Nobody comes back, or gets the id of somebody else; a second change in one epoch is void, because the first one ended
- * it.
+ * Whether `next` may follow `current`. Every replica checks this when a Reconfigure executes, with the same result. No
+ * removed member returns and no id is reused. A second change in one epoch is void, because the first ended the epoch.
  */
 export function mayFollow(current: Membership, next: Membership): boolean {
-  // One id at most is used by a change, so nobody can use them all up.
+  // A change uses at most one id, so a faulty peer cannot exhaust them.
   const isNextId = next.nextId === current.nextId || next.nextId === current.nextId + 1
   if (next.epoch !== current.epoch + 1 || !isNextId || !supports(next.clusterVersion, current.clusterVersion))
     return false
@@ -234,8 +236,8 @@ export function mayFollow(current: Membership, next: Membership): boolean {
 }
 
 /**
- * Whether the members that are up could decide anything at once. A change without this is refused unless it is forced:
- * the cluster would stand still until others come.
+ * Whether the members that are up form a quorum. A change that fails this check is refused unless it is forced, because
+ * the cluster would be unavailable until more members come up.
  */
 export function hasQuorumUp({ members, quorums }: Membership, isUp: (member: MemberInfo) => boolean): boolean {
   return members.filter(isUp).length >= quorums.slow
@@ -260,72 +262,75 @@ function refused(why: string): EpaxosError {
   return new EpaxosError(ErrorCode.badChange, why)
 }
 
-/** How the epoch of a peer compares with that of a replica. */
+/** How the epoch of a peer relates to that of this replica. */
 type EpochRelation =
-  /** Both are in the same epoch: what the peer says counts. */
+  /** Both are in the same epoch, so the peer's messages count. */
   | 'present'
-  /** The peer has not left its epoch yet: it gets a checkpoint, and counts in no quorum. */
+  /** The peer is still in an earlier epoch. It gets a checkpoint, and counts in no quorum. */
   | 'past'
-  /** This replica is behind: it needs a checkpoint of the later epoch. */
+  /** This replica is behind, and needs a checkpoint of the later epoch. */
   | 'future'
 
-/** @param present the epoch of the replica that meets the peer */
+/** @param present the epoch of this replica */
 export function epochRelation(present: number, epoch: number): EpochRelation {
   if (epoch === present) return 'present'
   return epoch < present ? 'past' : 'future'
 }
 
 /**
- * The rules of epochs at one member, as a state machine without time, disk or network (protocol.md §11):
+ * The epoch rules of one member, as a state machine without time, disk or network (protocol.md §11):
  *
- * - The first Reconfigure that executes in an epoch, and may follow it, closes the epoch: after its component nothing
- *   of the epoch executes here any more, and whatever has not executed is void. A later one, or one that may not
- *   follow, is void itself.
- * - The replica goes on voting in the closed epoch until the closing checkpoint is durable here: others may need its
- *   votes to learn of the Reconfigure. From then on it never votes there again, because its votes of that epoch are
- *   forgotten.
- * - A member of the next epoch votes there as soon as the closing checkpoint, or a later one, is durable here: made
- *   here or taken from a peer.
- * - A removed member serves the checkpoint until a quorum of the next epoch holds one durably; only then may it be
- *   switched off. Otherwise all that was answered could be lost with it.
+ * - The first valid Reconfigure that executes in an epoch closes it. After its component, nothing else of the epoch
+ *   executes here, and all unexecuted instances are void. A later or invalid Reconfigure is itself void.
+ * - The replica keeps voting in the closed epoch until the closing checkpoint is durable here, because others may need
+ *   its votes to learn of the Reconfigure. It never votes there afterwards, because it has discarded its votes.
+ * - A member of the next epoch votes there as soon as the closing checkpoint or a later one is durable here, whether it
+ *   was written locally or fetched from a peer.
+ * - A removed member serves the checkpoint until a quorum of the next epoch has one durably. Only then may it be shut
+ *   down; otherwise acknowledged writes could be lost with it.
  */
 export class Epochs {
   readonly #self: number
   #members: Membership
   #next: Membership | null = null
-  /** Members of the present epoch that hold a checkpoint of it durably. */
+  /** The members of the current epoch that have a durable checkpoint of it. */
   #holders = new Set<number>()
-  /** Somebody is in a later epoch. */
+  /** Whether some replica is known to be in a later epoch. */
   #isPast = false
 
-  /** `members`: of the epoch of the latest durable checkpoint; of epoch 0 without one. `self`: this replica's id. */
+  /**
+   * @param members the membership of the latest durable checkpoint, or of epoch 0 if there is none
+   * @param self the id of this replica
+   */
   constructor(members: Membership, self: number) {
     this.#self = self
     this.#members = members
     this.#holders.add(self)
   }
 
-  /** The members of the present epoch: the one in which this replica votes, if it is among them. */
+  /** The membership of the current epoch, in which this replica votes if it is a member. */
   get members(): Membership {
     return this.#members
   }
 
-  /** The row of this replica in the present epoch; -1 if it is no member any more. */
+  /** The row of this replica in the current epoch; -1 if it is no longer a member. */
   get row(): number {
     return rowOf(this.#members, this.#self)
   }
 
-  /** The members of the next epoch, from the Reconfigure on until the closing checkpoint is durable; otherwise null. */
+  /** The membership of the next epoch, from the Reconfigure until the closing checkpoint is durable; otherwise null. */
   get next(): Membership | null {
     return this.#next
   }
 
-  /** Whether instances of the present epoch still execute here. */
+  /** Whether instances of the current epoch still execute here. */
   get isOpen(): boolean {
     return this.#next === null
   }
 
-  /** A Reconfigure executes: returns whether it closes the epoch. Otherwise it is void, and its operator is told so. */
+  /**
+   * Handles an executed Reconfigure. Returns whether it closes the epoch; if not, it is void, and is reported as such.
+   */
   executed(next: Membership): boolean {
     if (this.#next !== null || !mayFollow(this.#members, next)) return false
     this.#next = next
@@ -333,8 +338,8 @@ export class Epochs {
   }
 
   /**
-   * A checkpoint is durable here: the closing checkpoint of the present epoch, made here or by a peer, or a checkpoint
-   * of any later epoch, which a peer made. Returns whether a new epoch begins here.
+   * Notes that a checkpoint is durable here: either the closing checkpoint of the current epoch, written locally or by
+   * a peer, or a peer's checkpoint of any later epoch. Returns whether this replica enters a new epoch.
    */
   holds(members: Membership): boolean {
     if (members.epoch <= this.#members.epoch) return false
@@ -347,19 +352,19 @@ export class Epochs {
     return true
   }
 
-  /** A replica has shown that it is in this epoch: it holds a checkpoint of it, or of a later one, durably. */
+  /** Notes that replica `id` is in this epoch, and so has a durable checkpoint of it or of a later one. */
   heard(id: number, epoch: number): void {
-    // The end of the present epoch was decided by a quorum of its members, who hold a checkpoint of it.
+    // The end of the current epoch was decided by a quorum of its members, all of which have a checkpoint of it.
     if (epoch > this.#members.epoch) this.#isPast = true
     if (epoch >= this.#members.epoch && rowOf(this.#members, id) >= 0) this.#holders.add(id)
   }
 
-  /** Members of the present epoch that do not hold a checkpoint of it yet, as far as this replica knows. */
+  /** The members of the current epoch that have no checkpoint of it yet, as far as this replica knows. */
   get membersWithoutCheckpoint(): number[] {
     return this.#members.members.map(({ id }) => id).filter((id) => !this.#holders.has(id))
   }
 
-  /** Whether this replica was removed, and is not needed any more. */
+  /** Whether this replica was removed and is no longer needed. */
   get mayLeave(): boolean {
     const { members, quorums } = this.#members
     return this.row < 0 && (this.#isPast || members.length - this.membersWithoutCheckpoint.length >= quorums.slow)

@@ -3,14 +3,14 @@ import type { Footprint } from '../engine/footprint.ts'
 import type { Executed } from './executed.ts'
 
 /**
- * The messages between replicas. `docs/internals/consensus/core.md` has a table of all messages and their answers.
- * Sources: protocol.md §3 and §4; every message about an instance names its epoch, row and slot.
+ * The messages between replicas (protocol.md §3 and §4). Every message about an instance carries its epoch, row and
+ * slot. `docs/internals/consensus/core.md` has a table of all messages and their responses.
  */
 
-/** Keys of one Probe: bounds the work of answering one message. */
+/** The maximum number of keys in a Probe, which bounds the work of responding to one message. */
 export const MAX_PROBE_KEYS = 1 << 13
 
-/** A batch of commands: proposed as one instance, the same bytes at every replica, never changed. */
+/** A batch of commands that is proposed as one instance. It is immutable, and has the same bytes on every replica. */
 export interface Batch {
   readonly footprint: Footprint
   /** Opaque to the protocol. */
@@ -24,13 +24,13 @@ export function batchBytes({ commands, footprint }: Batch): number {
 export const Phase = { none: 0, preAccepted: 1, accepted: 2, committed: 3 } as const
 export type Phase = (typeof Phase)[keyof typeof Phase]
 
-/** Which command an instance carries. An instance has one batch for ever, so its outcome is that batch or a no-op. */
+/** Which command an instance carries. Its batch never changes, so its outcome is either that batch or a no-op. */
 export const CommandKind = { unknown: 0, batch: 1, noop: 2 } as const
 export type CommandKind = (typeof CommandKind)[keyof typeof CommandKind]
 
 /**
- * Whom the fast path needs: enough of `all` (protocol.md §3), or exactly those that were chosen, `thrifty` (§12). With
- * `outside` a replica hears of a thrifty instance that does not need it.
+ * Which replicas the fast path needs: any fast quorum (`all`, protocol.md §3), or exactly the chosen ones (`thrifty`,
+ * §12). `outside` marks the PreAccept of a thrifty instance to a replica that was not chosen.
  */
 export const Mode = { all: 0, thrifty: 1, outside: 2 } as const
 export type Mode = (typeof Mode)[keyof typeof Mode]
@@ -79,7 +79,7 @@ export interface PreAccept extends About {
 
 export interface PreAcceptOk extends About {
   readonly type: typeof MessageType.preAcceptOk
-  /** In mode `thrifty`: whether the fast path may count this answer (protocol.md §12); always true in mode `all`. */
+  /** In mode `thrifty`, whether this response counts for the fast path (protocol.md §12). Always true in mode `all`. */
   readonly ok: boolean
   readonly deps: Vector
 }
@@ -118,19 +118,19 @@ export interface RecoverOk extends About {
   readonly command: CommandKind
   readonly mode: Mode
   readonly ok: boolean
-  /** Known exactly if the initial command is known. */
+  /** Non-null if and only if the initial command is known. */
   readonly initDeps: Vector | null
   readonly deps: Vector | null
   /** The batch, if it is known; also with `command: noop`. */
   readonly batch: Batch | null
-  /** The initial coordinator was restarted, and may have committed this on the fast path before (protocol.md §4). */
+  /** Whether the sender is the initial coordinator and may have fast-committed before a restart (protocol.md §4). */
   readonly maybeCommitted: boolean
 }
 
 export interface Validate extends About {
   readonly type: typeof MessageType.validate
   readonly ballot: number
-  /** The dependencies with which the fast path may have committed it. */
+  /** The dependencies with which the instance may have been committed on the fast path. */
   readonly deps: Vector
   readonly initDeps: Vector
   readonly batch: Batch
@@ -152,7 +152,7 @@ export interface ValidateOk extends About {
 export interface Waiting extends About {
   readonly type: typeof MessageType.waiting
   readonly count: number
-  /** On which R agrees. */
+  /** The dependencies on which R agrees. */
   readonly deps: Vector
 }
 
@@ -166,8 +166,7 @@ export interface TryRecover extends About {
 }
 
 /**
- * Asks for the Commits, including payloads, of those of the `count` slots from `slot` on that are committed at the
- * receiver.
+ * Requests the Commits, with payloads, of those of the `count` slots from `slot` on that the receiver has committed.
  */
 export interface Ask extends About {
   readonly type: typeof MessageType.ask
@@ -175,32 +174,32 @@ export interface Ask extends About {
 }
 
 /**
- * The instance is forgotten, or its batch is gone (then its Commit follows): the sender has executed it, and durably
- * everything up to `executed`.
+ * The sender has executed the instance and has truncated it, or only its batch (then the Commit follows). It has
+ * durably executed everything up to `executed`.
  */
 export interface Truncated extends About {
   readonly type: typeof MessageType.truncated
   readonly executed: Vector
 }
 
-/** What a replica refuses its clients. The core only carries it. */
+/** Which client requests a replica refuses. The core only carries this value. */
 export const Refuses = { nothing: 0, writes: 1, everything: 2 } as const
 
 /**
- * Sent to every peer at an interval, whatever else is sent. Times are of the sender's clock, in ms, and only return to
- * the sender.
+ * Sent to every peer periodically, regardless of other traffic. Timestamps are in ms on the sender's monotonic clock,
+ * and are echoed back to the sender.
  */
 export interface Heartbeat {
   readonly type: typeof MessageType.heartbeat
   readonly epoch: number
   readonly sentMs: number
-  /** `sentMs` of the newest heartbeat from the receiver, plus the ms that it was held here; 0 for none. */
+  /** The `sentMs` of the receiver's latest heartbeat, plus the ms since it arrived; 0 if there was none. */
   readonly echoMs: number
-  /** Per row: every slot up to here is committed at the sender. */
+  /** For each row, the slot up to which the sender has committed all instances. */
   readonly committed: Vector
-  /** Per row: every slot up to here has executed, durably, at the sender. */
+  /** For each row, the slot up to which the sender has durably executed all instances. */
   readonly executed: Vector
-  /** Per row: every slot up to here has executed, durably, at every member, as far as the sender knows. */
+  /** For each row, the slot up to which every member has durably executed all instances, as far as the sender knows. */
   readonly floor: Vector
   /** The number of the sender's last durable journal value. */
   readonly journal: number
@@ -208,69 +207,71 @@ export interface Heartbeat {
   readonly state: number
   /** Per row: 1 plus the unsigned sum of the changes of the slots up to `executed` (change-sums.ts); 0 for none. */
   readonly sums: Vector
-  /** The sender names every own slot up to here in all that it computes (protocol.md §9). */
+  /** The sender includes all its own slots up to here in every dependency vector that it computes (protocol.md §9). */
   readonly rowFloor: number
-  /** When it was sent, since 1970, as the machine of the sender believes; 0 if the sender has no such clock. */
+  /** The sender's wall-clock time, in ms since 1970; 0 if it has no wall clock. */
   readonly wallMs: number
   /** One of {@link Refuses}. */
   readonly refuses: number
 }
 
 /**
- * Asks which instances write some keys, for quorum reads of these keys (protocol.md §7). `start` and `number` name the
- * probe for ever: no other probe has the same, not even after a restart.
+ * Asks which instances write the given keys, for quorum reads (protocol.md §7). `start` and `number` identify the probe
+ * uniquely, even across restarts.
  */
 export interface Probe {
   readonly type: typeof MessageType.probe
   readonly epoch: number
-  /** Names the start of the sender: random, below 2^53. */
+  /** Identifies the run of the sender: a random number below 2^53. */
   readonly start: number
-  /** Counts the probes of that start, from 1. */
+  /** The sequence number of the probe within that run, from 1. */
   readonly number: number
-  /** Two lanes for each key. No keys: everything that an instance can write. */
+  /** The key hashes, two lanes each. An empty array stands for all keys. */
   readonly keys: Uint32Array
-  /** Per row: every slot up to here has executed at the sender. It does not ask for these. */
+  /** For each row, the slot up to which the sender has executed all instances. The response omits those. */
   readonly executed: Vector
 }
 
 /** The highest slot of a row whose instance writes a key of a Probe, whatever its phase. */
 export interface Writer {
-  /** The position of the key in the Probe, from 0. */
+  /** The index of the key in the Probe, from 0. */
   readonly key: number
   readonly row: number
   readonly slot: number
 }
 
-/** The answer to the Probe with the same `start` and `number`. */
+/** The response to the Probe with the same `start` and `number`. */
 export interface ProbeOk {
   readonly type: typeof MessageType.probeOk
   readonly epoch: number
   readonly start: number
   readonly number: number
-  /** Per row: up to here instances may be missing in the index of the sender, because all have executed them. */
+  /**
+   * For each row, the slot up to which the sender may have truncated its index, because all members have executed it.
+   */
   readonly floor: Vector
-  /** Those beyond what has executed at the receiver. */
+  /** The writers beyond the executed prefixes in the Probe. */
   readonly writers: readonly Writer[]
 }
 
 /**
- * Asks for `count` chunks of a checkpoint, from `chunk` on; chunk 0 is the seal, which names the others (protocol.md
- * §10). Answered with a {@link CheckpointChunk} for each, or with {@link NotYet}.
+ * Requests `count` chunks of a checkpoint, starting at `chunk`; chunk 0 is the seal, which lists the others
+ * (protocol.md §10). The response is one {@link CheckpointChunk} per chunk, or {@link NotYet}.
  */
 export interface CheckpointAsk {
   readonly type: typeof MessageType.checkpointAsk
   readonly epoch: number
-  /** What the sender cannot get otherwise: a checkpoint without it is of no use. */
+  /** The instance that the requester cannot get otherwise. A checkpoint without it is useless. */
   readonly lacking: InstanceId
-  /** What has executed at the sender: only a checkpoint that contains all of it is of use. */
+  /** What the requester has executed. Only a checkpoint that contains all of it can be installed. */
   readonly executed: Executed
-  /** Of the checkpoint of the receiver that the sender has begun to fetch; 0 for whichever is there. */
+  /** The number of the checkpoint that the requester has started to fetch; 0 for any. */
   readonly number: number
   readonly chunk: number
   readonly count: number
 }
 
-/** If the asker asked for another `number`, that one is gone: this is the seal of a newer one. */
+/** If `number` differs from the requested one, that checkpoint is gone and this is the seal of a newer one. */
 export interface CheckpointChunk {
   readonly type: typeof MessageType.checkpointChunk
   readonly epoch: number
@@ -280,32 +281,32 @@ export interface CheckpointChunk {
 }
 
 /**
- * The sender has no checkpoint that contains what has executed at the receiver, or nothing to teach it. Between members
- * of one epoch, in a frame between epochs: the epoch must not be renewed yet, because the sender knows of a state that
- * is on its way.
+ * The sender has no checkpoint that contains everything the receiver has executed, or none that would advance it. Sent
+ * between members of one epoch in a cross-epoch frame, it instead means that the epoch must not roll over yet, because
+ * the sender knows of a state transfer in progress.
  */
 export interface NotYet {
   readonly type: typeof MessageType.notYet
   readonly epoch: number
-  /** How much of the checkpoint that the receiver waits for is written; 0 if that is not known. */
+  /** How much of the checkpoint that the receiver is waiting for has been written; 0 if unknown. */
   readonly percent: number
 }
 
-/** Messages that carry a checkpoint from one replica to another: they are none of the core's. */
+/** The messages that transfer a checkpoint between replicas. The core does not handle them. */
 export type CheckpointMessage = CheckpointAsk | CheckpointChunk | NotYet
 
 /**
- * A joiner has loaded a checkpoint of the receiver, and asks for what that has executed since (protocol.md §11,
- * Joining). Also says how far it is: everything before `place` is applied.
+ * Sent by a learner that has loaded a checkpoint of the receiver, to request the batches executed since
+ * (protocol.md §11, Joining). It also acknowledges that all batches before `index` are applied.
  */
 export interface LogAsk {
   readonly type: typeof MessageType.logAsk
   readonly epoch: number
   /** The number of the checkpoint. */
   readonly checkpoint: number
-  /** Counts the batches since the checkpoint, in the order in which the receiver has executed them, from 0. */
+  /** The index of a batch among those since the checkpoint, in the receiver's execution order, from 0. */
   readonly index: number
-  /** A later one has come: the one at `place` is lost, or was overtaken. */
+  /** Whether a later entry has arrived, so that the one at `index` was lost or reordered. */
   readonly gap: boolean
 }
 
@@ -315,26 +316,26 @@ export interface LogEntry {
   readonly epoch: number
   readonly checkpoint: number
   readonly index: number
-  /** Of the replica that proposed it. */
+  /** The row of the replica that proposed the batch. */
   readonly row: number
   readonly commands: Uint8Array
 }
 
-/** The members have changed: after the entries before this place nothing of the epoch executes. */
+/** The membership has changed: nothing of this epoch executes after the entries before `index`. */
 export interface LogEnd {
   readonly type: typeof MessageType.logEnd
   readonly epoch: number
   readonly checkpoint: number
   readonly index: number
-  /** How the next epoch begins, and what is known of its members: two sections of its first checkpoint. */
+  /** Two sections of the next epoch's first checkpoint: how the epoch starts, and what is known about its members. */
   readonly start: Uint8Array
   readonly members: Uint8Array
 }
 
-/** Messages between a joiner and the member that teaches it. */
+/** The messages between a learner and the member that it follows. */
 export type LogMessage = LogAsk | LogEntry | LogEnd
 
-/** What the servers of clients tell each other, such as a published message. Nobody needs it, and it may be lost. */
+/** A best-effort broadcast between the client-facing servers, such as a pub/sub message. It may be lost. */
 export interface Notice {
   readonly type: typeof MessageType.notice
   readonly epoch: number
@@ -343,8 +344,8 @@ export interface Notice {
 }
 
 /**
- * Between members, in a frame between epochs: from now on only a program that knows this level opens the data directory
- * of the sender (protocol.md §11, Levels).
+ * Sent between members in a cross-epoch frame: from now on, only a binary that supports this cluster version can open
+ * the sender's data directory (protocol.md §11, Cluster versions).
  */
 export interface VersionRequired {
   readonly type: typeof MessageType.versionRequired
@@ -372,7 +373,7 @@ export type InstanceMessage =
 /** What the core sends and receives. */
 export type Message = InstanceMessage | Heartbeat | Probe | ProbeOk
 
-/** All that replicas say to each other. */
+/** Every message between replicas. */
 export type AnyMessage = Message | CheckpointMessage | LogMessage | Notice | VersionRequired
 
 export function isCoreMessage(message: AnyMessage): message is Message {

@@ -2,21 +2,21 @@ import type { Vector } from '../engine/engine.ts'
 import type { Probe, Writer } from './messages.ts'
 import type { Votes } from './quorums.ts'
 
-/** A read of one key. The caller keeps the object: it comes back in `Effects.reads` when the state may be read. */
+/** A read of one key. The same object is returned in `Effects.reads` once the local state is recent enough. */
 export interface Read {
   /** The hash of the key, as in footprints. */
   readonly lo: number
   readonly hi: number
-  /** Reads all keys at once: waits for every instance. `lo` and `hi` mean nothing then. */
+  /** Whether the read covers all keys, and so waits for every instance. `lo` and `hi` are then ignored. */
   readonly everything: boolean
-  /** False once the caller needs the read no more; the core then forgets it. */
+  /** False once the caller no longer needs the read, which the core then discards. */
   readonly wanted: boolean
 }
 
-/** A probe without enough answers. */
+/** A probe that does not have a quorum of responses yet. */
 export interface OpenProbe {
   readonly probe: Probe
-  /** By key. All arrived before the probe was sent: a later read may miss what was answered in between. */
+  /** The reads, by key index. All arrived before the probe was sent: a later read could miss an acknowledged write. */
   readonly reads: readonly Read[]
   readonly writers: Writer[]
   floor: Vector
@@ -24,24 +24,24 @@ export interface OpenProbe {
   sentMs: number
 }
 
-/** A read that knows how far it must see. */
+/** A read whose probe is complete: it must see every write to its key up to `upTo`. */
 export interface WaitingRead {
   readonly read: Read
   readonly upTo: Vector
-  /** What it waits for; all of lower rows, and all lower slots of this row, are settled. */
+  /** The instance that the read waits for. All lower rows, and all lower slots of this row, are settled. */
   row: number
   slot: number
 }
 
-/** The quorum reads of one replica that are not finished. None survives a restart. */
+/** The pending quorum reads of one replica. None survives a restart. */
 export class OpenReads {
-  /** By number. */
+  /** The open probes, by number. */
   readonly probes = new Map<number, OpenProbe>()
   /** Per row and slot: the reads that wait for this instance. */
   readonly waiting: readonly Map<number, WaitingRead[]>[]
   /** The number of the last probe. */
   number = 0
-  /** When unanswered probes are sent again, and unwanted reads forgotten. */
+  /** When incomplete probes are next resent, and unwanted reads discarded. */
   nextCheckMs = 0
 
   constructor(replicas: number) {

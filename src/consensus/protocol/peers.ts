@@ -2,24 +2,22 @@ import { zeros } from './executed.ts'
 import { Refuses } from './messages.ts'
 import { addVote, type Votes } from './quorums.ts'
 
-/**
- * A silence of this length has another reason than a long turn: patience would not help, and the link ends by itself.
- */
+/** The maximum timeout. A longer silence is not caused by a long turn, and the link times out by itself. */
 const LONGEST_MS = 3000
 
 /** How much longer than the last silence the next one may be. */
 const MARGIN = 1.5
 
 /**
- * The fraction of what is above the minimum that each heartbeat keeps: half of it is gone after some 35 s, or after
- * twice that while nothing is open.
+ * The fraction of the timeout above its minimum that remains after each heartbeat. The half-life is about 35 s, or
+ * twice that while the cluster is idle.
  */
 const KEPT = 0.998
 
 /**
- * How long the silence of one peer is tolerated: `suspectMs`, until a suspicion turns out to be wrong, because the peer
- * is heard again on the same link. Otherwise a replica with long turns would be recovered in each of them, and a
- * recovery turns what its live coordinator works on into no-ops.
+ * How long a peer may be silent before it is suspected to be down. The timeout starts at `suspectMs`, and grows after a
+ * false suspicion, when the peer sends again on the same link. Otherwise a replica with long turns would be suspected
+ * in each of them, and recoveries would turn the instances that it is coordinating into no-ops.
  */
 class SuspicionTimeout {
   readonly #minMs: number
@@ -30,36 +28,37 @@ class SuspicionTimeout {
     this.ms = suspectMs
   }
 
-  /** The peer was silent for this long, but is alive. */
+  /** Notes that the peer was silent for this long but is alive. */
   onFalseSuspicion(silentMs: number): void {
     if (silentMs <= LONGEST_MS) this.ms = Math.max(this.ms, Math.min(MARGIN * silentMs, LONGEST_MS))
   }
 
-  /** With each heartbeat of the peer. */
+  /** Called for each heartbeat from the peer. */
   decay(): void {
     this.ms = this.#minMs + (this.ms - this.#minMs) * KEPT
   }
 
-  /** The link is closed: what follows may be another process. */
+  /** Called when the link closes, because the next link may lead to another process. */
   reset(): void {
     this.ms = this.#minMs
   }
 }
 
 /**
- * How much work the requests of one peer may cause at this replica between two checks (`timing.lookMs`). Asking is
- * cheap and answering is not. So what exceeds the allowance is dropped like a lost message, and the peer asks again.
+ * The work that the requests of one peer may cause on this replica between two checks (`timing.checkIntervalMs`).
+ * Requests are cheap and responses are not, so a request beyond the allowance is dropped like a lost message, and the
+ * peer retries it.
  */
 interface Allowance {
-  /** Bytes of batches, in all answers. */
+  /** Bytes of batches, across all responses. */
   bytes: number
   /** Commits and promises. */
   responses: number
   /** Slots looked up for Asks. */
   slots: number
-  /** Recoveries begun because of a TryRecover. */
+  /** Recoveries started by a TryRecover. */
   recoveries: number
-  /** Keys looked up for Probes; a Probe counts for a few more. */
+  /** Keys looked up for Probes, plus a fixed cost per Probe. */
   keys: number
 }
 
@@ -74,50 +73,50 @@ export const ALLOWANCE: Readonly<Allowance> = {
 export interface Peer {
   readonly id: number
   linked: boolean
-  /** Since when, in ms: what was sent before is not on its way. */
+  /** When the link came up, in ms. Messages sent before that are not in flight. */
   linkedMs: number
   lastReceivedMs: number
-  /** Its link is up and it was heard recently: the core waits for it. */
+  /** Whether the link is up and a message arrived recently. The core waits only for such peers. */
   alive: boolean
-  /** Round trip, smoothed, in ms; 0 before it was measured. */
+  /** The smoothed round-trip time, in ms; 0 until it is measured. */
   roundTripMs: number
-  /** How long it takes to answer a PreAccept, with its disk, smoothed, in ms; 0 before it has. */
+  /** The smoothed time that the peer takes to respond to a PreAccept, including its disk, in ms; 0 until it has. */
   responseMs: number
-  /** Fast commits wait for it in vain: it takes longer than a record does. */
+  /** Whether the peer responds more slowly than a local write takes, so that fast commits do not wait for it. */
   isLate: boolean
-  /** From its newest heartbeat; `sentMs` is 0 until the first one since the link to it came up. */
+  /** The timestamp in the peer's latest heartbeat; 0 until the first heartbeat on the current link. */
   sentMs: number
   heartbeatMs: number
-  /** When it last got batches that it may have been sent before, in ms. */
+  /** When batches that may be duplicates were last sent to the peer, in ms. */
   repeatedMs: number
   committed: readonly number[]
-  /** What it has executed durably: the most that it announced. */
+  /** The highest durably executed prefixes that the peer has announced. */
   executed: readonly number[]
-  /** What it knows every member to have executed durably. */
+  /** The floor that the peer has announced: what it knows every member to have durably executed. */
   floor: readonly number[]
-  /** Every slot of its row up to here is in all that it computes (protocol.md §9). */
+  /** The peer includes all its own slots up to here in every dependency vector that it computes (protocol.md §9). */
   rowFloor: number
-  /** An instance that is open here and forgotten there; null for none. */
+  /** An instance that is open here and that the peer has truncated; null for none. */
   lacking: { readonly row: number; readonly slot: number } | null
   readonly suspicionTimeout: SuspicionTimeout
-  /** The rest of what its requests may make this replica do. */
+  /** The remaining work that the peer's requests may cause until the next check. */
   readonly allowance: Allowance
-  /** How often in a row it asked for a checkpoint, on this link, and none of this replica could help it. */
+  /** The number of consecutive checkpoint requests on this link that no checkpoint of this replica could satisfy. */
   checkpointRefusals: number
-  /** The highest number of a durable journal value that it has reported. */
+  /** The highest durable journal value that the peer has reported. */
   journal: number
-  /** What it refuses its clients: one of `Refuses`. */
+  /** Which client requests the peer refuses, as one of `Refuses`. */
   refuses: number
-  /** What differed when it was last compared with this replica: the sums of these rows, or the hash of the state. */
+  /** What differed in the last comparison with this replica: the sums of these rows, or the state hash. */
   readonly differences: Set<number | 'hash'>
-  /** By row: a sum that it has reported for a slot that this replica has yet to execute. */
+  /** For each row, a sum that the peer has reported for a slot that this replica has not executed yet. */
   readonly pendingSums: Map<number, { readonly slot: number; readonly sum: number }>
 }
 
-/** The other members, and which of them can be counted on. */
+/** The other members, and the failure detector's view of them. */
 export class Peers {
   readonly others: readonly Peer[]
-  /** Peers with much data in flight to them: nothing that may be on its way is sent to them again. */
+  /** The peers with congested links. Messages that may still be in flight to them are not resent. */
   behind: Votes = 0
   readonly #peers: readonly Peer[]
   readonly #self: number
@@ -160,32 +159,32 @@ export class Peers {
     return this.of(id).alive
   }
 
-  /** Does not count any silence up to now as a failure. */
+  /** Restarts the suspicion timers, so that the silence up to now does not count as a failure. */
   resetSilence(nowMs: number): void {
     for (const peer of this.others) peer.lastReceivedMs = nowMs
   }
 
-  /** The peers to which what was sent at that time is probably on its way. */
+  /** Returns the peers to which a message sent at `sentMs` is probably still in flight. */
   awaiting(sentMs: number): Votes {
     let reached: Votes = 0
     for (const { id, linkedMs } of this.others) if (linkedMs <= sentMs) reached = addVote(reached, id)
     return this.behind & reached
   }
 
-  /** The longest round trip to a peer that is up, in ms; 0 before one was measured. */
+  /** The longest round-trip time to a peer that is up, in ms; 0 until one is measured. */
   get farthestMs(): number {
     let farthest = 0
     for (const { alive, roundTripMs } of this.others) if (alive) farthest = Math.max(farthest, roundTripMs)
     return farthest
   }
 
-  /** Members that are up as far as this replica knows, including itself. */
+  /** The number of members that this replica considers up, including itself. */
   get live(): number {
     return this.#peers.reduce((count, { alive }) => count + Number(alive), 0)
   }
 
   /**
-   * The first replica that is up in the order row, row + 1, …: it is responsible for the instances of the row
+   * Returns the replica responsible for recovering the row: the first that is up in the order row, row + 1, …
    * (protocol.md §4).
    */
   responsible(row: number): number {

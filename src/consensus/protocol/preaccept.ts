@@ -21,19 +21,19 @@ import { addVote, countVotes, hasVote, type Votes } from './quorums.ts'
 import { wakeReads } from './reads.ts'
 import { type PreRecord, RecordType } from './records.ts'
 
-/** Weight of the last own instance in the rate of conflicts. */
+/** The weight of the latest proposal in the moving average of the conflict rate. */
 const CONFLICT_WEIGHT = 1 / 64
 
-/** Thrifty instances pay from this rate on: one conflict among the last 64 instances or so. */
+/** Thrifty instances pay off above this conflict rate: about one conflict in the last 64 instances. */
 const FREQUENT = 0.005
 
-/** Chosen members have at least this long to answer, in ms. */
+/** The minimum time that the chosen members have to respond, in ms. */
 const THRIFTY_MS = 60
 
-/** How long everybody is asked after a chosen member did not answer in time, in ms: that also shows who is fast. */
+/** How long proposals go to all replicas after a chosen member timed out, in ms. That also measures which are fast. */
 const PAUSE_MS = 1000
 
-/** Proposes a batch under the next own slot: `propose` of protocol.md §3. */
+/** Proposes a batch in the next own slot: `propose` in protocol.md §3. */
 export function propose(context: Context, batch: Batch): Instance {
   const instance = context.open(context.id, context.slot + 1)
   assert(instance.phase === Phase.none && instance.ballot === 0, 'an own slot is unused', instance)
@@ -59,7 +59,7 @@ export function propose(context: Context, batch: Batch): Instance {
   }
   instance.attempt = attempt
   resendPreAccept(context, instance, attempt, ~0)
-  // Before that nothing is decided, whoever has answered: a recovery could not know of it (protocol.md §9).
+  // Nothing is decided before the own PRE is durable, because a recovery could not discover it (protocol.md §9).
   context.afterDurable(instance.gate, () => {
     if (instance.attempt === attempt) countPreAccept(context, instance, attempt, context.id, { ok: true, deps })
   })
@@ -67,8 +67,8 @@ export function propose(context: Context, batch: Batch): Instance {
 }
 
 /**
- * What every member has executed may be forgotten, and is then in no index (protocol.md §10). What a member that was
- * restarted names anyway is named at once, so that all agree (§9).
+ * Returns the dependencies of a proposal. They include the floor, because instances below it may be truncated from
+ * every index (protocol.md §10), and the row floors that restarted members will add anyway, so that all agree (§9).
  */
 function initialDeps(context: Context, { row, slot }: Instance, { footprint }: Batch): Vector {
   const deps = union(context.engine.dependencies(row, slot, footprint), context.floor) as number[]
@@ -89,8 +89,8 @@ function preAccept(
 }
 
 /**
- * Sends PreAccept to those of `to` that have not answered: while its own record is being written, but not before its
- * slot is durably reserved.
+ * Sends PreAccept to the replicas in `to` that have not responded. It does not wait for the coordinator's PRE record,
+ * only for the reservation of the slot to be durable.
  */
 export function resendPreAccept(context: Context, instance: Instance, attempt: PreAccepting, to: Votes): void {
   const { row, slot, mode } = instance
@@ -104,7 +104,7 @@ export function resendPreAccept(context: Context, instance: Instance, attempt: P
       const asks = attempt.quorum === 0 || hasVote(attempt.quorum, id) ? message : outside
       if (asks === null) continue
       context.sendNow(id, asks)
-      // It is on its way: a replica that missed it asks.
+      // The batch is now in flight; a replica that misses it requests it.
       if (isLong) attempt.holders = addVote(attempt.holders, id)
     }
   })
@@ -119,14 +119,14 @@ export function onPreAccept(context: Context, from: number, message: PreAccept):
     instance.learn(message.batch)
     const known = union(context.engine.dependencies(row, slot, message.batch.footprint), context.dropped)
     const deps = union(initDeps, known) as number[]
-    // Own instances that this replica has forgotten in a restart are in no index (protocol.md §9).
+    // Own instances that this replica lost in a restart are not in its index (protocol.md §9).
     deps[context.id] = Math.max(deps[context.id] as number, context.ownSlots.floor)
-    // Once chosen, the members that the fast path needs stay the same.
+    // The fast quorum of a thrifty instance never changes once it is chosen.
     const mode = message.mode === Mode.all ? Mode.all : Mode.thrifty
     const ok = mode === Mode.all || (message.mode === Mode.thrifty && knowsAll(context, initDeps, deps))
     preAccept(context, instance, { mode, ok, initDeps, deps, batch: message.batch })
   }
-  // A repeated PreAccept gets the stored reply, never a recomputed one. If Accept(0) has overtaken it, it gets none.
+  // A duplicate PreAccept gets the stored response, never a recomputed one, and none if Accept(0) has overtaken it.
   if (instance.phase !== Phase.preAccepted) return
   const deps = instance.deps as Vector
   context.send(from, instance, {
@@ -145,7 +145,7 @@ export function onPreAcceptOk(context: Context, from: number, message: PreAccept
   const { attempt, writing } = instance
   if (attempt?.kind === 'preAccepting' || writing !== null) context.peers.of(from).isLate = false
   if (attempt?.kind === 'preAccepting') return countPreAccept(context, instance, attempt, from, message)
-  // A later Accept also needs to know who holds the batch.
+  // A later Accept also needs to know which replicas have the batch.
   if (attempt !== null) attempt.holders = addVote(attempt.holders, from)
   if (writing !== null && instance.mode === Mode.all && equal(message.deps, instance.initDeps as Vector)) {
     writing.equal = addVote(writing.equal, from)
@@ -179,16 +179,17 @@ function agrees(
   { ok, deps }: Pick<PreAcceptOk, 'ok' | 'deps'>,
 ): boolean {
   if (attempt.quorum === 0) return equal(deps, instance.initDeps as Vector)
-  // The own dependencies may be fewer.
+  // In a thrifty instance, the coordinator's own dependencies may be a subset of the agreed ones.
   if (from === context.id || !ok) return ok
   attempt.agreed ??= deps
   return equal(deps, attempt.agreed)
 }
 
 /**
- * Fast as soon as n − e replies equal the initial dependencies, whatever others say; if fewer than n − e2 do, the
- * commit waits for its record (protocol.md §9). Slow as soon as that has become impossible and n − f have answered.
- * While more is possible, the coordinator waits for it, for a bounded time.
+ * Chooses the path. The fast path is taken as soon as n − e responses equal the initial dependencies, regardless of the
+ * others; with fewer than n − e2, the commit waits for its record (protocol.md §9). The slow path is taken as soon as
+ * the fast path is impossible and n − f have responded. While a better outcome is possible, the coordinator waits for
+ * it for a bounded time.
  */
 export function decidePreAccept(context: Context, instance: Instance, attempt: PreAccepting): void {
   const { fast, slow, wide } = context.quorums
@@ -196,7 +197,7 @@ export function decidePreAccept(context: Context, instance: Instance, attempt: P
   if (attempt.quorum !== 0) return decideThrifty(context, instance, attempt)
   const equals = countVotes(attempt.equal)
   if (equals >= fast) {
-    // Where nothing is durable, nobody comes back who has forgotten anything.
+    // Without a journal no replica restarts, so none can come back having lost a commit.
     const isProved = equals >= wide || !context.isJournaled
     if (!isProved && awaitsWide(context, instance, attempt)) return
     return commitFast(context, instance, attempt, instance.initDeps as Vector, isProved)
@@ -232,16 +233,16 @@ function goSlow(context: Context, instance: Instance, attempt: PreAccepting): vo
   startAccept(context, instance, 0, CommandKind.batch, attempt.union, attempt.holders, false)
 }
 
-/** Whether others have named what the proposal has not, as a rate over the last ones. */
+/** Updates the conflict rate: the moving average of whether other replicas added dependencies to a proposal. */
 function noteConflicts(context: Context, instance: Instance, attempt: PreAccepting): void {
   const conflicts = equal(attempt.union, instance.initDeps as Vector) ? 0 : 1
   context.conflictRate += (conflicts - context.conflictRate) * CONFLICT_WEIGHT
 }
 
 /**
- * Protocol.md §12. Fast if all chosen members say ok, and the others agree on the dependencies, whatever the own ones
- * are. Slow as soon as that has become impossible and n − f have answered. If a chosen member does not answer in time,
- * the others are asked as well.
+ * Chooses the path of a thrifty instance (protocol.md §12). The fast path is taken if all chosen members respond ok and
+ * the peers among them agree on the dependencies, whatever the coordinator's are. The slow path is taken as soon as
+ * that is impossible and n − f have responded. If a chosen member times out, the other replicas are asked as well.
  */
 function decideThrifty(context: Context, instance: Instance, attempt: PreAccepting): void {
   const { quorum, equal, responded } = attempt
@@ -266,7 +267,7 @@ function decideThrifty(context: Context, instance: Instance, attempt: PreAccepti
   resendPreAccept(context, instance, attempt, ~quorum)
 }
 
-/** Whether the rest of a wide quorum is probably here before a record would be durable; waits for it only that long. */
+/** Whether to wait for the rest of a wide quorum, because it will probably arrive before a record would be durable. */
 function awaitsWide(context: Context, instance: Instance, attempt: PreAccepting): boolean {
   const { recordMs } = context.timing
   const waitedMs = context.nowMs - attempt.sentMs
@@ -289,7 +290,7 @@ function awaited({ responded, refused }: PreAccepting, { id, alive }: Peer): boo
   return alive && !hasVote(responded | refused, id)
 }
 
-/** How much longer the nearest peer that has not answered may take: its measured round trip, and half as much again. */
+/** Returns how much longer to wait for the nearest peer that has not responded: 1.5 round trips in total. */
 function fastQuorumTimeoutMs(context: Context, attempt: PreAccepting): number {
   let nearest = context.timing.quorumTimeoutMs
   for (const peer of context.peers.others) {
@@ -299,12 +300,12 @@ function fastQuorumTimeoutMs(context: Context, attempt: PreAccepting): number {
   return Math.max(1, nearest - waited)
 }
 
-/** Peers whose answers differ by less are equally near, in ms. */
+/** Response times are compared at this granularity, in ms. */
 const NEAR_MS = 5
 
 /**
- * The fast quorum of a thrifty proposal, with this replica (protocol.md §12): the nearest that are up. 0 if everybody
- * is to be asked.
+ * Returns the fast quorum for a thrifty proposal (protocol.md §12): this replica and the nearest peers that are up.
+ * Returns 0 if the proposal should go to all replicas.
  */
 function chooseQuorum({ id, quorums, peers, conflictRate, thriftyFromMs, options, nowMs }: Context): Votes {
   const { replicas, fast } = quorums
@@ -314,21 +315,21 @@ function chooseQuorum({ id, quorums, peers, conflictRate, thriftyFromMs, options
   const up = peers.others.filter(({ alive }) => alive)
   if (up.length < fast - 1) return 0
   const distance = ({ responseMs, roundTripMs }: Peer): number => Math.round((responseMs || roundTripMs) / NEAR_MS)
-  // Of those that are equally near, the next ones: so each replica serves as many others.
+  // Ties go to the next rows in cyclic order, which spreads the load evenly.
   const next = (peer: Peer): number => (peer.id - id + replicas) % replicas
   up.sort((a, b) => distance(a) - distance(b) || next(a) - next(b))
   return up.slice(0, fast - 1).reduce((chosen, peer) => addVote(chosen, peer.id), addVote(0, id))
 }
 
 /**
- * Whether this replica has voted for everything that it names beyond the initial dependencies: only then may the fast
- * path of a thrifty instance commit it (protocol.md §12). No outcome rests on this: a dependency too many does no harm.
- * It is against recoveries that wait for each other in a circle, where each instance names the one before, so that no
- * Waiting ends a wait.
+ * Whether this replica has voted for every instance that it adds to the initial dependencies. Only then may its
+ * response count for the fast path of a thrifty instance (protocol.md §12). Safety does not depend on this, since an
+ * extra dependency is harmless. It prevents a cycle of recoveries that wait for each other, in which each instance
+ * depends on the previous one so that no Waiting ends a wait.
  */
 function knowsAll(context: Context, initDeps: Vector, deps: Vector): boolean {
   for (let row = 0; row < deps.length; row++) {
-    // What is committed was voted for, and there may be much of it.
+    // Committed instances have been voted for, and there may be many of them, so they are skipped.
     const known = Math.max(initDeps[row] as number, context.row(row).committedPrefix)
     for (let slot = deps[row] as number; slot > known; slot--) {
       if ((context.find(row, slot)?.phase ?? Phase.none) === Phase.none) return false

@@ -1,31 +1,31 @@
 /** Every quorum size of the protocol, including the coordinator (protocol.md §1). */
 export interface Quorums {
-  /** Replicas, n. */
+  /** The number of replicas, n. */
   readonly replicas: number
-  /** The number of crashes that the protocol survives, f. */
+  /** The number of crashes that the protocol tolerates, f. */
   readonly crashes: number
-  /** The number of crashes that the fast path survives, e. */
+  /** The number of crashes that the fast path tolerates, e. */
   readonly fastCrashes: number
-  /** Equal replies that a fast commit needs, once its record is durable: n − e. */
+  /** The matching responses that a fast commit needs, once its record is durable: n − e. */
   readonly fast: number
-  /** Replicas that may be missing in a {@link wide} quorum, e2: the largest with n ≥ 2·e2 + f + 1. */
+  /** The number of replicas that may be missing from a {@link wide} quorum, e2: the largest with n ≥ 2·e2 + f + 1. */
   readonly wideCrashes: number
-  /** Equal replies that prove a fast commit by themselves, whatever its coordinator forgets: n − e2. */
+  /** The matching responses that prove a fast commit even if its coordinator loses the commit record: n − e2. */
   readonly wide: number
-  /** Votes that an Accept needs: n − f. */
+  /** The votes that an Accept needs: n − f. */
   readonly slow: number
-  /** Answers that a recovery needs: n − f. */
+  /** The responses that a recovery needs: n − f. */
   readonly recovery: number
-  /** A wait for an instance ends in a no-op if its recoverer counted more than this many: n − f − e. */
+  /** A recovery that waits for an instance chooses a no-op if that instance's Waiting count exceeds this: n − f − e. */
   readonly waiting: number
 }
 
-/** Members of an epoch. Beyond 9, quorums cost more than they give; vectors stay on two cache lines. */
+/** The maximum number of members. Beyond 9, larger quorums cost more than they gain. A vector fits two cache lines. */
 export const MAX_REPLICAS = 16
 
 /**
- * The quorums of `replicas` members, with the most crashes and the largest legal fast quorum, or with the requested
- * `fastCrashes`. Throws a RangeError for sizes that the protocol does not allow.
+ * Returns the quorum sizes for `replicas` members, with the largest f, and with the largest legal e unless
+ * `fastCrashes` is given. Throws a RangeError for sizes that the protocol does not allow.
  */
 export function quorums(replicas: number, fastCrashes = largestFastCrashes(replicas)): Quorums {
   const n = replicas
@@ -45,8 +45,8 @@ export function quorums(replicas: number, fastCrashes = largestFastCrashes(repli
 }
 
 /**
- * How many replicas may lack an instance, or have seen other dependencies, although it was committed on the fast path.
- * A coordinator that has forgotten its commit had a wide quorum (protocol.md §4).
+ * Returns how many replicas may lack a fast-committed instance, or have other dependencies for it. A coordinator that
+ * lost its commit in a restart must have had a wide quorum (protocol.md §4).
  */
 export function mayLack({ fastCrashes, wideCrashes }: Quorums, mayHaveCommitted: boolean): number {
   return mayHaveCommitted ? wideCrashes : fastCrashes
@@ -65,7 +65,7 @@ function check(condition: boolean, what: string): asserts condition {
   if (!condition) throw new RangeError(`quorums: ${what}`)
 }
 
-/** Sets of replicas, as bits. A vote is a member, never a count, so a repeated message changes nothing (scenario 6). */
+/** A set of replicas, as a bit mask. Votes are sets rather than counters, so a duplicate message has no effect. */
 export type Votes = number
 
 export function addVote(votes: Votes, replica: number): Votes {
@@ -82,12 +82,12 @@ export function countVotes(votes: Votes): number {
   return count
 }
 
-/** The highest ballot. Twice this is still a whole number, so the ballot after any other can always be computed. */
+/** The highest ballot. Twice this is still an exact integer, so the next ballot can always be computed. */
 export const MAX_BALLOT = 2 ** 52
 
 /**
- * How far a ballot may be above those that a replica has heard of for the instance. A recovery adds a few, and the
- * recoveries of an instance begin seconds apart, so it takes years to get this far unheard.
+ * How far a ballot may exceed the highest one that a replica has seen for the instance. Each recovery adds only a few,
+ * and recoveries of one instance start seconds apart, so a correct peer would need years to get this far ahead.
  */
 export const MAX_BALLOT_JUMP = 2 ** 32
 

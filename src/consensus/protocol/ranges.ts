@@ -19,13 +19,14 @@ import {
 import { coordinatorOf, MAX_BALLOT, MAX_BALLOT_JUMP } from './quorums.ts'
 
 /**
- * Null if a correct peer can have sent the message: this folder's README lists the range of every field. The codec has
- * checked what needs no knowledge: rows exist, slots count from 1, numbers are whole and below 2^53.
+ * Returns why no correct peer can have sent the message, or null if one can. `docs/internals/consensus/core.md` lists
+ * the range of every field. The codec has already done the stateless checks: rows exist, slots start at 1, and numbers
+ * are integers below 2^53.
  */
 export function whyOutOfRange(context: Context, from: number, message: InstanceMessage): DropReason | null {
   const { epoch, row, slot } = message
   if (epoch !== context.epoch) return 'epoch'
-  // An Ask changes nothing here, so it may name any slot.
+  // An Ask changes no state here, so it may refer to any slot.
   if (slot > reachOf(context, row) && message.type !== MessageType.ask) return 'slot'
   return areFieldsInRange(context, from, message) ? null : 'field'
 }
@@ -65,8 +66,8 @@ function areFieldsInRange(context: Context, from: number, message: InstanceMessa
 }
 
 /**
- * Whether a correct peer can have sent the heartbeat: what has executed is committed, and what has executed at every
- * member has executed there, and is committed here.
+ * Whether a correct peer can have sent the heartbeat: its executed prefixes are committed, and its floor is executed
+ * there and committed here.
  */
 export function isHeartbeatInRange(context: Context, { epoch, committed, executed, floor }: Heartbeat): boolean {
   return (
@@ -86,8 +87,8 @@ function isBallotOf(context: Context, replica: number, message: Balloted): boole
 }
 
 /**
- * Whether a replica can have computed the vector for the instance: its own row ends below it, and the others are within
- * reach.
+ * Whether a correct replica can have computed the vector for the instance: the entry for the instance's row is `slot -
+ * 1`, and the other entries are within reach.
  */
 function isComputed(context: Context, deps: Vector, row: number, slot: number): boolean {
   if (deps[row] !== slot - 1) return false
@@ -95,13 +96,13 @@ function isComputed(context: Context, deps: Vector, row: number, slot: number): 
   return true
 }
 
-/** What a recoverer has found: no replica names less than the initial dependencies. */
+/** Checks the vectors of a Validate. A replica's dependencies always include the initial ones. */
 function areComputed(context: Context, { row, slot, deps, initDeps }: Validate): boolean {
   const vectors = [deps, initDeps]
   return vectors.every((vector) => isComputed(context, vector, row, slot)) && equal(union(deps, initDeps), deps)
 }
 
-/** A no-op depends on nothing. */
+/** Whether the command and dependencies are a possible decision. A no-op has no dependencies. */
 function isDecision(
   context: Context,
   { row, slot, command, deps }: Pick<Accept | Commit, 'row' | 'slot' | 'command' | 'deps'>,
@@ -126,14 +127,14 @@ function isValidRecoverOk(context: Context, from: number, message: RecoverOk): b
         isDecision(context, { row, slot, command, deps: deps as Vector })
       )
     case Phase.committed:
-      // Case a comes as a Commit: counted as an answer, a decision would look like an answer that knows nothing.
+      // Case a arrives as a Commit. Counted as a RecoverOk, a decision would look like a response that knows nothing.
       return false
   }
 }
 
 /**
- * Whether a request names a ballot from too far above. It is dropped and counted, and the instance comes closer to it.
- * A correct sender repeats it and is heard in the end, but no single message uses the ballots up.
+ * Whether the ballot is implausibly high. The message is then dropped and counted, and the instance's `seenBallot`
+ * moves toward it. A correct sender retries and eventually gets through, but no single message can exhaust the ballots.
  */
 export function rejectsBallotJump(context: Context, instance: Instance, ballot: number): boolean {
   const near = Math.max(instance.ballot, instance.seenBallot) + MAX_BALLOT_JUMP
@@ -148,39 +149,38 @@ function areConflicts(context: Context, { row, slot, conflicts }: ValidateOk): b
 }
 
 /**
- * How far messages may reach in a row. A slot far beyond all others would be harmful: every slot below it would be
- * recovered, and every interfering command would wait for that. So a message that names a slot beyond the reach of its
- * row is dropped, and comes again. The reach follows what is known:
+ * How far beyond the known slots of a row a message may reach. A bogus slot far beyond all others would be harmful:
+ * every slot below it would be recovered, and every interfering command would wait for that. A message beyond the reach
+ * of its row is therefore dropped, and a correct sender retries it. The reach follows:
  *
- * - What is committed here, and what members claim in their heartbeats. The claim of one member alone extends the reach
- *   only while the cluster needs every member that is up, so that one broken member moves nothing that goes on without
- *   it. Then the others may all have been away: they could not vote otherwise before they have caught up.
- * - The highest slot of the row, checked once a second: no correct replica uses {@link MAX_SLOTS_AHEAD} slots within
- *   that time.
+ * - The committed prefix here, and the prefixes that members claim in their heartbeats. A single member's claim extends
+ *   the reach only while the cluster needs every member that is up, so one faulty member cannot affect a cluster that
+ *   works without it. In that case all the others may have been down, and could not otherwise vote until they caught
+ *   up.
+ * - The highest slot of the row, sampled once a second. No correct replica uses {@link MAX_SLOTS_AHEAD} slots per
+ *   second.
  */
 export const MAX_SLOTS_AHEAD = 1 << 14
 
 /**
- * The same for the own row. This replica knows its slots in use, so others can name at most slots that nobody ever
- * proposed.
+ * The corresponding limit for the own row. This replica knows which slots it has used, so any higher slot that a peer
+ * refers to was never proposed.
  */
 export const MAX_OWN_SLOTS_AHEAD = 1 << 10
 
-/** The number of members whose claims must agree, if the cluster does not need everybody that is up. */
+/** The number of members whose claims must agree, unless the cluster needs every member that is up. */
 const WITNESSES = 2
 
 const FOLLOW_MS = 1000
 
-/** The highest slot of the row that a message may name. */
+/** Returns the highest slot of the row that a message may refer to. */
 export function reachOf(context: Context, row: number): number {
   const { committedPrefix, claimed, reach } = context.rows[row] as Row
   if (row === context.id) return Math.max(context.slot, committedPrefix + MAX_OWN_SLOTS_AHEAD)
   return Math.max(reach, Math.max(committedPrefix, claimed) + (context.options.slotsAhead ?? MAX_SLOTS_AHEAD))
 }
 
-/**
- * Applies what the members that are up claim, after a heartbeat. A claim never outlives the time in which they make it.
- */
+/** Recomputes the claimed prefixes after a heartbeat, from the members that are up. Older claims are discarded. */
 export function applyClaims(context: Context): void {
   const { peers, quorums } = context
   const alive = peers.others.filter((peer) => peer.alive)
@@ -192,7 +192,7 @@ export function applyClaims(context: Context): void {
   }
 }
 
-/** Follows the highest slots, once a second. */
+/** Extends the reach of each row from its highest slot, once a second. */
 export function followRows(context: Context): void {
   if (context.nowMs < context.followMs) return
   context.followMs = context.nowMs + FOLLOW_MS

@@ -9,14 +9,14 @@ import { addVote, countVotes, hasVote } from './quorums.ts'
 import { reachOf } from './ranges.ts'
 
 /**
- * Quorum reads (protocol.md §7): a linearizable read of one key that is no instance, journals nothing and delays no
- * writer. The reader asks all which instances write the key. It takes the highest slot of each row over n − f answers,
- * its own included, and waits until it has executed every instance up to there that writes the key. Then its own state
- * is new enough: whatever was answered before the read began is known at n − f replicas, so one of the answers names
- * it.
+ * Quorum reads (protocol.md §7): a linearizable read of one key that creates no instance, journals nothing and delays
+ * no writer. The reader asks all replicas which instances write the key. It takes the highest slot of each row over n −
+ * f responses, including its own, and waits until it has executed every instance up to there that writes the key. Its
+ * local state is then recent enough: any write acknowledged before the read started is known to n − f replicas, so one
+ * of the responses includes it.
  */
 
-/** Begins reads of a key each, or one of everything, with a probe for all, or several if they are too many. */
+/** Starts reads of one key each, or one read of everything. They share one probe, or several if there are too many. */
 export function beginReads(context: Context, reads: readonly Read[]): void {
   for (let from = 0; from < reads.length; from += MAX_PROBE_KEYS) {
     beginProbe(context, reads.slice(from, from + MAX_PROBE_KEYS))
@@ -54,8 +54,8 @@ function keysOf(reads: readonly Read[]): Uint32Array {
 }
 
 /**
- * The index of this replica as it is, durable or not: per key and row the highest slot that writes the key, in whatever
- * phase, unless the asker has executed it.
+ * Returns, per key and row, the highest slot in the local index that writes the key, in any phase and whether durable
+ * or not, unless the requester has executed it.
  */
 function writersBeyond(context: Context, keys: Uint32Array, executed: Vector): Writer[] {
   const writers: Writer[] = []
@@ -84,7 +84,7 @@ export function onProbe(context: Context, from: number, message: Probe): void {
   context.sendNow(from, { type: MessageType.probeOk, epoch, start, number, floor: context.dropped, writers })
 }
 
-/** Answers to a probe that is not open come too late, or were given to an earlier start. */
+/** A response to a probe that is not open is ignored: it is late, or was meant for an earlier run of this replica. */
 export function onProbeOk(context: Context, from: number, message: ProbeOk): void {
   if (!isProbeOkInRange(context, message)) {
     context.counts.drops[message.epoch === context.epoch ? 'field' : 'epoch']++
@@ -114,7 +114,7 @@ function isProbeOkInRange(context: Context, { epoch, floor, writers }: ProbeOk):
   )
 }
 
-/** Any two sets of n − f replicas meet. */
+/** Any two sets of n − f replicas intersect. */
 function hasQuorum(context: Context, { responded }: OpenProbe): boolean {
   return countVotes(responded) >= context.quorums.slow
 }
@@ -128,7 +128,7 @@ function finishProbe(context: Context, { reads, writers, floor }: OpenProbe): vo
       upTo.set(key, vector)
     }
     if (slot > (vector[row] as number)) vector[row] = slot
-    // All slots up to there are asked for, and recovered, if nobody finishes them.
+    // All slots up to this one are now requested, and recovered if their coordinator does not finish them.
     context.row(row).mention(slot)
   }
   const isCovered = floor.every((slot, row) => slot <= context.executed.prefix(row))
@@ -143,7 +143,7 @@ function finishProbe(context: Context, { reads, writers, floor }: OpenProbe): vo
   }
 }
 
-/** The read must see every instance up to `upTo` that writes its key: it comes out when all these have executed. */
+/** Makes the read wait until every instance up to `upTo` that writes its key has executed. */
 export function settle(context: Context, read: Read, upTo: Vector): void {
   context.counts.reads++
   const waiting = { read, upTo, row: 0, slot: 0 }
@@ -153,7 +153,7 @@ export function settle(context: Context, read: Read, upTo: Vector): void {
   if (context.find(row, slot)?.known !== true) context.counts.readsBlocked++
 }
 
-/** Finishes the read if nothing is in its way, otherwise lets it wait for the first instance that is. */
+/** Completes the read if nothing blocks it; otherwise makes it wait for the first blocking instance. */
 function resumeRead(context: Context, waiting: WaitingRead): boolean {
   const { read } = waiting
   if (!seesAll(context, waiting)) {
@@ -168,7 +168,7 @@ function resumeRead(context: Context, waiting: WaitingRead): boolean {
   return true
 }
 
-/** Whether all slots up to `upTo` are settled; goes to the first one that is not. */
+/** Whether all slots up to `upTo` are settled. Advances `waiting` to the first one that is not. */
 function seesAll(context: Context, waiting: WaitingRead): boolean {
   const { read, upTo } = waiting
   let known: Vector | null = null
@@ -185,9 +185,10 @@ function seesAll(context: Context, waiting: WaitingRead): boolean {
 }
 
 /**
- * Whether the read need not wait for the instance: it has executed, it is a no-op, or it does not write the key. An
- * unknown payload may be the write that the read must see, also if a later slot that is known became a no-op.
- * @param beyond the instance comes after all of its row that are known to write the key
+ * Whether the read need not wait for the instance, because it has executed, is a no-op, or does not write the key. An
+ * unknown payload may be the write that the read must see, even if a later known slot became a no-op.
+ *
+ * @param beyond whether the instance comes after all known writers of the key in its row
  */
 function isSettled(context: Context, { read, row, slot }: WaitingRead, beyond: boolean): boolean {
   if (context.executed.has(row, slot)) return true
@@ -206,8 +207,8 @@ function writes(footprint: Footprint, { lo, hi }: Read): boolean {
 }
 
 /**
- * How many of the reads, from the first one on, have keys that this replica has certainly not written since `executed`
- * was its executed prefix.
+ * Returns how many of the leading reads have keys that this replica has certainly not written since its executed
+ * prefixes were `executed`.
  */
 export function countUnwritten(context: Context, reads: readonly Read[], executed: Vector): number {
   // The index no longer holds the writes of truncated instances.
@@ -215,7 +216,7 @@ export function countUnwritten(context: Context, reads: readonly Read[], execute
   return context.engine.writersBeyond(keysOf(reads), executed)[0] ?? reads.length
 }
 
-/** The instance has executed, became a no-op, or its payload became known: reads that waited for it go on. */
+/** Resumes the reads that wait for an instance, after it has executed, become a no-op, or had its payload learned. */
 export function wakeReads(context: Context, row: number, slot: number): void {
   const readers = context.reads.waiting[row] as Map<number, WaitingRead[]>
   if (readers.size === 0) return
@@ -225,7 +226,9 @@ export function wakeReads(context: Context, row: number, slot: number): void {
   for (const each of waiting) if (each.read.wanted) resumeRead(context, each)
 }
 
-/** At an interval: sends unanswered probes again, under their old numbers, and forgets what nobody wants any more. */
+/**
+ * Periodically resends incomplete probes under their original numbers, and discards reads that are no longer wanted.
+ */
 export function checkOpenReads(context: Context): void {
   if (context.nowMs < context.reads.nextCheckMs) return
   context.reads.nextCheckMs = context.nowMs + context.timing.retryMs
@@ -245,7 +248,7 @@ export function checkOpenReads(context: Context): void {
   }
 }
 
-/** A link is up: what was sent before may be lost. */
+/** Resends the open probes when a link comes up, because earlier messages may have been lost. */
 export function probePeer(context: Context, to: number): void {
   for (const open of context.reads.probes.values()) probeAgain(context, open, to)
 }

@@ -2,8 +2,8 @@ import type { Vector } from '../engine/engine.ts'
 import type { Batch, CommandKind, Mode } from './messages.ts'
 
 /**
- * What a replica writes before it sends (protocol.md §9). A batch is once in the journal of a replica, in the first
- * record that needs it; later records of the same instance carry `batch: null` with `command: batch`.
+ * The records that a replica journals before it sends a message (protocol.md §9). A batch is journaled once, in the
+ * first record that needs it; later records of the same instance have `batch: null` with `command: batch`.
  */
 export const RecordType = { pre: 1, acc: 2, bal: 3, val: 4, com: 5, peer: 6, met: 7, start: 8, row: 9 } as const
 export type RecordType = (typeof RecordType)[keyof typeof RecordType]
@@ -14,7 +14,7 @@ interface About {
   readonly slot: number
 }
 
-/** Pre-accepted: the initial dependencies, and this replica's own. */
+/** The replica has pre-accepted the instance. Holds the initial dependencies and those that this replica computed. */
 export interface PreRecord extends About {
   readonly type: typeof RecordType.pre
   readonly mode: Mode
@@ -40,7 +40,7 @@ export interface BalRecord extends About {
   readonly ballot: number
 }
 
-/** Validated: the initial command and dependencies, as a recoverer sent them. */
+/** The replica has handled a Validate. Holds the initial command and dependencies, as the recoverer sent them. */
 export interface ValRecord extends About {
   readonly type: typeof RecordType.val
   readonly initDeps: Vector
@@ -51,17 +51,17 @@ export interface ComRecord extends Vote {
   readonly type: typeof RecordType.com
 }
 
-/** One start of a data directory. Of two starts, the one with the higher number came later (protocol.md §9). */
+/** One run of a replica on a data directory. A later run has a higher start number (protocol.md §9). */
 export interface Start {
-  /** From 1. */
+  /** The start number, from 1. */
   readonly number: number
   /** 16 random bytes, which differ between copies of a directory. */
   readonly nonce: Uint8Array
 }
 
 /**
- * What is known about a replica: another incarnation under its id is refused for ever, and so is an older start
- * (protocol.md §9). Its id names it in every epoch; its row may change.
+ * What is known about a peer. Another incarnation with the same id is rejected permanently, and so is an older start
+ * (protocol.md §9). The id identifies the peer in every epoch, whereas its row may change.
  */
 export interface PeerRecord {
   readonly type: typeof RecordType.peer
@@ -69,19 +69,19 @@ export interface PeerRecord {
   /** 16 random bytes. */
   readonly incarnation: Uint8Array
   readonly start: Start
-  /** The highest number of a durable journal value that it has reported. */
+  /** The highest durable journal value that the peer has reported. */
   readonly heard: number
 }
 
-/** The peer has durably recorded all members, the same as this replica has. */
+/** The peer has durably recorded the same incarnations of all members as this replica. */
 export interface MetRecord {
   readonly type: typeof RecordType.met
   readonly id: number
 }
 
 /**
- * This replica may have used its slots up to this one: a PreAccept leaves before its own record is durable (protocol.md
- * §9).
+ * Reserves this replica's own slots up to `limit`, because a PreAccept is sent before its PRE record is durable
+ * (protocol.md §9).
  */
 export interface RowRecord {
   readonly type: typeof RecordType.row
@@ -89,12 +89,12 @@ export interface RowRecord {
   readonly limit: number
 }
 
-/** This directory was started. */
+/** A replica was started on this data directory. */
 export interface StartRecord extends Start {
   readonly type: typeof RecordType.start
 }
 
 export type InstanceRecord = PreRecord | AccRecord | BalRecord | ValRecord | ComRecord
-/** About members, not about an instance. */
+/** The records about members rather than instances. */
 export type MemberRecord = PeerRecord | MetRecord | StartRecord
 export type JournalRecord = InstanceRecord | RowRecord | MemberRecord

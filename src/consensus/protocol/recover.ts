@@ -13,13 +13,12 @@ import { RecordType } from './records.ts'
 import { acceptNoop, adopt, onLateRecoverOk, type RecoveredProposal, startValidate } from './validate.ts'
 
 /**
- * Begins a recovery of the instance, in a ballot of this replica above every ballot that it has heard of (protocol.md
- * §4).
+ * Starts a recovery of the instance, in a ballot of this replica above every ballot that it has seen (protocol.md §4).
  */
 export function recover(context: Context, instance: Instance): void {
   assert(!instance.committed, 'an instance is recovered only while it is uncommitted', instance)
   const ballot = nextBallot(Math.max(instance.ballot, instance.seenBallot), context.id, context.quorums.replicas)
-  // No correct replica gets here: somebody has used the ballots up.
+  // Only a faulty peer can exhaust the ballots.
   if (ballot > MAX_BALLOT) return
   context.counts.recoveries++
   promise(context, instance, ballot)
@@ -37,14 +36,14 @@ export function recover(context: Context, instance: Instance): void {
   countRecoverOk(context, instance, attempt, context.id, recoverOkOf(context, instance))
 }
 
-/** Sends Recover to those of `to` that have not answered. */
+/** Sends Recover to the replicas in `to` that have not responded. */
 export function resendRecover(context: Context, instance: Instance, attempt: Recovering, to: Votes): void {
   const { row, slot } = instance
   const message: Recover = { type: MessageType.recover, epoch: context.epoch, row, slot, ballot: attempt.ballot }
   context.sendTo(to & ~attempt.responded, instance, message)
 }
 
-/** Promises the ballot: every attempt here in a lower ballot is over, including ballot 0. */
+/** Promises the ballot, which ends any local attempt in a lower ballot, including ballot 0. */
 function promise(context: Context, instance: Instance, ballot: number): void {
   context.endAttempt(instance)
   const { row, slot } = instance
@@ -73,7 +72,8 @@ export function onRecover(context: Context, from: number, message: Recover): voi
     return
   }
   const bytes = instance.batch === null ? 0 : batchBytes(instance.batch)
-  // A long answer may still be on its way. A short one never waits: a link may be full for as long as clients write.
+  // A large response may still be in flight. A small one is never delayed, because a link can stay congested for as
+  // long as clients write.
   if (bytes > SHORT_BYTES && !mayRepeat(context, from)) return
   chargeResponse(context, from, bytes)
   context.send(from, instance, recoverOkOf(context, instance))
@@ -104,9 +104,9 @@ function countRecoverOk(
 }
 
 /**
- * Decides once per ballot, on the answers of Q: at once if one has accepted; otherwise when every member that is up has
- * answered, or a bounded time after the first quorum. (Case a does not get here: a committed instance is answered with
- * its Commit.)
+ * Decides once per ballot, from the responses of Q: immediately if one of them has accepted; otherwise when every
+ * member that is up has responded, or a bounded time after the first quorum. Case a of protocol.md §4 never gets here,
+ * because a replica responds to a request about a committed instance with its Commit.
  */
 export function decideRecover(context: Context, instance: Instance, attempt: Recovering): void {
   if (countVotes(attempt.responded) < context.quorums.recovery) return
@@ -125,7 +125,7 @@ export function decideRecover(context: Context, instance: Instance, attempt: Rec
   choose(context, instance, attempt, responses, accepted)
 }
 
-/** Up to one round trip to the farthest peer that is up. */
+/** Returns how long to wait for stragglers: up to one round trip to the farthest peer that is up. */
 function stragglerTimeoutMs(context: Context): number {
   return Math.min(Math.max(1, context.peers.farthestMs), context.timing.quorumTimeoutMs)
 }
@@ -141,20 +141,20 @@ function choose(
   if (accepted !== undefined) return adopt(context, instance, accepted)
   const coordinator = attempt.responses[instance.row]
   const mayHaveCommitted = coordinator?.maybeCommitted === true
-  // It has promised this ballot, so it will never fast-commit; and it has not.
+  // The initial coordinator has not fast-committed, and never will, because it has promised this ballot.
   if (coordinator !== undefined && !mayHaveCommitted) return acceptNoop(context, instance)
   const voted = responses.filter((a) => a.phase === Phase.preAccepted)
   const isThrifty = voted.some((a) => a.mode === Mode.thrifty)
   const agreeing = voted.filter((a) => (isThrifty ? a.ok : equal(a.deps as Vector, a.initDeps as Vector)))
   const size = responses.length
-  // A fast commit would show more.
+  // A fast commit would have left more agreeing replicas.
   if (agreeing.length < size - mayLack(context.quorums, mayHaveCommitted)) return acceptNoop(context, instance)
   const [first] = agreeing
-  // n − f > e, so R has a member here.
+  // R cannot be empty here, because n − f > e.
   assert(first !== undefined, 'R is not empty')
   const { batch, deps, initDeps, mode } = first as RecoverOk & RecoveredProposal
   const isOne = agreeing.every((a) => equal(a.deps as Vector, deps))
-  // A fast commit of a thrifty instance needs that its members agree.
+  // A thrifty instance can have been fast-committed only if its members agree.
   if (!isOne && isThrifty) return acceptNoop(context, instance)
   assert(isOne, 'all of R agree', instance)
   const count = agreeing.length
@@ -162,8 +162,8 @@ function choose(
 }
 
 /**
- * Schedules the next try: soon if nobody coordinates, doubled for each try, with jitter so that duels end (scenario
- * 22).
+ * Schedules the next try: sooner if the coordinator is down, with exponential backoff, and with jitter so that dueling
+ * recoverers do not livelock.
  */
 export function postpone(context: Context, instance: Instance): void {
   const { retryMs, recoverMs, maxRetryMs } = context.timing
@@ -175,13 +175,13 @@ export function postpone(context: Context, instance: Instance): void {
   instance.dueMs = context.nowMs + networkMs + pause * (1 + context.random())
 }
 
-/** Another replica works on the instance: gives it time to finish. */
+/** Postpones the next try, to give another replica that is working on the instance time to finish. */
 export function yieldTo(context: Context, instance: Instance): void {
   const pause = context.timing.retryMs * (1 + context.random()) + twoRoundTripsMs(context)
   instance.dueMs = Math.max(instance.dueMs, context.nowMs + pause)
 }
 
-/** Whoever tries again before the answers can be here begins a race that nobody wins, and fills slow links. */
+/** Retrying before the responses can arrive would cause a livelock and congest slow links. */
 function twoRoundTripsMs({ peers, timing }: Context): number {
   return Math.min(2 * peers.farthestMs, 2 * timing.maxRetryMs)
 }

@@ -9,15 +9,17 @@ import { type Batch, CommandKind, Mode, Phase } from './messages.ts'
 import { wakeReads } from './reads.ts'
 import { type InstanceRecord, RecordType, type RowRecord } from './records.ts'
 
-/** What has executed, and what is forgotten. */
+/** Which instances have executed, and which are truncated. */
 export interface SnapshotHead {
   readonly epoch: number
-  /** Own slots up to here may be in use: the limit, not only the highest that is (protocol.md §9). */
+  /**
+   * Own slots up to here may be in use. This is the reserved limit, not just the highest used slot (protocol.md §9).
+   */
   readonly slot: number
-  /** A: every member has executed this, durably (protocol.md §10). */
+  /** The floor A: what every member has durably executed (protocol.md §10). */
   readonly floor: Vector
   readonly dropped: Vector
-  /** Per row: every slot up to here has executed. */
+  /** For each row, the slot up to which all instances have executed. */
   readonly executed: Vector
   /** Per row: the executed slots after the first gap, ascending. */
   readonly beyond: readonly (readonly number[])[]
@@ -27,32 +29,32 @@ export interface SnapshotHead {
   readonly changes: readonly (readonly number[])[]
 }
 
-/** An executed instance that is not forgotten. */
+/** An executed instance that is not truncated. */
 export interface ExecutedPart {
   readonly row: number
   readonly slot: number
   readonly isNoop: boolean
   readonly deps: Vector
-  /** Of its commit. */
+  /** The ballot of the commit. */
   readonly voteBallot: number
   /** Null for a no-op whose batch was never known. */
   readonly footprint: Footprint | null
-  /** The journal value and the record in it that hold the batch; 0 if none does. */
+  /** The journal value that holds the batch (0 if none does), and the index of the record in it. */
   readonly batchNumber: number
   readonly batchIndex: number
-  /** The batch, if no journal holds it and some member may still ask for it. */
+  /** The batch, if it is not in the journal and some member may still request it. */
   readonly batch: Batch | null
 }
 
-/** An image consists of its head, the executed instances, and what is known of the others, in this order. */
+/** A snapshot consists of its head, the executed instances, and the records of the open instances, in this order. */
 export type SnapshotPart =
   | { readonly kind: 'head'; readonly head: SnapshotHead }
   | { readonly kind: 'executed'; readonly executed: ExecutedPart }
   | { readonly kind: 'open'; readonly record: InstanceRecord }
 
 /**
- * The core's part in a checkpoint (protocol.md §10), as of the call that made it, although it is read later: what has
- * executed does not change, and nothing is forgotten until {@link release}.
+ * The core's part of a checkpoint (protocol.md §10). It reflects the time of its creation although it is read later:
+ * executed instances do not change, and nothing is truncated until {@link release}.
  */
 export class CoreSnapshot {
   readonly head: SnapshotHead
@@ -91,7 +93,7 @@ export class CoreSnapshot {
     for (const record of this.#open) yield { kind: 'open', record }
   }
 
-  /** It was read, or will not be: the replica may forget again. */
+  /** Ends the snapshot, whether or not it was read, so that truncation can resume. */
   release(): void {
     if (this.#isOpen) this.#context.openSnapshots--
     this.#isOpen = false
@@ -101,7 +103,7 @@ export class CoreSnapshot {
     const instance = this.#context.find(row, slot)
     assert(instance?.kept === true, 'an instance is kept while an image is read', row, slot)
     const { command, voteBallot, batchNumber, batchIndex, batch } = instance
-    // What is not in the journal yet may never be, and another value may get its number.
+    // A record that is not in the journal yet may never be, and another value may get its number.
     const isWritten = batchNumber > 0 && batchNumber <= this.#number
     return {
       kind: 'executed',
@@ -120,13 +122,13 @@ export class CoreSnapshot {
   }
 }
 
-/** Everything that a restart must find of an instance that has not executed, as the records that make it. */
+/** Returns the records from which a restart can rebuild an instance that has not executed. */
 function recordsOf({ epoch }: Context, instance: Instance): InstanceRecord[] {
   const { row, slot, phase, ballot, voteBallot, command, mode, ok, initDeps } = instance
   const deps = instance.deps as Vector
   const about = { epoch, row, slot }
   const records: InstanceRecord[] = []
-  // The first record that can carries it.
+  // The batch goes into the first record that can carry it.
   let carried: Batch | null = instance.batch
   const carry = (): Batch | null => {
     const batch = carried
@@ -138,7 +140,7 @@ function recordsOf({ epoch }: Context, instance: Instance): InstanceRecord[] {
     records.push({ type: RecordType.pre, ...about, mode, ok, initDeps: initDeps as Vector, deps, batch })
   } else if (initDeps !== null) records.push({ type: RecordType.val, ...about, initDeps, batch: carry() })
   else if (command === CommandKind.noop && carried !== null) {
-    // It was accepted as its batch once, and as a no-op later.
+    // The instance was first accepted with its batch, and later as a no-op.
     records.push({
       type: RecordType.acc,
       ...about,
@@ -157,7 +159,7 @@ function recordsOf({ epoch }: Context, instance: Instance): InstanceRecord[] {
   return records
 }
 
-/** Takes over one part of an image, in order, before the replay of what the journal holds behind it. */
+/** Restores one part of a snapshot, in order, before the journal that follows it is replayed. */
 export function restore(context: Context, part: SnapshotPart): void {
   switch (part.kind) {
     case 'head':
@@ -194,14 +196,14 @@ function restoreExecuted(context: Context, part: ExecutedPart): void {
   context.engine.enterExecuted(row, slot, footprint)
 }
 
-/** The head of the image with which an epoch begins. */
+/** Returns the head of the snapshot with which an epoch starts. */
 export function emptySnapshotHead(epoch: number, replicas: number): SnapshotHead {
   const zeros = new Array<number>(replicas).fill(0)
   const beyond = zeros.map(() => [])
   return { epoch, slot: 0, floor: zeros, dropped: zeros, executed: zeros, beyond, sums: zeros, changes: beyond }
 }
 
-/** An image that consists of its head. */
+/** Returns a snapshot that consists only of its head. */
 export function emptySnapshot(head: SnapshotHead): Pick<CoreSnapshot, 'head' | 'parts' | 'release'> {
   function* parts(): Generator<SnapshotPart> {
     yield { kind: 'head', head }
@@ -209,13 +211,13 @@ export function emptySnapshot(head: SnapshotHead): Pick<CoreSnapshot, 'head' | '
   return { head, parts, release: () => {} }
 }
 
-/** What this replica's clients are told after an install. */
+/** What the clients of this replica must be told after an install. */
 export interface InstallResult {
-  /** Own slots whose batches have executed elsewhere: their results are not known here. */
+  /** Own slots whose batches were executed elsewhere, so that their results are unknown here. */
   readonly executedElsewhere: readonly number[]
 }
 
-/** An instance in the conflict index of this replica, or to be entered there. */
+/** An instance that is in this replica's conflict index, or is to be added to it. */
 interface Indexed {
   readonly row: number
   readonly slot: number
@@ -223,12 +225,12 @@ interface Indexed {
 }
 
 /**
- * Takes over what has executed at the replica that made the image (protocol.md §10, "Install, never merge"). The image
- * contains everything that has executed here; so does the state that replaces the one of this replica. Of instances
- * that have executed in neither, this replica keeps what it knows, promised and voted, and takes nothing from the
- * image: what is committed here and not in the image executes again.
+ * Installs the executed instances from a peer's snapshot (protocol.md §10, "Install, never merge"). The snapshot, and
+ * the state that replaces this replica's, contain everything that has executed here. For instances that have executed
+ * on neither replica, this replica keeps its own knowledge, promises and votes, and takes nothing from the snapshot.
+ * Instances that are committed here and not in the snapshot are handed to the executor again.
  *
- * Nothing of it is durable, and nothing of it is announced, before {@link DurablyExecuted.settle}.
+ * The install is neither durable nor announced before {@link DurablyExecuted.settle}.
  */
 export function install(context: Context, parts: Iterable<SnapshotPart>): InstallResult {
   const iterator = parts[Symbol.iterator]()
@@ -240,10 +242,10 @@ export function install(context: Context, parts: Iterable<SnapshotPart>): Instal
   const executedElsewhere: number[] = []
   for (let next = iterator.next(); !next.done; next = iterator.next()) {
     const part = next.value
-    // Its open instances and its votes are its own.
+    // The sender's open instances and votes are not installed.
     if (part.kind !== 'executed' || context.executed.has(part.executed.row, part.executed.slot)) continue
     const { row, slot, isNoop } = part.executed
-    // The index is about payloads: a no-op's, too, which the giver may never have seen.
+    // The index also needs the payload of a no-op, which the sender may never have seen.
     const footprint = part.executed.footprint ?? context.find(row, slot)?.batch?.footprint ?? null
     installExecuted(context, part.executed)
     indexed.push({ row, slot, footprint })
@@ -255,7 +257,7 @@ export function install(context: Context, parts: Iterable<SnapshotPart>): Instal
   restoreSums(context, head)
   for (const row of context.rows) {
     row.advanceCommitted()
-    // An own slot that has executed is in use, whoever remembers it.
+    // An own slot that has executed is in use, even if only a peer remembers it.
     if (row.row === context.id) context.slot = Math.max(context.slot, row.highest)
   }
   rebuild(context, indexed)
@@ -269,12 +271,12 @@ function checkHead(context: Context, head: SnapshotHead): void {
   const { executed } = context
   const containsAll = contains(executedOf(head.executed, head.beyond), executed.runs)
   assert(containsAll, 'an image contains what has executed here')
-  // What is forgotten there has executed, durably, at every member.
+  // The sender can have truncated only what every member has durably executed.
   const isKnown = head.dropped.every((slot, row) => slot <= executed.prefix(row))
   if (!isKnown) throw contradiction('a peer has forgotten what this replica never said to have executed')
 }
 
-/** What has executed here and is not forgotten. */
+/** Returns the instances that have executed here and are not truncated. */
 function indexOf({ rows, executed, engine }: Context): Indexed[] {
   const indexed: Indexed[] = []
   for (const { row, dropped } of rows) {
@@ -285,7 +287,9 @@ function indexOf({ rows, executed, engine }: Context): Indexed[] {
   return indexed
 }
 
-/** The instance has executed elsewhere: what is kept of it is what the image says, and where its batch is here. */
+/**
+ * Records an instance that was executed elsewhere: its outcome from the snapshot, and the local location of its batch.
+ */
 function installExecuted(context: Context, part: ExecutedPart): void {
   const { row, slot, isNoop, deps, footprint } = part
   const command = isNoop ? CommandKind.noop : CommandKind.batch
@@ -297,18 +301,18 @@ function installExecuted(context: Context, part: ExecutedPart): void {
   if (known !== undefined) context.endAttempt(known)
   if (isNoop && row === context.id && known !== undefined) context.reject(known)
   const { batchNumber = 0, batchIndex = 0 } = known ?? {}
-  // As a Commit would set them.
+  // The ballots are set as a Commit would set them.
   const ballot = Math.max(known?.ballot ?? 0, part.voteBallot)
   const voteBallot = Math.max(known?.voteBallot ?? 0, part.voteBallot)
   const outcome = { command, deps, ballot, voteBallot, batchNumber, batchIndex }
-  // A batch that is in no journal here may have to be told to a third member.
+  // A batch that is not in the local journal stays in memory, because a third member may request it.
   const isInJournal = context.readBatch !== null && batchNumber > 0
   const batch = isNoop || isInJournal ? null : (known?.batch ?? part.batch)
   context.row(row).keep(slot, outcome, batch)
   assert(isNoop || footprint !== null, 'a batch has a footprint', row, slot)
 }
 
-/** The order begins anew: what has executed is only indexed, what is committed is to be executed. */
+/** Rebuilds the engine: executed instances are only indexed, and committed ones are queued for execution. */
 function rebuild(context: Context, indexed: readonly Indexed[]): void {
   const { engine, rows } = context
   engine.restart(context.dropped)
@@ -323,13 +327,13 @@ function rebuild(context: Context, indexed: readonly Indexed[]): void {
 }
 
 /**
- * Rebuilds an instance from its records. Ballots that were being coordinated are not continued, including ballot 0: no
- * attempt comes back (protocol.md §9).
+ * Rebuilds an instance from its records. No attempt is restored: the replica resumes no ballot that it was
+ * coordinating, not even ballot 0 (protocol.md §9).
  */
 export function replay(context: Context, record: InstanceRecord | RowRecord, number: number, index: number): void {
   context.resumeAt(number)
   if (record.type === RecordType.row) return context.ownSlots.restore(record.limit)
-  // The checkpoint before the journal may contain the execution.
+  // The checkpoint that precedes the journal may already contain the execution.
   if (context.executed.has(record.row, record.slot)) return replayExecuted(context, record, number, index)
   const instance = context.open(record.row, record.slot)
   if ('batch' in record && record.batch !== null) {
@@ -345,8 +349,8 @@ export function replay(context: Context, record: InstanceRecord | RowRecord, num
 }
 
 /**
- * After the replay. Own slots up to the limit are closed: they may have been used in a way that is forgotten here. What
- * this replica has pre-accepted for itself may have been committed (protocol.md §9).
+ * Closes all reserved own slots after the replay, because they may have been used without leaving a durable record. An
+ * own instance that is found pre-accepted may have been committed (protocol.md §9).
  */
 export function closeOwnSlots(context: Context): void {
   const { ownSlots } = context
@@ -355,7 +359,7 @@ export function closeOwnSlots(context: Context): void {
   context.slot = ownSlots.limit
   for (let slot = context.row(context.id).committedPrefix + 1; slot <= ownSlots.floor; slot++) {
     const instance = context.open(context.id, slot)
-    // A thrifty one was committed after its record was durable.
+    // A thrifty instance is committed only after its record is durable.
     instance.mayHaveCommitted = instance.phase === Phase.preAccepted && instance.mode === Mode.all
   }
   context.reserveSlots()

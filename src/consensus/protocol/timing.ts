@@ -1,25 +1,25 @@
-/** Every interval of the protocol, in ms. None affects safety. */
+/** All intervals of the protocol, in ms. None of them affects safety. */
 export interface Timing {
-  /** Between heartbeats while something is open. */
+  /** The heartbeat interval while anything is open. */
   readonly heartbeatMs: number
-  /** Between heartbeats while nothing is open. */
+  /** The heartbeat interval while the replica is idle. */
   readonly idleHeartbeatMs: number
-  /** A record that nothing waits for is held back for this long, so that it costs no sync of its own. */
+  /** How long a record that nothing waits for is held back, so that it needs no sync of its own. */
   readonly lazyMs: number
-  /** For so long a fast commit waits for a wide quorum, before it waits for its record to be written. */
+  /** How long a fast commit waits for a wide quorum before it writes its record and waits for that instead. */
   readonly recordMs: number
-  /** The interval between checks of what is open. */
+  /** The interval between checks of the open instances. */
   readonly checkIntervalMs: number
-  /** The core does not wait for a peer that is silent for longer. */
+  /** A peer that is silent for longer is suspected to be down, and the core no longer waits for it. */
   readonly suspectMs: number
-  /** An uncommitted instance whose coordinator is up is nudged after this time; doubled for each further try. */
+  /** The delay before an uncommitted instance is retried while its coordinator is up. It doubles with each try. */
   readonly retryMs: number
-  /** The same if its coordinator is down. */
+  /** Like {@link retryMs}, while the coordinator is down. */
   readonly recoverMs: number
   readonly maxRetryMs: number
-  /** The longest wait for a fast quorum, or for a straggler in a recovery, after the first quorum of answers. */
+  /** The longest wait for a fast quorum, or for stragglers in a recovery, after the first quorum has responded. */
   readonly quorumTimeoutMs: number
-  /** If a row's commits are behind those of a peer for this long, the replica asks for them; on a new link at once. */
+  /** How long a row may lag behind a peer before the missing commits are requested. On a new link there is no delay. */
   readonly askMs: number
 }
 

@@ -21,10 +21,10 @@ import {
 import { addVote, countVotes, hasVote, mayLack, type Votes } from './quorums.ts'
 import { RecordType } from './records.ts'
 
-/** What R may have committed. */
+/** The proposal that may have been committed on the fast path with the votes of R. */
 export type RecoveredProposal = Pick<Validating, 'count' | 'mayHaveCommitted' | 'mode' | 'batch' | 'deps' | 'initDeps'>
 
-/** Case e of a recovery: asks all of Q what would invalidate the command, with its own answer first. */
+/** Case e of a recovery: asks every member of Q, including this replica, which instances invalidate the command. */
 export function startValidate(
   context: Context,
   instance: Instance,
@@ -48,7 +48,7 @@ export function startValidate(
   countValidateOk(context, instance, attempt, context.id, own)
 }
 
-/** Sends Validate to those of `to` that are in Q and have not answered. */
+/** Sends Validate to the replicas in `to` that are in Q and have not responded. */
 export function resendValidate(context: Context, instance: Instance, attempt: Validating, to: Votes): void {
   const { epoch } = context
   const { row, slot } = instance
@@ -62,14 +62,14 @@ export function onValidate(context: Context, from: number, message: Validate): v
   const instance = requested(context, from, row, slot)
   if (instance === null) return
   if (ballot < instance.ballot) return context.refuse(from, instance)
-  // The phase guards against duplicates: without it Agreement breaks.
+  // The phase check guards against duplicate messages; without it, Agreement is violated.
   if (ballot !== instance.ballot || instance.phase === Phase.accepted) return
   const conflicts = validate(context, instance, message)
   const validateOk: ValidateOk = { type: MessageType.validateOk, epoch: context.epoch, row, slot, ballot, conflicts }
   context.send(from, instance, validateOk)
 }
 
-/** Stores the initial command and dependencies, enters the command into the conflict index, and returns I. */
+/** Stores the initial command and dependencies, adds the command to the conflict index, and returns I. */
 function validate(
   context: Context,
   instance: Instance,
@@ -87,7 +87,7 @@ function validate(
   return invalidating(context, instance, batch, deps)
 }
 
-/** I of protocol.md §4: over every indexed instance outside the prefix, not only the highest of each row. */
+/** Computes I of protocol.md §4 over every indexed instance outside the prefix, not just the highest of each row. */
 function invalidating(context: Context, instance: Instance, batch: Batch, deps: Vector): Conflict[] {
   const { row, slot } = instance
   const open: Conflict[] = []
@@ -95,7 +95,7 @@ function invalidating(context: Context, instance: Instance, batch: Batch, deps: 
     const other = context.find(id.row, id.slot)
     assert(other !== undefined, 'what is indexed is known', id.row, id.slot)
     if (other.committed) {
-      // A committed one decides alone, so the others need not be sent with it.
+      // One committed invalidating instance decides the recovery, so the others need not be sent.
       if (invalidates(other, row, slot)) return [{ row: id.row, slot: id.slot, phase: Phase.committed }]
     } else if (other.initDeps !== null && !includes(other.initDeps, row, slot)) {
       open.push({ row: id.row, slot: id.slot, phase: other.phase })
@@ -148,8 +148,8 @@ function decideValidate(context: Context, instance: Instance, attempt: Validatin
 }
 
 /**
- * The last resort of case e: the outcome depends on the instances of I, so the recoverer waits for theirs (protocol.md
- * §4).
+ * The last resort of case e: the outcome depends on the instances in I, so the recoverer waits until they are decided
+ * (protocol.md §4).
  */
 function startWait(context: Context, instance: Instance, validated: Validating, conflicts: readonly Conflict[]): void {
   const attempt: Waiting = { ...validated, kind: 'waiting', sentMs: context.nowMs, conflicts }
@@ -159,16 +159,18 @@ function startWait(context: Context, instance: Instance, validated: Validating, 
   context.waits.add(instance)
   resendWaiting(context, instance, attempt, ~0)
   decideWait(context, instance, attempt)
-  // Another wait here may have waited for this.
+  // Another local recovery may have been waiting for this Waiting.
   reconsiderWaits(context)
 }
 
-/** Never counts the initial coordinator: what it has forgotten proves nothing to others (protocol.md §4). */
+/**
+ * Excludes the initial coordinator, because a commit that it may have lost proves nothing to others (protocol.md §4).
+ */
 function countToReport({ count, mayHaveCommitted }: Waiting): number {
   return mayHaveCommitted ? count - 1 : count
 }
 
-/** Repeated while the wait lasts: liveness needs it. */
+/** Sends Waiting. Liveness requires that it is repeated for as long as the wait lasts. */
 export function resendWaiting(context: Context, instance: Instance, attempt: Waiting, to: Votes): void {
   const about = { epoch: context.epoch, row: instance.row, slot: instance.slot }
   const report = { count: countToReport(attempt), deps: attempt.deps }
@@ -181,7 +183,7 @@ export function onWaiting(context: Context, from: number, message: WaitingMessag
   if (recordWaiting(instance, message)) reconsiderWaits(context)
 }
 
-/** Returns whether it says more than those before it. */
+/** Stores a Waiting message. Returns whether it adds information to those received earlier. */
 function recordWaiting(instance: Instance, { count, deps }: ReceivedWaiting): boolean {
   const { waitings } = instance
   if (waitings.some((heard) => heard.count >= count && equal(heard.deps, deps))) return false
@@ -190,14 +192,14 @@ function recordWaiting(instance: Instance, { count, deps }: ReceivedWaiting): bo
 }
 
 /**
- * Whether a committed, interfering instance outside the dependencies of (row, slot) proves that those cannot have been
- * committed.
+ * Whether a committed, interfering instance outside the dependencies of (row, slot) proves that (row, slot) cannot have
+ * been committed with those dependencies.
  */
 function invalidates(committed: Instance, row: number, slot: number): boolean {
   return committed.command !== CommandKind.noop && !includes(committed.deps as Vector, row, slot)
 }
 
-/** A RecoverOk of the running ballot from outside Q: it counts from the decision on Q on. */
+/** Handles a RecoverOk of the current ballot that arrives from outside Q, after Q was fixed. */
 export function onLateRecoverOk(
   context: Context,
   from: number,
@@ -210,14 +212,14 @@ export function onLateRecoverOk(
   if (attempt.kind === 'waiting') decideWait(context, instance, attempt)
 }
 
-/** After a commit, or a Waiting: a wait may be over. */
+/** Re-evaluates all waiting recoveries, after a commit or a Waiting message. */
 export function reconsiderWaits(context: Context): void {
   for (const instance of [...context.waits]) {
     if (instance.attempt?.kind === 'waiting') decideWait(context, instance, instance.attempt)
   }
 }
 
-/** The outcome of one of I is not known here any more: a new recovery gets a new I. */
+/** Called when an instance in I has been truncated, so that its outcome is unknown. A new recovery computes a new I. */
 function restartRecovery(context: Context, instance: Instance): void {
   instance.attempt = null
   context.waits.delete(instance)
@@ -252,21 +254,21 @@ function decideWait(context: Context, instance: Instance, attempt: Waiting): voi
   if (open.some((x) => context.open(x.row, x.slot).waitings.some(isProof))) return acceptNoop(context, instance)
 }
 
-/** A member of the fast quorum of a thrifty instance has answered with other dependencies: it was not committed. */
+/** Whether a member of a thrifty instance's fast quorum reports other dependencies, which rules out a fast commit. */
 function contradicts({ mode, deps }: Waiting, { phase, ok, deps: others }: RecoverOk): boolean {
   return mode === Mode.thrifty && phase === Phase.preAccepted && ok && !equal(others as Vector, deps)
 }
 
-/** The initial coordinator has come back, and may have committed the instance: from now on it counts in Q and in R. */
+/** Adds the initial coordinator to Q and R, after it has come back and reported that it may have committed. */
 function joinQuorum(attempt: Waiting, coordinator: number): void {
   attempt.quorum = addVote(attempt.quorum, coordinator)
   attempt.count++
   attempt.mayHaveCommitted = true
 }
 
-/** Ends of a recovery (protocol.md §4): what it has found goes through Accept in its ballot. */
+/** The ways in which a recovery ends (protocol.md §4). The chosen value always goes through Accept in its ballot. */
 
-/** Carries an accepted value over into the own ballot. */
+/** Proposes a previously accepted value in this replica's ballot. */
 export function adopt(context: Context, instance: Instance, accepted: RecoverOk): void {
   const attempt = instance.attempt
   assert(attempt !== null, 'an instance is being recovered here', instance)
