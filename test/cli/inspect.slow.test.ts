@@ -100,7 +100,7 @@ for (const kind of JOURNAL_KINDS) {
       const { code, stdout, stderr } = await inspect(folder, '--json')
       assert.equal([code, stderr], [0, ''])
       const contents = JSON.parse(stdout)
-      assert.equal([contents.inUse, contents.starts, contents.damages], [false, 4, []])
+      assert.equal([contents.inUse, contents.starts, contents.corruption], [false, 4, []])
       assert.equal([contents.identity.id, contents.identity.cluster], [1, 'local'])
       assert.equal(contents.peers, [{ id: 2, incarnation: '07'.repeat(16), start: 9, met: true }])
       const { first, last, records } = contents.journal
