@@ -43,7 +43,7 @@ export async function assemble<Made>(options: ReplicaOptions, construct: (parts:
   const { data, logger, secret } = resolved
   const server = await (resolved.tls === null ? chooseServer(resolved.server) : secureServer())
   const asked = selfByOptions(resolved, resolved.known)
-  // Before anything is written: there may be no memory for it.
+  // The engine is created before anything is written, because there may not be enough memory for it.
   const engine = await makeEngine(resolved, asked.members)
   if (data === null) {
     await assertOwnMachine(asked)
@@ -52,7 +52,7 @@ export async function assemble<Made>(options: ReplicaOptions, construct: (parts:
   }
   const disk = await openDisk(await DataDirectory.open(data, ownerOf(resolved, asked), resolved.journal))
   try {
-    // Before the directory knows who it is.
+    // Check the id before the directory records it.
     if (disk.isNew) await assertOwnMachine(asked)
     const newest = newestEpochStart(disk.checkpoints)
     const { owner, initialVersion: foundingLevel } = disk.directory
@@ -89,7 +89,7 @@ export function createRunner(parts: ReplicaParts, hooks: Pick<EpochRunnerOptions
   return new EpochRunner({
     identity,
     epochStart,
-    // Whoever restores a backup founds a new cluster, also beside the old one.
+    // Restoring a backup bootstraps a new cluster, even if the old one is still running.
     ...(disk?.directory.origin === null && epochStart === null && { bootstrapGuard: rules }),
     startNonce: randomBytes(START_NONCE_BYTES),
     engine,
@@ -127,20 +127,20 @@ function identityOf({ options, self, disk }: ReplicaParts): Identity {
   return { ...own, ...(origin !== null && { origin }) }
 }
 
-/** Rejects with an `EpaxosError` with code `configuration` if its certificate cannot be that of this replica. */
+/** Rejects with an `EpaxosError` with code `configuration` if the certificate is not valid for this replica. */
 async function securityOf({ tls, logger }: ResolvedOptions, { listen }: LocalNode): Promise<Security> {
   const security = new Security(tls === null ? null : await Credentials.open(tls, listen.host), logger)
   security.recordListener(listen.host, 'replicas')
   return security
 }
 
-/** @param members null for a joiner, which needs none yet */
+/** @param members null for a learner, which does not use its engine yet */
 function makeEngine({ engine }: ResolvedOptions, members: Membership | null): Promise<Engine> {
   const replicas = members?.quorums.replicas ?? 1
   return engine === 'wasm' ? loadEngine({ replicas }) : Promise.resolve(new ReferenceEngine(replicas))
 }
 
-/** A checkpoint, the next one, and the journal between them must fit on a small disk as well. */
+/** Two checkpoints and the journal between them must also fit on a small disk. */
 function checkpointLimits({ totalBytes }: DiskSpace): CheckpointLimits {
   return { ...CHECKPOINT_LIMITS, minBytes: Math.min(CHECKPOINT_LIMITS.minBytes, totalBytes / 16) }
 }

@@ -1,12 +1,12 @@
 import type { Membership } from '../protocol/membership.ts'
 
-/** Where clients reach the members of the present epoch. */
+/** The URLs at which clients reach the members of the current epoch. */
 export class ClientUrls {
   readonly #ownId: () => number | null
   readonly #ownUrl: string
-  /** By id; those that are known. */
+  /** The known URLs, by member id. */
   readonly #known = new Map<number, string>()
-  /** By row of {@link #listed}. Replaced, never changed: servers notice another list. */
+  /** The URLs by row of {@link #listed}. The array is replaced, never mutated: servers detect changes by identity. */
   #urls: readonly string[] = []
   #listed: Membership | null = null
 
@@ -22,12 +22,12 @@ export class ClientUrls {
     this.#listed = null
   }
 
-  /** Empty if it is not known. */
+  /** Returns the URL of a member; empty if it is unknown. */
   of(id: number): string {
     return id === this.#ownId() ? this.#ownUrl : (this.#known.get(id) ?? '')
   }
 
-  /** By row. Clients take the list for that of the present epoch, and forget the others. */
+  /** Returns the URLs by row. Clients treat the list as the current membership and discard all other URLs. */
   list(members: Membership | null): readonly string[] {
     if (this.#listed === members) return this.#urls
     this.#listed = members

@@ -1,20 +1,20 @@
 /**
- * Time as a replica uses it: what it reads, and what it schedules. Implementations: {@link realClock}, and the
- * simulator's. A scheduled action runs later, never before the call returns.
+ * The clock and timers of a replica. Implementations: {@link realClock}, and the simulator's. A scheduled action never
+ * runs before the call returns.
  */
 export interface Clock {
-  /** Monotonic, in ms. */
+  /** Monotonic time, in ms. */
   now(): number
-  /** Since 1970, in ms, as this machine believes: it may be wrong, and jump. */
+  /** Unix time of this machine, in ms. It may be wrong, and may jump. */
   wall(): number
-  /** Runs `action` when the event loop has drained what arrived. */
+  /** Runs `action` after the event loop has processed pending I/O. */
   soon(action: () => void): void
   after(ms: number, action: () => void): void
   /** Runs `action` every `ms`, until the returned function is called. */
   every(ms: number, action: () => void): () => void
 }
 
-/** As they were at first: a test with fake timers would stop the replica for good. */
+/** The timers are captured at load time: a test that installs fake timers would otherwise stall the replica. */
 const { setImmediate, setTimeout, setInterval, clearInterval } = globalThis
 
 export const realClock: Clock = {

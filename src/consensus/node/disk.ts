@@ -9,11 +9,11 @@ export interface Disk {
   readonly journal: DiskJournal
   readonly checkpoints: CheckpointStore
   readonly space: DiskSpace
-  /** Nothing was ever written into the directory. */
+  /** True if the directory has no journal values and no complete checkpoint. */
   readonly isNew: boolean
 }
 
-/** Opens what is in a data directory. If that fails, everything is closed, and so is the directory. */
+/** Opens the journal and the checkpoints of a data directory. On failure, closes them and the directory. */
 export async function openDisk(directory: DataDirectory): Promise<Disk> {
   const opened: { close(): Promise<void> }[] = [directory]
   try {
@@ -30,7 +30,9 @@ export async function openDisk(directory: DataDirectory): Promise<Disk> {
   }
 }
 
-/** Before a replica has started: afterwards its journal and its checkpoints are closed by the epoch that runs. */
+/**
+ * Closes the disk of a replica that has not started. After the start, the runner closes the journal and checkpoints.
+ */
 export async function closeDisk({ checkpoints, journal, directory }: Disk): Promise<void> {
   await checkpoints.close()
   await journal.close()

@@ -6,7 +6,7 @@ import { onlyResult } from '../execution/results.ts'
 import type { WatchPoll } from '../execution/watch.ts'
 import type { Consistency, GroupResponse, Requests } from './requests.ts'
 
-/** The commands of a program that has a replica in its own process: each call is one command, and gives its result. */
+/** The promise API for an application that embeds a replica: each call submits one command and returns its result. */
 export abstract class LocalCalls {
   readonly #requestTimeoutMs: number
   #wasReady = false
@@ -16,22 +16,24 @@ export abstract class LocalCalls {
     this.#requestTimeoutMs = requestTimeoutMs
   }
 
-  /** Resolves when the replica answers clients; rejects if it ends before. */
+  /** Resolves when the replica is ready to serve clients; rejects if it is closed first. */
   abstract ready(): Promise<void>
 
   abstract read(...request: Parameters<Requests['read']>): void
 
   /**
-   * Proposes one command and resolves with its result, after its execution here. Before the replica was ready for the
-   * first time, the command waits for that, for the request timeout at most. With a session the command is done
-   * once, however often and at whichever replica it is proposed. Rejects with a `CommandError`: `refused`, this try is
-   * certainly not done; `unknown`, it may be done. `session_expired` and `busy` from the session are unknown: another
-   * copy of the request may be done.
+   * Proposes one command and resolves with its result after it has executed on this replica. If the replica has never
+   * been ready, the call first waits for that, up to the request timeout. With a session, the command is applied
+   * exactly once, however often and on whichever replica it is proposed.
+   *
+   * Rejects with a `CommandError` whose outcome is `refused` (this attempt was not applied) or `unknown` (the command
+   * may have been applied, or may still be). `session_expired` and `busy` from the session are `unknown`, because
+   * another copy of the request may have been applied.
    */
   async propose(command: Uint8Array, session?: GroupOptions): Promise<Uint8Array> {
     const group = built(() => {
       assertBytes(command)
-      // A copy: the caller may change the command meanwhile.
+      // Encoding copies the command, so the caller may reuse its buffer.
       return encodeGroup([command], session)
     })
     return await this.request(group, 'log')
@@ -61,20 +63,20 @@ export abstract class LocalCalls {
       await this.ready()
       this.#wasReady = true
     } catch {
-      // Whatever keeps it from being ready is the reason of the refusal.
+      // The request is then refused with the reason why the replica is not ready.
     }
   }
 }
 
-/** A replica that is not ready is asked again after this time. */
+/** The retry interval of a watch while the replica is not ready. */
 const RETRY_MS = 100
 
-/** Lets a watch ask one replica. While that is not ready, the watch waits. */
+/** Returns the function with which a watch polls one replica. The watch waits while the replica is not ready. */
 export function askReplica(replica: Pick<Requests, 'read'>): WatchPoll {
   return async (group, isOpen) => {
     while (isOpen()) {
       const response = await new Promise<Uint8Array | Exclude<GroupResponse, { outcome: 'done' }>>((resolve) => {
-        // The results are valid until this returns.
+        // The results are only valid until this callback returns.
         replica.read(group, 'stale', (given) =>
           resolve(given.outcome === 'done' ? onlyResult(given.results).slice() : given),
         )

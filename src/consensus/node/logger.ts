@@ -1,4 +1,4 @@
-/** What a replica needs of a logger; pino's loggers fit. */
+/** The logger interface of a replica; pino loggers are compatible. */
 export interface Logger {
   info(fields: object, message: string): void
   warn(fields: object, message: string): void
@@ -7,7 +7,7 @@ export interface Logger {
 
 export const SILENT: Logger = { info: () => {}, warn: () => {}, error: () => {} }
 
-/** Says it to whoever runs the process, if there is no logger. */
+/** Logs a warning, or emits a process warning if no logger is configured. */
 export function warn(logger: Logger, message: string): void {
   if (logger === SILENT) process.emitWarning(message, 'EpaxosWarning')
   else logger.warn({}, message)

@@ -22,42 +22,43 @@ import {
 } from './requests.ts'
 
 export interface ReplicaOptions<Machine extends StateMachine = StateMachine> {
-  /** One of the replicas that found the cluster: its position in `peers`, from 0. */
+  /** The id of an initial member: its index in `peers`, from 0. */
   readonly id?: number
   /**
-   * Where each of the replicas that found the cluster, including this one, listens for the others, `HOST:PORT`. With
-   * TLS, only these hosts and those of the members may tell it of later members.
+   * The peer addresses (`HOST:PORT`) of all initial members, including this replica. With TLS, the replica learns of
+   * later members only from these hosts and from those of the members.
    */
   readonly peers?: readonly string[]
   /**
-   * A replica that joins a running cluster, instead of `id` and `peers`: where it listens for the members, `HOST:PORT`.
-   * It waits until the members take it in (`Replica.change`, `epaxos members`), and gets its id from them.
+   * The peer address (`HOST:PORT`) of a replica that joins a running cluster; replaces `id` and `peers`. The replica
+   * waits until it is added (`Replica.change`, `epaxos members`), and is then assigned an id.
    */
   readonly join?: string
   /**
-   * False: it never founds a cluster. With an empty directory it waits until the members take it in, as with `join`.
-   * For every start after the first one: then a lost disk cannot become a cluster of its own. Default true.
+   * Whether a replica with an empty data directory may bootstrap a cluster. If false, it waits to be added, as with
+   * `join`. Set it to false after the first start, so that a replica that lost its disk cannot form a new cluster.
+   * Default true.
    */
   readonly bootstrap?: boolean
   /**
-   * Whether a replica with an empty directory ends (`refused_by_peers`) if a cluster knows it with another one, instead
-   * of waiting until the members take it in. Default false.
+   * Whether a replica with an empty data directory stops (`refused_by_peers`) if a cluster lists it with a different
+   * directory, instead of waiting to be added. Default false.
    */
   readonly exitIfRefused?: boolean
-  /** The data directory; needed for durability `fsync`. */
+  /** The data directory; required for durability `fsync`. */
   readonly data?: string
-  /** The state machine. A `jsonMachine` may be given to many replicas; of any other one, each replica has its own. */
+  /** The state machine. A `jsonMachine` may be shared by replicas; with any other, each needs its own instance. */
   readonly machine: Machine
-  /** The name of the cluster: replicas of another cluster are refused. Default `local`. */
+  /** The cluster name. Peers with a different name are refused. Default `local`. */
   readonly cluster?: string
   /**
-   * `fsync` (default): what was answered survives. `memory`: nothing survives the process, which must not come back
-   * under its id.
+   * `fsync` (default): acknowledged writes are durable. `memory`: all data is lost when the process exits, and the
+   * replica must not be restarted with the same id.
    */
   readonly durability?: Durability
   /**
-   * What a new data directory gets as its journal: `file` (default), for which a write waits for the disk only once, or
-   * `lmdb`. A directory keeps what it has.
+   * The journal (write-ahead log) of a new data directory: `file` (default), which syncs once per write, or `lmdb`. An
+   * existing directory keeps its journal.
    */
   readonly journal?: JournalKind
   readonly engine?: EngineKind
@@ -66,51 +67,48 @@ export interface ReplicaOptions<Machine extends StateMachine = StateMachine> {
    * With `tls` it is always `node`.
    */
   readonly server?: ServerKind
-  /** Shared by all replicas and their clients; needed beyond loopback. */
+  /** The secret shared by all replicas, at least 8 bytes. Required for a non-loopback address. */
   readonly secret?: Uint8Array | string
   /**
-   * TLS for the links to the other replicas, and for every server of this one. Each is the path of a file in PEM, or
-   * such a text itself. All replicas of a cluster have it, or none.
+   * TLS for peer links and for every server of this replica. Each field is PEM text or the path of a PEM file. Either
+   * all replicas of a cluster use TLS, or none.
    */
   readonly tls?: TlsFiles
-  /** After this time a command is answered as unknown. Default 2000. */
+  /** The time in ms after which a pending command fails with outcome `unknown`. Default 2000. */
   readonly requestTimeoutMs?: number
   /**
-   * How long a session is remembered after its last use, at least. It holds for the cluster as soon as a majority says
-   * so. Default 86,400,000, a day; at least a minute.
+   * The minimum time in ms for which a session is kept after its last use. A value takes effect for the cluster once a
+   * majority is configured with it. Default 86,400,000 (a day); at least 60,000.
    */
   readonly sessionTtlMs?: number
   /**
-   * How much may be kept for members that are away, in bytes: beyond that, the cluster begins the next epoch with the
-   * same members, without what was kept. Default 1,073,741,824; 0 for no limit.
+   * The maximum backlog, in bytes, that is retained for members that are down. Above it, the cluster rolls over to a
+   * new epoch with the same members and drops the backlog. Default 1,073,741,824 (1 GiB); 0 for no limit.
    */
   readonly backlogLimitBytes?: number
   /**
-   * All members run a program that knows a higher level than the cluster has: after this time the cluster rises to it
-   * by itself, unless one of them has `Infinity` here. Default 86,400,000, a day.
+   * The time in ms after which the cluster upgrades automatically once all members support a newer cluster version.
+   * `Infinity` on any member disables automatic upgrades. Default 86,400,000 (a day).
    */
   readonly upgradeAfterMs?: number
-  /**
-   * The URL at which clients reach this replica; clients and the other replicas learn it. By default they learn
-   * nothing.
-   */
+  /** The URL at which clients reach this replica. It is advertised to clients and peers. By default there is none. */
   readonly advertise?: string
   readonly logger?: Logger
   /**
-   * Called once if the replica has stopped by itself: the storage failed, the peers refused it, the state machine threw
-   * an error, or an invariant broke. Without it and a `logger`, that is a warning of the process.
+   * Called once if the replica stops because of an error: storage failed, the peers refused it, the state machine
+   * threw, or an invariant was violated. Without `onFailure` and `logger`, a process warning is emitted.
    */
   readonly onFailure?: (error: Error) => void
 }
 
-/** Those that are missing here stay as they were given, or have their default. */
+/** Validated options. Fields that are not listed here keep their given value or have their default. */
 export interface ResolvedOptions
   extends Required<Omit<ReplicaOptions, 'id' | 'peers' | 'join' | 'data' | 'server' | 'secret' | 'tls' | 'advertise'>> {
-  /** Null for a joiner. */
+  /** Null for a learner. */
   readonly id: number | null
-  /** Of the replicas that found the cluster, by id; empty for a joiner. */
+  /** The addresses of the initial members, by id; empty for a learner. */
   readonly peers: readonly Address[]
-  /** Where it listens for the other replicas. */
+  /** The address on which the replica listens for peers. */
   readonly listen: Address
   readonly data: string | null
   /** Null to choose automatically. */
@@ -119,11 +117,11 @@ export interface ResolvedOptions
   readonly tls: TlsFiles | null
   /** Empty if nothing is advertised. */
   readonly clientUrl: string
-  /** The highest level that this program knows, with its machine. */
+  /** The highest cluster version that this binary and its state machine support. */
   readonly known: ClusterVersion
 }
 
-/** A timer that is set for longer fires at once. */
+/** A timer with a longer delay fires immediately. */
 const MAX_TIMER_MS = 2 ** 31 - 1
 
 const NAMES: Record<keyof ReplicaOptions, true> = {
@@ -150,12 +148,12 @@ const NAMES: Record<keyof ReplicaOptions, true> = {
   onFailure: true,
 }
 
-/** What every state machine has. A class, given instead of its instance, has `apply`, too. */
+/** The required methods of a state machine. `apply` alone would accept a class passed instead of an instance. */
 const METHODS = ['footprint', 'apply', 'snapshot', 'restore'] as const
 
 /** Checks the options and fills in the defaults. Throws an `EpaxosError` with code `configuration`. */
 export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
-  // Without its `founding: false`, a replica that has lost its disk could found a new cluster.
+  // Reject misspelled options: without its `bootstrap: false`, a replica that lost its disk could form a new cluster.
   assertNames('a replica', options, Object.keys(NAMES), ErrorCode.configuration)
   const { cluster = 'local', durability = 'fsync', engine = 'wasm', server } = options
   const { journal = DEFAULT_JOURNAL } = options
@@ -169,7 +167,7 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
     const isAsync = machine[method].constructor.name === 'AsyncFunction'
     check(!isAsync, `invalid machine: the method ${method} must not be async, because it is not awaited`)
   }
-  // Throws now, not when the first checkpoint is taken. With `capture` there is no need for a snapshot.
+  // Fail now instead of at the first checkpoint. A state machine with `capture` does not need `snapshot`.
   if (machine.capture === undefined) Array.from(snapshotChunks(machine))
   check(isClusterName(cluster), `invalid cluster name: must be 1 to 64 letters, digits or . _ -, got ${cluster}`)
   check(
@@ -238,14 +236,14 @@ function isVersion(version: number): boolean {
   return Number.isInteger(version) && version >= 0 && version < 2 ** 32 - 1
 }
 
-/** The error may come from the user's own state machine: the stack says where. */
+/** Includes the stack, because the error may come from the user's state machine. */
 function warnOfFailure({ message, stack = '' }: Error): void {
   process.emitWarning(`the replica has failed: ${message}`, { type: 'EpaxosWarning', detail: stack })
 }
 
 /**
- * Null for no secret. Throws an `EpaxosError` with code `configuration` for one that is too short: an empty one, from a
- * variable that is not set, would let everybody in.
+ * Returns null for no secret. Throws an `EpaxosError` with code `configuration` if the secret is too short: an empty
+ * one, from an unset variable, would authenticate anyone.
  */
 export function secretBytes(given: Uint8Array | string | null | undefined): Uint8Array | null {
   const secret = typeof given === 'string' ? new TextEncoder().encode(given) : (given ?? null)
@@ -253,7 +251,7 @@ export function secretBytes(given: Uint8Array | string | null | undefined): Uint
   return secret
 }
 
-/** Throws an `EpaxosError` with code `configuration` if others than this machine could link without a secret. */
+/** Throws an `EpaxosError` with code `configuration` if other machines could connect without a secret. */
 export function assertSecretIfExposed({ host }: Address, secret: Uint8Array | null): void {
   check(isLoopback(host) || secret !== null, `listening on a non-loopback address (${host}) needs a secret`)
 }

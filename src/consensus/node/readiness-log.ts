@@ -1,9 +1,9 @@
 import type { Logger } from './logger.ts'
 
-/** Logs why a replica is not ready, one line for each reason, and when it is ready. */
+/** Logs readiness changes: one line for each new reason why the replica is not ready, and one when it is ready. */
 export class ReadinessLog {
   readonly #logger: Logger
-  /** The last one; null if the replica was ready. */
+  /** The last reason, without its digits; null if the replica was ready. */
   #last: string | null = ''
   #wasReady = false
 
@@ -11,9 +11,9 @@ export class ReadinessLog {
     this.#logger = logger
   }
 
-  /** Looks at the present reason; null if the replica is ready. */
+  /** Logs the current reason if it has changed; null means that the replica is ready. */
   update(reason: string | null): void {
-    // What has changed in a reason may only be the progress.
+    // Reasons that differ only in their numbers report the progress of the same condition.
     const kind = reason?.replaceAll(/\d+/g, '') ?? null
     if (kind === this.#last) return
     this.#last = kind

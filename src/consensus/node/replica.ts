@@ -31,22 +31,22 @@ import type {
 } from './requests.ts'
 import type { Security } from './security.ts'
 
-/** How often {@link Replica.ready} looks. */
+/** The polling interval of {@link Replica.ready}. */
 const READY_POLL_MS = 10
 
-/** So long {@link Replica.ready} waits before it says why; and again, if the reason is another one. */
+/** How long {@link Replica.ready} waits before it warns, and the minimum interval between warnings. */
 const READY_SILENT_MS = 5000
 
-/** How often it looks whether it is ready, for the log. */
+/** The interval at which readiness is checked for the log. */
 const REASON_MS = 1000
 
-/** How often it looks for a new certificate, and whether the present one expires soon. */
+/** The interval between checks for a new or expiring certificate. */
 const SECURITY_MS = 60_000
 
-/** The warning of a cluster whose last backup was a final one. */
+/** The status warning after a final backup. */
 const READ_ONLY = 'the cluster is read-only since its final backup: run `epaxos resume` to accept writes again'
 
-/** One replica of a replicated state machine: it takes commands and returns their results once they have executed. */
+/** One replica of a replicated state machine. It accepts commands and returns their results once they have executed. */
 export class Replica extends LocalCalls implements Requests {
   readonly #options: ResolvedOptions
   /** Null for durability "memory". */
@@ -56,17 +56,17 @@ export class Replica extends LocalCalls implements Requests {
   readonly security: Security
   readonly #urls: ClientUrls
   readonly #readinessLog: ReadinessLog
-  /** The last one that was seen. */
+  /** The last observed value of {@link notReady}. */
   #reason: string | null | undefined
   #stopTimers: () => void = () => {}
   #starting: Promise<void> | null = null
   #closing: Promise<void> | null = null
-  /** Why it has stopped by itself. */
+  /** The error that stopped the replica, if any. */
   #failure: Error | null = null
 
   /**
-   * Opens the data directory, replays the journal, listens and connects. Resolves when the replica takes part, ready or
-   * not.
+   * Opens the data directory, replays the journal, listens and connects to the peers. Resolves when the replica has
+   * started, which may be before it is ready.
    */
   static async open(options: ReplicaOptions): Promise<Replica> {
     const replica = await Replica.create(options)
@@ -74,7 +74,7 @@ export class Replica extends LocalCalls implements Requests {
     return replica
   }
 
-  /** Like {@link open}, but without the start: for servers that want to answer "not ready" in the meantime. */
+  /** Like {@link open}, but does not start the replica, so that servers can report "not ready" during the start. */
   static create(options: ReplicaOptions): Promise<Replica> {
     return Replica.assemble(options, (parts) => new Replica(parts))
   }
@@ -102,28 +102,28 @@ export class Replica extends LocalCalls implements Requests {
     })
   }
 
-  /** Null while it belongs to no cluster: a joiner. */
+  /** The member id; null until the replica has joined a cluster. */
   get id(): number | null {
     return this.#runner.members === null ? null : this.#runner.id
   }
 
   /**
-   * The id of the cluster: 32 hexadecimal digits, the same at all members, and different at every other cluster. Null
-   * until all members know each other; the first start needs all of them for that.
+   * The cluster id: 32 hexadecimal digits, equal on all members and unique to the cluster. Null until the bootstrap is
+   * complete, which needs all initial members.
    */
   get clusterId(): string | null {
     return this.#runner.clusterId
   }
 
   /**
-   * The version of the state machine to which the cluster has risen (`StateMachine.version`): commands of it may be
-   * sent, and none of a later one. 0 while the replica belongs to no cluster.
+   * The state machine version (`StateMachine.version`) to which the cluster has been upgraded. Commands of later
+   * versions must not be sent. 0 until the replica has joined a cluster.
    */
   get machineVersion(): number {
     return this.#runner.members?.clusterVersion.machine ?? 0
   }
 
-  /** Null if the replica answers clients; otherwise why it does not. */
+  /** Null if the replica is ready to serve clients; otherwise the reason why it is not. */
   get notReady(): string | null {
     const reason = this.#runner.notReady
     if (reason !== this.#reason && this.#closing === null) {
@@ -133,12 +133,12 @@ export class Replica extends LocalCalls implements Requests {
     return reason
   }
 
-  /** Null if the replica answers stale reads; otherwise why it does not. */
+  /** Null if the replica can serve stale reads; otherwise the reason why it cannot. */
   get notReadable(): string | null {
     return this.#runner.notReadable
   }
 
-  /** Replays the journal, then listens and connects. A replica starts once; {@link open} has done that already. */
+  /** Replays the journal, then listens and connects. Idempotent; {@link open} calls it. */
   start(): Promise<void> {
     this.#starting ??= this.#start()
     return this.#starting
@@ -173,8 +173,8 @@ export class Replica extends LocalCalls implements Requests {
   }
 
   /**
-   * Resolves when the replica answers clients. Rejects with an `EpaxosError` with code `closed` if it ends before. If
-   * that takes some seconds, it says why: to the logger, or without one as a warning of the process.
+   * Resolves when the replica is ready to serve clients. Rejects with an `EpaxosError` with code `closed` if it is
+   * closed or fails first. After 5 s it reports what it is waiting for: to the logger, or else as a process warning.
    */
   async ready(): Promise<void> {
     let lastWarning = ''
@@ -213,18 +213,18 @@ export class Replica extends LocalCalls implements Requests {
   }
 
   /**
-   * Applies a command that only reads to the current state of this replica, which may lack what was answered elsewhere;
-   * the replica need not be ready. It may see the state between two commands of a batch, never half a command. Throws
-   * a `CommandError` (`refused`): `not_ready` while the journal is being replayed, before the cluster is founded and
-   * after {@link close}, or what is wrong with the command, which must not write.
+   * Runs a read-only command on the local state, which may lack writes that other replicas have acknowledged. The
+   * replica need not be ready. The command may see the state between two commands of a batch, but never a partly
+   * applied command. Throws a `CommandError` (`refused`): `not_ready` during journal replay, before the bootstrap and
+   * after {@link close}; another code if the command is invalid or writes.
    */
   readStale(command: Uint8Array): Uint8Array {
     return this.#runner.requests.readStale(command)
   }
 
   /**
-   * What changes among the keys with a prefix: for a machine that says so (`StateMachine.changed`). While the replica
-   * is not ready, the watch waits; it ends when the replica is closed.
+   * Watches the keys with a prefix for changes. The state machine must report them (`StateMachine.changed`). The watch
+   * waits while the replica is not ready, and ends when it is closed.
    */
   watch(prefix: string | Uint8Array, options: WatchOptions = {}): Watch {
     const ask = askReplica(this)
@@ -295,7 +295,7 @@ export class Replica extends LocalCalls implements Requests {
     return { ...this.quickStatus(), stateHash: this.#stateHash }
   }
 
-  /** What the state machine throws must not hide the rest, or end the process of whoever serves it. */
+  /** An exception from the state machine must not hide the rest of the status or crash the server. */
   get #stateHash(): string {
     try {
       return this.#runner.stateHash
@@ -335,10 +335,10 @@ export class Replica extends LocalCalls implements Requests {
     return [...warnings, ...(refusesUpdates ? [NEARLY_FULL] : []), ...this.#upgradeWarnings]
   }
 
-  /** Between the restarts of an upgrade and its end. */
+  /** Warns while some members support a newer version than the cluster uses. */
   get #upgradeWarnings(): string[] {
     const { members, upgrade } = this.#runner
-    // Before it is founded, no cluster rises.
+    // A cluster cannot upgrade before its bootstrap.
     if (members === null || this.clusterId === null || isSameClusterVersion(upgrade.highest, members.clusterVersion))
       return []
     const lacking = upgrade.lacking.map(({ id, address }) => `replica ${id} (${address})`)
@@ -357,17 +357,14 @@ export class Replica extends LocalCalls implements Requests {
   }
 
   /**
-   * Reads the files of `tls` again, for all new links and connections; those that are open go on. Rejects with an
-   * `EpaxosError` with code `configuration`, and changes nothing, if they are bad.
+   * Reloads the `tls` files for new connections; open connections are not affected. If the files are invalid, rejects
+   * with an `EpaxosError` with code `configuration` and keeps the old certificate.
    */
   async reloadCertificate(): Promise<void> {
     await this.security.tls?.reload()
   }
 
-  /**
-   * Stops accepting commands, waits for those in flight within the request timeout, makes everything durable and
-   * closes.
-   */
+  /** Stops accepting commands, waits up to the request timeout for those in flight, syncs the journal and closes. */
   close(): Promise<void> {
     this.#closing ??= this.#close()
     return this.#closing

@@ -10,21 +10,21 @@ import type { Security } from './security.ts'
 export { MAX_NOTICE_BYTES } from '../codec/limits.ts'
 export { MAX_MEMBER_ID } from '../protocol/membership.ts'
 
-/** By default, what is kept for members that are away: 1 GiB. */
+/** The default limit of the backlog for members that are down: 1 GiB. */
 export const BACKLOG_LIMIT_BYTES = 1 << 30
 
-/** By default, how long all members know a higher level before the cluster rises to it by itself: a day. */
+/** The default delay of an automatic upgrade after all members support a newer version: a day. */
 export const UPGRADE_AFTER_MS = 86_400_000
 
-/** By default, how long a session is remembered: a day. No client should repeat a request for longer. */
+/** The default session TTL: a day. Clients must not retry a request for longer. */
 export const SESSION_TTL_MS = 86_400_000
 
-/** A duplicate of a request may be on its way for many times the request timeout. */
+/** The minimum session TTL. A duplicate of a request may be in transit for many times the request timeout. */
 export const MIN_SESSION_TTL_MS = 60_000
 
 /**
- * How a group of commands ended. results.ts describes the layout of `results`; they are valid until the callback
- * returns.
+ * The response to a group of commands. results.ts describes the layout of `results`, which are only valid until the
+ * callback returns.
  */
 export type GroupResponse =
   | { readonly outcome: 'done'; readonly results: Uint8Array }
@@ -45,17 +45,20 @@ export type BroadcastListener = (from: number, notice: Uint8Array) => void
 
 export type Respond = (response: GroupResponse) => void
 
-/** What a client hears of an error that refuses its request. Throws any other error. */
+/** Converts an `EpaxosError` to a refusal for the client. Rethrows any other error. */
 export function refusalBy(error: unknown): Exclude<GroupResponse, { outcome: 'done' }> {
   if (!(error instanceof EpaxosError)) throw error
   return { outcome: 'refused', code: error.code, message: error.message }
 }
 
 /**
- * What a read may return. `linearizable`: the state after everything that was answered, by any replica, before the read
- * was submitted. It asks a quorum, or goes through the log if a command reads anything but one key. `log`: the same,
- * always through the log. `stale`: the state of this replica, which may lack what was answered elsewhere. `min`: that
- * state as soon as it is at least as new as a token.
+ * The consistency level of a read.
+ *
+ * - `linearizable`: sees every write that any replica acknowledged before the read was submitted. It is a quorum read,
+ *   or goes through the log if a command does not read exactly one key.
+ * - `log`: linearizable, and always goes through the log.
+ * - `stale`: reads the local state, which may lack writes that other replicas have acknowledged.
+ * - `min`: reads the local state once it is at least as new as a token.
  */
 export type { Consistency }
 
@@ -66,195 +69,202 @@ export type { Consistency }
  */
 export type ReadMode = Consistency | 'ordered'
 
-/** A backup as a file's bytes. */
+/** The contents of a backup file. */
 export interface Backup {
-  /** Of the whole file. */
+  /** The size of the file. */
   readonly bytes: number
   /**
-   * The file from its beginning, iterated once; each step reads one chunk. Throws an `EpaxosError` with code `corrupt`
-   * or `closed`: then the file is of no use.
+   * The file contents in order. Iterate once; each step reads one chunk. Throws an `EpaxosError` with code `corrupt` or
+   * `closed`, after which the file is unusable.
    */
   readonly pieces: Iterable<Uint8Array>
-  /** It was read, or will not be. Closing twice is closing. */
+  /** Releases the backup, whether or not it was read. Idempotent. */
   close(): void
 }
 
-/** Who takes part in the current epoch, as one replica sees it. */
+/** The membership of the current epoch, as one replica sees it. */
 export interface Members {
   readonly epoch: number
-  /** The id of the next replica that joins. Ids are never used twice. */
+  /** The id of the next replica that joins. Ids are never reused. */
   readonly nextId: number
-  /** By row. */
+  /** The members, ordered by row. */
   readonly members: readonly {
     readonly id: number
-    /** Where it listens for the other members, `HOST:PORT`. */
+    /** The peer address, `HOST:PORT`. */
     readonly address: string
-    /** Where clients reach it; empty if unknown. */
+    /** The URL for clients; empty if unknown. */
     readonly client: string
     readonly up: boolean
   }[]
-  /** Whether this replica was removed, and still serves what the others need of it. */
+  /** Whether this replica was removed. It keeps running until the remaining members no longer need its state. */
   readonly leaving: boolean
-  /** Whether writes of clients are refused, at every replica, since a final backup. */
+  /** Whether all replicas refuse client writes because of a final backup. */
   readonly readOnly: boolean
-  /** What all members write and execute, whichever programs they run. */
+  /** The cluster version: the format that all members write and the commands they execute, whatever their binary. */
   readonly clusterVersion: ClusterVersion
 }
 
-/** One change of the members. Addresses are where a replica listens for the members, `HOST:PORT`. */
+/** One membership change. Addresses are peer addresses, `HOST:PORT`. */
 export type ChangeRequest =
   | { readonly kind: 'add'; readonly address: string }
   | { readonly kind: 'remove'; readonly id: number }
-  /** One step: the member `id` goes, the replica at the address comes; without one, that at the member's address. */
+  /** Atomically replaces the member `id` with the replica at `address`, which defaults to the member's address. */
   | { readonly kind: 'replace'; readonly id: number; readonly address?: string }
-  /** From now on the cluster takes no writes of clients, or takes them again. */
+  /** Makes the cluster read-only for clients, or writable again. */
   | { readonly kind: 'writes'; readonly isReadOnly: boolean }
-  /** The cluster rises to the highest level that the programs of all members know. */
+  /** Upgrades the cluster to the highest version that all members support. */
   | { readonly kind: 'upgrade' }
 
 export type Durability = 'fsync' | 'memory'
 export type EngineKind = 'wasm' | 'reference'
 
-/** The answer of a replica to `GET /status`. */
+/** The response to `GET /status`. */
 export interface Status extends StatusMetrics {
-  /** Null while it belongs to no cluster: a joiner. */
+  /** The member id; null until the replica has joined a cluster. */
   readonly id: number | null
   readonly cluster: string
-  /** The same at all members, and different at every other cluster; null until all members know each other. */
+  /** Equal on all members and unique to the cluster; null until the bootstrap is complete. */
   readonly clusterId: string | null
-  /** The version of its package, and the newest format that it knows. */
+  /** The package version of the binary, and the newest format that it supports. */
   readonly version: string
   readonly format: number
   /** See {@link Members.clusterVersion}. */
   readonly clusterVersion: ClusterVersion
   readonly ready: boolean
-  /** Why it is not ready; empty if it is ready. */
+  /** Why the replica is not ready; empty if it is ready. */
   readonly reason: string
-  /** The members, by row: as vectors are. */
+  /** The members, ordered by row like the vectors `committed` and `executed`. */
   readonly replicas: readonly Pick<Members['members'][number], 'id' | 'client' | 'up'>[]
   readonly durability: Durability
   readonly engine: EngineKind
   /** The server of the peer port. */
   readonly server: ServerKind
-  /** By the id of the peer: the measured round trip; 0 if it is not known. */
+  /** The measured round-trip time by peer id; 0 if unknown. */
   readonly roundTripMs: Readonly<Record<string, number>>
-  /** Equal at replicas that have executed the same; empty if the state machine cannot give its state. */
+  /** Equal on replicas that have executed the same commands; empty if the state cannot be hashed. */
   readonly stateHash: string
-  /** When its certificate expires, as ISO 8601; null without TLS. */
+  /** The expiry time of the certificate, in ISO 8601; null without TLS. */
   readonly certificateUntil: string | null
-  /** What an operator should change, for people; empty if nothing. */
+  /** Human-readable warnings for the operator. */
   readonly warnings: readonly string[]
 }
 
-/** What of {@link Status} costs nothing to ask. */
+/** The fields of {@link Status} that are cheap to compute. */
 export type QuickStatus = Omit<Status, 'stateHash'>
 
-/** The instances of a replica, for those who look at the protocol. */
+/** Diagnostic access to the consensus instances of a replica. */
 export interface Instances {
   /**
-   * Calls `seen` for the steps of instances from now on: of 1,000 instances a second at most, and for each of them all
-   * steps. It must not throw. Returns a function that ends this.
+   * Calls `observer` for each phase that an instance reaches from now on. At most 1,000 instances per second are
+   * sampled, each with all of its phases. `observer` must not throw. Returns a function that unsubscribes.
    */
   observe(observer: (event: InstanceEvent) => void): () => void
-  /** How many instances have executed while somebody looked, and were not among them. */
+  /** The number of instances that executed while there was an observer, but were not sampled. */
   readonly skipped: number
-  /** What is known of an instance of the present epoch; null at a replica that takes no part. */
+  /** Returns what is known about an instance of the current epoch; null if the replica is not a member. */
   account(row: number, slot: number): InstanceReport | null
-  /** The last instances that touch the key, the newest first: at most `most`, of some thousand that are remembered. */
+  /** Returns up to `max` recent instances that touch the key, newest first. A few thousand instances are retained. */
   touching(key: Uint8Array, max: number): readonly InstanceId[]
-  /** How far {@link touching} looks back. */
+  /** How far back the history of {@link touching} reaches. */
   readonly reach: KeyCoverage
 }
 
-/** What a front end (HTTP, the WebSocket of clients, the library) needs of a replica: it sees nothing else of it. */
+/** The interface through which front ends (HTTP, the client WebSocket, the library) use a replica. */
 export interface Requests {
-  /** The TLS of every server of the replica; a server says here where it listens. */
+  /** The TLS configuration of all servers of the replica. Each server registers its listen address here. */
   readonly security: Security
-  /** Null while it belongs to no cluster: a joiner. */
+  /** The member id; null until the replica has joined a cluster. */
   readonly id: number | null
-  /** The same at all members of a cluster, different at every other cluster; null until all members know each other. */
+  /** Equal on all members and unique to the cluster; null until the bootstrap is complete. */
   readonly clusterId: string | null
   /** The URL at which clients reach this replica; empty if it advertises none. */
   readonly clientUrl: string
   /**
-   * The URLs at which clients reach each member, by row; empty if unknown. The same list until something changes: a
-   * URL, the members, or that this replica is {@link Members.leaving}. Another list is told to all clients.
+   * The client URL of each member, by row; empty if unknown. The same array is returned until a URL, the membership or
+   * {@link Members.leaving} changes. Servers push a new array to all clients.
    */
   readonly clientUrls: readonly string[]
-  /** Null if the replica takes requests; otherwise why it does not. Only stale and min reads are answered then. */
+  /**
+   * Null if the replica accepts requests; otherwise the reason. A replica that is not ready serves only `stale` and
+   * `min` reads.
+   */
   readonly notReady: string | null
 
   /**
-   * Submits a group of commands (groups.ts); its bytes are copied. `respond` is called exactly once: at once if the
-   * group is refused; with views that are valid until it returns.
+   * Submits a group of commands (groups.ts) and copies its bytes. `respond` is called exactly once, synchronously if
+   * the group is refused. The views that it receives are only valid until it returns.
    */
   submit(group: Uint8Array, respond: Respond): void
 
   /**
-   * Answers a group of commands that only read. `respond` is called as for {@link submit}; for a stale read mostly
-   * before this returns. An empty stale group is answered if the replica is ready. `min` is the token of a `min` read,
-   * whose commands each read one key.
+   * Runs a group of read-only commands. `respond` is called as for {@link submit}, and for a stale read usually
+   * synchronously. An empty stale group succeeds if the replica is ready. `min` is the token of a `min` read, whose
+   * commands must each read one key.
    */
   read(group: Uint8Array, mode: ReadMode, respond: Respond, min?: string): void
 
   /**
-   * Names everything that has executed here so far, what is being answered included: a `min` read with this token sees
-   * all that, at any replica. Empty before the cluster is founded.
+   * A token for everything that has executed on this replica, including the commands whose responses are being sent. A
+   * `min` read with this token sees all of it, on any replica. Empty before the bootstrap.
    */
   readonly token: string
 
-  /** The state of this replica may lack what was answered elsewhere in so many last ms; null if that is not known. */
+  /**
+   * The staleness bound: the local state may lack writes that were acknowledged in the last `ageMs` ms. Null if
+   * unknown.
+   */
   readonly ageMs: number | null
 
   /**
-   * The state as of one point, after everything that was answered by any replica before this call; `pieces` are the
-   * bytes of a file. A checkpoint is taken for it. Rejects with an `EpaxosError`: `not_ready`, `configuration` for
-   * durability "memory", `disk_full`, `storage`, or `closed`.
+   * Takes a point-in-time backup that contains every write that any replica acknowledged before this call. It writes a
+   * checkpoint. Rejects with an `EpaxosError`: `not_ready`, `not_found` for durability "memory", `disk_full`,
+   * `storage`, or `closed`.
    */
   backup(): Promise<Backup>
 
-  /** Who takes part. Also told by a replica that is not ready. */
+  /** Returns the membership, even if the replica is not ready. */
   members(): Members
 
   /**
-   * The ids of the members that take writes of clients, as far as is known here: a replica whose disk is nearly full
-   * only reads. If none does, of all that are ready.
+   * The ids of the members that accept client writes, as far as this replica knows: a member whose disk is nearly full
+   * only serves reads. If none accepts writes, the ids of all ready members.
    */
   readonly forWrites: readonly number[]
 
   /**
-   * Changes the members (protocol.md §11). Resolves with the new ones when their epoch is decided and durable here.
+   * Changes the membership (protocol.md §11). Resolves with the new membership once its epoch is decided and durable on
+   * this replica.
    *
-   * Rejects with an `EpaxosError`, and nothing was changed: `bad_change` for a change that cannot be, `busy` if another
-   * one comes first, `not_ready`, `no_quorum`. Rejects with a `CommandError` whose outcome is unknown if the change may
-   * be done.
-   * @param force also if fewer than a quorum of the new members are up
+   * Rejects with an `EpaxosError` if nothing was changed: `bad_change` for an invalid change, `busy` if another change
+   * came first, `not_ready`, `no_quorum`. Rejects with a `CommandError` with outcome `unknown` if the change may have
+   * been applied.
+   * @param force apply the change even if fewer than a quorum of the new members are up
    */
   change(change: ChangeRequest, force: boolean): Promise<Members>
 
   status(): Status
 
-  /** The same, but for the hash of the state: a machine without one of its own must read all of its state for that. */
+  /** Like {@link status}, without the state hash, which reads the whole state unless the machine maintains one. */
   quickStatus(): QuickStatus
 
   readonly instances: Instances
 
-  /** For `GET /metrics`. */
+  /** Returns the current metrics, as served by `GET /metrics`. */
   metrics(): Metrics
 
   /**
-   * Tells something to the same front end at all other members that are linked, after everything that the replicas have
-   * to say. It may be lost, and waits for nobody: a member that is behind gets nothing. At most {@link
-   * MAX_NOTICE_BYTES}; the first byte says which front end it is for.
+   * Sends a notice to the same front end on all other connected members, after the protocol messages of this turn.
+   * Delivery is best effort: a member whose link is congested gets nothing. The limit is {@link MAX_NOTICE_BYTES}; the
+   * first byte identifies the front end.
    */
   broadcast(notice: Uint8Array): void
 
   /**
-   * Calls `listener` with what others {@link broadcast}, and the id of the member; the bytes are valid until it returns. It
-   * must not throw. Returns a function that ends this.
+   * Calls `listener` with the sender's id and each notice that other members {@link broadcast}. The bytes are only
+   * valid until it returns. It must not throw. Returns a function that unsubscribes.
    */
   onBroadcast(listener: BroadcastListener): () => void
 
-  /** Calls `listener` when a server should send the answers that it gathered. Returns a function that ends this. */
+  /** Calls `listener` when a server should flush its buffered responses. Returns a function that unsubscribes. */
   onTurn(listener: () => void): () => void
 }

@@ -2,21 +2,21 @@ import type { Credentials } from '../tls/credentials.ts'
 import { isLoopback } from './identity/addresses.ts'
 import type { Logger } from './logger.ts'
 
-/** The certificate should be renewed when less than this part of its lifetime is left, or so many days. */
+/** The expiry warning starts at the later of two points: this fraction of the validity, or this many days, is left. */
 const LATE_PART = 1 / 6
 const LATE_DAYS = 30
 
 const DAY_MS = 86_400_000
 
-/** A warning that still holds is logged again after this time. */
+/** A warning that still applies is logged again after this time. */
 const REPEAT_MS = DAY_MS
 
-/** How the ports of a replica are guarded, and what an operator should know of that. */
+/** The TLS state of a replica's ports, and the security warnings for the operator. */
 export class Security {
   /** Null without TLS. */
   readonly tls: Credentials | null
   readonly #logger: Logger
-  /** Who is served beyond loopback. */
+  /** The kinds of connections that are served on a non-loopback address. */
   readonly #exposed = new Set<string>()
   readonly #loggedAtMs = new Map<string, number>()
   #isRefreshing = false
@@ -26,23 +26,23 @@ export class Security {
     this.#logger = logger
   }
 
-  /** For people: what should be changed; empty if nothing should. */
+  /** Human-readable warnings for the operator. */
   get warnings(): readonly string[] {
     return [this.#plain, this.#expiry, this.#refusal].filter((warning) => warning !== null)
   }
 
-  /** Its part of `GET /status`. */
+  /** The security fields of `GET /status`. */
   get status(): { readonly certificateUntil: string | null; readonly warnings: readonly string[] } {
     const certificateUntil = this.tls === null ? null : new Date(this.tls.expiresAtMs).toISOString()
     return { certificateUntil, warnings: this.warnings }
   }
 
-  /** A port is open at the host. */
+  /** Records that a port is open on the host, for the warning about missing TLS. */
   recordListener(host: string, audience: 'replicas' | 'clients' | 'Redis clients'): void {
     if (!isLoopback(host)) this.#exposed.add(audience)
   }
 
-  /** Takes over new files of TLS, if there are any. That they are bad is a warning. */
+  /** Loads the TLS files if they have changed. Invalid files result in a warning. */
   async refresh(): Promise<void> {
     if (this.#isRefreshing) return
     this.#isRefreshing = true
@@ -50,13 +50,13 @@ export class Security {
       const isNew = await this.tls?.refresh()
       if (isNew) this.#logger.info({ certificateUntil: this.status.certificateUntil }, 'new certificate loaded')
     } catch {
-      // It says why.
+      // `Credentials.refusal` keeps the reason, which becomes a warning.
     } finally {
       this.#isRefreshing = false
     }
   }
 
-  /** Logs the warnings that are new, or were last logged long ago. */
+  /** Logs the warnings that are new or were last logged more than {@link REPEAT_MS} ago. */
   logWarnings(nowMs = Date.now()): void {
     for (const warning of this.warnings) {
       if (nowMs - (this.#loggedAtMs.get(warning) ?? Number.NEGATIVE_INFINITY) < REPEAT_MS) continue

@@ -9,23 +9,23 @@ import { formatAddress } from './identity/addresses.ts'
 import { machineIn } from './identity/own-directory.ts'
 import type { ResolvedOptions } from './options.ts'
 
-/** What the options say of a replica. */
+/** The id and the addresses of a replica according to its options. */
 export type Placement = Pick<ResolvedOptions, 'id' | 'peers' | 'listen'>
 
-/** Who a replica is. */
+/** The identity of this replica: its id, its address and its peers. */
 export interface LocalNode {
-  /** Null for a joiner, whose id is {@link LEARNER_ID}. */
+  /** Null for a learner, whose id is {@link LEARNER_ID}. */
   readonly members: Membership | null
   readonly id: number
-  /** Where it listens for the other replicas. */
+  /** The address on which the replica listens for peers. */
   readonly listen: Address
-  /** Whom it dials, by id. */
+  /** The addresses to dial, by id. */
   readonly peers: ReadonlyMap<number, string>
-  /** Whether the options say something else, which does not count. */
+  /** Whether the options disagree with the data directory, and are therefore ignored. */
   readonly differs: boolean
 }
 
-/** As the options say: the directory belongs to nobody yet. `level`: at which it founds. */
+/** Derives the identity from the options, for a new data directory. `level` is the version to bootstrap with. */
 export function selfByOptions({ id, peers, listen }: Placement, level: ClusterVersion): LocalNode {
   if (id === null) return { members: null, id: LEARNER_ID, listen, peers: new Map(), differs: false }
   const members = initialMembership(peers.map(formatAddress), { clusterVersion: level })
@@ -33,14 +33,14 @@ export function selfByOptions({ id, peers, listen }: Placement, level: ClusterVe
 }
 
 /**
- * As the directory of a member says: it wins over the options, so that one command line starts a replica for ever.
- * Before the first change of the members their addresses come from the options, if these name as many members; then the
- * others learn of a new address in the same way.
+ * Derives the identity from the data directory. The directory overrides the options, so that the command line of a
+ * replica never has to change. Before the first membership change, the addresses come from the options if these list
+ * the same number of members; the other members are given a new address in the same way.
  *
- * @param owner what the directory was made for, and the addresses with which it was last started
- * @param newest of the epoch in which it is; null in epoch 0
- * @param level of epoch 0
- * @throws EpaxosError `foreign_directory` if nobody knows the addresses of the members
+ * @param owner the identity in the directory, with the addresses of its last start
+ * @param newest the start of the directory's current epoch; null in epoch 0
+ * @param level the cluster version of epoch 0
+ * @throws EpaxosError `foreign_directory` if neither the options nor the directory have the member addresses
  */
 export function selfByDirectory(
   options: Placement,
@@ -63,8 +63,8 @@ export function selfByDirectory(
 }
 
 /**
- * Throws an `EpaxosError` with code `configuration` if another member has an address of this machine, and this one has
- * none: its id is wrong.
+ * Detects a wrong id. Throws an `EpaxosError` with code `configuration` if the address of this replica is not on this
+ * machine, but that of another member is.
  */
 export async function assertOwnMachine({ id, listen, members }: LocalNode): Promise<void> {
   if (members === null || (await isHere(listen.host))) return
@@ -75,7 +75,7 @@ export async function assertOwnMachine({ id, listen, members }: LocalNode): Prom
   }
 }
 
-/** Whether one can listen at the host. */
+/** Whether the host is a local address, that is, whether a socket can be bound to it. */
 async function isHere(host: string): Promise<boolean> {
   const server = createServer()
   try {
@@ -88,13 +88,13 @@ async function isHere(host: string): Promise<boolean> {
   }
 }
 
-/** For the log. */
+/** Returns the identity as log fields. */
 export function logFieldsOf({ members, id, listen }: LocalNode): object {
   const addresses = members === null ? [] : [...addressesOf(members).values()]
   return { id, address: formatAddress(listen), epoch: members?.epoch, members: addresses }
 }
 
-/** What a directory says of a replica in epoch 0, or of a joiner. */
+/** Returns the identity that a data directory records for a member of epoch 0 or for a learner. */
 export function ownerOf({ cluster, machine }: ResolvedOptions, { members, id }: LocalNode): Owner {
   const addresses = members === null ? [] : [...addressesOf(members).values()]
   return { cluster, id, replicas: addresses.length, ...machineIn(machine), addresses }
@@ -103,7 +103,7 @@ export function ownerOf({ cluster, machine }: ResolvedOptions, { members, id }: 
 function memberOf(options: Placement, { start, id }: { readonly start: EpochStart; readonly id: number }): LocalNode {
   const { members, previous } = start
   const isIt = (member: MemberInfo) => member.id === id
-  // A replica that was removed listens as before.
+  // A removed replica keeps listening on its previous address.
   const address = (members.members.find(isIt) ?? previous.members.find(isIt))?.address
   const listen = address === undefined ? options.listen : parseAddress(address)
   const named = options.peers.map(formatAddress).sort().join()

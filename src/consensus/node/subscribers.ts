@@ -1,10 +1,13 @@
 import { type Runtime, systemRuntime, type Timer } from '../runtime.ts'
 import type { Requests } from './requests.ts'
 
-/** Who hears nothing cannot tell whether there is nothing to hear: after this time without a quorum it is sent away. */
+/**
+ * A subscriber cannot tell an idle cluster from a partitioned replica, so it is disconnected after the replica has been
+ * not ready for this long.
+ */
 const NOT_READY_TIMEOUT_MS = 3000
 
-/** Up to so much longer, so that not all come back at one moment. */
+/** The maximum random extra delay, so that subscribers do not all reconnect at once. */
 const JITTER_MS = 3000
 
 const CHECK_MS = 250
@@ -15,12 +18,15 @@ interface Subscriber {
   readonly end: () => void
 }
 
-/** When somebody is to look for a replica again, in ms from now: at random, as many others do the same. */
+/** Returns a delay in ms before a client should reconnect, with jitter because many clients do the same. */
 export function jitteredDelayMs(runtime: Runtime = systemRuntime): number {
   return Math.round(NOT_READY_TIMEOUT_MS + runtime.random() * JITTER_MS)
 }
 
-/** Those who ask for nothing and only listen. While the replica is not ready they hear nothing: others hear more. */
+/**
+ * Tracks connections that send no requests and only receive events. They receive nothing while the replica is not
+ * ready, so they are closed after a timeout and can move to another replica.
+ */
 export class Subscribers {
   readonly #replica: Pick<Requests, 'notReady'>
   readonly #runtime: Runtime
@@ -33,12 +39,12 @@ export class Subscribers {
     this.#runtime = runtime
   }
 
-  /** Now: the replica is ready. */
+  /** Whether subscribers receive events now, which requires a ready replica. */
   get canHear(): boolean {
     return this.#replica.notReady === null
   }
 
-  /** @param end called once, unless the listener is deleted before */
+  /** @param end called once on timeout, unless the subscriber is deleted first */
   add(subscriber: object, end: () => void): void {
     if (this.#open.has(subscriber)) return
     this.#open.set(subscriber, { sinceMs: this.#runtime.now(), timeoutMs: jitteredDelayMs(this.#runtime), end })

@@ -7,34 +7,34 @@ import type { Clock } from './clock.ts'
 import type { Logger } from './logger.ts'
 
 /**
- * A part of a member: it has a task of its own, and the member calls it at fixed places. A part that has nothing to do
- * at a place leaves the method out. Parts are called in the order in which the member lists them. None may throw for
- * what a client or a peer did; an error that leaves a part stops the replica.
+ * A component of a member, with hooks that the member calls at fixed points of a turn of the event loop. All hooks are
+ * optional. Parts are called in the order in which the member lists them. A part must not throw because of input from a
+ * client or a peer: any exception stops the replica.
  *
- * A lone command takes some eight turns of all replicas together, and each has one thing to do. So what only time
- * brings about belongs into {@link poll}.
+ * A single command takes about eight turns across all replicas, each with one thing to do. Timer-driven work therefore
+ * belongs in {@link poll}.
  */
 export interface TurnPart {
-  /** When it has something to do by itself, in ms; 0 while something is open, so that it is called often. */
+  /** When the part next has work, in ms; 0 while it has something pending, so that it is called often. */
   readonly dueMs?: number | undefined
-  /** False while {@link turn}, {@link turned} and {@link background} have nothing to do: then they are not called. */
+  /** If false, {@link turn}, {@link turned} and {@link background} are skipped. */
   readonly hasWork?: boolean
-  /** In each turn: gives the core what has gathered. Called again in the same turn as long as there are effects. */
+  /** Passes batched input to the core. Called in each turn, repeatedly while the core produces effects. */
   turn?(nowMs: number): void
   /**
-   * At the end of each turn, and every 25 ms while something is open. What is answered here is sent to the clients with
+   * Called at the end of each turn, and every 25 ms while something is pending. Responses produced here are sent in
    * this turn.
    */
   turned?(nowMs: number): void
-  /** At the end of each turn, when everything has been sent: work that nobody waits for, a few ms of it. */
+  /** Does a few ms of background work at the end of a turn, after everything has been sent. */
   background?(): void
-  /** Every 25 ms while something is open, and otherwise when something is due: deadlines, what nothing else starts. */
+  /** Handles deadlines and other timer-driven work: every 25 ms while something is pending, otherwise when due. */
   poll?(nowMs: number): void
-  /** The replica learns nothing more about what is open: each request is answered as unknown. */
+  /** Fails all pending requests with outcome `unknown`, because the replica will not learn their results. */
   abandon?(code: ErrorCode, message: string): void
 }
 
-/** What the parts of a member share, and what they may ask of it. */
+/** The dependencies that all parts of a member share. */
 export interface PartOptions {
   readonly core: Core
   readonly executor: Executor
@@ -42,16 +42,16 @@ export interface PartOptions {
   readonly identity: MemberIdentity
   readonly clock: Clock
   readonly logger: Logger
-  /** After this time a request is answered, whether it is done or not. */
+  /** The time after which a request gets a response, whether or not it has completed. */
   readonly requestTimeoutMs: number
-  /** The time on which the members agree (`StateMachine.stamp`); null while it is not known. */
+  /** The agreed time (`StateMachine.stamp`); null while it is unknown. */
   readonly time: () => number | null
-  /** Null if the member answers clients; otherwise why it does not. */
+  /** Null if the member is ready to serve clients; otherwise the reason. */
   readonly notReady: () => string | null
-  /** Something is to be done: schedules a turn. */
+  /** Schedules a turn. */
   readonly arm: () => void
-  /** The replica cannot go on. */
+  /** Stops the replica with a fatal error. */
   readonly failed: (error: Error) => void
-  /** Whether the disk has space for so many bytes, besides what must stay free. */
+  /** Whether this many bytes fit on the disk, in addition to the reserve. */
   readonly hasSpace: (bytes: number) => boolean
 }

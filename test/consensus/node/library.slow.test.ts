@@ -185,7 +185,7 @@ test('who gave neither a logger nor onFailure reads what their state machine thr
   const replica = await alone(new Bank())
   const warned = once(process, 'warning')
   const lost = await replica.propose(putCommand('a', 'b')).catch((error) => error)
-  assert.equal([lost.outcome, lost.message], ['unknown', 'the replica failed before the answer'])
+  assert.equal([lost.outcome, lost.message], ['unknown', 'the replica failed before it could respond'])
   const [{ message, detail }] = (await warned) as [Error & { detail: string }]
   assert.is(message, 'the replica has failed: not enough money')
   assert.match(detail, 'Bank.apply')

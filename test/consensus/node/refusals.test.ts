@@ -23,7 +23,7 @@ test('a member ends when more than f members of its own cluster refuse it at pre
   refusals.refused(2, 'copy', OURS)
   assert.is(refusals.fatalReason(member), null, 'the first one has welcomed it since')
   refusals.refused(4, 'amnesiac', OURS)
-  assert.match(refusals.fatalReason(member) ?? '', /replicas 2, 4 refuse this one/)
+  assert.match(refusals.fatalReason(member) ?? '', /replicas 2, 4 refused this replica/)
 })
 
 test('where no crash is survived, one is more than f', () => {
@@ -54,7 +54,7 @@ test('it is news once, and is described', () => {
   refusals.refused(1, 'secret', null)
   assert.is(
     refusals.describe((peer) => `replica ${peer}`),
-    'refused by replica 1: it has another secret; refused by replica 2: another replica is expected at that address',
+    'refused by replica 1: secret mismatch; refused by replica 2: another replica is expected at that address',
   )
   refusals.welcomed(1)
   refusals.welcomed(2)

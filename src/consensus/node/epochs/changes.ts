@@ -16,26 +16,26 @@ import type { ChangeRequest } from '../requests.ts'
 
 const GIVE_WAY_MS = 500
 
-/** A change with all that this replica can know of it before it asks others. */
+/** A change request. An upgrade has its target version filled in. */
 export type PlannedChange = Exclude<ChangeRequest, { kind: 'upgrade' }> | Extract<MembershipChange, { kind: 'upgrade' }>
 
-/** What a change is judged by. */
+/** The view of the cluster against which a change is validated. */
 export interface ClusterView {
-  /** Who answers at an address. */
+  /** Returns the identity of the replica at an address. */
   readonly probe: (address: string) => Promise<Claim>
   readonly pause: (ms: number) => Promise<void>
-  /** The directory of a member; null if it is not known. */
+  /** The incarnation of a member's data directory; null if unknown. */
   readonly incarnationOf: (id: number) => Uint8Array | null
   readonly isUp: (id: number) => boolean
-  /** Where a replica says that it listens; null if it is not known. */
+  /** The address that a replica reports for itself; null if unknown. */
   readonly addressOf: (id: number) => string | null
-  /** False for a member with durability "memory", as far as that is known: it cannot follow a change. */
+  /** False for a member that is known to have durability "memory": it cannot follow a change. */
   readonly isDurable: (id: number) => boolean
 }
 
 /**
- * The members after a change that an operator asks for. Rejects with an `EpaxosError`, and nothing has happened:
- * `bad_change`, `no_quorum`, or what keeps the joiner from being asked.
+ * Computes the membership after an operator's change, without applying it. Rejects with an `EpaxosError`: `bad_change`,
+ * `no_quorum`, or the error from probing the learner.
  */
 export async function changeOf(
   members: Membership,
@@ -51,12 +51,12 @@ export async function changeOf(
   return next
 }
 
-/** The same members in the next epoch. Throws as {@link changeOf} rejects. */
+/** Computes the same membership for the next epoch. Throws the same errors as {@link changeOf}. */
 export function rolloverOf(members: Membership, cluster: ClusterView): Membership {
   return rolledOver(members, directoriesOf(members, cluster))
 }
 
-/** The directories of the members: what each change names. Throws an `EpaxosError` if this cluster cannot change. */
+/** Looks up member incarnations, which every change records. Throws an `EpaxosError` if the cluster cannot change. */
 function directoriesOf(members: Membership, cluster: ClusterView): IncarnationOf {
   const { incarnationOf, isDurable } = cluster
   if (members.epoch === 0) checkAddresses(members, cluster)
@@ -72,9 +72,9 @@ function directoriesOf(members: Membership, cluster: ClusterView): IncarnationOf
   }
 }
 
-/** Throws an `EpaxosError` with code `no_quorum` if the members after the change could decide nothing at once. */
+/** Throws an `EpaxosError` with code `no_quorum` if fewer than a quorum of the new members are up. */
 export function checkQuorum(members: Membership, next: Membership, { isUp }: Pick<ClusterView, 'isUp'>): void {
-  // A joiner has just answered.
+  // A learner counts as up, because it has just responded to the probe.
   if (hasQuorumUp(next, ({ id }) => rowOf(members, id) < 0 || isUp(id))) return
   const message =
     'too few of the members after this change are up: the cluster would be unavailable until it has a quorum'
@@ -82,8 +82,8 @@ export function checkQuorum(members: Membership, next: Membership, { isUp }: Pic
 }
 
 /**
- * The founders are known by the lists that they were started with. From epoch 1 on all have the one of the replica that
- * was asked, so theirs must not differ.
+ * In epoch 0 each member uses the address list that it was started with. From epoch 1 on, all use the list of the
+ * replica that proposed the change, so the lists must agree.
  */
 function checkAddresses({ members }: Membership, { addressOf }: ClusterView): void {
   for (const { id, address } of members) {
@@ -97,7 +97,7 @@ function checkAddresses({ members }: Membership, { addressOf }: ClusterView): vo
   }
 }
 
-/** A replica that founds a cluster gives way to a member, which ends the link: it is asked twice. */
+/** A replica that is bootstrapping closes the link when it yields to an existing cluster, so it is probed twice. */
 async function probeTwice(address: string, { probe, pause }: ClusterView): Promise<Claim> {
   try {
     return await probe(address)
@@ -113,7 +113,7 @@ async function learnerOf(
   request: Extract<ChangeRequest, { kind: 'add' | 'replace' }>,
   cluster: ClusterView,
 ): Promise<Learner> {
-  // A new directory may take the place of a lost one.
+  // A replacement may reuse the address of the member that it replaces.
   const replaced = request.kind === 'replace' ? request.id : -1
   const address = request.address ?? members.find(({ id }) => id === replaced)?.address
   if (address === undefined) throw new EpaxosError(ErrorCode.badChange, `no member has the id ${replaced}`)
@@ -123,7 +123,7 @@ async function learnerOf(
   }
   const claim = await probeTwice(address, cluster)
   if (claim.replicas === 0) {
-    // All members get this address. Another one than it knows itself may lead elsewhere from another machine.
+    // All members will dial this address. Any other than the learner's own may not reach it from other machines.
     if (claim.address === address) return { address, incarnation: claim.incarnation }
     const message = `the replica at ${address} was started to join as ${claim.address}: use that address`
     throw new EpaxosError(ErrorCode.badChange, message)

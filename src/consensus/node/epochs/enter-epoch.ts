@@ -11,20 +11,20 @@ export interface EnterEpochOptions extends Omit<WriteOptions, 'level' | 'members
   /** The checkpoint of a peer. */
   readonly reader: CheckpointReader
   readonly start: EpochStart
-  /** What this replica knows of starts and peers. */
+  /** This replica's records of its own starts and of its peers. */
   readonly records: readonly MemberRecord[]
 }
 
 /**
- * Makes the checkpoint of a peer in a later epoch this replica's own (protocol.md §11). From its end on, which is one
- * step, this directory is one of the later epoch. The giver's votes, and what it knows of instances that have not
- * executed, are left out: they are not this replica's.
+ * Rewrites the checkpoint of a peer in a later epoch as this replica's own (protocol.md §11). Completing it moves the
+ * data directory to the later epoch atomically. The sender's votes and unexecuted instances are left out, because they
+ * are not this replica's.
  *
- * Rejects with an `EpaxosError`: `corrupt` if the checkpoint is not what its giver has written, or `storage`.
+ * Rejects with an `EpaxosError`: `corrupt` if the checkpoint is not what the sender wrote, or `storage`.
  */
 export async function enterEpoch({ reader, records, ...options }: EnterEpochOptions): Promise<void> {
   const { start, id } = options
-  // These read, and throw if a later epoch has made the checkpoint needless: before there is anything to abandon.
+  // These reads throw if a still later epoch has made the checkpoint obsolete, so they run before the write starts.
   const given = Buffer.concat([...reader.chunks('members')])
   const members = knownOfMembers(given, reader.header.id, start.members, id, records)
   const core = executedOnly(decodeCoreSnapshot(reader.chunks('core'), start.members), start.members, id)
@@ -33,13 +33,13 @@ export async function enterEpoch({ reader, records, ...options }: EnterEpochOpti
 }
 
 /**
- * What both know of the starts of others: a start that one of them has met is one that the replica must not forget, or
- * a newcomer would believe each copy of a directory (protocol.md §9).
+ * Merges the peer starts that the sender and this replica know. The replica must remember every start that either has
+ * seen; otherwise a new member would accept any copy of a data directory (protocol.md §9).
  *
- * @param given the records of a member
- * @param sender its id
- * @param id of this replica
- * @param own its records
+ * @param given the encoded records of the sender
+ * @param sender the id of the sender
+ * @param id the id of this replica
+ * @param own the records of this replica
  */
 export function knownOfMembers(
   given: Uint8Array,
@@ -72,12 +72,12 @@ export function knownOfMembers(
   return [...starts, ...known.values()]
 }
 
-/** The image without what is the giver's own: its slot, its open instances, and places in its journal. */
+/** Strips the sender's own data from a core snapshot: its slot, its open instances and its journal positions. */
 function executedOnly(parts: Iterator<SnapshotPart>, { members }: Membership, id: number) {
   const first = parts.next().value as Extract<SnapshotPart, { kind: 'head' }>
   const row = members.findIndex((member) => member.id === id)
   const { head } = first
-  // A replica that was removed has no row, and will have no slots.
+  // A removed replica has no row and will use no slots.
   const own = row < 0 ? 0 : Math.max(head.executed[row] as number, ...(head.beyond[row] as readonly number[]))
   const ownHead: SnapshotHead = { ...head, slot: own }
   function* kept(): Generator<SnapshotPart> {

@@ -29,19 +29,19 @@ import type { Reconfiguration } from './reconfiguration.ts'
 import type { RemovedMember } from './removed-member.ts'
 import type { Upgrade } from './upgrade.ts'
 
-/** What a replica is at present: a view that changes with it. */
+/** A live view of the current role and parts of a replica. */
 export interface NodeView {
   readonly identity: Identity
-  /** Null at a joiner. */
+  /** Null for a learner. */
   readonly member: Member | null
-  /** Of a replica that was removed. */
+  /** Set once this replica has been removed. */
   readonly leaving: RemovedMember | null
-  /** Of a joiner. */
+  /** Set while this replica is a learner. */
   readonly joining: JoinProcess | null
   readonly otherEpochs: OtherEpochLinks | null
   readonly reconfiguration: Reconfiguration
   readonly upgrade: Upgrade
-  /** Resolves when the present epoch has begun here. */
+  /** Resolves when this replica has started the current epoch. */
   readonly beginning: Promise<void>
   readonly isClosing: boolean
 }
@@ -51,36 +51,36 @@ export interface EpochLinksOptions {
   readonly startNonce: Uint8Array
   readonly transport: Transport
   readonly logger: Logger
-  /** A peer can be sent to. */
+  /** Called when a peer has connected. */
   readonly linked: (peer: number, identity: Announcement) => void
-  /** A member of a founded cluster dials this replica, which belongs to none, as the one with this id. */
+  /** Called when a member of a bootstrapped cluster dials this replica, which is in no cluster, under the id `as`. */
   readonly known: (claim: Claim, as: number) => void
 }
 
 /**
- * The links of a replica over all epochs: who may link, and which of its parts hears whom. Members of the same epoch
- * talk to each other's {@link Member}; all others are links across epochs.
+ * The peer links of a replica across all epochs: admits peers and routes their frames. Frames from members of the same
+ * epoch go to the {@link Member}; all other links are cross-epoch links.
  */
 export class EpochLinks {
   readonly #options: EpochLinksOptions
-  /** What peers said when they were dialled, by id. */
+  /** The handshake claims of dialled peers, by id. */
   readonly #claims = new Map<number, Claim>()
-  /** Peers that can be sent to, by id: whether as members of the same epoch. */
+  /** The connected peers by id, and whether each is a member of the same epoch. */
   readonly #linked = new Map<number, boolean>()
   /** Members with durability "memory", by id. */
   readonly #memoryOnly = new Set<number>()
-  /** The highest id under which a peer has dialled this replica, which is no member, by cluster and peer. */
+  /** The highest id under which each peer has dialled this non-member, keyed by cluster and peer. */
   readonly #dialledAs = new Map<string, number>()
-  /** Ids that replicas have in later epochs: whoever is to join here gets none of them any more. */
+  /** Ids that are in use in later epochs, and can therefore no longer be given to a learner. */
   readonly #taken = new Set<number>()
-  /** Of this replica, while it is no member. */
+  /** The refusals that this replica has received while it is not a member. */
   readonly #refusals = new Refusals(0)
 
   constructor(options: EpochLinksOptions) {
     this.#options = options
   }
 
-  /** For the transport. */
+  /** The callbacks for the transport. */
   readonly handlers: TransportHandlers = {
     frame: (from, bytes) => this.#receive(from, bytes),
     handshakeState: () => this.#handshakeState,
@@ -92,8 +92,8 @@ export class EpochLinks {
   }
 
   /**
-   * For the {@link Member}: a peer that is in another epoch would drop what the member sends, and its link has to carry
-   * a checkpoint.
+   * The transport of the {@link Member}. It sends only to peers in the same epoch: others would drop the frames, and
+   * their links are needed for a checkpoint.
    */
   readonly ofMember: MemberTransport = {
     send: (peer, frame) => this.#linked.get(peer) === true && this.#options.transport.send(peer, frame),
@@ -109,7 +109,7 @@ export class EpochLinks {
     return row >= 0 && member.core.alive(row)
   }
 
-  /** What a member refuses its clients, one of `Refuses`, as far as this replica knows. */
+  /** Which client requests a member refuses (one of `Refuses`), as far as this replica knows. */
   refusesOf(id: number): number {
     const { identity, member, leaving } = this.#options.current
     const row = identity.members === null ? -1 : rowOf(identity.members, id)
@@ -117,12 +117,12 @@ export class EpochLinks {
     return this.isUp(id) ? Refuses.nothing : Refuses.everything
   }
 
-  /** Where the peer says that it listens; null if it is not known. */
+  /** The address that the peer reports for itself; null if unknown. */
   addressOf(id: number): string | null {
     return this.#claims.get(id)?.address ?? null
   }
 
-  /** The highest level that the program of the peer knows; null if this replica has not dialled it. */
+  /** The highest cluster version that the peer supports; null if this replica has not dialled it. */
   knownBy(id: number): ClusterVersion | null {
     return this.#claims.get(id)?.known ?? null
   }
@@ -132,17 +132,17 @@ export class EpochLinks {
     return this.#claims.get(id)?.autoUpgrade ?? true
   }
 
-  /** False for a peer with durability "memory", as far as that is known. */
+  /** False for a peer that is known to have durability "memory". */
   isDurable(id: number): boolean {
     return !this.#memoryOnly.has(id)
   }
 
-  /** Whether any peer can be sent to. */
+  /** Whether any peer is connected. */
   get isLinked(): boolean {
     return this.#linked.size > 0
   }
 
-  /** Another epoch begins: peers say anew who they are. */
+  /** Discards the handshake state when a new epoch starts: peers identify themselves again. */
   reset(): void {
     this.#claims.clear()
     this.#dialledAs.clear()
@@ -161,7 +161,7 @@ export class EpochLinks {
     await this.#options.current.beginning
     if (!dialled && isOtherCluster(this.#handshakeState, claim)) {
       this.#options.known(claim, as)
-      // It may give way, which ends this link.
+      // This replica may now abandon its bootstrap, which closes this link.
       await this.#options.current.beginning
       if (this.#isOutdated(`${claim.clusterId} ${peer}`, as)) return 'row'
     }
@@ -169,7 +169,7 @@ export class EpochLinks {
     const verdict = this.#expects(claim) ? 'yes' : await this.#judge(peer, claim, dialled)
     if (verdict !== 'yes') return verdict
     if (claim.epoch > (identity.members?.epoch ?? claim.epoch)) this.#taken.add(peer)
-    // Another one has become this member: links of the joiner would take the place of those of the member.
+    // Another replica has become the member with this id; the learner's links would displace its links.
     else if (isLearner(claim) && this.#taken.has(peer)) return 'row'
     if (claim.durable === false) this.#memoryOnly.add(peer)
     if (dialled) {
@@ -179,7 +179,10 @@ export class EpochLinks {
     return verdict
   }
 
-  /** A joiner that this replica feeds. Once it is a member it is judged like all: it may be a copy from before. */
+  /**
+   * Whether the peer is a learner that this replica feeds. Once it is a member, it is checked like any other peer,
+   * because it may be a copy of the directory from before.
+   */
   #expects(claim: Claim): boolean {
     const { identity, leaving, reconfiguration } = this.#options.current
     if (!reconfiguration.expects(claim)) return false
@@ -187,8 +190,8 @@ export class EpochLinks {
   }
 
   /**
-   * Whether a peer dials a joiner as the member whose place that takes, although it has dialled it for the change
-   * already: the later link would replace the one by which the joiner gets the state.
+   * Whether a peer dials a learner under the id of the member that the learner replaces, after it has already dialled
+   * it for the change. The later link would displace the one over which the learner receives the state.
    */
   #isOutdated(peer: string, as: number): boolean {
     const highest = Math.max(as, this.#dialledAs.get(peer) ?? as)
@@ -200,11 +203,11 @@ export class EpochLinks {
     const { leaving, member } = this.#options.current
     if (leaving !== null) return leaving.admit(peer, claim, dialled)
     if (member !== null) return member.handshakes.admit(peer, claim, dialled)
-    // A joiner believes whoever knows the secret: what it fetches must name it.
+    // A learner trusts any peer that knows the secret: the checkpoint that it fetches must list it as a member.
     return Promise.resolve(claim.bootstrapped && claim.clusterId !== null ? 'yes' : 'foreign')
   }
 
-  /** Whether a replica that links would not be dialled otherwise: one of the two needs a checkpoint of the other. */
+  /** Whether a connecting replica would not otherwise be dialled. One of the two needs a checkpoint from the other. */
   #isGuest({ id, bootstrapped: founded, address }: Claim): boolean {
     const { members } = this.#options.current.identity
     return address !== '' && founded && (members === null || rowOf(members, id) < 0)
@@ -230,7 +233,7 @@ export class EpochLinks {
     reconfiguration.up(peer)
   }
 
-  /** Whether both are members of this epoch, and it is the present one. */
+  /** Whether `epoch` is the current epoch, and both this replica and the peer are members of it. */
   #isMember(peer: number, epoch: number): boolean {
     const { members, id } = this.#options.current.identity
     if (members === null || epochRelation(members.epoch, epoch) !== 'present') return false
@@ -266,7 +269,7 @@ export class EpochLinks {
     }
   }
 
-  /** Something between epochs that may be about what executes: `OtherEpochLinksOptions.heard`. */
+  /** Dispatches a cross-epoch message; see `OtherEpochLinksOptions.heard`. */
   heard(from: number, message: CheckpointMessage | LogMessage | VersionRequired): void {
     const { identity, reconfiguration, upgrade, joining } = this.#options.current
     const { type, epoch } = message

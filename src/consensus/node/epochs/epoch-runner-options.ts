@@ -13,23 +13,23 @@ type Shared = Omit<
 >
 
 export interface EpochRunnerOptions extends Shared {
-  /** In the epoch that {@link newestEpochStart} tells, or of a joiner. */
+  /** The identity in the epoch that {@link newestEpochStart} returns, or that of a learner. */
   readonly identity: Identity
-  /** What {@link newestEpochStart} tells of the data directory. */
+  /** The result of {@link newestEpochStart} for the data directory. */
   readonly epochStart?: EpochStart | null
-  /** Made with this identity and, in a later epoch than the first one, {@link peersIn} it; not started. */
+  /** A transport that is not started yet, created with this identity and, after epoch 0, with {@link peersIn}. */
   readonly transport: Transport
-  /** Of the data directory; for durability "memory" and for tests there is none. */
+  /** The version that the data directory requires; absent for durability "memory" and in tests. */
   readonly needs?: RequiredVersion
-  /** How long all members know a higher level before the cluster rises to it; a day by default. */
+  /** The delay of an automatic upgrade after all members support a newer version; a day by default. */
   readonly upgradeAfterMs?: number
-  /** For an epoch of so many members; that of the first one is `engine`. */
+  /** Creates the engine for a later epoch; the first one uses `engine`. */
   readonly makeEngine?: (members: Membership) => Promise<Engine>
-  /** A peer can be sent to. */
+  /** Called when a peer has connected. */
   readonly linked?: (peer: number, identity: Announcement) => void
 }
 
-/** Each epoch, and each try of the founding, is a start of its own. */
+/** Derives a start nonce: each epoch and each bootstrap attempt counts as a separate start. */
 export function nonceOf({ startNonce }: EpochRunnerOptions, of: number | string): Uint8Array {
   const hash = createHash('sha256').update(startNonce).update(`${of}`).digest()
   return Uint8Array.from(hash.subarray(0, START_NONCE_BYTES))

@@ -34,20 +34,19 @@ import {
 import type { Upgrade } from './upgrade.ts'
 
 /**
- * The place of a replica in its cluster, over all epochs (protocol.md §11): it runs one `Member` after the other, one
- * per epoch, on one data directory and one transport. A new epoch begins like a restart, from the checkpoint with which
- * it begins, and never goes back to an earlier one. Before the first one a joiner waits here, and after the last one a
- * removed replica serves what the others still need of it.
+ * Runs a replica across epochs (protocol.md §11): one `Member` per epoch, on one data directory and one transport. A
+ * new epoch starts like a restart, from its first checkpoint, and the replica never returns to an earlier one. Before
+ * its first epoch a learner waits here; after its last one a removed replica serves the state that others still need.
  */
 export class EpochRunner {
-  /** Those of clients; those of operators come to the runner itself. */
+  /** The entry point for client requests. Operator requests are methods of the runner. */
   readonly requests: ClientRequests
   readonly #options: EpochRunnerOptions
   readonly #context: RunnerContext
-  /** What the links, and whoever follows into an epoch, see of this replica. */
+  /** The live view of this replica that the links and the other parts share. */
   readonly #current: { -readonly [Key in keyof NodeView]: NodeView[Key] }
   #start: EpochStart | null
-  /** Null at a joiner. */
+  /** Null for a learner. */
   #epochs: Epochs | null = null
   readonly #links: EpochLinks
   readonly #bootstrapGuard: BootstrapGuard | null
@@ -57,7 +56,7 @@ export class EpochRunner {
   readonly #broadcastListeners = new Set<BroadcastListener>()
   #closing: Promise<void> | null = null
   #failed = false
-  /** How often it has begun to take part in the founding again. */
+  /** How often this replica has entered the bootstrap after waiting. */
   #bootstrapAttempts = 0
   #mayLeave = false
   #rollovers = 0
@@ -89,28 +88,28 @@ export class EpochRunner {
     else if (members === null) this.#current.joining = makeJoinProcess(this.#context)
   }
 
-  /** The member of the present epoch. */
+  /** The member of the current epoch. */
   get member(): Member {
     if (this.#current.member === null) throw new EpaxosError(ErrorCode.notReady, this.notReady ?? JOINING)
     return this.#current.member
   }
 
-  /** Of the state; empty at a joiner. */
+  /** The hash of the state; empty for a learner. */
   get stateHash(): string {
     return this.#current.member?.executor.stateHash() ?? ''
   }
 
-  /** The numbers of the present epoch's member, or of the last one. */
+  /** The metrics of the current member, or of the last one. */
   get metrics(): MemberMetrics & Pick<Metrics, 'rollovers'> {
     return { ...(this.#current.member?.metrics ?? NO_MEMBER), rollovers: this.#rollovers }
   }
 
-  /** Who takes part; null at a joiner. */
+  /** The current membership; null for a learner. */
   get members(): Membership | null {
     return this.#current.identity.members
   }
 
-  /** -1 at a joiner. */
+  /** The member id; -1 for a learner. */
   get id(): number {
     return this.#current.identity.id
   }
@@ -154,7 +153,7 @@ export class EpochRunner {
     const { transport, journal, checkpoints, needs, space, clock } = this.#options
     try {
       assertOwnDirectory(this.#current.identity, journal, checkpoints)
-      // The last end may have come between the first checkpoint of an epoch and this.
+      // The process may have stopped after writing the first checkpoint of an epoch, but before recording its version.
       if (this.members !== null) await needs?.raiseVersion(this.members.clusterVersion)
       if (this.#current.member !== null) await this.#current.member.start()
       else if (this.isLeaving) await this.#leave(this.#options.startNonce)
@@ -188,7 +187,7 @@ export class EpochRunner {
     return () => this.#servers.delete(listener)
   }
 
-  /** See `Requests.tell`. */
+  /** See `Requests.broadcast`. */
   broadcast(notice: Uint8Array): void {
     this.#current.member?.broadcast(notice)
   }
@@ -199,21 +198,18 @@ export class EpochRunner {
     return () => this.#broadcastListeners.delete(listener)
   }
 
-  /** See `Requests.change`. Resolves when the next epoch has begun here. */
+  /** See `Requests.change`. Resolves when this replica has started the next epoch. */
   change(request: ChangeRequest, force: boolean): Promise<void> {
     const { reconfiguration, upgrade } = this.#current
     return request.kind === 'upgrade' ? upgrade.run(force) : reconfiguration.change(request, force)
   }
 
-  /** Of a member. */
+  /** The upgrade state. Only meaningful on a member. */
   get upgrade(): Upgrade {
     return this.#current.upgrade
   }
 
-  /**
-   * Stops accepting commands, waits for those in flight within the request timeout, makes everything durable and
-   * closes.
-   */
+  /** Stops accepting commands, waits up to the request timeout for those in flight, syncs the journal and closes. */
   close(): Promise<void> {
     this.#current.isClosing = true
     this.#closing ??= this.#close()
@@ -292,9 +288,9 @@ export class EpochRunner {
   }
 
   /**
-   * The next epoch, whose first checkpoint is in the data directory.
+   * Starts the next epoch, whose first checkpoint is in the data directory.
    *
-   * @param sessions if this replica has closed the epoch before itself: the machine has the state of the checkpoint
+   * @param sessions set if the state machine already has the state of that checkpoint, so that no restore is needed
    */
   #advance(start: EpochStart, carried: InFlight, sessions: SessionTable | null): void {
     this.#current.beginning = this.#begin(start, sessions)
@@ -335,7 +331,7 @@ export class EpochRunner {
     this.#notifyEpochWaiters()
   }
 
-  /** Under this identity it has no links, until it is ready for them. */
+  /** Switches to a new identity and closes all links. The caller reconnects when it is ready. */
   #become(identity: Identity): void {
     this.#current.otherEpochs?.stop()
     this.#current.joining?.stop()
@@ -345,7 +341,7 @@ export class EpochRunner {
     this.#links.reset()
   }
 
-  /** It takes part in no founding, where it has voted for nothing yet: it waits until a cluster takes it in. */
+  /** Leaves the bootstrap, in which this replica has not voted yet, and waits to be added to a cluster. */
   async #wait(): Promise<void> {
     const { journal } = this.#options
     const { core } = this.member
@@ -353,19 +349,19 @@ export class EpochRunner {
     this.#current.member = null
     this.#epochs = null
     this.#become({ ...this.#current.identity, members: null, id: -1 })
-    // The first checkpoint of a member comes after what the journal has of the founding.
+    // The first checkpoint as a member must come after the bootstrap records in the journal.
     await new Promise<void>((resolve) => core.afterDurable(journal?.last ?? 0, resolve))
     this.#current.joining = makeJoinProcess(this.#context)
     this.#current.otherEpochs = makeOtherEpochLinks(this.#context)
   }
 
-  /** It takes part in the founding, again or for the first time. */
+  /** Enters the bootstrap, for the first time or again. */
   async #bootstrap(initialMember: MemberIdentity): Promise<void> {
     const { transport } = this.#options
     const { members, id } = initialMember
     this.#epochs = new Epochs(members, id)
     this.#become(initialMember)
-    // Each is a start of its own.
+    // Each attempt counts as a separate start.
     this.#current.member = this.#make(
       await this.#makeEngine(members),
       nonceOf(this.#options, `founding ${++this.#bootstrapAttempts}`),
@@ -379,7 +375,7 @@ export class EpochRunner {
 
   #resubmit(carried: InFlight): void {
     if (this.#closing !== null) return this.#refuseInFlight(carried, ErrorCode.closed, 'the replica is shutting down')
-    // What was in flight has not executed, and never does in the epoch before.
+    // The carried requests have not executed in the previous epoch and never will.
     if (this.#isMember) return this.member.takeOver(carried)
     this.#refuseInFlight(carried, ErrorCode.notReady, 'this replica was removed: use another one')
   }
@@ -427,7 +423,7 @@ export class EpochRunner {
     })
   }
 
-  /** By a checkpoint of a peer in a later epoch, which was fetched. */
+  /** Enters a later epoch through a checkpoint that was fetched from a peer. */
   async #follow(reader: CheckpointReader, clusterId: string, store: CheckpointStore): Promise<void> {
     const { journal, clock } = this.#options
     const start = await follow({
@@ -444,7 +440,7 @@ export class EpochRunner {
     this.#advance(start, this.#current.member?.handOver() ?? NOTHING, null)
   }
 
-  /** Those who wait for the next epoch may look; a removed replica keeps them until it may leave. */
+  /** Wakes the callers that wait for the next epoch. A removed replica delays that until it may leave. */
   #notifyEpochWaiters(): void {
     if (this.isLeaving && !this.#mayLeave && this.#closing === null && !this.#failed) return
     this.#current.reconfiguration.settled()

@@ -8,7 +8,7 @@ import { type EnterEpochOptions, enterEpoch } from './enter-epoch.ts'
 import type { NodeView } from './epoch-links.ts'
 
 export interface FollowOptions {
-  /** The checkpoint of a peer in a later epoch, and the cluster of that peer. */
+  /** The checkpoint of a peer in a later epoch, and the cluster id of that peer. */
   readonly reader: CheckpointReader
   readonly clusterId: string
   readonly store: CheckpointStore
@@ -20,18 +20,18 @@ export interface FollowOptions {
 }
 
 /**
- * Follows the cluster into a later epoch (protocol.md §11): the checkpoint with which it begins becomes this replica's
- * own. Resolves with that beginning; with null for a joiner that no change has taken in yet: it only learns the state.
+ * Follows the cluster into a later epoch (protocol.md §11) by adopting a peer's checkpoint of that epoch. Resolves with
+ * the epoch start, or with null for a learner that has not been added yet and only loads the state.
  *
- * Rejects with an `EpaxosError`: `malformed` for a checkpoint that is not for this replica, `corrupt`, `storage`, or
- * `closed` where nothing is to be followed any more.
+ * Rejects with an `EpaxosError`: `malformed` for a checkpoint that is not meant for this replica, `corrupt`, `storage`,
+ * or `closed` if the replica has closed or has changed epochs in the meantime.
  */
 export async function follow(options: FollowOptions): Promise<EpochStart | null> {
   const { reader, clusterId, store, journal, clock, current } = options
   const { identity, beginning, joining } = current
   const start = epochStartOf(reader)
   const named = start === null ? null : memberWith(start.members, identity.incarnation)
-  // A member prepares the change that takes it in.
+  // A member is preparing the change that adds this learner.
   if (joining !== null && named === null) {
     await joining.learn(reader)
     return null
@@ -40,19 +40,19 @@ export async function follow(options: FollowOptions): Promise<EpochStart | null>
   if (start === null || start.clusterId !== clusterId || reader.header.cluster !== identity.cluster) {
     throw new EpaxosError(ErrorCode.malformed, 'a peer sent a checkpoint of another cluster')
   }
-  // A replica that was removed serves the checkpoint, too: others may have missed the change as it did.
+  // A removed replica also adopts and serves the checkpoint: others may have missed the change too.
   const id = identity.members === null ? named?.id : identity.id
   if (id === undefined) {
     throw new EpaxosError(ErrorCode.malformed, 'a peer sent a checkpoint that does not list this replica as a member')
   }
   const throwIfAborted = () => {
     if (options.isClosing()) throw new EpaxosError(ErrorCode.closed, 'the replica is closed')
-    // It has votes there, which the checkpoint knows nothing of. An epoch begins before the identity tells it.
+    // The replica may have votes in that epoch which the checkpoint lacks. `beginning` changes before `identity` does.
     if (current.identity !== identity || current.beginning !== beginning) {
       throw new EpaxosError(ErrorCode.closed, 'another epoch has started on this replica in the meantime')
     }
   }
-  // A damaged one is found before this replica gives way.
+  // Read the whole checkpoint first, to detect corruption before this replica freezes its member.
   for (const { name } of reader.sections) await inSlices(reader.chunks(name), clock, throwIfAborted)
   throwIfAborted()
   const records = (await current.member?.giveWay(start.members)) ?? []
@@ -61,7 +61,7 @@ export async function follow(options: FollowOptions): Promise<EpochStart | null>
   return start
 }
 
-/** If the disk refuses the checkpoint for which a replica has given way, only a restart leads back to where it was. */
+/** If the checkpoint cannot be written after the member was frozen for it, only a restart restores the old state. */
 async function enterOrFail(entering: EnterEpochOptions, { current, failed }: FollowOptions): Promise<void> {
   const { member } = current
   try {

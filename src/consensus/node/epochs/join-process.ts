@@ -18,42 +18,42 @@ export interface JoinProcessOptions {
   readonly machine: StateMachine
   readonly sessionLimits?: SessionLimits
   readonly store: CheckpointStore
-  /** All of it is durable, and says at most whom the replica met in a founding that came to nothing. */
+  /** The journal is fully durable, and contains at most the peer records of an abandoned bootstrap. */
   readonly journal: Pick<Journal, 'last'> | null
   readonly send: (peer: number, message: LogAsk) => void
   readonly clock: Clock
   readonly logger: Logger
-  /** The directory is one of the epoch that begins: the machine has its first state, and these are its sessions. */
+  /** Called when the directory belongs to the new epoch. The state machine has that epoch's initial state. */
   readonly joined: (start: EpochStart, sessions: SessionTable) => void
   readonly failed: (error: Error) => void
 }
 
 /**
- * A replica that belongs to no cluster yet learns the state while a member prepares the change that takes it in
- * (protocol.md §11, Joining). If that does not come to an end, it waits for the next one that is told to take it in.
+ * The learner side of a join (protocol.md §11, Joining): a replica that is in no cluster replicates the state while a
+ * member prepares the change that adds it. If the change is aborted, the replica waits for the next attempt.
  */
 export class JoinProcess {
   readonly #options: JoinProcessOptions
   #state: LearnerState | null = null
   #stopped = false
-  /** Peers whose links have ended, also while the state was loaded. */
+  /** Peers that have disconnected, including while the checkpoint was loading. */
   readonly #down = new Set<number>()
 
   constructor(options: JoinProcessOptions) {
     this.#options = options
   }
 
-  /** The epoch in which it follows a member, and has its state; -1 if there is none. */
+  /** The epoch whose state the learner is replicating; -1 if none. */
   get epoch(): number {
     return this.#state?.epoch ?? -1
   }
 
-  /** Whether a checkpoint of this epoch is of use. */
+  /** Whether the learner needs a checkpoint of this epoch. */
   needs(epoch: number): boolean {
     return this.#state === null || (this.#state.epoch !== epoch && !this.#state.hasEnded)
   }
 
-  /** Loads the checkpoint of a member, and follows that member from then on. */
+  /** Loads the checkpoint of a member, and then replicates from that member. */
   async learn(reader: CheckpointReader): Promise<void> {
     const { machine, sessionLimits, send, clock, logger, failed } = this.#options
     this.reset()
@@ -99,7 +99,7 @@ export class JoinProcess {
     this.reset()
   }
 
-  /** What it has learned is of no use any more. */
+  /** Discards the replicated state. */
   reset(): void {
     this.#state?.stop()
     this.#state = null
@@ -109,13 +109,13 @@ export class JoinProcess {
     this.#write(end, feed).catch((error) => {
       if (this.#stopped) return
       if (!(error instanceof EpaxosError)) return this.#options.failed(error)
-      // The members have what it lacks.
+      // The learner can fetch the state from the members again.
       this.#options.logger.error({ error: error.message }, 'joining: discarded the replicated state')
       this.#state = null
     })
   }
 
-  /** It has the state with which the epoch has ended: that is enough to begin the next one, if that names it. */
+  /** Writes the final state of the closed epoch as the first checkpoint of the next, if that lists this replica. */
   async #write(end: LogEnd, feed: number): Promise<void> {
     const { cluster, incarnation, store, journal, clock, logger, joined } = this.#options
     const { follower } = this.#state as LearnerState

@@ -1,15 +1,15 @@
 import type { Clock } from '../clock.ts'
 import type { Space } from '../member/space.ts'
 
-/** How often a replica that belongs to no cluster looks whether its data directory is still there. */
+/** How often a replica that is in no cluster checks that its data directory still exists. */
 const CHECK_MS = 800
 
 /**
- * A replica that waits may do so in an empty mount point, because its disk came too late. Once that is mounted, the
- * replica must end, so that its next start finds what it has: `failed` is called.
+ * A waiting replica may have started on an empty mount point because its disk was mounted late. Once the disk is
+ * mounted, `failed` is called, so that the replica stops and finds its data on the next start.
  *
- * Members look by themselves. But one that founds a cluster may learn that there is one, and wait then: so this goes on
- * until the returned function is called.
+ * Members run this check themselves. A bootstrapping member may still return to waiting, so the timer runs until the
+ * returned function is called.
  */
 export function watchForMount(
   space: Space,

@@ -10,34 +10,34 @@ import type { Clock } from '../clock.ts'
 import { superseded } from '../member/epoch-end.ts'
 import type { ExecutionListener } from '../member/member-options.ts'
 
-/** A joiner that lacks no more than this is nearly up to date: the change of the members waits for the rest. */
+/** A learner that lags by at most this many batches has caught up; it receives the rest during the change. */
 const NEAR_BATCHES = 256
 
-/** Batches that were sent and are not applied yet, and bytes that the link has not sent: what may wait on the way. */
+/** Flow control: the maximum number of batches sent but not applied, and of unsent bytes on the link. */
 export const WINDOW_BATCHES = 1024
 const LINK_BYTES = 1 << 20
 
-/** Beyond this the joiner is too slow for what is written meanwhile. */
+/** The buffer limit. Beyond it, the learner is too slow for the write rate. */
 const MAX_KEPT_BYTES = 256 << 20
 
 /**
- * What was sent is sent again if the joiner gets no further for so long, or lacks something. A slow link takes its
- * time for what it has, and copies would fill it.
+ * Batches are resent if the learner makes no progress for `RESEND_MS`, or for `GAP_MS` if it reports a gap. Resending
+ * sooner would fill a slow link with duplicates.
  */
 const RESEND_MS = 5000
 const GAP_MS = 250
 
-/** A joiner that gets no nearer for so long is given up. It needs some time to load a large checkpoint. */
+/** A learner whose lag does not shrink for this long is abandoned. Loading a large checkpoint takes a while. */
 const STUCK_MS = 60_000
 
-/** For so long the end of the epoch is sent again to whoever asks. */
+/** How long the end of the epoch is resent on request. */
 const END_MS = 10_000
 
 const POLL_MS = 25
 
 export interface LearnerFeedOptions {
   readonly epoch: number
-  /** The directory that learns. */
+  /** The incarnation of the learner's data directory. */
   readonly incarnation: Uint8Array
   /** Checkpoints of this replica. */
   readonly store: CheckpointStore
@@ -52,38 +52,38 @@ interface Entry {
   readonly commands: Uint8Array
 }
 
-/** What the joiner has loaded, and how far it is. Places count from the first entry that is kept. */
+/** The checkpoint that the learner has loaded, and its progress. Indexes count from the first retained entry. */
 interface LearnerProgress {
   readonly peer: number
   readonly checkpoint: number
-  /** Of the first batch after the checkpoint. */
+  /** The index of the first batch after the checkpoint. */
   readonly first: number
   applied: number
   sent: number
-  /** When it last got further, or was sent everything again, in ms. */
+  /** When the learner last made progress or everything was resent, in ms. */
   sinceMs: number
 }
 
 /**
- * Teaches a replica that is to join, before it becomes a member (protocol.md §11, Joining): the joiner takes a
- * checkpoint of this one, and then every batch in the order in which it executes here. So the next epoch, in which its
- * vote may be needed at once, waits only for the rest.
+ * Replicates the state to a learner before it becomes a member (protocol.md §11, Joining). The learner fetches a
+ * checkpoint from this replica, and then receives every batch in execution order. The next epoch, which may need its
+ * vote at once, therefore waits only for the remainder.
  */
 export class LearnerFeed implements ExecutionListener {
-  /** Resolves when the joiner is nearly up to date. Rejects with an `EpaxosError`: it does not become a member now. */
+  /** Resolves when the learner has nearly caught up. Rejects with an `EpaxosError` if the join is aborted. */
   readonly caughtUp: Promise<void>
   readonly #options: LearnerFeedOptions
   readonly #entries: Entry[] = []
   #keptBytes = 0
-  /** Of the first checkpoint that has everything before the entries; 0 as long as there is none. */
+  /** The number of the first checkpoint that covers everything before the entries; 0 until there is one. */
   #checkpoint = 0
   #progress: LearnerProgress | null = null
-  /** By the number of a checkpoint: the place of the first entry that it lacks. */
+  /** The index of the first entry that each checkpoint lacks, by checkpoint number. */
   readonly #firsts = new Map<number, number>()
-  /** Entries that the joiner had not applied, when it was nearest. */
+  /** The smallest lag of the learner so far, in entries. */
   #minLag = Number.POSITIVE_INFINITY
   #end: Pick<Extract<LogMessage, { type: typeof MessageType.logEnd }>, 'start' | 'members'> | null = null
-  /** When the joiner last got further, and the last part of the checkpoint that it has asked for. */
+  /** When the learner last made progress, and the last checkpoint chunk that it requested. */
   #progressMs: number
   #chunk: Pick<CheckpointAsk, 'number' | 'chunk'> = { number: 0, chunk: 0 }
   #isCaughtUp = false
@@ -99,13 +99,13 @@ export class LearnerFeed implements ExecutionListener {
       this.#resolve = resolve
       this.#reject = reject
     })
-    // Whoever teaches may not have come to wait for it yet.
+    // The promise may reject before the caller awaits it.
     this.caughtUp.catch(() => {})
     this.#progressMs = options.clock.now()
     this.#stopTimer = options.clock.every(POLL_MS, () => this.#poll())
   }
 
-  /** This checkpoint was begun after this feed was made: the joiner may come. */
+  /** Admits the learner. The checkpoint must have been started after this feed was created. */
   begin(checkpoint: CheckpointReader): void {
     this.#entries.splice(0, this.#firstLackingIn(checkpoint.header))
     this.#keptBytes = this.#entries.reduce((sum, { commands }) => sum + commands.length, 0)
@@ -113,18 +113,18 @@ export class LearnerFeed implements ExecutionListener {
     this.#progressMs = this.#options.clock.now()
   }
 
-  /** Whether the epoch has ended: the joiner has everything, or it is on its way. */
+  /** Whether the epoch has ended: everything has been sent to the learner, or is queued for it. */
   get hasEnded(): boolean {
     return this.#end !== null
   }
 
-  /** Whether the directory may link with this replica, although it is no member. */
+  /** Whether the replica with this incarnation may connect although it is not a member. */
   expects(incarnation: Uint8Array): boolean {
     return this.#checkpoint > 0 && !this.#stopped && Buffer.compare(incarnation, this.#options.incarnation) === 0
   }
 
   executes(row: number, slot: number, commands: Uint8Array): void {
-    // What comes after the end is of the next epoch.
+    // Batches after the end belong to the next epoch.
     if (this.#stopped || this.hasEnded) return
     this.#entries.push({ row, slot, commands })
     this.#keptBytes += commands.length
@@ -141,14 +141,14 @@ export class LearnerFeed implements ExecutionListener {
     if (memberWith(next.members, this.#options.incarnation) === null) {
       return this.stop(superseded())
     }
-    // It may be the change of another member, which the joiner has come nearer to.
+    // The change may be that of another member, with which the learner caught up first.
     if (!this.#isCaughtUp) this.#refuse(superseded())
     this.#end = { start: encodeEpochStart(next), members: encodeRecords(members, next.members.clusterVersion) }
     this.#progressMs = this.#options.clock.now()
     this.#sendEntries()
   }
 
-  /** The joiner asks for a part of the checkpoint, which it gets elsewhere, or for what has executed since. */
+  /** Handles a request for the batches after a checkpoint. A checkpoint request only counts as progress here. */
   onRequest(peer: number, request: CheckpointAsk | LogAsk): void {
     if (request.type === MessageType.checkpointAsk) return this.#onCheckpointRequest(request)
     if (this.#stopped || !this.#follow(peer, request)) {
@@ -161,7 +161,7 @@ export class LearnerFeed implements ExecutionListener {
     this.#resolve()
   }
 
-  /** A link to the peer has been made. What its last one had not delivered is lost. */
+  /** Called when the peer has connected. Whatever the previous link had not delivered is resent. */
   up(peer: number): void {
     const progress = this.#progress
     if (progress?.peer !== peer) return
@@ -169,12 +169,12 @@ export class LearnerFeed implements ExecutionListener {
     this.#sendEntries()
   }
 
-  /** Stops it, unless the joiner is nearly up to date: its change goes on then. */
+  /** Stops the feed, unless the learner has caught up; in that case the change continues. */
   interrupt(error: EpaxosError): void {
     if (!this.#isCaughtUp) this.stop(error)
   }
 
-  /** `why`: what keeps the joiner from becoming a member, if it is not nearly up to date yet. */
+  /** Stops the feed. `error` is reported if the learner has not caught up yet. */
   stop(error: EpaxosError): void {
     if (this.#stopped) return
     this.#stopped = true
@@ -183,7 +183,7 @@ export class LearnerFeed implements ExecutionListener {
     this.#refuse(error)
   }
 
-  /** Why the joiner does not become a member by the change that was asked for here; null as long as it may. */
+  /** Why the change that was requested on this replica does not add the learner; null while it still may. */
   get error(): EpaxosError | null {
     return this.#error
   }
@@ -195,14 +195,14 @@ export class LearnerFeed implements ExecutionListener {
 
   #onCheckpointRequest({ number, chunk }: CheckpointAsk): void {
     if (this.#stopped) return
-    // It may be gone when it is loaded.
+    // Cache the index now: the checkpoint may be deleted by the time the learner has loaded it.
     this.#firstAfter(number)
     if (number === this.#chunk.number && chunk <= this.#chunk.chunk) return
     this.#chunk = { number, chunk }
     this.#progressMs = this.#options.clock.now()
   }
 
-  /** Returns whether the joiner can go on from there. */
+  /** Records the learner's position. Returns whether the feed can continue from there. */
   #follow(peer: number, { epoch, checkpoint, index: place, gap }: LogAsk): boolean {
     if (epoch !== this.#options.epoch) return false
     const before = this.#progress
@@ -216,14 +216,14 @@ export class LearnerFeed implements ExecutionListener {
     this.#minLag = Math.min(this.#minLag, lag)
     const isFurther = isSame && applied > before.applied
     const isLost = !isFurther && (!isSame || nowMs - before.sinceMs >= (gap ? GAP_MS : RESEND_MS))
-    // The end comes once more with each ask.
+    // The end of the epoch is resent on each request.
     const sent = isLost ? applied : Math.min(Math.max((before as LearnerProgress).sent, applied), this.#entries.length)
     const sinceMs = isFurther || isLost ? nowMs : (before as LearnerProgress).sinceMs
     this.#progress = { peer, checkpoint, first, applied, sent, sinceMs }
     return true
   }
 
-  /** The place of the first entry that the checkpoint lacks; null if it may lack something from before the entries. */
+  /** The index of the first entry that the checkpoint lacks; null if it may also lack earlier batches. */
   #firstAfter(number: number): number | null {
     const known = this.#firsts.get(number)
     if (known !== undefined) return known
@@ -249,7 +249,7 @@ export class LearnerFeed implements ExecutionListener {
     else this.#sendEntries()
   }
 
-  /** Sends what the joiner has not got yet, as far as its link takes it. */
+  /** Sends the pending entries, as far as flow control allows. */
   #sendEntries(): void {
     const progress = this.#progress
     if (progress === null || this.#stopped) return

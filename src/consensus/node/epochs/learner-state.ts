@@ -9,7 +9,7 @@ import { inSlices, turnBudget } from '../checkpoints/slices.ts'
 import type { Clock } from '../clock.ts'
 import { WINDOW_BATCHES } from './learner-feed.ts'
 
-/** It asks so often where nothing comes, or something is missing, and waits so long for a feed that is gone. */
+/** The request intervals when idle and after a gap, and how long to wait for a disconnected feed. */
 const REQUEST_MS = 250
 const GAP_MS = 20
 const GONE_MS = 10_000
@@ -19,38 +19,38 @@ export interface LearnerStateOptions {
   readonly sessionLimits?: SessionLimits
   readonly send: (peer: number, message: LogAsk) => void
   readonly clock: Clock
-  /** The epoch has ended, and this replica has the state with which it did. */
+  /** Called when the epoch has ended and this replica has its final state. */
   readonly ended: (end: LogEnd) => void
-  /** The feed is gone, or has nothing for this replica: its state is of no use any more. */
+  /** Called when the feed is gone or has nothing for this replica. The state is then useless. */
   readonly lost: () => void
-  /** The machine has thrown: the replica cannot go on. */
+  /** Called when the state machine has thrown, which is fatal. */
   readonly failed: (error: Error) => void
   /** Throws if the replica is closed. */
   readonly throwIfAborted: () => void
 }
 
 /**
- * A replica that is to join has the state before it becomes a member: it has loaded a checkpoint of its feed, and
- * applies what executes there since (learner-feed.ts). It never votes, and answers nobody.
+ * The state of a learner: it loads a checkpoint from its feed, and then applies the batches that execute there
+ * (learner-feed.ts). A learner never votes and serves no clients.
  */
 export class LearnerState {
-  /** The epoch whose batches it applies. */
+  /** The epoch whose batches are applied. */
   readonly epoch: number
   readonly follower: Follower
   readonly #options: LearnerStateOptions
   readonly #feed: number
   readonly #checkpoint: number
   readonly #budget: Budget
-  /** What has come, in order, from the next place on. */
+  /** Received messages, in order, starting with the next one to apply. */
   readonly #queue: (LogEntry | LogEnd)[] = []
-  /** What has come behind a gap, by place: the feed sends again only four times a second. */
+  /** Messages received after a gap, by index. They are kept because the feed resends only four times a second. */
   readonly #early = new Map<number, LogEntry | LogEnd>()
   #applied = 0
   #isApplying = false
   #isInBatch = false
-  /** When it last asked, in ms. */
+  /** The time of the last request, in ms. */
   #requestedMs = 0
-  /** Since when the feed is gone, in ms; null while it is there. */
+  /** When the feed disconnected, in ms; null while it is connected. */
   #goneMs: number | null = null
   #hasEnded = false
   #stopped = false
@@ -68,7 +68,7 @@ export class LearnerState {
     this.#request()
   }
 
-  /** Loads the checkpoint of a member. Rejects with an `EpaxosError`: `corrupt` if it is not what its giver wrote. */
+  /** Loads the checkpoint of a member. Rejects with an `EpaxosError` with code `corrupt` if it is corrupt. */
   static async load(reader: CheckpointReader, options: LearnerStateOptions): Promise<LearnerState> {
     const { machine, sessionLimits, clock, throwIfAborted } = options
     const replicas = reader.header.executed.length
@@ -80,7 +80,7 @@ export class LearnerState {
     return new LearnerState(options, reader, follower)
   }
 
-  /** Whether the epoch has ended here: the next one begins with this state. */
+  /** Whether the end of the epoch has been applied: the next epoch starts with this state. */
   get hasEnded(): boolean {
     return this.#hasEnded
   }
@@ -119,7 +119,7 @@ export class LearnerState {
     else if (this.#queue.length === 0) this.#request()
   }
 
-  /** Something was lost, or overtaken. The feed goes on from what is applied. */
+  /** A message was lost or reordered. The feed resumes after the last applied batch. */
   #requestGap(): void {
     if (this.#queue.length === 0 && this.#options.clock.now() - this.#requestedMs >= GAP_MS) this.#request(true)
   }
@@ -151,7 +151,7 @@ export class LearnerState {
     })
   }
 
-  /** A turn's work of what has come. */
+  /** Applies queued batches, within the budget of one turn. */
   #apply(): void {
     this.#budget.renew()
     for (let next = this.#queue[0]; next !== undefined && !this.#budget.spent; next = this.#queue[0]) {

@@ -18,18 +18,18 @@ import { CheckpointSender } from '../checkpoints/checkpoint-sender.ts'
 import type { Clock } from '../clock.ts'
 import type { Logger } from '../logger.ts'
 
-/** The epoch of frames between replicas of different epochs: they carry checkpoints, and nothing else. */
+/** The epoch number in cross-epoch frames, which carry no consensus messages. */
 export const GUEST_EPOCH = 0xffff_ffff
 
 const POLL_MS = 25
 
-/** Peers are in a later epoch for so long: until then this replica may get there by itself. */
+/** How long peers must be ahead before a checkpoint is fetched: this replica may reach their epoch by itself. */
 const AHEAD_MS = 500
 
-/** So long nobody of the later epoch was linked: then this replica follows to an earlier one that others have. */
+/** After this long without a peer of the later epoch, the replica follows other peers to an intermediate epoch. */
 const LOST_MS = 5000
 
-/** Nobody's votes are counted by it: it only bounds what is read of a checkpoint message. */
+/** This membership counts no votes: it only bounds the decoding of cross-epoch messages. */
 const PLACEHOLDER_MEMBERS = initialMembership(['anybody:1'])
 
 export interface OtherEpochLinksOptions {
@@ -37,30 +37,30 @@ export interface OtherEpochLinksOptions {
   readonly transport: Pick<Transport, 'send' | 'buffered'>
   readonly clock: Clock
   readonly logger: Logger
-  /** The epoch that this replica's checkpoints are of; -1 for a joiner, which has none. */
+  /** The epoch of this replica's checkpoints; -1 for a learner, which has none. */
   readonly epoch: number
   /**
-   * The epoch that this replica is in, or follows: it may get into the next one by itself, so it waits for a while. -1
-   * for a joiner that follows none.
+   * The epoch that this replica is in, or replicates as a learner; -1 if none. It may reach the next epoch by itself,
+   * so it waits before it fetches a checkpoint.
    */
   readonly reached: () => number
-  /** Whether the disk has space for so many bytes. */
+  /** Whether this many bytes fit on the disk. */
   readonly hasSpace: (bytes: number) => boolean
-  /** Whether this replica can get into the later epoch only by a peer's checkpoint, and now. */
+  /** Whether this replica needs a peer's checkpoint to reach the later epoch, and can install one now. */
   readonly mayEnter: (epoch: number) => boolean
-  /** Enters the epoch of the checkpoint. Rejects with `corrupt` or `malformed` if it is of no use. */
+  /** Enters the epoch of the checkpoint. Rejects with `corrupt` or `malformed` if the checkpoint is unusable. */
   readonly enter: (reader: CheckpointReader, clusterId: string) => Promise<void>
-  /** Anything that came between epochs; checkpoints are taken care of. */
+  /** Called for every cross-epoch message. Checkpoint transfer is handled by this class. */
   readonly heard: (from: number, message: CheckpointMessage | LogMessage | VersionRequired) => void
   /**
-   * A peer needs a checkpoint of this epoch, and there is none with a state yet. Returns how much of it is written, in
-   * percent.
+   * Called when a peer needs a checkpoint of this epoch and none contains the state yet. Returns how much of the next
+   * one is written, in percent.
    */
   readonly stateNeeded: () => number
   readonly failed: (error: Error) => void
 }
 
-/** The later epoch of peers that are linked. */
+/** A later epoch that connected peers are in. */
 interface Later {
   readonly epoch: number
   readonly clusterId: string
@@ -69,21 +69,20 @@ interface Later {
 }
 
 /**
- * Links between replicas of different epochs (protocol.md §11). The one that is behind fetches a checkpoint, which is
- * all that it gets: no request of an earlier epoch is answered, and nothing it says counts anywhere. A replica that is
- * to join also gets what executes (learner-feed.ts).
+ * Links between replicas of different epochs (protocol.md §11). The replica that is behind can only fetch a checkpoint:
+ * its consensus messages are ignored. A learner also receives the executed batches (learner-feed.ts).
  */
 export class OtherEpochLinks {
   readonly #options: OtherEpochLinksOptions
   readonly #sender: CheckpointSender
-  /** By peer, while it may be sent to: what it said of itself. */
+  /** The handshake claims of the connected peers, by id. */
   readonly #peers = new Map<number, Claim>()
   #later: Later | null = null
-  /** When a peer of the later epoch was last linked, in ms. */
+  /** When a peer of the later epoch was last connected, in ms. */
   #linkedMs = 0
   #armed = false
   #stopped = false
-  /** Null while there is nothing to look after. */
+  /** Null while there is nothing to poll. */
   #stopTimer: (() => void) | null = null
 
   constructor(options: OtherEpochLinksOptions) {
@@ -100,17 +99,17 @@ export class OtherEpochLinks {
     })
   }
 
-  /** See {@link CheckpointFetcher.waitsFor}: of a checkpoint of a later epoch. */
+  /** See {@link CheckpointFetcher.waitsFor}; refers to the checkpoint of the later epoch. */
   get waitsFor(): string | null {
     return this.#later?.fetcher.waitsFor ?? null
   }
 
-  /** The epoch in which peers are, if it is later than this replica's; otherwise null. */
+  /** The epoch of the peers, if it is later than this replica's; otherwise null. */
   get laterEpoch(): number | null {
     return this.#later?.epoch ?? null
   }
 
-  /** A peer of another epoch may be sent to. */
+  /** Called when a peer of another epoch has connected. */
   up(peer: number, claim: Claim): void {
     this.#peers.set(peer, claim)
     if (claim.epoch > (this.#later?.epoch ?? this.#options.epoch)) this.#follow(claim)
@@ -127,8 +126,8 @@ export class OtherEpochLinks {
   }
 
   /**
-   * Only some may have begun the later epoch, and be gone: the others can begin it without them, but perhaps not
-   * without this replica, which must be in their epoch for that.
+   * The few members that started the later epoch may all be down. The others can start it without them, but may need
+   * this replica for a quorum, so it follows them into their epoch.
    */
   #followOthers({ epoch }: Later, nowMs: number): void {
     const claims = [...this.#peers.values()]
@@ -145,7 +144,7 @@ export class OtherEpochLinks {
     this.#later?.fetcher.down(peer)
   }
 
-  /** A frame between epochs; see `TransportHandlers.frame`. Throws an `EpaxosError` for a malformed one. */
+  /** Handles a cross-epoch frame; see `TransportHandlers.frame`. Throws an `EpaxosError` if it is malformed. */
   receive(from: number, bytes: Uint8Array): boolean {
     const frame = unsealed(bytes)
     if (frame === null) return false
@@ -160,7 +159,7 @@ export class OtherEpochLinks {
     return true
   }
 
-  /** Whether a frame is one between epochs. */
+  /** Whether the bytes are a cross-epoch frame. */
   static isFor(bytes: Uint8Array): boolean {
     return epochOf(bytes) === GUEST_EPOCH
   }
@@ -230,13 +229,13 @@ export class OtherEpochLinks {
   }
 }
 
-/** An ask from another epoch: each checkpoint is of use. */
+/** The requirement of a cross-epoch request, which any checkpoint satisfies. */
 const ANY_CHECKPOINT: Needed = { lacking: { row: 0, slot: 1 }, executed: { prefix: [0], runs: [] } }
 
-/** Whoever comes from another epoch has executed nothing of this one. */
+/** A replica from another epoch has executed nothing of this one. */
 const NOTHING: Executed = { prefix: [], runs: [] }
 
-/** Whether a peer's bytes are at fault, and not this replica. */
+/** Whether the error was caused by a peer's bytes rather than by this replica. */
 export function isForeign(error: unknown): error is EpaxosError {
   return error instanceof EpaxosError && (error.code === ErrorCode.malformed || error.code === ErrorCode.tooLarge)
 }

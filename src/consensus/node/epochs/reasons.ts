@@ -4,11 +4,11 @@ import type { BootstrapGuard } from '../identity/bootstrap-guard.ts'
 import type { NodeView } from './epoch-links.ts'
 import type { OtherEpochLinks } from './other-epoch-links.ts'
 
-/** What people are told of a replica that is not a member of the newest epoch. */
+/** The not-ready reasons of a replica that is not a member of the newest epoch. */
 
 export const JOINING = 'waiting to be added to a cluster: run `epaxos members add`'
 
-/** @param mayLeave enough of the members have what a replica that was removed has */
+/** @param mayLeave whether a quorum of the new members has the state of this removed replica */
 export function whyNotTakingPart(
   { identity, joining, otherEpochs }: NodeView,
   isLinked: boolean,
@@ -20,12 +20,12 @@ export function whyNotTakingPart(
     return mayLeave ? 'this replica was removed' : 'this replica was removed, and is leaving'
   }
   if ((joining?.epoch ?? -1) >= 0) return 'joining: state received, waiting for the membership change'
-  // A change that was interrupted is over: it is to be asked for again.
+  // An interrupted change does not resume: the operator must request it again.
   const waitsFor = isLinked ? (otherEpochs?.waitsFor ?? null) : null
   return waitsFor === null ? (bootstrapGuard?.reason ?? JOINING) : `joining: ${waitsFor}`
 }
 
-/** Why it waits for a later epoch; null if it does not. */
+/** The not-ready reason of a replica whose peers are in a later epoch; null if they are not. */
 export function whyBehind(otherEpochs: OtherEpochLinks | null): string | null {
   const { laterEpoch = null, waitsFor = null } = otherEpochs ?? {}
   if (laterEpoch === null) return null

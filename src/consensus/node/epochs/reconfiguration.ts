@@ -17,55 +17,55 @@ import { EpochRollover } from './rollover.ts'
 export interface ReconfigurationOptions {
   readonly members: () => Membership
   readonly cluster: ClusterView
-  /** Null if this replica may be asked for a change; otherwise why not. */
+  /** Null if this replica can accept a change; otherwise the reason. */
   readonly notReady: () => string | null
-  /** Calls back when everything that was answered before, by any replica, has executed here. */
+  /** Calls back when this replica has executed every write that any replica acknowledged before the call. */
   readonly catchUp: (done: () => void) => void
   /** Resolves when the change has executed here. */
   readonly propose: (next: Membership) => Promise<void>
-  /** Whether this replica was removed, and is not needed any more. */
+  /** Whether this replica was removed and is no longer needed. */
   readonly mayLeave: () => boolean
-  /** Null if no checkpoints are kept: then the members never change. */
+  /** Null if no checkpoints are kept; the membership then cannot change. */
   readonly store: CheckpointStore | null
-  /** See `MemberRequests.checkpoint`. */
+  /** See `StateCopies.checkpoint`. */
   readonly checkpoint: () => Promise<CheckpointReader>
   readonly transport: Pick<Transport, 'dial' | 'drop' | 'buffered'>
-  /** To a replica that is no member, or about the epoch itself. */
+  /** Sends a cross-epoch message: to a non-member, or to a member about the epoch itself. */
   readonly send: (peer: number, message: LogMessage | NotYet) => void
   /** See {@link EpochRollover}. */
   readonly backlogLimitBytes: number
   readonly backlog: () => Backlog | null
   readonly hasSpace: (bytes: number) => boolean
-  /** Whether the state with which the epoch began is being written to the disk. */
+  /** Whether the initial state of the epoch is being written to disk. */
   readonly isWritingState: () => boolean
   readonly clock: Clock
   readonly logger: Logger
 }
 
-/** An operator's change waits for so long for an epoch that has just begun. */
+/** How long an operator's change waits for the replica to become ready in a new epoch. */
 const READY_MS = 5000
 const POLL_MS = 25
 
-/** The answer to a change waits for so long until this replica is ready, and linked to the new member and those up. */
+/** How long the response to a change waits for this replica to be ready and connected to the live members. */
 const LINKED_MS = 2000
 
-/** A change that a renewal has overtaken is tried again: so often, at most. */
+/** The maximum number of attempts of a change that is superseded by epoch rollovers. */
 const MAX_ATTEMPTS = 3
 
 /**
- * The changes of the members that begin at this replica, one at a time (protocol.md §11): those that an operator asks
- * for, and renewals, which this replica makes by itself.
+ * Runs the membership changes that start at this replica, one at a time (protocol.md §11): those that an operator
+ * requests, and automatic epoch rollovers.
  */
 export class Reconfiguration {
   readonly #options: ReconfigurationOptions
   readonly #rollover: EpochRollover
   #isRunning = false
-  /** Never rejects. */
+  /** The rollover in progress. It never rejects. */
   #rollingOver: Promise<void> | null = null
-  /** Changes that operators have asked for, and that are not over. */
+  /** The number of operator changes in progress. */
   #pendingRequests = 0
   #feed: LearnerFeed | null = null
-  /** Called when the next epoch has begun here, or cannot. */
+  /** Callbacks for when this replica has started the next epoch, or has failed to. */
   #awaited: (() => void)[] = []
 
   constructor(options: ReconfigurationOptions) {
@@ -85,8 +85,8 @@ export class Reconfiguration {
   }
 
   /**
-   * See `Requests.change`. Resolves when the next epoch has begun here, and the members that are up are linked in it:
-   * the answer says who they are.
+   * See `Requests.change`. Resolves when this replica has started the next epoch and has reconnected to the members
+   * that are up, because the response reports their state.
    */
   async change(request: PlannedChange, force: boolean): Promise<void> {
     const { members, cluster, mayLeave, notReady } = this.#options
@@ -94,12 +94,12 @@ export class Reconfiguration {
     const down = members().members.filter(({ id }) => !cluster.isUp(id))
     await this.#changeInTurn(request, force)
     const isThere = ({ id }: MemberInfo) => cluster.isUp(id) || down.some((member) => member.id === id)
-    // Whoever asked for it may write at once.
+    // The caller may write immediately afterwards.
     const isDone = () => notReady() === null && members().members.every(isThere)
     await this.#until(() => mayLeave() || isDone(), LINKED_MS)
   }
 
-  /** After a renewal that is under way; again after one that came first. */
+  /** Runs the change after any rollover in progress, and retries it if a rollover supersedes it. */
   async #changeInTurn(request: PlannedChange, force: boolean): Promise<void> {
     this.#pendingRequests++
     try {
@@ -123,16 +123,16 @@ export class Reconfiguration {
     }
   }
 
-  /** The next epoch has just begun here, or is about to, and its links come up. */
+  /** Waits for the links of an epoch that has just started, or is about to. */
   #ready(): Promise<void> {
     return this.#until(() => this.#options.notReady() === null, READY_MS)
   }
 
-  /** Waits for the condition, but no longer than so many ms. */
+  /** Waits for the condition, for at most `ms`. */
   #until(condition: () => boolean, ms: number): Promise<void> {
     const { clock } = this.#options
     const endMs = clock.now() + ms
-    // A removed replica ends in the next turn.
+    // Check before the first poll: a removed replica stops in the next turn.
     if (condition()) return Promise.resolve()
     return new Promise((resolve) => {
       const stop = clock.every(POLL_MS, () => {
@@ -143,7 +143,7 @@ export class Reconfiguration {
     })
   }
 
-  /** Another change that comes first is as good. */
+  /** Starts a rollover. A change that supersedes it drops the backlog just as well. */
   async #rollOver(): Promise<void> {
     const { members, cluster } = this.#options
     const next = rolloverOf(members(), cluster)
@@ -157,7 +157,7 @@ export class Reconfiguration {
     await rollover
   }
 
-  /** Tells the other members that a state is on its way here. */
+  /** Notifies the other members that a state transfer is in progress here. */
   #postpone(): void {
     const { members, cluster, send } = this.#options
     const { epoch, members: all } = members()
@@ -198,7 +198,7 @@ export class Reconfiguration {
     }
   }
 
-  /** Rejects if the epoch is over: others may have begun the next one without this replica. */
+  /** Confirms that the epoch is still current, and rejects otherwise: others may have moved on without this replica. */
   async #confirm({ epoch }: Membership): Promise<void> {
     const { members, notReady, catchUp } = this.#options
     let isConfirmed = false
@@ -223,7 +223,7 @@ export class Reconfiguration {
     }
   }
 
-  /** Resolves when the joiner has the state, but for the latest commands. */
+  /** Resolves when the learner has the state, except for the latest commands. */
   async #catchUpLearner({ id, address, incarnation }: MemberInfo): Promise<void> {
     const { members, store, checkpoint, transport, send, clock, logger } = this.#options
     if (store === null) throw new EpaxosError(ErrorCode.configuration, 'adding a member needs durability fsync')
@@ -245,7 +245,7 @@ export class Reconfiguration {
     await feed.caughtUp
   }
 
-  /** A large one takes minutes. Whoever interrupts the feed does not wait for it. */
+  /** Waits for the checkpoint, which can take minutes, but returns early if the feed is stopped. */
   async #checkpointFor(feed: LearnerFeed, taken: Promise<CheckpointReader>): Promise<CheckpointReader> {
     try {
       await Promise.race([taken, feed.caughtUp])
@@ -255,12 +255,12 @@ export class Reconfiguration {
         (late) => late.close(),
         () => {},
       )
-      // The end of the epoch ends its checkpoints, too.
+      // The end of the epoch also aborts its checkpoints; the feed's error is the more useful one.
       throw feed.error ?? error
     }
   }
 
-  /** It gets the state when it is a member. */
+  /** The learner will fetch the state after it has become a member. */
   #warnAddedWithoutState({ id, address }: MemberInfo, { message }: Error): void {
     this.#options.logger.warn(
       { id, address, error: message },
@@ -268,28 +268,28 @@ export class Reconfiguration {
     )
   }
 
-  /** The joiner is a member now, or does not become one. The end of the epoch may still be on its way to it. */
+  /** Cleans up after a join, successful or not. The end of the epoch may still be in transit to the learner. */
   #dismiss({ id, incarnation }: MemberInfo): void {
     const { members, transport } = this.#options
-    // By the change of another member it may be one in the next epoch, which has not begun here.
+    // Another member's change may have added the learner in the next epoch, which has not started here yet.
     if (this.#feed?.hasEnded) return
-    // Another replica may have got the id.
+    // Compare incarnations, because another replica may have been given the id.
     if (memberWith(members(), incarnation as Uint8Array) !== null) return
     this.#feed?.stop(new EpaxosError(ErrorCode.closed, 'the membership change has ended'))
     if (rowOf(members(), id) < 0) transport.drop(id)
   }
 
-  /** Whether a replica that is no member may link, because it is to become one. */
+  /** Whether a non-member may connect because it is about to be added. */
   expects({ replicas, incarnation }: Claim): boolean {
     return replicas === 0 && (this.#feed?.expects(incarnation) ?? false)
   }
 
-  /** A replica of no cluster, or of another epoch, can be sent to. */
+  /** Called when a learner or a replica of another epoch has connected. */
   up(peer: number): void {
     this.#feed?.up(peer)
   }
 
-  /** A replica of no cluster, or of another epoch, asks. Whoever gives checkpoints answers the asks for those. */
+  /** Handles a request from a learner or a replica of another epoch. The checkpoint sender serves the chunks. */
   cluster(from: number, ask: CheckpointAsk | LogAsk): void {
     if (ask.type === MessageType.checkpointAsk) this.#rollover.onCheckpointRequest(from, ask)
     if (this.#feed !== null) this.#feed.onRequest(from, ask)
@@ -298,12 +298,12 @@ export class Reconfiguration {
     }
   }
 
-  /** A state is on its way at another member: the epoch must not be renewed now. */
+  /** Postpones rollovers, because another member reports a state transfer. */
   postpone(): void {
     this.#rollover.postpone()
   }
 
-  /** Hears what executes at this replica. */
+  /** Observes execution on this replica. */
   readonly listener: MemberListener = {
     asked: (peer, ask) => this.#rollover.onCheckpointRequest(peer, ask),
     isPostponed: () => this.#rollover.isPostponed,
@@ -312,7 +312,7 @@ export class Reconfiguration {
     ends: (next, members) => this.#feed?.ends(next, members),
   }
 
-  /** Those who wait for the next epoch may look. */
+  /** Wakes the callers that wait for the next epoch. */
   settled(): void {
     if (this.#feed?.hasEnded === false) this.#feed.stop(superseded())
     this.#rollover.begin()
@@ -329,7 +329,7 @@ export class Reconfiguration {
   }
 }
 
-/** Another replica may have been asked for the same. */
+/** Whether the change is already in effect, for example because it was also requested on another replica. */
 function isMade(request: PlannedChange, { isReadOnly, clusterVersion: level }: Membership): boolean {
   return request.kind === 'writes'
     ? request.isReadOnly === isReadOnly

@@ -11,26 +11,26 @@ import type { Logger } from '../logger.ts'
 export interface RemovedMemberOptions {
   readonly identity: Identity
   readonly start: EpochStart
-  /** In the epoch of `start`. */
+  /** The epoch state, in the epoch of `start`. */
   readonly epochs: Epochs
   readonly nonce: Uint8Array
   readonly journal: Journal
   readonly store: CheckpointStore
   readonly logger: Logger
   readonly failed: (error: Error) => void
-  /** So many members hold a checkpoint of their epoch that this replica is not needed any more. */
+  /** Called when enough members hold a checkpoint of their epoch that this replica is no longer needed. */
   readonly mayLeave: () => void
 }
 
 /**
- * A replica that was removed: it serves the closing checkpoint until a quorum of the new members has shown that they
- * hold it, or a later one, durably (protocol.md §11). Switched off before, it could take what was answered with it.
+ * A removed replica. It serves the closing checkpoint until a quorum of the new members has shown that they hold it, or
+ * a later one, durably (protocol.md §11). Shutting it down earlier could lose acknowledged writes.
  */
 export class RemovedMember {
   readonly #options: RemovedMemberOptions
   readonly #incarnations: Incarnations
   #left = false
-  /** By the number of the journal's value: what waits for it. */
+  /** The pending writes, by journal value number. */
   readonly #writing = new Map<number, { readonly resolve: () => void; readonly reject: (error: Error) => void }>()
 
   constructor(options: RemovedMemberOptions) {
@@ -51,7 +51,7 @@ export class RemovedMember {
     })
   }
 
-  /** Writes this start down: no link may be made before. */
+  /** Records this start durably. No link may be opened before that. */
   async begin(): Promise<void> {
     const { store, journal, start, logger, failed } = this.#options
     journal.onDurable(
@@ -87,7 +87,7 @@ export class RemovedMember {
 
   #heard(peer: number, { epoch, replicas }: Claim): void {
     const { epochs, start, logger, mayLeave } = this.#options
-    // A joiner has nothing yet.
+    // A learner holds no state yet.
     if (replicas > 0) epochs.heard(peer, epoch)
     if (this.#left || !epochs.mayLeave) return
     this.#left = true

@@ -6,49 +6,51 @@ import { type Backlog, isFar, type Lag } from '../member/backlog.ts'
 export interface EpochRolloverOptions {
   /** 0 for no limit. */
   readonly limitBytes: number
-  /** Null at a replica that takes no part, or is no member. */
+  /** Null if the replica is suspended or is not a member. */
   readonly backlog: () => Backlog | null
-  /** Whether the disk has space for so many bytes, besides what must stay free. */
+  /** Whether this many bytes fit on the disk, in addition to the reserve. */
   readonly hasSpace: (bytes: number) => boolean
-  /** Whether this replica may begin a change of the epoch now. */
+  /** Whether this replica may start an epoch change now. */
   readonly isReady: () => boolean
-  /** Whether a state is on its way here: to a replica that joins, or to the disk for the first time in this epoch. */
+  /** Whether this replica is sending the state to a learner, or writing it to disk for the first time in this epoch. */
   readonly isTransferring: () => boolean
-  /** Tells the other members that the epoch must not end yet: they call {@link EpochRollover.postpone}. */
+  /** Notifies the other members that the epoch must not end yet; they call {@link EpochRollover.postpone}. */
   readonly notifyPeers: () => void
-  /** Begins the next epoch with the same members. Rejects with an `EpaxosError` if there is none. */
+  /** Starts the next epoch with the same members. Rejects with an `EpaxosError` on failure. */
   readonly rollOver: () => Promise<void>
   readonly clock: Clock
   readonly logger: Logger
 }
 
-/** More than this may not be kept either if as much again does not fit on the disk. */
+/** A backlog above this size also triggers a rollover if the disk cannot hold the same amount again. */
 const LARGE_BYTES = 16 << 20
 
 const POLL_MS = 1000
 
-/** What a member says of a state that is on its way counts for so long: some polls may get lost. */
+/** How long a notice of a state transfer postpones rollovers. It spans several polls, as notices may be lost. */
 const POSTPONE_MS = 3000
 
-/** After a renewal that was refused. */
+/** The delay after a failed rollover. */
 const RETRY_MS = 10_000
 
-/** Whoever gets no further for so long, or for as long as it took until then, is not waited for. */
+/**
+ * A peer is no longer waited for after this long without progress, or after as long as it had progressed, if longer.
+ */
 const PROGRESS_TIMEOUT_MS = 10_000
 
-/** Somebody who gets further, as far as that shows here. */
+/** The period in which a peer was seen to make progress. */
 interface Progress {
   readonly sinceMs: number
   readonly atMs: number
 }
 
-/** Of a checkpoint that is fetched here. */
+/** The progress of a peer that fetches a checkpoint from this replica. */
 interface Fetch extends Progress {
-  /** The last one that was asked for. */
+  /** The last chunk that was requested. */
   readonly chunk: number
 }
 
-/** Of a member that was away, until it lacks little. */
+/** The progress of a member that was down, until it has nearly caught up. */
 interface Rejoin extends Progress {
   readonly minInstances: number
 }
@@ -56,22 +58,22 @@ interface Rejoin extends Progress {
 const DOWN: Rejoin = { minInstances: Number.POSITIVE_INFINITY, sinceMs: 0, atMs: Number.NEGATIVE_INFINITY }
 
 /**
- * A bound on what a member that stays away costs the others (protocol.md §11, Renewal): beyond it, they begin the next
- * epoch with the same members, and what the present one has kept goes with it. Nobody loses the seat: whoever was away
- * comes back by a checkpoint of the present epoch. Every member does this by itself, and the first one counts.
+ * Bounds the backlog that a down member causes on the others (protocol.md §11). Above the limit, they start the next
+ * epoch with the same members, which drops the backlog. No member is removed: the one that was down returns through a
+ * checkpoint of the current epoch. Every member decides this independently, and the first proposal wins.
  *
- * Whoever takes a state would have to begin anew in the next epoch. So there is none while somebody gets further: each
- * member tells the others what it knows of that.
+ * A rollover would restart any state transfer, so it is postponed while a transfer makes progress. Each member notifies
+ * the others of the transfers that it sees.
  */
 export class EpochRollover {
   readonly #options: EpochRolloverOptions
   #stopTimer: () => void = () => {}
   #isRunning = false
-  /** Not before this time. */
+  /** The earliest time of the next attempt. */
   #retryMs = 0
   #notifiedByPeerMs = Number.NEGATIVE_INFINITY
   #notifiedPeersMs = Number.NEGATIVE_INFINITY
-  /** By peer, in this epoch. */
+  /** The transfers in this epoch, by peer. */
   readonly #fetches = new Map<number, Fetch>()
   readonly #rejoins = new Map<number, Rejoin>()
 
@@ -87,27 +89,27 @@ export class EpochRollover {
     this.#stopTimer()
   }
 
-  /** A replica fetches a checkpoint of this one. Whoever begins again and again gets no further. */
+  /** Records that a peer fetches a checkpoint from this replica. Restarting the fetch does not count as progress. */
   onCheckpointRequest(peer: number, { chunk }: Pick<CheckpointAsk, 'chunk'>): void {
     const nowMs = this.#options.clock.now()
     const before = this.#fetches.get(peer)
     if (before !== undefined && chunk <= before.chunk) return
-    // One that has ended, or stood still, says nothing of this one.
+    // An earlier fetch that ended or stalled does not count towards this one.
     const sinceMs = before !== undefined && isRecent(before, nowMs) ? before.sinceMs : nowMs
     this.#fetches.set(peer, { chunk, sinceMs, atMs: nowMs })
   }
 
-  /** Another epoch has begun: everybody gets another try. */
+  /** Called when a new epoch has started: every peer gets another attempt. */
   begin(): void {
     this.#fetches.clear()
   }
 
-  /** Whether a state is on its way, here or at another member: no epoch is renewed before it is there. */
+  /** Whether rollovers are postponed by a state transfer, on this replica or on another member. */
   get isPostponed(): boolean {
     return this.#options.clock.now() - Math.max(this.#notifiedByPeerMs, this.#notifiedPeersMs) <= POSTPONE_MS
   }
 
-  /** Another member knows of a state that is on its way. */
+  /** Called when another member reports a state transfer. */
   postpone(): void {
     this.#notifiedByPeerMs = this.#options.clock.now()
   }
@@ -120,7 +122,7 @@ export class EpochRollover {
     const far = kept.lags.filter(isFar)
     this.#trackRejoins(far, nowMs)
     const isTransferringHere = isTransferring()
-    // Whoever asks for a state that is being written gets no further before it is whole.
+    // A peer that waits for a checkpoint which is still being written cannot make progress, so it keeps its turn.
     for (const [peer, fetch] of this.#fetches) {
       if (isTransferringHere && isRecent(fetch, nowMs)) this.#fetches.set(peer, { ...fetch, atMs: nowMs })
     }
@@ -139,13 +141,13 @@ export class EpochRollover {
     return limitBytes > 0 && (bytes > limitBytes || (bytes > LARGE_BYTES && !hasSpace(bytes)))
   }
 
-  /** Whoever has the state of this epoch still lacks what was written since. */
+  /** Tracks returning members, which have the epoch's initial state but still lack the writes since then. */
   #trackRejoins(far: readonly Lag[], nowMs: number): void {
     for (const id of this.#rejoins.keys()) if (!far.some((lag) => lag.id === id)) this.#rejoins.delete(id)
     for (const { id, isUp, instances } of far) {
       const before = this.#rejoins.get(id)
       if (!isUp) this.#rejoins.set(id, DOWN)
-      // One that was never away is slow, and has its time in the next epoch.
+      // A member that was never down is just slow, and can catch up in the next epoch.
       else if (before !== undefined && instances < before.minInstances) {
         this.#rejoins.set(id, {
           minInstances: instances,

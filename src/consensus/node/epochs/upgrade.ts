@@ -11,34 +11,34 @@ import type { Clock } from '../clock.ts'
 import type { Logger } from '../logger.ts'
 import { isSuperseded } from '../member/epoch-end.ts'
 
-/** What a program must know to open the data directory of this replica. */
+/** The cluster version that a binary must support to open the data directory of this replica. */
 export interface RequiredVersion {
   readonly level: ClusterVersion
   /**
-   * From now on, also after a crash, it must know this level, too; and only this one if the replica `joins`, whatever
-   * it needed to found a cluster. Rejects with an `EpaxosError`.
+   * Durably raises the required version. If the replica `joins`, the version replaces the one that it recorded for a
+   * bootstrap. Rejects with an `EpaxosError`.
    */
   raiseVersion(version: ClusterVersion, joins?: boolean): Promise<void>
 }
 
 export interface UpgradeOptions {
   readonly members: () => Membership
-  /** The id of this replica, and the highest level that its program knows. */
+  /** The id of this replica, and the highest version that its binary supports. */
   readonly id: () => number
   readonly known: ClusterVersion
-  /** The highest level that the program of another member knows; null for one that this replica has not met. */
+  /** The highest version that another member supports; null if this replica has not connected to it. */
   readonly knownBy: (id: number) => ClusterVersion | null
-  /** Whether a member lets the cluster rise without an operator. */
+  /** Whether a member allows automatic upgrades. */
   readonly autoUpgrades: (id: number) => boolean
   readonly isUp: (id: number) => boolean
-  /** Null if this replica may change the epoch; otherwise why not. */
+  /** Null if this replica may change the epoch; otherwise the reason. */
   readonly notReady: () => string | null
   readonly needs: RequiredVersion
-  /** Tells a member what the directory of this replica needs. */
+  /** Sends a member the version that the data directory of this replica requires. */
   readonly notify: (id: number, version: ClusterVersion) => void
-  /** All members run the same new program for so long before the cluster rises by itself. */
+  /** How long all members must support a newer version before the automatic upgrade. */
   readonly afterMs: number
-  /** Begins the next epoch, with the same members at this level. */
+  /** Starts the next epoch with the same members and this version. */
   readonly upgradeTo: (version: ClusterVersion) => Promise<void>
   readonly clock: Clock
   readonly logger: Logger
@@ -47,22 +47,22 @@ export interface UpgradeOptions {
 const POLL_MS = 1000
 const CONFIRM_POLL_MS = 25
 
-/** Members write one small file, and answer. */
+/** The timeout for confirmations. Each member only has to write one small file. */
 const CONFIRM_TIMEOUT_MS = 5000
 
-/** After a rise by itself that did not come about. */
+/** The delay after a failed automatic upgrade. */
 const RETRY_MS = 60_000
 
 /**
- * How a cluster rises to a higher level (protocol.md §11, Levels). Somebody may say that its program knows the level,
- * and go back to the earlier program after that. So each member first writes down that its directory needs the new one,
- * and says so; only then a change of the members names the level.
+ * Upgrades the cluster version (protocol.md §11). A member may report that it supports a version and then be rolled
+ * back to an older binary. So each member first records that its data directory requires the new version, and confirms
+ * that; only then does a membership change switch to it.
  */
 export class Upgrade {
   readonly #options: UpgradeOptions
-  /** What the directories of other members need, as far as they have said it. It never falls. */
+  /** The versions that other members have confirmed as required. They never decrease. */
   readonly #needed = new Map<number, ClusterVersion>()
-  /** Since when all members know a higher level, in ms; null if they do not. */
+  /** Since when all members support a newer version, in ms; null if they do not. */
   #knownSinceMs: number | null = null
   #retryMs = 0
   #stop = () => {}
@@ -79,18 +79,18 @@ export class Upgrade {
     this.#stop()
   }
 
-  /** The highest level that a member which is up knows. */
+  /** The highest version that any live member supports. */
   get highest(): ClusterVersion {
     const { members, known } = this.#options
     return maxClusterVersion([known, ...members().members.flatMap(({ id }) => this.#knownBy(id) ?? [])])
   }
 
   /**
-   * Resolves when the next epoch has begun here, at the {@link highest} level; at once if the present one has it.
-   * Rejects with an `EpaxosError`, and the cluster goes on at its level: `bad_change` if a member is away, runs an
-   * older program, or does not write the level down; `not_ready`.
+   * Resolves when this replica has started the next epoch at the {@link highest} version, or immediately if the cluster
+   * already has it. Rejects with an `EpaxosError` and leaves the cluster version unchanged: `bad_change` if a member is
+   * down, runs an older binary or does not confirm; `not_ready`.
    *
-   * @param force n − f members are enough; the others need the new program to come back. This one is never without it
+   * @param force n − f members are enough, and must include this one; the others need the new binary to rejoin
    */
   async run(force: boolean): Promise<void> {
     const { members, known, notReady, clock, upgradeTo } = this.#options
@@ -104,7 +104,7 @@ export class Upgrade {
       throw incomplete(lacking, `must be up and run a binary that supports ${clusterVersionText(highest)}`)
     await this.#need(highest)
     const endMs = clock.now() + CONFIRM_TIMEOUT_MS
-    // The members may change meanwhile.
+    // The membership may change during the wait.
     const silent = () => members().members.filter(({ id }) => !supports(this.#neededBy(id), highest))
     const isConfirmed = () => silent().length <= Math.min(lacking.length, members().quorums.crashes)
     while (!isConfirmed() && clock.now() < endMs) {
@@ -114,7 +114,7 @@ export class Upgrade {
     await upgradeTo(highest)
   }
 
-  /** The members that are away, or run a program without the {@link highest} level. */
+  /** The members that are down or do not support the {@link highest} version. */
   get lacking(): readonly MemberInfo[] {
     const { highest } = this
     const lacks = ({ id }: MemberInfo) => {
@@ -125,8 +125,8 @@ export class Upgrade {
   }
 
   /**
-   * The directory of a member needs this level. Whoever knows it follows: the others wait for that. A joiner is told
-   * again when it is a member.
+   * Called when a member reports the version that its directory requires. If this replica supports it, it records it
+   * too, because the others wait for that. A learner is notified again once it is a member.
    */
   onVersionNeeded(id: number, version: ClusterVersion): void {
     const { id: own, known, needs, logger } = this.#options

@@ -6,8 +6,8 @@ import { formatAddress, parseAddress } from '../../transport/links.ts'
 export { formatAddress }
 
 /**
- * The text of an address at which members reach a replica, in the one form in which addresses are compared. Throws an
- * `EpaxosError` with code `configuration` if nobody could be reached there.
+ * Returns the canonical form of a peer address, in which addresses are compared. Throws an `EpaxosError` with code
+ * `configuration` if the address cannot be dialled.
  */
 export function peerAddress(text: string): string {
   const { host, port } = parseAddress(text)
@@ -21,14 +21,14 @@ export function peerAddress(text: string): string {
 
 const ANY_HOSTS: ReadonlySet<string> = new Set(['0.0.0.0', '[::]', '[::ffff:0:0]'])
 
-/** Whether `host` stands for every address of a machine: one can listen there, but nobody can connect to it. */
+/** Whether `host` is a wildcard address, which can be listened on but not dialled. */
 export function isAnyHost(host: string): boolean {
   const url = `http://${host.includes(':') && !host.startsWith('[') ? `[${host}]` : host}`
-  // An address has many forms, such as 0 and [::0]; a URL has one of them.
+  // An address has many spellings, such as 0 and [::0]; URL parsing normalises them.
   return URL.canParse(url) && ANY_HOSTS.has(new URL(url).hostname)
 }
 
-/** What is wrong with a URL that clients should learn; null for nothing. */
+/** Returns the rule that an advertised URL violates; null if it is valid. */
 export function whyNotAdvertised(text: string): string | null {
   const url = URL.canParse(text) ? new URL(text) : null
   if (url === null || !/^(http|ws)s?:$/.test(url.protocol)) return 'must be a URL such as http://db-0.example:7001'
@@ -39,12 +39,12 @@ export function whyNotAdvertised(text: string): string | null {
   return Buffer.byteLength(text) > MAX_URL_BYTES ? `must be at most ${MAX_URL_BYTES} bytes long` : null
 }
 
-/** An address of IPv4 as such, also where a socket for both families has it. */
+/** Converts an IPv4-mapped IPv6 address, as reported by a dual-stack socket, to plain IPv4. */
 export function plainHost(address: string): string {
   return address.replace(/^::ffff:(?=[\d.]+$)/i, '')
 }
 
-/** Whether only this machine can reach what listens there. */
+/** Whether `host` is a loopback address. */
 export function isLoopback(host: string): boolean {
   return host === 'localhost' || host === '::1' || /^127(\.\d{1,3}){3}$/.test(host)
 }

@@ -6,36 +6,36 @@ import type { Clock } from '../clock.ts'
 import type { Logger } from '../logger.ts'
 
 /**
- * A replica that would found a cluster of its own listens for so long first: a member dials the others at least once in
- * this time, also where the dial before had to time out.
+ * How long a replica listens before it bootstraps a single-member cluster. A member of an existing cluster dials it at
+ * least once in this time, even if its previous dial had to time out.
  */
 export const LISTEN_MS = 3000
 
-/** After so long without a dial the members are gone. */
+/** A member that has not dialled for this long is considered gone. */
 const GONE_MS = 10_000
 
-/** By then all members that are there have dialled twice. */
+/** After this time, all live members have dialled twice. */
 const SETTLED_MS = 2500
 
 const POLL_MS = 100
 
-/** What a replica does whose directory belongs to no cluster yet. */
+/** How a replica behaves while its data directory belongs to no cluster. */
 export interface BootstrapRules {
-  /** As whom it founds a cluster; null if it only waits until one takes it in. */
+  /** The identity with which the replica bootstraps; null if it only waits to be added. */
   readonly initialMember: MemberIdentity | null
-  /** It ends, instead of waiting, if a cluster knows it with another directory. */
+  /** Whether the replica stops, instead of waiting, if a cluster lists it with a different directory. */
   readonly exits: boolean
 }
 
-/** Null for a joiner. */
+/** Returns null for a learner. */
 export function asMember(identity: Identity): MemberIdentity | null {
   const { members } = identity
   return members === null ? null : { ...identity, members }
 }
 
 /**
- * As whom a replica with a new directory begins: it waits if it is not to found a cluster, or would do so alone, and at
- * once. At port 0 nobody can ever have reached it.
+ * Returns the initial identity of a replica with a new directory. It starts as a learner if it must not bootstrap, or
+ * if it would bootstrap alone and therefore immediately. A replica on port 0 cannot be known to any cluster.
  */
 export function firstOf(identity: Identity, { initialMember }: BootstrapRules): Identity {
   const isAlone = initialMember?.members.members.length === 1 && parseAddress(initialMember.address).port !== 0
@@ -43,12 +43,12 @@ export function firstOf(identity: Identity, { initialMember }: BootstrapRules): 
 }
 
 export interface BootstrapGuardOptions extends BootstrapRules {
-  /** Where the members reach it. */
+  /** The peer address of this replica. */
   readonly address: string
-  /** Takes part in the founding from now on; or does not any more, and waits until a cluster takes it in. */
+  /** Callbacks that enter the bootstrap, and that leave it to wait for being added to a cluster. */
   readonly bootstrap: () => void
   readonly wait: () => void
-  /** Whether a member gives this replica the state, or has given it: with that it must not found a cluster. */
+  /** Whether a member is sending the state to this replica, or has sent it. The replica then must not bootstrap. */
   readonly isLearning: () => boolean
   readonly clock: Clock
   readonly logger: Logger
@@ -58,23 +58,23 @@ export interface BootstrapGuardOptions extends BootstrapRules {
 /** A member that dials this replica. */
 interface Dialler {
   readonly claim: Claim
-  /** The id that it dials. */
+  /** The id under which the member dials this replica. */
   readonly as: number
   readonly atMs: number
-  /** How often. Whoever takes it in by a change dials twice, with the id of the next joiner. */
+  /** The number of dials. A member that adds this replica dials twice, with the id of the next learner. */
   readonly times: number
 }
 
 /**
- * A replica with a new directory cannot know whether it is new itself, or has lost its disk (protocol.md §9). So it
- * founds no cluster while a founded one of the same name dials it as a member: it waits until that one takes it in.
+ * A replica with a new directory cannot know whether it is new or has lost its disk (protocol.md §9). So it does not
+ * bootstrap while a bootstrapped cluster of the same name dials it as a member: it waits to be added to that cluster.
  */
 export class BootstrapGuard {
   readonly #options: BootstrapGuardOptions
-  /** By id. */
+  /** The members that have dialled, by id. */
   readonly #diallers = new Map<number, Dialler>()
   #waits = false
-  /** When it began to wait, or was last dialled by a member. */
+  /** When this replica started to wait or was last dialled by a member. */
   #lastContactMs = 0
   #wasDialled = false
   #firstMs = 0
@@ -86,7 +86,7 @@ export class BootstrapGuard {
     this.#options = options
   }
 
-  /** @param waits whether it begins so, instead of with the founding */
+  /** @param waits whether the replica starts by waiting instead of bootstrapping */
   begin(waits: boolean): void {
     this.#lastContactMs = this.#options.clock.now()
     if (waits) this.#wait()
@@ -97,13 +97,13 @@ export class BootstrapGuard {
     if (!this.#stopped) this.#stopTimer = this.#options.clock.every(POLL_MS, () => this.#poll())
   }
 
-  /** It is a member. */
+  /** Called when the replica has become a member, or closes. */
   stop(): void {
     this.#stopped = true
     this.#stopTimer()
   }
 
-  /** A member of a founded cluster dials it, as the replica with this id. */
+  /** Called when a member of a bootstrapped cluster dials this replica under the id `as`. */
   dialled({ claim, as }: Pick<Dialler, 'claim' | 'as'>): void {
     const { clock, exits, wait, failed } = this.#options
     const before = this.#diallers.get(claim.id)
@@ -111,7 +111,7 @@ export class BootstrapGuard {
     this.#lastContactMs = atMs
     if (!this.#wasDialled) this.#firstMs = atMs
     this.#wasDialled = true
-    // A change that takes it in gives it a higher id than any before.
+    // A change that adds this replica dials it under a higher id than before.
     const isChange = before !== undefined && this.#isHere(before) && before.as < as
     if (!isChange) this.#diallers.set(claim.id, { claim, as, atMs, times: before?.as === as ? before.times + 1 : 1 })
     if (exits && this.#isSure(this.#diallers.get(claim.id))) {
@@ -124,7 +124,9 @@ export class BootstrapGuard {
     }
   }
 
-  /** What it waits for, and what helps; null if nobody has dialled it and it founds nothing. */
+  /**
+   * The not-ready reason, with its remedy; null if no member is known to dial this replica and it does not bootstrap.
+   */
   get reason(): string | null {
     const { initialMember, address } = this.#options
     const diallers = [...this.#diallers.values()].filter((one) => this.#isSure(one) && this.#isHere(one))
@@ -162,13 +164,13 @@ export class BootstrapGuard {
     if (isLearning()) this.#lastContactMs = nowMs
     const silentMs = nowMs - this.#lastContactMs
     const { reason } = this
-    // At first, some of the members have not dialled yet.
+    // Delay the warning until all live members have dialled.
     if (this.#wasDialled && nowMs - this.#firstMs > SETTLED_MS && reason !== null && reason !== this.#loggedReason) {
       this.#loggedReason = reason
       logger.warn({}, reason)
     }
     if (initialMember === null || isLearning() || silentMs < (this.#wasDialled ? GONE_MS : LISTEN_MS)) return
-    // Alone it would answer at once. Several need each other, and whoever has not lost its disk refuses.
+    // A single member would serve clients immediately. Several need each other, and any that kept its disk refuses.
     if (this.#wasDialled && initialMember.members.members.length === 1) return
     this.#waits = false
     this.#stopTimer()

@@ -9,19 +9,19 @@ export interface HandshakesOptions {
   readonly members: Membership
   readonly incarnations: Incarnations
   readonly logger: Logger
-  /** Before the founding, refusals do not end it: see `Newcomer`. */
+  /** If true, refusals before the bootstrap do not stop the replica; see `BootstrapGuard`. */
   readonly mayWait: boolean
-  /** The peers refuse this replica for good. */
+  /** Called when the peers refuse this replica permanently. */
   readonly failed: (error: Error) => void
 }
 
-/** Who is let in, what peers say of this replica, and what people are told about both. */
+/** Admits peers, tracks their refusals of this replica, and reports both to the operator. */
 export class Handshakes implements TurnPart {
   readonly #options: HandshakesOptions
   readonly #refusals: Refusals
-  /** Of replicas that are no members. */
+  /** The refusals by replicas that are not members. */
   readonly #others = new Refusals(0)
-  /** What was last logged about the founding. */
+  /** The last bootstrap status that was logged. */
   #loggedBootstrap = ''
 
   constructor(options: HandshakesOptions) {
@@ -29,13 +29,13 @@ export class Handshakes implements TurnPart {
     this.#refusals = new Refusals(options.members.quorums.crashes)
   }
 
-  /** The same at all members once they are founded, and different at every other cluster; null before. */
+  /** Equal on all members and unique to the cluster; null until the bootstrap is complete. */
   get clusterId(): string | null {
     const { incarnations } = this.#options
     return incarnations.bootstrapped ? incarnations.clusterId : null
   }
 
-  /** Null if all members have met; otherwise what the founding waits for. */
+  /** Null once the bootstrap is complete; otherwise the not-ready reason, which lists the missing members. */
   get notBootstrapped(): string | null {
     const { incarnations } = this.#options
     if (incarnations.bootstrapped) return null
@@ -43,7 +43,7 @@ export class Handshakes implements TurnPart {
     return `bootstrap: waiting for ${names.join(', ')}: the first start needs all members`
   }
 
-  /** Who refuses this replica and why, for people; empty if nobody does. */
+  /** Describes which peers refuse this replica and why; empty if none does. */
   get refusals(): string {
     return this.#refusals.describe((peer) => this.#nameOf(peer))
   }
@@ -61,7 +61,7 @@ export class Handshakes implements TurnPart {
   /** See `TransportHandlers.refused`. */
   refused(peer: number, reason: Refusal, clusterId: string | null, details = ''): void {
     const { members, logger, mayWait } = this.#options
-    // The word of a replica that has left, or of a later epoch, ends nobody: it may not know who is believed here.
+    // A refusal by a removed replica or one of a later epoch is never fatal: it may not know this epoch's members.
     if (rowOf(members, peer) < 0) {
       const isNew = this.#others.refused(peer, reason, clusterId)
       if (isNew) logger.info({ peer, reason, clusterId }, 'connection refused by a replica of another epoch')
@@ -90,13 +90,13 @@ export class Handshakes implements TurnPart {
 
 interface Refused {
   readonly reason: Refusal
-  /** The cluster id of the refuser; null if it has none or did not name it. */
+  /** The cluster id of the refusing peer; null if it has none or did not send it. */
   readonly clusterId: string | null
-  /** What the refuser says besides; mostly empty. */
+  /** Additional details from the refusing peer; usually empty. */
   readonly details: string
 }
 
-/** What each refusal says about the refused replica. */
+/** The explanation of each refusal, as the refused replica logs it. */
 const MEANINGS: { readonly [reason in Refusal]: string } = {
   version: 'incompatible protocol version',
   commands: 'state machine commands differ: new commands need `since`, and existing ones must not be removed',
@@ -115,10 +115,10 @@ const MEANINGS: { readonly [reason in Refusal]: string } = {
 const REPLACE = 'replace a member that lost its disk with `epaxos members replace`'
 
 /**
- * What the refusal of a peer says about this replica, and what helps.
+ * Explains a peer's refusal of this replica, with a remedy if there is one.
  *
- * @param clusterId of the peer; before the members of a cluster know each other there is none, and nobody to replace
- * @param details what the peer has said besides
+ * @param clusterId the peer's cluster id; null before the bootstrap, when there is no member to replace
+ * @param details additional details from the peer
  */
 export function meaningOf(reason: Refusal, clusterId: string | null, details = ''): string {
   if (details !== '') return `${MEANINGS[reason]} (${details})`
@@ -126,8 +126,8 @@ export function meaningOf(reason: Refusal, clusterId: string | null, details = '
 }
 
 /**
- * Which peers refuse this replica at present: the outcome of the latest handshake with each. The word of one peer never
- * ends a replica, because that peer may be the one that does not belong here (protocol.md §9).
+ * The peers that currently refuse this replica, according to the latest handshake with each. A single peer never stops
+ * a replica, because that peer may be the one that does not belong (protocol.md §9).
  */
 export class Refusals {
   readonly #latest = new Map<number, Refused>()
@@ -138,7 +138,7 @@ export class Refusals {
     this.#crashes = crashes
   }
 
-  /** Returns whether this is new. */
+  /** Records a refusal. Returns whether it differs from the peer's previous one. */
   refused(peer: number, reason: Refusal, clusterId: string | null, details = ''): boolean {
     const before = this.#latest.get(peer)
     this.#latest.set(peer, { reason, clusterId, details })
@@ -149,7 +149,7 @@ export class Refusals {
     this.#latest.delete(peer)
   }
 
-  /** Why this replica must end for good; null if it need not. */
+  /** Returns why this replica must stop permanently; null if it need not. */
   fatalReason({ clusterId, bootstrapped: founded }: HandshakeState): string | null {
     const refusers = founded ? this.#byOwn(clusterId) : this.#bySome()
     if (refusers === null) return null
@@ -161,7 +161,7 @@ export class Refusals {
     return `replicas ${peers} refused this replica, which must not vote with its id: ${meaning}`
   }
 
-  /** Who refuses this replica and why, for people; empty if nobody does. */
+  /** Describes which peers refuse this replica and why; empty if none does. */
   describe(nameOf: (peer: number) => string): string {
     if (this.#latest.size === 0) return ''
     const each = [...this.#latest].sort(([a], [b]) => a - b)
@@ -173,7 +173,7 @@ export class Refusals {
       .join('; ')
   }
 
-  /** More than f members of its own cluster, or null. */
+  /** Returns the refusing members of this replica's own cluster if there are more than f; otherwise null. */
   #byOwn(clusterId: string | null): [number, Refused][] | null {
     const refusers = [...this.#latest].filter(
       ([, { reason, clusterId: its }]) => its === clusterId && (reason === 'amnesiac' || reason === 'copy'),
@@ -182,8 +182,8 @@ export class Refusals {
   }
 
   /**
-   * A replica that is not founded has no cluster of its own. If more than f peers of one cluster, and at least two,
-   * know its id with another directory, it is the empty disk of one of their members.
+   * Before the bootstrap a replica has no cluster of its own. If more than f peers of one cluster, and at least two,
+   * know its id with a different directory, it is one of their members that has lost its disk.
    */
   #bySome(): [number, Refused][] | null {
     for (const [, { clusterId }] of this.#latest) {

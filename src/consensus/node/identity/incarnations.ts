@@ -8,11 +8,11 @@ import type { Claim, HandshakeState, Identity, Refusal, Verdict } from '../../tr
 export interface IncarnationsOptions {
   readonly id: number
   readonly members: Membership
-  /** Of the cluster, in an epoch after the first one; null in epoch 0, where it follows from the members. */
+  /** The cluster id after epoch 0; null in epoch 0, where it is derived from the members. */
   readonly clusterId: string | null
   readonly incarnation: Uint8Array
   readonly origin?: Identity['origin'] | undefined
-  /** Of this start: 16 random bytes. */
+  /** The nonce of this start: 16 random bytes. */
   readonly nonce: Uint8Array
   /** Writes records into one journal value; resolves with its number when it is durable. */
   readonly write: (records: readonly MemberRecord[]) => Promise<number>
@@ -25,15 +25,15 @@ export interface IncarnationsOptions {
 }
 
 /**
- * The members, durably: the incarnation of each member's directory, and its latest start. A member that has lost its
- * votes, or runs on a copy of a directory, is refused (protocol.md §9).
+ * The durable record of the members: the incarnation of each member's directory, and its latest start. A member that
+ * has lost its votes, or runs on a copy of a directory, is refused (protocol.md §9).
  *
- * - PEER is durable before a peer is welcomed. With a PEER for every member, the members have a name: the cluster id.
- * - MET says that a peer named the same id, so it has all of this durably, too. With a MET for every member, the
- *   cluster is founded: every member that votes from then on is known to all. A replica that hears of the founding from
- *   one member needs nothing from the others, because that member has it from all.
+ * - A PEER record is durable before the peer is admitted. The PEER records of all members determine the cluster id.
+ * - A MET record means that a peer reported the same id, so it has the same records durably. With a MET for every
+ *   member, the cluster is bootstrapped: every member that votes from then on is known to all. A replica that learns of
+ *   the bootstrap from one member needs nothing from the others, because that member has met them all.
  *
- * Later epochs name the incarnations of all their members, so nobody has to be met there (protocol.md §11).
+ * Later epochs list the incarnations of all their members, so they need no MET records (protocol.md §11).
  */
 export class Incarnations {
   readonly #options: IncarnationsOptions
@@ -41,18 +41,18 @@ export class Incarnations {
   /** Peers whose incarnation is durable here. */
   readonly #written = new Set<number>()
   readonly #met = new Set<number>()
-  /** Peers whose MET has a place in the journal, durable or not. */
+  /** Peers whose MET has been passed to the journal, durable or not. */
   readonly #metRecorded = new Set<number>()
-  /** By peer: the record of its latest start, if it is not durable yet. */
+  /** The pending write of each peer's latest start. */
   readonly #pending = new Map<number, Promise<void>>()
   #start: Start
-  /** Nonces of the latest earlier starts of this directory, the oldest first; and as they are named in handshakes. */
+  /** The nonces of this directory's recent starts, oldest first; and their encoding for handshakes. */
   #nonces: Uint8Array[] = []
   #earlier: Uint8Array = new Uint8Array(0)
   #startedAt = 0
   #clusterId: string | null = null
   #bootstrapped = false
-  /** The founding was heard of, and is being written down. */
+  /** True once a peer's frame has shown that the bootstrap is complete, and that is being recorded. */
   #gossip = false
 
   constructor(options: IncarnationsOptions) {
@@ -61,10 +61,10 @@ export class Incarnations {
     this.#clusterId = options.clusterId
   }
 
-  /** A record found in a checkpoint or, after that, in the journal. */
+  /** Applies a record from a checkpoint or, after that, from the journal. */
   restore(record: MemberRecord): void {
     if (record.type === RecordType.start) {
-      // The checkpoint had it already.
+      // The checkpoint already contained this start.
       if (record.number < this.#start.number) return
       this.#start = { ...this.#start, number: record.number + 1 }
       this.#nonces.push(record.nonce)
@@ -87,16 +87,16 @@ export class Incarnations {
     else this.#checkBootstrapped()
   }
 
-  /** Writes this start down. Resolves when it is durable; no link may be made before. */
+  /** Records this start. Resolves when it is durable; no link may be opened before that. */
   async start(): Promise<void> {
     this.#startedAt = await this.#options.write([{ type: RecordType.start, ...this.#start }])
   }
 
   /**
-   * What {@link restore} takes to get here: everything that was given to the journal until now, durable or not, and the
-   * highest journal numbers that peers have reported.
+   * Returns the records from which {@link restore} rebuilds this state: everything passed to the journal so far,
+   * durable or not, and the highest journal numbers that peers have reported.
    *
-   * @param members those whose checkpoint it is for; of another epoch for its beginning
+   * @param members the membership of the checkpoint; that of the next epoch for its first checkpoint
    */
   snapshot(members = this.#options.members): MemberRecord[] {
     const nonces = [...this.#nonces, this.#start.nonce]
@@ -108,7 +108,7 @@ export class Incarnations {
     return [...starts, ...peers, ...met]
   }
 
-  /** Of the members that are durably known here; null until all are. */
+  /** The cluster id; null until the incarnations of all members are durable here. */
   get clusterId(): string | null {
     return this.#clusterId
   }
@@ -127,7 +127,7 @@ export class Incarnations {
     }
   }
 
-  /** The peers that founding waits for. */
+  /** The peers that the bootstrap is waiting for. */
   get missing(): number[] {
     return this.#peers.filter((peer) => !this.#bootstrapped && !this.#met.has(peer))
   }
@@ -140,19 +140,19 @@ export class Incarnations {
     if (claim.start.number > (this.#known.get(peer)?.start.number ?? 0)) this.#learn(peer, claim)
     await this.#pending.get(peer)
     if (!this.#isLater) await this.#meetBy(peer, claim, dialled)
-    // A later start may have come during one of the writes.
+    // A later start of the peer may have connected during one of the writes.
     if (!isSame(this.#known.get(peer)?.start.nonce, claim.start.nonce)) return 'copy'
     return dialled && !this.#isLater && !this.#met.has(peer) ? 'again' : 'yes'
   }
 
   /**
-   * A frame came from an admitted peer. Only who is founded speaks; what the peer named as its members is the same then
-   * as now.
+   * Called for each frame from an admitted peer. Only a bootstrapped replica sends frames, and its membership has not
+   * changed since the handshake.
    */
   onFrame(peer: number): void {
     if (this.#bootstrapped || this.#gossip || !this.#met.has(peer)) return
     this.#gossip = true
-    // Where that fails, the replica stops.
+    // A failed write stops the replica elsewhere.
     this.#meet(this.#peers).catch(() => {})
   }
 
@@ -160,10 +160,10 @@ export class Incarnations {
     const { epoch } = this.#options.members
     if (claim.epoch > epoch) return this.#refusalOfLater(peer, claim)
     if (epoch > 0) return this.#refusalInLater(peer, claim)
-    // Nobody joins a founding: an epoch of members that joined names them.
+    // A learner cannot join epoch 0: the epoch that adds a member lists it.
     if (isLearner(claim)) return 'unknown'
-    // All members welcomed a founded member, and each of them knew all members: a replica that does not know them, or
-    // knows others, is not a member.
+    // Every member has admitted a bootstrapped peer and knew all members at that time. So a replica with no cluster id,
+    // or with a different one, is not a member of the peer's cluster.
     if (claim.bootstrapped && claim.clusterId !== this.#clusterId) return 'foreign'
     const known = this.#known.get(peer)
     if (known === undefined) return null
@@ -171,7 +171,7 @@ export class Incarnations {
     return this.#isOlder(known, claim) ? 'copy' : null
   }
 
-  /** The peer is in a later epoch: whoever it is, it must be of this cluster, and nobody who is known otherwise. */
+  /** Checks a peer in a later epoch: it must belong to this cluster and must not contradict the local records. */
   #refusalOfLater(peer: number, claim: Claim): Refusal | null {
     if (!claim.bootstrapped || claim.clusterId === null || claim.clusterId !== this.#clusterId) return 'foreign'
     const incarnation = this.#incarnationOf(peer)
@@ -180,27 +180,27 @@ export class Incarnations {
     return known !== undefined && this.#isOlder(known, claim) ? 'copy' : null
   }
 
-  /** This replica is in a later epoch than the first one, and the peer is in the same one or an earlier one. */
+  /** Checks a peer in the same or an earlier epoch, when this replica is past epoch 0. */
   #refusalInLater(peer: number, claim: Claim): Refusal | null {
     const incarnation = this.#incarnationOf(peer)
     const isOurs = claim.bootstrapped && claim.clusterId === this.#clusterId
     if (claim.clusterId !== null && claim.clusterId !== this.#clusterId) return 'foreign'
-    // A replica that was removed may fetch what tells it so. Nobody else is let in without being a member.
+    // A removed replica may fetch the checkpoint that shows its removal. No other non-member is admitted.
     if (incarnation === null) return isOurs && peer < this.#options.members.nextId ? null : 'unknown'
     if (!isSame(incarnation, claim.incarnation)) return 'amnesiac'
     const known = this.#known.get(peer)
-    // A directory that has begun to take part is not one that waits to join: that would be an earlier copy of it.
+    // If this directory has already started as a member, a learner with its incarnation is an outdated copy.
     if (isLearner(claim)) return known === undefined ? null : 'copy'
     if (!claim.bootstrapped && claim.epoch > 0) return 'foreign'
     return known !== undefined && this.#isOlder(known, claim) ? 'copy' : null
   }
 
-  /** Nothing of what the peer says counts: nothing has to be known about it. */
+  /** Whether the peer cannot vote in this epoch, so that nothing has to be recorded about it. */
   #isGuest(peer: number, claim: Claim): boolean {
     return isLearner(claim) || (this.#options.members.epoch + claim.epoch > 0 && this.#incarnationOf(peer) === null)
   }
 
-  /** Of a member; null if it is none, or is not known yet. */
+  /** The incarnation of a member; null for a non-member, or if it is not known yet. */
   #incarnationOf(peer: number): Uint8Array | null {
     const { members } = this.#options.members
     const named = members.find(({ id }) => id === peer)?.incarnation ?? null
@@ -211,7 +211,7 @@ export class Incarnations {
     return this.#options.members.epoch > 0
   }
 
-  /** The member's directory, as it is durably known here; null if it is not. */
+  /** The incarnation of a member, if it is durably recorded here; otherwise null. */
   incarnationOf(id: number): Uint8Array | null {
     const { id: self, incarnation } = this.#options
     if (id === self) return incarnation
@@ -219,9 +219,10 @@ export class Incarnations {
   }
 
   /**
-   * A later start knows the earlier one: the number alone says nothing, because a copy that is started again and again
-   * counts on. A start is a journal value of its own, so it comes after everything that earlier starts reported as
-   * durable. Within one start this need not be checked: its handshakes and heartbeats overtake each other.
+   * Whether the claim comes from an outdated copy. A later start must list the earlier one: the start number alone
+   * proves nothing, because a copy that is restarted repeatedly also counts up. A start is a separate journal value, so
+   * it comes after everything that earlier starts reported as durable. That is not checked within one start, whose
+   * handshakes and heartbeats can be reordered.
    */
   #isOlder(known: PeerRecord, claim: Claim): boolean {
     const { start, journal } = claim
@@ -255,11 +256,11 @@ export class Incarnations {
     this.#checkBootstrapped()
   }
 
-  /** The cluster has a name as soon as all its members are durably known. */
+  /** Computes the cluster id once the incarnations of all members are durable. */
   #name(): void {
     if (this.#clusterId !== null || this.#written.size < this.#peers.length) return
     const { id: self, members, incarnation, origin = '' } = this.#options
-    // Members that begin with different states name different ids, so they never found a cluster.
+    // Members that start from different backups compute different ids, so they never complete the bootstrap.
     const hash = createHash('sha256').update(origin, 'hex')
     for (const { id } of members.members) {
       hash.update(id === self ? incarnation : (this.#known.get(id) as PeerRecord).incarnation)
@@ -291,7 +292,7 @@ function isSame(a: Uint8Array | undefined, b: Uint8Array): boolean {
   return a !== undefined && a.length === b.length && a.every((byte, i) => byte === b[i])
 }
 
-/** Whether the earlier start, as far as the claim goes back to it, is one of the claimant's directory. */
+/** Whether the claimant's directory went through the earlier start, as far as the claim's history reaches. */
 function mayFollow(earlier: Start, claim: Claim): boolean {
   const at = (claim.start.number - earlier.number - 1) * EARLIER_START_BYTES
   const named = claim.earlier.subarray(at, at + EARLIER_START_BYTES)

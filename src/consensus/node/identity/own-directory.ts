@@ -9,8 +9,9 @@ import type { Journal } from '../../storage/journal.ts'
 import type { Identity } from '../../transport/transport.ts'
 
 /**
- * A joiner that has anything on its disk was a member: without its checkpoint it lacks votes (protocol.md §9). So does
- * a directory whose checkpoint is another one's. Throws an `EpaxosError` with code `corrupt` or `foreign_directory`.
+ * Checks that the data directory can be used. A learner with data on its disk was a member and, without its checkpoint,
+ * lacks its votes (protocol.md §9). So does a directory that holds another directory's checkpoint. Throws an
+ * `EpaxosError` with code `corrupt` or `foreign_directory`.
  */
 export function assertOwnDirectory(
   { members, id, incarnation }: Identity,
@@ -28,12 +29,12 @@ export function assertOwnDirectory(
   throw new EpaxosError(ErrorCode.foreignDirectory, message)
 }
 
-/** What a directory says of the machine whose state it holds. */
+/** Returns what a data directory records about its state machine. */
 export function machineIn(machine: StateMachine): Required<StoredVersions> & Pick<Owner, 'otherMachine'> {
   return { ...versionsOf(knownWith(machine)), otherMachine: !isKeyValueStore(machine) }
 }
 
-/** The highest level that this program knows, with the machine. */
+/** The highest cluster version that this binary and the state machine support. */
 export function knownWith({ version = 0 }: StateMachine): ClusterVersion {
   return { format: FORMAT_VERSION, machine: version }
 }

@@ -16,38 +16,38 @@ import type { CarriedReads } from '../clients/reads.ts'
 import { type Respond, refusalBy } from '../requests.ts'
 import type { MemberParts } from './member-parts.ts'
 
-/** What clients wait for when an epoch ends. */
+/** The client requests that are pending when an epoch ends. */
 export interface InFlight {
   readonly proposals: readonly UnexecutedGroup[]
   readonly reads: readonly CarriedReads[]
 }
 
-/** None of it has executed, or will. */
+/** Refuses pending requests that have not executed and never will. */
 export function refuse({ proposals, reads }: InFlight, code: ErrorCode, message: string): void {
   for (const { waiters } of [...proposals, ...reads]) {
     for (const respond of waiters) respond({ outcome: 'refused', code, message })
   }
 }
 
-/** After a closing checkpoint that could not be written. */
+/** The retry delay after a failure to write the closing checkpoint. */
 const RETRY_MS = 2000
 
 /**
- * The end of an epoch at one member (protocol.md §11): either a change of the members executes here, and the closing
- * checkpoint is written; or the peers are in a later epoch, and this replica follows by a checkpoint of theirs.
+ * The end of an epoch on one member (protocol.md §11). Either a membership change executes here and the closing
+ * checkpoint is written, or the peers are in a later epoch and this replica follows through one of their checkpoints.
  */
 export class EpochEnd {
   readonly #member: MemberParts
   #begun = false
   #stopped = false
-  /** Checkpoints of later epochs for which this replica has given way. */
+  /** The number of later-epoch checkpoints for which this member is frozen. */
   #entering = 0
 
   constructor(member: MemberParts) {
     this.#member = member
   }
 
-  /** Proposes a change of the members; see `EpochRunner.change`. */
+  /** Proposes a membership change; see `EpochRunner.change`. */
   propose(next: Membership): Promise<void> {
     const { proposals } = this.#member
     const command = encodeReconfigure(encodeMembership(next))
@@ -61,9 +61,9 @@ export class EpochEnd {
   }
 
   /**
-   * A change of the members executes: returns whether it closes the epoch. Throws an `EpaxosError` with code `outdated`
-   * if this program does not know the level of the next one. Nothing of that is written down, so a newer program
-   * executes it.
+   * Executes a membership change and returns whether it closes the epoch. Throws an `EpaxosError` with code `outdated`
+   * if this binary does not support the version of the next epoch. Nothing is recorded in that case, so a newer binary
+   * executes the change again.
    */
   executed(bytes: Uint8Array): boolean {
     const { epochs, identity, logger } = this.#member.options
@@ -79,7 +79,7 @@ export class EpochEnd {
     return true
   }
 
-  /** At the end of each turn: begins the closing checkpoint when the state is that with which the next epoch begins. */
+  /** Called at the end of each turn. Starts the closing checkpoint once the epoch has reached its final state. */
   beginIfDue(): void {
     const { options, executor } = this.#member
     const { next } = options.epochs
@@ -108,12 +108,12 @@ export class EpochEnd {
   }
 
   /**
-   * Writes the closing checkpoint of the epoch: the state after the component of the change, as that in which the next
-   * epoch begins. Tries until it is whole and synced; rejects after {@link stop}. The replica goes on voting until it
-   * is nearly whole. What is in the journal then belongs to the closed epoch, so the checkpoint comes after all of it.
+   * Writes the closing checkpoint: the state after the component of the change, which is the initial state of the next
+   * epoch. Retries until it is complete and synced; rejects after {@link stop}. The replica keeps voting until it is
+   * nearly complete. The whole journal then belongs to the closed epoch, so the checkpoint is ordered after it.
    *
-   * Clients wait meanwhile. So the state itself is left out where the last checkpoint and the journal have it, and
-   * comes with the first checkpoint that is taken in the next epoch.
+   * Clients wait during this. The state itself is therefore omitted if the last checkpoint and the journal contain it;
+   * the first checkpoint that is taken in the next epoch includes it.
    */
   async #close(start: EpochStart, checkpointer: Checkpointer): Promise<void> {
     const { executor, options } = this.#member
@@ -143,19 +143,19 @@ export class EpochEnd {
   }
 
   /**
-   * Whether a restart gets the state from the last checkpoint and the journal. A replica that was removed writes it all
-   * the same: others may need it, and it takes no other checkpoint.
+   * Whether a restart can rebuild the state from the last checkpoint and the journal. A removed replica always writes
+   * the state: others may need it, and it takes no further checkpoint.
    */
   #isRestorable({ members }: EpochStart, store: CheckpointStore): boolean {
     const { core, options } = this.#member
     const { identity } = options
-    // What was installed is in no checkpoint of this replica yet, and never in its journal.
+    // A state installed from a peer is not in a checkpoint of this replica yet, and is never in its journal.
     if (core.durably.isBlocked) return false
     if (rowOf(members, identity.id) < 0) return false
     return store.complete.length > 0 || identity.members.epoch === 0
   }
 
-  /** Nothing of the closed epoch may come into the journal any more. */
+  /** Freezes the member, so that no more records of the closed epoch reach the journal. */
   async #seal({ members }: EpochStart): Promise<FinalFields> {
     const { incarnations, options } = this.#member
     this.#member.freeze(true)
@@ -179,8 +179,8 @@ export class EpochEnd {
   }
 
   /**
-   * Whether a later epoch may be entered by a checkpoint of a peer: this replica does not get there by itself, and does
-   * not fetch a checkpoint of its own epoch, which it does not begin any more from now on.
+   * Returns whether a later epoch may be entered through a peer's checkpoint: this replica is not closing the epoch
+   * itself and is not fetching a checkpoint of its own epoch. It starts no such fetch from now on.
    */
   makeWay(): boolean {
     const { isRunning, options, catchUp, executor } = this.#member
@@ -190,9 +190,8 @@ export class EpochEnd {
   }
 
   /**
-   * Takes part in nothing any more, because its peers are in a later epoch, unless it is told to {@link stay}. Resolves
-   * when everything is durable, with what it knows of starts and peers. Rejects with `closed` if the epoch ends here
-   * after all.
+   * Freezes the member because its peers are in a later epoch, until {@link stay} is called. Resolves with its records
+   * of starts and peers once everything is durable. Rejects with `closed` if this replica closes the epoch itself.
    */
   async giveWay(members: Membership): Promise<MemberRecord[]> {
     const member = this.#member
@@ -203,7 +202,7 @@ export class EpochEnd {
     if (!member.isFrozen)
       logger.warn({ epoch: members.epoch }, 'peers are in a later epoch; following them from a checkpoint')
     member.freeze(true)
-    // Its last turn may have executed the change.
+    // The last turn may have executed the change.
     if (!epochs.isOpen) {
       member.freeze(false)
       throw endsHere()
@@ -216,14 +215,16 @@ export class EpochEnd {
   }
 
   /**
-   * The checkpoint for which it gave way was of no use: a still later epoch may have begun. It takes part again until
-   * it has another one: before, it lets in no peer that has started anew, and there may be no other peer.
+   * Undoes {@link giveWay} because the checkpoint was unusable; a still later epoch may have started. The member
+   * resumes until it has another checkpoint: while frozen it admits no restarted peer, and there may be no other peer.
    */
   stay(): void {
     if (--this.#entering === 0) this.#member.freeze(false)
   }
 
-  /** What clients wait for and has certainly not executed. It is not answered here any more. */
+  /**
+   * Removes and returns the pending requests that have certainly not executed. This member no longer responds to them.
+   */
   handOver(): InFlight {
     const { proposals, reads, executor } = this.#member
     return { proposals: proposals.handOver(executor.closed), reads: reads.handOver() }
@@ -252,7 +253,7 @@ function retake(respond: Respond, submit: () => void): void {
 
 const SUPERSEDED = 'another membership change came first'
 
-/** The change is certainly not made, and can be asked for again. */
+/** The error for a change that was certainly not applied and can be retried. */
 export function superseded(): EpaxosError {
   return new EpaxosError(ErrorCode.busy, SUPERSEDED)
 }

@@ -22,26 +22,26 @@ import type { InstanceObservers } from './recorder.ts'
 import type { Space } from './space.ts'
 
 export interface MemberOptions {
-  /** Its members are those of the epoch that the member is for. */
+  /** The identity, with the membership of this member's epoch. */
   readonly identity: MemberIdentity
-  /** In its present epoch. The runner goes on with it in the next one. */
+  /** The epoch state, in this member's epoch. The runner reuses it for the next one. */
   readonly epochs: Epochs
-  /** How the epoch began; null for epoch 0. */
+  /** How the epoch started; null for epoch 0. */
   readonly epochStart: EpochStart | null
-  /** Of this start: 16 random bytes. */
+  /** The nonce of this start: 16 random bytes. */
   readonly startNonce: Uint8Array
   readonly engine: Engine
-  /** Another one, for the epoch of these members. */
+  /** Creates another engine, for the epoch with these members. */
   readonly makeEngine: (members: Membership) => Promise<Engine>
   readonly machine: StateMachine
   /**
-   * The machine has the state with which the epoch begins, and these are its sessions: neither is restored. Null if
-   * both come from the disk.
+   * The sessions, if the state machine already has the initial state of the epoch; neither is then restored. Null if
+   * both are loaded from disk.
    */
   readonly sessions: SessionTable | null
   /** The agreed time of the previous epoch, if that had the same members. */
   readonly time?: AgreedTime | undefined
-  /** Of a replica with a disk that belongs to no founded cluster yet, as far as it knows. */
+  /** Set for a replica with a disk that, as far as it knows, belongs to no bootstrapped cluster yet. */
   readonly bootstrapGuard?: BootstrapRules
   /** Null for durability "memory": everything counts as durable at once. */
   readonly journal: Journal | null
@@ -56,7 +56,7 @@ export interface MemberOptions {
   /** Uniform in [0, 1), used only for jitter. */
   readonly random: () => number
   readonly logger: Logger
-  /** After this time a command is answered as unknown. */
+  /** The time after which a pending command fails with outcome `unknown`. */
   readonly requestTimeoutMs: number
   readonly timing?: Timing
   /** The maximum number of own unexecuted instances; {@link WINDOW} by default. */
@@ -69,52 +69,52 @@ export interface MemberOptions {
   readonly behindBytes?: number
   /** How much is executed in one turn of the event loop, in the work of `Budget`; {@link WORK_PER_TURN} by default. */
   readonly workPerTurn?: number
-  /** The limits of what sessions keep; the same at all replicas. */
+  /** The limits of the session table; they must be equal on all replicas. */
   readonly sessionLimits?: SessionLimits
-  /** How long a session is remembered after its last use, at least; {@link SESSION_TTL_MS} by default. */
+  /** The minimum time for which a session is kept after its last use; {@link SESSION_TTL_MS} by default. */
   readonly sessionTtlMs?: number
-  /** How much may be kept for members that are away, in bytes; {@link BACKLOG_LIMIT_BYTES} by default, 0 for no limit. */
+  /** The maximum backlog for down members, in bytes; {@link BACKLOG_LIMIT_BYTES} by default, 0 for no limit. */
   readonly backlogLimitBytes?: number
   readonly listener: MemberListener
-  /** Those who look at its instances; nobody does if absent. */
+  /** The observers of this member's instances, if any. */
   readonly observers?: InstanceObservers
-  /** See `Requests.onBroadcast`; nobody listens if absent. */
+  /** See `Requests.onBroadcast`. */
   readonly onBroadcast?: BroadcastListener
   /**
-   * A change of the members has closed the epoch, and the closing checkpoint is whole: the next one may begin. The
-   * member takes part in nothing any more: {@link Member.handOver}.
+   * Called when a membership change has closed the epoch and the closing checkpoint is complete, so that the next epoch
+   * may start. The member no longer participates; see {@link Member.handOver}.
    */
   readonly ended: (next: EpochStart) => void
-  /** Called once if the member stops by itself: the storage failed, the peers refused it, or an invariant broke. */
+  /** Called once on a fatal error: storage failed, the peers refused the member, or an invariant was violated. */
   readonly failed: (error: Error) => void
 }
 
 /**
- * The maximum number of own unexecuted instances; later commands gather in the next batch (protocol.md §6, bounded
+ * The maximum number of own unexecuted instances; further commands wait for the next batch (protocol.md §6, bounded
  * tails).
  */
 export const WINDOW = 16
 
-// Peers check only so many open instances of a row at a time. Everything that a replica leaves open, even over some
-// restarts, must be among them.
+// Peers check only `OPEN_PER_ROW` open instances of a row at a time. That must cover every instance that a replica
+// leaves open, even across several restarts.
 if (4 * WINDOW > OPEN_PER_ROW) throw new RangeError('WINDOW must be at most a quarter of OPEN_PER_ROW')
 
-/** A few ms of a slow network. */
+/** A slow network sends this much in a few ms. */
 export const BEHIND_BYTES = 64 << 10
 
 export interface ExecutionListener {
-  /** A batch begins to execute. The bytes stay as they are. */
+  /** Called when a batch starts to execute. The bytes are never modified. */
   executes(row: number, slot: number, commands: Uint8Array): void
-  /** The state is replaced by that of a peer: what executed there was not heard. */
+  /** Called when the state is replaced by a peer's, whose batches were not reported to {@link executes}. */
   skipsAhead(): void
-  /** The epoch ends with what has executed until now. `members`: what is known of those of the next one. */
+  /** Called when the epoch ends with the batches executed so far. `members` are the records for the next epoch. */
   ends(next: EpochStart, members: readonly MemberRecord[]): void
 }
 
-/** Hears also who catches up in the present epoch. */
+/** An execution listener that also tracks which members catch up in the current epoch. */
 export interface MemberListener extends ExecutionListener {
-  /** A member fetches a checkpoint of this one. */
+  /** Called when a member requests a checkpoint from this one. */
   asked(peer: number, ask: CheckpointAsk): void
-  /** Whether the epoch must not end yet, because somebody is getting the state: see `Renewal`. */
+  /** Whether a state transfer is postponing the epoch rollover; see `EpochRollover`. */
   isPostponed(): boolean
 }

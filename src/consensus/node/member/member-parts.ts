@@ -30,13 +30,13 @@ import { DropCounter, JournalWriter, PeerFrames } from './outgoing.ts'
 import { Recorder } from './recorder.ts'
 import { SpaceWatch } from './space.ts'
 
-/** The core, the execution and the parts of a member, wired to each other, and what they need of the member itself. */
+/** Creates and wires the core, the executor and the other parts of a member, and declares what they need from it. */
 export abstract class MemberParts {
   readonly options: MemberOptions
   readonly recorder: Recorder
   readonly core: Core
   readonly executor: Executor
-  /** What was dropped before it reached the core. */
+  /** Counts the input that was dropped before it reached the core. */
   readonly drops: DropCounter
   readonly journal: JournalWriter
   readonly frames: PeerFrames
@@ -57,24 +57,24 @@ export abstract class MemberParts {
   readonly catchUp: CatchUp | null
   readonly expiries: Expiries
   readonly throttle: Throttle
-  /** Null if no space is watched. */
+  /** Null if disk space is not monitored. */
   readonly space: SpaceWatch | null
-  /** Nothing is received, sent or begun, as if the process were stopped: the disk is full. */
+  /** True while the disk is full: nothing is received, sent or started, as if the process were paused. */
   suspended = false
-  /** The same, because the epoch ends. */
+  /** Like {@link suspended}, but because the epoch is ending. */
   isFrozen = false
-  /** The journal is replayed, and the member has neither ended nor failed. */
+  /** True after journal replay, until the member ends or fails. */
   isRunning = false
 
-  /** Something is to be done: schedules a turn. */
+  /** Schedules a turn. */
   abstract arm(): void
-  /** The replica cannot go on. */
+  /** Stops the replica with a fatal error. */
   abstract fail(error: Error): void
-  /** Null if the member answers clients; otherwise why it does not. */
+  /** Null if the member is ready to serve clients; otherwise the reason. */
   abstract readonly notReady: string | null
-  /** When it is frozen, everything has been given to the journal. */
+  /** Sets {@link isFrozen}. Before freezing, all pending records are passed to the journal. */
   abstract freeze(isFrozen: boolean): void
-  /** A change of the members executes: returns whether it closes the epoch. */
+  /** Executes a membership change and returns whether it closes the epoch. */
   protected abstract closesEpoch(membership: Uint8Array): boolean
 
   constructor(options: MemberOptions) {
@@ -101,7 +101,7 @@ export abstract class MemberParts {
         if (this.notReady !== null) return Refuses.everything
         return this.limits.onlyReads ? Refuses.writes : Refuses.nothing
       },
-      // Snapshots may differ although the states are equal, because the machine writes them in another order.
+      // Without `stateHash` this only warns: equal states can have different snapshots if their order differs.
       differs: machine.stateHash === undefined ? warnOnce(logger) : undefined,
       slotsAhead: options.slotsAhead,
       isThrifty: options.isThrifty,
@@ -243,9 +243,9 @@ export abstract class MemberParts {
       proposals: this.proposals,
     })
     this.throttle = new Throttle({
-      // Without a disk no epoch is ever renewed.
+      // Without a disk there are no epoch rollovers.
       limitBytes: this.checkpointer === null ? 0 : (options.backlogLimitBytes ?? BACKLOG_LIMIT_BYTES),
-      // Where nobody is getting the state, the epoch is renewed instead, or the log says why it cannot be.
+      // Writes are throttled only during a state transfer. Otherwise the epoch rolls over, or the failure is logged.
       backlogBytes: () =>
         options.listener.isPostponed() && this.core.lags.some(isFar)
           ? backlogBytes(this.core, engine, this.checkpointer)
@@ -270,13 +270,13 @@ export abstract class MemberParts {
           })
   }
 
-  /** Whether the disk has space for so many bytes, besides what must stay free. */
+  /** Whether this many bytes fit on the disk, in addition to the reserve. */
   hasSpace(bytes: number): boolean {
     return this.space?.has(bytes) ?? true
   }
 }
 
-/** The state differs again and again, until the replica ends. */
+/** A divergence is detected repeatedly until the replica stops, but is logged only once. */
 function warnOnce(logger: Logger): (why: string) => void {
   let hasWarned = false
   return (why) => {
@@ -285,7 +285,7 @@ function warnOnce(logger: Logger): (why: string) => void {
   }
 }
 
-/** A number below 2^53 that names the start. */
+/** Derives a number below 2^53 that identifies the start. */
 function startOf(nonce: Uint8Array): number {
   const view = new DataView(nonce.buffer, nonce.byteOffset)
   return (view.getUint32(0, true) >>> 11) * 2 ** 32 + view.getUint32(4, true)

@@ -21,7 +21,7 @@ import { MemberParts } from './member-parts.ts'
 import { type MemberMetrics, metricsOf } from './metrics.ts'
 import { STALL_MS, Turns } from './turns.ts'
 
-/** Copies of a member's state that others ask for: backups, and checkpoints for joiners. */
+/** Provides copies of a member's state: backups, and checkpoints for learners. */
 export class StateCopies {
   readonly #member: MemberParts
 
@@ -34,7 +34,7 @@ export class StateCopies {
     return this.#checkpointer.take()
   }
 
-  /** See {@link Checkpointer.neededByPeer}: each checkpoint of this epoch is good enough. */
+  /** See {@link Checkpointer.neededByPeer}. Any checkpoint of this epoch is sufficient. */
   neededByPeer(): number {
     return this.#member.checkpointer?.neededByPeer(true) ?? 0
   }
@@ -56,10 +56,10 @@ export class StateCopies {
   }
 }
 
-/** @param reader a checkpoint that is one moment of the cluster: {@link Checkpointer.takeForBackup} */
+/** @param reader a checkpoint that is a consistent point in time of the cluster: {@link Checkpointer.takeForBackup} */
 function backupOf(reader: CheckpointReader, about: BackupInfo): Backup {
   const { header } = reader
-  // The rest belongs to one replica of the old cluster.
+  // The other sections are specific to one replica of the old cluster.
   const sections = reader.sections.filter(({ name }) => STATE_SECTIONS.includes(name))
   function* pieces(): Iterable<Uint8Array> {
     const encoder = new BackupEncoder()
@@ -72,18 +72,18 @@ function backupOf(reader: CheckpointReader, about: BackupInfo): Backup {
 
 const CHANGING = 'a membership change is in progress'
 
-/** The interval between checks of what is in flight, while it closes. */
+/** How often `close` checks for requests in flight. */
 const CLOSE_POLL_MS = 5
 
 /**
- * A member of a cluster, in one epoch: the only place where time, sockets and disks meet the core. Network, disk and
- * time are passed in, real ones by `Replica`, simulated ones by the simulator. {@link Turns} calls its parts in order.
+ * A member of a cluster in one epoch: the only place where timers, sockets and disks meet the core. They are injected,
+ * real ones by `Replica` and simulated ones by the simulator. {@link Turns} calls the parts in order.
  */
 export class Member extends MemberParts implements ServingParts {
   readonly copies = new StateCopies(this)
   readonly #epochEnd = new EpochEnd(this)
   readonly #turns: Turns
-  /** In the order in which they are called. */
+  /** The parts, in call order. */
   readonly #parts: readonly TurnPart[]
   #hasEnded = false
   #closing: Promise<void> | null = null
@@ -95,7 +95,7 @@ export class Member extends MemberParts implements ServingParts {
     const { proposals, reads, watches, staleReads, timeHold, freshness, readiness } = this
     const { handshakes, sweeper, expiries, frames, throttle, space, checkpointer, catchUp } = this
     const requests = [proposals, reads, watches, staleReads, timeHold, freshness, readiness]
-    // The point of a checkpoint is after everything else of a turn.
+    // The checkpointer must run after the other work of a turn.
     const others = [handshakes, sweeper, expiries, frames, throttle, space, checkpointer, catchUp]
     this.#parts = [...requests, ...others].filter((part) => part !== null)
     this.#turns = new Turns(this, this.#epochEnd, this.#parts)
@@ -109,7 +109,7 @@ export class Member extends MemberParts implements ServingParts {
     return this.options.identity.members.epoch
   }
 
-  /** Of the state that the machine has. */
+  /** The sessions that belong to the current state of the state machine. */
   get sessions(): SessionTable {
     return this.executor.sessions
   }
@@ -117,7 +117,7 @@ export class Member extends MemberParts implements ServingParts {
   get notReady(): string | null {
     if (this.#notRunning !== null) return this.#notRunning
     if (this.suspended) return 'the disk is full'
-    // Before the first turn after that: what it took now would be given up then.
+    // No turn has handled the pause yet, and that turn would abandon any request accepted now.
     if (this.#turns.stalledMs > STALL_MS) return 'the process was paused'
     if (!this.options.epochs.isOpen) return CHANGING
     const { handshakes, readiness, executor, catchUp } = this
@@ -128,8 +128,8 @@ export class Member extends MemberParts implements ServingParts {
   }
 
   /**
-   * Null if its state may be read; otherwise why not. The state in the middle of a replay is not shown: it may be
-   * older, by any amount, than what was read here before the restart.
+   * Null if the state may be read; otherwise the reason. The state is hidden during replay, because it may be
+   * arbitrarily older than what clients read here before the restart.
    */
   get notReadable(): string | null {
     return this.#notRunning ?? (this.clusterId === null ? 'the cluster is not bootstrapped yet' : null)
@@ -142,7 +142,7 @@ export class Member extends MemberParts implements ServingParts {
     return this.isRunning ? null : 'the journal is being replayed'
   }
 
-  /** The same at all members once they are founded, and different at every other cluster; null before. */
+  /** Equal on all members and unique to the cluster; null until the bootstrap is complete. */
   get clusterId(): string | null {
     return this.handshakes.clusterId
   }
@@ -152,7 +152,7 @@ export class Member extends MemberParts implements ServingParts {
     return metricsOf(this, own)
   }
 
-  /** Restores the state. From then on it may be linked with its peers. */
+  /** Restores the state. Afterwards the member may connect to its peers. */
   async start(): Promise<void> {
     try {
       const { space, incarnations } = this
@@ -170,10 +170,7 @@ export class Member extends MemberParts implements ServingParts {
     return this.#turns.onTurn(listener)
   }
 
-  /**
-   * Stops accepting commands, waits for those in flight within the request timeout, makes everything durable and
-   * closes.
-   */
+  /** Stops accepting commands, waits up to the request timeout for those in flight, syncs the journal and closes. */
   close(): Promise<void> {
     this.#closing ??= this.#close()
     return this.#closing
@@ -186,7 +183,7 @@ export class Member extends MemberParts implements ServingParts {
     while (proposals.waiting + reads.waiting > 0 && clock.now() < end && this.#failure === null) {
       await new Promise<void>((resolve) => clock.after(CLOSE_POLL_MS, resolve))
     }
-    // One last turn leaves nothing unwritten.
+    // A final turn writes all pending records.
     this.core.flushLazyRecords()
     this.#turns.turn()
     this.#halt()
@@ -208,8 +205,8 @@ export class Member extends MemberParts implements ServingParts {
   }
 
   /**
-   * The epoch has ended, by itself (`MemberOptions.ended`) or because it gave way: returns what clients wait for and
-   * has certainly not executed, and ends without closing anything that the next epoch goes on with.
+   * Ends the member after `MemberOptions.ended` or {@link giveWay}, without closing anything that the next epoch
+   * reuses. Returns the pending requests that have certainly not executed.
    */
   handOver(): InFlight {
     const carried = this.#epochEnd.handOver()
@@ -217,14 +214,14 @@ export class Member extends MemberParts implements ServingParts {
     return carried
   }
 
-  /** Takes over what clients of the epoch before wait for. */
+  /** Resubmits the pending requests of the previous epoch. */
   takeOver(carried: InFlight): void {
     this.#epochEnd.takeOver(carried)
     this.#turns.arm()
   }
 
   reconfigure(next: Membership): Promise<void> {
-    // The next epoch has not begun here yet, and nobody would answer the proposal.
+    // The next epoch has not started here yet, so the proposal would never get a response.
     if (this.#hasEnded) return Promise.reject(superseded())
     return this.#epochEnd.propose(next)
   }
@@ -247,7 +244,7 @@ export class Member extends MemberParts implements ServingParts {
 
   freeze(frozen: boolean): void {
     if (frozen) {
-      // What has executed must be in the journal, also where the disk has become full: there is room for that.
+      // Everything executed must reach the journal, even if the disk is full: the reserve has space for it.
       const suspended = this.suspended
       this.suspended = false
       this.core.flushLazyRecords()
@@ -258,7 +255,9 @@ export class Member extends MemberParts implements ServingParts {
     if (!frozen) this.#turns.arm()
   }
 
-  /** Fail-stop: everything open is answered as unknown, and nothing more is sent. The one way of every failure. */
+  /**
+   * Fail-stop: pending requests fail with outcome `unknown` and nothing more is sent. Every fatal error ends up here.
+   */
   fail(error: Error): void {
     if (this.#failure !== null) return
     this.isRunning = false
@@ -295,7 +294,7 @@ export class Member extends MemberParts implements ServingParts {
         this.#turns.noticeStall(nowMs)
         this.core.advance(nowMs)
         this.core.durable(upTo)
-        // Mostly others have to answer first.
+        // Usually there are no effects until peers respond.
         if (this.core.hasEffects) this.#turns.turn()
         else this.#turns.react(nowMs)
       },
@@ -315,12 +314,12 @@ export class Member extends MemberParts implements ServingParts {
     this.#turns.arm()
   }
 
-  /** The directory of a member, as it is durably known here; null if it is not. */
+  /** The incarnation of a member, if it is durably recorded here; otherwise null. */
   incarnationOf(id: number): Uint8Array | null {
     return this.incarnations.incarnationOf(id)
   }
 
-  /** What is kept because some member has not executed it; null while this one takes no part. */
+  /** The backlog for members that have not executed everything; null while this member is suspended. */
   get backlog(): Backlog | null {
     if (this.suspended) return null
     const { engine, identity } = this.options
@@ -329,12 +328,12 @@ export class Member extends MemberParts implements ServingParts {
     return { bytes: backlogBytes(this.core, engine, this.checkpointer), lags }
   }
 
-  /** Whether the state with which the epoch began is being written to the disk: before that, no peer gets it. */
+  /** Whether the initial state of the epoch is being written to disk. Peers cannot fetch it until then. */
   get isWritingState(): boolean {
     return this.checkpointer?.isWritingState ?? false
   }
 
-  /** A peer of this epoch may be sent to. */
+  /** Called when a peer of this epoch has connected. */
   linkUp(peer: number): void {
     const row = rowOf(this.options.identity.members, peer)
     this.core.advance(this.options.clock.now())
@@ -352,7 +351,7 @@ export class Member extends MemberParts implements ServingParts {
     this.#turns.arm()
   }
 
-  /** A frame of a peer of this epoch; see `TransportHandlers.frame`. */
+  /** Handles a frame from a peer of this epoch; see `TransportHandlers.frame`. */
   receive(from: number, bytes: Uint8Array): boolean {
     const { frames, incarnations } = this
     incarnations.onFrame(from)
@@ -373,7 +372,7 @@ export class Member extends MemberParts implements ServingParts {
   #handleMessage(row: number, message: AnyMessage): void {
     const { core, drops, catchUp } = this
     if (isCoreMessage(message)) return core.receive(row, message)
-    // What clients are told of it is sent at the end of a turn.
+    // Anything that this message produces for clients is sent at the end of a turn.
     this.#turns.arm()
     if (message.type === MessageType.notice) this.#onNotice(row, message)
     else if (isLogMessage(message) || message.type === MessageType.versionRequired) {

@@ -3,13 +3,13 @@ import { METRICS } from '../../metrics/table.ts'
 import { backlogBytes } from './backlog.ts'
 import type { MemberParts } from './member-parts.ts'
 
-/** The numbers of a member, in its epoch. What its clients get is counted outside of it (`ResponseMetrics`). */
+/** The metrics of a member in its epoch. Responses to clients are counted separately, across epochs. */
 export type MemberMetrics = Omit<
   Metrics,
   'done' | 'refused' | 'unknown' | 'responseMs' | 'rollovers' | 'certificateExpiresAtMs'
 >
 
-/** @param own what only the member itself knows */
+/** @param own the metrics that only the member itself has */
 export function metricsOf(
   { core, executor, time, proposals, reads, drops: dropped, checkpointer, catchUp, space, options }: MemberParts,
   own: Pick<Metrics, 'ready' | 'replayMs'>,
@@ -85,7 +85,7 @@ const NO_CATCH_UP = {
   fetchRemainingMs: 0,
 }
 
-/** Those of a replica that waits to become a member. */
+/** The metrics of a replica that is waiting to become a member. */
 export const NO_MEMBER = {
   ...Object.fromEntries(Object.keys(METRICS).map((name) => [name, 0])),
   up: {},

@@ -17,20 +17,20 @@ interface JournalWriterOptions extends Pick<PartOptions, 'core' | 'arm'> {
   readonly journal: Journal | null
 }
 
-/** The way of records into the journal, one value per turn. */
+/** Appends records to the journal, one value per turn. */
 export class JournalWriter {
   readonly #options: JournalWriterOptions
   /** Rejects the promises that wait for the journal. */
   readonly #waiting = new Set<(error: Error) => void>()
   #closed = false
-  /** What was given to the journal since the start. */
+  /** The bytes appended since the start. */
   bytes = 0
 
   constructor(options: JournalWriterOptions) {
     this.#options = options
   }
 
-  /** Whether what is written is durable only later. */
+  /** Whether appends become durable asynchronously. */
   get isSlow(): boolean {
     return this.#options.journal !== null
   }
@@ -73,33 +73,33 @@ const CLOSED = new EpaxosError(ErrorCode.closed, 'the replica is closed')
 export interface PeerFramesOptions {
   readonly transport: Pick<Transport, 'send' | 'buffered'>
   readonly members: Membership
-  /** Of this replica. */
+  /** The row of this replica. */
   readonly row: number
   /** A link with this many unsent bytes is behind. */
   readonly behindBytes: number
   readonly drops: Pick<DropCounter, 'add'>
 }
 
-/** Longer frames are split: each that arrives is a sign of life, on however slow a link. */
+/** Longer frames are split, because each received frame is a sign of life, even on a slow link. */
 const FRAME_BYTES = 1 << 20
 
-/** Notices of one turn; what comes beyond that is lost. */
+/** The limit for the notices of one turn; any more are dropped. */
 const MAX_NOTICE_BYTES = 8 << 20
 
-/** A peer whose link has so many unsent bytes gets no notices: they must not keep it behind. */
+/** A peer whose link has more unsent bytes gets no notices, so that they do not keep it behind. */
 const NO_NOTICES_BYTES = 4 << 20
 
 /**
- * Messages as frames: those of one turn are sent as one frame per peer. The core names its peers by row, the transport
- * by id.
+ * Packs the messages of one turn into one frame per peer, and unpacks received frames. The core identifies peers by
+ * row, the transport by id.
  */
 export class PeerFrames implements TurnPart {
   readonly #options: PeerFramesOptions
-  /** By row. */
+  /** The encoded messages of this turn, by row. */
   readonly #parts: Uint8Array[][]
   #notices: Uint8Array[] = []
   #noticeBytes = 0
-  /** There are notices for {@link background}. */
+  /** True while there are notices for {@link background}. */
   hasWork = false
 
   constructor(options: PeerFramesOptions) {
@@ -107,7 +107,7 @@ export class PeerFrames implements TurnPart {
     this.#parts = Array.from({ length: options.members.quorums.replicas }, () => [])
   }
 
-  /** Peers to which much is still on its way. */
+  /** The peers whose links have a large send queue. */
   get behind(): Votes {
     const { transport, members, behindBytes } = this.#options
     let rows = 0
@@ -128,7 +128,7 @@ export class PeerFrames implements TurnPart {
     }
   }
 
-  /** To a peer: what its link has not sent yet, and what leaves with the next {@link send}. */
+  /** The bytes queued for a peer, on its link and for the next {@link send}. */
   unsentBytes(to: number): number {
     const { transport, members } = this.#options
     const parts = this.#parts[to] ?? []
@@ -137,7 +137,7 @@ export class PeerFrames implements TurnPart {
     )
   }
 
-  /** What is the same for several peers, as most messages of a proposer are, is copied and sealed once. */
+  /** Sends the frames. Identical frames for several peers, as is usual for a proposer, are copied and sealed once. */
   send(): void {
     const { transport, members } = this.#options
     let last: Uint8Array[] = []
@@ -153,7 +153,7 @@ export class PeerFrames implements TurnPart {
     }
   }
 
-  /** What the servers of clients tell those at the other members (`Requests.tell`). */
+  /** Queues a notice for all other members (`Requests.broadcast`). */
   notify(bytes: Uint8Array): void {
     if (this.#noticeBytes + bytes.length > MAX_NOTICE_BYTES) return
     this.#notices.push(encodeMessage({ type: MessageType.notice, epoch: this.#options.members.epoch, bytes }))
@@ -175,9 +175,9 @@ export class PeerFrames implements TurnPart {
   }
 
   /**
-   * Reads a frame of an admitted peer; its bytes are read before this returns. Returns false if the frame is damaged:
-   * nothing of it was handled. A frame that arrives whole but is malformed is the peer's own mistake: the rest of it is
-   * dropped, and a new link would not help. Nothing of a frame of another epoch is handled: its rows are other members.
+   * Decodes a frame from an admitted peer synchronously. Returns false, without handling any of it, if the frame is
+   * corrupt. An intact but malformed frame is a bug in the peer: the rest of it is dropped, and reconnecting would not
+   * help. A frame of another epoch is ignored, because its rows refer to other members.
    */
   receive(from: number, bytes: Uint8Array, receive: (row: number, message: AnyMessage) => void): boolean {
     const { members, drops } = this.#options
@@ -205,20 +205,17 @@ function areSame(parts: readonly Uint8Array[], others: readonly Uint8Array[]): b
   return parts.length === others.length && parts.every((part, i) => part === others[i])
 }
 
-/** Whether the bytes are at fault, and not this replica. */
+/** Whether the error was caused by a peer's bytes rather than by this replica. */
 function isForeign(error: unknown): error is EpaxosError {
   return error instanceof EpaxosError && (error.code === ErrorCode.malformed || error.code === ErrorCode.tooLarge)
 }
 
-/**
- * Why a frame of an admitted peer is dropped: its checksum is wrong, it is of another epoch, or it holds what is no
- * message.
- */
+/** Why a frame from an admitted peer is dropped: a wrong checksum, another epoch, or an invalid message. */
 export type FrameDrop = 'damaged' | 'epoch' | 'malformed'
 
 /**
- * Counts messages and links that were dropped, by the reason, and logs them. A flood of garbage must not become a flood
- * of log lines.
+ * Counts dropped messages and links by reason, and logs them with a rate limit, so that a flood of garbage does not
+ * flood the log.
  */
 export class DropCounter {
   readonly #logger: Logger
@@ -231,19 +228,19 @@ export class DropCounter {
     epoch: 0,
     malformed: 0,
   }
-  /** How many of the messages that the core dropped were logged. */
+  /** The core's drop count when it was last checked. */
   #loggedOutOfRange = 0
 
   constructor(logger: Logger) {
     this.#logger = logger
   }
 
-  /** What was dropped before it reached the core. */
+  /** The number of drops before the core. */
   get count(): number {
     return Object.values(this.#drops).reduce((sum, count) => sum + count, 0)
   }
 
-  /** What was dropped before it reached the core, and by the core, by reason. Both drop what is of another epoch. */
+  /** The drops before the core and in the core, by reason. Both drop messages of another epoch. */
   all(byCore: Readonly<Record<DropReason, number>>): Readonly<Record<LinkDrop | FrameDrop | DropReason, number>> {
     return { ...this.#drops, ...byCore, epoch: this.#drops.epoch + byCore.epoch }
   }
@@ -253,7 +250,7 @@ export class DropCounter {
     this.#log(what, this.count)
   }
 
-  /** @param dropped all messages that the core has dropped */
+  /** @param dropped the total number of messages that the core has dropped */
   outOfRange(dropped: number): void {
     if (dropped > this.#loggedOutOfRange) this.#log('a message out of range', dropped)
     this.#loggedOutOfRange = dropped

@@ -21,15 +21,15 @@ import type { AgreedTime } from '../clients/agreed-time.ts'
 import type { Instances } from '../requests.ts'
 import type { PartOptions } from '../turn-part.ts'
 
-/** Some seconds under load. */
+/** The maximum number of entries, which covers a few seconds under load. */
 const ENTRIES = 1 << 14
 
-/** The table begins with this many, and grows before it forgets one: many members never need more. */
+/** The initial table size. The table grows before it evicts an entry; many members never need more. */
 const FIRST_ENTRIES = 1 << 8
 
 const PATHS: readonly (CommitPath | null)[] = [null, 'fast', 'slow', 'recovered']
 
-/** The numbers of an entry; the dependencies follow, one for each row. Times are in ms of the monotonic clock. */
+/** The field offsets of an entry; the dependencies follow, one per row. Times are in ms of the monotonic clock. */
 const At = {
   row: 0,
   slot: 1,
@@ -47,16 +47,16 @@ const At = {
 const COMMITTED = At.times + PHASES.indexOf('committed')
 const EXECUTED = At.times + PHASES.indexOf('executed')
 
-/** Instead of a position in the trail: it touches no keys, or its batch has not come yet. */
+/** Special trail positions: the instance touches no keys, or its batch has not arrived yet. */
 const NO_KEYS = -1
 const UNKNOWN = -2
 
 const NO_TEXT: BatchText = { commands: 0, keys: [] }
 
-/** A wait below this, in ms, is none. */
+/** Shorter waits, in ms, are not reported. */
 const WAIT_MS = 1
 
-/** The member whose instances it remembers: all but its options comes after it. */
+/** The member whose instances are recorded. Only its options exist when the recorder is constructed. */
 export interface Recorded {
   readonly core: Core
   readonly executor: Pick<Executor, 'cycle'>
@@ -68,8 +68,8 @@ export interface Recorded {
 }
 
 /**
- * When the last instances reached which phase at this replica, whether anybody looks or not: who asks why something was
- * slow asks afterwards. A step costs some stores into a flat array, and no object.
+ * Records when recent instances reached each phase on this replica. It is always on, because slow requests are
+ * investigated after the fact. A step costs a few stores into a flat array and no allocation.
  */
 export class Recorder {
   readonly #member: Recorded
@@ -78,7 +78,7 @@ export class Recorder {
   #entries: Float64Array
   #size = FIRST_ENTRIES
   readonly #trail = new KeyTrail()
-  /** Since then no instance was overwritten here, whose keys would be missing. */
+  /** The key history is complete since this time: no later instance has been evicted. */
   #completeSinceMs: number
 
   constructor(member: Recorded) {
@@ -121,7 +121,7 @@ export class Recorder {
     return ((slot * this.#member.options.engine.replicas + row) % this.#size) * this.#fields
   }
 
-  /** Where the entry of the instance is, which begins now if there was none. */
+  /** Returns the offset of the instance's entry, and creates the entry if there is none. */
   #entryOf(instance: Instance, nowMs: number): number {
     const { row, slot } = instance
     let at = this.#offset(row, slot)
@@ -134,7 +134,7 @@ export class Recorder {
     return at
   }
 
-  /** Twice as many entries: each goes to a place of its own. */
+  /** Doubles the table. The existing entries cannot collide in it. */
   #grow(): void {
     const before = this.#entries
     this.#size *= 2
@@ -167,7 +167,7 @@ export class Recorder {
     })
   }
 
-  /** How far the time of the members is ahead of the monotonic clock here. */
+  /** How far the agreed time is ahead of the local monotonic clock. */
   #aheadMs(): number {
     const { time, options } = this.#member
     const { clock } = options
@@ -226,20 +226,20 @@ export class Recorder {
     return commands === null ? NO_TEXT : batchText(this.#member.options.machine, commands)
   }
 
-  /** The journal holds a batch until all members have executed it, and mostly for longer. */
+  /** Reads a batch from the journal, which retains it at least until all members have executed it. */
   #read(value: number, record: number): Uint8Array | null {
     const { readBatch } = this.#member.core
     if (value === 0 || readBatch === null) return null
     try {
       return readBatch(value, record)?.commands ?? null
     } catch (error) {
-      // What the disk lacks matters when the replica needs it, not for a story.
+      // A storage error is reported when the replica needs the data, not for diagnostics.
       if (error instanceof EpaxosError) return null
       throw error
     }
   }
 
-  /** Of what it depends on: the instance that executed last before it, and after it was committed. */
+  /** Returns the dependency that executed last between the commit and the execution of the instance. */
   #waitedFor(at: number): string {
     const entries = this.#entries
     const [committedMs, executedMs] = [entries[at + COMMITTED] as number, entries[at + EXECUTED] as number]
@@ -255,7 +255,7 @@ export class Recorder {
     return last
   }
 
-  /** The last instances that touch the key, the newest first, as far as they are remembered. */
+  /** Returns the most recent recorded instances that touch the key, newest first. */
   touching(key: Uint8Array, max: number): InstanceId[] {
     hashOrder(key)
     const { lo, hi } = hashed
@@ -270,7 +270,7 @@ export class Recorder {
     return found.slice(0, max).map(({ row, slot }) => ({ row, slot }))
   }
 
-  /** How far {@link touching} looks back. */
+  /** How far back the history of {@link touching} reaches. */
   get reach(): KeyCoverage {
     let sinceMs = this.#completeSinceMs
     for (let at = 0; at < this.#entries.length; at += this.#fields) {
@@ -281,7 +281,7 @@ export class Recorder {
   }
 }
 
-/** Barriers, trials and the like touch no key: they are empty, or their only group has no commands. */
+/** Barriers, readiness probes and the like touch no key: they are empty, or their only group has no commands. */
 function isInternalBatch({ commands }: Batch): boolean {
   return (
     commands.length < GROUP_HEADER_BYTES || (groupSize(commands, 0) === commands.length && readU32(commands, 8) === 0)
@@ -292,24 +292,24 @@ function nameOf(instance: InstanceId | null): string {
   return instance === null ? '' : `${instance.row}.${instance.slot}`
 }
 
-/** 8 MiB: some seconds of 200,000 keys each. */
+/** The ring size: 8 MiB, a few seconds at 200,000 keys per second. */
 const WORDS = 1 << 21
 
-/** The ring begins with this, and grows before it forgets anything: most members never write 8 MiB. */
+/** The initial ring size. The ring grows before it overwrites anything; most members never write 8 MiB. */
 const FIRST_WORDS = 1 << 13
 
-/** A larger footprint is cut, behind a whole key: the trail would forget all others for it. */
+/** A larger footprint is truncated at a key boundary, so that it does not evict all others. */
 const MAX_FOOTPRINT_WORDS = WORDS / 64 - 1
 
 /**
- * Which keys the last instances touch: their footprints, one behind the other in a ring. To add one costs a copy;
- * whoever asks for a key walks over them.
+ * The footprints of recent instances, stored consecutively in a ring buffer. Adding one costs a copy; a key lookup
+ * scans them.
  */
 export class KeyTrail {
   #words = new Uint32Array(FIRST_WORDS)
-  /** Words so far: what is more than the ring holds before that is gone. */
+  /** The total number of words written. Only the last `WORDS` of them are retained. */
   #written = 0
-  /** The position of the last footprint that was cut. */
+  /** The position of the last footprint that was truncated. */
   #lastCut = Number.NEGATIVE_INFINITY
 
   /** Returns the position of the footprint, for {@link touches}. */
@@ -327,7 +327,7 @@ export class KeyTrail {
     return at
   }
 
-  /** Makes room for a position that it does not have yet. Until it has its full length, nothing was overwritten. */
+  /** Grows the ring to include the position. Nothing is overwritten until the ring has its full size. */
   #grow(position: number): void {
     let length = this.#words.length
     while (length <= position && length < WORDS) length *= 2
@@ -336,12 +336,12 @@ export class KeyTrail {
     this.#words = words
   }
 
-  /** Whether a footprint that is still here was cut. */
+  /** Whether a retained footprint was truncated. */
   get hasCut(): boolean {
     return this.has(this.#lastCut)
   }
 
-  /** Whether the footprint at the position is still here. */
+  /** Whether the footprint at the position is still retained. */
   has(at: number): boolean {
     return this.#written - at <= WORDS
   }
@@ -357,27 +357,27 @@ export class KeyTrail {
   }
 }
 
-/** So many new instances are shown in {@link WINDOW_MS}: 1,000 a second. The others are only counted. */
+/** The maximum number of new instances sampled per {@link WINDOW_MS}: 1,000 a second. The others are only counted. */
 const MAX_SAMPLED = 100
 const WINDOW_MS = 100
 
-/** Instances that have not executed; beyond that the first ones are not followed any more. */
+/** The maximum number of tracked unexecuted instances; beyond it the oldest are dropped. */
 const MAX_OPEN = 16_384
 
-/** More than a cluster has members. */
+/** An upper bound on the number of members. */
 const MAX_ROWS = 32
 
 type InstanceObserver = (event: InstanceEvent) => void
 
 /**
- * Those who look at the instances of a replica, in whatever epoch. An instance is shown with all its steps or not at
- * all. While nobody looks, nothing is made for them.
+ * The observers of a replica's instances, across epochs. An instance is sampled with all its steps or not at all. No
+ * events are created while there is no observer.
  */
 export class InstanceObservers {
-  /** Instances that have executed while somebody looked, and were not shown because there were too many. */
+  /** The number of instances that executed while there was an observer, but exceeded the sampling rate. */
   skipped = 0
   readonly #observer = new Set<InstanceObserver>()
-  /** The instances that have not executed, and whether they are shown. */
+  /** The unexecuted instances, and whether each is sampled. */
   readonly #open = new Map<number, boolean>()
   #begun = 0
   #windowMs = 0
@@ -394,10 +394,10 @@ export class InstanceObservers {
     }
   }
 
-  /** Whether a step of the instance is shown; `isLast` says that no other follows. */
+  /** Whether a step of the instance is sampled; `isLast` marks its final step. */
   samples(row: number, slot: number, isLast: boolean, nowMs: number): boolean {
     const id = slot * MAX_ROWS + row
-    // What was under way when somebody began to look is not shown.
+    // An instance that is first seen at its final step started before the observer subscribed, and is skipped.
     const isSampled = this.#open.get(id) ?? (!isLast && this.#begin(id, nowMs))
     if (isLast && this.#open.delete(id) && !isSampled) this.skipped++
     return isSampled
@@ -419,11 +419,11 @@ export class InstanceObservers {
   }
 }
 
-/** What front ends see of the instances of a replica: those of its present epoch. */
+/** Gives front ends access to the instances of the current epoch. */
 export class CurrentInstances extends InstanceObservers implements Instances {
   readonly #recorder: () => Recorder | null
 
-  /** @param recorder that of the present member; null if there is none */
+  /** @param recorder returns the recorder of the current member, or null if there is none */
   constructor(recorder: () => Recorder | null) {
     super()
     this.#recorder = recorder

@@ -6,32 +6,32 @@ import type { PartOptions, TurnPart } from '../turn-part.ts'
 export interface Space {
   /** Bytes that can still be written. Rejects with an `EpaxosError` with code `storage` if the directory is lost. */
   free(): Promise<number>
-  /** Why the last write found no space, whatever is free; null or absent if it did. */
+  /** Why the last write failed for lack of space, regardless of the free bytes; null or absent if it did not. */
   readonly noSpace?: string | null
-  /** With less than this many bytes free, updates are refused. */
+  /** With fewer free bytes, writes are refused. */
   readonly nearlyFullBytes: number
-  /** With less than this many bytes free, the replica stops taking part, until `nearlyFullBytes` are free again. */
+  /** With fewer free bytes, the replica is suspended until `nearlyFullBytes` are free again. */
   readonly fullBytes: number
 }
 
 export interface SpaceWatchOptions extends PartOptions {
   readonly space: Space
-  /** How much this replica has written, in bytes: while that stands still, it looks less often. */
+  /** The bytes that this replica has written. Space is checked less often while this does not change. */
   readonly written: () => number
-  /** What changes: whether updates are refused, and whether the replica takes part in nothing. */
+  /** Called when the state changes: whether writes are refused, and whether the replica is suspended. */
   readonly changed: (nearlyFull: boolean, full: boolean) => void
 }
 
-/** Often enough that the reserved space cannot fill up in between: while it is short, more often. */
+/** The check intervals are short enough that the reserve cannot fill up between two checks. */
 const CHECK_MS = 200
 const LOW_SPACE_CHECK_MS = 25
 
-/** While nothing is written: a lost directory is noticed within a second. */
+/** The interval while nothing is written. A lost directory is still detected within a second. */
 const IDLE_CHECK_MS = 800
 
 /**
- * Refuses updates, and then everything, while the disk has too little space, and takes part again when there is enough.
- * What is written to a deleted directory is lost: the replica stops, because nothing more may be reported as durable.
+ * Monitors disk space. As it runs out, first refuses writes and then suspends the replica; resumes when space is freed.
+ * If the directory is deleted, the replica stops, because further writes must not be reported as durable.
  */
 export class SpaceWatch implements TurnPart {
   readonly #options: SpaceWatchOptions
@@ -39,23 +39,23 @@ export class SpaceWatch implements TurnPart {
   #nearlyFull = false
   #full = false
   #isChecking = false
-  /** What was written at the last look. */
+  /** The bytes written at the time of the last check. */
   #writtenBytes = 0
   #everyMs = CHECK_MS
-  /** Null before the first look, and at the end. */
+  /** Null before the first check and after {@link stop}. */
   #stop: (() => void) | null = null
 
   constructor(options: SpaceWatchOptions) {
     this.#options = options
   }
 
-  /** Looks for the first time, then again and again. Rejects if the directory is lost. */
+  /** Runs the first check and starts the timer. Rejects if the directory is lost. */
   async start(): Promise<void> {
     await this.#check()
     this.#checkEvery(this.#pauseMs)
   }
 
-  /** What is written after a quiet time is looked at soon. */
+  /** Shortens the interval when writes resume after an idle period. */
   poll(): void {
     if (this.#stop !== null && this.#everyMs === IDLE_CHECK_MS) this.#adjust()
   }
@@ -94,7 +94,7 @@ export class SpaceWatch implements TurnPart {
     return { freeBytes: this.#freeBytes, nearlyFull: Number(this.#nearlyFull), full: Number(this.#full) }
   }
 
-  /** Whether so many bytes could be written now, and the replica would still take part. */
+  /** Whether this many bytes could be written now without suspending the replica. */
   has(bytes: number): boolean {
     return this.#freeBytes - bytes >= this.#options.space.fullBytes
   }

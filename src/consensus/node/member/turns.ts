@@ -10,40 +10,40 @@ import type { TurnPart } from '../turn-part.ts'
 import type { EpochEnd } from './epoch-end.ts'
 import type { MemberParts } from './member-parts.ts'
 
-/** More than this between two turns means that the process was stopped, as by SIGSTOP. */
+/** A longer gap between two turns means that the process was paused, for example by SIGSTOP. */
 export const STALL_MS = 1000
 
 type WithMethod<Name extends keyof TurnPart> = TurnPart & Required<Pick<TurnPart, Name>>
 
 /**
- * The turns of a member. What arrived has gone into the core; the gathered proposals follow; the turn's records become
- * ONE journal value; free messages are sent, one frame per peer; and committed instances are executed, as far as the
- * turn's budget goes. What waits for the journal is sent when it is durable; the work of the next turn continues in the
- * meantime.
+ * Runs the turns of a member. Received messages are already in the core; the batched proposals follow; the turn's
+ * records become ONE journal value; messages that need no sync are sent, one frame per peer; and committed instances
+ * are executed within the turn's budget. Messages that wait for the journal are sent when it is durable, while the next
+ * turns continue.
  */
 export class Turns {
-  /** When a turn is taken although nothing arrives. */
+  /** Schedules the turns that are not triggered by input. */
   readonly pace: Pace
   readonly #member: MemberParts
   readonly #clock: Clock
   readonly #epochEnd: EpochEnd
-  /** In the order in which they are called. */
+  /** The parts, in call order. */
   readonly #parts: readonly TurnPart[]
-  /** The parts with each of these methods. */
+  /** The parts that implement each hook. */
   readonly #turnParts: readonly WithMethod<'turn'>[]
   readonly #turnedParts: readonly WithMethod<'turned'>[]
   readonly #backgroundParts: readonly WithMethod<'background'>[]
-  /** Of execution, and of the answers to what has executed. */
+  /** The budget for execution and for the responses to executed commands. */
   readonly #budget: Budget
-  /** Of reads without the log, which must not starve behind the execution, nor the execution behind them. */
+  /** A separate budget for reads that bypass the log, so that reads and execution cannot starve each other. */
   readonly #readBudget: Budget
-  /** Servers that send answers after each turn. */
+  /** Servers that flush their responses after each turn. */
   readonly #servers = new Set<() => void>()
   #armed = false
   #turning = false
   /** A turn for the brief deadline of the core is scheduled. */
   #isBrief = false
-  /** When something last happened here, in ms. */
+  /** The time of the last activity, in ms. */
   #awakeMs = 0
 
   constructor(member: MemberParts, epochEnd: EpochEnd, parts: readonly TurnPart[]) {
@@ -74,22 +74,21 @@ export class Turns {
     return () => this.#servers.delete(listener)
   }
 
-  /** The journal is replayed: from now on there are turns. */
+  /** Starts the turns, after journal replay. */
   start(): void {
     this.#awakeMs = this.#clock.now()
     this.#member.core.start(this.#member.options.journal?.last ?? 0, this.#awakeMs)
   }
 
-  /** Since something last happened here. */
+  /** The time since the last activity. */
   get stalledMs(): number {
     return this.#clock.now() - this.#awakeMs
   }
 
   /**
-   * A process that was stopped may run beside a copy of its directory, which the peers believe instead (protocol.md
-   * §9). What they said to this one before must not count any more: peers show anew whether they believe this start,
-   * and nothing that was decided before the stop is answered. Returns whether the process was stopped; frames that
-   * waited are ignored then.
+   * Detects a process pause. During the pause, the peers may have accepted a copy of this data directory instead
+   * (protocol.md §9), so their earlier messages no longer count: the links are reopened, and nothing that was decided
+   * before the pause is acknowledged. Returns whether there was a pause; queued frames are then ignored.
    */
   noticeStall(nowMs: number): boolean {
     const stalledMs = nowMs - this.#awakeMs
@@ -104,27 +103,27 @@ export class Turns {
     return true
   }
 
-  /** Schedules a turn, when the event loop has drained what arrived. */
+  /** Schedules a turn after the event loop has processed pending I/O. */
   arm(): void {
     if (this.#armed || !this.#member.isRunning) return
     this.#armed = true
     this.#clock.soon(this.#armedTurn)
   }
 
-  /** Something has reached the core: schedules a turn if it has effects, or if something is due anyway. */
+  /** Called after input has reached the core. Schedules a turn if there are effects or something is due. */
   react(nowMs: number): void {
     const { core } = this.#member
     if (core.hasEffects || core.isCheckDue(nowMs)) this.arm()
     else this.#armForBrief(nowMs)
   }
 
-  /** A fast commit that waits briefly must not wait for the next of the usual turns. */
+  /** Schedules a turn for a fast-path commit that waits briefly, so that it does not wait for the next regular turn. */
   #armForBrief(nowMs: number): void {
     const { core } = this.#member
-    // What is overdue, because the disk hangs, waits for the usual turns.
+    // A deadline that is overdue because the disk hangs is left to the regular turns.
     if (this.#isBrief || core.briefMs <= nowMs) return
     this.#isBrief = true
-    // Not before the time, whatever is rounded: there would be another turn at once, and another.
+    // Round up: a timer that fires early would cause one empty turn after another.
     this.#clock.after(Math.ceil(core.briefMs - nowMs), this.#briefTurn)
   }
 
@@ -138,7 +137,7 @@ export class Turns {
     this.turn()
   }
 
-  /** At once, unless one is being taken. */
+  /** Runs a turn now, unless one is already running. */
   turn(): void {
     const member = this.#member
     if (this.#turning || !member.isRunning) return
@@ -149,7 +148,7 @@ export class Turns {
     this.#budget.renew(nowMs)
     this.#readBudget.renew(nowMs)
     try {
-      // Also on a full disk. Before anything more executes, because results take memory until they are given.
+      // Deliver results even on a full disk, and before executing more: they occupy memory until they are delivered.
       if (proposals.pending) proposals.run(this.#budget)
       if (staleReads.hasWork) staleReads.run()
       if (!member.suspended && !member.isFrozen) this.#takePart(nowMs)
@@ -160,7 +159,7 @@ export class Turns {
     this.#turning = false
   }
 
-  /** The member sends and executes; otherwise it only answers its clients. */
+  /** The protocol part of a turn: sends and executes. A suspended or frozen member skips it. */
   #takePart(nowMs: number): void {
     const { core, executor, frames, reads } = this.#member
     if (core.isCheckDue(nowMs)) core.linksBehind(frames.behind)
@@ -169,7 +168,7 @@ export class Turns {
     do
       if (!executor.closed) for (const part of this.#turnParts) if (part.hasWork !== false) part.turn(this.#clock.now())
     while (this.#handle())
-    // Clients first: their answers rest on what is done, and nothing for the peers rests on them.
+    // Respond to clients first: responses depend only on completed work, and no peer message depends on them.
     this.turned()
     frames.send()
     for (const part of this.#backgroundParts) if (part.hasWork !== false) part.background()
@@ -186,12 +185,12 @@ export class Turns {
     const effects = core.take()
     const { records, messages, commits, rejected } = effects
     frames.add(messages)
-    // A peer has a longer way to its disk than this replica has, so it is told first. Clients come before both.
+    // Send before appending: a peer's disk is further away than the local one. Responses to clients precede both.
     if (records.length > 0 && commits.length === 0 && journal.isSlow) frames.send()
     journal.append(effects)
     for (const instance of rejected) proposals.rejected(instance.slot)
     const executed = this.#execute(effects)
-    // Those that waited for the change must be asked in the next epoch (protocol.md §11).
+    // Reads that waited for the membership change must be repeated in the next epoch (protocol.md §11).
     if (!executor.closed) {
       for (const read of effects.reads) (read as OwnedRead).finished()
       if (reads.hasWork) reads.run(this.#readBudget)
@@ -214,7 +213,7 @@ export class Turns {
     return instances
   }
 
-  /** A turn's work of what the records replayed so far committed; returns whether that was everything. */
+  /** Executes one turn's budget of the commits replayed so far. Returns whether all of them have executed. */
   executeReplayed(): boolean {
     const { core, executor } = this.#member
     this.#budget.renew()
@@ -231,7 +230,7 @@ export class Turns {
     this.turned()
   }
 
-  /** The parts give what clients wait for, and the servers send it. */
+  /** Lets the parts produce their responses, and the servers flush them. */
   turned(): void {
     const nowMs = this.#clock.now()
     for (const part of this.#turnedParts) if (part.hasWork !== false) part.turned(nowMs)
@@ -239,10 +238,10 @@ export class Turns {
   }
 }
 
-/** While something is open, there is a turn at least this often. */
+/** The maximum interval between turns while something is pending. */
 const TURN_MS = 10
 
-/** The interval of {@link TurnPart.poll} while something is open. */
+/** The interval of {@link TurnPart.poll} while something is pending. */
 const POLL_MS = 25
 
 interface PaceOptions {
@@ -251,21 +250,21 @@ interface PaceOptions {
   readonly parts: readonly TurnPart[]
   readonly turn: () => void
   readonly poll: () => void
-  /** There are no turns for the time being. */
+  /** Whether the member is suspended or frozen. */
   readonly isPaused: () => boolean
 }
 
 /**
- * When a member acts although nothing arrives: often while something is open, and otherwise when the next thing is due,
- * so that an idle replica costs next to nothing.
+ * Schedules the timer-driven turns of a member: frequently while something is pending, and otherwise when the next
+ * deadline is due, so that an idle replica uses almost no CPU.
  */
 export class Pace {
   readonly #options: PaceOptions
-  /** Ends the timer of turns, or the alarm; null when it is stopped. */
+  /** Cancels the turn timer or the alarm; null while stopped. */
   #stopTurns: (() => void) | null = null
-  /** Ends the timer of polls, which goes off once more after everything has ended. */
+  /** Cancels the poll timer, which fires once more after nothing is pending. */
   #stopPolls: (() => void) | null = null
-  /** When the alarm goes off, in ms; null while something is open. */
+  /** When the alarm fires, in ms; null while something is pending. */
   alarmMs: number | null = null
 
   constructor(options: PaceOptions) {
@@ -297,17 +296,17 @@ export class Pace {
     this.#stopPolls = null
   }
 
-  /** Call it after each turn while there is an {@link alarmMs}: something may be open now. */
+  /** Call this after each turn while {@link alarmMs} is set: something may be pending now. */
   adjust(): void {
-    // It was stopped.
+    // The timers were stopped.
     if (this.#stopTurns === null) return
     const dueMs = this.#dueMs
-    // What is due and was not done in this turn is tried again at the usual interval.
+    // Work that is due but was not done in this turn is retried at the regular interval.
     if (dueMs > this.#options.clock.now()) this.#sleepUntil(dueMs)
     else if (this.alarmMs !== null) this.start()
   }
 
-  /** 0 while something is open. */
+  /** The next deadline; 0 while something is pending. */
   get #dueMs(): number {
     const { core, parts, isPaused } = this.#options
     let earliest = isPaused() ? 0 : core.dueMs
@@ -324,14 +323,14 @@ export class Pace {
     this.#stopTurns?.()
     this.alarmMs = dueMs
     const alarm = () => {
-      // In case that there is no turn now.
+      // Restart the regular timers first, in case the turn is skipped.
       this.start()
       turn()
       poll()
       this.adjust()
       if (this.alarmMs !== null) this.#endPolls()
     }
-    // Never before the time, so that there is something to do.
+    // Round up, so that something is due when the alarm fires.
     this.#stopTurns = clock.every(Math.floor(dueMs - clock.now()) + 1, alarm)
   }
 }
