@@ -17,11 +17,11 @@ import type { JsonArguments, JsonName, JsonResult } from '../store/json/types.ts
 import { MAX_PAGE_KEYS, type PageEntry, pageCommand, readPage } from '../store/queries.ts'
 import { expireCommand } from '../store/string-commands.ts'
 import { Hash, List, MemberSet, SortedSet, Stream } from './collections.ts'
-import { type How, LOG } from './group.ts'
+import { LOG, type RequestMode } from './group.ts'
 import { type ElectOptions, type Leader, type Leadership, type Lease, Leases, type LockOptions } from './leases.ts'
 import type { Pipeline } from './pipeline.ts'
 import type { Platform } from './platform.ts'
-import { type Allowance, type RateLimit, rateLimit } from './rate-limit.ts'
+import { type RateLimit, type RateLimitResult, rateLimit } from './rate-limit.ts'
 import {
   assertRead,
   type EntriesPage,
@@ -29,10 +29,10 @@ import {
   type KeysArguments,
   type KeysPage,
   keysOptions,
-  type ReadAnswer,
   type ReadOptions,
+  type ReadResult,
 } from './reads.ts'
-import type { Watching } from './watching.ts'
+import type { Watches } from './watches.ts'
 
 /**
  * A client of the key-value store, created by `connect`. {@link call} invokes commands of a `jsonMachine`, and
@@ -46,14 +46,14 @@ import type { Watching } from './watching.ts'
  */
 export class Client<Machine = unknown> {
   readonly #pipeline: Pipeline
-  readonly #watching: Watching
+  readonly #watches: Watches
   readonly #leases: Leases
   /** Commands of a `jsonMachine` that are known to be read-only, and so can bypass the log. */
   readonly #reading = new Set<string>()
 
-  constructor(pipeline: Pipeline, watching: Watching, platform: Platform) {
+  constructor(pipeline: Pipeline, watches: Watches, platform: Platform) {
     this.#pipeline = pipeline
-    this.#watching = watching
+    this.#watches = watches
     this.#leases = new Leases(this, platform)
   }
 
@@ -71,7 +71,7 @@ export class Client<Machine = unknown> {
   }
 
   async put(key: Bytes, value: Bytes, options: PutOptions = {}): Promise<void> {
-    return this.#update(() => calls.put(key, value, options))
+    return this.#write(() => calls.put(key, value, options))
   }
 
   /**
@@ -88,10 +88,10 @@ export class Client<Machine = unknown> {
   }
 
   /** Like {@link getBytes}, but also returns the token and the staleness of the read. */
-  async read(key: Bytes, options: ReadOptions = {}): Promise<ReadAnswer> {
+  async read(key: Bytes, options: ReadOptions = {}): Promise<ReadResult> {
     return this.#read(() => {
       const { command, parse } = calls.getBytes(key)
-      return { command, parse: (result) => ({ value: parse(result), ...this.#newness }) }
+      return { command, parse: (result) => ({ value: parse(result), ...this.#freshness }) }
     }, options)
   }
 
@@ -108,7 +108,7 @@ export class Client<Machine = unknown> {
 
   /** Sets the key's TTL in ms from now, or removes the TTL (null). Resolves with whether the key exists. */
   async expire(key: Bytes, ttlMs: number | null): Promise<boolean> {
-    return this.#update(() => ({
+    return this.#write(() => ({
       command: expireCommand(key, ttlMs === null ? 'persist' : { inMs: ttlMs }),
       parse: (result) => done(result).outcome !== ResultOutcome.absent,
     }))
@@ -116,7 +116,7 @@ export class Client<Machine = unknown> {
 
   /** Resolves with whether the key existed. */
   async delete(key: Bytes): Promise<boolean> {
-    return this.#update(() => calls.remove(key))
+    return this.#write(() => calls.remove(key))
   }
 
   /**
@@ -127,8 +127,8 @@ export class Client<Machine = unknown> {
   async increment(key: Bytes, by?: number): Promise<number>
   async increment(key: Bytes, by: bigint): Promise<bigint>
   async increment(key: Bytes, by: number | bigint = 1): Promise<number | bigint> {
-    if (typeof by === 'number') return this.#update(() => calls.increment(key, by))
-    return this.#update(() => ({
+    if (typeof by === 'number') return this.#write(() => calls.increment(key, by))
+    return this.#write(() => ({
       command: incrementCommand(key, by),
       parse: (result) => BigInt(utf8(done(result).value)),
     }))
@@ -139,7 +139,7 @@ export class Client<Machine = unknown> {
    * with whether it did.
    */
   async compareAndSet(key: Bytes, expected: Bytes | null, value: Bytes): Promise<boolean> {
-    return this.#update(() => ({
+    return this.#write(() => ({
       command: compareAndSetCommand(key, expected, value),
       parse: (result) => done(result).outcome === ResultOutcome.done,
     }))
@@ -209,7 +209,7 @@ export class Client<Machine = unknown> {
    * watch ends on `break`, or when it or the client is closed.
    */
   watch(prefix: Bytes = '', options: WatchOptions = {}): Watch {
-    return this.#watching.watch(prefix, options)
+    return this.#watches.watch(prefix, options)
   }
 
   /**
@@ -238,7 +238,7 @@ export class Client<Machine = unknown> {
    * Fixed-window rate limiter: counts one request for `name` and reports whether it is within the limit. The first
    * request starts the window. The count is exact across all clients and replicas, and takes one round trip.
    */
-  rateLimit(name: string, limit: RateLimit): Promise<Allowance> {
+  rateLimit(name: string, limit: RateLimit): Promise<RateLimitResult> {
     return rateLimit(this, name, limit)
   }
 
@@ -255,7 +255,7 @@ export class Client<Machine = unknown> {
     }
     const { command, parse } = built(() => jsonCall<JsonResult<Machine, Name>>(name, args))
     const reads = this.#reading.has(name)
-    return this.#pipeline.execute(command, reads, reads ? this.#how({}) : LOG, (result) => {
+    return this.#pipeline.execute(command, reads, reads ? this.#mode({}) : LOG, (result) => {
       if (isReadResult(result)) this.#reading.add(name)
       return parse(result)
     })
@@ -265,15 +265,15 @@ export class Client<Machine = unknown> {
   async execute(command: Uint8Array, options: ExecuteOptions = {}): Promise<Uint8Array> {
     built(() => assertBytes(command))
     const { reads = options.consistency === 'stale' || options.consistency === 'min', ...read } = options
-    const how = this.#how(read)
+    const mode = this.#mode(read)
     // Copy the command: it is sent at the end of this turn, and the caller may reuse its buffer before that.
-    return this.#pipeline.execute(new Uint8Array(command), reads, reads ? how : LOG, (result) => result.slice())
+    return this.#pipeline.execute(new Uint8Array(command), reads, reads ? mode : LOG, (result) => result.slice())
   }
 
   /** Releases the client's locks, waits for calls in flight, ends the session, and closes the connection. */
   close(): Promise<void> {
     this.#leases.close()
-    this.#watching.close()
+    this.#watches.close()
     return this.#pipeline.close()
   }
 
@@ -282,7 +282,7 @@ export class Client<Machine = unknown> {
     return this.close()
   }
 
-  get #newness(): Pick<ReadAnswer, 'token' | 'ageMs'> {
+  get #freshness(): Pick<ReadResult, 'token' | 'ageMs'> {
     const { token, ageMs } = this.#pipeline
     return { token, ageMs }
   }
@@ -294,14 +294,14 @@ export class Client<Machine = unknown> {
     throw new CommandError(ErrorCode.badCommand, 'refused', why)
   }
 
-  #update<Result>(make: () => calls.Call<Result>): Promise<Result> {
+  #write<Result>(make: () => calls.Call<Result>): Promise<Result> {
     const { command, parse } = this.#built(make)
     return this.#pipeline.execute(command, false, LOG, parse)
   }
 
   #read<Result>(make: () => calls.Call<Result>, options: ReadOptions): Promise<Result> {
     const { command, parse } = this.#built(make)
-    return this.#pipeline.execute(command, true, this.#how(options), parse)
+    return this.#pipeline.execute(command, true, this.#mode(options), parse)
   }
 
   #page<Page>(
@@ -310,16 +310,16 @@ export class Client<Machine = unknown> {
     parse: (page: ReturnType<typeof readPage>) => Page,
   ): Promise<Page> {
     const { prefix = '', after = '', limit = MAX_PAGE_KEYS, ...read } = built(() => keysOptions(which))
-    const how: How = { ...this.#how(read), query: true }
+    const mode: RequestMode = { ...this.#mode(read), query: true }
     return this.#pipeline.execute(
       this.#built(() => pageCommand({ prefix, after, limit }, values)),
       true,
-      how,
+      mode,
       (result) => parse(readPage(result)),
     )
   }
 
-  #how(options: ReadOptions): How {
+  #mode(options: ReadOptions): RequestMode {
     built(() => assertRead(options))
     const { consistency = 'linearizable', token } = options
     if (consistency !== 'min') return { consistency, min: '' }

@@ -1,14 +1,14 @@
 import type { Connection } from './connection.ts'
 
 /** The lower bound of the in-flight limit at a busy replica. */
-const LEAST_BYTES = 64 << 10
+const MIN_IN_FLIGHT_BYTES = 64 << 10
 
 /** Backoff after a `busy` refusal: exponential with jitter, reset by the next success. */
 const FIRST_PAUSE_MS = 25
-const LONGEST_PAUSE_MS = 800
+const MAX_PAUSE_MS = 800
 
 /** After this many pauses in a row the client tries another replica. */
-const MOST_PAUSES = 3
+const MAX_PAUSES = 3
 
 /**
  * Client-side congestion control. All replicas execute all commands, so if one is busy, the whole cluster is: failing
@@ -17,7 +17,7 @@ const MOST_PAUSES = 3
  * success, or after another pause without a refusal.
  */
 export class Congestion {
-  readonly #mostBytes: number
+  readonly #maxBytes: number
   readonly #random: () => number
   /** How many bytes may be in flight. */
   limitBytes: number
@@ -26,12 +26,12 @@ export class Congestion {
   #untilMs = 0
   #refusedMs = Number.NEGATIVE_INFINITY
   /** The next group is a probe: it has not been sent since the last refusal. */
-  #careful = false
+  #mustProbe = false
 
-  /** @param mostBytes the in-flight limit while the replica is not busy */
-  constructor(mostBytes: number, random: () => number = Math.random) {
-    this.#mostBytes = mostBytes
-    this.limitBytes = mostBytes
+  /** @param maxBytes the in-flight limit while the replica is not busy */
+  constructor(maxBytes: number, random: () => number = Math.random) {
+    this.#maxBytes = maxBytes
+    this.limitBytes = maxBytes
     this.#random = random
   }
 
@@ -46,8 +46,8 @@ export class Congestion {
   }
 
   sent(nowMs: number): void {
-    if (!this.#careful) return
-    this.#careful = false
+    if (!this.#mustProbe) return
+    this.#mustProbe = false
     this.#untilMs = nowMs + this.#longestMs
   }
 
@@ -58,18 +58,18 @@ export class Congestion {
   refused(outstandingBytes: number, sentMs: number, nowMs: number): boolean {
     if (sentMs <= this.#refusedMs) return false
     this.#refusedMs = nowMs
-    this.#careful = true
-    this.limitBytes = Math.max(LEAST_BYTES, Math.min(this.limitBytes, outstandingBytes) / 2)
-    this.#longestMs = Math.min(FIRST_PAUSE_MS * 2 ** this.#pauses, LONGEST_PAUSE_MS)
+    this.#mustProbe = true
+    this.limitBytes = Math.max(MIN_IN_FLIGHT_BYTES, Math.min(this.limitBytes, outstandingBytes) / 2)
+    this.#longestMs = Math.min(FIRST_PAUSE_MS * 2 ** this.#pauses, MAX_PAUSE_MS)
     this.#untilMs = nowMs + this.#longestMs * (0.5 + 0.5 * this.#random())
     this.#pauses++
-    return this.#pauses % MOST_PAUSES === 0
+    return this.#pauses % MAX_PAUSES === 0
   }
 
   done(bytes: number): void {
     this.#pauses = 0
-    if (!this.#careful) this.#untilMs = 0
-    this.limitBytes = Math.min(this.#mostBytes, this.limitBytes + bytes)
+    if (!this.#mustProbe) this.#untilMs = 0
+    this.limitBytes = Math.min(this.#maxBytes, this.limitBytes + bytes)
   }
 }
 

@@ -5,7 +5,7 @@ import { Client } from './client.ts'
 import { CONNECTION_OPTIONS, type ConnectionOptions } from './connection.ts'
 import { Pipeline, type PipelineOptions } from './pipeline.ts'
 import type { Platform } from './platform.ts'
-import { Watching } from './watching.ts'
+import { Watches } from './watches.ts'
 
 export interface ConnectOptions extends ConnectionOptions {
   /**
@@ -50,8 +50,8 @@ export async function connectOn<Machine = unknown>(
   }
   const pipeline = new Pipeline(list, pipelineOptions, platform)
   await pipeline.links.open()
-  const watching = new Watching(list, () => ({ ...connection, learn, clusterId: pipeline.links.clusterId }), platform)
-  return new Client(pipeline, watching, platform)
+  const watches = new Watches(list, () => ({ ...connection, learn, clusterId: pipeline.links.clusterId }), platform)
+  return new Client(pipeline, watches, platform)
 }
 
 function sessionName(session: boolean | string): PipelineOptions['session'] {

@@ -14,7 +14,7 @@ import { EpaxosError, ErrorCode, type Outcome, reasonOf } from '../consensus/err
 import { assertNames } from '../consensus/execution/arguments.ts'
 import { encodeGroup } from '../consensus/execution/groups.ts'
 import type { Runtime, Timer } from '../consensus/runtime.ts'
-import { Greeting } from './greeting.ts'
+import { ClientHandshake } from './handshake.ts'
 import { type Platform, systemPlatform } from './platform.ts'
 import { bytesOf, type ClientTls, type Socket } from './socket.ts'
 import { socketUrl } from './urls.ts'
@@ -24,7 +24,7 @@ import { socketUrl } from './urls.ts'
  * with `ResultReader` (results.ts describes the layout). `token` is empty unless it was requested. `ageMs` is the
  * staleness of a stale read, or null if unknown.
  */
-export type GroupAnswer =
+export type ConnectionResponse =
   | { readonly outcome: 'done'; readonly results: Uint8Array; readonly token: string; readonly ageMs: number | null }
   | { readonly outcome: Outcome; readonly code: ErrorCode; readonly message: string }
 
@@ -58,11 +58,11 @@ export const CONNECTION_OPTIONS: readonly string[] = [
 const TICK_MS = 100
 
 /** The client pings the replica after this many silent ticks, or this fraction of the limit if that is more. */
-const ASK_TICKS = 3
-const ASK_PART = 3 / 8
+const PING_TICKS = 3
+const PING_FRACTION = 3 / 8
 
 /** The steps of connecting: TCP, TLS, the WebSocket upgrade, two challenges, and the welcome. */
-const MOST_ANSWERS = 6
+const MAX_CONNECT_STEPS = 6
 
 const NO_COMMANDS = encodeGroup([])
 
@@ -71,7 +71,7 @@ const MAX_TIMER_MS = 2 ** 31 - 1
 
 interface Pending {
   readonly bytes: number
-  readonly respond: (answer: GroupAnswer) => void
+  readonly respond: (response: ConnectionResponse) => void
 }
 
 /**
@@ -90,7 +90,7 @@ export class Connection {
   readonly #socket: Socket
   readonly #runtime: Runtime
   #silentTicks: number
-  readonly #askTicks: number
+  readonly #pingTicks: number
   readonly #pending = new Map<number, Pending>()
   #welcome: Welcome | null = null
   #parts: Uint8Array[] = []
@@ -118,15 +118,15 @@ export class Connection {
     const { openTimeoutMs = 1000, silenceMs = 800 } = options
     checkTime('openTimeoutMs', openTimeoutMs, MAX_TIMER_MS)
     checkTime('silenceMs', silenceMs, Number.POSITIVE_INFINITY)
-    const greeting = new Greeting(options)
+    const handshake = new ClientHandshake(options)
     let timer: Timer | undefined
-    let answers = 0
+    let steps = 0
     let limit = () => {}
-    const onAnswer = () => {
-      if (++answers <= MOST_ANSWERS) limit()
+    const onStep = () => {
+      if (++steps <= MAX_CONNECT_STEPS) limit()
     }
-    const socket = await platform.openSocket(socketUrl(url), options.tls ?? null, onAnswer)
-    const silentTicks = Math.max(ASK_TICKS + 1, Math.ceil(silenceMs / TICK_MS))
+    const socket = await platform.openSocket(socketUrl(url), options.tls ?? null, onStep)
+    const silentTicks = Math.max(PING_TICKS + 1, Math.ceil(silenceMs / TICK_MS))
     const connection = new Connection(socketUrl(url), socket, silentTicks, platform)
     try {
       await new Promise<void>((resolve, reject) => {
@@ -136,14 +136,14 @@ export class Connection {
           timer = platform.after(openTimeoutMs, () => reject(new EpaxosError(ErrorCode.timeout, why)))
         }
         limit()
-        greeting.pausing = async (hashing) => {
+        handshake.pausing = async (hashing) => {
           timer?.cancel()
           const hashed = await hashing
           limit()
           return hashed
         }
-        socket.onopen = onAnswer
-        connection.#greet(greeting, options.clusterId, onAnswer, resolve, reject)
+        socket.onopen = onStep
+        connection.#performHandshake(handshake, options.clusterId, onStep, resolve, reject)
       })
       // The connection may have closed in the same turn as the welcome, before `onClose` could be set.
       if (connection.closed) throw new EpaxosError(ErrorCode.unreachable, `${url} closed the connection`)
@@ -163,7 +163,7 @@ export class Connection {
     this.#socket = socket
     this.#runtime = runtime
     this.#silentTicks = silentTicks
-    this.#askTicks = Math.max(ASK_TICKS, Math.floor(silentTicks * ASK_PART))
+    this.#pingTicks = Math.max(PING_TICKS, Math.floor(silentTicks * PING_FRACTION))
   }
 
   get id(): number {
@@ -195,7 +195,7 @@ export class Connection {
   }
 
   /** Whether the replica supports `ordered` requests. */
-  get takesOrdered(): boolean {
+  get supportsOrdered(): boolean {
     return (this.#welcome as Welcome).version >= ORDERED_SINCE_VERSION
   }
 
@@ -219,7 +219,7 @@ export class Connection {
    * @param asked request options; by default the group goes through the log and no token is returned
    * @throws EpaxosError with code `too_large` for a group over 4 MiB, or `closed` if the connection is closed
    */
-  send(group: Uint8Array, respond: (answer: GroupAnswer) => void, asked: ReadOptions = {}): void {
+  send(group: Uint8Array, respond: (response: ConnectionResponse) => void, asked: ReadOptions = {}): void {
     if (this.#closed) throw new EpaxosError(ErrorCode.closed, 'the connection is closed')
     const id = this.#nextId()
     const request = encodeRequest(id, group, asked)
@@ -239,10 +239,10 @@ export class Connection {
     this.#end('the connection was closed')
   }
 
-  #greet(
-    greeting: Greeting,
+  #performHandshake(
+    handshake: ClientHandshake,
     clusterId = '',
-    answered: () => void,
+    onStep: () => void,
     resolve: () => void,
     reject: (error: Error) => void,
   ): void {
@@ -258,16 +258,16 @@ export class Connection {
       this.#end('connection lost before the response arrived')
     }
     const onMessage = async (message: FromServer) => {
-      answered()
+      onStep()
       if (message.type === ClientMessageType.challenge) {
-        const hello = await greeting.answer(message)
+        const hello = await handshake.hello(message)
         helloMs = this.#runtime.now()
         socket.send(hello)
       } else if (message.type === ClientMessageType.response) fail(message.code as ErrorCode, message.message)
       else if (clusterId !== '' && message.clusterId !== clusterId) {
         fail(ErrorCode.foreignCluster, `${this.url} is a replica of another cluster: ${message.clusterId}`)
       } else {
-        greeting.check(message)
+        handshake.check(message)
         // Every response takes at least one round trip, so add that to the silence limit.
         this.#silentTicks += Math.round((this.#runtime.now() - helloMs) / TICK_MS)
         this.#welcome = message
@@ -318,8 +318,8 @@ export class Connection {
     if (this.#pending.size === 0) this.#stopTicking()
     if (outcome === ResponseOutcome.done) pending.respond({ outcome: 'done', results, token, ageMs })
     else {
-      const said = outcome === ResponseOutcome.refused ? 'refused' : 'unknown'
-      pending.respond({ outcome: said, code: code as ErrorCode, message })
+      const failure = outcome === ResponseOutcome.refused ? 'refused' : 'unknown'
+      pending.respond({ outcome: failure, code: code as ErrorCode, message })
     }
     if (this.#closesWhenIdle && this.#pending.size === 0) this.close()
   }
@@ -342,20 +342,20 @@ export class Connection {
     const { bufferedAmount, bytesRead = 0 } = this.#socket
     // The replica is alive as long as the send buffer drains or part of a message arrives.
     const draining = bufferedAmount > 0 && bufferedAmount < this.#bufferedAmount
-    const hearing = bytesRead > this.#bytesRead
+    const receiving = bytesRead > this.#bytesRead
     this.#bufferedAmount = bufferedAmount
     this.#bytesRead = bytesRead
-    this.#ticks = draining || hearing ? 0 : this.#ticks + 1
-    if (this.#ticks === this.#askTicks) this.#ask()
+    this.#ticks = draining || receiving ? 0 : this.#ticks + 1
+    if (this.#ticks === this.#pingTicks) this.#ping()
     if (this.#ticks >= this.#silentTicks) this.#end('the replica stopped responding')
   }
 
   /** Pings with an empty stale read, to which any live replica responds. */
-  #ask(): void {
+  #ping(): void {
     this.send(
       NO_COMMANDS,
-      (answer) => {
-        if (answer.outcome === 'refused' && answer.code === ErrorCode.notReady) this.onNotReady()
+      (response) => {
+        if (response.outcome === 'refused' && response.code === ErrorCode.notReady) this.onNotReady()
       },
       { consistency: 'stale' },
     )

@@ -5,22 +5,22 @@ import { errorOf, ResultReader } from '../consensus/execution/results.ts'
 import type { Connection } from './connection.ts'
 
 /** The consistency mode of a command, with the token of a `min` read. */
-export interface How {
+export interface RequestMode {
   readonly consistency: Consistency
   readonly min: string
   /** Marks a query (`Queries` in execution/machine.ts). Queries never share a group with other commands. */
   readonly query?: true
 }
 
-export const LOG: How = { consistency: 'log', min: '' }
+export const LOG: RequestMode = { consistency: 'log', min: '' }
 
 /** One command, and its caller. */
-export interface Entry {
+export interface PendingCommand {
   readonly command: Uint8Array
   /** Whether the command is read-only, and so safe to retry. */
   readonly reads: boolean
   /** Modes other than `log` apply only to reads. */
-  readonly how: How
+  readonly mode: RequestMode
   /** The sequence number of the call. */
   readonly order: number
   readonly deadlineMs: number
@@ -40,10 +40,10 @@ export interface Numbering {
 }
 
 /** Commands that are sent together. A retry sends the same bytes with the same request numbers. */
-export class Group {
+export class RequestGroup {
   /** All entries have the same consistency mode. */
-  readonly entries: readonly Entry[]
-  readonly how: How
+  readonly entries: readonly PendingCommand[]
+  readonly mode: RequestMode
   readonly numbering: Numbering | null
   readonly bytes: Uint8Array
   /** The sequence number of the first command. */
@@ -53,7 +53,7 @@ export class Group {
   connection: Connection | null = null
   sentMs = 0
   /** Whether a replica received the group and may have applied it. */
-  mayBeDone = false
+  mayBeApplied = false
   /** The last connection on which the group timed out. */
   lateAt: Connection | null = null
   /** Why the group was last refused. */
@@ -61,14 +61,14 @@ export class Group {
   settled = false
 
   /** @param bytes by default a group of the commands */
-  constructor(entries: readonly Entry[], numbering: Numbering | null = null, bytes?: Uint8Array) {
+  constructor(entries: readonly PendingCommand[], numbering: Numbering | null = null, bytes?: Uint8Array) {
     this.entries = entries
     this.numbering = numbering
     const commands = entries.map(({ command }) => command)
     this.bytes = bytes ?? (numbering === null ? encodeGroup(commands) : encodeGroup(commands, numbering))
     // They were issued at about the same time.
-    const [{ how, order, deadlineMs }] = entries as readonly [Entry]
-    this.how = how
+    const [{ mode, order, deadlineMs }] = entries as readonly [PendingCommand]
+    this.mode = mode
     this.order = order
     this.deadlineMs = deadlineMs
   }
@@ -80,15 +80,15 @@ export class Group {
 
   /** Whether the group contains only writes, and certainly has not been applied. */
   get isNew(): boolean {
-    return !this.mayBeDone && !this.entries.some(({ reads }) => reads)
+    return !this.mayBeApplied && !this.entries.some(({ reads }) => reads)
   }
 
   /** A sub-group with the same request numbers and retry state. */
-  part(from: number, to: number): Group {
+  part(from: number, to: number): RequestGroup {
     const { numbering } = this
     const first = numbering === null ? null : { ...numbering, first: numbering.first + from }
-    const part = new Group(this.entries.slice(from, to), first)
-    part.mayBeDone = this.mayBeDone
+    const part = new RequestGroup(this.entries.slice(from, to), first)
+    part.mayBeApplied = this.mayBeApplied
     part.refusal = this.refusal
     return part
   }
@@ -100,15 +100,15 @@ const GROUP_BYTES = 256 << 10
 const COMMAND_HEADER_BYTES = 4
 
 /** A group times out as a whole, so commands whose deadlines differ by more than this are not grouped. */
-const MOST_APART_MS = 50
+const MAX_DEADLINE_SPREAD_MS = 50
 
 /** Splits commands into groups by size, count and deadline. */
-export function* inGroups(entries: readonly Entry[]): Iterable<readonly Entry[]> {
+export function* inGroups(entries: readonly PendingCommand[]): Iterable<readonly PendingCommand[]> {
   let first = 0
   let size = 0
   for (const [i, { command, deadlineMs }] of entries.entries()) {
     const full = size + command.length > GROUP_BYTES || i - first === MAX_GROUP_COMMANDS
-    const isApart = deadlineMs - (entries[first] as Entry).deadlineMs > MOST_APART_MS
+    const isApart = deadlineMs - (entries[first] as PendingCommand).deadlineMs > MAX_DEADLINE_SPREAD_MS
     if (i > first && (full || isApart)) {
       yield entries.slice(first, i)
       first = i
@@ -120,10 +120,10 @@ export function* inGroups(entries: readonly Entry[]): Iterable<readonly Entry[]>
 }
 
 /** Partitions commands by consistency mode. */
-export function byAnswer(entries: readonly Entry[]): Iterable<readonly Entry[]> {
-  const found = new Map<string, Entry[]>()
+export function byConsistency(entries: readonly PendingCommand[]): Iterable<readonly PendingCommand[]> {
+  const found = new Map<string, PendingCommand[]>()
   for (const entry of entries) {
-    const { consistency, min, query } = entry.how
+    const { consistency, min, query } = entry.mode
     const key = `${consistency} ${min} ${query}`
     const alike = found.get(key)
     if (alike === undefined) found.set(key, [entry])
@@ -146,10 +146,10 @@ export function readerOf(results: Uint8Array, count: number): ResultReader | Epa
 
 /**
  * Completes a command with the reader's current result.
- * @param mightHaveBeen whether an earlier attempt may have been applied
+ * @param mayHaveBeenApplied whether an earlier attempt may have been applied
  */
-export function tell(entry: Entry, { status, result }: ResultReader, mightHaveBeen: boolean): void {
-  const error = errorOf(status, { onlyReads: entry.reads, once: !mightHaveBeen, result })
+export function complete(entry: PendingCommand, { status, result }: ResultReader, mayHaveBeenApplied: boolean): void {
+  const error = errorOf(status, { onlyReads: entry.reads, once: !mayHaveBeenApplied, result })
   if (error === null) entry.done(result)
   else entry.fail(error)
 }

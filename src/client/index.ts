@@ -12,10 +12,10 @@ export type { KeyRange, PageEntry } from '../store/queries.ts'
 export type { Client } from './client.ts'
 export type { Hash, List, MemberSet, SortedSet, Stream, StreamEntry } from './collections.ts'
 export type { ConnectOptions } from './connect.ts'
-export { Connection, type ConnectionOptions, type GroupAnswer } from './connection.ts'
+export { Connection, type ConnectionOptions, type ConnectionResponse } from './connection.ts'
 export type { ElectOptions, Leader, Leadership, Lease, LockOptions } from './leases.ts'
-export type { Allowance, RateLimit } from './rate-limit.ts'
-export type { EntriesPage, ExecuteOptions, KeysOptions, KeysPage, ReadAnswer, ReadOptions } from './reads.ts'
+export type { RateLimit, RateLimitResult } from './rate-limit.ts'
+export type { EntriesPage, ExecuteOptions, KeysOptions, KeysPage, ReadOptions, ReadResult } from './reads.ts'
 export type { ClientTls } from './socket.ts'
 
 /**

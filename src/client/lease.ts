@@ -82,7 +82,7 @@ export interface Claim {
   readonly minHoldMs: number
 }
 
-export interface Got {
+export interface Acquisition {
   readonly token: number
   /** Started before the request was sent. */
   readonly since: Elapsed
@@ -114,21 +114,21 @@ export class Lease {
   #renewal: Timer
   #expiry: Timer
 
-  constructor(claim: Claim, { token, since }: Got, ended: (lease: Lease) => void) {
+  constructor(claim: Claim, { token, since }: Acquisition, ended: (lease: Lease) => void) {
     this.name = claim.name
     this.token = token
     this.#claim = claim
     this.#ended = ended
     this.#since = since
     this.#age = this.leftMs > 0 ? new Elapsed(claim.runtime) : null
-    this.signal = watchful(this.#loss.signal, () => this.#look())
+    this.signal = withAbortCheck(this.#loss.signal, () => this.#checkExpiry())
     this.#expiry = this.#untilExpiry()
     this.#renewal = claim.runtime.after(claim.ttlMs / 3, () => this.#renew())
   }
 
   /** Whether this client certainly holds the lock right now. */
   get held(): boolean {
-    this.#look()
+    this.#checkExpiry()
     return this.#released === null
   }
 
@@ -165,7 +165,7 @@ export class Lease {
     })
   }
 
-  #look(): void {
+  #checkExpiry(): void {
     if (this.#released === null && this.leftMs <= 0) this.lose('was not renewed in time')
   }
 
@@ -221,17 +221,17 @@ export async function free(store: LeaseStore, key: string, value: string): Promi
 }
 
 /** Patches the signal so that `look` runs before every check of whether it is aborted. */
-function watchful(signal: AbortSignal, look: () => void): AbortSignal {
+function withAbortCheck(signal: AbortSignal, checkExpiry: () => void): AbortSignal {
   const { get } = Object.getOwnPropertyDescriptor(AbortSignal.prototype, 'aborted') as { get(): boolean }
   Object.defineProperty(signal, 'aborted', {
     get() {
-      look()
+      checkExpiry()
       return get.call(signal)
     },
   })
   Object.defineProperty(signal, 'throwIfAborted', {
     value() {
-      look()
+      checkExpiry()
       AbortSignal.prototype.throwIfAborted.call(signal)
     },
   })

@@ -53,10 +53,10 @@ export class Leadership extends Lease {
 
 const LOCK_OPTIONS = ['ttlMs', 'waitMs', 'signal']
 
-const LEAST_TTL_MS = 1000
-const MOST_TTL_MS = 86_400_000
+const MIN_TTL_MS = 1000
+const MAX_TTL_MS = 86_400_000
 /** The maximum delay of a timer. */
-const MOST_WAIT_MS = 2 ** 31 - 1
+const MAX_WAIT_MS = 2 ** 31 - 1
 
 /** The length of a holder's random id, in characters. */
 const ID_LENGTH = 24
@@ -131,9 +131,9 @@ export class Leases {
     shown: string,
     Kind: new (...args: ConstructorParameters<typeof Lease>) => Kind,
   ): Promise<Kind> {
-    checkMs('ttlMs', ttlMs, LEAST_TTL_MS, MOST_TTL_MS)
-    if (waitMs !== undefined) checkMs('waitMs', waitMs, 0, MOST_WAIT_MS)
-    checkMs('minHoldMs', minHoldMs, 0, MOST_WAIT_MS)
+    checkMs('ttlMs', ttlMs, MIN_TTL_MS, MAX_TTL_MS)
+    if (waitMs !== undefined) checkMs('waitMs', waitMs, 0, MAX_WAIT_MS)
+    checkMs('minHoldMs', minHoldMs, 0, MAX_WAIT_MS)
     signal?.throwIfAborted()
     const id = hexOf(this.#platform.randomBytes(ID_LENGTH / 2))
     const value = `${id}${shown}`
@@ -143,10 +143,10 @@ export class Leases {
     signal?.addEventListener('abort', abort)
     this.#waiters.add(waiter)
     try {
-      const got = await waiter.take(waitMs)
+      const acquired = await waiter.take(waitMs)
       // No await follows, so from here on only the lease can release the lock.
       waiter.throwIfGivenUp()
-      const lease = new Kind(claim, got, (ended) => this.#held.delete(ended))
+      const lease = new Kind(claim, acquired, (ended) => this.#held.delete(ended))
       this.#held.add(lease)
       return lease
     } finally {
@@ -156,8 +156,8 @@ export class Leases {
   }
 }
 
-function checkMs(field: string, value: number, least: number, most: number): void {
-  if (Number.isInteger(value) && value >= least && value <= most) return
-  const message = `invalid ${field}: must be an integer from ${least} to ${most}, got ${value}`
+function checkMs(field: string, value: number, min: number, max: number): void {
+  if (Number.isInteger(value) && value >= min && value <= max) return
+  const message = `invalid ${field}: must be an integer from ${min} to ${max}, got ${value}`
   throw new CommandError(ErrorCode.badCommand, 'refused', message)
 }

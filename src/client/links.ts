@@ -5,9 +5,9 @@ import { ReplicaUrls } from './urls.ts'
 
 /** Backoff between rounds of failed connection attempts: exponential with jitter. */
 const FIRST_PAUSE_MS = 25
-const LONGEST_PAUSE_MS = 400
+const MAX_PAUSE_MS = 400
 /** The maximum backoff while no request is waiting. */
-const LONGEST_IDLE_PAUSE_MS = 5000
+const MAX_IDLE_PAUSE_MS = 5000
 /**
  * The backoff while most replicas reject the user's password; a minority may merely lag. Replicas throttle addresses
  * that send wrong passwords, so more attempts would lock out other clients there that have the new password.
@@ -15,7 +15,7 @@ const LONGEST_IDLE_PAUSE_MS = 5000
 const REFUSED_PAUSE_MS = 60_000
 
 /** Errors of the first connection that are more informative than `unreachable`. */
-const TELLING: readonly ErrorCode[] = ['unauthorized', 'configuration', 'foreign_cluster', 'not_ready']
+const SPECIFIC_ERRORS: readonly ErrorCode[] = ['unauthorized', 'configuration', 'foreign_cluster', 'not_ready']
 
 export interface LinksOptions extends ConnectionOptions {
   /** Whether the client learns the URLs of replicas from other replicas. */
@@ -89,8 +89,8 @@ export class Links {
       if (await this.#try(url)) return
       reasons.push(this.lastError as EpaxosError)
     }
-    const telling = reasons.find(({ code }) => TELLING.includes(code))
-    if (telling !== undefined) throw telling
+    const specific = reasons.find(({ code }) => SPECIFIC_ERRORS.includes(code))
+    if (specific !== undefined) throw specific
     throw new EpaxosError(ErrorCode.unreachable, reasons.map(({ message }) => message).join('; '))
   }
 
@@ -106,7 +106,7 @@ export class Links {
   }
 
   /** Resets the backoff after a successful request. */
-  praise(): void {
+  resetBackoff(): void {
     this.#tries = 0
   }
 
@@ -204,7 +204,7 @@ export class Links {
     this.#idles = !isWanted && !isRefused
     const longest = isRefused
       ? REFUSED_PAUSE_MS
-      : Math.min(FIRST_PAUSE_MS * 2 ** rounds, isWanted ? LONGEST_PAUSE_MS : LONGEST_IDLE_PAUSE_MS)
+      : Math.min(FIRST_PAUSE_MS * 2 ** rounds, isWanted ? MAX_PAUSE_MS : MAX_IDLE_PAUSE_MS)
     await new Promise<void>((resolve) => {
       const timer = this.#platform.after(longest * (0.5 + 0.5 * this.#platform.random()), resolve)
       // An idle client must not keep the process alive.

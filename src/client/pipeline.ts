@@ -5,8 +5,18 @@ import { encodeExpire, encodeOpen } from '../consensus/execution/groups.ts'
 import { Status } from '../consensus/execution/results.ts'
 import type { Timer } from '../consensus/runtime.ts'
 import { Congestion, costAt } from './congestion.ts'
-import type { Connection, GroupAnswer } from './connection.ts'
-import { byAnswer, type Entry, Group, type How, inGroups, LOG, RequestNumbers, readerOf, tell } from './group.ts'
+import type { Connection, ConnectionResponse } from './connection.ts'
+import {
+  byConsistency,
+  complete,
+  inGroups,
+  LOG,
+  type PendingCommand,
+  RequestGroup,
+  type RequestMode,
+  RequestNumbers,
+  readerOf,
+} from './group.ts'
 import { Links, type LinksOptions } from './links.ts'
 import type { Platform } from './platform.ts'
 import { Tokens } from './tokens.ts'
@@ -65,27 +75,27 @@ export class Pipeline {
   readonly links: Links
   #session: Session | null
   /** The commands of this turn that go through the log, those that do not, and their total size. */
-  #logged: Entry[] = []
-  #reads: Entry[] = []
-  #gatheredBytes = 0
+  #logged: PendingCommand[] = []
+  #reads: PendingCommand[] = []
+  #batchedBytes = 0
   /** The number of calls so far. */
   #called = 0
   /** Groups to send, oldest first unless {@link #isMixed}. */
-  #waiting: Group[] = []
+  #waiting: RequestGroup[] = []
   /** Whether a retried group was queued behind newer ones. */
   #isMixed = false
   #waitingBytes = 0
   readonly #congestion: Congestion
   #pausing = false
   /** All groups that are not settled. */
-  readonly #open = new Set<Group>()
+  readonly #open = new Set<RequestGroup>()
   #ticker: Timer | null = null
   #flushing = false
   readonly #tokens = new Tokens()
   /** The staleness of the response that is being dispatched. */
   ageMs: number | null = null
   /** Commands that wait until a session of the pipeline's own is open. */
-  #held: Entry[] = []
+  #held: PendingCommand[] = []
   #opening = false
   #closing: Promise<void> | null = null
   #drained: () => void = () => {}
@@ -110,12 +120,12 @@ export class Pipeline {
    * Sends one command, batched with the others of this turn. `parse` receives its result as a view that is valid until
    * it returns; if it throws, the call rejects.
    * @param reads whether the command is read-only
-   * @param how the consistency mode; modes other than `log` apply only to reads
+   * @param mode the consistency mode; modes other than `log` apply only to reads
    */
   execute<Result>(
     command: Uint8Array,
     reads: boolean,
-    how: How,
+    mode: RequestMode,
     parse: (result: Uint8Array) => Result,
   ): Promise<Result> {
     const refusal = this.#refusalOf(command)
@@ -129,9 +139,9 @@ export class Pipeline {
           reject(error as Error)
         }
       }
-      const gathered = how.consistency === 'log' ? this.#logged : this.#reads
-      gathered.push({ command, reads, how, order: this.#called++, deadlineMs, done, fail: reject })
-      this.#gatheredBytes += command.length
+      const batch = mode.consistency === 'log' ? this.#logged : this.#reads
+      batch.push({ command, reads, mode, order: this.#called++, deadlineMs, done, fail: reject })
+      this.#batchedBytes += command.length
       if (this.#flushing) return
       this.#flushing = true
       this.#platform.soon(() => this.#flush())
@@ -162,9 +172,9 @@ export class Pipeline {
   #refusalOf(command: Uint8Array): CommandError | null {
     const refused = (code: ErrorCode, message: string) => new CommandError(code, 'refused', message)
     if (this.#closing !== null) return refused(ErrorCode.closed, 'the client is closed')
-    const most = MAX_GROUP_BYTES - GROUP_HEADROOM_BYTES
-    if (command.length > most) return refused(ErrorCode.tooLarge, `command too large: the limit is ${most} bytes`)
-    const full = this.#waitingBytes + this.#gatheredBytes + command.length > MAX_WAITING_BYTES
+    const max = MAX_GROUP_BYTES - GROUP_HEADROOM_BYTES
+    if (command.length > max) return refused(ErrorCode.tooLarge, `command too large: the limit is ${max} bytes`)
+    const full = this.#waitingBytes + this.#batchedBytes + command.length > MAX_WAITING_BYTES
     const window = this.#session?.numbers.window ?? 0
     if (full || window + this.#held.length + this.#logged.length >= MAX_WINDOW) {
       return refused(ErrorCode.busy, 'too many commands are waiting')
@@ -177,14 +187,14 @@ export class Pipeline {
     const [logged, reads] = [this.#logged, this.#reads]
     this.#logged = []
     this.#reads = []
-    this.#gatheredBytes = 0
+    this.#batchedBytes = 0
     this.#number(logged)
-    for (const alike of byAnswer(reads)) for (const some of inGroups(alike)) this.#wait(new Group(some))
+    for (const alike of byConsistency(reads)) for (const some of inGroups(alike)) this.#wait(new RequestGroup(some))
     this.#pump()
   }
 
   /** Assigns request numbers as soon as there is a session; reads need none. */
-  #number(entries: readonly Entry[]): void {
+  #number(entries: readonly PendingCommand[]): void {
     const isOpen = this.#session !== null || this.#options.session !== true
     if (isOpen || (this.#held.length === 0 && entries.every(({ reads }) => reads))) {
       for (const some of inGroups(entries)) this.#wait(this.#numberedGroup(some))
@@ -199,11 +209,11 @@ export class Pipeline {
   #openSession(): void {
     if (this.#opening) return
     this.#opening = true
-    const { order, deadlineMs } = this.#held[0] as Entry
-    const opening: Entry = {
+    const { order, deadlineMs } = this.#held[0] as PendingCommand
+    const opening: PendingCommand = {
       command: NO_COMMAND,
       reads: true,
-      how: LOG,
+      mode: LOG,
       order,
       deadlineMs,
       done: (name) => {
@@ -212,16 +222,16 @@ export class Pipeline {
       },
       fail: (error) => {
         const nowMs = this.#platform.now()
-        const isLost = ({ reads, deadlineMs }: Entry) =>
+        const isLost = ({ reads, deadlineMs }: PendingCommand) =>
           error.code === ErrorCode.timeout ? deadlineMs <= nowMs : !(reads && error.code === ErrorCode.readOnly)
         this.#release(this.#held, isLost, error)
       },
     }
-    this.#wait(new Group([opening], null, encodeOpen()))
+    this.#wait(new RequestGroup([opening], null, encodeOpen()))
   }
 
   /** Resumes the commands that waited for the session to open, or fails them with its error. */
-  #release(held: readonly Entry[], fails: (entry: Entry) => boolean, error?: CommandError): void {
+  #release(held: readonly PendingCommand[], fails: (entry: PendingCommand) => boolean, error?: CommandError): void {
     this.#opening = false
     this.#held = []
     for (const entry of held) if (error !== undefined && fails(entry)) entry.fail(error)
@@ -229,16 +239,16 @@ export class Pipeline {
     this.#number(held.filter((entry) => !fails(entry)).sort(byOrder))
   }
 
-  #numberedGroup(entries: readonly Entry[]): Group {
-    if (this.#session === null) return new Group(entries)
+  #numberedGroup(entries: readonly PendingCommand[]): RequestGroup {
+    if (this.#session === null) return new RequestGroup(entries)
     const { name: session, numbers } = this.#session
     const { acknowledged } = numbers
     const span = numbers.take(entries.length)
-    return new Group(entries, { session, numbers, first: span.first, acknowledged, span })
+    return new RequestGroup(entries, { session, numbers, first: span.first, acknowledged, span })
   }
 
   /** Queues the group, also to send it again: the commands of the waiting groups leave in the order of their calls. */
-  #wait(group: Group): void {
+  #wait(group: RequestGroup): void {
     group.connection = null
     const last = this.#waiting.at(-1)
     if (last !== undefined && group.order < last.order) this.#isMixed = true
@@ -265,8 +275,8 @@ export class Pipeline {
       group.connection = connection
       group.sentMs = this.#platform.now()
       this.#congestion.sent(group.sentMs)
-      const asked = { ...group.how, tokens: true, ordered: group.writes && connection.takesOrdered }
-      connection.send(group.bytes, (answer) => this.#onAnswer(group, connection, answer), asked)
+      const asked = { ...group.mode, tokens: true, ordered: group.writes && connection.supportsOrdered }
+      connection.send(group.bytes, (response) => this.#onResponse(group, connection, response), asked)
     }
   }
 
@@ -283,7 +293,7 @@ export class Pipeline {
   }
 
   /** Dequeues the first read-only group, which need not be ordered with the writes. */
-  #takeRead(): Group | undefined {
+  #takeRead(): RequestGroup | undefined {
     const at = this.#waiting.findIndex(({ writes }) => !writes)
     return at < 0 ? undefined : this.#waiting.splice(at, 1)[0]
   }
@@ -301,36 +311,36 @@ export class Pipeline {
     return true
   }
 
-  #onAnswer(group: Group, connection: Connection, answer: GroupAnswer): void {
+  #onResponse(group: RequestGroup, connection: Connection, response: ConnectionResponse): void {
     group.connection = null
     if (!group.settled) {
-      if (answer.outcome === 'done') {
-        this.#tokens.heard(connection, answer.token, group.how.min)
-        this.ageMs = answer.ageMs
-        this.#onDone(group, answer.results)
-      } else if (answer.outcome === 'refused') this.#onRefused(group, connection, answer)
-      else this.#onUnknown(group, connection, answer)
+      if (response.outcome === 'done') {
+        this.#tokens.record(connection, response.token, group.mode.min)
+        this.ageMs = response.ageMs
+        this.#onDone(group, response.results)
+      } else if (response.outcome === 'refused') this.#onRefused(group, connection, response)
+      else this.#onUnknown(group, connection, response)
     }
-    this.#goOn()
+    this.#advance()
   }
 
-  #onDone(group: Group, results: Uint8Array): void {
-    this.links.praise()
+  #onDone(group: RequestGroup, results: Uint8Array): void {
+    this.links.resetBackoff()
     this.#congestion.done(group.bytes.length)
-    const mightHaveBeen = group.mayBeDone
-    group.mayBeDone = true
+    const mayHaveBeenApplied = group.mayBeApplied
+    group.mayBeApplied = true
     const reader = readerOf(results, group.entries.length)
     if (reader instanceof EpaxosError) return this.#fail(group, reader)
     this.#settle(group)
-    const undone: Entry[] = []
+    const undone: PendingCommand[] = []
     for (const [i, entry] of group.entries.entries()) {
       reader.next()
-      if (this.#asksAlone(group, entry, reader.status)) {
+      if (this.#retriesAlone(group, entry, reader.status)) {
         this.#wait(group.part(i, i + 1))
       } else {
-        this.#giveBack(group)
-        if (reader.status === Status.expired && this.#renews(group) && !mightHaveBeen) undone.push(entry)
-        else tell(entry, reader, mightHaveBeen)
+        this.#settleNumber(group)
+        if (reader.status === Status.expired && this.#renews(group) && !mayHaveBeenApplied) undone.push(entry)
+        else complete(entry, reader, mayHaveBeenApplied)
       }
     }
     this.#number(undone)
@@ -340,7 +350,7 @@ export class Pipeline {
    * Handles a session that the replicas evicted. Returns true if the pipeline manages its own sessions: later commands
    * then open a new one.
    */
-  #renews({ numbering }: Group): boolean {
+  #renews({ numbering }: RequestGroup): boolean {
     if (this.#options.session !== true) return false
     if (numbering?.numbers === this.#session?.numbers) this.#session = null
     return true
@@ -350,12 +360,12 @@ export class Pipeline {
    * Whether to retry a command alone because its result did not fit into a shared response. That is safe for reads and
    * for commands with a session.
    */
-  #asksAlone(group: Group, entry: Entry, status: Status): boolean {
+  #retriesAlone(group: RequestGroup, entry: PendingCommand, status: Status): boolean {
     const mayFit = status === Status.crowded || (status === Status.omitted && group.entries.length > 1)
     return mayFit && (entry.reads || group.numbering !== null)
   }
 
-  #onRefused(group: Group, connection: Connection, refusal: Reason): void {
+  #onRefused(group: RequestGroup, connection: Connection, refusal: Reason): void {
     group.refusal = refusal
     const { length } = group.entries
     if (refusal.code === ErrorCode.busy) {
@@ -376,17 +386,17 @@ export class Pipeline {
   }
 
   /** Handles an unknown outcome. Fails over if the connection broke, or the group timed out there twice. */
-  #onUnknown(group: Group, connection: Connection, { code, message }: Reason): void {
-    group.mayBeDone = true
+  #onUnknown(group: RequestGroup, connection: Connection, { code, message }: Reason): void {
+    group.mayBeApplied = true
     // The replica may still be working on it, as over a slow network. A retry there joins the first request, whereas
     // one elsewhere would load the network again.
-    const mayGoOn = code === ErrorCode.timeout && !connection.closed && group.lateAt !== connection
+    const mayRetryHere = code === ErrorCode.timeout && !connection.closed && group.lateAt !== connection
     group.lateAt = connection
-    if (!mayGoOn || this.#options.session === null) this.links.avoid(connection)
+    if (!mayRetryHere || this.#options.session === null) this.links.avoid(connection)
     if (group.numbering !== null || group.entries.every(({ reads }) => reads)) return this.#wait(group)
     this.#settle(group)
     const reads = group.entries.filter((entry) => entry.reads)
-    if (reads.length > 0) this.#wait(new Group(reads))
+    if (reads.length > 0) this.#wait(new RequestGroup(reads))
     for (const entry of group.entries) if (!entry.reads) entry.fail(new CommandError(code, 'unknown', message))
   }
 
@@ -409,30 +419,30 @@ export class Pipeline {
     const nowMs = this.#platform.now()
     this.#giveUp(
       ({ deadlineMs }) => deadlineMs <= nowMs,
-      (group) => this.#lateness(group),
+      (group) => this.#timeoutReason(group),
     )
   }
 
   /** Fails the matching groups and frees their queue space, whether or not there is a connection. */
-  #giveUp(isLost: (group: Group) => boolean, why: (group: Group) => Reason): void {
+  #giveUp(isLost: (group: RequestGroup) => boolean, why: (group: RequestGroup) => Reason): void {
     const lost = [...this.#open].filter(isLost)
     for (const group of lost) this.#fail(group, why(group))
     if (lost.length > 0) {
       this.#waiting = this.#waiting.filter(({ settled }) => !settled)
       this.#waitingBytes = this.#waiting.reduce((sum, { bytes }) => sum + bytes.length, 0)
     }
-    this.#goOn()
+    this.#advance()
   }
 
-  #goOn(): void {
+  #advance(): void {
     this.#pump()
     if (this.#open.size === 0 && !this.#flushing) this.#drained()
   }
 
-  #lateness(group: Group): Reason {
+  #timeoutReason(group: RequestGroup): Reason {
     const { requestTimeoutMs } = this.#options
-    const { refusal, connection, mayBeDone } = group
-    if (connection !== null || mayBeDone) {
+    const { refusal, connection, mayBeApplied } = group
+    if (connection !== null || mayBeApplied) {
       return { code: ErrorCode.timeout, message: `no response within ${requestTimeoutMs} ms` }
     }
     if (refusal !== null) return refusal
@@ -443,22 +453,22 @@ export class Pipeline {
   }
 
   /** Fails all commands of a group. */
-  #fail(group: Group, { code, message }: Reason): void {
-    const mayBeDone = group.mayBeDone || group.connection !== null
+  #fail(group: RequestGroup, { code, message }: Reason): void {
+    const mayBeApplied = group.mayBeApplied || group.connection !== null
     this.#settle(group)
     for (const entry of group.entries) {
-      this.#giveBack(group)
-      entry.fail(new CommandError(code, mayBeDone && !entry.reads ? 'unknown' : 'refused', message))
+      this.#settleNumber(group)
+      entry.fail(new CommandError(code, mayBeApplied && !entry.reads ? 'unknown' : 'refused', message))
     }
   }
 
   /** Settles the request number of one command, if it has one: its result is no longer needed. */
-  #giveBack({ numbering }: Group): void {
+  #settleNumber({ numbering }: RequestGroup): void {
     numbering?.numbers.settle(numbering.span)
   }
 
   /** Marks the group as settled. The caller completes its commands. */
-  #settle(group: Group): void {
+  #settle(group: RequestGroup): void {
     group.settled = true
     this.#open.delete(group)
     if (this.#open.size > 0) return

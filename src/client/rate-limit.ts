@@ -13,7 +13,7 @@ export interface RateLimit {
 }
 
 /** The decision for one request. */
-export interface Allowance {
+export interface RateLimitResult {
   readonly allowed: boolean
   /** The number of requests still allowed in this window. */
   readonly remaining: number
@@ -29,7 +29,7 @@ export async function rateLimit(
   store: { transaction(transaction: Transaction): Promise<TransactionResponse> },
   name: string,
   asked: RateLimit,
-): Promise<Allowance> {
+): Promise<RateLimitResult> {
   built(() => assertNames('a rate limit', asked, ['limit', 'windowMs']))
   const { limit, windowMs } = asked
   for (const [field, value] of Object.entries({ limit, windowMs })) {

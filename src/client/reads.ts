@@ -20,7 +20,7 @@ export interface ReadOptions {
 }
 
 /** A value with its causality token and staleness. */
-export interface ReadAnswer {
+export interface ReadResult {
   /** Null if the key does not exist. */
   readonly value: Uint8Array | null
   /** `Client.token` after this read: a `min` read with it sees all that this client has written or read. */

@@ -16,7 +16,7 @@ export class Tokens {
    * Records the token of a response.
    * @param min the token of the request, or empty; kept because later responses need not cover it
    */
-  heard(link: object, token: string, min: string): void {
+  record(link: object, token: string, min: string): void {
     if (min !== '') this.#others = union(this.#others, min)
     if (token === '') return
     this.#last.set(link, token)

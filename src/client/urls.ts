@@ -33,7 +33,7 @@ export class ReplicaUrls {
   /** Given URLs that led to another cluster on the last attempt. */
   readonly #foreign = new Set<string>()
   /** Discovered URLs that led to another cluster. They are ignored for the rest of this epoch. */
-  readonly #forgotten = new Set<string>()
+  readonly #rejected = new Set<string>()
 
   /** Throws an `EpaxosError` with code `configuration`. */
   constructor(urls: readonly string[]) {
@@ -61,18 +61,18 @@ export class ReplicaUrls {
    */
   learn(urls: readonly string[], from: string, epoch: number): void {
     if (epoch < this.#epoch) return
-    if (epoch > this.#epoch) this.#forgotten.clear()
+    if (epoch > this.#epoch) this.#rejected.clear()
     this.#epoch = epoch
     const found = urls.map((text) => learnable(text, from)).filter((url) => url !== null)
     if (urls.length > 0 && found.length === urls.length) this.#learned.clear()
     for (const url of found) {
-      if (this.#given.includes(url) || this.#forgotten.has(url)) continue
-      if (this.#learned.has(url) || this.#hasRoom()) this.#learned.set(url, epoch)
+      if (this.#given.includes(url) || this.#rejected.has(url)) continue
+      if (this.#learned.has(url) || this.#hasCapacity()) this.#learned.set(url, epoch)
     }
   }
 
   /** Whether another URL fits, if necessary after evicting one of an earlier epoch. */
-  #hasRoom(): boolean {
+  #hasCapacity(): boolean {
     if (this.#given.length + this.#learned.size < MAX_URLS) return true
     const [old] = [...this.#learned].find(([, epoch]) => epoch < this.#epoch) ?? []
     return old !== undefined && this.#learned.delete(old)
@@ -85,7 +85,7 @@ export class ReplicaUrls {
       else this.#foreign.delete(url)
     } else if (isForeign) {
       this.#learned.delete(url)
-      if (this.#forgotten.size < MAX_URLS) this.#forgotten.add(url)
+      if (this.#rejected.size < MAX_URLS) this.#rejected.add(url)
     }
   }
 

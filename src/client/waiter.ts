@@ -3,13 +3,13 @@ import type { Watch } from '../consensus/execution/watch.ts'
 import type { Timer } from '../consensus/runtime.ts'
 import { type OperationResult, utf8 } from '../store/calls.ts'
 import type { Operation } from '../store/commands.ts'
-import { type Claim, Elapsed, free, type Got } from './lease.ts'
+import { type Acquisition, type Claim, Elapsed, free } from './lease.ts'
 
 /** The minimum interval between two checks of an expiring key. */
-const LOOK_MS = 100
+const MIN_CHECK_MS = 100
 
 /** The maximum delay of a timer. */
-const MOST_TIMER_MS = 2 ** 31 - 1
+const MAX_TIMER_MS = 2 ** 31 - 1
 
 /**
  * Waits for a lock in a FIFO queue. Each waiter watches its predecessor, and only the first watches the holder. A queue
@@ -19,7 +19,7 @@ export class Waiter {
   readonly #options: Claim
   readonly #mine: string
   /** Whether the first request has completed. Only then is the predecessor known. */
-  #isAnswered = false
+  #hasResponse = false
   /** The id of the predecessor; empty if none is known. */
   #ahead = ''
   #watch: Watch | null = null
@@ -38,7 +38,7 @@ export class Waiter {
     if (this.#end !== null) return
     this.#end = { reason }
     // Otherwise take() leaves the queue, once it knows the predecessor that its successors must follow.
-    if (this.#isAnswered) this.#leave()
+    if (this.#hasResponse) this.#leave()
     this.#watch?.close()
   }
 
@@ -59,7 +59,7 @@ export class Waiter {
    *
    * @param waitMs rejects with code `held` this long after the call; 0 for no waiting, undefined for no limit
    */
-  async take(waitMs: number | undefined): Promise<Got> {
+  async take(waitMs: number | undefined): Promise<Acquisition> {
     const { store, runtime, keys, id, ttlMs } = this.#options
     const mayWait = waitMs !== 0
     let renewal: Timer | undefined
@@ -71,8 +71,8 @@ export class Waiter {
         then: this.#taking,
         else: mayWait ? [{ get: keys.last }, this.#stay(keys.last, id), this.#stay(this.#mine, '')] : [],
       })
-      this.#isAnswered = true
-      if (succeeded) return this.#got(results, since)
+      this.#hasResponse = true
+      if (succeeded) return this.#acquired(results, since)
       if (!mayWait) {
         this.#hasLeft = true
         throw this.#held
@@ -93,7 +93,7 @@ export class Waiter {
     }
   }
 
-  async #takeNext(): Promise<Got> {
+  async #takeNext(): Promise<Acquisition> {
     const { store, runtime, keys, id } = this.#options
     for (;;) {
       await this.#gone(keys.holder)
@@ -104,11 +104,11 @@ export class Waiter {
       })
       if (!succeeded) continue
       if (textOf(results.at(-1)) === id) void free(store, keys.last, id)
-      return this.#got(results, since)
+      return this.#acquired(results, since)
     }
   }
 
-  #got(results: readonly OperationResult[], since: Elapsed): Got {
+  #acquired(results: readonly OperationResult[], since: Elapsed): Acquisition {
     if (this.#end !== null) {
       const { store, keys, value } = this.#options
       void free(store, keys.holder, value)
@@ -166,7 +166,7 @@ export class Waiter {
     const { store } = this.#options
     const watch = store.watch(key)
     this.#watch = watch
-    const stopLooking = endInTime(this.#options, key)
+    const stopChecking = expireWhenDue(this.#options, key)
     const { length } = new TextEncoder().encode(key)
     let value = ''
     try {
@@ -183,7 +183,7 @@ export class Waiter {
         value = now
       }
     } finally {
-      stopLooking()
+      stopChecking()
       watch.close()
     }
     this.throwIfGivenUp()
@@ -195,17 +195,17 @@ export class Waiter {
  * Reads the key's TTL when it is due to expire, which expires it immediately even if many other keys are due. Returns a
  * function that stops this.
  */
-function endInTime({ store, runtime }: Claim, key: string): () => void {
+function expireWhenDue({ store, runtime }: Claim, key: string): () => void {
   let timer: Timer | undefined
-  let isOver = false
-  const look = async () => {
-    const leftMs = await store.ttl(key).catch(() => LOOK_MS)
-    if (leftMs === null || isOver) return
-    timer = runtime.after(Math.min(Math.max(leftMs, LOOK_MS), MOST_TIMER_MS), look)
+  let isStopped = false
+  const checkExpiry = async () => {
+    const leftMs = await store.ttl(key).catch(() => MIN_CHECK_MS)
+    if (leftMs === null || isStopped) return
+    timer = runtime.after(Math.min(Math.max(leftMs, MIN_CHECK_MS), MAX_TIMER_MS), checkExpiry)
   }
-  void look()
+  void checkExpiry()
   return () => {
-    isOver = true
+    isStopped = true
     timer?.cancel()
   }
 }

@@ -57,21 +57,21 @@ seen('it is what all answers name, over whichever links', () => {
   const tokens = new Tokens()
   const [a, b] = [{}, {}]
   assert.is(tokens.token, '')
-  tokens.heard(a, 'c-0-5.0.0', '')
-  tokens.heard(b, 'c-0-1.4.0', '')
+  tokens.record(a, 'c-0-5.0.0', '')
+  tokens.record(b, 'c-0-1.4.0', '')
   assert.is(tokens.token, 'c-0-5.4.0')
-  tokens.heard(b, 'c-0-2.6.0', '')
-  for (let link = 0; link < 1000; link++) tokens.heard({}, `c-0-0.0.${link}`, '')
+  tokens.record(b, 'c-0-2.6.0', '')
+  for (let link = 0; link < 1000; link++) tokens.record({}, `c-0-0.0.${link}`, '')
   assert.is(tokens.token, 'c-0-5.6.999')
-  tokens.heard(b, 'c-1-0.0', '')
+  tokens.record(b, 'c-1-0.0', '')
   assert.is(tokens.token, 'c-1-0.0')
 })
 
 seen('a token of another client stays, although the next answer of the replica does not name it', () => {
   const tokens = new Tokens()
   const link = {}
-  tokens.heard(link, 'c-0-5.9.0', 'c-0-0.9.0')
-  tokens.heard(link, 'c-0-6.1.0', '')
+  tokens.record(link, 'c-0-5.9.0', 'c-0-0.9.0')
+  tokens.record(link, 'c-0-6.1.0', '')
   assert.is(tokens.token, 'c-0-6.9.0')
 })
 

@@ -126,7 +126,7 @@ export const LIFETIMES: readonly Mutant[] = [
     patches: [
       {
         file: 'client/lease.ts',
-        from: '      look()\n      return get.call(signal)\n',
+        from: '      checkExpiry()\n      return get.call(signal)\n',
         to: '      return get.call(signal)\n',
       },
     ],

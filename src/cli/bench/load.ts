@@ -1,6 +1,6 @@
 import { createHistogram } from 'node:perf_hooks'
 import { setTimeout as pause } from 'node:timers/promises'
-import type { Connection, GroupAnswer } from '../../client/connection.ts'
+import type { Connection, ConnectionResponse } from '../../client/connection.ts'
 import type { Consistency } from '../../consensus/codec/client-messages.ts'
 import { readU32 } from '../../consensus/execution/bytes.ts'
 import { encodeGroup, type GroupOptions } from '../../consensus/execution/groups.ts'
@@ -89,11 +89,11 @@ export class Lane {
     const [oldest] = this.#open.keys()
     const { connection, maker, session, consistency = 'log' } = this.#options
     const options = session === null ? undefined : { session, first, acknowledged: (oldest as number) - 1 }
-    const respond = (answer: GroupAnswer) => this.#onAnswer(answer, first, count, sentAt)
+    const respond = (answer: ConnectionResponse) => this.#onAnswer(answer, first, count, sentAt)
     connection.send(maker.group(count, options), respond, { consistency })
   }
 
-  #onAnswer(answer: GroupAnswer, first: number, count: number, sentAt: number): void {
+  #onAnswer(answer: ConnectionResponse, first: number, count: number, sentAt: number): void {
     this.#open.delete(first)
     if (answer.outcome === 'done' && this.#options.maker.areDone(answer.results, count)) {
       this.counts.done += count

@@ -4,7 +4,7 @@ import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
 import { areEqual, MAX_ITERATIONS, MIN_ITERATIONS, proofOf, proveUser, saltedPassword } from '../store/credentials.ts'
 
 /** The credentials of a client, and the cluster that it expects. */
-export interface Shown {
+export interface ClientCredentials {
   readonly secret?: Uint8Array | string
   readonly user?: string
   readonly password?: string
@@ -21,8 +21,8 @@ const NO_PROOF = new Uint8Array(0)
  * The client side of one handshake. With a user, authentication is mutual: the replica proves in its welcome that it
  * knows the user.
  */
-export class Greeting {
-  readonly #shown: Shown
+export class ClientHandshake {
+  readonly #credentials: ClientCredentials
   /** Wraps the password hashing, so that the caller can suspend its timeout meanwhile. */
   pausing: (hashing: Promise<Uint8Array>) => Promise<Uint8Array> = (hashing) => hashing
   readonly #nonce = crypto.getRandomValues(new Uint8Array(NONCE_BYTES))
@@ -30,16 +30,16 @@ export class Greeting {
   #expected: Uint8Array | null = null
 
   /** Throws an `EpaxosError` with code `configuration`. */
-  constructor(shown: Shown) {
-    if ((shown.user === undefined) !== (shown.password === undefined)) {
+  constructor(credentials: ClientCredentials) {
+    if ((credentials.user === undefined) !== (credentials.password === undefined)) {
       throw new EpaxosError(ErrorCode.configuration, 'user and password must be given together')
     }
-    this.#shown = shown
+    this.#credentials = credentials
   }
 
   /** Builds the hello for a challenge. Rejects with an `EpaxosError` if credentials are missing or unusable. */
-  async answer(challenge: Challenge): Promise<Uint8Array> {
-    const { secret, user, password, clusterId = '' } = this.#shown
+  async hello(challenge: Challenge): Promise<Uint8Array> {
+    const { secret, user, password, clusterId = '' } = this.#credentials
     const hello = { version: CLIENT_VERSION, clusterId }
     if (user !== undefined && password !== undefined) {
       const isFirst = challenge.salt.length === 0
@@ -62,7 +62,7 @@ export class Greeting {
     if (version < OLDEST_CLIENT_VERSION) {
       throw new EpaxosError(ErrorCode.malformed, `the replica uses client protocol version ${version}: upgrade it`)
     }
-    if (this.#shown.user === undefined) return
+    if (this.#credentials.user === undefined) return
     if (this.#expected !== null && areEqual(proof, this.#expected)) return
     throw new EpaxosError(ErrorCode.unauthorized, 'the replica failed to prove that it knows this user')
   }
@@ -73,8 +73,8 @@ export class Greeting {
     }
     const salted = await this.pausing(hashedOnce(password, salt, iterations))
     const exchange = { user, clientNonce: this.#nonce, serverNonce: nonce, salt, iterations }
-    const { proof, signature: answer } = await proveUser(salted, exchange)
-    this.#expected = answer
+    const { proof, signature: hello } = await proveUser(salted, exchange)
+    this.#expected = hello
     return proof
   }
 }

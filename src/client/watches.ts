@@ -2,7 +2,7 @@ import { CommandError, ErrorCode } from '../consensus/errors.ts'
 import { onlyResult } from '../consensus/execution/results.ts'
 import { Watch, type WatchOptions, type WatchPoll } from '../consensus/execution/watch.ts'
 import type { Bytes } from '../store/commands.ts'
-import type { Connection, GroupAnswer } from './connection.ts'
+import type { Connection, ConnectionResponse } from './connection.ts'
 import { Links, type LinksOptions } from './links.ts'
 import type { Platform } from './platform.ts'
 
@@ -19,7 +19,7 @@ const ELSEWHERE: readonly ErrorCode[] = [ErrorCode.notReady, ErrorCode.closed, E
  * The watches of one client. They share a separate connection, so that long polls neither delay commands nor look like
  * a slow replica. When the connection breaks, each watch resumes on the next replica from its last token.
  */
-export class Watching {
+export class Watches {
   readonly #urls: readonly string[]
   readonly #options: () => LinksOptions
   readonly #platform: Platform
@@ -48,15 +48,15 @@ export class Watching {
   close(): void {
     this.#closed = true
     for (const watch of [...this.#open]) watch.close()
-    this.#hangUp()
+    this.#disconnect()
   }
 
   #ended(watch: Watch): void {
     this.#open.delete(watch)
-    if (this.#open.size === 0) this.#hangUp()
+    if (this.#open.size === 0) this.#disconnect()
   }
 
-  #hangUp(): void {
+  #disconnect(): void {
     this.#links?.close()
     this.#links = null
     this.#foreign = false
@@ -71,12 +71,12 @@ export class Watching {
     while (isOpen()) {
       const connection = await this.#link()
       if (connection === null || !isOpen()) continue
-      const answer = await asked(connection, group)
-      if (answer instanceof Uint8Array) {
-        this.#links?.praise()
-        return answer
+      const response = await asked(connection, group)
+      if (response instanceof Uint8Array) {
+        this.#links?.resetBackoff()
+        return response
       }
-      const { outcome, code, message } = answer
+      const { outcome, code, message } = response
       if (outcome !== 'unknown' && !ELSEWHERE.includes(code)) throw new CommandError(code, 'refused', message)
       if (code === ErrorCode.busy) await new Promise<void>((resolve) => this.#platform.after(BUSY_MS, resolve))
       this.#links?.avoid(connection)
@@ -114,11 +114,11 @@ function withSilence(options: LinksOptions): LinksOptions {
 function asked(
   connection: Connection,
   group: Uint8Array,
-): Promise<Uint8Array | Exclude<GroupAnswer, { outcome: 'done' }>> {
+): Promise<Uint8Array | Exclude<ConnectionResponse, { outcome: 'done' }>> {
   return new Promise((resolve, reject) => {
-    const respond = (answer: GroupAnswer) => {
+    const respond = (response: ConnectionResponse) => {
       try {
-        resolve(answer.outcome === 'done' ? onlyResult(answer.results).slice() : answer)
+        resolve(response.outcome === 'done' ? onlyResult(response.results).slice() : response)
       } catch (error) {
         reject(error as Error)
       }
