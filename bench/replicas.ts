@@ -5,8 +5,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { json } from 'node:stream/consumers'
 import type { BenchResult } from '../src/cli/bench/run.ts'
-import { allReady, membersOf, type Plan } from '../src/cli/cluster.ts'
-import { authorityFor } from '../src/cli/http.ts'
+import { allReady, type ClusterPlan, membersOf } from '../src/cli/cluster.ts'
+import { caFor } from '../src/cli/http.ts'
 import { freePortRange } from '../src/cli/ports.ts'
 
 export const THIS_BUILD = join(import.meta.dirname, '..', 'dist', 'cli', 'main.js')
@@ -50,7 +50,7 @@ const noMore = () => ({})
  * default ones.
  */
 export async function startReplicas(
-  common: Partial<Plan['common']> = {},
+  common: Partial<ClusterPlan['common']> = {},
   { replicas = 3, program = PROGRAM, redis = false, environment = noMore }: Options = {},
 ): Promise<Replicas> {
   const folder = mkdtempSync(join(tmpdir(), 'epaxos-bench-'))
@@ -70,7 +70,7 @@ export async function startReplicas(
     return spawn(process.execPath, [program, ...args], { stdio: ['ignore', 'ignore', 'inherit'], env })
   }
   const children = members.map(startOne)
-  const authority = authorityFor([], common.tlsCa)
+  const authority = caFor([], common.tlsCa)
   const targetOf = ({ url }: (typeof members)[number]) => ({ url, ...authority })
   const kill = (id: number) => stop(children[id] as ChildProcess)
   const start = async (id: number) => {

@@ -4,47 +4,47 @@ import { BackupFile } from '../consensus/storage/backup-file.ts'
 import { NewFile } from '../consensus/storage/new-file.ts'
 import { UNKNOWN_STATUS } from '../server/outcomes.ts'
 import type { backup } from './commands.ts'
-import { complain } from './complain.ts'
-import { ask, askAndPrint, type askingFlags, bodyOf, jsonOf, type Target, targetOf, whileItLives } from './http.ts'
+import { ask, bodyOf, type clientFlags, jsonOf, requestAndPrint, type Target, targetOf, whileAlive } from './http.ts'
 import { Exit, listed, progressOf, reportFailure } from './output.ts'
-import type { Given } from './settings.ts'
+import { printError } from './print-error.ts'
+import type { ParsedInput } from './settings.ts'
 import { stopSignal } from './stop.ts'
 
 /** After this delay, the command explains what it is waiting for. */
 const PREPARING_MS = 1000
 const PREPARING = 'backup: waiting for the replica, which may need to write a checkpoint first'
 
-export async function runBackup(given: Given<typeof backup.flags>): Promise<number> {
+export async function runBackup(given: ParsedInput<typeof backup.flags>): Promise<number> {
   const target = targetOf(given)
   const signal = stopSignal()
   const { final } = given.settings
   let file: NewFile | null = null
   let lastEpoch: number | null = null
-  let mayHaveEnded = false
+  let mayBeReadOnly = false
   try {
     const created = await NewFile.create(given.positionals[0] as string)
     file = created
     if (final) {
-      mayHaveEnded = true
-      lastEpoch = await endWrites(target).catch((error) => {
-        mayHaveEnded = (error as CommandError).outcome !== 'refused'
+      mayBeReadOnly = true
+      lastEpoch = await disableWrites(target).catch((error) => {
+        mayBeReadOnly = (error as CommandError).outcome !== 'refused'
         throw error
       })
     }
     signal.throwIfAborted()
-    const telling = setTimeout(() => complain(PREPARING), PREPARING_MS)
+    const noticeTimer = setTimeout(() => printError(PREPARING), PREPARING_MS)
     const progress = progressOf('backup')
     let sum = 0
-    const reading = { patience: whileItLives, stallMs: target.timeoutMs, signal }
+    const reading = { timeoutPolicy: whileAlive, stallMs: target.timeoutMs, signal }
     try {
       for await (const { bytes, ofBytes } of bodyOf(target, '/backup', reading)) {
-        clearTimeout(telling)
+        clearTimeout(noticeTimer)
         await created.write(bytes)
         sum += bytes.length
         progress(sum, ofBytes)
       }
     } finally {
-      clearTimeout(telling)
+      clearTimeout(noticeTimer)
     }
     let text = ''
     await created.finish(async (path) => {
@@ -64,7 +64,7 @@ export async function runBackup(given: Given<typeof backup.flags>): Promise<numb
     return Exit.done
   } catch (error) {
     await file?.abandon()
-    if (mayHaveEnded) complain('backup: writes may now be disabled: retry the backup, or run `epaxos resume`')
+    if (mayBeReadOnly) printError('backup: writes may now be disabled: retry the backup, or run `epaxos resume`')
     if (signal.aborted) return Exit.failed
     return reportFailure(error)
   }
@@ -75,15 +75,15 @@ const BAD_REQUEST = 400
 const NO_FINAL = 'this version does not support final backups: stop all clients, then take a backup without --final'
 
 /** Makes the cluster read-only. Resolves with the first epoch in which no replica applies client writes. */
-async function endWrites(target: Target): Promise<number> {
-  const answer = await ask(target, 'POST', '/members', JSON.stringify({ readOnly: true }), whileItLives)
-  if (answer.status === 200) {
-    const { epoch, readOnly } = jsonOf(target, answer) as Members
+async function disableWrites(target: Target): Promise<number> {
+  const response = await ask(target, 'POST', '/members', JSON.stringify({ readOnly: true }), whileAlive)
+  if (response.status === 200) {
+    const { epoch, readOnly } = jsonOf(target, response) as Members
     if (readOnly) return epoch
     throw new CommandError(ErrorCode.busy, 'refused', 'writes were re-enabled concurrently; no backup was taken')
   }
-  const outcome = answer.isRefusal && answer.status !== UNKNOWN_STATUS ? 'refused' : 'unknown'
-  const why = answer.isRefusal && answer.status === BAD_REQUEST ? NO_FINAL : answer.message
+  const outcome = response.isRefusal && response.status !== UNKNOWN_STATUS ? 'refused' : 'unknown'
+  const why = response.isRefusal && response.status === BAD_REQUEST ? NO_FINAL : response.message
   throw new CommandError(ErrorCode.notReady, outcome, `${target.url}: ${why}`)
 }
 
@@ -101,7 +101,7 @@ export function backupText(path: string, { about, digest, bytes, reader }: Backu
   ])
 }
 
-export function runResume(given: Given<typeof askingFlags>): Promise<number> {
-  const tell = ({ epoch }: Members) => `The cluster accepts writes as of epoch ${epoch}.\n`
-  return askAndPrint('resume', given, ['POST', '/members', JSON.stringify({ readOnly: false }), whileItLives], tell)
+export function runResume(given: ParsedInput<typeof clientFlags>): Promise<number> {
+  const format = ({ epoch }: Members) => `The cluster accepts writes as of epoch ${epoch}.\n`
+  return requestAndPrint('resume', given, ['POST', '/members', JSON.stringify({ readOnly: false }), whileAlive], format)
 }

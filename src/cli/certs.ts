@@ -4,13 +4,13 @@ import { join } from 'node:path'
 import { makeDirectory } from '../consensus/storage/files.ts'
 import { createCa, type Issued, issue, type Validity } from '../consensus/tls/ca.ts'
 import type { certs } from './commands.ts'
-import { complain } from './complain.ts'
 import { Exit } from './output.ts'
-import type { Given } from './settings.ts'
-import { wrong } from './settings.ts'
+import { printError } from './print-error.ts'
+import type { ParsedInput } from './settings.ts'
+import { configurationError } from './settings.ts'
 
 const DAY_MS = 86_400_000
-const AUTHORITY_DAYS = 3650
+const CA_DAYS = 3650
 
 /** Certificates are backdated by this much to tolerate clock skew. */
 const EARLY_MS = 3_600_000
@@ -18,21 +18,21 @@ const EARLY_MS = 3_600_000
 /** Added to every certificate, so that local commands can connect over loopback. */
 const LOCAL = ['localhost', '127.0.0.1', '::1']
 
-export async function runCerts({ settings, positionals }: Given<typeof certs.flags>): Promise<number> {
-  const [folder = '', ...machines] = positionals
+export async function runCerts({ settings, positionals }: ParsedInput<typeof certs.flags>): Promise<number> {
+  const [directory = '', ...machines] = positionals
   const names = machines.map(namesOf)
   try {
-    makeDirectory(folder)
-    const authority = await pair(folder, 'ca', () => createCa('epaxos CA', validFor(AUTHORITY_DAYS)))
+    makeDirectory(directory)
+    const ca = await pair(directory, 'ca', () => createCa('epaxos CA', validFor(CA_DAYS)))
     for (const own of names) {
       const all = [...new Set([...own, ...LOCAL])]
       // IPv6 addresses contain colons, which some systems do not allow in file names.
       const file = (own[0] as string).replaceAll(':', '-')
-      await pair(folder, file, () => issue(authority, { names: all, ...validFor(settings.days) }))
+      await pair(directory, file, () => issue(ca, { names: all, ...validFor(settings.days) }))
     }
     return Exit.done
   } catch (error) {
-    complain(`certs: ${(error as Error).message}`)
+    printError(`certs: ${(error as Error).message}`)
     return Exit.failed
   }
 }
@@ -42,9 +42,10 @@ function namesOf(machine: string): string[] {
   const names = machine.split(',')
   for (const name of names) {
     if (isIP(name) === 0 && !isHostName(name))
-      throw wrong(`invalid MACHINE: must be a host name or IP address, got ${name}`)
+      throw configurationError(`invalid MACHINE: must be a host name or IP address, got ${name}`)
   }
-  if (names[0]?.toLowerCase() === 'ca') throw wrong('invalid MACHINE: the name ca is reserved for the CA files')
+  if (names[0]?.toLowerCase() === 'ca')
+    throw configurationError('invalid MACHINE: the name ca is reserved for the CA files')
   return names
 }
 
@@ -58,8 +59,8 @@ function validFor(days: number): Validity {
 }
 
 /** Loads the certificate and key called `name`, or creates them with `make` if they do not exist. */
-async function pair(folder: string, name: string, make: () => Promise<Issued>): Promise<Issued> {
-  const [cert, key] = [join(folder, `${name}.crt`), join(folder, `${name}.key`)]
+async function pair(directory: string, name: string, make: () => Promise<Issued>): Promise<Issued> {
+  const [cert, key] = [join(directory, `${name}.crt`), join(directory, `${name}.key`)]
   const [hasCert, hasKey] = [existsSync(cert), existsSync(key)]
   if (hasCert !== hasKey) throw new Error(`${hasCert ? cert : key} exists without ${hasCert ? key : cert}`)
   if (hasCert) {

@@ -1,4 +1,4 @@
-import { askingFlags } from './http.ts'
+import { clientFlags } from './http.ts'
 import { duration, LOCK_TOKEN, text, toggle } from './settings.ts'
 
 export const watch = {
@@ -6,7 +6,7 @@ export const watch = {
   args: ['[PREFIX]'],
   summary: 'Streams changes to all keys, or to the keys that start with PREFIX.',
   flags: {
-    ...askingFlags,
+    ...clientFlags,
     present: toggle('print the existing keys first'),
     json: toggle('print one JSON object per change, in the format of GET /watch'),
   },
@@ -23,7 +23,7 @@ export const watch = {
 } as const
 
 const lockFlags = {
-  ...askingFlags,
+  ...clientFlags,
   wait: duration('give up after this long; 0 fails immediately if the lock is held (default: no limit)', ['0s', '24d']),
   ttl: duration(
     'lock TTL: the longest others wait if this machine dies (default 10s; with less, losing a replica may stop COMMAND)',
@@ -84,7 +84,7 @@ export const raiseTokens = {
   name: 'raise-tokens',
   args: ['<FLOOR>'],
   summary: 'Makes all new fencing tokens and election terms greater than FLOOR.',
-  flags: askingFlags,
+  flags: clientFlags,
   notes: [
     'A restored cluster continues from the tokens in its backup, so it reissues tokens that the old cluster already',
     'issued. Run this before clients connect, with a FLOOR above every token of the old cluster. It applies to all',
@@ -97,7 +97,7 @@ export const raiseTokens = {
 export const prompt = {
   name: 'prompt',
   summary: 'Opens an interactive prompt. `epaxos` without arguments does the same in a terminal.',
-  flags: askingFlags,
+  flags: clientFlags,
   notes: [
     'Enter commands without `epaxos`, using shell quoting. Options given here apply to every command.',
     'History is saved in ~/.epaxos_history, except for lines that start with a space.',

@@ -6,35 +6,35 @@ import { CommandError } from '../consensus/errors.ts'
 import { makeDirectory } from '../consensus/storage/files.ts'
 import { ReplicaExit } from '../server/outcomes.ts'
 import { type cluster, type commonFlags, replica } from './commands.ts'
-import { ask, authorityFor, type Target } from './http.ts'
+import { ask, caFor, type Target } from './http.ts'
 import { Exit } from './output.ts'
 import { whyTaken } from './ports.ts'
 import {
+  configurationError,
   defined,
   type Environment,
   flagName,
-  type Given,
+  type ParsedInput,
   readSecret,
   type Settings,
   tlsFlags,
   tlsOf,
-  wrong,
 } from './settings.ts'
 import { onSecondSignal, STOP_GRACE_MS, stopSignal, untilAborted } from './stop.ts'
 
 /** Runs the cluster until it is asked to stop, or no replica is left; resolves with the exit code. */
-export async function runCluster(given: Given<typeof cluster.flags>): Promise<number> {
+export async function runCluster(given: ParsedInput<typeof cluster.flags>): Promise<number> {
   const { replicas, clientPort, peerPort, redisPort, data, ...common } = given.settings
-  const plan: Plan = { replicas, clientPort, peerPort, redisPort, data, common }
+  const plan: ClusterPlan = { replicas, clientPort, peerPort, redisPort, data, common }
   const secret = readSecret(given)
   const tls = tlsOf(common)
-  const authority = authorityFor([], tls?.ca)
+  const ca = caFor([], tls?.ca)
   await checkPorts(plan)
-  makeDataFolder(data)
+  makeDataDirectory(data)
 
   const asked = stopSignal()
-  const over = new AbortController()
-  const stop = AbortSignal.any([asked, over.signal])
+  const finished = new AbortController()
+  const stop = AbortSignal.any([asked, finished.signal])
   const members = membersOf(plan)
   let worst: number = Exit.done
   let wasReady = false
@@ -48,30 +48,30 @@ export async function runCluster(given: Given<typeof cluster.flags>): Promise<nu
     if (child.exitCode === ReplicaExit.refusedByPeers) out.add(member.id)
     // A cluster that has been ready must never be bootstrapped again.
     const line = quoted(commandOf([...member.args, ...(wasReady ? ['--no-bootstrap'] : [])]))
-    say(`replica ${member.id} ${endOf(child)}${adviceAfter(child, common.durability, needsSecret, line)}`)
+    printLine(`replica ${member.id} ${endOf(child)}${adviceAfter(child, common.durability, needsSecret, line)}`)
   })
   onSecondSignal(() => children.kill())
-  for (const { id, url } of members) say(`replica ${id}  pid ${children.pids[id]}  ${url}`)
-  if (redisPort > 0) say(`Redis clients: ${redisCli(redisPort, secret !== undefined, tls?.ca)}`)
+  for (const { id, url } of members) printLine(`replica ${id}  pid ${children.pids[id]}  ${url}`)
+  if (redisPort > 0) printLine(`Redis clients: ${redisCli(redisPort, secret !== undefined, tls?.ca)}`)
 
   const ready = allReady(
-    members.map(({ url }) => ({ url, ...authority })),
+    members.map(({ url }) => ({ url, ...ca })),
     stop,
-    (id, why) => say(`replica ${id} is not ready: ${why}`),
+    (id, why) => printLine(`replica ${id} is not ready: ${why}`),
     (id) => out.has(id),
   )
-  const saidReady = ready.then(() => {
+  const announcedReady = ready.then(() => {
     wasReady = true
     const urls = members.flatMap(({ id, url }) => (out.has(id) ? [] : [url]))
-    if (urls.length > 0) say(`ready: ${urls.join(' ')}`)
+    if (urls.length > 0) printLine(`ready: ${urls.join(' ')}`)
   })
-  saidReady.catch(() => {})
+  announcedReady.catch(() => {})
   await Promise.race([untilAborted(asked), children.allEnded()])
-  const wasTold = asked.aborted
-  over.abort()
+  const wasStopped = asked.aborted
+  finished.abort()
   const isClean = await children.stop(common.requestTimeoutMs)
-  if (!isClean) say('some replicas did not stop in time and were killed')
-  if (wasTold) return isClean ? Exit.done : Exit.failed
+  if (!isClean) printLine('some replicas did not stop in time and were killed')
+  if (wasStopped) return isClean ? Exit.done : Exit.failed
   return worst
 }
 
@@ -91,14 +91,15 @@ function adviceAfter({ exitCode }: ChildProcess, durability: string, needsSecret
   return `; ${needsSecret ? 'set EPAXOS_SECRET and ' : ''}restart it with: ${line}`
 }
 
-function say(line: string): void {
+function printLine(line: string): void {
   process.stdout.write(`${line}\n`)
 }
 
 const HOST = '127.0.0.1'
 
 /** The settings of a cluster on this machine. */
-export interface Plan extends Pick<Settings<typeof cluster.flags>, 'replicas' | 'clientPort' | 'peerPort' | 'data'> {
+export interface ClusterPlan
+  extends Pick<Settings<typeof cluster.flags>, 'replicas' | 'clientPort' | 'peerPort' | 'data'> {
   /** Absent or 0 for none. */
   readonly redisPort?: number
   /** Settings of every replica, except the value of the secret, which is not an argument. */
@@ -108,7 +109,7 @@ export interface Plan extends Pick<Settings<typeof cluster.flags>, 'replicas' | 
 /** A replica to start. `args` excludes the program name. */
 export type PlannedReplica = ReturnType<typeof membersOf>[number]
 
-export function membersOf(plan: Plan) {
+export function membersOf(plan: ClusterPlan) {
   const ids = Array.from({ length: plan.replicas }, (_, id) => id)
   const peers = ids.map((id) => `${HOST}:${plan.peerPort + id}`).join(',')
   return ids.map((id) => {
@@ -125,7 +126,7 @@ export function membersOf(plan: Plan) {
 const FILES: ReadonlySet<string> = new Set(['secretFile', ...Object.keys(tlsFlags)])
 
 /** Converts settings to arguments, omitting those that equal the replica's default. */
-function commonArgs({ secret: _, ...common }: Plan['common']): string[] {
+function commonArgs({ secret: _, ...common }: ClusterPlan['common']): string[] {
   return Object.entries(common).flatMap(([name, value]) => {
     const { fallback } = replica.flags[name as keyof typeof common]
     if (value === undefined || String(value) === String(fallback)) return []
@@ -134,13 +135,13 @@ function commonArgs({ secret: _, ...common }: Plan['common']): string[] {
 }
 
 /** Throws an `EpaxosError` with code `configuration` that names an unavailable port. */
-export async function checkPorts({ replicas, clientPort, peerPort, redisPort = 0 }: Plan): Promise<void> {
+export async function checkPorts({ replicas, clientPort, peerPort, redisPort = 0 }: ClusterPlan): Promise<void> {
   const all = [[clientPort, '--client-port'] as const, [peerPort, '--peer-port'] as const]
   const ports = redisPort === 0 ? all : [...all, [redisPort, '--redis-port'] as const]
   for (const [at, [first, flag]] of ports.entries()) {
-    if (first + replicas - 1 > 65_535) throw wrong('invalid port range: the last port would exceed 65535')
+    if (first + replicas - 1 > 65_535) throw configurationError('invalid port range: the last port would exceed 65535')
     const other = ports.slice(0, at).find(([port]) => Math.abs(first - port) < replicas)
-    if (other !== undefined) throw wrong(`the ports of ${other[1]} and ${flag} overlap`)
+    if (other !== undefined) throw configurationError(`the ports of ${other[1]} and ${flag} overlap`)
   }
   for (const [first, flag] of ports) {
     for (let port = first; port < first + replicas; port++) {
@@ -148,7 +149,7 @@ export async function checkPorts({ replicas, clientPort, peerPort, redisPort = 0
       if (problem === null) continue
       const more = [...ports.map(([, other]) => other).filter((other) => other !== flag), '--data'].join(', ')
       const own = `a second cluster also needs its own ${more}`
-      throw wrong(`cannot listen on port ${port} (${problem}): choose other ports with ${flag}; ${own}`)
+      throw configurationError(`cannot listen on port ${port} (${problem}): choose other ports with ${flag}; ${own}`)
     }
   }
 }
@@ -245,13 +246,13 @@ export async function allReady(
   never: (replica: number) => boolean = () => false,
 ): Promise<void> {
   for (const [replica, target] of replicas.entries()) {
-    let [why, sinceMs, told] = ['', performance.now(), '']
+    let [why, sinceMs, reported] = ['', performance.now(), '']
     for (let now = await whyNotReady(target); now !== null && !never(replica); now = await whyNotReady(target)) {
       if (now.why !== why) {
         why = now.why
         sinceMs = performance.now()
-      } else if (why !== told && performance.now() - sinceMs > (now.isReached ? LASTING_MS : STARTING_MS)) {
-        told = why
+      } else if (why !== reported && performance.now() - sinceMs > (now.isReached ? LASTING_MS : STARTING_MS)) {
+        reported = why
         waits(replica, why)
       }
       await pause(POLL_MS, undefined, { signal })
@@ -273,10 +274,10 @@ async function whyNotReady(
 }
 
 /** Creates the `--data` directory if it is missing. Throws an `EpaxosError` with code `configuration`. */
-export function makeDataFolder(path: string): void {
+export function makeDataDirectory(path: string): void {
   try {
     makeDirectory(path)
   } catch (error) {
-    throw wrong(`--data ${path}: ${(error as Error).message}`)
+    throw configurationError(`--data ${path}: ${(error as Error).message}`)
   }
 }

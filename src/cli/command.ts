@@ -1,7 +1,7 @@
 import { Option, Command as Parser } from 'commander'
 import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
-import type { Arguments, Given } from './settings.ts'
-import { type Flags, flagName, variableName, wrong } from './settings.ts'
+import type { Arguments, ParsedInput } from './settings.ts'
+import { configurationError, type Flags, flagName, variableName } from './settings.ts'
 
 /** A command's help text and the arguments and flags that it accepts. */
 export interface Description<F extends Flags = Flags> {
@@ -19,21 +19,21 @@ export interface Description<F extends Flags = Flags> {
   readonly notes?: string
   /** Started by other commands only, and not listed. */
   readonly internal?: boolean
-  /** Standard error is its log. The command itself logs the warnings of {@link Given}. */
+  /** Standard error is its log. The command itself logs the warnings of {@link ParsedInput}. */
   readonly logs?: boolean
 }
 
 /** A subcommand of `epaxos`. */
-export interface Command extends Description {
+export interface CliCommand extends Description {
   /** Resolves with the exit code. Errors with code `configuration` are usage errors. */
-  run(given: Given<Flags>): Promise<number>
+  run(given: ParsedInput<Flags>): Promise<number>
 }
 
 export function command<F extends Flags>(
   description: Description<F>,
-  run: (given: Given<F>) => Promise<number>,
-): Command {
-  return { ...description, run: run as Command['run'] }
+  run: (given: ParsedInput<F>) => Promise<number>,
+): CliCommand {
+  return { ...description, run: run as CliCommand['run'] }
 }
 
 /** An invalid command line. `help` is the command that prints the relevant help. */
@@ -47,7 +47,7 @@ export class UsageError extends EpaxosError {
 }
 
 /** Builds the commander command. It calls `run` with a function that returns the parsed arguments. */
-export function parserOf(definition: Command, run: (given: () => Arguments) => Promise<void>): Parser {
+export function parserOf(definition: CliCommand, run: (given: () => Arguments) => Promise<void>): Parser {
   const { name, alias, args = [], usage, summary, flags } = definition
   const parser = quiet(new Parser(name), `epaxos ${name} --help`)
   parser.summary(summary).description(summary).helpOption('-h, --help', 'print this help')
@@ -70,7 +70,7 @@ export function quiet(parser: Parser, help: string): Parser {
   })
 }
 
-function textAfter({ flags, notes, examples }: Command): string {
+function textAfter({ flags, notes, examples }: CliCommand): string {
   const first = Object.entries(flags).find(([, { hidden }]) => !hidden)?.[0]
   const order = `Precedence: flag, then environment variable (${variableName(first ?? '')}, …), then --config file.`
   return [
@@ -107,25 +107,26 @@ export function addFlags(parser: Parser, flags: Flags): () => Arguments {
   }
   add(new Option(`--${CONFIG} <FILE>`, 'JSON file with any of these settings, keyed by name'), CONFIG)
   return () => {
-    const said = new Map<string, readonly string[]>()
+    const raw = new Map<string, readonly string[]>()
     for (const [name, values] of texts) {
       const flag = `--${flagName(name)}`
-      if (values.length > 1 && flags[name]?.repeatable !== true) throw wrong(`${flag} is given more than once`)
-      said.set(
+      if (values.length > 1 && flags[name]?.repeatable !== true)
+        throw configurationError(`${flag} is given more than once`)
+      raw.set(
         name,
         values.map((text) => valueAfter(flag, text)),
       )
     }
-    const file = said.get(CONFIG)?.[0] ?? null
-    said.delete(CONFIG)
-    return { said, file, positionals: parser.args.map(unshielded) }
+    const file = raw.get(CONFIG)?.[0] ?? null
+    raw.delete(CONFIG)
+    return { raw, file, positionals: parser.args.map(unshielded) }
   }
 }
 
 /** Returns the value of a flag. A value that starts with a dash is rejected: it is more likely the next flag. */
 function valueAfter(flag: string, text: string): string {
   if (!text.startsWith('-')) return unshielded(text)
-  throw wrong(`${flag} requires a value; if the value starts with a dash, write ${flag}=${text}`)
+  throw configurationError(`${flag} requires a value; if the value starts with a dash, write ${flag}=${text}`)
 }
 
 function shownFallback(flag: string, fallback: unknown): string {

@@ -2,7 +2,7 @@ import { BACKLOG_LIMIT_BYTES, MIN_SESSION_TTL_MS, SESSION_TTL_MS } from '../cons
 import { MAX_REPLICAS } from '../consensus/protocol/quorums.ts'
 import { DEFAULT_JOURNAL, JOURNAL_KINDS } from '../consensus/storage/journal.ts'
 import { MAX_KEY_BYTES, MAX_VALUE_BYTES } from '../store/commands.ts'
-import { askingFlags } from './http.ts'
+import { clientFlags } from './http.ts'
 import { choice, decimal, integer, list, secretFlags, text, tlsFlags, toggle } from './settings.ts'
 
 const PORTS = [1, 65_535] as const
@@ -161,7 +161,7 @@ export const top = {
   name: 'top',
   summary: 'Shows live cluster activity: throughput, round trips, and what is slow and why.',
   flags: {
-    ...askingFlags,
+    ...clientFlags,
     once: toggle('sample for one second, print once and exit'),
     json: toggle('print one JSON object per second instead of text'),
   },
@@ -182,7 +182,7 @@ export const backup = {
   args: ['<FILE>'],
   summary: 'Writes a consistent snapshot of a running cluster to a new file.',
   flags: {
-    ...askingFlags,
+    ...clientFlags,
     timeoutMs: integer('MS', 'fail if the replica sends no data for this long', [1, 3_600_000], 10_000),
     final: toggle('first make the cluster read-only; for migrating to a version with another format'),
   },
@@ -238,7 +238,7 @@ export const resume = {
   name: 'resume',
   args: [],
   summary: 'Re-enables writes after `epaxos backup --final`.',
-  flags: askingFlags,
+  flags: clientFlags,
   notes: [
     'Later writes are not in the final backup. Has no effect on a cluster that already accepts writes.',
     'Exit codes: 0 success, 2 usage error, 3 outcome unknown (retry), 4 no replica reachable, or request refused',

@@ -1,6 +1,6 @@
-import type { Command } from './command.ts'
+import type { CliCommand } from './command.ts'
 import { SHELLS } from './commands.ts'
-import { flagName, wrong } from './settings.ts'
+import { configurationError, flagName } from './settings.ts'
 
 /** Completions for a value: one of these words, a file name, or anything. */
 type Values = readonly string[] | 'file' | 'any'
@@ -26,15 +26,15 @@ const COMMON: readonly FlagWords[] = [
 const SCRIPTS = { bash: bashScript, zsh: zshScript, fish: fishScript }
 
 /** Resolves with the exit code. Rejects with an `EpaxosError` with code `configuration` if the shell is unknown. */
-export async function runCompletion(name: string | undefined, commands: readonly Command[]): Promise<number> {
+export async function runCompletion(name: string | undefined, commands: readonly CliCommand[]): Promise<number> {
   const shell = SHELLS.find((one) => one === name)
-  if (shell === undefined) throw wrong(`invalid shell: must be one of ${SHELLS.join(', ')}, got ${name}`)
+  if (shell === undefined) throw configurationError(`invalid shell: must be one of ${SHELLS.join(', ')}, got ${name}`)
   process.stdout.write(SCRIPTS[shell](wordsOf(commands)))
   return 0
 }
 
 /** The words of all commands that the help lists, and of `help` itself. */
-function wordsOf(commands: readonly Command[]) {
+function wordsOf(commands: readonly CliCommand[]) {
   const listed = commands.filter(({ internal }) => internal !== true)
   const words = listed.map(({ name, summary, flags, args = [] }) => {
     const shown = Object.entries(flags).filter(([, { hidden }]) => !hidden)

@@ -1,13 +1,13 @@
 import { type Client, connect } from '../client/index.ts'
 import { CommandError, EpaxosError, ErrorCode } from '../consensus/errors.ts'
-import { type askingFlags, targetOf } from './http.ts'
-import { defined, type Given, readSecret } from './settings.ts'
+import { type clientFlags, targetOf } from './http.ts'
+import { defined, type ParsedInput, readSecret } from './settings.ts'
 
 /**
  * Connects a library client, which fails over to another replica. Rejects with a `CommandError`, or with an
  * `EpaxosError` with code `configuration`.
  */
-export async function clientOf(given: Pick<Given<typeof askingFlags>, 'settings' | 'origins'>): Promise<Client> {
+export async function clientOf(given: Pick<ParsedInput<typeof clientFlags>, 'settings' | 'origins'>): Promise<Client> {
   const { url, ca, timeoutMs } = targetOf(given)
   const { user } = given.settings
   const secret = readSecret(given)

@@ -8,14 +8,14 @@ import { serveClients } from '../server/http/server.ts'
 import { ReplicaExit, replicaExit } from '../server/outcomes.ts'
 import { PrintingMachine } from '../store/printing.ts'
 import { Replica } from '../store/replica.ts'
-import { allReady, Children, childEnvironment, makeDataFolder, type PlannedReplica } from './cluster.ts'
+import { allReady, Children, childEnvironment, makeDataDirectory, type PlannedReplica } from './cluster.ts'
 import type { demo, demoReplica } from './commands.ts'
-import { complain } from './complain.ts'
 import { Exit } from './output.ts'
 import { freePortRange } from './ports.ts'
-import { type Settings, wrong } from './settings.ts'
-import { askOne } from './status.ts'
-import { askToStop, Ending, stopSignal, untilAborted } from './stop.ts'
+import { printError } from './print-error.ts'
+import { configurationError, type Settings } from './settings.ts'
+import { fetchStatus } from './status.ts'
+import { askToStop, Shutdown, stopSignal, untilAborted } from './stop.ts'
 
 const HOST = '127.0.0.1'
 const IDS = [0, 1, 2] as const
@@ -33,26 +33,26 @@ const CATCH_UP_MS = 20_000
 export async function runDemo(settings: Settings<typeof demo.flags>): Promise<number> {
   const { data, limitMs } = settings
   const stop = stopSignal()
-  const folder = data === undefined ? mkdtempSync(join(tmpdir(), 'epaxos-demo-')) : emptyFolder(resolve(data))
-  const members = await membersIn(folder, settings)
-  const over = new AbortController()
-  const timer = setTimeout(() => over.abort(new Error(`timed out after ${limitMs / 1000} s`)), limitMs)
-  void untilAborted(stop).then(() => over.abort())
+  const directory = data === undefined ? mkdtempSync(join(tmpdir(), 'epaxos-demo-')) : emptyDirectory(resolve(data))
+  const members = await membersIn(directory, settings)
+  const finished = new AbortController()
+  const timer = setTimeout(() => finished.abort(new Error(`timed out after ${limitMs / 1000} s`)), limitMs)
+  void untilAborted(stop).then(() => finished.abort())
   const replicas: Children[] = []
   const start = (member: PlannedReplica) => {
-    over.signal.throwIfAborted()
+    finished.signal.throwIfAborted()
     const one = new Children([member], childEnvironment(undefined), ({ id }, { exitCode, signalCode }) => {
       const isMeant = exitCode === 0 || signalCode === 'SIGKILL'
-      if (!isMeant) over.abort(new Error(`replica ${id} exited (${signalCode ?? `exit code ${exitCode}`})`))
+      if (!isMeant) finished.abort(new Error(`replica ${id} exited (${signalCode ?? `exit code ${exitCode}`})`))
     })
     replicas.push(one)
     return one
   }
   try {
-    const ended = untilAborted(over.signal).then(() => Promise.reject(over.signal.reason))
-    return await Promise.race([perform(settings, members, start, over.signal), ended])
+    const ended = untilAborted(finished.signal).then(() => Promise.reject(finished.signal.reason))
+    return await Promise.race([perform(settings, members, start, finished.signal), ended])
   } catch (error) {
-    if (!stop.aborted) complain(`demo: ${(error as Error).message}`)
+    if (!stop.aborted) printError(`demo: ${(error as Error).message}`)
     // The clients are still waiting for responses.
     askToStop()
     return Exit.failed
@@ -60,26 +60,35 @@ export async function runDemo(settings: Settings<typeof demo.flags>): Promise<nu
     clearTimeout(timer)
     for (const one of replicas) one.kill()
     await Promise.all(replicas.map((one) => one.allEnded()))
-    if (data === undefined) rmSync(folder, { recursive: true, force: true })
+    if (data === undefined) rmSync(directory, { recursive: true, force: true })
   }
 }
 
 /** Creates the directory. Throws an `EpaxosError` with code `configuration` if it is not empty. */
-function emptyFolder(path: string): string {
-  makeDataFolder(path)
+function emptyDirectory(path: string): string {
+  makeDataDirectory(path)
   const [name] = readdirSync(path)
   if (name === undefined) return path
-  throw wrong(`--data ${path}: the demo needs an empty directory, but this one contains ${name}`)
+  throw configurationError(`--data ${path}: the demo needs an empty directory, but this one contains ${name}`)
 }
 
 type DemoReplica = Awaited<ReturnType<typeof membersIn>>[number]
 
-async function membersIn(folder: string, { durability, engine }: Settings<typeof demo.flags>) {
+async function membersIn(directory: string, { durability, engine }: Settings<typeof demo.flags>) {
   const first = await freePortRange(2 * IDS.length)
   const peers = IDS.map((id) => `${HOST}:${first + IDS.length + id}`).join()
   return IDS.map((id) => {
-    const transcript = join(folder, `transcript-${id}`)
-    const where = ['--id', `${id}`, '--peers', peers, '--client-port', `${first + id}`, '--data', join(folder, `${id}`)]
+    const transcript = join(directory, `transcript-${id}`)
+    const where = [
+      '--id',
+      `${id}`,
+      '--peers',
+      peers,
+      '--client-port',
+      `${first + id}`,
+      '--data',
+      join(directory, `${id}`),
+    ]
     const how = ['--transcript', transcript, '--durability', durability, '--engine', engine]
     return { id, transcript, url: `http://${HOST}:${first + id}`, args: ['demo-replica', ...where, ...how] }
   })
@@ -94,11 +103,11 @@ async function perform(
 ): Promise<number> {
   const replicas = members.map(start)
   await allReady(members, signal)
-  say(`three replicas, pids ${replicas.flatMap(({ pids }) => pids).join(', ')}`)
+  printLine(`three replicas, pids ${replicas.flatMap(({ pids }) => pids).join(', ')}`)
   const share = Math.ceil(commands / members.length)
   const lines = members.map(({ id }) => Array.from({ length: share }, (_, i) => `client ${id} says ${i + 1}`))
   const expected = lines.flat()
-  let answered = 0
+  let completed = 0
   /** Each client uses the replica with the same id, and fails over while that replica is down. */
   const propose = async (id: number, from: number, to: number) => {
     const urls = [...members.slice(id), ...members.slice(0, id)].map(({ url }) => url)
@@ -107,28 +116,28 @@ async function perform(
     const work = async () => {
       for (const line of left) {
         await client.execute(Buffer.from(line))
-        answered++
+        completed++
       }
     }
     await Promise.all(Array.from({ length: outstanding }, work))
     await client.close()
   }
   const killAndRestart = async () => {
-    while (answered < expected.length * BEFORE_KILL) await pause(POLL_MS, undefined, { signal })
+    while (completed < expected.length * BEFORE_KILL) await pause(POLL_MS, undefined, { signal })
     replicas[VICTIM]?.kill()
     await replicas[VICTIM]?.allEnded()
-    say(`replica ${VICTIM} killed after ${answered} acknowledged commands`)
+    printLine(`replica ${VICTIM} killed after ${completed} acknowledged commands`)
     const victim = members[VICTIM] as DemoReplica
     replicas[VICTIM] = start(victim)
     await allReady([victim], signal)
-    say(`replica ${VICTIM} is back, pid ${replicas[VICTIM].pids}, after ${answered} acknowledged commands`)
+    printLine(`replica ${VICTIM} is back, pid ${replicas[VICTIM].pids}, after ${completed} acknowledged commands`)
   }
   const before = Math.floor(share * BEFORE_RETURN)
   await Promise.all([...IDS.map((id) => propose(id, 0, before)), durability === 'fsync' && killAndRestart()])
   await Promise.all(IDS.map((id) => propose(id, before, share)))
   const transcripts = members.map(({ transcript }) => transcript)
   await allPrinted(transcripts, Buffer.byteLength(`${expected.join('\n')}\n`), signal)
-  const status = await Promise.all(members.map(({ url }) => askOne({ url, timeoutMs: limitMs })))
+  const status = await Promise.all(members.map(({ url }) => fetchStatus({ url, timeoutMs: limitMs })))
   await Promise.all(replicas.map((one) => one.stop(0)))
   return judge(transcripts, expected, status)
 }
@@ -143,42 +152,42 @@ async function allPrinted(transcripts: readonly string[], bytes: number, signal:
 
 function judge(files: readonly string[], expected: readonly string[], status: readonly Status[]): number {
   const transcripts = files.map((file) => readFileSync(file))
-  const faults = faultsOf(transcripts, expected)
-  say('', 'transcript excerpt:', ...sampleOf(transcripts[0] as Buffer).map((line) => `  ${line}`), '')
+  const problems = problemsOf(transcripts, expected)
+  printLine('', 'transcript excerpt:', ...sampleOf(transcripts[0] as Buffer).map((line) => `  ${line}`), '')
   const total = (of: (status: Status) => number) => status.reduce((sum, one) => sum + of(one), 0)
-  say(
+  printLine(
     `commands                     ${expected.length}`,
     `dependency cycles            ${Math.max(...status.map(({ counts }) => counts.cycles))}`,
     `fast path / slow path        ${total(({ counts }) => counts.fast)} / ${total(({ counts }) => counts.slow)}`,
     `recovered, of which no-ops   ${total(({ counts }) => counts.recovered)}, ${total(({ counts }) => counts.noop)}`,
-    faults.length === 0 ? 'the three transcripts are equal, byte for byte, and nothing is missing' : 'FAILED:',
-    ...faults.map((fault) => `  ${fault}`),
+    problems.length === 0 ? 'the three transcripts are equal, byte for byte, and nothing is missing' : 'FAILED:',
+    ...problems.map((problem) => `  ${problem}`),
   )
-  return faults.length === 0 ? Exit.done : Exit.failed
+  return problems.length === 0 ? Exit.done : Exit.failed
 }
 
-function say(...lines: readonly string[]): void {
+function printLine(...lines: readonly string[]): void {
   process.stdout.write(`${lines.join('\n')}\n`)
 }
 
 const SAMPLE_LINES = 12
 
 /** Checks that the transcripts are equal and contain each expected line once. Returns the problems found. */
-export function faultsOf(transcripts: readonly Buffer[], expected: readonly string[]): string[] {
-  const faults: string[] = []
+export function problemsOf(transcripts: readonly Buffer[], expected: readonly string[]): string[] {
+  const problems: string[] = []
   const [first, ...others] = transcripts as [Buffer, ...Buffer[]]
   for (const [i, other] of others.entries()) {
-    if (!other.equals(first)) faults.push(`transcript ${i + 1} differs from transcript 0 ${difference(first, other)}`)
+    if (!other.equals(first)) problems.push(`transcript ${i + 1} differs from transcript 0 ${difference(first, other)}`)
   }
   const counts = new Map<string, number>()
   for (const line of linesOf(first)) counts.set(line, (counts.get(line) ?? 0) + 1)
   for (const line of expected) {
     const count = counts.get(line) ?? 0
-    if (count !== 1) faults.push(`${count} times: ${line}`)
+    if (count !== 1) problems.push(`${count} times: ${line}`)
     counts.delete(line)
   }
-  for (const line of counts.keys()) faults.push(`never proposed: ${line}`)
-  return faults
+  for (const line of counts.keys()) problems.push(`never proposed: ${line}`)
+  return problems
 }
 
 /** Lines from the middle of a transcript. */
@@ -205,16 +214,16 @@ const CLUSTER = 'demo'
 /** One replica of the printing machine: writes what it executes to a file. */
 export async function runDemoReplica(settings: Settings<typeof demoReplica.flags>): Promise<number> {
   const { id, peers, clientPort: port, data, durability, engine, transcript } = settings
-  const ending = new Ending()
+  const shutdown = new Shutdown()
   const file = openSync(transcript, 'w')
   const machine = new PrintingMachine((line) => writeSync(file, `${line}\n`))
   try {
-    const onFailure = (error: Error) => ending.fail(error)
+    const onFailure = (error: Error) => shutdown.fail(error)
     const options = { id, peers: peers.split(','), data, durability, engine }
     const replica = await Replica.open({ ...options, cluster: CLUSTER, machine, onFailure })
     try {
       const server = await serveClients(replica, { host: '127.0.0.1', port })
-      await ending.come.finally(() => server.close())
+      await shutdown.requested.finally(() => server.close())
     } finally {
       await replica.close()
     }
@@ -224,6 +233,6 @@ export async function runDemoReplica(settings: Settings<typeof demoReplica.flags
     return replicaExit(error)
   } finally {
     closeSync(file)
-    Ending.letGo()
+    Shutdown.detachFromParent()
   }
 }

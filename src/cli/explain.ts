@@ -1,8 +1,8 @@
 import { PHASES } from '../consensus/trace/events.ts'
 import { type Life, type Lives, livesIn, reachText } from '../tools/dashboard/life.ts'
-import { askAndPrint, askingFlags } from './http.ts'
+import { clientFlags, requestAndPrint } from './http.ts'
 import { aligned, wrapped } from './output.ts'
-import type { Given } from './settings.ts'
+import type { ParsedInput } from './settings.ts'
 import { toggle } from './settings.ts'
 
 export const explain = {
@@ -10,7 +10,7 @@ export const explain = {
   args: ['<ROW.SLOT|KEY>'],
   summary: 'Traces an instance, or the latest instances that touched a key: proposer, timing and dependencies.',
   flags: {
-    ...askingFlags,
+    ...clientFlags,
     key: toggle('treat the argument as a key even if it looks like an instance id'),
     json: toggle("print each replica's trace as JSON"),
   },
@@ -25,22 +25,22 @@ export const explain = {
   ],
 } as const
 
-export function runExplain(given: Given<typeof explain.flags>): Promise<number> {
+export function runExplain(given: ParsedInput<typeof explain.flags>): Promise<number> {
   const [wanted] = given.positionals as [string]
   const isKey = given.settings.key || !/^\d+\.\d+$/.test(wanted)
   const path = `/instances${isKey ? `?key=${encodeURIComponent(wanted)}` : `/${wanted}`}`
-  return askAndPrint('explain', given, ['GET', path], (lives: Lives) => livesText(lives, wanted))
+  return requestAndPrint('explain', given, ['GET', path], (traces: Lives) => tracesText(traces, wanted))
 }
 
-function livesText(lives: Lives, wanted: string): string {
-  const texts = livesIn(lives).map(lifeText)
+function tracesText(traces: Lives, wanted: string): string {
+  const texts = livesIn(traces).map(explanationText)
   if (texts.length === 0) texts.push(`This replica has no trace of a command for ${wanted}.\n`)
-  if (lives.reach) texts.push(`${wrapped(reachText(lives.reach)).join('\n')}\n`)
-  if (lives.silent.length > 0) texts.push(`No response from replica ${lives.silent.join(', ')}.\n`)
+  if (traces.reach) texts.push(`${wrapped(reachText(traces.reach)).join('\n')}\n`)
+  if (traces.silent.length > 0) texts.push(`No response from replica ${traces.silent.join(', ')}.\n`)
   return texts.join('\n')
 }
 
-function lifeText({ title, sentences, replicas }: Life): string {
+function explanationText({ title, sentences, replicas }: Life): string {
   const phases = PHASES.filter((phase) => replicas.some(({ afterMs }) => afterMs[phase] !== undefined))
   const rows = replicas.map(({ replica, afterMs }) => [
     `  replica ${replica}`,

@@ -5,9 +5,18 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { CommandError, ErrorCode, reasonOf } from '../consensus/errors.ts'
 import { readPem } from '../consensus/tls/certificate.ts'
 import { CommandExit, commandExit, ERROR_MAPPINGS } from '../server/outcomes.ts'
-import { complain } from './complain.ts'
 import { printed } from './output.ts'
-import { defined, type Given, integer, readSecret, secretFlags, text, tlsFlags, wrong } from './settings.ts'
+import { printError } from './print-error.ts'
+import {
+  configurationError,
+  defined,
+  integer,
+  type ParsedInput,
+  readSecret,
+  secretFlags,
+  text,
+  tlsFlags,
+} from './settings.ts'
 
 /** The replica to send requests to, and how to connect to it. */
 export interface Target {
@@ -21,14 +30,14 @@ export interface Target {
 }
 
 /** An HTTP response from a replica or from a proxy. */
-export type Answer = ReturnType<typeof answerIn>
+export type HttpResponse = ReturnType<typeof parseResponse>
 
 /** A timeout policy: rejects with the reason when the request should be abandoned, or when the signal is aborted. */
-type Patience = (target: Target, over: AbortSignal) => Promise<never>
+type TimeoutPolicy = (target: Target, finished: AbortSignal) => Promise<never>
 
 /** During a long request, liveness is probed at this interval. One failed probe is tolerated. */
-const LIFE_MS = 2000
-const LOOKS = 2
+const PROBE_INTERVAL_MS = 2000
+const MAX_FAILED_PROBES = 2
 
 /** Statuses that a proxy returns when it cannot reach the replica. */
 const GONE: ReadonlySet<number> = new Set([502, 503, 504])
@@ -36,34 +45,34 @@ const GONE: ReadonlySet<number> = new Set([502, 503, 504])
 /** TCP keep-alive stops middleboxes from dropping an idle connection, and detects a dead machine. */
 const KEEP_ALIVE_MS = 10_000
 
-const forTheTimeout: Patience = async ({ timeoutMs }, over) => {
-  await pause(timeoutMs, undefined, { signal: over })
+const fixedTimeout: TimeoutPolicy = async ({ timeoutMs }, finished) => {
+  await pause(timeoutMs, undefined, { signal: finished })
   throw new Error(`no response within ${timeoutMs} ms`)
 }
 
 /** Timeout policy for long requests: waits as long as the replica responds to liveness probes. */
-export const whileItLives: Patience = async (target, over) => {
-  const shortly: Patience = (target, answered) => forTheTimeout(target, AbortSignal.any([over, answered]))
+export const whileAlive: TimeoutPolicy = async (target, finished) => {
+  const shortly: TimeoutPolicy = (target, responded) => fixedTimeout(target, AbortSignal.any([finished, responded]))
   for (let failed = 0; ; ) {
-    await pause(LIFE_MS, undefined, { signal: over })
+    await pause(PROBE_INTERVAL_MS, undefined, { signal: finished })
     const why = await ask(target, 'GET', '/livez', undefined, shortly).then(
       // Any other status shows that the replica is reachable. A busy replica refuses the probe, but is alive.
       ({ status, message, isRefusal }) => (GONE.has(status) && !isRefusal ? new Error(message) : null),
       (error) => error as Error,
     )
     failed = why === null ? 0 : failed + 1
-    if (why !== null && failed === LOOKS) throw why
+    if (why !== null && failed === MAX_FAILED_PROBES) throw why
   }
 }
 
 /** Destroys the request when the timeout policy rejects. Returns a function that cancels the timeout. */
-function limited(request: ClientRequest, target: Target, patience: Patience): () => void {
-  const over = new AbortController()
+function limited(request: ClientRequest, target: Target, timeoutPolicy: TimeoutPolicy): () => void {
+  const finished = new AbortController()
   // Once the response has started, the reader sees an error only if the response itself is destroyed.
   let open: ClientRequest | IncomingMessage = request
   request.once('response', (response) => (open = response))
-  patience(target, over.signal).catch((why) => over.signal.aborted || open.destroy(why))
-  return () => over.abort()
+  timeoutPolicy(target, finished.signal).catch((why) => finished.signal.aborted || open.destroy(why))
+  return () => finished.abort()
 }
 
 /**
@@ -75,14 +84,14 @@ export async function ask(
   method: string,
   path: string,
   body: string | Uint8Array = '',
-  patience = forTheTimeout,
-): Promise<Answer> {
+  timeoutPolicy = fixedTimeout,
+): Promise<HttpResponse> {
   const request = await requestTo(target, method, path, Buffer.byteLength(body))
   const connected = connectionOf(target, request)
-  const stop = limited(request, target, patience)
+  const stop = limited(request, target, timeoutPolicy)
   try {
-    const response = await answerTo(request, body)
-    return answerIn(response.statusCode as number, await buffer(response))
+    const response = await sendAndWait(request, body)
+    return parseResponse(response.statusCode as number, await buffer(response))
   } catch (error) {
     const message = reasonOf(error as Error)
     if (connected()) throw new CommandError(ErrorCode.timeout, 'unknown', `${target.url} did not respond: ${message}`)
@@ -99,14 +108,18 @@ export async function ask(
 export async function* bodyOf(
   target: Target,
   path: string,
-  { patience = forTheTimeout, stallMs, signal }: { patience?: Patience; stallMs?: number; signal?: AbortSignal } = {},
+  {
+    timeoutPolicy = fixedTimeout,
+    stallMs,
+    signal,
+  }: { timeoutPolicy?: TimeoutPolicy; stallMs?: number; signal?: AbortSignal } = {},
 ): AsyncGenerator<{ readonly bytes: Uint8Array; readonly ofBytes: number }, void, undefined> {
   const request = await requestTo(target, 'GET', path, 0, signal)
-  const stopWaiting = limited(request, target, patience)
+  const stopWaiting = limited(request, target, timeoutPolicy)
   try {
-    const response = await answerTo(request)
+    const response = await sendAndWait(request)
     const { statusCode = 0, headers } = response
-    if (statusCode !== 200) throw new Error(answerIn(statusCode, await buffer(response)).message)
+    if (statusCode !== 200) throw new Error(parseResponse(statusCode, await buffer(response)).message)
     stopWaiting()
     const stalled = () => response.destroy(new Error(`no data received for ${stallMs} ms`))
     if (stallMs !== undefined) request.setTimeout(stallMs, stalled)
@@ -121,7 +134,7 @@ export async function* bodyOf(
   }
 }
 
-async function answerTo(request: ClientRequest, body: string | Uint8Array = ''): Promise<IncomingMessage> {
+async function sendAndWait(request: ClientRequest, body: string | Uint8Array = ''): Promise<IncomingMessage> {
   // Not a string: Node.js would write the headers in its encoding, too.
   const [response] = await once(request.end(typeof body === 'string' ? Buffer.from(body) : body), 'response')
   return response
@@ -166,7 +179,7 @@ function connectionOf(target: Target, request: ClientRequest): () => boolean {
 }
 
 /** Parses a JSON response. Throws a `CommandError` (`unknown`) if it is not JSON, so not from a replica. */
-export function jsonOf(target: Target, { body }: Answer): unknown {
+export function jsonOf(target: Target, { body }: HttpResponse): unknown {
   try {
     return JSON.parse(new TextDecoder().decode(body))
   } catch {
@@ -174,13 +187,13 @@ export function jsonOf(target: Target, { body }: Answer): unknown {
   }
 }
 
-function answerIn(status: number, body: Uint8Array) {
+function parseResponse(status: number, body: Uint8Array) {
   const error = errorIn(body)
   /** Whether a replica reported this error. A proxy may also respond, with any status. */
   const isRefusal = Object.hasOwn(ERROR_MAPPINGS, error?.code ?? '')
-  const said = error === null ? `HTTP status ${status}` : `${error.message} (${error.code})`
+  const text = error === null ? `HTTP status ${status}` : `${error.message} (${error.code})`
   /** The human-readable error message. */
-  const message = isRefusal ? said : `${said}: the response is not from a replica's client port`
+  const message = isRefusal ? text : `${text}: the response is not from a replica's client port`
   return { status, body, isRefusal, message }
 }
 
@@ -196,7 +209,7 @@ function errorIn(body: Uint8Array): { readonly code: string; readonly message: s
 const DEFAULT_HOST = '127.0.0.1:7001'
 
 /** The flags of every command that sends HTTP requests to a replica. */
-export const askingFlags = {
+export const clientFlags = {
   url: text('URL', `URL of a replica (default http://${DEFAULT_HOST}, with --tls-ca https://)`),
   ...secretFlags,
   user: text('NAME', 'user name; the secret is the password'),
@@ -205,25 +218,27 @@ export const askingFlags = {
 } as const
 
 /** Resolves the settings into a {@link Target}. Throws an `EpaxosError` with code `configuration`. */
-export function targetOf(given: Pick<Given<typeof askingFlags>, 'settings' | 'origins'>): Target {
+export function targetOf(given: Pick<ParsedInput<typeof clientFlags>, 'settings' | 'origins'>): Target {
   const { tlsCa, user, timeoutMs } = given.settings
   const { url = `${tlsCa === undefined ? 'http' : 'https'}://${DEFAULT_HOST}` } = given.settings
   const known = readSecret(given)
-  if (user !== undefined && known === undefined) throw wrong('--user needs a password: --secret-file, EPAXOS_SECRET')
+  if (user !== undefined && known === undefined)
+    throw configurationError('--user needs a password: --secret-file, EPAXOS_SECRET')
   const secret = user === undefined ? known : `${user}:${known}`
   if (!/^https?:\/\/[^/?#@\\\s]+\/?$/.test(url) || !URL.canParse(url))
-    throw wrong(`invalid URL: must be http://HOST:PORT, got ${url}`)
-  return { url, timeoutMs, ...defined({ secret }), ...authorityFor([url], tlsCa) }
+    throw configurationError(`invalid URL: must be http://HOST:PORT, got ${url}`)
+  return { url, timeoutMs, ...defined({ secret }), ...caFor([url], tlsCa) }
 }
 
 /**
  * Reads the CA certificate for a {@link Target}. Throws an `EpaxosError` with code `configuration`, also if a URL is
  * not https: a user who configures a CA does not want the secret sent in plaintext.
  */
-export function authorityFor(urls: readonly string[], file: string | undefined): { readonly ca?: string } {
+export function caFor(urls: readonly string[], file: string | undefined): { readonly ca?: string } {
   if (file === undefined) return {}
   const plain = urls.find((url) => !url.startsWith('https:'))
-  if (plain !== undefined) throw wrong(`with --tls-ca (EPAXOS_TLS_CA) the URL must be https://…, got ${plain}`)
+  if (plain !== undefined)
+    throw configurationError(`with --tls-ca (EPAXOS_TLS_CA) the URL must be https://…, got ${plain}`)
   return { ca: readPem(file, 'CA certificate') }
 }
 
@@ -231,35 +246,35 @@ export function authorityFor(urls: readonly string[], file: string | undefined):
  * Reports an unsuccessful response and returns the exit code. Only a replica's own error proves that a write was not
  * applied: a proxy may have forwarded the request before it responded.
  */
-export function refused(name: string, { status, message, isRefusal }: Answer, writes: boolean): number {
-  complain(`${name}: ${message}`)
+export function refused(name: string, { status, message, isRefusal }: HttpResponse, writes: boolean): number {
+  printError(`${name}: ${message}`)
   if (isRefusal) return commandExit(status)
   return writes ? CommandExit.unknown : CommandExit.refused
 }
 
 /** The method, path, body and timeout policy of a request. */
-type Question = readonly [method: 'GET' | 'POST', path: string, body?: string, patience?: Patience]
+type RequestSpec = readonly [method: 'GET' | 'POST', path: string, body?: string, patience?: TimeoutPolicy]
 
-interface Asking extends Pick<Given<typeof askingFlags>, 'origins'> {
-  readonly settings: Given<typeof askingFlags>['settings'] & { readonly json?: boolean }
+interface ClientSettings extends Pick<ParsedInput<typeof clientFlags>, 'origins'> {
+  readonly settings: ParsedInput<typeof clientFlags>['settings'] & { readonly json?: boolean }
 }
 
 /**
  * Sends a request and prints the response, as JSON or formatted by `textOf`. Resolves with the exit code. Rejects with
  * an `EpaxosError` with code `configuration` if a setting is invalid.
  */
-export function askAndPrint<T>(
+export function requestAndPrint<T>(
   name: string,
-  { settings, origins }: Asking,
-  [method, path, body, patience]: Question,
-  textOf: (answer: T) => string,
+  { settings, origins }: ClientSettings,
+  [method, path, body, timeoutPolicy]: RequestSpec,
+  textOf: (response: T) => string,
 ): Promise<number> {
   const target = targetOf({ settings, origins })
   const writes = method !== 'GET'
   return reported(writes, async () => {
-    const answer = await ask(target, method, path, body, patience)
-    if (answer.status !== 200) return refused(name, answer, writes)
-    printed(settings, jsonOf(target, answer) as T, textOf)
+    const response = await ask(target, method, path, body, timeoutPolicy)
+    if (response.status !== 200) return refused(name, response, writes)
+    printed(settings, jsonOf(target, response) as T, textOf)
     return CommandExit.done
   })
 }
@@ -270,7 +285,7 @@ export async function reported(writes: boolean, work: () => Promise<number>): Pr
     return await work()
   } catch (error) {
     if (!(error instanceof CommandError)) throw error
-    complain(error.message)
+    printError(error.message)
     return writes && error.outcome === 'unknown' ? CommandExit.unknown : CommandExit.refused
   }
 }

@@ -11,9 +11,9 @@ import { InspectedDirectory } from '../consensus/storage/inspected.ts'
 import { backupText } from './backup.ts'
 import type { inspect } from './commands.ts'
 import { Exit, listed, printed, reportFailure } from './output.ts'
-import type { Given } from './settings.ts'
+import type { ParsedInput } from './settings.ts'
 
-export async function runInspect({ settings, positionals }: Given<typeof inspect.flags>): Promise<number> {
+export async function runInspect({ settings, positionals }: ParsedInput<typeof inspect.flags>): Promise<number> {
   const path = positionals[0] as string
   const isFile = (await stat(path).catch(() => null))?.isFile()
   let directory: InspectedDirectory | null = null
@@ -22,7 +22,7 @@ export async function runInspect({ settings, positionals }: Given<typeof inspect
     directory = await InspectedDirectory.open(path)
     const contents = contentsOf(directory)
     printed(settings, contents, contentsText)
-    return contents.damages.length === 0 ? Exit.done : Exit.failed
+    return contents.corruption.length === 0 ? Exit.done : Exit.failed
   } catch (error) {
     const code = reportFailure(error)
     // Corruption in a directory is reported as part of its contents.
@@ -43,7 +43,7 @@ async function inspectBackup(path: string, json: boolean): Promise<number> {
 }
 
 function contentsText({ path, ...contents }: Contents): string {
-  const { inUse, identity, members, starts, peers, journal, checkpoints, damages } = contents
+  const { inUse, identity, members, starts, peers, journal, checkpoints, corruption } = contents
   const { replicas, formatVersion, incarnation, origin } = identity
   const { first, last, bytes } = journal
   const records = Object.entries(journal.records).filter(([, count]) => count > 0)
@@ -61,7 +61,7 @@ function contentsText({ path, ...contents }: Contents): string {
     ['journal', last === 0 ? 'no entries' : `entries ${first} to ${last}, ${bytes} bytes`],
     ['records', records.map(([name, count]) => `${name} ${count}`).join(', ')],
     ['checkpoints', ...checkpoints.map(checkpointText)],
-    ['corruption', ...damages],
+    ['corruption', ...corruption],
   ])
 }
 
@@ -74,9 +74,9 @@ function ownerText({ identity, members, checkpoints }: Omit<Contents, 'path'>): 
 }
 
 /** Until the first membership change, member addresses exist only on the command lines. */
-function membersText(members: Contents['members'], founders: number): string[] {
+function membersText(members: Contents['members'], initialMembers: number): string[] {
   if (members !== null) return members.members.map(({ id, address }) => `${id}: ${address}`)
-  return founders === 0 ? [] : [founders === 1 ? '1 initial member' : `${founders} initial members`]
+  return initialMembers === 0 ? [] : [initialMembers === 1 ? '1 initial member' : `${initialMembers} initial members`]
 }
 
 function checkpointText({ number, header, sections }: CheckpointContents): string {
@@ -84,28 +84,28 @@ function checkpointText({ number, header, sections }: CheckpointContents): strin
   return `${number}: as of entry ${header.journal}, executed ${header.executed.join(' ')}; bytes: ${parts}`
 }
 
-const DAMAGES: readonly ErrorCode[] = [ErrorCode.corrupt, ErrorCode.malformed, ErrorCode.tooLarge]
+const CORRUPTION_CODES: readonly ErrorCode[] = [ErrorCode.corrupt, ErrorCode.malformed, ErrorCode.tooLarge]
 
 /** At most this many problems are listed. */
-const MAX_TOLD = 20
+const MAX_LISTED = 20
 
 const RECORD_NAMES = Object.entries(RecordType).map(([name, type]) => [type, name] as const)
 
 type Contents = ReturnType<typeof readOnce>
-type CheckpointContents = ReturnType<Reading['checkpoint']>[number]
+type CheckpointContents = ReturnType<DirectoryScan['checkpoint']>[number]
 
 /** Reads the whole directory. Throws an `EpaxosError` if it is unreadable; corruption is part of the result. */
 export function contentsOf(directory: InspectedDirectory): Contents {
   const contents = readOnce(directory)
-  if (!directory.inUse || contents.damages.length === 0) return contents
+  if (!directory.inUse || contents.corruption.length === 0) return contents
   // A running replica deletes old checkpoints and journal entries, even while they are being read. Only a problem that
   // appears in both passes is corruption.
   const again = readOnce(directory)
-  return { ...again, damages: again.damages.filter((damage) => contents.damages.includes(damage)) }
+  return { ...again, corruption: again.corruption.filter((report) => contents.corruption.includes(report)) }
 }
 
 function readOnce(directory: InspectedDirectory) {
-  const reading = new Reading(directory)
+  const reading = new DirectoryScan(directory)
   const { path, inUse, identity } = directory
   if (!isReadable(identity.formatVersion)) {
     const why = `${path} has format ${identity.formatVersion}, but this binary reads ${READABLE}`
@@ -114,15 +114,15 @@ function readOnce(directory: InspectedDirectory) {
   const checkpoints = directory.checkpoints.flatMap((number) => reading.checkpoint(number))
   const journal = reading.journal()
   reading.checkLink(checkpoints, journal)
-  const { members, starts, peers, damages } = reading
-  return { path, inUse, identity, members, starts, peers, journal, checkpoints, damages }
+  const { members, starts, peers, corruption } = reading
+  return { path, inUse, identity, members, starts, peers, journal, checkpoints, corruption }
 }
 
-class Reading {
+class DirectoryScan {
   starts = 0
-  readonly damages: string[] = []
+  readonly corruption: string[] = []
   readonly #directory: InspectedDirectory
-  readonly #founders: Membership
+  readonly #initialMembers: Membership
   /** The membership in the epoch of the newest checkpoint; null in epoch 0. */
   members: Membership | null = null
   /** Journal entries up to this number belong to earlier epochs. */
@@ -137,7 +137,7 @@ class Reading {
     const { replicas, level = clusterVersionOf(directory.identity) } = directory.identity
     // A learner that never became a member has no member count.
     const addresses = Array.from({ length: Math.max(1, replicas) }, (_, id) => `replica-${id}:1`)
-    this.#founders = initialMembership(addresses, { clusterVersion: level })
+    this.#initialMembers = initialMembership(addresses, { clusterVersion: level })
   }
 
   get peers() {
@@ -153,7 +153,7 @@ class Reading {
       const start = epochStartOf(reader)
       if (start !== null) {
         // Older formats did not record their version in checkpoints; it is the same for the whole directory.
-        const { clusterVersion: level } = start.members.clusterVersion.format > 0 ? start.members : this.#founders
+        const { clusterVersion: level } = start.members.clusterVersion.format > 0 ? start.members : this.#initialMembers
         this.members = { ...start.members, clusterVersion: level }
         this.#earlier = header.journal
       }
@@ -172,7 +172,7 @@ class Reading {
     this.#try(undefined, () => {
       for (const { number, value } of this.#directory.journal()) {
         if (first === 0) first = number
-        else if (number !== last + 1) this.#damage(`journal entries ${last + 1} to ${number - 1} are missing`)
+        else if (number !== last + 1) this.#report(`journal entries ${last + 1} to ${number - 1} are missing`)
         last = number
         bytes += value.length
         if (number <= this.#earlier) continue
@@ -190,7 +190,7 @@ class Reading {
     const beganEmpty = newest !== undefined || this.#directory.identity.origin === undefined
     if (first <= before + 1 && last >= before && beganEmpty) return
     const start = newest === undefined ? 'there is no checkpoint' : `the last checkpoint is as of entry ${before}`
-    this.#damage(`the journal has entries ${first} to ${last}, but ${start}`)
+    this.#report(`the journal has entries ${first} to ${last}, but ${start}`)
   }
 
   #decode(value: Uint8Array, counts = new Map<number, number>()): void {
@@ -198,7 +198,7 @@ class Reading {
       counts.set(record.type, (counts.get(record.type) ?? 0) + 1)
       this.#note(record)
     }
-    decodeRecords(value, this.members ?? this.#founders, handle)
+    decodeRecords(value, this.members ?? this.#initialMembers, handle)
   }
 
   #note(record: JournalRecord): void {
@@ -215,14 +215,14 @@ class Reading {
     try {
       return read()
     } catch (error) {
-      if (!(error instanceof EpaxosError) || !DAMAGES.includes(error.code)) throw error
-      this.#damage(where + error.message)
+      if (!(error instanceof EpaxosError) || !CORRUPTION_CODES.includes(error.code)) throw error
+      this.#report(where + error.message)
       return otherwise
     }
   }
 
-  #damage(what: string): void {
-    if (this.damages.length < MAX_TOLD) this.damages.push(what)
-    else if (this.damages.length === MAX_TOLD) this.damages.push('and more')
+  #report(what: string): void {
+    if (this.corruption.length < MAX_LISTED) this.corruption.push(what)
+    else if (this.corruption.length === MAX_LISTED) this.corruption.push('and more')
   }
 }

@@ -1,22 +1,22 @@
 import { createReadStream } from 'node:fs'
 import { CommandExit } from '../server/outcomes.ts'
 import { MAX_VALUE_BYTES } from '../store/commands.ts'
-import { type Command, command } from './command.ts'
-import { complain } from './complain.ts'
-import { type Answer, ask, askingFlags, jsonOf, refused, reported, type Target, targetOf } from './http.ts'
+import { type CliCommand, command } from './command.ts'
+import { ask, clientFlags, type HttpResponse, jsonOf, refused, reported, type Target, targetOf } from './http.ts'
 import { shownText } from './output.ts'
-import { duration, type Settings, text, toggle, wrong } from './settings.ts'
+import { printError } from './print-error.ts'
+import { configurationError, duration, type Settings, text, toggle } from './settings.ts'
 import { wasAskedToStop } from './stop.ts'
 
 /** A command that is one request to one replica, over HTTP. */
-interface KeyCommand<F extends typeof askingFlags> {
+interface KeyCommand<F extends typeof clientFlags> {
   readonly name: string
   readonly alias?: string
   readonly args: readonly string[]
   readonly summary: string
   readonly flags: F
   readonly examples: readonly (readonly [line: string, does: string])[]
-  readonly request: (target: Target, args: readonly string[], settings: Settings<F>) => Promise<Answer>
+  readonly request: (target: Target, args: readonly string[], settings: Settings<F>) => Promise<HttpResponse>
   /** Matches the status and body of a successful response, strictly enough to exclude other web servers if possible. */
   readonly done: RegExp
   /** Matches the response when the condition was not met. */
@@ -31,7 +31,7 @@ const put = keyCommand({
   args: ['<KEY>', '[VALUE]'],
   summary: 'Sets a key to a value.',
   flags: {
-    ...askingFlags,
+    ...clientFlags,
     ttl: duration('expire the key after this long, unless it is put again: 90s, 5m, 2h, 1d', ['1ms', '36500d']),
     file: text('FILE', 'read the value from FILE; without it or VALUE, the value is read from standard input'),
   },
@@ -42,7 +42,7 @@ const put = keyCommand({
   ],
   request: async (target, [key, value], { ttl, file }) => {
     const path = `${pathOf(key)}${ttl === undefined ? '' : `?ttl=${ttl / 1000}`}`
-    if (value !== undefined && file !== undefined) throw wrong('VALUE and --file are mutually exclusive')
+    if (value !== undefined && file !== undefined) throw configurationError('VALUE and --file are mutually exclusive')
     return await ask(target, 'PUT', path, value ?? (await valueIn(file)))
   },
   done: /^204 /,
@@ -52,7 +52,7 @@ const get = keyCommand({
   name: 'get',
   args: ['<KEY>'],
   summary: 'Prints the value of a key.',
-  flags: { ...askingFlags, newline: toggle('print a newline after the value', true) },
+  flags: { ...clientFlags, newline: toggle('print a newline after the value', true) },
   examples: [
     ['epaxos get greeting --url http://127.0.0.1:7002', 'the latest value, from another replica'],
     ['epaxos get logo --no-newline > logo.png', 'exactly the stored bytes'],
@@ -67,7 +67,7 @@ const del = keyCommand({
   alias: 'delete',
   args: ['<KEY>'],
   summary: 'Deletes a key.',
-  flags: askingFlags,
+  flags: clientFlags,
   examples: [['epaxos del greeting', 'exits with 1 if the key did not exist']],
   request: (target, [key]) => ask(target, 'DELETE', pathOf(key)),
   done: /^204 /,
@@ -77,7 +77,7 @@ const incr = keyCommand({
   name: 'incr',
   args: ['<KEY>', '[STEP]'],
   summary: 'Adds STEP (default 1) to a counter and prints the result; a missing key counts as 0.',
-  flags: askingFlags,
+  flags: clientFlags,
   examples: [['epaxos incr visits -5', 'subtract 5']],
   request: (target, [key, step = '1']) => ask(target, 'POST', `${pathOf(key)}/increment`, checkedStep(step)),
   done: /^200 -?\d+$/,
@@ -88,7 +88,7 @@ const cas = keyCommand({
   name: 'cas',
   args: ['<KEY>', '<OLD>', '<NEW>'],
   summary: 'Compare-and-set: sets a key to NEW if its value is OLD.',
-  flags: askingFlags,
+  flags: clientFlags,
   examples: [['epaxos cas greeting hello goodbye', 'exits with 1 if the value differs or the key is missing']],
   request: (target, [key = '', old, value]) => {
     const transaction = { if: [{ key, equals: old }], then: [{ put: key, value }] }
@@ -102,7 +102,7 @@ const call = keyCommand({
   name: 'call',
   args: ['<NAME>', '[ARGUMENT...]'],
   summary: 'Calls a command of a custom jsonMachine and prints the result as JSON.',
-  flags: askingFlags,
+  flags: clientFlags,
   examples: [
     ['epaxos call reserve 12A Ada', 'arguments that are not valid JSON are passed as strings'],
     [`epaxos call order 7 '"7"' '{"tea": 2}'`, 'a number, a string, and an object'],
@@ -122,7 +122,7 @@ export const keys = command(
     args: ['[PREFIX]'],
     summary: 'Lists all keys, or those that start with PREFIX, in sorted order.',
     flags: {
-      ...askingFlags,
+      ...clientFlags,
       values: toggle('also print each value, after a tab'),
       json: toggle('print one JSON object per key, in the format of GET /keys'),
     },
@@ -148,9 +148,9 @@ export const keys = command(
       let query: string | null = `?values=${values}${prefix === '' ? '' : `&prefix=${encodeURIComponent(prefix)}`}`
       // Stop early if the reader has closed the pipe.
       while (query !== null && !wasAskedToStop()) {
-        const answer = await ask(target, 'GET', `/keys${query}`)
-        if (answer.status !== 200) return refused('keys', answer, false)
-        const page = jsonOf(target, answer) as { readonly keys: readonly Listed[]; readonly next: string | null }
+        const response = await ask(target, 'GET', `/keys${query}`)
+        if (response.status !== 200) return refused('keys', response, false)
+        const page = jsonOf(target, response) as { readonly keys: readonly Listed[]; readonly next: string | null }
         const lines = page.keys.map((entry) => `${json ? JSON.stringify(entry) : lineOf(entry)}\n`)
         process.stdout.write(lines.join(''))
         query = page.next
@@ -170,7 +170,7 @@ interface Listed {
   readonly type?: string
 }
 
-function keyCommand<F extends typeof askingFlags>(definition: KeyCommand<F>): Command {
+function keyCommand<F extends typeof clientFlags>(definition: KeyCommand<F>): CliCommand {
   const { name, args, request, done, unmet, prints, ...about } = definition
   const notes = [
     'Exit codes: 0 success, 1 not found or condition not met, 2 usage error, 3 outcome unknown (may have been',
@@ -181,21 +181,21 @@ function keyCommand<F extends typeof askingFlags>(definition: KeyCommand<F>): Co
   return command({ ...about, name, args, notes, examples }, async (given) => {
     const target = targetOf(given)
     return await reported(true, async () => {
-      const answer = await request(target, given.positionals, given.settings)
-      const said = `${answer.status} ${new TextDecoder().decode(answer.body)}`
-      if (unmet?.test(said)) {
-        complain(`${name}: the condition is not met`)
+      const response = await request(target, given.positionals, given.settings)
+      const text = `${response.status} ${new TextDecoder().decode(response.body)}`
+      if (unmet?.test(text)) {
+        printError(`${name}: the condition is not met`)
         return CommandExit.unmet
       }
-      if (!done.test(said)) return refused(name, answer, name !== 'get')
-      if (prints) process.stdout.write(Buffer.concat([answer.body, Buffer.from(prints(given.settings))]))
+      if (!done.test(text)) return refused(name, response, name !== 'get')
+      if (prints) process.stdout.write(Buffer.concat([response.body, Buffer.from(prints(given.settings))]))
       return CommandExit.done
     })
   })
 }
 
 function pathOf(key = ''): string {
-  if (key === '') throw wrong('invalid KEY: must not be empty')
+  if (key === '') throw configurationError('invalid KEY: must not be empty')
   return `/kv/${encodeURIComponent(key)}`
 }
 
@@ -210,13 +210,13 @@ function asJson(argument: string): string {
 
 function checkedStep(step: string): string {
   if (/^-?\d+$/.test(step) && Number.isSafeInteger(Number(step))) return step
-  throw wrong(`invalid STEP: must be an integer within ±(2⁵³−1), got ${step}`)
+  throw configurationError(`invalid STEP: must be an integer within ±(2⁵³−1), got ${step}`)
 }
 
 /** The whole file, or standard input. Rejects with an `EpaxosError` with code `configuration`. */
 async function valueIn(file: string | undefined): Promise<Uint8Array> {
   const missing = "VALUE is missing: pass an argument ('' for an empty value), --file FILE, or standard input"
-  if (file === undefined && process.stdin.isTTY) throw wrong(missing)
+  if (file === undefined && process.stdin.isTTY) throw configurationError(missing)
   const chunks: Buffer[] = []
   let length = 0
   try {
@@ -226,10 +226,10 @@ async function valueIn(file: string | undefined): Promise<Uint8Array> {
       if (length > MAX_VALUE_BYTES) break
     }
   } catch (error) {
-    throw wrong(`${file === undefined ? 'standard input' : '--file'}: ${(error as Error).message}`)
+    throw configurationError(`${file === undefined ? 'standard input' : '--file'}: ${(error as Error).message}`)
   }
-  if (length > MAX_VALUE_BYTES) throw wrong(`value too large: the limit is ${MAX_VALUE_BYTES} bytes`)
+  if (length > MAX_VALUE_BYTES) throw configurationError(`value too large: the limit is ${MAX_VALUE_BYTES} bytes`)
   // Empty non-interactive input, as in a cron job, usually means that the value was forgotten.
-  if (length === 0 && file === undefined) throw wrong(missing)
+  if (length === 0 && file === undefined) throw configurationError(missing)
   return Buffer.concat(chunks)
 }

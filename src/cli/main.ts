@@ -1,6 +1,6 @@
 #!/usr/bin/env node
 import { DESCRIPTORS_TO_LOAD, descriptorLimit } from '../consensus/system/limits.ts'
-import { complain } from './complain.ts'
+import { printError } from './print-error.ts'
 import { catchSignals } from './stop.ts'
 
 /** Long-running commands, and their exit codes if they are stopped before they have started. */
@@ -40,9 +40,11 @@ try {
   const [what = ''] = (error as Error).message.split('\n')
   const isScarce = descriptors < DESCRIPTORS_TO_LOAD || SCARCE.has((error as NodeJS.ErrnoException).code ?? '')
   if (what.startsWith(NO_BINARY)) {
-    complain(`${what}: reinstall the packages on this platform, including optional dependencies (unsupported_platform)`)
+    printError(
+      `${what}: reinstall the packages on this platform, including optional dependencies (unsupported_platform)`,
+    )
   } else if (isScarce) {
-    complain(`out of file descriptors or memory (ulimit -n is ${descriptors}; also check ulimit -v): ${what}`)
+    printError(`out of file descriptors or memory (ulimit -n is ${descriptors}; also check ulimit -v): ${what}`)
   } else throw error
   process.exitCode = 2
 }

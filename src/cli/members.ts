@@ -1,11 +1,11 @@
 import { MAX_MEMBER_ID, type Members } from '../consensus/node/requests.ts'
-import { askAndPrint, askingFlags, whileItLives } from './http.ts'
+import { clientFlags, requestAndPrint, whileAlive } from './http.ts'
 import { aligned } from './output.ts'
-import type { Given } from './settings.ts'
-import { toggle, wrong } from './settings.ts'
+import type { ParsedInput } from './settings.ts'
+import { configurationError, toggle } from './settings.ts'
 
 const membersFlags = {
-  ...askingFlags,
+  ...clientFlags,
   force: toggle('apply the change even if fewer than a quorum of the new members are up'),
   json: toggle('print the JSON response of GET /members'),
 } as const
@@ -36,40 +36,39 @@ export const members = {
 } as const
 
 /** Resolves with the exit code. Rejects with an `EpaxosError` with code `configuration` if an argument is wrong. */
-export async function runMembers(given: Given<typeof membersFlags>): Promise<number> {
+export async function runMembers(given: ParsedInput<typeof membersFlags>): Promise<number> {
   const { force } = given.settings
   const change = await changeOf(given.positionals)
-  if (change === null && force) throw wrong('--force requires add, remove or replace')
+  if (change === null && force) throw configurationError('--force requires add, remove or replace')
   const body = JSON.stringify({ ...change, ...(force && { force }) })
-  const question =
-    change === null ? (['GET', '/members'] as const) : (['POST', '/members', body, whileItLives] as const)
-  return askAndPrint('members', given, question, membersTable)
+  const request = change === null ? (['GET', '/members'] as const) : (['POST', '/members', body, whileAlive] as const)
+  return requestAndPrint('members', given, request, membersTable)
 }
 
 /** The body for `POST /members`; null if no change was requested. */
 async function changeOf([kind, which, by]: readonly string[]): Promise<object | null> {
   if (kind === undefined) return null
   if (kind === 'add') {
-    if (by !== undefined) throw wrong(`unexpected argument ${by}`)
+    if (by !== undefined) throw configurationError(`unexpected argument ${by}`)
     return { add: await addressOf(which) }
   }
   if (kind === 'remove') {
-    if (by !== undefined) throw wrong(`unexpected argument ${by}`)
+    if (by !== undefined) throw configurationError(`unexpected argument ${by}`)
     return { remove: idOf(which) }
   }
   if (kind === 'replace') return { replace: idOf(which), ...(by !== undefined && { by: await addressOf(by) }) }
-  throw wrong(`invalid subcommand: must be add, remove or replace, got ${kind}`)
+  throw configurationError(`invalid subcommand: must be add, remove or replace, got ${kind}`)
 }
 
 function idOf(text: string | undefined): number {
-  if (text === undefined) throw wrong('the member ID is missing')
+  if (text === undefined) throw configurationError('the member ID is missing')
   const id = /^\d{1,10}$/.test(text) ? Number(text) : Number.NaN
   if (id <= MAX_MEMBER_ID) return id
-  throw wrong(`invalid member ID: must be an integer from 0 to ${MAX_MEMBER_ID}, got ${text}`)
+  throw configurationError(`invalid member ID: must be an integer from 0 to ${MAX_MEMBER_ID}, got ${text}`)
 }
 
 async function addressOf(text: string | undefined): Promise<string> {
-  if (text === undefined) throw wrong('the address HOST:PORT of a new member is missing')
+  if (text === undefined) throw configurationError('the address HOST:PORT of a new member is missing')
   // Loaded lazily: it imports the limits of peer messages, which no other command here needs.
   const { peerAddress } = await import('../consensus/node/identity/addresses.ts')
   return peerAddress(text)

@@ -1,7 +1,7 @@
 import { CommandError, EpaxosError } from '../consensus/errors.ts'
 import type { Progress } from '../consensus/storage/backup-file.ts'
 import { CommandExit, replicaExit } from '../server/outcomes.ts'
-import { complain } from './complain.ts'
+import { printError } from './print-error.ts'
 import { askToStop } from './stop.ts'
 
 /** A write error on standard output other than a closed pipe, such as a full disk. */
@@ -15,7 +15,7 @@ export function watchOutput(): void {
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
     // The reader closed the pipe: a long-running command shuts down gracefully, and a short one just finishes.
     if (error.code === 'EPIPE') return askToStop()
-    if (failure === null) complain(`failed to write to standard output: ${error.message}`)
+    if (failure === null) printError(`failed to write to standard output: ${error.message}`)
     failure = error
   })
 }
@@ -34,10 +34,10 @@ export function printed<T>(settings: { readonly json?: boolean }, value: T, text
 export function reportFailure(error: unknown): number {
   if (!(error instanceof EpaxosError)) throw error
   if (error instanceof CommandError) {
-    complain(error.message)
+    printError(error.message)
     return CommandExit.refused
   }
-  complain(`${error.message} (${error.code})`)
+  printError(`${error.message} (${error.code})`)
   return replicaExit(error)
 }
 
@@ -45,13 +45,13 @@ const INTERVAL_MS = 1000
 
 /** Returns a callback that reports progress on standard error, at most once per second. */
 export function progressOf(what: string): Progress {
-  let toldMs = performance.now()
+  let reportedMs = performance.now()
   const mebibytes = (bytes: number) => (bytes / (1 << 20)).toFixed(1)
   return (bytes, ofBytes) => {
     const nowMs = performance.now()
-    if (nowMs - toldMs < INTERVAL_MS) return
-    toldMs = nowMs
-    complain(`${what}: ${mebibytes(bytes)} of ${mebibytes(ofBytes)} MiB, ${Math.floor((100 * bytes) / ofBytes)} %`)
+    if (nowMs - reportedMs < INTERVAL_MS) return
+    reportedMs = nowMs
+    printError(`${what}: ${mebibytes(bytes)} of ${mebibytes(ofBytes)} MiB, ${Math.floor((100 * bytes) / ofBytes)} %`)
   }
 }
 

@@ -4,9 +4,9 @@ import { type Answers, CONFLICTS, planOf, type SitePlan } from '../tools/planner
 import { positionsOf, type RegionTable, regionTable } from '../tools/planner/regions.ts'
 import { CLOUDS, type plan } from './commands.ts'
 import { aligned, Exit, printed, reportFailure } from './output.ts'
-import { type Given, readObject, wrong } from './settings.ts'
+import { configurationError, type ParsedInput, readObject } from './settings.ts'
 
-export async function runPlan(given: Given<typeof plan.flags>): Promise<number> {
+export async function runPlan(given: ParsedInput<typeof plan.flags>): Promise<number> {
   try {
     printed(given.settings, await resultOf(given), textOf)
     return Exit.done
@@ -18,17 +18,18 @@ export async function runPlan(given: Given<typeof plan.flags>): Promise<number> 
   }
 }
 
-async function resultOf({ settings, positionals: [cloud], origins }: Given<typeof plan.flags>) {
+async function resultOf({ settings, positionals: [cloud], origins }: ParsedInput<typeof plan.flags>) {
   const { by, flushMs, replicas } = settings
   const written = (name: keyof typeof plan.flags) => origins.get(name)?.written
   if (cloud !== undefined && settings.regions !== undefined)
-    throw wrong(`${cloud} and ${written('regions')} are mutually exclusive`)
+    throw configurationError(`${cloud} and ${written('regions')} are mutually exclusive`)
   const table = settings.regions === undefined ? tableOf(cloud) : regionTable(readObject(settings.regions, '--regions'))
   const sites = positionsOf(table, settings.sites)
   if (sites.length > 0) {
-    if (replicas !== undefined) throw wrong(`${written('sites')} and ${written('replicas')} are mutually exclusive`)
+    if (replicas !== undefined)
+      throw configurationError(`${written('sites')} and ${written('replicas')} are mutually exclusive`)
     if (sites.length < 3 || sites.length > 9)
-      throw wrong(`${written('sites')} must name 3 to 9 regions, got ${sites.length}`)
+      throw configurationError(`${written('sites')} must name 3 to 9 regions, got ${sites.length}`)
   }
   const named = positionsOf(table, settings.clients)
   const everywhere = sites.length > 0 ? sites : [...table.regions.keys()]
@@ -45,9 +46,9 @@ async function resultOf({ settings, positionals: [cloud], origins }: Given<typeo
 
 function tableOf(cloud: string | undefined): RegionTable {
   const names = CLOUDS.join(', ')
-  if (cloud === undefined) throw wrong(`name a cloud (${names}), or your own table with --regions FILE`)
+  if (cloud === undefined) throw configurationError(`name a cloud (${names}), or your own table with --regions FILE`)
   const found = CLOUDS.find((name) => name === cloud)
-  if (found === undefined) throw wrong(`unknown cloud ${cloud}: must be one of ${names}`)
+  if (found === undefined) throw configurationError(`unknown cloud ${cloud}: must be one of ${names}`)
   return cloudTable(found)
 }
 
@@ -59,15 +60,15 @@ export function cloudTable(cloud: (typeof CLOUDS)[number]): RegionTable {
 export type PlanResult = Awaited<ReturnType<typeof resultOf>>
 
 /** With more client regions than this, the per-region columns are omitted; `--json` still has them. */
-const MOST_COLUMNS = 5
+const MAX_COLUMNS = 5
 
 export function textOf({ clients, plans }: PlanResult): string {
   const texts = plans.map((plan) => [...adviceOf(plan), '', ...writesOf(plan), '', ...othersOf(plan, clients)])
   return `${texts.map((lines) => lines.join('\n')).join('\n\n\n')}\n`
 }
 
-function adviceOf({ sites, mayFail, mean, worst, answered, clients, leaders }: SitePlan): string[] {
-  const slowest = clients[answered.indexOf(worst)]?.region
+function adviceOf({ sites, mayFail, mean, worst, answered: completed, clients, leaders }: SitePlan): string[] {
+  const slowest = clients[completed.indexOf(worst)]?.region
   const [leader] = leaders
   return [
     `${sites.length} replicas: ${sites.join(', ')}`,
@@ -85,16 +86,16 @@ function writesOf({ clients }: SitePlan): string[] {
       ...clients.map(({ region, replica, writes }) => [
         region,
         replica,
-        ...writes.map(({ answered }) => ms(answered.median)),
+        ...writes.map(({ answered: completed }) => ms(completed.median)),
       ]),
     ]),
   ]
 }
 
 function othersOf({ down, leaders, mencius, others, ...plan }: SitePlan, clients: readonly string[]): string[] {
-  const shown = clients.length > MOST_COLUMNS ? [] : clients
-  const row = (what: string, { mean, worst, answered }: Answers) => {
-    return [what, ms(mean), ms(worst), ...shown.map((_, i) => ms(answered[i] as number))]
+  const shown = clients.length > MAX_COLUMNS ? [] : clients
+  const row = (what: string, { mean, worst, answered: completed }: Answers) => {
+    return [what, ms(mean), ms(worst), ...shown.map((_, i) => ms(completed[i] as number))]
   }
   return aligned([
     ['Without conflicts, in ms', 'mean', 'worst', ...shown],

@@ -5,10 +5,10 @@ import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { builtPages } from '../server/http/built-pages.ts'
 import type { playground } from './commands.ts'
-import { complain } from './complain.ts'
 import { Exit } from './output.ts'
-import type { Given } from './settings.ts'
-import { wrong } from './settings.ts'
+import { printError } from './print-error.ts'
+import type { ParsedInput } from './settings.ts'
+import { configurationError } from './settings.ts'
 import { stopSignal, untilAborted } from './stop.ts'
 
 const HOST = '127.0.0.1'
@@ -20,12 +20,12 @@ const HEADERS = {
   'x-content-type-options': 'nosniff',
 }
 
-export async function runPlayground({ settings }: Given<typeof playground.flags>): Promise<number> {
+export async function runPlayground({ settings }: ParsedInput<typeof playground.flags>): Promise<number> {
   const { port, out } = settings
-  if (port !== undefined && out !== undefined) throw wrong('--port and --out are mutually exclusive')
+  if (port !== undefined && out !== undefined) throw configurationError('--port and --out are mutually exclusive')
   const file = builtPages('playground').find((url) => existsSync(url))
   if (file === undefined) {
-    complain('playground page not found; in a source tree, run `npm run build`')
+    printError('playground page not found; in a source tree, run `npm run build`')
     return Exit.failed
   }
   const page = readFileSync(file)
@@ -33,15 +33,15 @@ export async function runPlayground({ settings }: Given<typeof playground.flags>
 }
 
 /** Writes `index.html` into the directory, unless it already exists. */
-function writePage(page: Buffer, folder: string): number {
-  const file = join(folder, 'index.html')
+function writePage(page: Buffer, directory: string): number {
+  const file = join(directory, 'index.html')
   try {
-    mkdirSync(folder, { recursive: true })
+    mkdirSync(directory, { recursive: true })
     writeFileSync(file, page, { flag: 'wx' })
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException
     if (code === undefined) throw error
-    complain(code === 'EEXIST' ? `${file} already exists and was not overwritten` : message)
+    printError(code === 'EEXIST' ? `${file} already exists and was not overwritten` : message)
     return Exit.failed
   }
   process.stdout.write(`${file}\n`)
@@ -60,7 +60,7 @@ async function servePage(page: Buffer, port: number): Promise<number> {
   try {
     await once(server.listen({ host: HOST, port, exclusive: true }), 'listening')
   } catch (error) {
-    complain(`failed to serve the page: ${(error as Error).message}`)
+    printError(`failed to serve the page: ${(error as Error).message}`)
     return Exit.failed
   }
   process.stdout.write(`http://${HOST}:${(server.address() as AddressInfo).port}/\n`)

@@ -4,21 +4,29 @@ import { FORMAT_VERSION } from '../consensus/codec/limits.ts'
 import { EpaxosError, ErrorCode } from '../consensus/errors.ts'
 import { VERSION } from '../consensus/version.ts'
 import { elect, lock, prompt, raiseTokens, watch } from './client-commands.ts'
-import { type Command, command, parserOf, quiet, shielded, UsageError } from './command.ts'
+import { type CliCommand, command, parserOf, quiet, shielded, UsageError } from './command.ts'
 import * as commands from './commands.ts'
-import { complain } from './complain.ts'
 import { explain, runExplain } from './explain.ts'
 import { KEY_COMMANDS, keys } from './keys.ts'
 import { members, runMembers } from './members.ts'
 import { Exit, exitCodeAfterOutput, watchOutput } from './output.ts'
-import { type Arguments, isUnreadable, LOCK_TOKEN, readSettings, UNREADABLE, variableName, wrong } from './settings.ts'
+import { printError } from './print-error.ts'
+import {
+  type Arguments,
+  configurationError,
+  isUnreadable,
+  LOCK_TOKEN,
+  readSettings,
+  UNREADABLE,
+  variableName,
+} from './settings.ts'
 import { runStatus, status } from './status.ts'
 import { wasAskedToStop } from './stop.ts'
 import { runUpgrade, upgrade } from './upgrade.ts'
 import { runUsers, users } from './users.ts'
 
 /** The subcommands, grouped as in the help. Modules beyond the HTTP client are loaded on demand. */
-const GROUPS: Readonly<Record<string, readonly Command[]>> = {
+const GROUPS: Readonly<Record<string, readonly CliCommand[]>> = {
   'Keys:': [
     ...KEY_COMMANDS,
     keys,
@@ -60,7 +68,7 @@ const GROUPS: Readonly<Record<string, readonly Command[]>> = {
   ],
 }
 
-export const COMMANDS: readonly Command[] = Object.values(GROUPS).flat()
+export const COMMANDS: readonly CliCommand[] = Object.values(GROUPS).flat()
 
 const HELP = 'epaxos --help'
 
@@ -109,12 +117,12 @@ async function run(args: readonly string[]): Promise<number> {
     // The help or the version was printed.
     if (error instanceof CommanderError) return Exit.done
     if (!(error instanceof UsageError)) throw error
-    complain(`${error.message}\n(see ${error.help})`)
+    printError(`${error.message}\n(see ${error.help})`)
     return Exit.usage
   }
 }
 
-function programOf(groups: typeof GROUPS, run: (command: Command, given: () => Arguments) => Promise<void>): Parser {
+function programOf(groups: typeof GROUPS, run: (command: CliCommand, given: () => Arguments) => Promise<void>): Parser {
   const program = quiet(new Parser('epaxos'), HELP)
     .usage('COMMAND [options]')
     .description('Leaderless consensus (EPaxos) and a Redis-compatible store: every replica accepts reads and writes.')
@@ -148,11 +156,11 @@ function helpCommand(program: Parser): Parser {
   })
 }
 
-async function runCommand(command: Command, args: () => Arguments): Promise<number> {
+async function runCommand(command: CliCommand, args: () => Arguments): Promise<number> {
   try {
     const given = readSettings(command.flags, args(), process.env, variables())
     checkPositionals(command.args ?? [], given.positionals)
-    if (command.logs !== true) for (const warning of given.warnings) complain(warning)
+    if (command.logs !== true) for (const warning of given.warnings) printError(warning)
     return await command.run(given)
   } catch (error) {
     if (!(error instanceof EpaxosError) || error.code !== ErrorCode.configuration) throw error
@@ -163,10 +171,12 @@ async function runCommand(command: Command, args: () => Arguments): Promise<numb
 /** Throws an `EpaxosError` with code `configuration`. Commander has checked that none is missing. */
 function checkPositionals(names: readonly string[], positionals: readonly string[]): void {
   const isOpen = names.at(-1)?.includes('...') === true
-  if (positionals.length > names.length && !isOpen) throw wrong(`unexpected argument ${positionals[names.length]}`)
+  if (positionals.length > names.length && !isOpen)
+    throw configurationError(`unexpected argument ${positionals[names.length]}`)
   // Node.js replaces bytes that are not UTF-8 by U+FFFD, which would make two different keys equal.
   const at = positionals.findIndex(isUnreadable)
-  if (at >= 0) throw wrong(`argument ${at + 1} (${(names[at] ?? names.at(-1))?.slice(1, -1)}) ${UNREADABLE}`)
+  if (at >= 0)
+    throw configurationError(`argument ${at + 1} (${(names[at] ?? names.at(-1))?.slice(1, -1)}) ${UNREADABLE}`)
 }
 
 /** The variables of all commands, because one environment serves them all, and what `epaxos lock` adds to it. */

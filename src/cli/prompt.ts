@@ -7,9 +7,9 @@ import { createInterface, type Interface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
 import { VERSION } from '../consensus/version.ts'
 import type { prompt } from './client-commands.ts'
-import type { Command } from './command.ts'
+import type { CliCommand } from './command.ts'
 import { ask, jsonOf, type Target, targetOf } from './http.ts'
-import { flagName, type Given, readSecret, variableName, wrong } from './settings.ts'
+import { configurationError, flagName, type ParsedInput, readSecret, variableName } from './settings.ts'
 
 const PROGRAM = fileURLToPath(new URL('./main.js', import.meta.url))
 
@@ -25,17 +25,18 @@ const ENDS = ['exit', 'quit']
 
 /** The commands available at the prompt. */
 export interface Commands {
-  readonly all: readonly Command[]
+  readonly all: readonly CliCommand[]
   /** Single-request commands, which run in this process. Others run in a child process, which Ctrl-C stops. */
-  readonly quick: readonly Command[]
+  readonly quick: readonly CliCommand[]
   run(args: readonly string[]): Promise<number>
 }
 
 /** Reads command lines from the terminal until its user leaves. */
-export async function runPrompt(given: Given<typeof prompt.flags>, commands: Commands): Promise<number> {
-  if (!process.stdin.isTTY) throw wrong('the prompt requires a terminal; in scripts, run each command separately')
+export async function runPrompt(given: ParsedInput<typeof prompt.flags>, commands: Commands): Promise<number> {
+  if (!process.stdin.isTTY)
+    throw configurationError('the prompt requires a terminal; in scripts, run each command separately')
   const target = targetOf(given)
-  handOn(given)
+  exportSettings(given)
   const lines = createInterface({
     input: process.stdin,
     output: process.stdout,
@@ -74,7 +75,7 @@ export async function runPrompt(given: Given<typeof prompt.flags>, commands: Com
 }
 
 /** Exports the prompt's settings as environment variables, so that they apply to all its commands. */
-function handOn(given: Given<typeof prompt.flags>): void {
+function exportSettings(given: ParsedInput<typeof prompt.flags>): void {
   const secret = readSecret(given)
   const { url, user, tlsCa, timeoutMs } = given.settings
   for (const [name, value] of Object.entries({ url, user, tlsCa, timeoutMs, secret, secretFile: undefined })) {
@@ -93,7 +94,7 @@ async function run(words: readonly string[], lines: Interface, { all, quick, run
   lines.resume()
 }
 
-function commandOf(word: string | undefined, all: readonly Command[]): Command | undefined {
+function commandOf(word: string | undefined, all: readonly CliCommand[]): CliCommand | undefined {
   return all.find(({ name, alias }) => word === name || (alias !== undefined && word === alias))
 }
 
@@ -109,7 +110,7 @@ export function wordsOf(line: string): string[] {
 }
 
 /** Returns the completions for the last word of the line, and that word. */
-async function offered(line: string, all: readonly Command[], target: Target): Promise<[string[], string]> {
+async function offered(line: string, all: readonly CliCommand[], target: Target): Promise<[string[], string]> {
   const [last = ''] = /(?:\S|(?<=\\)\s)*$/.exec(line) ?? []
   const before = wordsOf(line.slice(0, line.length - last.length))
   const listed = all.filter(({ internal }) => internal !== true)
@@ -131,8 +132,8 @@ async function offered(line: string, all: readonly Command[], target: Target): P
 async function keysLike(prefix: string, target: Target): Promise<string[]> {
   try {
     const path = `/keys?limit=${OFFERED_KEYS}&prefix=${encodeURIComponent(prefix)}`
-    const answer = await ask({ ...target, timeoutMs: OFFER_MS }, 'GET', path)
-    const { keys } = jsonOf(target, answer) as { readonly keys: readonly { readonly key?: string }[] }
+    const response = await ask({ ...target, timeoutMs: OFFER_MS }, 'GET', path)
+    const { keys } = jsonOf(target, response) as { readonly keys: readonly { readonly key?: string }[] }
     const texts = keys.flatMap(({ key }) => (key === undefined || /\p{Cc}/u.test(key) ? [] : [key]))
     return texts.map((key) => key.replaceAll(/[\s'"\\]/g, String.raw`\$&`))
   } catch {

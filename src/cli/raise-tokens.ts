@@ -4,15 +4,16 @@ import type { raiseTokens } from './client-commands.ts'
 import { clientOf } from './connect.ts'
 import { reported } from './http.ts'
 import { Exit } from './output.ts'
-import { type Given, wrong } from './settings.ts'
+import { configurationError, type ParsedInput } from './settings.ts'
 
 /** A floor has at most 15 digits, which leaves room for tokens below 2⁵³. */
 const FLOOR = /^[1-9]\d{0,14}$/
 
 /** Raises the token floor of locks and of elections. Resolves with the exit code. */
-export function runRaiseTokens(given: Given<typeof raiseTokens.flags>): Promise<number> {
+export function runRaiseTokens(given: ParsedInput<typeof raiseTokens.flags>): Promise<number> {
   const [floor = ''] = given.positionals
-  if (!FLOOR.test(floor)) throw wrong(`invalid FLOOR: must be a positive integer of at most 15 digits, got ${floor}`)
+  if (!FLOOR.test(floor))
+    throw configurationError(`invalid FLOOR: must be a positive integer of at most 15 digits, got ${floor}`)
   return reported(true, async () => {
     const client = await clientOf(given)
     try {

@@ -3,20 +3,20 @@ import { backUpSurvivor, type MayBeLost } from '../consensus/node/checkpoints/su
 import { KeyValueStore } from '../server/redis/store.ts'
 import type { restore } from './commands.ts'
 import { Exit, listed, progressOf, reportFailure } from './output.ts'
-import type { Given } from './settings.ts'
-import { wrong } from './settings.ts'
+import type { ParsedInput } from './settings.ts'
+import { configurationError } from './settings.ts'
 
 /** At most this many instances are listed; the rest are only counted. */
 const MAX_NAMED = 10
 
-export async function runRestore({ settings, positionals }: Given<typeof restore.flags>): Promise<number> {
+export async function runRestore({ settings, positionals }: ParsedInput<typeof restore.flags>): Promise<number> {
   const file = positionals[0] as string
   const { data, id, replicas, cluster, journal, fromSurvivor } = settings
-  if (data === undefined && fromSurvivor === undefined) throw wrong('--data is missing')
-  if (data !== undefined && replicas === undefined) throw wrong('--replicas is missing')
-  if (data !== undefined && id === undefined) throw wrong('--id is missing')
+  if (data === undefined && fromSurvivor === undefined) throw configurationError('--data is missing')
+  if (data !== undefined && replicas === undefined) throw configurationError('--replicas is missing')
+  if (data !== undefined && id === undefined) throw configurationError('--id is missing')
   if (id !== undefined && replicas !== undefined && id >= replicas) {
-    throw wrong(`invalid --id: must be less than --replicas (${replicas}), got ${id}`)
+    throw configurationError(`invalid --id: must be less than --replicas (${replicas}), got ${id}`)
   }
   try {
     if (fromSurvivor !== undefined) await backUpDirectory(fromSurvivor, file)

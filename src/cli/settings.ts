@@ -25,7 +25,7 @@ export interface Flag<T> {
 export type Flags = Readonly<Record<string, Flag<unknown>>>
 export type Settings<F extends Flags> = { readonly [Name in keyof F]: F[Name] extends Flag<infer T> ? T : never }
 
-export function wrong(message: string): EpaxosError {
+export function configurationError(message: string): EpaxosError {
   return new EpaxosError(ErrorCode.configuration, message)
 }
 
@@ -38,7 +38,7 @@ export function text(placeholder: string, help: string): Flag<string | undefined
 export function text(placeholder: string, help: string, fallback: string): Flag<string>
 export function text(placeholder: string, help: string, fallback?: string): Flag<string | undefined> {
   return flag(placeholder, help, fallback, (value) => {
-    if (value === '') throw wrong('must not be empty')
+    if (value === '') throw configurationError('must not be empty')
     return value
   })
 }
@@ -53,7 +53,7 @@ export function choice<const T extends string>(choices: readonly T[], help: stri
 export function choice<const T extends string>(choices: readonly T[], help: string, fallback?: T): Flag<T | undefined> {
   return flag<T | undefined>(choices.join('|'), help, fallback, (value) => {
     const found = choices.find((choice) => choice === value)
-    if (found === undefined) throw wrong(`must be ${choices.join(' or ')}, got ${shown(value)}`)
+    if (found === undefined) throw configurationError(`must be ${choices.join(' or ')}, got ${shown(value)}`)
     return found
   })
 }
@@ -76,7 +76,7 @@ function numberIn([min, max]: Range, pattern: RegExp, what: string): (text: stri
   return (text) => {
     const number = pattern.test(text) ? Number(text) : Number.NaN
     if (number >= min && number <= (max ?? Number.MAX_SAFE_INTEGER)) return number
-    throw wrong(
+    throw configurationError(
       `must be ${what} ${max === undefined ? `of at least ${min}` : `from ${min} to ${max}`}, got ${shown(text)}`,
     )
   }
@@ -89,7 +89,7 @@ export function duration(help: string, [min, max]: readonly [min: string, max: s
   const parse = (text: string): number | undefined => {
     const ms = msOf(text)
     if (ms >= msOf(min) && ms <= msOf(max)) return ms
-    throw wrong(`must be a duration from ${min} to ${max}, such as 90s, 5m or 1.5h, got ${shown(text)}`)
+    throw configurationError(`must be a duration from ${min} to ${max}, such as 90s, 5m or 1.5h, got ${shown(text)}`)
   }
   return { ...flag('TIME', help, undefined, parse), json: 'number' }
 }
@@ -103,7 +103,7 @@ function msOf(text: string): number {
 /** On or off; `--no-NAME` turns off what is on by default. */
 export function toggle(help: string, fallback = false): Flag<boolean> {
   const parse = (value: string) => {
-    if (value !== 'true' && value !== 'false') throw wrong(`must be true or false, got ${shown(value)}`)
+    if (value !== 'true' && value !== 'false') throw configurationError(`must be true or false, got ${shown(value)}`)
     return value === 'true'
   }
   return { ...flag('', help, fallback, parse), json: 'boolean' }
@@ -113,7 +113,7 @@ export function toggle(help: string, fallback = false): Flag<boolean> {
 export function list(placeholder: string, help: string): Flag<readonly string[]> {
   const parse = (texts: readonly string[]) => {
     const values = texts.flatMap((value) => value.split(','))
-    if (values.includes('')) throw wrong('has an empty element')
+    if (values.includes('')) throw configurationError('has an empty element')
     return values
   }
   return { ...flag(placeholder, help, [], (value) => parse([value])), repeatable: true, parse }
@@ -143,16 +143,16 @@ export function variableName(name: string): string {
 export type Environment = Readonly<Record<string, string | undefined>>
 
 /** The settings of one source, by name: the texts to parse. */
-type Said = ReadonlyMap<string, readonly string[]>
+type RawSettings = ReadonlyMap<string, readonly string[]>
 
 export interface Arguments {
-  readonly said: Said
+  readonly raw: RawSettings
   /** The settings file; null for none. */
   readonly file: string | null
   readonly positionals: readonly string[]
 }
 
-export interface Given<F extends Flags> {
+export interface ParsedInput<F extends Flags> {
   readonly settings: Settings<F>
   readonly positionals: readonly string[]
   /** The source of each setting that does not have its default: the flag, variable or key as it is written. */
@@ -176,11 +176,11 @@ export interface Origin {
  */
 export function readSettings<F extends Flags>(
   flags: F,
-  { said, positionals, file }: Arguments,
+  { raw, positionals, file }: Arguments,
   environment: Environment,
   variables: ReadonlySet<string>,
-): Given<F> {
-  const sources = [said, readEnvironment(flags, environment), readFile(flags, file)]
+): ParsedInput<F> {
+  const sources = [raw, readEnvironment(flags, environment), readFile(flags, file)]
   const origins = new Map<string, Origin>()
   const settings: Record<string, unknown> = {}
   for (const [name, flag] of Object.entries(flags)) {
@@ -190,7 +190,7 @@ export function readSettings<F extends Flags>(
       const written = writtenAs(name, level, file)
       origins.set(name, { level, written })
       const texts = sources[level]?.get(name) as readonly string[]
-      if (level < FILE && texts.some(isUnreadable)) throw wrong(`${written} ${UNREADABLE}`)
+      if (level < FILE && texts.some(isUnreadable)) throw configurationError(`${written} ${UNREADABLE}`)
       settings[name] = parse(flag, texts, written)
     }
   }
@@ -220,11 +220,11 @@ function parse(flag: Flag<unknown>, texts: readonly string[], written: string): 
   try {
     return flag.parse(texts)
   } catch (error) {
-    throw wrong(`${written} ${(error as Error).message}`)
+    throw configurationError(`${written} ${(error as Error).message}`)
   }
 }
 
-function readEnvironment(flags: Flags, environment: Environment): Said {
+function readEnvironment(flags: Flags, environment: Environment): RawSettings {
   const ours = Object.keys(flags).flatMap((name) => {
     const value = environment[variableName(name)]
     return value === undefined || isOfService(variableName(name), value) ? [] : [[name, [value]] as const]
@@ -233,23 +233,23 @@ function readEnvironment(flags: Flags, environment: Environment): Said {
 }
 
 /** A JSON object; its keys are written like the flags, or in camel case. */
-function readFile(flags: Flags, path: string | null): Said {
-  const said = new Map<string, string[]>()
-  if (path === null) return said
+function readFile(flags: Flags, path: string | null): RawSettings {
+  const raw = new Map<string, string[]>()
+  if (path === null) return raw
   for (const [key, value] of Object.entries(readObject(path, '--config'))) {
     const name = Object.keys(flags).find((name) => key === name || key === flagName(name))
-    if (name === undefined) throw wrong(`unknown key "${key}" in ${path}`)
-    if (said.has(name)) throw wrong(`"${name}" occurs twice in ${path}`)
-    said.set(name, textsOfValue(flags[name] as Flag<unknown>, value, `"${key}" in ${path}`))
+    if (name === undefined) throw configurationError(`unknown key "${key}" in ${path}`)
+    if (raw.has(name)) throw configurationError(`"${name}" occurs twice in ${path}`)
+    raw.set(name, textsOfValue(flags[name] as Flag<unknown>, value, `"${key}" in ${path}`))
   }
-  return said
+  return raw
 }
 
 function textsOfValue({ repeatable, json }: Flag<unknown>, value: unknown, written: string): string[] {
   const values = repeatable && Array.isArray(value) ? value : [value]
   if (values.every((element) => typeof element === 'string' || typeof element === json)) return values.map(String)
   const kinds = json === 'string' ? 'a string' : `a ${json}, or a string that contains one`
-  throw wrong(`${written} must be ${kinds}${repeatable ? ', or an array of them' : ''}`)
+  throw configurationError(`${written} must be ${kinds}${repeatable ? ', or an array of them' : ''}`)
 }
 
 /** A JSON object. Throws an `EpaxosError` with code `configuration` whose message begins with `written`. */
@@ -259,12 +259,12 @@ export function readObject(path: string, written: string): object {
   try {
     value = JSON.parse(text)
   } catch (error) {
-    throw wrong(`${written} ${path}: ${(error as Error).message}`)
+    throw configurationError(`${written} ${path}: ${(error as Error).message}`)
   }
   if (typeof value !== 'object' || value === null || Array.isArray(value))
-    throw wrong(`${written} ${path}: is not a JSON object`)
+    throw configurationError(`${written} ${path}: is not a JSON object`)
   const repeated = repeatedName(text)
-  if (repeated !== null) throw wrong(`"${repeated}" occurs twice in ${path}`)
+  if (repeated !== null) throw configurationError(`"${repeated}" occurs twice in ${path}`)
   return value
 }
 
@@ -277,9 +277,9 @@ function readText(path: string, written: string): string {
   try {
     bytes = readFileSync(path)
   } catch (error) {
-    throw wrong(`${written}: ${(error as Error).message}`)
+    throw configurationError(`${written}: ${(error as Error).message}`)
   }
-  if (!isUtf8(bytes)) throw wrong(`${written}: ${path} is not UTF-8`)
+  if (!isUtf8(bytes)) throw configurationError(`${written}: ${path} is not UTF-8`)
   return bytes.toString()
 }
 
@@ -314,17 +314,17 @@ export const tlsFlags = {
 export function tlsOf({ tlsCert: cert, tlsKey: key, tlsCa: ca }: Settings<typeof tlsFlags>): TlsFiles | undefined {
   if (cert !== undefined && key !== undefined && ca !== undefined) return { cert, key, ca }
   if (cert === undefined && key === undefined && ca === undefined) return undefined
-  throw wrong('--tls-cert, --tls-key and --tls-ca must be given together')
+  throw configurationError('--tls-cert, --tls-key and --tls-ca must be given together')
 }
 
 /** The secret of the first source that has one; undefined if there is none. */
 export function readSecret({
   settings: { secret, secretFile },
   origins,
-}: Pick<Given<typeof secretFlags>, 'settings' | 'origins'>): string | undefined {
+}: Pick<ParsedInput<typeof secretFlags>, 'settings' | 'origins'>): string | undefined {
   const [direct, file] = [origins.get('secret'), origins.get('secretFile')]
   if (direct !== undefined && file !== undefined && direct.level === file.level) {
-    throw wrong(`${direct.written} and ${file.written} are mutually exclusive`)
+    throw configurationError(`${direct.written} and ${file.written} are mutually exclusive`)
   }
   if (secretFile === undefined || (direct !== undefined && file !== undefined && direct.level < file.level)) {
     return secret === undefined ? undefined : checkedSecret(secret, direct?.written)
@@ -334,10 +334,10 @@ export function readSecret({
 
 /** Refuses characters that HTTP would not carry, or would change. */
 function checkedSecret(secret: string, written: string | undefined): string {
-  if (secret === '') throw wrong(`${written}: the secret is empty`)
-  if (secret.trim() !== secret) throw wrong(`${written}: the secret starts or ends with whitespace`)
+  if (secret === '') throw configurationError(`${written}: the secret is empty`)
+  if (secret.trim() !== secret) throw configurationError(`${written}: the secret starts or ends with whitespace`)
   if (/[\p{Cc}\p{Zl}\p{Zp}]/u.test(secret))
-    throw wrong(`${written}: the secret must be one line, without control characters`)
+    throw configurationError(`${written}: the secret must be one line, without control characters`)
   return secret
 }
 

@@ -1,13 +1,13 @@
 import { CommandError } from '../consensus/errors.ts'
 import type { Status } from '../consensus/node/requests.ts'
 import { CommandExit } from '../server/outcomes.ts'
-import { ask, askingFlags, jsonOf, reported, type Target, targetOf } from './http.ts'
+import { ask, clientFlags, jsonOf, reported, type Target, targetOf } from './http.ts'
 import { aligned, cut, printed } from './output.ts'
-import type { Given } from './settings.ts'
+import type { ParsedInput } from './settings.ts'
 import { toggle } from './settings.ts'
 
 const statusFlags = {
-  ...askingFlags,
+  ...clientFlags,
   learn: toggle('also query the other replicas, at their advertised URLs', true),
   json: toggle("print a JSON array with each replica's status or error"),
 } as const
@@ -27,10 +27,14 @@ export const status = {
 /** The timeout for the other replicas, which the first one lists. */
 const OTHERS_TIMEOUT_MS = 3000
 
-export function runStatus(given: Given<typeof statusFlags>): Promise<number> {
+export function runStatus(given: ParsedInput<typeof statusFlags>): Promise<number> {
   const target = targetOf(given)
   return reported(false, async () => {
-    printed(given.settings, given.settings.learn ? await askAll(target) : [await askOne(target)], statusTable)
+    printed(
+      given.settings,
+      given.settings.learn ? await fetchAllStatuses(target) : [await fetchStatus(target)],
+      statusTable,
+    )
     return CommandExit.done
   })
 }
@@ -39,8 +43,8 @@ export function runStatus(given: Given<typeof statusFlags>): Promise<number> {
  * Returns the reports in row order, preceded by the queried replica if it is not a member. Rejects with a
  * `CommandError` if that replica does not respond.
  */
-async function askAll(target: Target): Promise<Report[]> {
-  const first = await askOne(target)
+async function fetchAllStatuses(target: Target): Promise<Report[]> {
+  const first = await fetchStatus(target)
   const isMember = first.replicas.some(({ id }) => id === first.id)
   const members = await Promise.all(
     first.replicas.map(async ({ id, client }) => {
@@ -51,7 +55,7 @@ async function askAll(target: Target): Promise<Report[]> {
       }
       const timeoutMs = Math.min(target.timeoutMs, OTHERS_TIMEOUT_MS)
       try {
-        const status = await askOne({ ...target, url: client, timeoutMs })
+        const status = await fetchStatus({ ...target, url: client, timeoutMs })
         if (status.clusterId === first.clusterId || status.clusterId === null) return status
         return { id, client, error: 'the replica at this URL belongs to another cluster' }
       } catch (error) {
@@ -63,11 +67,11 @@ async function askAll(target: Target): Promise<Report[]> {
 }
 
 /** Rejects with a `CommandError` if the replica does not respond. */
-export async function askOne(target: Target): Promise<Status> {
-  const answer = await ask(target, 'GET', '/status')
-  const { status, message } = answer
+export async function fetchStatus(target: Target): Promise<Status> {
+  const response = await ask(target, 'GET', '/status')
+  const { status, message } = response
   if (status !== 200) throw new CommandError('not_ready', 'refused', `${target.url}: ${message}`)
-  return jsonOf(target, answer) as Status
+  return jsonOf(target, response) as Status
 }
 
 /** The status of one replica, or the reason why it is unavailable. */
@@ -77,7 +81,7 @@ type Column = readonly [title: string, of: (status: Status) => string]
 
 /** The maximum table width. Long URLs are truncated to fit. */
 const COLUMNS = 100
-const LEAST_CLIENT = 10
+const MIN_CLIENT_COLUMNS = 10
 
 /** Formats one line per replica, followed by errors and warnings. */
 function statusTable(reports: readonly Report[]): string {
@@ -102,7 +106,7 @@ function statusTable(reports: readonly Report[]): string {
   const tooWide = Math.max(...aligned(table).map((line) => line.length)) - COLUMNS
   const widest = Math.max(...rows.map(([, client = '']) => client.length))
   const narrow = table.map(([id = '', client = '', ...rest]) => {
-    return [id, tooWide > 0 ? cut(client, Math.max(widest - tooWide, LEAST_CLIENT)) : client, ...rest]
+    return [id, tooWide > 0 ? cut(client, Math.max(widest - tooWide, MIN_CLIENT_COLUMNS)) : client, ...rest]
   })
   return `${[...aligned(narrow), ...reports.flatMap(reasonsOf)].join('\n')}\n`
 }

@@ -69,9 +69,9 @@ export function untilAborted(signal: AbortSignal): Promise<void> {
 }
 
 /** Tracks why a replica process shuts down: a stop request or a failure. */
-export class Ending {
+export class Shutdown {
   /** Resolves when the process is asked to stop; rejects with the reason why the replica failed. */
-  readonly come: Promise<void>
+  readonly requested: Promise<void>
   /** Why the replica failed, before it was asked to stop or while it stopped; null if it has not failed. */
   failure: Error | null = null
   #fail: (error: Error) => void = () => {}
@@ -81,15 +81,15 @@ export class Ending {
     const failed = new Promise<never>((_, reject) => {
       this.#fail = reject
     })
-    this.come = Promise.race([untilAborted(stopSignal()), failed])
-    this.come.catch(() => {})
+    this.requested = Promise.race([untilAborted(stopSignal()), failed])
+    this.requested.catch(() => {})
     process.once('disconnect', askToStop)
     // The parent has already ended.
     if (process.send !== undefined && !process.connected) askToStop()
   }
 
   /** Closes the IPC channel to the parent, so that it does not keep the process alive. */
-  static letGo(): void {
+  static detachFromParent(): void {
     if (process.connected) process.disconnect()
   }
 
@@ -100,6 +100,6 @@ export class Ending {
 
   /** Resolves with true if the work finishes before shutdown starts. Rejects if the work or the replica fails. */
   async after(work: Promise<void>): Promise<boolean> {
-    return await Promise.race([work.then(() => true), this.come.then(() => false)])
+    return await Promise.race([work.then(() => true), this.requested.then(() => false)])
   }
 }

@@ -6,10 +6,10 @@ import { msText } from '../tools/dashboard/life.ts'
 import { Model } from '../tools/dashboard/model.ts'
 import { ToldReader, unpack } from '../tools/dashboard/wire.ts'
 import type { top } from './commands.ts'
-import { complain } from './complain.ts'
 import { bodyOf, type Target, targetOf } from './http.ts'
 import { aligned, COLUMNS, cut, wrapped } from './output.ts'
-import type { Given } from './settings.ts'
+import { printError } from './print-error.ts'
+import type { ParsedInput } from './settings.ts'
 
 /** The delay before reconnecting to the replica. */
 const RETRY_MS = 1000
@@ -21,7 +21,7 @@ const INSTANCES = 500
 const HOME = '\x1b[H\x1b[J'
 
 /** Resolves with the exit code; without `once`, a signal ends it (`main.ts`). */
-export async function runTop(given: Given<typeof top.flags>): Promise<number> {
+export async function runTop(given: ParsedInput<typeof top.flags>): Promise<number> {
   const { once, json } = given.settings
   const target = targetOf(given)
   const isScreen = process.stdout.isTTY === true && !json && !once
@@ -35,7 +35,7 @@ export async function runTop(given: Given<typeof top.flags>): Promise<number> {
       }
     } catch (error) {
       if (!(error instanceof CommandError)) throw error
-      complain(error.message)
+      printError(error.message)
       if (once || !wasReached) return CommandExit.refused
     }
     await pause(RETRY_MS)
@@ -50,14 +50,14 @@ async function* healthOf(target: Target): AsyncIterable<Health> {
   let model: Model | null = null
   let isFirst = true
   for await (const { bytes } of bodyOf(target, '/events')) {
-    for (const told of lines.read(decoder.decode(bytes, { stream: true }))) {
-      if ('instances' in told) {
-        for (const packed of told.instances) model?.add(unpack(packed))
+    for (const event of lines.read(decoder.decode(bytes, { stream: true }))) {
+      if ('instances' in event) {
+        for (const packed of event.instances) model?.add(unpack(packed))
         continue
       }
-      const rows = told.vitals.replicas[0]?.replicas.length ?? 0
+      const rows = event.vitals.replicas[0]?.replicas.length ?? 0
       if (model?.rows !== rows) model = new Model({ rows, most: INSTANCES })
-      const health = meter.take(told.vitals, hotKeysOf(model))
+      const health = meter.take(event.vitals, hotKeysOf(model))
       if (!isFirst) yield health
       isFirst = false
     }

@@ -1,10 +1,10 @@
 import type { Members } from '../consensus/node/requests.ts'
 import { clusterVersionText } from '../consensus/protocol/cluster-version.ts'
-import { askAndPrint, askingFlags, whileItLives } from './http.ts'
-import { type Given, toggle } from './settings.ts'
+import { clientFlags, requestAndPrint, whileAlive } from './http.ts'
+import { type ParsedInput, toggle } from './settings.ts'
 
 const upgradeFlags = {
-  ...askingFlags,
+  ...clientFlags,
   force: toggle('upgrade even if members are down or run the old binary; they need the new one to rejoin'),
 } as const
 
@@ -24,9 +24,9 @@ export const upgrade = {
   examples: [['epaxos upgrade', 'after the last restart']],
 } as const
 
-export function runUpgrade(given: Given<typeof upgradeFlags>): Promise<number> {
+export function runUpgrade(given: ParsedInput<typeof upgradeFlags>): Promise<number> {
   const body = JSON.stringify({ upgrade: true, ...(given.settings.force && { force: true }) })
-  const tell = ({ epoch, clusterVersion: level }: Members) =>
+  const format = ({ epoch, clusterVersion: level }: Members) =>
     `The cluster has ${clusterVersionText(level)}, in epoch ${epoch}.\n`
-  return askAndPrint('upgrade', given, ['POST', '/members', body, whileItLives], tell)
+  return requestAndPrint('upgrade', given, ['POST', '/members', body, whileAlive], format)
 }

@@ -2,10 +2,10 @@ import { randomBytes } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { CommandExit } from '../server/outcomes.ts'
 import { credentialsOf } from '../store/credentials.ts'
-import { ask, askAndPrint, askingFlags, refused, reported, targetOf } from './http.ts'
+import { ask, clientFlags, refused, reported, requestAndPrint, targetOf } from './http.ts'
 import { aligned } from './output.ts'
-import type { Given } from './settings.ts'
-import { list, text, toggle, wrong } from './settings.ts'
+import type { ParsedInput } from './settings.ts'
+import { configurationError, list, text, toggle } from './settings.ts'
 
 export const users = {
   name: 'users',
@@ -13,7 +13,7 @@ export const users = {
   usage: '[list | add NAME --roles ROLE[:PREFIX],… | remove NAME] [options]',
   summary: 'Lists, adds, updates or removes users, cluster-wide.',
   flags: {
-    ...askingFlags,
+    ...clientFlags,
     roles: list('ROLE[:PREFIX],…', 'roles of the user: read, write or admin, optionally limited to a key prefix'),
     passwordFile: text('FILE', 'read the password from the first line of FILE; =- for standard input'),
     keepPassword: toggle('change only the roles'),
@@ -35,22 +35,22 @@ export const users = {
 } as const
 
 /** Resolves with the exit code. Rejects with an `EpaxosError` with code `configuration` if an argument is wrong. */
-export async function runUsers(given: Given<typeof users.flags>): Promise<number> {
+export async function runUsers(given: ParsedInput<typeof users.flags>): Promise<number> {
   const [change = 'list', name] = given.positionals
   if (!['list', 'add', 'remove'].includes(change))
-    throw wrong(`invalid subcommand: must be list, add or remove, got ${change}`)
+    throw configurationError(`invalid subcommand: must be list, add or remove, got ${change}`)
   if ((change === 'list') !== (name === undefined)) {
-    throw wrong(name === undefined ? 'the NAME of the user is missing' : `unexpected argument ${name}`)
+    throw configurationError(name === undefined ? 'the NAME of the user is missing' : `unexpected argument ${name}`)
   }
-  if (change === 'list') return askAndPrint('users', given, ['GET', '/users'], usersTable)
+  if (change === 'list') return requestAndPrint('users', given, ['GET', '/users'], usersTable)
   const target = targetOf(given)
   let generated = ''
   const code = await reported(true, async () => {
     const asked = change === 'add' ? await userOf(given) : null
     generated = asked?.generated ?? ''
     const path = `/users/${encodeURIComponent(name ?? '')}`
-    const answer = await ask(target, asked === null ? 'DELETE' : 'PUT', path, asked?.body)
-    return answer.status === 204 ? CommandExit.done : refused('users', answer, true)
+    const response = await ask(target, asked === null ? 'DELETE' : 'PUT', path, asked?.body)
+    return response.status === 204 ? CommandExit.done : refused('users', response, true)
   })
   // If the outcome is unknown, the user may exist, and this is the only copy of the password.
   const mayBe = code === CommandExit.done || code === CommandExit.unknown
@@ -61,10 +61,10 @@ export async function runUsers(given: Given<typeof users.flags>): Promise<number
 /** The body for `PUT /users/NAME`, and the password if it was generated here. */
 async function userOf({
   settings: { roles, passwordFile, keepPassword },
-}: Given<typeof users.flags>): Promise<{ readonly body: string; readonly generated: string }> {
-  if (roles.length === 0) throw wrong('--roles is missing')
+}: ParsedInput<typeof users.flags>): Promise<{ readonly body: string; readonly generated: string }> {
+  if (roles.length === 0) throw configurationError('--roles is missing')
   if (keepPassword && passwordFile !== undefined)
-    throw wrong('--keep-password and --password-file are mutually exclusive')
+    throw configurationError('--keep-password and --password-file are mutually exclusive')
   if (keepPassword) return { body: JSON.stringify({ roles }), generated: '' }
   const generated = passwordFile === undefined ? randomBytes(24).toString('base64url') : ''
   const { iterations, ...hashed } = await credentialsOf(generated || readPassword(passwordFile as string))
@@ -80,11 +80,11 @@ function readPassword(file: string): string {
   try {
     bytes = readFileSync(file === '-' ? STANDARD_INPUT : file)
   } catch (error) {
-    throw wrong(`--password-file: ${(error as Error).message}`)
+    throw configurationError(`--password-file: ${(error as Error).message}`)
   }
   const [line = ''] = bytes.toString().split(/\r?\n/)
   if (line === '' || line.includes('\uFFFD'))
-    throw wrong(`--password-file ${file}: the first line is empty or not valid UTF-8`)
+    throw configurationError(`--password-file ${file}: the first line is empty or not valid UTF-8`)
   return line
 }
 

@@ -1,14 +1,14 @@
 import type { Change } from '../consensus/execution/watch.ts'
 import { changeJson } from '../server/http/json.ts'
 import type { watch } from './client-commands.ts'
-import { complain } from './complain.ts'
 import { clientOf } from './connect.ts'
 import { reported } from './http.ts'
 import { Exit, shownText } from './output.ts'
-import type { Given } from './settings.ts'
+import { printError } from './print-error.ts'
+import type { ParsedInput } from './settings.ts'
 
 /** Prints what changes; a signal ends it (`main.ts`). */
-export function runWatch(given: Given<typeof watch.flags>): Promise<number> {
+export function runWatch(given: ParsedInput<typeof watch.flags>): Promise<number> {
   const { present, json } = given.settings
   return reported(false, async () => {
     const client = await clientOf(given)
@@ -16,7 +16,7 @@ export function runWatch(given: Given<typeof watch.flags>): Promise<number> {
       let isFirst = true
       for await (const { changes } of client.watch(given.positionals[0], { present }).batches()) {
         // No change is missed after the first response.
-        if (isFirst && process.stderr.isTTY) complain('watch: watching for changes; press Ctrl-C to stop')
+        if (isFirst && process.stderr.isTTY) printError('watch: watching for changes; press Ctrl-C to stop')
         isFirst = false
         const lines = changes.map((change) => (json ? `${JSON.stringify(changeJson(change))}\n` : lineOf(change)))
         process.stdout.write(lines.join(''))

@@ -95,7 +95,7 @@ test('a paced lane keeps sending without responses, and counts its own delay as 
   await ended
   const unanswered = total() - count
   latencies.length = 0
-  lane.countUnanswered()
+  lane.countPending()
   const counted = latencies.reduce((sum, { count }) => sum + count, 0)
   assert.is(counted, unanswered)
   assert.ok((latencies[0]?.ms ?? 0) >= 45, 'the oldest one waits since before the pause')

@@ -2,7 +2,7 @@ import { mkdirSync, readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { faultsOf } from '../../src/cli/demo.ts'
+import { problemsOf } from '../../src/cli/demo.ts'
 import { Cli, killAllCli, runCli, withFolder } from '../support/cli.ts'
 import { isRunning } from '../support/running.ts'
 import { until } from '../support/until.ts'
@@ -62,12 +62,12 @@ test('a demo that exceeds its time limit exits, and so do its processes', () =>
 test('finds a transcript that differs, or has a missing, duplicate or never proposed line', () => {
   const of = (...lines: string[]) => Buffer.from(lines.map((line) => `${line}\n`).join(''))
   const good = of('a', 'b')
-  assert.equal(faultsOf([good, good, good], ['b', 'a']), [])
-  assert.match(faultsOf([good, good, of('b', 'a')], ['a', 'b']).join(), /transcript 2 differs .* line 1: "a" and "b"/)
-  assert.match(faultsOf([good, of('a'), good], ['a', 'b']).join(), /transcript 1 differs/)
-  assert.match(faultsOf([good, good, good], ['a', 'b', 'c']).join(), /0 times: c/)
-  assert.match(faultsOf([of('a', 'a')], ['a']).join(), /2 times: a/)
-  assert.match(faultsOf([good], ['a']).join(), /never proposed: b/)
+  assert.equal(problemsOf([good, good, good], ['b', 'a']), [])
+  assert.match(problemsOf([good, good, of('b', 'a')], ['a', 'b']).join(), /transcript 2 differs .* line 1: "a" and "b"/)
+  assert.match(problemsOf([good, of('a'), good], ['a', 'b']).join(), /transcript 1 differs/)
+  assert.match(problemsOf([good, good, good], ['a', 'b', 'c']).join(), /0 times: c/)
+  assert.match(problemsOf([of('a', 'a')], ['a']).join(), /2 times: a/)
+  assert.match(problemsOf([good], ['a']).join(), /never proposed: b/)
 })
 
 test.run()

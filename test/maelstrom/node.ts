@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { createInterface } from 'node:readline'
 import { Exit } from '../../src/cli/output.ts'
-import { Ending } from '../../src/cli/stop.ts'
+import { Shutdown } from '../../src/cli/stop.ts'
 import { INCARNATION_BYTES, NONCE_BYTES, START_NONCE_BYTES } from '../../src/consensus/codec/limits.ts'
 import { loadEngine, ReferenceEngine } from '../../src/consensus/engine/index.ts'
 import { CommandError, EpaxosError, ErrorCode } from '../../src/consensus/errors.ts'
@@ -39,7 +39,7 @@ export interface NodeSettings {
 
 /** Runs one node on stdin and stdout until stdin ends, a signal stops it, or it fails; resolves with the exit code. */
 export async function runMaelstrom(settings: NodeSettings): Promise<number> {
-  const ending = new Ending()
+  const ending = new Shutdown()
   const node = new MaelstromNode(settings, (error) => ending.fail(error))
   // The reader may be gone first.
   process.stdout.on('error', () => lines.close())
@@ -60,7 +60,7 @@ export async function runMaelstrom(settings: NodeSettings): Promise<number> {
     lines.close()
     await node.close()
     process.stdin.destroy()
-    Ending.letGo()
+    Shutdown.detachFromParent()
   }
 }
 

@@ -37,7 +37,7 @@ export class Lane {
   /** Groups in flight, keyed by their first request number, in send order. */
   readonly #open = new Map<number, { readonly count: number; readonly sentAt: number }>()
   #next = 1
-  #answered = 0
+  #completed = 0
   #stopped = false
   #isClosedLoop = true
 
@@ -46,8 +46,8 @@ export class Lane {
   }
 
   start(outstanding: number, sentAt = performance.now()): void {
-    const most = Math.max(1, Math.floor(MAX_GROUP_BYTES / this.#options.maker.bytesEach))
-    for (let left = outstanding; left > 0; left -= most) this.#send(Math.min(left, most), sentAt)
+    const max = Math.max(1, Math.floor(MAX_GROUP_BYTES / this.#options.maker.bytesEach))
+    for (let left = outstanding; left > 0; left -= max) this.#send(Math.min(left, max), sentAt)
   }
 
   /**
@@ -70,7 +70,7 @@ export class Lane {
   }
 
   /** Records the age of each pending command as its latency, so that a stalled replica shows in the results. */
-  countUnanswered(): void {
+  countPending(): void {
     const now = performance.now()
     for (const { count, sentAt } of this.#open.values()) this.#options.latencies.add((now - sentAt) * 1000, count)
   }
@@ -89,31 +89,31 @@ export class Lane {
     const [oldest] = this.#open.keys()
     const { connection, maker, session, consistency = 'log' } = this.#options
     const options = session === null ? undefined : { session, first, acknowledged: (oldest as number) - 1 }
-    const respond = (answer: ConnectionResponse) => this.#onAnswer(answer, first, count, sentAt)
+    const respond = (response: ConnectionResponse) => this.#onResponse(response, first, count, sentAt)
     connection.send(maker.group(count, options), respond, { consistency })
   }
 
-  #onAnswer(answer: ConnectionResponse, first: number, count: number, sentAt: number): void {
+  #onResponse(response: ConnectionResponse, first: number, count: number, sentAt: number): void {
     this.#open.delete(first)
-    if (answer.outcome === 'done' && this.#options.maker.areDone(answer.results, count)) {
+    if (response.outcome === 'done' && this.#options.maker.areDone(response.results, count)) {
       this.counts.done += count
       this.#options.latencies.add((performance.now() - sentAt) * 1000, count)
       if (this.#isClosedLoop) this.#replace(count)
     } else {
-      this.counts[answer.outcome === 'refused' ? 'refused' : 'unknown'] += count
+      this.counts[response.outcome === 'refused' ? 'refused' : 'unknown'] += count
       if (this.#isClosedLoop) void pause(REFUSED_PAUSE_MS, undefined, { ref: false }).then(() => this.start(count))
     }
   }
 
   /** Batches replacements: all responses of one frame arrive before the next microtask. */
   #replace(count: number): void {
-    if (this.#answered === 0) queueMicrotask(() => this.#sendAnswered())
-    this.#answered += count
+    if (this.#completed === 0) queueMicrotask(() => this.#replaceCompleted())
+    this.#completed += count
   }
 
-  #sendAnswered(): void {
-    const count = this.#answered
-    this.#answered = 0
+  #replaceCompleted(): void {
+    const count = this.#completed
+    this.#completed = 0
     this.start(count)
   }
 }

@@ -8,12 +8,12 @@ import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
 import type { Status } from '../../consensus/node/requests.ts'
 import { allReady, Children, childEnvironment, membersOf } from '../cluster.ts'
 import type { bench } from '../commands.ts'
-import { complain } from '../complain.ts'
-import { authorityFor, type Target } from '../http.ts'
+import { caFor, type Target } from '../http.ts'
 import { Exit, listed, printed } from '../output.ts'
 import { freePortRange } from '../ports.ts'
-import { defined, type Given, readSecret, type Settings, tlsOf, wrong } from '../settings.ts'
-import { askOne } from '../status.ts'
+import { printError } from '../print-error.ts'
+import { configurationError, defined, type ParsedInput, readSecret, type Settings, tlsOf } from '../settings.ts'
+import { fetchStatus } from '../status.ts'
 import { stopSignal, untilAborted } from '../stop.ts'
 import { CommandMaker, Lane, Latencies } from './load.ts'
 
@@ -22,13 +22,13 @@ const SILENCE_MS = 10_000
 const STATUS_TIMEOUT_MS = 10_000
 
 /** Measures, prints the result, and resolves with the exit code. */
-export async function runBench(given: Given<typeof bench.flags>): Promise<number> {
+export async function runBench(given: ParsedInput<typeof bench.flags>): Promise<number> {
   const { settings } = given
   const secret = readSecret(given)
-  if (settings.pid.length > 0 && settings.url.length === 0) throw wrong('--pid requires --url')
+  if (settings.pid.length > 0 && settings.url.length === 0) throw configurationError('--pid requires --url')
   const { tlsCa } = settings
-  if (settings.url.length > 0) authorityFor(settings.url, tlsCa)
-  const access = defined({ secret, ca: authorityFor([], tlsCa).ca })
+  if (settings.url.length > 0) caFor(settings.url, tlsCa)
+  const access = defined({ secret, ca: caFor([], tlsCa).ca })
   const stop = stopSignal()
   const subject = settings.url.length > 0 ? runningReplicas(settings) : await ownCluster(settings, stop)
   if (subject === null) return Exit.failed
@@ -39,7 +39,7 @@ export async function runBench(given: Given<typeof bench.flags>): Promise<number
     return result.commands > 0 && result.refused + result.unknown === 0 ? Exit.done : Exit.failed
   } catch (error) {
     if (!(error instanceof EpaxosError) || error.code === ErrorCode.configuration) throw error
-    complain(error.message)
+    printError(error.message)
     return Exit.unreachable
   } finally {
     await subject.end()
@@ -86,7 +86,7 @@ async function measure(
   await pause(seconds * 1000)
   const elapsed = (performance.now() - startedAt) / 1000
   const sum = (of: (lane: Lane) => number) => lanes.reduce((total, lane) => total + of(lane), 0)
-  if (rate > 0) for (const lane of lanes) lane.countUnanswered()
+  if (rate > 0) for (const lane of lanes) lane.countPending()
   const [refused, unknown] = [sum((l) => l.counts.refused), sum((l) => l.counts.unknown)]
   const [written = null, read = null] = [false, true].map((reads) => {
     const kind = kinds.find((kind) => kind.reads === reads)
@@ -143,7 +143,7 @@ function total(statuses: readonly Status[], of: (status: Status) => number): num
 }
 
 async function statuses(urls: readonly string[], access: Pick<Target, 'secret' | 'ca'>): Promise<Status[]> {
-  return await Promise.all(urls.map((url) => askOne({ url, timeoutMs: STATUS_TIMEOUT_MS, ...access })))
+  return await Promise.all(urls.map((url) => fetchStatus({ url, timeoutMs: STATUS_TIMEOUT_MS, ...access })))
 }
 
 /** Latency percentiles in ms. */
@@ -164,7 +164,7 @@ const REQUEST_TIMEOUT_MS = 10_000
 
 function runningReplicas({ url, pid }: Settings<typeof bench.flags>): Subject {
   const bad = pid.find((text) => !/^\d+$/.test(text))
-  if (bad !== undefined) throw wrong(`invalid --pid: must be a process id, got ${bad}`)
+  if (bad !== undefined) throw configurationError(`invalid --pid: must be a process id, got ${bad}`)
   return { urls: url, pids: pid.map(Number), end: async () => {} }
 }
 
@@ -172,7 +172,7 @@ function runningReplicas({ url, pid }: Settings<typeof bench.flags>): Subject {
 async function ownCluster(settings: Settings<typeof bench.flags>, stop: AbortSignal) {
   const { replicas, durability, engine, server, data = tmpdir(), tlsCert, tlsKey, tlsCa } = settings
   const tls = tlsOf(settings)
-  const folder = mkdtempSync(join(data, 'epaxos-bench-'))
+  const directory = mkdtempSync(join(data, 'epaxos-bench-'))
   const clientPort = await freePortRange(2 * replicas)
   const common = {
     durability,
@@ -186,21 +186,21 @@ async function ownCluster(settings: Settings<typeof bench.flags>, stop: AbortSig
     // The benchmark load warms up the replicas.
     warmUpMs: 0,
   }
-  const members = membersOf({ replicas, clientPort, peerPort: clientPort + replicas, data: folder, common })
+  const members = membersOf({ replicas, clientPort, peerPort: clientPort + replicas, data: directory, common })
   const died = new AbortController()
-  const impatience = setTimeout(() => died.abort(new Error('timed out')), READY_LIMIT_MS)
+  const readyTimer = setTimeout(() => died.abort(new Error('timed out')), READY_LIMIT_MS)
   const children = new Children(members, childEnvironment(undefined), ({ id }) => {
     died.abort(new Error(`replica ${id} exited`))
   })
   const end = async () => {
     await children.stop(REQUEST_TIMEOUT_MS)
-    rmSync(folder, { recursive: true, force: true })
+    rmSync(directory, { recursive: true, force: true })
   }
   const urls: readonly string[] = members.map(({ url }) => url)
   try {
-    const authority = authorityFor([], tls?.ca)
+    const ca = caFor([], tls?.ca)
     await allReady(
-      members.map(({ url }) => ({ url, ...authority })),
+      members.map(({ url }) => ({ url, ...ca })),
       AbortSignal.any([died.signal, stop]),
     )
   } catch (error) {
@@ -210,7 +210,7 @@ async function ownCluster(settings: Settings<typeof bench.flags>, stop: AbortSig
     const why = died.signal.aborted ? (died.signal.reason as Error).message : (error as Error).message
     throw new EpaxosError(ErrorCode.unreachable, `the cluster did not become ready: ${why}`)
   } finally {
-    clearTimeout(impatience)
+    clearTimeout(readyTimer)
   }
   return { urls, pids: children.pids, end }
 }
@@ -227,7 +227,7 @@ export function cpuMicros(pids: readonly number[]): number {
       const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
       return Number(fields[11]) + Number(fields[12])
     } catch (error) {
-      throw wrong(`failed to read the CPU time of process ${pid}: ${(error as Error).message}`)
+      throw configurationError(`failed to read the CPU time of process ${pid}: ${(error as Error).message}`)
     }
   })
   // Linux counts in hundredths of a second, on every architecture that Node runs on.

@@ -21,7 +21,7 @@ interface OpenArray {
   readonly items: (Reply | ReplyError)[]
 }
 
-interface Question {
+interface PendingReply {
   resolve(reply: Reply): void
   reject(error: Error): void
 }
@@ -34,9 +34,9 @@ export interface Login {
 }
 
 /** A pipelined RESP2 connection. It does not reconnect: when it breaks, all pending and later commands fail. */
-export class Connection {
+export class RespConnection {
   readonly #socket: Socket
-  readonly #questions: Question[] = []
+  readonly #pending: PendingReply[] = []
   readonly #writer = new Writer()
   #ended: Error | null = null
   /** Unparsed input, its size, and the size needed before parsing can continue. */
@@ -52,7 +52,7 @@ export class Connection {
   }
 
   /** Rejects if the server is unreachable or authentication fails. Credentials in the URL take precedence. */
-  static async open(url: URL, { ca, username, password }: Login): Promise<Connection> {
+  static async open(url: URL, { ca, username, password }: Login): Promise<RespConnection> {
     const host = url.hostname.replace(/^\[|\]$/g, '')
     const where = { host, port: Number(url.port || 6379) }
     const isSecure = url.protocol === 'rediss:'
@@ -61,7 +61,7 @@ export class Connection {
     socket.setTimeout(CONNECT_MS, () => socket.destroy(new Error(`no response within ${CONNECT_MS / 1000} s`)))
     await once(socket, isSecure ? 'secureConnect' : 'connect')
     socket.setTimeout(0)
-    const connection = new Connection(socket)
+    const connection = new RespConnection(socket)
     socket.on('error', (error) => connection.#end(error))
     try {
       const name = decodeURIComponent(url.username) || (url.password === '' ? username : undefined)
@@ -78,7 +78,7 @@ export class Connection {
   readonly ask = (line: Line): Promise<Reply> =>
     new Promise((resolve, reject) => {
       if (this.#ended !== null) return reject(this.#ended)
-      this.#questions.push({ resolve, reject })
+      this.#pending.push({ resolve, reject })
       this.#writer.array(line.length)
       for (const arg of line) this.#writer.bytes(Buffer.from(arg))
       this.#socket.write(this.#writer.take())
@@ -90,7 +90,7 @@ export class Connection {
 
   #end(error: Error): void {
     this.#ended ??= error
-    for (const { reject } of this.#questions.splice(0)) reject(this.#ended)
+    for (const { reject } of this.#pending.splice(0)) reject(this.#ended)
   }
 
   #onData(chunk: Buffer): void {
@@ -135,9 +135,9 @@ export class Connection {
       array.items.push(reply)
       return this.#endArray()
     }
-    const question = this.#questions.shift()
-    if (reply instanceof ReplyError) question?.reject(reply)
-    else question?.resolve(reply)
+    const pending = this.#pending.shift()
+    if (reply instanceof ReplyError) pending?.reject(reply)
+    else pending?.resolve(reply)
   }
 
   /** Closes the innermost array if it is complete. */

@@ -7,9 +7,9 @@ export type Ask = (line: Line) => Promise<Reply>
 export type Contents = readonly Line[]
 
 /** Maximum arguments per command: a large collection is written in chunks. */
-const PIECE = 500
+const CHUNK_ARGS = 500
 /** A chunk ends at this size, which leaves space in the command for one more field and value. */
-const PIECE_BYTES = 1 << 20
+const CHUNK_BYTES = 1 << 20
 
 /** For each type: reads `key` and returns the commands that recreate it as `into`. */
 const TYPES: { readonly [type: string]: (ask: Ask, key: Buffer, into: Buffer) => Promise<Contents> } = {
@@ -69,7 +69,7 @@ function pieces(command: Line, args: readonly (Buffer | string)[]): Contents {
 function parts<Arg extends Buffer | string>(args: readonly Arg[]): Arg[][] {
   const all: Arg[][] = []
   for (let start = 0, end = 0; start < args.length; start = end) {
-    for (let size = 0; end < args.length && end - start < PIECE && size < PIECE_BYTES; end += 2) {
+    for (let size = 0; end < args.length && end - start < CHUNK_ARGS && size < CHUNK_BYTES; end += 2) {
       size += (args[end]?.length ?? 0) + (args[end + 1]?.length ?? 0)
     }
     all.push(args.slice(start, end))

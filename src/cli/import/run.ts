@@ -1,8 +1,8 @@
 import { readPem } from '../../consensus/tls/certificate.ts'
 import type { importing } from '../commands.ts'
-import { complain } from '../complain.ts'
 import { Exit, listed } from '../output.ts'
-import { defined, type Given, readSecret, wrong } from '../settings.ts'
+import { printError } from '../print-error.ts'
+import { configurationError, defined, type ParsedInput, readSecret } from '../settings.ts'
 import { stopSignal } from '../stop.ts'
 import { ReplyError } from './connection.ts'
 import type { Ask } from './contents.ts'
@@ -11,12 +11,12 @@ import { Server, type ServerInfo } from './server.ts'
 import { Source } from './source.ts'
 
 /** Keys per SCAN batch. */
-const TOGETHER = 100
+const SCAN_COUNT = 100
 
 /** At most this many problem keys are listed; the rest are only counted. */
-const NAMED = 100
+const MAX_LISTED = 100
 
-const TOLD_MS = 1000
+const PROGRESS_INTERVAL_MS = 1000
 
 /** What happened to a key, in the order of the report. */
 const OUTCOMES = {
@@ -36,21 +36,21 @@ type Outcome = keyof typeof OUTCOMES
 const LEFT: readonly Outcome[] = ['differs', 'large', 'inexact', 'extra', 'failed']
 
 /** Resolves with the exit code. Rejects with an `EpaxosError` with code `configuration` if an argument is wrong. */
-export async function runImport(given: Given<typeof importing.flags>): Promise<number> {
+export async function runImport(given: ParsedInput<typeof importing.flags>): Promise<number> {
   const { to, user, tlsCa } = given.settings
   const [from, toUrl] = [given.positionals[0] as string, to].map(urlOf) as [URL, URL]
   const only = databaseOf(from)
   if ((databaseOf(toUrl) ?? only) !== only) {
-    throw wrong(`keys stay in their database: the source must end with ${toUrl.pathname} if --to does`)
+    throw configurationError(`keys stay in their database: the source must end with ${toUrl.pathname} if --to does`)
   }
   const password = readSecret(given)
-  const authority = tlsCa === undefined ? {} : { ca: readPem(tlsCa, 'CA certificate') }
+  const ca = tlsCa === undefined ? {} : { ca: readPem(tlsCa, 'CA certificate') }
   const signal = stopSignal()
   const source = new Source()
   let target: Server | undefined
   try {
     await source.connect(from, defined({ password: process.env.REDISCLI_AUTH }))
-    target = await Server.open(toUrl, { ...authority, ...defined({ username: user, password }) })
+    target = await Server.open(toUrl, { ...ca, ...defined({ username: user, password }) })
     const info = await target.inspect()
     if (source.shards.some(({ info: { replicationId } }) => replicationId && replicationId === info.replicationId)) {
       throw new Error(`the source and the target are the same: ${from.host} and ${toUrl.host} serve one data set`)
@@ -62,7 +62,7 @@ export async function runImport(given: Given<typeof importing.flags>): Promise<n
     process.stdout.write(copy.report())
     return signal.aborted || copy.isIncomplete ? Exit.failed : Exit.done
   } catch (error) {
-    complain(`import: ${(error as Error).message}`)
+    printError(`import: ${(error as Error).message}`)
     return Exit.unreachable
   } finally {
     source.close()
@@ -72,9 +72,9 @@ export async function runImport(given: Given<typeof importing.flags>): Promise<n
 
 function urlOf(text: string): URL {
   if (!/^rediss?:\/\/[^/?#]+(\/\d*)?$/.test(text) || !URL.canParse(text)) {
-    throw wrong(`invalid URL: must be redis://HOST:PORT, got ${text.replace(/\/\/.*@/, '//…@')}`)
+    throw configurationError(`invalid URL: must be redis://HOST:PORT, got ${text.replace(/\/\/.*@/, '//…@')}`)
   }
-  if (/%(?![\da-f]{2})/i.test(text)) throw wrong('a percent sign in a URL must be written as %25')
+  if (/%(?![\da-f]{2})/i.test(text)) throw configurationError('a percent sign in a URL must be written as %25')
   return new URL(text)
 }
 
@@ -89,7 +89,7 @@ function databasesOf(source: Source, target: ServerInfo): readonly number[] {
   return [...new Set([...theirs, ...(target.databases ?? [])])].sort((a, b) => a - b)
 }
 
-interface How {
+interface ImportOptions {
   readonly replace: boolean
   readonly delete: boolean
 }
@@ -97,16 +97,16 @@ interface How {
 class Import {
   readonly #source: Source
   readonly #target: Ask
-  readonly #how: How
+  readonly #options: ImportOptions
   readonly #signal: AbortSignal
   readonly #counts = new Map<Outcome, number>()
   #named = 0
-  #toldMs = performance.now()
+  #reportedMs = performance.now()
 
-  constructor(source: Source, target: Ask, how: How, signal: AbortSignal) {
+  constructor(source: Source, target: Ask, options: ImportOptions, signal: AbortSignal) {
     this.#source = source
     this.#target = target
-    this.#how = how
+    this.#options = options
     this.#signal = signal
   }
 
@@ -125,7 +125,7 @@ class Import {
     const shards = isInSource ? this.#source.shards.map(({ server }) => server.ask) : []
     for (const shard of shards) {
       for await (const keys of this.#scan(shard)) {
-        await this.#each(number, keys, (key) => copyKey(shard, this.#target, key, this.#how.replace))
+        await this.#each(number, keys, (key) => copyKey(shard, this.#target, key, this.#options.replace))
       }
     }
     for await (const keys of this.#scan(this.#target)) {
@@ -137,7 +137,7 @@ class Import {
   async *#scan(ask: Ask): AsyncGenerator<Buffer[]> {
     let cursor = '0'
     while (!this.#signal.aborted) {
-      const [next, keys] = (await ask(['SCAN', cursor, 'COUNT', String(TOGETHER)])) as [Buffer, Buffer[]]
+      const [next, keys] = (await ask(['SCAN', cursor, 'COUNT', String(SCAN_COUNT)])) as [Buffer, Buffer[]]
       yield keys.filter((key) => !String(key).startsWith(UNFINISHED))
       cursor = String(next)
       if (cursor === '0') return
@@ -174,7 +174,7 @@ class Import {
     // A missing key means something only if the source was complete when it said so.
     await this.#source.verify()
     await this.#each(database, extra, async (key) => {
-      if (!this.#how.delete) return 'extra'
+      if (!this.#options.delete) return 'extra'
       return (await this.#target(['DEL', key])) === 1 ? 'removed' : null
     })
   }
@@ -182,12 +182,12 @@ class Import {
   #count(key: string, outcome: Outcome | ReplyError): void {
     const name = outcome instanceof ReplyError ? 'failed' : outcome
     this.#counts.set(name, (this.#counts.get(name) ?? 0) + 1)
-    if (LEFT.includes(name) && this.#named++ < NAMED) {
-      complain(`${outcome instanceof ReplyError ? outcome.message : OUTCOMES[name]}: database ${key}`)
+    if (LEFT.includes(name) && this.#named++ < MAX_LISTED) {
+      printError(`${outcome instanceof ReplyError ? outcome.message : OUTCOMES[name]}: database ${key}`)
     }
     const nowMs = performance.now()
-    if (nowMs - this.#toldMs < TOLD_MS) return
-    this.#toldMs = nowMs
-    complain(`import: ${[...this.#counts].map(([name, count]) => `${count} ${name}`).join(', ')}`)
+    if (nowMs - this.#reportedMs < PROGRESS_INTERVAL_MS) return
+    this.#reportedMs = nowMs
+    printError(`import: ${[...this.#counts].map(([name, count]) => `${count} ${name}`).join(', ')}`)
   }
 }

@@ -1,4 +1,4 @@
-import { Connection, type Login, ReplyError } from './connection.ts'
+import { type Login, ReplyError, RespConnection } from './connection.ts'
 import type { Ask } from './contents.ts'
 
 /** What `INFO` says about a server whose keys can be trusted. */
@@ -15,9 +15,9 @@ export class Server {
   /** `HOST:PORT`, for messages. */
   readonly name: string
   readonly ask: Ask
-  readonly #connection: Connection
+  readonly #connection: RespConnection
 
-  private constructor(name: string, connection: Connection) {
+  private constructor(name: string, connection: RespConnection) {
     this.name = name
     this.ask = connection.ask
     this.#connection = connection
@@ -26,7 +26,7 @@ export class Server {
   /** Rejects if the server cannot be reached, or refuses the login. */
   static async open(url: URL, login: Login): Promise<Server> {
     try {
-      return new Server(url.host, await Connection.open(url, login))
+      return new Server(url.host, await RespConnection.open(url, login))
     } catch (error) {
       const { message, code } = error as NodeJS.ErrnoException
       throw new Error(`${url.host}: ${message || code}`)

@@ -13,28 +13,28 @@ import { serveRedis } from '../../server/redis/index.ts'
 import { KeyValueStore } from '../../server/redis/store.ts'
 import { Replica } from '../../store/replica.ts'
 import type { replica as description } from '../commands.ts'
-import { defined, type Given, readSecret, tlsOf, wrong } from '../settings.ts'
-import { Ending, endBy, STOP_GRACE_MS } from '../stop.ts'
+import { configurationError, defined, type ParsedInput, readSecret, tlsOf } from '../settings.ts'
+import { endBy, Shutdown, STOP_GRACE_MS } from '../stop.ts'
 import { openLog } from './log.ts'
 import { tuneV8 } from './v8.ts'
 import { WARM_UP_DESCRIPTORS, warmUp } from './warm-up.ts'
 
 /** Runs one replica with the key-value store until it is asked to stop or fails; resolves with the exit code. */
-export async function runReplica(given: Given<typeof description.flags>): Promise<number> {
+export async function runReplica(given: ParsedInput<typeof description.flags>): Promise<number> {
   tuneV8()
   const logger = openLog(given.settings.logLevel, given.settings.id)
   for (const warning of given.warnings) logger.warn({}, warning)
   let hangUp = () => logger.info({}, 'SIGHUP ignored: TLS is off, so there is nothing to reload')
   process.on('SIGHUP', () => hangUp())
   try {
-    const ending = new Ending()
-    const options = optionsOf(given, logger, (error) => ending.fail(error))
+    const shutdown = new Shutdown()
+    const options = optionsOf(given, logger, (error) => shutdown.fail(error))
     const spare = clientConnections(descriptorLimit(), options.peers?.length ?? MAX_REPLICAS)
     const shares = shareDescriptors(spare, given.settings.warmUpMs, logger)
     const replica = await Replica.create(options)
     if (options.tls !== undefined) hangUp = () => void reloadCertificate(replica, logger)
-    await serve(replica, given, { ...options, ...shares }, ending)
-    if (ending.failure !== null) throw ending.failure
+    await serve(replica, given, { ...options, ...shares }, shutdown)
+    if (shutdown.failure !== null) throw shutdown.failure
     logger.info({}, 'stopped')
     return ReplicaExit.stopped
   } catch (error) {
@@ -42,7 +42,7 @@ export async function runReplica(given: Given<typeof description.flags>): Promis
     logger.fatal({ code }, message)
     return replicaExit(error)
   } finally {
-    Ending.letGo()
+    Shutdown.detachFromParent()
   }
 }
 
@@ -73,15 +73,15 @@ async function reloadCertificate(replica: Replica, logger: Logger): Promise<void
 /** Opens the client ports before the journal is replayed, so that they can report why the replica is not ready. */
 async function serve(
   replica: Replica,
-  given: Given<typeof description.flags>,
+  given: ParsedInput<typeof description.flags>,
   options: ReplicaOptions & Shares & { readonly logger: Logger },
-  ending: Ending,
+  shutdown: Shutdown,
 ): Promise<void> {
   const { client, redis, allowedOrigins, openPaths } = given.settings
   const { logger, secret = null, warmUpMs } = options
   const servers: { close(): Promise<void> }[] = []
-  const practice = new AbortController()
-  let practising: Promise<void> | null = null
+  const warmUpControl = new AbortController()
+  let warmingUp: Promise<void> | null = null
   try {
     const maxConnections = Math.ceil(options.maxConnections / (redis === undefined ? 1 : 2))
     const common = { secret, maxConnections, logger }
@@ -90,7 +90,7 @@ async function serve(
         ...parseAddress(client as string),
         ...common,
         allowedOrigins,
-        isPrepared: () => warmUpMs === 0 || practice.signal.aborted,
+        isPrepared: () => warmUpMs === 0 || warmUpControl.signal.aborted,
         ...defined({ openPaths: openPaths.length === 0 ? undefined : openPaths.filter((path) => path !== 'none') }),
       }),
     )
@@ -98,29 +98,29 @@ async function serve(
       const advertise = advertisedRedis(parseAddress(redis), given.settings)
       servers.push(await serveRedis(replica, { ...parseAddress(redis), ...common, ...(advertise && { advertise }) }))
     }
-    if (await ending.after(replica.start())) {
+    if (await shutdown.after(replica.start())) {
       const at = { client: replica.clientUrl, ...(redis !== undefined && { redis }) }
       logger.info({ id: replica.id, ...at, maxConnections }, 'started')
       if (warmUpMs > 0) {
-        practising = warmUp(options, warmUpMs, practice).catch(({ message: error }: Error) => {
+        warmingUp = warmUp(options, warmUpMs, warmUpControl).catch(({ message: error }: Error) => {
           logger.warn({ error }, 'warm-up failed; initial write latency will be higher')
         })
       }
-      await ending.come
+      await shutdown.requested
     }
     logger.info({}, 'stopping')
   } finally {
     const limitMs = given.settings.requestTimeoutMs + STOP_GRACE_MS
-    const limit = setTimeout(() => giveUp(limitMs, ending, logger), limitMs)
-    practice.abort()
+    const limit = setTimeout(() => giveUp(limitMs, shutdown, logger), limitMs)
+    warmUpControl.abort()
     await replica.close()
-    await Promise.all([practising, ...servers.map((server) => server.close())])
+    await Promise.all([warmingUp, ...servers.map((server) => server.close())])
     clearTimeout(limit)
   }
 }
 
 /** Terminates the process when shutdown times out; a hung disk would otherwise block it forever. */
-function giveUp(limitMs: number, { failure }: Ending, logger: Logger): void {
+function giveUp(limitMs: number, { failure }: Shutdown, logger: Logger): void {
   const why = 'shutdown timed out, possibly on a hung disk; terminating now; no acknowledged write is lost'
   logger.error({ limitMs }, why)
   // Service managers treat termination by SIGTERM as a clean stop.
@@ -129,24 +129,24 @@ function giveUp(limitMs: number, { failure }: Ending, logger: Logger): void {
 
 /** Throws an `EpaxosError` with code `configuration`. */
 function optionsOf(
-  given: Given<typeof description.flags>,
+  given: ParsedInput<typeof description.flags>,
   logger: Logger,
   onFailure: (error: Error) => void,
 ): ReplicaOptions & { readonly logger: Logger } {
   const { settings } = given
   const { client, redis, data, durability, journal, engine, server, cluster, bootstrap, exitIfRefused } = settings
   const { requestTimeoutMs, sessionTtlMs, backlogLimitBytes } = settings
-  const place = placeOf(given)
-  if (client === undefined) throw wrong('--client is missing')
-  if (data === undefined && durability === 'fsync') throw wrong('--data is missing')
+  const identity = identityOf(given)
+  if (client === undefined) throw configurationError('--client is missing')
+  if (data === undefined && durability === 'fsync') throw configurationError('--data is missing')
   const address = parseAddress(client)
-  if (address.port === 0) throw wrong('invalid --client: the port must not be 0')
+  if (address.port === 0) throw configurationError('invalid --client: the port must not be 0')
   for (const origin of settings.allowedOrigins) checkOrigin(origin)
   const secret = readSecret(given)
   const tls = tlsOf(settings)
   for (const { host } of redis === undefined ? [address] : [address, parseAddress(redis)]) {
     if (secret !== undefined || isLoopback(host)) continue
-    throw wrong(`serving clients beyond loopback (${host}) needs a secret: --secret-file or EPAXOS_SECRET`)
+    throw configurationError(`serving clients beyond loopback (${host}) needs a secret: --secret-file or EPAXOS_SECRET`)
   }
   return {
     ...defined({
@@ -161,8 +161,8 @@ function optionsOf(
       secret,
       tls,
     }),
-    ...place,
-    ...advertised(settings, address, place, logger),
+    ...identity,
+    ...advertised(settings, address, identity, logger),
     machine: new KeyValueStore(),
     logger,
     onFailure,
@@ -174,29 +174,34 @@ function optionsOf(
 }
 
 /** Returns either `id` and `peers`, or `join`. Throws an `EpaxosError` with code `configuration`. */
-function placeOf({
+function identityOf({
   settings,
   origins,
-}: Given<typeof description.flags>): Pick<ReplicaOptions, 'id' | 'peers' | 'join'> {
+}: ParsedInput<typeof description.flags>): Pick<ReplicaOptions, 'id' | 'peers' | 'join'> {
   const { id, peers, join } = settings
   if (join === undefined) {
-    if (id === undefined) throw wrong('--id or --join is required; to run a local cluster, use `epaxos cluster`')
-    if (peers.length === 0) throw wrong('--peers is missing')
+    if (id === undefined)
+      throw configurationError('--id or --join is required; to run a local cluster, use `epaxos cluster`')
+    if (peers.length === 0) throw configurationError('--peers is missing')
     return { id, peers }
   }
   const other = origins.get('id') ?? origins.get('peers')
-  if (other !== undefined) throw wrong(`${origins.get('join')?.written} and ${other.written} are mutually exclusive`)
+  if (other !== undefined)
+    throw configurationError(`${origins.get('join')?.written} and ${other.written} are mutually exclusive`)
   return { join }
 }
 
-type Told = Pick<Given<typeof description.flags>['settings'], 'advertise' | 'client' | 'redis' | 'tlsCert'>
+type AddressSettings = Pick<
+  ParsedInput<typeof description.flags>['settings'],
+  'advertise' | 'client' | 'redis' | 'tlsCert'
+>
 
 /**
  * The client URL to advertise, unless remote clients could not reach it. A replica that listens on all interfaces
  * advertises the host of its peer address.
  */
 function advertised(
-  { advertise, redis, tlsCert }: Told,
+  { advertise, redis, tlsCert }: AddressSettings,
   client: Address,
   { id, peers, join }: Pick<ReplicaOptions, 'id' | 'peers' | 'join'>,
   logger: Logger,
@@ -217,7 +222,7 @@ function advertised(
 }
 
 /** The address to advertise to Redis clients; null to use the listen address. */
-function advertisedRedis({ port }: Address, { advertise, client, tlsCert }: Told): string | null {
+function advertisedRedis({ port }: Address, { advertise, client, tlsCert }: AddressSettings): string | null {
   if (advertise !== undefined) return `${new URL(advertise).hostname}:${port}`
   const { host } = parseAddress(client as string)
   // Redis clients verify the host against the certificate, as other clients do.
@@ -227,7 +232,7 @@ function advertisedRedis({ port }: Address, { advertise, client, tlsCert }: Told
 /** Requires the form that browsers send, because it is compared with the `Origin` header. */
 function checkOrigin(text: string): void {
   if (URL.canParse(text) && new URL(text).origin === text) return
-  throw wrong(
+  throw configurationError(
     `invalid --allowed-origins: must be an origin, such as https://example.org or http://localhost:8080, got ${text}`,
   )
 }
@@ -248,15 +253,12 @@ const MIN_CLIENTS = 8
  */
 export function clientConnections(limit: number, replicas: number): number {
   const leftAt = (limit: number) => {
-    const strangers = 2 * descriptorsForUnauthenticated(MAX_UNAUTHENTICATED, limit)
-    return limit < DESCRIPTORS_TO_LOAD ? 0 : limit - OWN - PER_PEER * (replicas - 1) - strangers
+    const unauthenticated = 2 * descriptorsForUnauthenticated(MAX_UNAUTHENTICATED, limit)
+    return limit < DESCRIPTORS_TO_LOAD ? 0 : limit - OWN - PER_PEER * (replicas - 1) - unauthenticated
   }
   if (leftAt(limit) >= MIN_CLIENTS) return leftAt(limit)
-  let least = limit
-  while (leftAt(least) < MIN_CLIENTS) least++
+  let min = limit
+  while (leftAt(min) < MIN_CLIENTS) min++
   const why = `the file descriptor limit is ${limit} (ulimit -n)`
-  throw new EpaxosError(
-    ErrorCode.resources,
-    `${why}, but a replica in a cluster of ${replicas} needs at least ${least}`,
-  )
+  throw new EpaxosError(ErrorCode.resources, `${why}, but a replica in a cluster of ${replicas} needs at least ${min}`)
 }

@@ -20,7 +20,7 @@ const KEPT = ['--retain-maps-for-n-gc=1000000000', '--no-flush-bytecode']
 const KNOWS_WHOLE_LIMIT = Number.parseInt(process.versions.node, 10) >= 24
 
 /** How often the heap size is checked, and how long after startup the bytecode budget is lowered. */
-const LOOK_MS = 10_000
+const CHECK_INTERVAL_MS = 10_000
 
 /**
  * The amount of bytecode that a function runs before it may be optimized: less than half of V8's default. Of the
@@ -34,20 +34,20 @@ const BYTECODE_BUDGET = 30_000
  * Sets up V8 for the process of a replica, which takes about a tenth off its CPU per command. How much a large heap may
  * grow, and when it is collected, stays V8's own decision.
  */
-export function tuneV8(lookMs = LOOK_MS): void {
+export function tuneV8(checkIntervalMs = CHECK_INTERVAL_MS): void {
   for (const flag of KEPT) setFlagsFromString(flag)
   if (KNOWS_WHOLE_LIMIT) setFlagsFromString('--external-memory-accounted-in-global-limit')
-  const look = () => {
+  const check = () => {
     const { used_heap_size: own, external_memory: external } = getHeapStatistics()
     const percent = growth(own + external)
     setFlagsFromString(`--heap-growing-percent=${percent}`)
     // The memory reducer is what collects the heap of an idle process.
     setFlagsFromString(percent === 0 ? '--memory-reducer' : '--no-memory-reducer')
   }
-  look()
-  setInterval(look, lookMs).unref()
+  check()
+  setInterval(check, checkIntervalMs).unref()
   if (!process.versions.node.startsWith('20.')) return
-  setTimeout(() => setFlagsFromString(`--interrupt-budget=${BYTECODE_BUDGET}`), lookMs).unref()
+  setTimeout(() => setFlagsFromString(`--interrupt-budget=${BYTECODE_BUDGET}`), checkIntervalMs).unref()
 }
 
 /** By how much a heap of so many bytes may grow, in percent; 0 leaves it to V8. */

@@ -28,7 +28,7 @@ const KEYS = 50
  * With less free disk space than this, in bytes, the warm-up runs in memory, because its journals could fill the disk
  * of the real replica.
  */
-const ROOM_BYTES = 1 << 30
+const MIN_FREE_BYTES = 1 << 30
 
 /** Bounds how long requests in flight can delay the end of the warm-up. */
 const REQUEST_TIMEOUT_MS = 200
@@ -43,9 +43,9 @@ const REQUEST_TIMEOUT_MS = 200
 export async function warmUp(
   { data, durability = 'fsync', journal, engine, server }: ReplicaOptions,
   ms: number,
-  over: AbortController,
+  finished: AbortController,
 ): Promise<void> {
-  const timer = setTimeout(() => over.abort(), ms)
+  const timer = setTimeout(() => finished.abort(), ms)
   const secret = randomUUID()
   const options = {
     secret,
@@ -54,43 +54,43 @@ export async function warmUp(
     ...defined({ journal, engine, server }),
   }
   // The data directory may be the only writable location. Existing files are leftovers of a killed process.
-  const folder = data === undefined || durability === 'memory' ? null : join(data, 'warm-up')
+  const directory = data === undefined || durability === 'memory' ? null : join(data, 'warm-up')
   const replicas: Replica[] = []
   const servers: ClientServer[] = []
   try {
-    if (folder !== null) await rm(folder, { recursive: true, force: true })
-    const hasRoom = folder !== null && (await sizes(data as string)).free >= ROOM_BYTES
+    if (directory !== null) await rm(directory, { recursive: true, force: true })
+    const hasSpace = directory !== null && (await sizes(data as string)).free >= MIN_FREE_BYTES
     const firstPort = await freePortRange(2 * REPLICAS)
     const peers = Array.from({ length: REPLICAS }, (_, id) => `${HOST}:${firstPort + id}`)
     for (const id of peers.keys()) {
-      const place = hasRoom ? { data: join(folder, `${id}`) } : ({ durability: 'memory' } as const)
-      const replica = await Replica.create({ ...options, ...place, id, peers, machine: new KeyValueStore() })
+      const storage = hasSpace ? { data: join(directory, `${id}`) } : ({ durability: 'memory' } as const)
+      const replica = await Replica.create({ ...options, ...storage, id, peers, machine: new KeyValueStore() })
       replicas.push(replica)
       servers.push(await serveClients(replica, { host: HOST, port: firstPort + REPLICAS + id, secret }))
     }
-    const practise = async () => {
+    const runLoad = async () => {
       await Promise.all(replicas.map((replica) => replica.start()))
       await Promise.all(replicas.map((replica) => replica.ready()))
       const ports = Array.from({ length: LINKS }, (_, link) => (servers[link % REPLICAS] as ClientServer).port)
-      await Promise.all(ports.map((port, link) => write(port, link, secret, over.signal)))
+      await Promise.all(ports.map((port, link) => write(port, link, secret, finished.signal)))
     }
-    await Promise.race([untilAborted(over.signal), practise()])
+    await Promise.race([untilAborted(finished.signal), runLoad()])
   } finally {
     clearTimeout(timer)
-    over.abort()
+    finished.abort()
     await Promise.all(replicas.map((replica) => replica.close()))
     await Promise.all(servers.map((server) => server.close()))
-    if (folder !== null) await rm(folder, { recursive: true, force: true })
+    if (directory !== null) await rm(directory, { recursive: true, force: true })
   }
 }
 
 /** Sends sequential writes on one connection. */
-async function write(port: number, link: number, secret: string, over: AbortSignal): Promise<void> {
+async function write(port: number, link: number, secret: string, finished: AbortSignal): Promise<void> {
   const socket = connect(port, HOST)
   // The server may close the socket between two writes, and an unhandled error would crash the process.
   socket.on('error', () => {})
   const head = `Host: ${HOST}\r\nAuthorization: Bearer ${secret}\r\nContent-Length: 5`
-  for (let i = 0; !over.aborted; i++) {
+  for (let i = 0; !finished.aborted; i++) {
     socket.write(`PUT /kv/${link}-${i % KEYS} HTTP/1.1\r\n${head}\r\n\r\nvalue`)
     await once(socket, 'data')
   }

@@ -86,7 +86,7 @@ for (const kind of JOURNAL_KINDS) {
         const problems: string[] = []
         for (let i = 0; i < VISITS; i++) {
           const directory = await InspectedDirectory.open(path)
-          problems.push(...contentsOf(directory).damages)
+          problems.push(...contentsOf(directory).corruption)
           directory.close()
         }
         await replica.kill()
