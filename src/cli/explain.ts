@@ -1,5 +1,5 @@
 import { PHASES } from '../consensus/trace/events.ts'
-import { type Life, type Lives, livesIn, reachText } from '../tools/dashboard/life.ts'
+import { type Explanation, explainAll, type InstanceTraces, reachText } from '../tools/dashboard/explanation.ts'
 import { clientFlags, requestAndPrint } from './http.ts'
 import { aligned, wrapped } from './output.ts'
 import type { ParsedInput } from './settings.ts'
@@ -29,18 +29,18 @@ export function runExplain(given: ParsedInput<typeof explain.flags>): Promise<nu
   const [wanted] = given.positionals as [string]
   const isKey = given.settings.key || !/^\d+\.\d+$/.test(wanted)
   const path = `/instances${isKey ? `?key=${encodeURIComponent(wanted)}` : `/${wanted}`}`
-  return requestAndPrint('explain', given, ['GET', path], (traces: Lives) => tracesText(traces, wanted))
+  return requestAndPrint('explain', given, ['GET', path], (traces: InstanceTraces) => tracesText(traces, wanted))
 }
 
-function tracesText(traces: Lives, wanted: string): string {
-  const texts = livesIn(traces).map(explanationText)
+function tracesText(traces: InstanceTraces, wanted: string): string {
+  const texts = explainAll(traces).map(explanationText)
   if (texts.length === 0) texts.push(`This replica has no trace of a command for ${wanted}.\n`)
   if (traces.reach) texts.push(`${wrapped(reachText(traces.reach)).join('\n')}\n`)
   if (traces.silent.length > 0) texts.push(`No response from replica ${traces.silent.join(', ')}.\n`)
   return texts.join('\n')
 }
 
-function explanationText({ title, sentences, replicas }: Life): string {
+function explanationText({ title, sentences, replicas }: Explanation): string {
   const phases = PHASES.filter((phase) => replicas.some(({ afterMs }) => afterMs[phase] !== undefined))
   const rows = replicas.map(({ replica, afterMs }) => [
     `  replica ${replica}`,

@@ -1,10 +1,10 @@
 import { setTimeout as pause } from 'node:timers/promises'
 import { CommandError, ErrorCode } from '../consensus/errors.ts'
 import { CommandExit } from '../server/outcomes.ts'
+import { msText } from '../tools/dashboard/explanation.ts'
 import { type Health, HealthMeter, hotKeysOf } from '../tools/dashboard/health.ts'
-import { msText } from '../tools/dashboard/life.ts'
 import { Model } from '../tools/dashboard/model.ts'
-import { ToldReader, unpack } from '../tools/dashboard/wire.ts'
+import { StreamEventReader, unpack } from '../tools/dashboard/wire.ts'
 import type { top } from './commands.ts'
 import { bodyOf, type Target, targetOf } from './http.ts'
 import { aligned, COLUMNS, cut, wrapped } from './output.ts'
@@ -45,7 +45,7 @@ export async function runTop(given: ParsedInput<typeof top.flags>): Promise<numb
 /** Yields once per second, starting with the second sample, since rates need two. Ends with a `CommandError`. */
 async function* healthOf(target: Target): AsyncIterable<Health> {
   const meter = new HealthMeter()
-  const lines = new ToldReader()
+  const lines = new StreamEventReader()
   const decoder = new TextDecoder()
   let model: Model | null = null
   let isFirst = true
@@ -56,7 +56,7 @@ async function* healthOf(target: Target): AsyncIterable<Health> {
         continue
       }
       const rows = event.vitals.replicas[0]?.replicas.length ?? 0
-      if (model?.rows !== rows) model = new Model({ rows, most: INSTANCES })
+      if (model?.rows !== rows) model = new Model({ rows, max: INSTANCES })
       const health = meter.take(event.vitals, hotKeysOf(model))
       if (!isFirst) yield health
       isFirst = false

@@ -6,8 +6,8 @@ import { json } from 'node:stream/consumers'
 import { ErrorCode } from '../../consensus/errors.ts'
 import type { InstanceEvent } from '../../consensus/trace/events.ts'
 import type { StoreRequests } from '../../store/requests.ts'
-import { notLinkedTo } from '../../tools/dashboard/verdict.ts'
-import { type Packed, pack, type ReplicaStatus, type Told } from '../../tools/dashboard/wire.ts'
+import { notConnectedTo } from '../../tools/dashboard/verdict.ts'
+import { type Packed, pack, type ReplicaStatus, type StreamEvent } from '../../tools/dashboard/wire.ts'
 import { builtPages } from './built-pages.ts'
 import { ContentType, type HttpReply } from './exchange.ts'
 import { accountFor, historiesOf, type InstancesRequest, PeerQueries } from './peer-queries.ts'
@@ -145,7 +145,7 @@ export class Diagnostics {
     }
   }
 
-  #sendToViewers(event: Told): void {
+  #sendToViewers(event: StreamEvent): void {
     const text = `data: ${JSON.stringify(event)}\n\n`
     for (const viewer of this.#viewers) viewer.take(text)
   }
@@ -215,7 +215,7 @@ export async function statesOfSilent(replica: StoreRequests): Promise<Record<str
   const ask = async (id: number, client: string) => {
     try {
       const { ready, error } = await readinessAt(client.replace(/^ws/, 'http'), replica.security.tls?.options)
-      if (ready) states[id] = notLinkedTo(replica.id)
+      if (ready) states[id] = notConnectedTo(replica.id)
       else if (error.code === ErrorCode.notReady) states[id] = `not ready: ${error.message}`
     } catch {
       // The member is down, or another service is listening at its address.

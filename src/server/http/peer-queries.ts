@@ -2,7 +2,7 @@ import { randomInt } from 'node:crypto'
 import { MAX_NOTICE_BYTES } from '../../consensus/node/requests.ts'
 import type { InstanceReport } from '../../consensus/trace/events.ts'
 import type { StoreRequests } from '../../store/requests.ts'
-import type { Lives } from '../../tools/dashboard/life.ts'
+import type { InstanceTraces } from '../../tools/dashboard/explanation.ts'
 import { fieldsOf, keyPart, malformed } from './request.ts'
 
 /** A member that does not respond within this time is left out. */
@@ -160,7 +160,11 @@ export function instancesOf(name: string, query: string): InstancesRequest {
  * refer to other instances. This replica's record is therefore read first, and members in another epoch count as
  * silent.
  */
-export async function historiesOf(replica: StoreRequests, peers: PeerQueries, asked: InstancesRequest): Promise<Lives> {
+export async function historiesOf(
+  replica: StoreRequests,
+  peers: PeerQueries,
+  asked: InstancesRequest,
+): Promise<InstanceTraces> {
   const { epoch, members } = replica.members()
   const wanted = 'key' in asked ? replica.instances.touching(asked.key, MAX_PER_KEY) : [asked]
   const reach = 'key' in asked ? replica.instances.reach : null

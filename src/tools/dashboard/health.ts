@@ -1,17 +1,17 @@
-import { msText } from './life.ts'
+import { msText } from './explanation.ts'
 import type { Model } from './model.ts'
 import { SILENT, verdictOf } from './verdict.ts'
 import type { ReplicaStatus, Vitals } from './wire.ts'
 
 /** Rates are computed over this many recent samples. */
-const MOST_KEPT = 6
+const MAX_SAMPLES = 6
 
 /** Thresholds above which a value is reported as slow. */
 const FAR_MS = 50
 const SLOW_DISK_MS = 10
 const OLD_MS = 1000
 const SLOW_RATIO = 0.1
-const LEAST_DECIDED = 10
+const MIN_DECIDED = 10
 
 /** A human-readable summary of cluster health. */
 export type Health = ReturnType<HealthMeter['take']>
@@ -27,7 +27,7 @@ export class HealthMeter {
     // Slots and counters restart in each epoch.
     if (this.#kept.at(-1)?.replicas[0]?.epoch !== epoch) this.#kept = []
     this.#kept.push(vitals)
-    if (this.#kept.length > MOST_KEPT) this.#kept.shift()
+    if (this.#kept.length > MAX_SAMPLES) this.#kept.shift()
     const known = vitals.replicas[0]?.replicas ?? []
     const members = known.length > 0 ? known : [{ id: vitals.by ?? -1, up: true }]
     const replicas = members.map((member) => healthOf(member, this.#kept))
@@ -40,7 +40,7 @@ export class HealthMeter {
       commandsPerSecond: Math.max(0, ...replicas.map((replica) => replica.commandsPerSecond ?? 0)),
       verdict: verdictOf(replicas, vitals.replicas),
       /** Sentences that describe what is slow and why; empty if nothing is. */
-      slow: [...whatIsFar(replicas, vitals), ...conflictsOf(decided, hotKeys)],
+      slow: [...latencyProblems(replicas, vitals), ...conflictsOf(decided, hotKeys)],
     }
   }
 }
@@ -116,7 +116,7 @@ function behindOf({ epoch, executed }: ReplicaStatus, all: readonly ReplicaStatu
   return executed.reduce((sum, slot, row) => sum + Math.max(...same.map((other) => other.executed[row] ?? 0)) - slot, 0)
 }
 
-function whatIsFar(replicas: readonly ReplicaHealth[], { by, replicas: statuses }: Vitals): string[] {
+function latencyProblems(replicas: readonly ReplicaHealth[], { by, replicas: statuses }: Vitals): string[] {
   const own = replicas.find(({ id }) => id === by)
   const far = Object.entries(own?.roundTripMs ?? {}).filter(([, ms]) => ms >= FAR_MS)
   const disks = replicas.map(({ id, journalWriteMs }) => [id, journalWriteMs ?? 0] as const)
@@ -133,18 +133,18 @@ function whatIsFar(replicas: readonly ReplicaHealth[], { by, replicas: statuses 
 function conflictsOf(decided: readonly Decided[], hotKeys: readonly string[]): string[] {
   const slow = decided.reduce((sum, each) => sum + each.slow, 0)
   const all = decided.reduce((sum, each) => sum + each.fast, slow)
-  if (all < LEAST_DECIDED || slow / all < SLOW_RATIO) return []
+  if (all < MIN_DECIDED || slow / all < SLOW_RATIO) return []
   const which = hotKeys.length === 0 ? '' : `: ${hotKeys.join(', ')}`
   const share = Math.round((100 * slow) / all)
   return [`${share} % of writes take the slow path, mostly because several replicas write the same keys${which}.`]
 }
 
 /** Keys of the instances that have waited for others, the most frequent first. */
-export function hotKeysOf(model: Model, most = 3): string[] {
+export function hotKeysOf(model: Model, max = 3): string[] {
   const counts = new Map<string, number>()
   for (const { waitsFor, keys } of model.all()) {
     if (waitsFor.length > 0) for (const key of keys) counts.set(key, (counts.get(key) ?? 0) + 1)
   }
   const hot = [...counts].filter(([, count]) => count > 1).sort((a, b) => b[1] - a[1])
-  return hot.slice(0, most).map(([key]) => key)
+  return hot.slice(0, max).map(([key]) => key)
 }

@@ -1,7 +1,7 @@
 import type { CommitPath, InstanceEvent, Phase } from '../../consensus/trace/events.ts'
 
 /** An instance as it is drawn. */
-export interface Shown {
+export interface GraphInstance {
   readonly row: number
   readonly slot: number
   /** When it was first seen, in ms. */
@@ -18,7 +18,7 @@ export interface Shown {
   /** 0 if it executed alone; otherwise the others of its component have the same number. */
   component: number
   /** Its dependencies that had not executed when it named them. */
-  readonly waitsFor: Shown[]
+  readonly waitsFor: GraphInstance[]
   /** Its events, in arrival order. */
   readonly events: InstanceEvent[]
 }
@@ -26,7 +26,7 @@ export interface Shown {
 const RANK: Readonly<Record<Phase, number>> = { recovering: 0, preaccepted: 1, accepted: 2, committed: 3, executed: 4 }
 
 /** The limit on stored events per instance: a recovery can continue for a long time. */
-const MOST_EVENTS = 64
+const MAX_EVENTS = 64
 
 /**
  * The live dependency graph. It accepts events in any order and keeps the latest instances of each row. It uses no
@@ -34,15 +34,15 @@ const MOST_EVENTS = 64
  */
 export class Model {
   readonly rows: number
-  readonly #most: number
+  readonly #max: number
   /** By row, then by slot, in the order first seen. */
-  readonly #rows: Map<number, Shown>[]
+  readonly #rows: Map<number, GraphInstance>[]
   lastMs = 0
 
   /** @param most the number of instances to keep per row */
-  constructor({ rows, most = 2000 }: { readonly rows: number; readonly most?: number }) {
+  constructor({ rows, max = 2000 }: { readonly rows: number; readonly max?: number }) {
     this.rows = rows
-    this.#most = most
+    this.#max = max
     this.#rows = Array.from({ length: rows }, () => new Map())
   }
 
@@ -52,7 +52,7 @@ export class Model {
     if (row === undefined) return
     this.lastMs = Math.max(this.lastMs, event.atMs)
     const instance = row.get(event.slot) ?? this.#begin(row, event)
-    if (instance.events.length < MOST_EVENTS) instance.events.push(event)
+    if (instance.events.length < MAX_EVENTS) instance.events.push(event)
     if (event.phase === 'recovering') instance.isRecovering = true
     else if (RANK[event.phase] > RANK[instance.phase]) {
       instance.phase = event.phase
@@ -65,16 +65,16 @@ export class Model {
     if (event.deps.length > 0) this.#depend(instance, event.deps)
   }
 
-  get(row: number, slot: number): Shown | undefined {
+  get(row: number, slot: number): GraphInstance | undefined {
     return this.#rows[row]?.get(slot)
   }
 
   /** The instances of a row, in the order first seen. */
-  of(row: number): Iterable<Shown> {
+  of(row: number): Iterable<GraphInstance> {
     return this.#rows[row]?.values() ?? []
   }
 
-  *all(): Iterable<Shown> {
+  *all(): Iterable<GraphInstance> {
     for (const row of this.#rows) yield* row.values()
   }
 
@@ -83,8 +83,8 @@ export class Model {
     for (const row of this.#rows) row.clear()
   }
 
-  #begin(row: Map<number, Shown>, event: InstanceEvent): Shown {
-    const instance: Shown = {
+  #begin(row: Map<number, GraphInstance>, event: InstanceEvent): GraphInstance {
+    const instance: GraphInstance = {
       row: event.row,
       slot: event.slot,
       sinceMs: event.atMs,
@@ -100,12 +100,12 @@ export class Model {
       events: [],
     }
     row.set(event.slot, instance)
-    if (row.size > this.#most) row.delete(row.keys().next().value as number)
+    if (row.size > this.#max) row.delete(row.keys().next().value as number)
     return instance
   }
 
   /** Skips the instance's own row, in which every instance trivially depends on its predecessor. */
-  #depend(instance: Shown, deps: readonly number[]): void {
+  #depend(instance: GraphInstance, deps: readonly number[]): void {
     instance.deps = deps
     if (instance.phase === 'executed') return
     for (const [row, slot] of deps.entries()) {
@@ -117,7 +117,7 @@ export class Model {
 }
 
 /** Instances that executed as one component. */
-export function componentsOf(instances: Iterable<Shown>): Shown[][] {
+export function componentsOf(instances: Iterable<GraphInstance>): GraphInstance[][] {
   const found = grouped(instances, ({ component }) => component)
   return [...found].flatMap(([number, members]) => (number === 0 || members.length === 1 ? [] : [members]))
 }

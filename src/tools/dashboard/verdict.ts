@@ -19,13 +19,13 @@ interface Judged {
   readonly state: string
 }
 
-type Said = readonly [tone: Verdict['tone'], sentence: string, meaning: string]
+type Summary = readonly [tone: Verdict['tone'], sentence: string, meaning: string]
 
 /** The state of a replica that is up but did not report its status; it may be busy. */
 export const SILENT = 'no status'
 
 /** The state of a replica that serves clients but is not connected to the observing replica. */
-export const notLinkedTo = (id: number | null) => `not connected to replica ${id}`
+export const notConnectedTo = (id: number | null) => `not connected to replica ${id}`
 
 /** @param statuses the statuses that the replicas report, the observing replica first */
 export function verdictOf(replicas: readonly Judged[], statuses: readonly ReplicaStatus[]): Verdict {
@@ -44,10 +44,10 @@ function majorityOf({ length }: readonly Judged[]): number {
   return Math.floor(length / 2) + 1
 }
 
-function ofNotReady({ id, reason }: ReplicaStatus, replicas: readonly Judged[]): Said {
+function ofNotReady({ id, reason }: ReplicaStatus, replicas: readonly Judged[]): Summary {
   if (id === null) return ['fair', 'This replica has not joined a cluster yet.', `Status: ${reason}.`]
   if (reason.startsWith('bootstrap')) return ['fair', 'Cluster is bootstrapping.', 'This requires all initial members.']
-  if (replicas.some(({ state }) => state === notLinkedTo(id))) {
+  if (replicas.some(({ state }) => state === notConnectedTo(id))) {
     return [
       'bad',
       `Replica ${id} is partitioned: use another one.`,
@@ -61,7 +61,7 @@ function ofNotReady({ id, reason }: ReplicaStatus, replicas: readonly Judged[]):
   return ['bad', 'No quorum: writes are unavailable.', `${needed} Start the others to restore service.`]
 }
 
-function ofReady({ readOnly }: ReplicaStatus, replicas: readonly Judged[], missing: readonly Judged[]): Said {
+function ofReady({ readOnly }: ReplicaStatus, replicas: readonly Judged[], missing: readonly Judged[]): Summary {
   if (readOnly) return ['bad', 'Cluster is read-only.', 'Reads are served, and writes are refused.']
   const all = replicas.length
   const spare = all - missing.length - majorityOf(replicas)

@@ -26,7 +26,7 @@ export function unpack(packed: Packed): InstanceEvent {
 }
 
 /** The data of one server-sent event of `GET /events`. */
-export type Told =
+export type StreamEvent =
   | {
       /** Packed; see {@link pack}. */
       readonly instances: readonly Packed[]
@@ -72,13 +72,13 @@ export interface ReplicaStatus {
 }
 
 /** Parses server-sent events from chunks of a stream, buffering an incomplete line. */
-export class ToldReader {
+export class StreamEventReader {
   #rest = ''
 
   /** Throws a `SyntaxError` for data that is not JSON. */
-  read(piece: string): Told[] {
+  read(piece: string): StreamEvent[] {
     const lines = (this.#rest + piece).split('\n')
     this.#rest = lines.pop() as string
-    return lines.filter((line) => line.startsWith('data: ')).map((line) => JSON.parse(line.slice(6)) as Told)
+    return lines.filter((line) => line.startsWith('data: ')).map((line) => JSON.parse(line.slice(6)) as StreamEvent)
   }
 }

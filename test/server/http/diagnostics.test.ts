@@ -3,8 +3,8 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { statesOfSilent } from '../../../src/server/http/diagnostics.ts'
 import { serveClients } from '../../../src/server/http/server.ts'
-import type { Lives } from '../../../src/tools/dashboard/life.ts'
-import { type Told, ToldReader, unpack, type Vitals } from '../../../src/tools/dashboard/wire.ts'
+import type { InstanceTraces } from '../../../src/tools/dashboard/explanation.ts'
+import { type StreamEvent, StreamEventReader, unpack, type Vitals } from '../../../src/tools/dashboard/wire.ts'
 import { FakeRequests, fakeMember } from '../../support/fake-requests.ts'
 import { Replicas } from '../../support/replicas.ts'
 import { until } from '../../support/until.ts'
@@ -23,13 +23,13 @@ test.after(() => replicas.close())
 
 /** One who looks. */
 class Viewer {
-  readonly told: Told[] = []
+  readonly told: StreamEvent[] = []
   ended = false
   #response: IncomingMessage | null = null
 
   static async open(url: string): Promise<Viewer> {
     const viewer = new Viewer()
-    const lines = new ToldReader()
+    const lines = new StreamEventReader()
     await new Promise<void>((resolve, reject) => {
       const request = get(`${url}/events`, { headers: HEADERS, agent: false }, (response) => {
         viewer.#response = response
@@ -110,7 +110,7 @@ test('an instance is explained with what every member knows, and so is a key', a
   const explain = async (id: number, path: string) => {
     const { status, text } = await ask(replicas.url(id), 'GET', path, '', HEADERS)
     assert.is(status, 200, text)
-    return JSON.parse(text) as Lives
+    return JSON.parse(text) as InstanceTraces
   }
   const areLinked = ({ replica }: (typeof replicas.served)[number]) => replica.members().members.every(({ up }) => up)
   await until(() => replicas.served.every(areLinked), 'all links')
@@ -120,7 +120,7 @@ test('an instance is explained with what every member knows, and so is a key', a
   )
   await until(() => new Set(replicas.served.map(({ replica }) => replica.status().stateHash)).size === 1, 'all')
   const lives = await explain(2, '/instances?key=why')
-  const [{ instance, accounts }] = lives.instances as [Lives['instances'][number]]
+  const [{ instance, accounts }] = lives.instances as [InstanceTraces['instances'][number]]
   assert.equal([accounts.map(({ replica }) => replica), lives.silent], [[0, 1, 2], []])
   assert.is(accounts[1]!.events[0]!.phase, 'preaccepted')
   const same = await explain(0, `/instances/${instance}`)

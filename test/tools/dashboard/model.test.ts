@@ -44,7 +44,7 @@ test('those that executed as one component are found together', () => {
 })
 
 test('it keeps the last instances of each row, and nothing of rows that are not there', () => {
-  const model = new Model({ rows: 2, most: 10 })
+  const model = new Model({ rows: 2, max: 10 })
   for (let slot = 1; slot <= 1000; slot++) for (const row of [0, 1, 2, 99]) model.add(told(`${row}.${slot}`))
   assert.is([...model.all()].length, 20)
   assert.is(model.get(0, 991)?.slot, 991)

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { pack, ToldReader, unpack } from '../../../src/tools/dashboard/wire.ts'
+import { pack, StreamEventReader, unpack } from '../../../src/tools/dashboard/wire.ts'
 import { told } from './events.ts'
 
 const test = suite('the stream of events')
@@ -19,7 +19,7 @@ const EVENT = told('2.7', {
 test('an event arrives as it was sent, however the stream is cut', () => {
   const text = `: a comment\n\ndata: ${JSON.stringify({ instances: [pack(EVENT)], skipped: 1 })}\n\n`.repeat(2)
   for (const size of [1, 7, 1000]) {
-    const reader = new ToldReader()
+    const reader = new StreamEventReader()
     const seen = []
     for (let at = 0; at < text.length; at += size) seen.push(...reader.read(text.slice(at, at + size)))
     assert.is(seen.length, 2)

@@ -1,5 +1,5 @@
 import type { Phase } from '../../../consensus/trace/events.ts'
-import { componentsOf, type Model, type Shown } from '../model.ts'
+import { componentsOf, type GraphInstance, type Model } from '../model.ts'
 import { Layout } from './layout.ts'
 import { MARKS } from './marks.ts'
 
@@ -10,7 +10,7 @@ export interface DrawingOptions {
   /** Returns the label above the lane of a row. */
   readonly nameOf: (row: number) => string
   /** Called when the user selects an instance by mouse or keyboard, and with null when the selection is cleared. */
-  readonly chosen: (instance: Shown | null) => void
+  readonly chosen: (instance: GraphInstance | null) => void
 }
 
 /** The pixels of a mark, `size` in each row. */
@@ -23,7 +23,7 @@ interface Picture {
 const NEAR = 24
 
 /** More dependency lines than this are unreadable and slow to draw. */
-const MOST_LINES = 1500
+const MAX_LINES = 1500
 
 const MARGIN = 4
 
@@ -35,13 +35,13 @@ export class Drawing {
   readonly layout: Layout
   readonly #options: DrawingOptions
   readonly #context: CanvasRenderingContext2D
-  #chosen: Shown | null = null
+  #chosen: GraphInstance | null = null
   #colours: Readonly<Record<string, string>> = {}
   #marks = new Map<string, Picture>()
   readonly #layer = document.createElement('canvas')
   #image = new ImageData(1, 1)
   #nowMs = 0
-  #visible: readonly Shown[] = []
+  #visible: readonly GraphInstance[] = []
 
   constructor(options: DrawingOptions) {
     const { canvas, model } = options
@@ -66,20 +66,20 @@ export class Drawing {
     const { layout } = this
     const context = this.#context
     this.#nowMs = nowMs
-    const visible: Shown[] = []
-    let most = 0
+    const visible: GraphInstance[] = []
+    let max = 0
     for (let row = 0; row < model.rows; row++) {
       const before = visible.length
       for (const instance of model.of(row)) if (layout.x(instance, nowMs) > -MARGIN) visible.push(instance)
-      most = Math.max(most, visible.length - before)
+      max = Math.max(max, visible.length - before)
     }
-    layout.adapt(most)
+    layout.adapt(max)
     layout.place(visible)
     this.#visible = visible
     const { width, height } = layout.size
     context.clearRect(0, 0, width, height)
     for (let row = 0; row < model.rows; row++) this.#lane(row, nameOf(row))
-    if (visible.length === 0) this.#sayNothing()
+    if (visible.length === 0) this.#drawEmptyNotice()
     this.#components(visible)
     this.#lines(visible)
     this.#drawMarks(visible)
@@ -96,7 +96,7 @@ export class Drawing {
     context.fillText(name, 10, top + 16)
   }
 
-  #sayNothing(): void {
+  #drawEmptyNotice(): void {
     const context = this.#context
     const { width, height } = this.layout.size
     context.textAlign = 'center'
@@ -105,7 +105,7 @@ export class Drawing {
   }
 
   /** Copies the marks pixel by pixel: for thousands of marks, canvas calls are ten times slower. */
-  #drawMarks(visible: readonly Shown[]): void {
+  #drawMarks(visible: readonly GraphInstance[]): void {
     const { canvas } = this.#options
     const { width, height } = canvas
     if (width === 0 || height === 0) return
@@ -124,7 +124,7 @@ export class Drawing {
     this.#context.drawImage(this.#layer, 0, 0, this.layout.size.width, this.layout.size.height)
   }
 
-  #stamp(pixels: Uint32Array, instance: Shown, phase: Phase): void {
+  #stamp(pixels: Uint32Array, instance: GraphInstance, phase: Phase): void {
     const { layout } = this
     const { width, height } = this.#image
     const scale = width / layout.size.width
@@ -140,11 +140,11 @@ export class Drawing {
   }
 
   /** Draws the dependency lines, emphasizing those that still block execution. */
-  #lines(visible: readonly Shown[]): void {
+  #lines(visible: readonly GraphInstance[]): void {
     const [waiting, waited] = [new Path2D(), new Path2D()]
-    let left = MOST_LINES
+    let left = MAX_LINES
     for (let i = visible.length - 1; i >= 0 && left > 0; i--) {
-      const instance = visible[i] as Shown
+      const instance = visible[i] as GraphInstance
       for (const other of instance.waitsFor) {
         left--
         const isOver = instance.phase === 'executed' || other.phase === 'executed'
@@ -160,7 +160,7 @@ export class Drawing {
     context.stroke(waiting)
   }
 
-  #line(path: Path2D, from: Shown, to: Shown): void {
+  #line(path: Path2D, from: GraphInstance, to: GraphInstance): void {
     const { layout } = this
     const [x, y] = [layout.x(from, this.#nowMs), layout.y(from)]
     const [toX, toY] = [layout.x(to, this.#nowMs), layout.y(to)]
@@ -170,7 +170,7 @@ export class Drawing {
   }
 
   /** Draws each component as a band through its members; a rectangle would enclose other marks too. */
-  #components(visible: readonly Shown[]): void {
+  #components(visible: readonly GraphInstance[]): void {
     const bands = new Path2D()
     for (const members of componentsOf(visible)) {
       members.sort((a, b) => a.row - b.row || a.slot - b.slot)
@@ -192,7 +192,7 @@ export class Drawing {
     }
   }
 
-  #ring(instance: Shown): void {
+  #ring(instance: GraphInstance): void {
     const context = this.#context
     context.beginPath()
     context.arc(this.layout.x(instance, this.#nowMs), this.layout.y(instance), this.layout.mark / 2 + 4, 0, 7)
@@ -201,16 +201,16 @@ export class Drawing {
     context.stroke()
   }
 
-  #at(x: number, y: number): Shown | null {
-    let [best, distance] = [null as Shown | null, NEAR]
+  #at(x: number, y: number): GraphInstance | null {
+    let [best, distance] = [null as GraphInstance | null, NEAR]
     for (const instance of this.#visible) {
-      const away = Math.hypot(this.layout.x(instance, this.#nowMs) - x, this.layout.y(instance) - y)
-      if (away < distance) [best, distance] = [instance, away]
+      const distanceTo = Math.hypot(this.layout.x(instance, this.#nowMs) - x, this.layout.y(instance) - y)
+      if (distanceTo < distance) [best, distance] = [instance, distanceTo]
     }
     return best
   }
 
-  #choose(instance: Shown | null): void {
+  #choose(instance: GraphInstance | null): void {
     this.#chosen = instance
     this.#options.chosen(instance)
   }
@@ -237,9 +237,9 @@ export class Drawing {
     const chosen = this.#chosen
     if (chosen === null) return this.#begin()
     const { model } = this.#options
-    const away = (instance: Shown) => Math.abs(instance.sinceMs - chosen.sinceMs)
+    const distanceTo = (instance: GraphInstance) => Math.abs(instance.sinceMs - chosen.sinceMs)
     for (let row = chosen.row + by; row >= 0 && row < model.rows; row += by) {
-      const [closest] = [...model.of(row)].sort((a, b) => away(a) - away(b))
+      const [closest] = [...model.of(row)].sort((a, b) => distanceTo(a) - distanceTo(b))
       if (closest !== undefined) return this.#choose(closest)
     }
   }

@@ -1,4 +1,4 @@
-import type { Shown } from '../model.ts'
+import type { GraphInstance } from '../model.ts'
 
 export interface Size {
   readonly width: number
@@ -27,7 +27,7 @@ export class Layout {
   spanMs = 5000
   size: Size = { width: 1, height: 1 }
   #isSmall = false
-  #tracks = new WeakMap<Shown, number>()
+  #tracks = new WeakMap<GraphInstance, number>()
   /** By row and track: the time of the last mark. */
   #lastMs: number[][] = []
 
@@ -43,10 +43,10 @@ export class Layout {
     return this.size.height / this.#rows
   }
 
-  /** @param most the number of marks in the fullest lane */
-  adapt(most: number): void {
+  /** @param max the number of marks in the fullest lane */
+  adapt(max: number): void {
     const many = (MANY * this.size.width) / 1000
-    const isSmall = most > many || (this.#isSmall && most > many / 2)
+    const isSmall = max > many || (this.#isSmall && max > many / 2)
     if (isSmall === this.#isSmall) return
     this.#isSmall = isSmall
     this.restart()
@@ -58,17 +58,17 @@ export class Layout {
     this.#lastMs = []
   }
 
-  x(instance: Shown, nowMs: number): number {
+  x(instance: GraphInstance, nowMs: number): number {
     return this.size.width - RIGHT - ((nowMs - instance.sinceMs) / this.spanMs) * this.size.width
   }
 
-  y(instance: Shown): number {
+  y(instance: GraphInstance): number {
     const step = this.mark + GAP
     return instance.row * this.laneHeight + NAME_HEIGHT + step / 2 + (this.#tracks.get(instance) ?? 0) * step
   }
 
   /** Assigns each new instance the first free track, or else the least recently used one. */
-  place(instances: readonly Shown[]): void {
+  place(instances: readonly GraphInstance[]): void {
     const step = this.mark + GAP
     const tracks = Math.max(1, Math.floor((this.laneHeight - NAME_HEIGHT) / step))
     const nearMs = (step / this.size.width) * this.spanMs

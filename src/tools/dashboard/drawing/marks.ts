@@ -3,7 +3,7 @@ import type { Phase } from '../../../consensus/trace/events.ts'
 /** How a phase looks: its outline in a square of 16 units, and whether that is filled. Its colour is `--PHASE`. */
 export interface Mark {
   readonly phase: Phase
-  readonly says: string
+  readonly label: string
   readonly outline: string
   readonly isFilled: boolean
 }
@@ -12,20 +12,20 @@ export interface Mark {
 export const MARKS: readonly Mark[] = [
   {
     phase: 'preaccepted',
-    says: 'proposed',
+    label: 'proposed',
     outline: 'M8 2.5A5.5 5.5 0 1 1 8 13.5A5.5 5.5 0 1 1 8 2.5Z',
     isFilled: false,
   },
-  { phase: 'accepted', says: 'slow path', outline: 'M8 1.8L14.6 13.6H1.4Z', isFilled: false },
-  { phase: 'committed', says: 'committed', outline: 'M8 1L15 8L8 15L1 8Z', isFilled: true },
-  { phase: 'executed', says: 'executed', outline: 'M8 2A6 6 0 1 1 8 14A6 6 0 1 1 8 2Z', isFilled: true },
-  { phase: 'recovering', says: 'in recovery', outline: 'M3 3L13 13M13 3L3 13', isFilled: false },
+  { phase: 'accepted', label: 'slow path', outline: 'M8 1.8L14.6 13.6H1.4Z', isFilled: false },
+  { phase: 'committed', label: 'committed', outline: 'M8 1L15 8L8 15L1 8Z', isFilled: true },
+  { phase: 'executed', label: 'executed', outline: 'M8 2A6 6 0 1 1 8 14A6 6 0 1 1 8 2Z', isFilled: true },
+  { phase: 'recovering', label: 'in recovery', outline: 'M3 3L13 13M13 3L3 13', isFilled: false },
 ]
 
 const SVG = 'http://www.w3.org/2000/svg'
 
 export function showLegend(list: HTMLElement): void {
-  for (const { phase, says, outline, isFilled } of MARKS) {
+  for (const { phase, label, outline, isFilled } of MARKS) {
     const item = document.createElement('li')
     const picture = document.createElementNS(SVG, 'svg')
     picture.setAttribute('viewBox', '0 0 16 16')
@@ -34,7 +34,7 @@ export function showLegend(list: HTMLElement): void {
     path.setAttribute('d', outline)
     path.style.cssText = `fill: ${isFilled ? `var(--${phase})` : 'none'}; stroke: var(--${phase}); stroke-width: 2`
     picture.append(path)
-    item.append(picture, says)
+    item.append(picture, label)
     list.append(item)
   }
 }

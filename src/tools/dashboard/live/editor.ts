@@ -3,12 +3,12 @@ import { the } from './elements.ts'
 import { ask, Refusal } from './stream.ts'
 
 /** Longer values are truncated and read-only. */
-const MOST_CHARACTERS = 100_000
+const MAX_CHARACTERS = 100_000
 
 /** The number of bytes shown of a binary value. */
-const MOST_BYTES = 512
+const MAX_BYTES = 512
 
-const MOST_KEY_CHARACTERS = 512
+const MAX_KEY_CHARACTERS = 512
 
 /** The second click on the button deletes. */
 const [DELETE, SURE] = ['Delete', 'Yes, delete it']
@@ -23,7 +23,7 @@ interface Opened {
   /** The content of the value field before the user edited it. */
   text: string
   /** The content of the TTL field before the user edited it. */
-  lifetime: string
+  ttl: string
   /** The value's line ending; text areas normalize it to `\n`. */
   lineEnd: string
 }
@@ -34,7 +34,7 @@ let isChanging = false
 const dialog = () => the<HTMLDialogElement>('editor')
 const field = () => the<HTMLTextAreaElement>('value')
 const save = () => the<HTMLButtonElement>('save')
-const lifetime = () => the<HTMLInputElement>('ttl')
+const ttl = () => the<HTMLInputElement>('ttl')
 
 export function startEditor(): void {
   the('edit').addEventListener('submit', (event) => {
@@ -53,25 +53,25 @@ export function startEditor(): void {
 export function editNewKey(begin: string): void {
   open(null)
   the<HTMLInputElement>('key').value = begin
-  say('')
+  showMessage('')
   the('key').focus()
 }
 
 export async function editKey(key: Uint8Array): Promise<void> {
   open(key)
-  say('Reading…')
+  showMessage('Reading…')
   await refreshEditor()
 }
 
 function open(key: Uint8Array | null): void {
-  opened = { key, etag: '', text: '', lifetime: '', lineEnd: '\n' }
+  opened = { key, etag: '', text: '', ttl: '', lineEnd: '\n' }
   const isNew = key === null
-  the('key-name').textContent = isNew ? 'New key' : keyText(key, MOST_KEY_CHARACTERS)
+  the('key-name').textContent = isNew ? 'New key' : keyText(key, MAX_KEY_CHARACTERS)
   the('name-it').hidden = !isNew
   the<HTMLInputElement>('key').disabled = !isNew
   the('delete').hidden = isNew
   the('delete').textContent = DELETE
-  lifetime().value = ''
+  ttl().value = ''
   showValue('')
   if (!dialog().open) dialog().showModal()
 }
@@ -85,27 +85,27 @@ export async function refreshEditor(): Promise<void> {
     const response = await ask(`${pathOf(own.key)}?consistency=stale`, { headers })
     const bytes = new Uint8Array(await response.arrayBuffer())
     if (own !== opened || isChanging) return
-    if (document.activeElement !== lifetime()) showLifetime(response.headers.get('Epaxos-Ttl'))
+    if (document.activeElement !== ttl()) showTtl(response.headers.get('Epaxos-Ttl'))
     const etag = response.headers.get('ETag') ?? ''
     if (etag === own.etag) return
-    if (own.etag !== '' && field().value !== own.text) return say(CHANGED)
-    say(own.etag === '' ? '' : 'The value has just changed.')
+    if (own.etag !== '' && field().value !== own.text) return showMessage(CHANGED)
+    showMessage(own.etag === '' ? '' : 'The value has just changed.')
     own.etag = etag
     showBytes(bytes)
   } catch (error) {
     if (own !== opened) return
-    say(whyNot(error as Error))
+    showMessage(whyNot(error as Error))
     save().disabled = error instanceof Refusal && error.code === 'wrong_type'
   }
 }
 
 const CHANGED = 'Another client has changed this key. Close and reopen it to see the new value.'
 
-function showLifetime(seconds: string | null): void {
+function showTtl(seconds: string | null): void {
   // Keep what the user has typed.
-  if (opened === null || lifetime().value !== opened.lifetime) return
-  opened.lifetime = seconds === null ? '' : String(Math.ceil(Number(seconds)))
-  lifetime().value = opened.lifetime
+  if (opened === null || ttl().value !== opened.ttl) return
+  opened.ttl = seconds === null ? '' : String(Math.ceil(Number(seconds)))
+  ttl().value = opened.ttl
 }
 
 function showBytes(bytes: Uint8Array): void {
@@ -113,11 +113,11 @@ function showBytes(bytes: Uint8Array): void {
   try {
     text = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes)
   } catch {
-    const shown = Array.from(bytes.subarray(0, MOST_BYTES), (byte) => byte.toString(16).padStart(2, '0')).join(' ')
+    const shown = Array.from(bytes.subarray(0, MAX_BYTES), (byte) => byte.toString(16).padStart(2, '0')).join(' ')
     return showFixed(shown, `Binary value, ${bytes.length} bytes.`)
   }
-  if (text.length > MOST_CHARACTERS) {
-    return showFixed(text.slice(0, MOST_CHARACTERS), `Showing the start of ${bytes.length} bytes.`)
+  if (text.length > MAX_CHARACTERS) {
+    return showFixed(text.slice(0, MAX_CHARACTERS), `Showing the start of ${bytes.length} bytes.`)
   }
   showValue(text)
   // Saving must not alter characters that the user cannot see.
@@ -128,7 +128,7 @@ function showFixed(text: string, why: string): void {
   showValue(text)
   field().readOnly = true
   save().disabled = true
-  say(`${why} Use epaxos get and epaxos put to read and write it.`)
+  showMessage(`${why} Use epaxos get and epaxos put to read and write it.`)
 }
 
 function showValue(text: string): void {
@@ -147,13 +147,13 @@ function textToWrite(): string {
 async function change(method: 'PUT' | 'DELETE'): Promise<void> {
   if (opened === null || isChanging) return
   isChanging = true
-  say('Writing…')
+  showMessage('Writing…')
   const { etag, key = null } = opened
   const named = key ?? new TextEncoder().encode(the<HTMLInputElement>('key').value)
   const isPut = method === 'PUT'
   // The condition prevents overwriting a value that the user has not seen. Undisplayable values can be deleted.
   const condition = etag === '' ? (isPut ? { 'If-None-Match': '*' } : {}) : { 'If-Match': etag }
-  const seconds = isPut && lifetime().value !== '' ? `?ttl=${lifetime().value}` : ''
+  const seconds = isPut && ttl().value !== '' ? `?ttl=${ttl().value}` : ''
   try {
     const body = isPut ? { body: textToWrite() } : {}
     await ask(`${pathOf(named)}${seconds}`, { method, headers: condition, ...body })
@@ -161,10 +161,10 @@ async function change(method: 'PUT' | 'DELETE'): Promise<void> {
     open(named)
     isChanging = false
     await refreshEditor()
-    say('Saved.')
+    showMessage('Saved.')
   } catch (error) {
     const isTaken = key === null && error instanceof Refusal && error.code === 'changed'
-    say(isTaken ? 'This key already exists.' : whyNot(error as Error))
+    showMessage(isTaken ? 'This key already exists.' : whyNot(error as Error))
   } finally {
     isChanging = false
   }
@@ -191,6 +191,6 @@ function pathOf(key: Uint8Array): string {
   return `/kv/${codes}`
 }
 
-function say(text: string): void {
+function showMessage(text: string): void {
   the('edit-say').textContent = text
 }

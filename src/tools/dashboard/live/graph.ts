@@ -2,10 +2,10 @@ import { Drawing } from '../drawing/drawing.ts'
 import { showLegend } from '../drawing/marks.ts'
 import { hotKeysOf } from '../health.ts'
 import { Model } from '../model.ts'
-import { type Told, unpack } from '../wire.ts'
+import { type StreamEvent, unpack } from '../wire.ts'
 import { the } from './elements.ts'
+import { clearExplanation, showExplanation } from './explanation-panel.ts'
 import { isOld } from './headline.ts'
-import { clearStory, tellStory } from './story.ts'
 
 /** The right edge lags the replica by this much, because events arrive in batches, ten times per second. */
 const DELAY_MS = 250
@@ -47,21 +47,21 @@ export function showMembers(ids: readonly number[]): void {
   old.replaceWith(canvas)
   seeing.disconnect()
   seeing.observe(canvas)
-  model = new Model({ rows: ids.length, most: 4000 })
+  model = new Model({ rows: ids.length, max: 4000 })
   drawing = new Drawing({
     canvas,
     model,
     nameOf: (row) => `replica ${ids[row]}`,
     chosen: (instance) => {
-      if (instance === null) return clearStory()
+      if (instance === null) return clearExplanation()
       const name = `${instance.row}.${instance.slot}`
-      void tellStory(`/${name}`, name)
+      void showExplanation(`/${name}`, name)
     },
   })
   setSpan()
 }
 
-export function addSteps({ instances, skipped }: Extract<Told, { instances: unknown }>): void {
+export function addSteps({ instances, skipped }: Extract<StreamEvent, { instances: unknown }>): void {
   for (const packed of instances) model.add(unpack(packed))
   if (skipped > 0) skippedMs = performance.now()
   // The largest offset belongs to the message with the least delay; DRIFT_MS lets it follow clock drift.
@@ -74,9 +74,9 @@ export function hotKeys(): string[] {
 }
 
 /** The most recently written keys, truncated, and sorted by name so that they rarely move. */
-export function lastKeys(most: number): string[] {
+export function lastKeys(max: number): string[] {
   const newest = [...model.all()].sort((a, b) => b.sinceMs - a.sinceMs)
-  return [...new Set(newest.slice(0, 10 * most).flatMap(({ keys }) => keys))].slice(0, most).sort()
+  return [...new Set(newest.slice(0, 10 * max).flatMap(({ keys }) => keys))].slice(0, max).sort()
 }
 
 function setSpan(): void {

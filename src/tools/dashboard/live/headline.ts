@@ -9,18 +9,18 @@ const SIGNS = { good: '✓', fair: '!', bad: '✕' } as const
 const SECOND_MS = 1000
 
 /** When the replica last sent its vitals, on the page's clock; 0 for never. */
-let heardMs = 0
+let lastVitalsMs = 0
 let id: number | null = null
 let counting = 0
 
 /** Shows the headline: the health summary, and links to the other replicas. */
 export function showVerdict(verdict: Verdict, own: ReplicaStatus): void {
-  heardMs = performance.now()
+  lastVitalsMs = performance.now()
   id = own.id
   clearInterval(counting)
   the('age').textContent = ''
   the('main').classList.remove('old')
-  say(verdict)
+  showMessage(verdict)
   the('pages').replaceChildren(...own.replicas.map((member) => linkTo(member, member.id === own.id)))
 }
 
@@ -28,21 +28,21 @@ export function showVerdict(verdict: Verdict, own: ReplicaStatus): void {
 export function showLost(why: string): void {
   clearInterval(counting)
   the('main').classList.add('old')
-  const isKnown = heardMs > 0
+  const isKnown = lastVitalsMs > 0
   const hasOthers = the('pages').querySelector('a') !== null
-  say({
+  showMessage({
     tone: 'bad',
     sentence: `${isKnown ? `Replica ${id}` : 'This replica'} is not responding.`,
     meaning: `${hasOthers ? 'Open the dashboard of another replica. ' : ''}This page reconnects automatically.`,
     details: [`${why}.`],
   })
-  const tell = () => {
-    const seconds = Math.round((performance.now() - heardMs) / SECOND_MS)
+  const showAge = () => {
+    const seconds = Math.round((performance.now() - lastVitalsMs) / SECOND_MS)
     the('age').textContent = `The data below is ${seconds} s old.`
   }
   if (!isKnown) return
-  tell()
-  counting = window.setInterval(tell, SECOND_MS)
+  showAge()
+  counting = window.setInterval(showAge, SECOND_MS)
 }
 
 /** Shows that the replica responds but refuses the event stream. */
@@ -50,7 +50,7 @@ export function showRefused({ code, message }: Refusal): void {
   clearInterval(counting)
   the('age').textContent = ''
   the('main').classList.remove('old')
-  say({
+  showMessage({
     tone: 'fair',
     sentence: 'Cluster status is not available.',
     meaning: code === 'forbidden' ? 'It requires the read role for all keys. Keys that you may read are shown.' : '',
@@ -64,7 +64,7 @@ export function isOld(): boolean {
 }
 
 /** Updates only the text that changed, because screen readers announce every replacement. */
-function say({ tone, sentence, meaning, details }: Verdict): void {
+function showMessage({ tone, sentence, meaning, details }: Verdict): void {
   the('top').dataset.tone = tone
   the('sign').textContent = SIGNS[tone]
   document.title = `${SIGNS[tone]} ${sentence}`

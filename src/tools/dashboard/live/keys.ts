@@ -11,13 +11,13 @@ const SHOWN = 50
 const READ_MS = 1000
 
 /** A larger response indicates large values; from then on only keys are fetched. */
-const MOST_CHARACTERS = 100_000
+const MAX_CHARACTERS = 100_000
 
 /** How long a changed key stays highlighted. */
 const MARKED_MS = 5000
 
-const MOST_KEY_CHARACTERS = 512
-const MOST_VALUE_CHARACTERS = 120
+const MAX_KEY_CHARACTERS = 512
+const MAX_VALUE_CHARACTERS = 120
 
 /** An entry of `GET /keys`. Data that is not UTF-8 is in base64. */
 interface Entry {
@@ -91,8 +91,8 @@ export async function readKeys(): Promise<void> {
   // Do not poll before sign-in: the failed requests would look like password guessing.
   if (document.visibilityState === 'visible' && !the('main').hidden && !isOld()) {
     try {
-      const answer = await askForKeys()
-      if (own === asked) show(answer.keys, answer.next ?? '')
+      const body = await askForKeys()
+      if (own === asked) show(body.keys, body.next ?? '')
       await refreshEditor()
     } catch (error) {
       if (own === asked) showProblem(error as Error)
@@ -106,7 +106,7 @@ async function askForKeys(): Promise<{ readonly keys: readonly Entry[]; readonly
   if (after !== '') parts.push(after)
   if (prefix() !== '') parts.push(`prefix=${encodeURIComponent(prefix())}`)
   const text = await (await ask(`/keys?${parts.join('&')}`)).text()
-  if (!withValues || text.length <= MOST_CHARACTERS) return JSON.parse(text)
+  if (!withValues || text.length <= MAX_CHARACTERS) return JSON.parse(text)
   withValues = false
   return await askForKeys()
 }
@@ -124,7 +124,7 @@ function show(entries: readonly Entry[], nextQuery: string): void {
   next = /after=[^&]*/.exec(nextQuery)?.[0] ?? ''
   the('more').hidden = next === ''
   the('first').hidden = after === ''
-  say(items.length === 0 ? emptyText() : '')
+  showMessage(items.length === 0 ? emptyText() : '')
 }
 
 function nameOf({ key, key64 }: Entry): string {
@@ -151,7 +151,7 @@ function rowOf(entry: Entry, isFirst: boolean): Row {
 
 function newRow(key: Uint8Array, isFirst: boolean): Row {
   const [item, button, value] = [element('li'), element('button'), element('span', '', 'value')]
-  button.append(element('span', keyText(key, MOST_KEY_CHARACTERS), 'name'), value, element('span', 'changed', 'mark'))
+  button.append(element('span', keyText(key, MAX_KEY_CHARACTERS), 'name'), value, element('span', 'changed', 'mark'))
   button.addEventListener('click', () => void editKey(key))
   item.append(button)
   return { item, value, seen: null, changedMs: isFirst ? Number.NEGATIVE_INFINITY : performance.now() }
@@ -159,8 +159,8 @@ function newRow(key: Uint8Array, isFirst: boolean): Row {
 
 function previewOf({ value, value64, type }: Entry): string {
   if (type !== undefined) return `(${TYPES[type] ?? type}: read it with redis-cli)`
-  if (value === undefined) return keyText(bytesOf(undefined, value64), MOST_VALUE_CHARACTERS)
-  return value.slice(0, MOST_VALUE_CHARACTERS).replaceAll(/\s+/g, ' ')
+  if (value === undefined) return keyText(bytesOf(undefined, value64), MAX_VALUE_CHARACTERS)
+  return value.slice(0, MAX_VALUE_CHARACTERS).replaceAll(/\s+/g, ' ')
 }
 
 function bytesOf(text: string | undefined, base64 = ''): Uint8Array {
@@ -175,11 +175,11 @@ function showProblem(error: Error): void {
   rows = new Map()
   for (const id of ['more', 'first']) the(id).hidden = true
   if (error.code === 'forbidden') {
-    say('You may not read these keys. Enter a prefix that you may read, or sign in as another user.')
-  } else if (error.code === 'not_found') say('This cluster runs a custom state machine, which has no keys.')
-  else say(`Failed to read the keys: ${error.message}.`)
+    showMessage('You may not read these keys. Enter a prefix that you may read, or sign in as another user.')
+  } else if (error.code === 'not_found') showMessage('This cluster runs a custom state machine, which has no keys.')
+  else showMessage(`Failed to read the keys: ${error.message}.`)
 }
 
-function say(text: string): void {
+function showMessage(text: string): void {
   if (the('keys-say').textContent !== text) the('keys-say').textContent = text
 }

@@ -1,17 +1,17 @@
 import { HealthMeter } from '../health.ts'
-import type { Told, Vitals } from '../wire.ts'
+import type { StreamEvent, Vitals } from '../wire.ts'
 import { startEditor } from './editor.ts'
 import { the } from './elements.ts'
+import { showExplanation } from './explanation-panel.ts'
 import { addSteps, hotKeys, lastKeys, showMembers, startGraph } from './graph.ts'
 import { showLost, showRefused, showVerdict } from './headline.ts'
 import { readKeys, showWritten, startKeys } from './keys.ts'
-import { showHealth } from './numbers.ts'
-import { tellStory } from './story.ts'
+import { showHealth } from './metrics.ts'
 import { follow, hasSecret, signIn, signOut } from './stream.ts'
 
 /** The dashboard: the state of the cluster as seen by the replica that serves the page. */
 
-const MOST_WRITTEN = 6
+const MAX_RECENT_KEYS = 6
 
 const meter = new HealthMeter()
 /** The epoch, and the ids of the members by row. */
@@ -19,7 +19,7 @@ let members = ''
 
 function start(): void {
   void follow({
-    told: take,
+    onEvent: take,
     mustSignIn,
     lost: showLost,
     refused: (why) => {
@@ -47,9 +47,9 @@ function showParts({ signIn = false, cluster = true }): void {
   void readKeys()
 }
 
-function take(told: Told): void {
-  if ('vitals' in told) takeVitals(told.vitals)
-  else addSteps(told)
+function take(event: StreamEvent): void {
+  if ('vitals' in event) takeVitals(event.vitals)
+  else addSteps(event)
 }
 
 function takeVitals(vitals: Vitals): void {
@@ -63,7 +63,7 @@ function takeVitals(vitals: Vitals): void {
   const health = meter.take(vitals, hotKeys())
   showVerdict(health.verdict, own)
   showHealth(health)
-  showWritten(lastKeys(MOST_WRITTEN))
+  showWritten(lastKeys(MAX_RECENT_KEYS))
 }
 
 the('sign-in').addEventListener('submit', (event) => {
@@ -81,7 +81,7 @@ the('find').addEventListener('submit', (event) => {
   event.preventDefault()
   const wanted = the<HTMLInputElement>('wanted').value
   const path = /^\d+\.\d+$/.test(wanted) ? `/${wanted}` : `?key=${encodeURIComponent(wanted)}`
-  void tellStory(path, wanted)
+  void showExplanation(path, wanted)
 })
 startGraph()
 startEditor()

@@ -1,8 +1,8 @@
-import { type Told, ToldReader } from '../wire.ts'
+import { type StreamEvent, StreamEventReader } from '../wire.ts'
 
 /** The reconnect backoff of the event stream. */
 const FIRST_PAUSE_MS = 500
-const MOST_PAUSE_MS = 8000
+const MAX_PAUSE_MS = 8000
 
 /** The replica sends vitals every second; after this much silence it counts as unreachable. */
 const SILENT_MS = 5000
@@ -14,7 +14,7 @@ const NOT_MODIFIED = 304
 const UNKNOWN = 504
 
 interface Listener {
-  told(told: Told): void
+  onEvent(onEvent: StreamEvent): void
   /** `isKnown`: whether credentials were sent. */
   mustSignIn(isKnown: boolean): void
   /** The stream broke or could not be opened. It is retried automatically. */
@@ -36,14 +36,14 @@ export function hasSecret(): boolean {
 }
 
 /** Follows the event stream, reconnecting as needed, until authentication is required. */
-export async function follow({ told, mustSignIn, lost, refused }: Listener): Promise<void> {
+export async function follow({ onEvent, mustSignIn, lost, refused }: Listener): Promise<void> {
   let pauseMs = FIRST_PAUSE_MS
   for (;;) {
     const silence = new Silence()
     try {
       const response = await ask('/events', { signal: silence.signal })
       pauseMs = FIRST_PAUSE_MS
-      await readAll(response, told, silence)
+      await readAll(response, onEvent, silence)
       lost('The replica closed the connection')
     } catch (error) {
       if (error instanceof Refusal && error.code === 'unauthorized') return mustSignIn(hasSecret())
@@ -54,15 +54,15 @@ export async function follow({ told, mustSignIn, lost, refused }: Listener): Pro
       silence.end()
     }
     await new Promise((resolve) => setTimeout(resolve, pauseMs))
-    pauseMs = Math.min(2 * pauseMs, MOST_PAUSE_MS)
+    pauseMs = Math.min(2 * pauseMs, MAX_PAUSE_MS)
   }
 }
 
-async function readAll({ body }: Response, told: Listener['told'], silence: Silence): Promise<void> {
-  const [decoder, lines, reader] = [new TextDecoder(), new ToldReader(), (body as ReadableStream).getReader()]
+async function readAll({ body }: Response, onEvent: Listener['onEvent'], silence: Silence): Promise<void> {
+  const [decoder, lines, reader] = [new TextDecoder(), new StreamEventReader(), (body as ReadableStream).getReader()]
   for (let next = await reader.read(); !next.done; next = await reader.read()) {
     silence.begin()
-    for (const one of lines.read(decoder.decode(next.value, { stream: true }))) told(one)
+    for (const one of lines.read(decoder.decode(next.value, { stream: true }))) onEvent(one)
   }
 }
 

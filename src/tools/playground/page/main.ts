@@ -2,7 +2,7 @@ import { Core as OldCore } from 'epaxos:old-core'
 import { EpaxosError } from '../../../consensus/errors.ts'
 import { Core } from '../../../consensus/protocol/core.ts'
 import { Drawing } from '../../dashboard/drawing/drawing.ts'
-import { Model, type Shown } from '../../dashboard/model.ts'
+import { type GraphInstance, Model } from '../../dashboard/model.ts'
 import { actionOf } from '../actions.ts'
 import { type Command, textOf } from '../command.ts'
 import { diagramOf } from '../diagram.ts'
@@ -59,7 +59,7 @@ export class Graph {
     this.#drawing.draw(Math.max(LEAST_MS / LONGER, this.#world?.nowMs ?? 0))
   }
 
-  #tell(instance: Shown | null): void {
+  #tell(instance: GraphInstance | null): void {
     const name = `${instance?.row}.${instance?.slot}`
     const command = this.#world?.commandOf(name)
     this.#story.textContent = HINT

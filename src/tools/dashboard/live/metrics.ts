@@ -1,14 +1,14 @@
+import { msText } from '../explanation.ts'
 import type { Health } from '../health.ts'
-import { msText } from '../life.ts'
 import { type Cell, element, fillTable, the } from './elements.ts'
 
 /** Shows the metrics of the cluster and of each replica, and what is slow. */
 export function showHealth({ replicas, commandsPerSecond, fastRatio, slow }: Health): void {
-  const numbers = [
+  const metrics = [
     ['commands per second', figure(commandsPerSecond)],
     ['fast path (one round trip)', percent(fastRatio)],
   ]
-  const pairs = numbers.map(([name, value]) => {
+  const pairs = metrics.map(([name, value]) => {
     const pair = element('div')
     pair.append(element('dt', name), element('dd', value))
     return pair

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { InstanceReport, Phase } from '../../../src/consensus/trace/events.ts'
-import { lifeOf } from '../../../src/tools/dashboard/life.ts'
+import { explainInstance } from '../../../src/tools/dashboard/explanation.ts'
 import { told } from './events.ts'
 
 const test = suite('the explanation of an instance')
@@ -23,7 +23,7 @@ test('names the proposer, the commit path, and each wait for a dependency', () =
     event.phase === 'committed' ? { ...event, path: 'fast' as const } : event,
   )
   const other = account(0, { preaccepted: 1010, committed: 1030, executed: 1065 }, { waitsFor: '0.5' })
-  const { sentences, replicas } = lifeOf('1.8', [other, { ...decider, events }])
+  const { sentences, replicas } = explainInstance('1.8', [other, { ...decider, events }])
   assert.equal(sentences, [
     'Replica 1 proposed 2 commands, for x.',
     'It committed on the fast path, in one round trip.',
@@ -35,19 +35,20 @@ test('names the proposer, the commit path, and each wait for a dependency', () =
 
 test('one that is open says what it waits for', () => {
   const open = account(2, { preaccepted: 1000, committed: 1020 }, { state: 'open', waitsFor: '0.5' })
-  assert.ok(lifeOf('1.8', [open]).sentences.includes('At replica 2 it waits for 0.5.'))
+  assert.ok(explainInstance('1.8', [open]).sentences.includes('At replica 2 it waits for 0.5.'))
   const young = account(2, { preaccepted: 1000 }, { state: 'open' })
-  assert.ok(lifeOf('1.8', [young]).sentences.includes('It is not committed yet.'))
+  assert.ok(explainInstance('1.8', [young]).sentences.includes('It is not committed yet.'))
 })
 
 test('a truncated or unknown instance gets a clear message', () => {
-  const nothing = (standing: InstanceReport['state']) => lifeOf('1.8', [account(0, {}, { state: standing })]).sentences
+  const nothing = (standing: InstanceReport['state']) =>
+    explainInstance('1.8', [account(0, {}, { state: standing })]).sentences
   assert.equal(nothing('truncated'), ['It was executed everywhere, and its trace has been discarded.'])
   assert.equal(nothing('unknown'), ['No replica knows this instance.'])
 })
 
 test('replicas have their ids, which are not always their rows', () => {
-  const life = lifeOf('1.8', [account(1, { preaccepted: 1000 })], (row) => row + 4)
+  const life = explainInstance('1.8', [account(1, { preaccepted: 1000 })], (row) => row + 4)
   assert.match(life.sentences[0]!, 'Replica 5 proposed')
   assert.is(life.replicas[0]!.replica, 5)
 })

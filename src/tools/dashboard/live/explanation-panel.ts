@@ -1,6 +1,6 @@
 import { PHASES } from '../../../consensus/trace/events.ts'
 import { MARKS } from '../drawing/marks.ts'
-import { type Life, type Lives, livesIn, reachText } from '../life.ts'
+import { type Explanation, explainAll, type InstanceTraces, reachText } from '../explanation.ts'
 import { element, fillTable, the } from './elements.ts'
 import { ask } from './stream.ts'
 
@@ -9,7 +9,7 @@ import { ask } from './stream.ts'
 /** Counts requests, so that only the response to the latest is shown. */
 let asked = 0
 
-export function clearStory(): void {
+export function clearExplanation(): void {
   asked++
   the('story').replaceChildren()
 }
@@ -19,32 +19,32 @@ export function clearStory(): void {
  *
  * @param path the part of the URL after `/instances`
  */
-export async function tellStory(path: string, wanted: string): Promise<void> {
+export async function showExplanation(path: string, wanted: string): Promise<void> {
   const own = ++asked
   the('story').replaceChildren(element('h3', wanted), element('p', 'Querying the replicas…', 'soft'))
   let parts: HTMLElement[]
   try {
     const response = await ask(`/instances${path}`)
-    const answer = (await response.json()) as Lives
-    const lives = livesIn(answer)
-    parts = lives.flatMap(partsOf)
-    if (lives.length === 0) parts.push(element('p', `This replica has no trace of a command for “${wanted}”.`))
-    if (answer.reach !== null) parts.push(element('p', reachText(answer.reach), 'soft'))
-    if (answer.silent.length > 0) parts.push(element('p', `No response from replica ${answer.silent}.`, 'soft'))
+    const body = (await response.json()) as InstanceTraces
+    const explanations = explainAll(body)
+    parts = explanations.flatMap(partsOf)
+    if (explanations.length === 0) parts.push(element('p', `This replica has no trace of a command for “${wanted}”.`))
+    if (body.reach !== null) parts.push(element('p', reachText(body.reach), 'soft'))
+    if (body.silent.length > 0) parts.push(element('p', `No response from replica ${body.silent}.`, 'soft'))
   } catch (error) {
     parts = [element('p', (error as Error).message, 'bad')]
   }
   if (own === asked) the('story').replaceChildren(...parts)
 }
 
-function partsOf({ title, sentences, replicas }: Life): HTMLElement[] {
+function partsOf({ title, sentences, replicas }: Explanation): HTMLElement[] {
   const parts = [element('h3', title), ...sentences.map((sentence) => element('p', sentence))]
   if (replicas.length === 0) return parts
   const phases = PHASES.filter((phase) => replicas.some(({ afterMs }) => afterMs[phase] !== undefined))
   const figure = (ms: number | undefined) => ({ figure: ms === undefined ? '' : ms.toFixed(1) })
   const table = element('table')
   const rows = phases.map((phase) => [
-    MARKS.find((mark) => mark.phase === phase)?.says ?? phase,
+    MARKS.find((mark) => mark.phase === phase)?.label ?? phase,
     ...replicas.map(({ afterMs }) => figure(afterMs[phase])),
   ])
   fillTable(table, ['ms, at replica', ...replicas.map(({ replica }) => ({ figure: String(replica) }))], rows)

@@ -1,7 +1,7 @@
 import type { InstanceEvent, InstanceReport, KeyCoverage, Phase } from '../../consensus/trace/events.ts'
 
 /** The response to `GET /instances/ROW.SLOT` and `GET /instances?key=KEY`. */
-export interface Lives {
+export interface InstanceTraces {
   readonly epoch: number
   /** The ids of the members, by row. */
   readonly members: readonly number[]
@@ -22,11 +22,11 @@ const PATHS = {
   recovered: 'Another replica recovered it, because its proposer did not commit it in time.',
 } as const
 
-export function livesIn({ instances, members }: Lives): Life[] {
-  return instances.map(({ instance, accounts }) => lifeOf(instance, accounts, (row) => members[row] ?? row))
+export function explainAll({ instances, members }: InstanceTraces): Explanation[] {
+  return instances.map(({ instance, accounts }) => explainInstance(instance, accounts, (row) => members[row] ?? row))
 }
 
-export type Life = ReturnType<typeof lifeOf>
+export type Explanation = ReturnType<typeof explainInstance>
 
 /**
  * Explains one instance: a description in sentences, and the time at which each replica reached each phase, in ms after
@@ -36,19 +36,19 @@ export type Life = ReturnType<typeof lifeOf>
  * @param accounts the traces of the replicas that responded
  * @param idOf maps a row to its replica id
  */
-export function lifeOf(title: string, accounts: readonly InstanceReport[], idOf = (row: number) => row) {
+export function explainInstance(title: string, accounts: readonly InstanceReport[], idOf = (row: number) => row) {
   const events = accounts.flatMap((account) => account.events)
   const known = events.filter(({ atMs }) => atMs > 0)
   const firstMs = Math.min(...known.map(({ atMs }) => atMs))
-  const telling = accounts.filter((account) => account.events.some(({ atMs }) => atMs > 0))
-  const replicas = telling.map((account) => {
+  const timed = accounts.filter((account) => account.events.some(({ atMs }) => atMs > 0))
+  const replicas = timed.map((account) => {
     const afterMs: Partial<Record<Phase, number>> = {}
     for (const { phase, atMs } of account.events) if (atMs > 0) afterMs[phase] ??= atMs - firstMs
     return { replica: idOf(account.replica), afterMs }
   })
   if (events.length === 0) return { title, sentences: [whyNothing(accounts)], replicas }
   const waits = accounts.flatMap((account) => waitOf(account, idOf(account.replica)))
-  return { title, sentences: [...storyOf(events, idOf), ...waits], replicas }
+  return { title, sentences: [...summaryOf(events, idOf), ...waits], replicas }
 }
 
 function whyNothing(accounts: readonly InstanceReport[]): string {
@@ -57,7 +57,7 @@ function whyNothing(accounts: readonly InstanceReport[]): string {
     : 'No replica knows this instance.'
 }
 
-function storyOf(events: readonly InstanceEvent[], idOf: (row: number) => number): string[] {
+function summaryOf(events: readonly InstanceEvent[], idOf: (row: number) => number): string[] {
   const [{ row }] = events as [InstanceEvent]
   const commands = Math.max(...events.map((event) => event.commands))
   const keys = events.find((event) => event.keys.length > 0)?.keys ?? []
