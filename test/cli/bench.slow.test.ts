@@ -64,15 +64,15 @@ test('the rate is independent of responses, and latency counts from when a comma
   }))
 
 test('a paced lane keeps sending without responses, and counts its own delay as latency', async () => {
-  const sent: { count: number; answer: () => void }[] = []
+  const sent: { count: number; response: () => void }[] = []
   const connection = {
     closed: false,
     close: () => {},
-    send: (group: Uint8Array, respond: (answer: object) => void) => {
+    send: (group: Uint8Array, respond: (response: object) => void) => {
       const reader = new GroupReader()
       reader.open(group, 0)
       const results = new Uint8Array(8 + 6 * reader.count)
-      sent.push({ count: reader.count, answer: () => respond({ outcome: 'done', results }) })
+      sent.push({ count: reader.count, response: () => respond({ outcome: 'done', results }) })
     },
   }
   const latencies: { ms: number; count: number }[] = []
@@ -86,18 +86,18 @@ test('a paced lane keeps sending without responses, and counts its own delay as 
   const stoppedAt = performance.now()
   while (performance.now() - stoppedAt < 50);
   await until(() => sent.length > before, 'what was due meanwhile')
-  const { count, answer } = sent[before] as (typeof sent)[number]
+  const { count, response } = sent[before] as (typeof sent)[number]
   assert.ok(count >= 490, `${count} commands`)
-  answer()
+  response()
   assert.is(latencies[0]?.count, count)
   assert.ok((latencies[0]?.ms ?? 0) >= 45, `${latencies[0]?.ms} ms`)
   lane.stop()
   await ended
-  const unanswered = total() - count
+  const pending = total() - count
   latencies.length = 0
   lane.countPending()
   const counted = latencies.reduce((sum, { count }) => sum + count, 0)
-  assert.is(counted, unanswered)
+  assert.is(counted, pending)
   assert.ok((latencies[0]?.ms ?? 0) >= 45, 'the oldest one waits since before the pause')
 })
 

@@ -49,8 +49,8 @@ test('a non-empty directory is refused with 2 and left untouched: it may hold th
 test('a demo that exceeds its time limit exits, and so do its processes', () =>
   withFolder(async (folder) => {
     const cli = new Cli(['demo', '--commands', '100000', '--limit-ms', '8000', '--data', join(folder, 'demo')])
-    const [, said = ''] = await cli.says(/pids (.+)/)
-    const pids = said.split(', ').map(Number)
+    const [, output = ''] = await cli.says(/pids (.+)/)
+    const pids = output.split(', ').map(Number)
     // Stopped replicas cannot finish before the limit, however fast the machine is.
     for (const pid of pids) process.kill(pid, 'SIGSTOP')
     await until(() => cli.ended, 'its end')

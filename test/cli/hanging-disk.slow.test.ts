@@ -28,12 +28,12 @@ async function hang(pid: number): Promise<ChildProcess> {
   const strace = spawn('strace', ['-f', '-o', '/dev/null', ...delay, '-p', String(pid)], {
     stdio: ['ignore', 'ignore', 'pipe'],
   })
-  let said = ''
+  let output = ''
   strace.stderr?.setEncoding('utf8').on('data', (text) => {
-    said += text
+    output += text
   })
-  await until(() => /attached|not permitted/.test(said) || strace.exitCode !== null, 'strace')
-  assert.match(said, /attached/)
+  await until(() => /attached|not permitted/.test(output) || strace.exitCode !== null, 'strace')
+  assert.match(output, /attached/)
   return strace
 }
 

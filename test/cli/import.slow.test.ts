@@ -114,8 +114,8 @@ else {
 
 test('a key that expires while it is read is not copied without its TTL', async () => {
   const INFO = '$16\r\n# Keyspace\r\ndb0:'
-  const answers = { INFO, SELECT: '+OK', SCAN: '*2\r\n$1\r\n0\r\n*1\r\n$4\r\nlock', TYPE: '+string' }
-  const ending = { ...answers, PTTL: ':0', GET: '$1\r\nv', EXISTS: ':1' }
+  const responses = { INFO, SELECT: '+OK', SCAN: '*2\r\n$1\r\n0\r\n*1\r\n$4\r\nlock', TYPE: '+string' }
+  const ending = { ...responses, PTTL: ':0', GET: '$1\r\nv', EXISTS: ':1' }
   const source = createServer((socket) => {
     socket.on('error', () => {})
     socket.on('data', (asked) => {
@@ -146,11 +146,11 @@ test('reports an invalid command line, and an unreachable server', async () => {
   assert.is(code, 4)
   assert.match(stderr, /127\.0\.0\.1:1: .*ECONNREFUSED/)
 
-  const stranger = createServer((socket) => socket.end('HTTP/1.1 400 Bad Request\r\n\r\n')).listen(0, '127.0.0.1')
-  await once(stranger, 'listening')
-  const { port } = stranger.address() as AddressInfo
+  const outsider = createServer((socket) => socket.end('HTTP/1.1 400 Bad Request\r\n\r\n')).listen(0, '127.0.0.1')
+  await once(outsider, 'listening')
+  const { port } = outsider.address() as AddressInfo
   const other = await runCli(['import', `redis://:secret@127.0.0.1:${port}`])
-  stranger.close()
+  outsider.close()
   assert.equal(
     [other.code, other.stderr],
     [4, `epaxos: import: 127.0.0.1:${port}: invalid RESP reply: not a Redis server\n`],

@@ -202,14 +202,14 @@ test('a gap between the checkpoint and the journal is corruption', () =>
 
 test('the directory of a learner is empty', () =>
   withFolder(async (folder) => {
-    const joiner = join(folder, 'joiner')
+    const learner = join(folder, 'joiner')
     const owner = { ...OWNER, id: LEARNER_ID, replicas: 0 }
-    await (await DataDirectory.open(joiner, owner)).close()
-    const empty = await inspect(joiner)
+    await (await DataDirectory.open(learner, owner)).close()
+    const empty = await inspect(learner)
     assert.equal([empty.code, empty.stderr], [0, ''])
     assert.match(empty.stdout, /replica +a learner of cluster local/)
     const machine = new KeyValueMachine()
-    const refused = await readSurvivor(joiner, machine, '').catch((error) => error)
+    const refused = await readSurvivor(learner, machine, '').catch((error) => error)
     assert.equal([refused.code, /never a member/.test(refused.message)], ['foreign_directory', true])
   }))
 

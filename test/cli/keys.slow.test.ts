@@ -44,10 +44,10 @@ async function runAll(
   url: string,
   commands = COMMANDS,
   ...more: string[]
-): Promise<{ codes: (number | null)[]; said: string[] }> {
+): Promise<{ codes: (number | null)[]; output: string[] }> {
   const results = await Promise.all(commands.map((command) => runCli([...command, '--url', url, ...more])))
   for (const { stdout } of results) assert.is(stdout, '')
-  return { codes: results.map(({ code }) => code), said: results.map(({ stderr }) => stderr) }
+  return { codes: results.map(({ code }) => code), output: results.map(({ stderr }) => stderr) }
 }
 
 function failing(status: number, code: string): (response: ServerResponse) => void {
@@ -68,32 +68,32 @@ test('each HTTP status has its exit code, and the reason is printed', async () =
   ] as const
   for (const [status, code, exit] of some('statuses of responses', statuses, 3)) {
     await withServer(failing(status, code), async (url) => {
-      const { codes, said } = await runAll(url, commandsFor(status))
+      const { codes, output } = await runAll(url, commandsFor(status))
       assert.ok(
         codes.every((code) => code === exit),
         `status ${status}: ${codes}`,
       )
-      for (const text of said) assert.match(text, new RegExp(`because of ${code} \\(${code}\\)`))
+      for (const text of output) assert.match(text, new RegExp(`because of ${code} \\(${code}\\)`))
     })
   }
 })
 
 test('after a response that is not from a replica, a write is unknown (3) and a read is refused (4)', async () => {
   const other = JSON.stringify({ error: { code: 502, message: 'the proxy lost the answer' } })
-  const answers = [
+  const responses = [
     [502, '<html>Bad Gateway</html>'],
     [503, ''],
     [404, other],
     [302, ''],
     [201, 'created'],
   ] as const
-  for (const [status, body] of some('responses not from a replica', answers, 2)) {
+  for (const [status, body] of some('responses not from a replica', responses, 2)) {
     await withServer(
       (response) => response.writeHead(status).end(body),
       async (url) => {
-        const { codes, said } = await runAll(url, commandsFor(status))
+        const { codes, output } = await runAll(url, commandsFor(status))
         assert.equal(codes, [3, 4, 3, 3, 3].slice(0, codes.length), `status ${status}`)
-        for (const text of said) assert.match(text, /the response is not from a replica/)
+        for (const text of output) assert.match(text, /the response is not from a replica/)
       },
     )
   }
@@ -112,9 +112,9 @@ test('after a response that is not from a replica, a write is unknown (3) and a 
 
 test('an unreachable replica is 4: not applied', async () => {
   const [port] = await freePorts(1)
-  const { codes, said } = await runAll(`http://127.0.0.1:${port}`)
+  const { codes, output } = await runAll(`http://127.0.0.1:${port}`)
   assert.equal(codes, [4, 4, 4, 4, 4])
-  for (const text of said) assert.match(text, /cannot be reached/)
+  for (const text of output) assert.match(text, /cannot be reached/)
 })
 
 test('a broken connection or a timeout is 3: outcome unknown', async () => {
@@ -125,9 +125,9 @@ test('a broken connection or a timeout is 3: outcome unknown', async () => {
   await withServer(
     () => {},
     async (url) => {
-      const { codes, said } = await runAll(url, TWO, '--timeout-ms', '1000')
+      const { codes, output } = await runAll(url, TWO, '--timeout-ms', '1000')
       assert.equal(codes, [3, 3])
-      for (const text of said) assert.match(text, /no response within 1000 ms/)
+      for (const text of output) assert.match(text, /no response within 1000 ms/)
     },
   )
 })

@@ -23,14 +23,14 @@ const withProc = requiring(test, '/proc')
 
 test.after(killAllCli)
 
-interface Place {
+interface Endpoint {
   readonly url: string
   readonly clientPort: number
   readonly peerPort: number
   readonly args: readonly string[]
 }
 
-async function places(replicas: number, folder: string): Promise<Place[]> {
+async function endpoints(replicas: number, folder: string): Promise<Endpoint[]> {
   const ports = await freePorts(2 * replicas)
   const peers = ports.slice(replicas).map((port) => `127.0.0.1:${port}`)
   return peers.map((_, id) => {
@@ -43,7 +43,7 @@ async function places(replicas: number, folder: string): Promise<Place[]> {
 const NODE = Number.parseInt(process.versions.node, 10)
 
 /** With fewer descriptors Node.js itself cannot load a file. */
-const LEAST_DESCRIPTORS = NODE < 22 ? 20 : 22
+const MIN_DESCRIPTORS = NODE < 22 ? 20 : 22
 
 /** Behind `ulimit`s. */
 function limited(limits: string, args: readonly string[]): Cli {
@@ -57,16 +57,16 @@ test('the limits of this process are read', () => {
 
 test('too few descriptors are refused with 2 and a plain message, even if the program could still load', () =>
   withFolder(async (folder) => {
-    const [place] = (await places(1, folder)) as [Place]
-    for (const limit of some('limits of descriptors', [LEAST_DESCRIPTORS, 24, 28, 32, 40, 48, 56], 2)) {
-      const { code, stdout, stderr } = await limited(`-n ${limit}`, place.args).exited()
+    const [endpoint] = (await endpoints(1, folder)) as [Endpoint]
+    for (const limit of some('limits of descriptors', [MIN_DESCRIPTORS, 24, 28, 32, 40, 48, 56], 2)) {
+      const { code, stdout, stderr } = await limited(`-n ${limit}`, endpoint.args).exited()
       assert.equal([code, stdout], [2, ''], `ulimit -n ${limit}: ${stderr}`)
       assert.match(stderr, /ulimit -n/)
       assert.not.match(stderr, /\n {4}at /)
     }
     // Node.js 22 and newer need more descriptors for their own start than these commands need to load.
     for (const command of NODE < 22 ? [['put', 'k', 'v'], ['cluster'], ['status']] : []) {
-      const { code, stderr } = await limited(`-n ${LEAST_DESCRIPTORS}`, command).exited()
+      const { code, stderr } = await limited(`-n ${MIN_DESCRIPTORS}`, command).exited()
       assert.is(code, 2)
       assert.match(stderr, /^epaxos: .*ulimit -n[^\n]*\n$/m)
     }
@@ -82,9 +82,9 @@ test('the number of clients follows from the limit, and the minimum limit is rep
       } catch (error) {
         const { code, message } = error as { code: string; message: string }
         assert.is(code, 'resources')
-        const least = Number(/at least (\d+)$/.exec(message)?.[1])
-        assert.ok(least > limit && clientConnections(least, replicas) >= 8)
-        throws(() => clientConnections(least - 1, replicas), 'resources')
+        const min = Number(/at least (\d+)$/.exec(message)?.[1])
+        assert.ok(min > limit && clientConnections(min, replicas) >= 8)
+        throws(() => clientConnections(min - 1, replicas), 'resources')
       }
     }
   }
@@ -93,9 +93,9 @@ test('the number of clients follows from the limit, and the minimum limit is rep
 test('the reported minimum limit is enough to start a cluster', () =>
   withFolder(async (folder) => {
     const { message } = caught(() => clientConnections(0, 3))
-    const [, least] = /a cluster of 3 needs at least (\d+)$/.exec(message) as RegExpExecArray
-    const all = await places(3, folder)
-    const replicas = all.map(({ args }) => limited(`-n ${least}`, args))
+    const [, min] = /a cluster of 3 needs at least (\d+)$/.exec(message) as RegExpExecArray
+    const all = await endpoints(3, folder)
+    const replicas = all.map(({ args }) => limited(`-n ${min}`, args))
     await allReadyAt(all.map(({ url }) => url))
     for (const replica of replicas) assert.is((await replica.kill('SIGTERM')).code, 0)
   }))
@@ -106,13 +106,13 @@ for (const [limit, warmsUp] of [
 ] as const) {
   test(`with ${limit} descriptors the warm-up takes none of those that clients may use`, () =>
     withFolder(async (folder) => {
-      const [place] = (await places(1, folder)) as [Place]
-      const replica = limited(`-n ${limit}`, [...place.args, '--warm-up-ms', '60000'])
+      const [endpoint] = (await endpoints(1, folder)) as [Endpoint]
+      const replica = limited(`-n ${limit}`, [...endpoint.args, '--warm-up-ms', '60000'])
       await until(() => /"ready"/.test(replica.stderr), 'the replica')
       const maxConnections = Number(replica.logs.find(({ msg }) => msg === 'started')?.maxConnections)
       const agents = Array.from({ length: maxConnections }, () => new Agent({ keepAlive: true, maxSockets: 1 }))
       for (const endMs = performance.now() + 2000; performance.now() < endMs; await pause(100)) {
-        const statuses = await Promise.all(agents.map((agent) => putOver(agent, place.url)))
+        const statuses = await Promise.all(agents.map((agent) => putOver(agent, endpoint.url)))
         assert.equal([...new Set(statuses)], [204])
       }
       for (const agent of agents) agent.destroy()
@@ -124,7 +124,7 @@ for (const [limit, warmsUp] of [
 
 withProc('too little address space for the journal or the engine is refused with 2, and says what helps', () =>
   withFolder(async (folder) => {
-    const [place] = (await places(1, folder)) as [Place]
+    const [endpoint] = (await endpoints(1, folder)) as [Endpoint]
     const journal = /the journal needs 65\.0 GiB of address space.*ulimit -v/
     // Node.js 22 reserves the most addresses for the engine. Node.js 24 reserves none, so there the journal is first.
     const engine = NODE < 24 ? /no memory for the engine in WebAssembly/ : journal
@@ -135,13 +135,13 @@ withProc('too little address space for the journal or the engine is refused with
       [68_000_000, journal],
     ] as const
     for (const [kib, why] of some('limits of address space', limits, 1)) {
-      const { code, stderr } = await limited(`-v ${kib}`, [...place.args, '--journal', 'lmdb']).exited()
+      const { code, stderr } = await limited(`-v ${kib}`, [...endpoint.args, '--journal', 'lmdb']).exited()
       assert.is(code, 2, `ulimit -v ${kib}: ${stderr}`)
       const { code: name, msg } = JSON.parse(stderr.trimEnd().split('\n').at(-1) as string)
       assert.is(name, 'resources')
       assert.match(msg, why)
     }
-    const reference = limited('-v 80000000', [...place.args, '--engine', 'reference', '--durability', 'memory'])
+    const reference = limited('-v 80000000', [...endpoint.args, '--engine', 'reference', '--durability', 'memory'])
     await until(() => reference.ended || /"started"/.test(reference.stderr), 'the start')
     assert.not(reference.ended)
   }),
@@ -149,12 +149,12 @@ withProc('too little address space for the journal or the engine is refused with
 
 withProc('clients that hold connections take no descriptor from the peers, and cost nothing', () =>
   withFolder(async (folder) => {
-    const all = await places(3, folder)
-    const [first, second, third] = all as [Place, Place, Place]
+    const all = await endpoints(3, folder)
+    const [first, second, third] = all as [Endpoint, Endpoint, Endpoint]
     const replicas = all.map(({ args }) => limited('-n 128', args))
     await allReadyAt([first.url, second.url, third.url])
     const idle = Array.from({ length: 200 }, () => dial(first.clientPort))
-    const strangers = Array.from({ length: 100 }, () => dial(first.peerPort))
+    const unauthenticated = Array.from({ length: 100 }, () => dial(first.peerPort))
     await pause(500)
     const { pid } = replicas[0] as Cli
     const [openAt, cpuBefore] = [Date.now(), cpuMs(pid)]
@@ -168,7 +168,7 @@ withProc('clients that hold connections take no descriptor from the peers, and c
     await (replicas[1] as Cli).kill('SIGKILL')
     const deadline = Date.now() + HANG_MS
     while ((await runCli(['put', 'k', 'v', '--url', third.url])).code !== 0) assert.ok(Date.now() < deadline)
-    for (const socket of [...idle, ...strangers]) socket.destroy()
+    for (const socket of [...idle, ...unauthenticated]) socket.destroy()
     await allReadyAt([first.url])
     const logged = (replicas[0] as Cli).logs.filter(({ msg }) => /connections/.test(String(msg)))
     assert.ok(logged.length > 0 && logged.length < 20, `${logged.length} lines say so`)
@@ -181,24 +181,24 @@ withPrlimit(
   () =>
     withFolder(async (folder) => {
       for (const { kind: server } of testServers) {
-        const [place] = (await places(1, join(folder, server))) as [Place]
-        const replica = new Cli([...place.args, '--server', server])
-        await allReadyAt([place.url])
+        const [endpoint] = (await endpoints(1, join(folder, server))) as [Endpoint]
+        const replica = new Cli([...endpoint.args, '--server', server])
+        await allReadyAt([endpoint.url])
         const agent = new Agent({ keepAlive: true, maxSockets: 1 })
-        assert.is(await putOver(agent, place.url), 204)
+        assert.is(await putOver(agent, endpoint.url), 204)
         const open = readdirSync(`/proc/${replica.pid}/fd`).length
         setDescriptors(replica.pid, open - 1)
-        const sockets = Array.from({ length: 20 }, () => [dial(place.clientPort), dial(place.peerPort)]).flat()
+        const sockets = Array.from({ length: 20 }, () => [dial(endpoint.clientPort), dial(endpoint.peerPort)]).flat()
         await pause(300)
-        for (let i = 0; i < 20; i++) assert.is(await putOver(agent, place.url), 204)
+        for (let i = 0; i < 20; i++) assert.is(await putOver(agent, endpoint.url), 204)
         const [idleFrom, cpuBefore] = [performance.now(), cpuMs(replica.pid)]
         await pause(1000)
         const share = (cpuMs(replica.pid) - cpuBefore) / (performance.now() - idleFrom)
         assert.ok(share < 0.5, `${server}: no spinning, but ${share.toFixed(2)} of a processor`)
         for (const socket of sockets) socket.destroy()
         setDescriptors(replica.pid, open + 50)
-        await allReadyAt([place.url])
-        assert.is((await runCli(['put', 'k', 'v', '--url', place.url])).code, 0)
+        await allReadyAt([endpoint.url])
+        assert.is((await runCli(['put', 'k', 'v', '--url', endpoint.url])).code, 0)
         agent.destroy()
         assert.is((await replica.kill('SIGTERM')).code, 0)
       }

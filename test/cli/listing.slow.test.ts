@@ -103,9 +103,9 @@ test('without a replica, or without the secret, both end with 4 and say why', as
     const alone = await runCli([name, '--url', 'http://127.0.0.1:1'])
     assert.is(alone.code, 4)
     assert.match(alone.stderr, /127\.0\.0\.1:1/)
-    const stranger = await runCli([name, '--url', replicas.url(1)])
-    assert.is(stranger.code, 4)
-    assert.match(stranger.stderr, /secret|password/)
+    const outsider = await runCli([name, '--url', replicas.url(1)])
+    assert.is(outsider.code, 4)
+    assert.match(outsider.stderr, /secret|password/)
   }
 })
 

@@ -179,12 +179,12 @@ test('a standby keeps waiting while there is no quorum, and --wait still applies
   for (const pid of others) process.kill(pid, 'SIGSTOP')
   try {
     const flags = ['--timeout-ms', '3000']
-    const patient = locked('away', 'echo got it', ...flags)
+    const standby = locked('away', 'echo got it', ...flags)
     const { code } = await locked('away', 'echo never', '--wait', '1s', ...flags).exited()
     assert.is(code, 125)
-    await until(() => patient.stderr.includes('still waiting'), 'the reason for the wait')
+    await until(() => standby.stderr.includes('still waiting'), 'the reason for the wait')
     for (const pid of others) process.kill(pid, 'SIGCONT')
-    assert.equal([(await patient.exited()).code, patient.stdout], [0, 'got it\n'])
+    assert.equal([(await standby.exited()).code, standby.stdout], [0, 'got it\n'])
   } finally {
     for (const pid of others) process.kill(pid, 'SIGCONT')
   }
@@ -194,26 +194,26 @@ const TTL_MS = 6000
 
 test('when the cluster is gone, all processes get SIGTERM at half of the TTL, and SIGKILL before it ends', () =>
   withFolder(async (folder) => {
-    const [told, beat] = [join(folder, 'told'), join(folder, 'beat')]
+    const [signalled, beat] = [join(folder, 'told'), join(folder, 'beat')]
     const now = 'date +%s%3N'
     // The child of the command ignores SIGTERM, and writes until it is killed.
     const child = `(trap '' TERM; while :; do ${now} > ${beat}; sleep 0.05; done) &`
-    const script = `${child} echo $!; trap '${now} > ${told}; exit 0' TERM; while :; do sleep 0.05; done`
+    const script = `${child} echo $!; trap '${now} > ${signalled}; exit 0' TERM; while :; do sleep 0.05; done`
     const holder = locked('lost', script, '--ttl', `${TTL_MS}ms`)
     const [, pid] = await holder.says(/(\d+)\n/)
     // It is renewed meanwhile.
     await new Promise((resolve) => setTimeout(resolve, TTL_MS))
-    assert.not(existsSync(told))
+    assert.not(existsSync(signalled))
     const goneMs = Date.now()
     cluster.signalGroup('SIGKILL')
     const { code, stderr } = await holder.exited()
     assert.equal([code, isRunning(Number(pid))], [123, false])
     assert.match(stderr, /failed to renew lost; stopping the command/)
     // The last renewal was up to a third of the TTL earlier.
-    const toldMs = Number(readFileSync(told, 'utf8')) - goneMs
-    assert.ok(toldMs >= TTL_MS / 12 && toldMs <= TTL_MS / 2 + 500, `told after ${toldMs} ms`)
+    const signalledMs = Number(readFileSync(signalled, 'utf8')) - goneMs
+    assert.ok(signalledMs >= TTL_MS / 12 && signalledMs <= TTL_MS / 2 + 500, `told after ${signalledMs} ms`)
     const lastMs = Number(readFileSync(beat, 'utf8')) - goneMs
-    assert.ok(lastMs > toldMs && lastMs < TTL_MS, `killed after ${lastMs} ms`)
+    assert.ok(lastMs > signalledMs && lastMs < TTL_MS, `killed after ${lastMs} ms`)
   }))
 
 test.run()

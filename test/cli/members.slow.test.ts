@@ -152,17 +152,17 @@ test('a change is waited for behind a proxy that does not forward /livez', async
 
 test('a change is waited for while the replica refuses liveness probes as busy, or one probe is lost', async () => {
   const busy = JSON.stringify({ error: { code: 'busy', message: 'too many open connections' } })
-  let looks = 0
+  let probes = 0
   const full = createServer(({ url: path }, response) => {
     if (path !== '/livez') setTimeout(() => response.end(JSON.stringify(fake.members())), 7000)
-    else if (++looks === 2) response.destroy()
+    else if (++probes === 2) response.destroy()
     else response.writeHead(503).end(busy)
   })
   await new Promise<void>((resolve) => full.listen(0, '127.0.0.1', resolve))
   const at = `http://127.0.0.1:${(full.address() as AddressInfo).port}`
   const { code, stderr } = await runCli(['members', 'remove', '2', '--url', at])
   assert.is(code, 0, stderr)
-  assert.ok(looks > 2)
+  assert.ok(probes > 2)
   full.close()
 })
 

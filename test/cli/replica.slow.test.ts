@@ -20,16 +20,16 @@ const withProc = requiring(test, '/proc')
 
 test.after(killAllCli)
 
-const LOOK_MS = 100
+const POLL_MS = 100
 
-interface Place {
+interface Endpoint {
   readonly client: string
   readonly url: string
   readonly args: readonly string[]
 }
 
 /** Arguments of a replica of a cluster of `replicas`, on free ports. */
-async function places(replicas: number, folder: string): Promise<Place[]> {
+async function endpoints(replicas: number, folder: string): Promise<Endpoint[]> {
   const ports = await freePorts(2 * replicas)
   const peers = ports.slice(replicas).map((port) => `127.0.0.1:${port}`)
   return peers.map((_, id) => {
@@ -39,9 +39,9 @@ async function places(replicas: number, folder: string): Promise<Place[]> {
   })
 }
 
-/** Like {@link places}, for a cluster of one. */
-async function alone(folder: string): Promise<Place> {
-  return (await places(1, folder))[0] as Place
+/** Like {@link endpoints}, for a cluster of one. */
+async function alone(folder: string): Promise<Endpoint> {
+  return (await endpoints(1, folder))[0] as Endpoint
 }
 
 function with_(args: readonly string[], flag: string, value: string): string[] {
@@ -59,18 +59,18 @@ async function statusOf(url: string, path = '/readyz'): Promise<{ status: number
 }
 
 /** Resolves when the replica responds with the status. */
-async function answers(cli: Cli, url: string, status: number, text = /^/): Promise<void> {
+async function respondsWith(cli: Cli, url: string, status: number, text = /^/): Promise<void> {
   const end = performance.now() + HANG_MS
   for (let last = await statusOf(url); last.status !== status || !text.test(last.text); last = await statusOf(url)) {
     if (cli.ended) throw new Error(`ended: ${cli.stderr}`)
     if (performance.now() > end) throw new Error(`${url}/readyz is not ${status} within ${HANG_MS} ms: ${last.text}`)
-    await pause(LOOK_MS)
+    await pause(POLL_MS)
   }
 }
 
-async function start(place: Place, args: readonly string[] = [], options?: CliOptions): Promise<Cli> {
-  const cli = new Cli([...place.args, ...args], options)
-  await answers(cli, place.url, 200)
+async function start(endpoint: Endpoint, args: readonly string[] = [], options?: CliOptions): Promise<Cli> {
+  const cli = new Cli([...endpoint.args, ...args], options)
+  await respondsWith(cli, endpoint.url, 200)
   return cli
 }
 
@@ -85,14 +85,14 @@ function endedWith(result: CliResult, code: number, why: RegExp): void {
 
 test('warns of unknown variables of its prefix, not of those that Kubernetes sets for a service of its name', () =>
   withFolder(async (folder) => {
-    const place = await alone(folder)
+    const endpoint = await alone(folder)
     const service = { EPAXOS_PORT: 'tcp://10.0.0.1:7001', EPAXOS_SERVICE_HOST: '10.0.0.1', EPAXOS_SERVICE_PORT: '7001' }
-    const cli = await start(place, [], {
+    const cli = await start(endpoint, [], {
       env: { ...service, EPAXOS_CLIENT_PORT: 'tcp://10.0.0.2:1', EPAXOS_DATUM: 'x' },
     })
     const warnings = cli.logs.filter(({ level }) => level === 40).map(({ msg }) => msg)
     assert.equal(warnings, ['unknown environment variable EPAXOS_DATUM: ignored'])
-    const put = await runCli(['put', 'k', 'v', '--url', place.url], { env: { ...service, EPAXOS_DATUM: 'x' } })
+    const put = await runCli(['put', 'k', 'v', '--url', endpoint.url], { env: { ...service, EPAXOS_DATUM: 'x' } })
     assert.equal([put.code, put.stderr], [0, 'epaxos: unknown environment variable EPAXOS_DATUM: ignored\n'])
   }))
 
@@ -196,8 +196,8 @@ test('--join replaces --id and --peers, as flag, variable or file; invalid combi
 
 test('listens beyond loopback only with a secret, for peers and for clients', () =>
   withFolder(async (folder) => {
-    const place = await alone(folder)
-    const { args, client } = place
+    const endpoint = await alone(folder)
+    const { args, client } = endpoint
     const everywhere = `0.0.0.0:${client.split(':')[1]}`
     const peers = args[args.indexOf('--peers') + 1] as string
     const [forClients, forPeers, short] = await Promise.all([
@@ -210,67 +210,70 @@ test('listens beyond loopback only with a secret, for peers and for clients', ()
     endedWith(short, 2, /at least 8 bytes/)
 
     const secret = 'a secret of many bytes'
-    const open = { ...place, args: with_(args, '--client', everywhere) }
+    const open = { ...endpoint, args: with_(args, '--client', everywhere) }
     const cli = await start(open, [], { env: { EPAXOS_SECRET: secret } })
     assert.is(cli.logs.filter(({ msg }) => /if clients cannot reach that, set --advertise/.test(String(msg))).length, 1)
-    assert.is((await runCli(['put', 'k', 'v', '--url', place.url])).code, 4)
+    assert.is((await runCli(['put', 'k', 'v', '--url', endpoint.url])).code, 4)
     assert.is(
-      (await runCli(['put', 'k', 'v', '--url', place.url], { env: { EPAXOS_SECRET: 'another secret' } })).code,
+      (await runCli(['put', 'k', 'v', '--url', endpoint.url], { env: { EPAXOS_SECRET: 'another secret' } })).code,
       4,
     )
-    assert.is((await runCli(['put', 'k', 'v', '--url', place.url], { env: { EPAXOS_SECRET: secret } })).code, 0)
+    assert.is((await runCli(['put', 'k', 'v', '--url', endpoint.url], { env: { EPAXOS_SECRET: secret } })).code, 0)
   }))
 
 test('with the id of another machine it says whose address this one has, and starts with the right one', () =>
   withFolder(async (folder) => {
-    const place = await alone(folder)
+    const endpoint = await alone(folder)
     const env = { EPAXOS_SECRET: 'a secret of many bytes' }
     // This network is reserved for documentation.
-    const own = place.args[place.args.indexOf('--peers') + 1] as string
-    const args = with_(place.args, '--peers', `${own},192.0.2.1:7100`)
+    const own = endpoint.args[endpoint.args.indexOf('--peers') + 1] as string
+    const args = with_(endpoint.args, '--peers', `${own},192.0.2.1:7100`)
     const why = /wrong id: replica 1 \(192.0.2.1:7100\) is not on this machine, but replica 0 is \(127/
     endedWith(await runCli(with_(args, '--id', '1'), { env }), 2, why)
-    await answers(new Cli(args, { env }), place.url, 503, /bootstrap: waiting for replica 1/)
+    await respondsWith(new Cli(args, { env }), endpoint.url, 503, /bootstrap: waiting for replica 1/)
   }))
 
 test('advertises the given URL, and never an address that stands for every host', () =>
   withFolder(async (folder) => {
-    const place = await alone(folder)
+    const endpoint = await alone(folder)
     const secret = { EPAXOS_SECRET: 'a secret of many bytes' }
-    const everywhere = { ...place, args: with_(place.args, '--client', `0.0.0.0:${place.client.split(':')[1]}`) }
-    const advertised = async (told: Place, env: Record<string, string>) => {
-      const cli = await start(told, [], { env })
-      const status = await runCli(['status', '--json', '--no-learn', '--url', place.url], { env: secret })
+    const everywhere = {
+      ...endpoint,
+      args: with_(endpoint.args, '--client', `0.0.0.0:${endpoint.client.split(':')[1]}`),
+    }
+    const advertised = async (settings: Endpoint, env: Record<string, string>) => {
+      const cli = await start(settings, [], { env })
+      const status = await runCli(['status', '--json', '--no-learn', '--url', endpoint.url], { env: secret })
       await cli.kill('SIGTERM')
       return (JSON.parse(status.stdout) as [{ replicas: [{ client: string }] }])[0].replicas[0].client
     }
     // The others, and so their clients, reach it by the name of the machine.
-    const peer = place.args[place.args.indexOf('--peers') + 1] as string
-    const byName = (told: Place) => ({
-      ...told,
-      args: with_(told.args, '--peers', peer.replace('127.0.0.1', hostname())),
+    const peer = endpoint.args[endpoint.args.indexOf('--peers') + 1] as string
+    const byName = (settings: Endpoint) => ({
+      ...settings,
+      args: with_(settings.args, '--peers', peer.replace('127.0.0.1', hostname())),
     })
-    const cases: [told: Place, env: Record<string, string>, url: string][] = [
-      [place, secret, place.url],
+    const cases: [told: Endpoint, env: Record<string, string>, url: string][] = [
+      [endpoint, secret, endpoint.url],
       [everywhere, secret, ''],
-      [byName(everywhere), secret, place.url.replace('127.0.0.1', hostname())],
+      [byName(everywhere), secret, endpoint.url.replace('127.0.0.1', hostname())],
       // Only this machine reaches it.
-      [byName(place), secret, ''],
+      [byName(endpoint), secret, ''],
       [everywhere, { ...secret, EPAXOS_ADVERTISE: 'https://db-0.example/kv' }, 'https://db-0.example/kv'],
     ]
-    for (const [told, env, url] of some('ways to advertise a replica', cases, 2)) {
-      assert.is(await advertised(told, env), url, told.args.join(' '))
+    for (const [settings, env, url] of some('ways to advertise a replica', cases, 2)) {
+      assert.is(await advertised(settings, env), url, settings.args.join(' '))
     }
   }))
 
 test('a flag beats the environment beats the file', () =>
   withFolder(async (folder) => {
-    const place = await alone(folder)
+    const endpoint = await alone(folder)
     const file = join(folder, 'config.json')
     writeFileSync(file, JSON.stringify({ cluster: 'file', durability: 'memory', engine: 'reference' }))
     const env = { EPAXOS_CLUSTER: 'environment', EPAXOS_ENGINE: 'wasm', EPAXOS_URL: 'of another command' }
-    const cli = await start(place, ['--config', file, '--cluster', 'flag'], { env })
-    const { cluster, engine, durability } = JSON.parse((await statusOf(place.url, '/status')).text)
+    const cli = await start(endpoint, ['--config', file, '--cluster', 'flag'], { env })
+    const { cluster, engine, durability } = JSON.parse((await statusOf(endpoint.url, '/status')).text)
     assert.equal({ cluster, engine, durability }, { cluster: 'flag', engine: 'wasm', durability: 'memory' })
     assert.ok(
       cli.logs.some(({ msg }) => /all data is lost/.test(String(msg))),
@@ -282,9 +285,9 @@ test('the server of the peer port can be named, and the status and the log say w
   withFolder(async (folder) => {
     const kinds = testServers.map(({ kind }) => kind)
     for (const server of kinds) {
-      const place = await alone(folder)
-      const cli = await start(place, [], { env: { EPAXOS_SERVER: server } })
-      assert.is(JSON.parse((await statusOf(place.url, '/status')).text).server, server)
+      const endpoint = await alone(folder)
+      const cli = await start(endpoint, [], { env: { EPAXOS_SERVER: server } })
+      assert.is(JSON.parse((await statusOf(endpoint.url, '/status')).text).server, server)
       assert.ok(cli.logs.some((line) => line.server === server))
       cli.process.kill('SIGTERM')
       await cli.exited()
@@ -300,9 +303,9 @@ test('the server of the peer port can be named, and the status and the log say w
 test('stops with 0 at SIGTERM and at SIGINT, with logs in JSON and nothing on stdout', () =>
   withFolder(async (folder) => {
     for (const signal of some('signals that stop a replica', ['SIGTERM', 'SIGINT'] as const, 1)) {
-      const place = await alone(folder)
-      const cli = await start(place)
-      assert.is((await runCli(['put', 'k', signal, '--url', place.url])).code, 0)
+      const endpoint = await alone(folder)
+      const cli = await start(endpoint)
+      assert.is((await runCli(['put', 'k', signal, '--url', endpoint.url])).code, 0)
       endedWith(await cli.kill(signal), 0, /stopped/)
       assert.ok(cli.logs.length > 2)
     }
@@ -310,24 +313,24 @@ test('stops with 0 at SIGTERM and at SIGINT, with logs in JSON and nothing on st
 
 test('acknowledged writes survive kill -9', () =>
   withFolder(async (folder) => {
-    const place = await alone(folder)
-    const cli = await start(place)
-    assert.is((await runCli(['put', 'k', 'v', '--url', place.url])).code, 0)
+    const endpoint = await alone(folder)
+    const cli = await start(endpoint)
+    assert.is((await runCli(['put', 'k', 'v', '--url', endpoint.url])).code, 0)
     await cli.kill('SIGKILL')
-    await start(place)
-    assert.is((await runCli(['get', 'k', '--url', place.url])).stdout, 'v\n')
+    await start(endpoint)
+    assert.is((await runCli(['get', 'k', '--url', endpoint.url])).stdout, 'v\n')
   }))
 
 test('says 503 and why while it is not ready, and stops with 0 also then', () =>
   withFolder(async (folder) => {
-    const [place] = (await places(3, folder)) as [Place]
-    const cli = new Cli(place.args)
+    const [endpoint] = (await endpoints(3, folder)) as [Endpoint]
+    const cli = new Cli(endpoint.args)
     // It responds from the very start, at first with other reasons.
     const why = /bootstrap: waiting for replica 1 \(127\.0\.0\.1:\d+\), replica 2 /
-    await answers(cli, place.url, 503, why)
-    assert.is((await statusOf(place.url, '/livez')).status, 200)
-    assert.is((await statusOf(place.url, '/status')).status, 200)
-    const put = await runCli(['put', 'k', 'v', '--url', place.url])
+    await respondsWith(cli, endpoint.url, 503, why)
+    assert.is((await statusOf(endpoint.url, '/livez')).status, 200)
+    assert.is((await statusOf(endpoint.url, '/status')).status, 200)
+    const put = await runCli(['put', 'k', 'v', '--url', endpoint.url])
     assert.is(put.code, 4)
     assert.match(put.stderr, /bootstrap/)
     endedWith(await cli.kill('SIGTERM'), 0, /stopped/)
@@ -345,16 +348,16 @@ test('refuses a directory that another process uses with 3 (scenario 29)', () =>
 
 test('the identity in the directory overrides --id, --peers and --join, which is logged once', () =>
   withFolder(async (folder) => {
-    const place = await alone(folder)
+    const endpoint = await alone(folder)
     const [port] = await freePorts(1)
-    const [own, other] = [place.args[place.args.indexOf('--peers') + 1] as string, `127.0.0.1:${port}`]
+    const [own, other] = [endpoint.args[endpoint.args.indexOf('--peers') + 1] as string, `127.0.0.1:${port}`]
     const saysSo = (cli: Cli) =>
       cli.logs.filter(({ msg }) => /^ignoring id, peers and join options/.test(String(msg))).length
-    const first = await start(place)
-    assert.is((await runCli(['put', 'k', 'v', '--url', place.url])).code, 0)
+    const first = await start(endpoint)
+    assert.is((await runCli(['put', 'k', 'v', '--url', endpoint.url])).code, 0)
     assert.is(saysSo(first), 0)
     await first.kill('SIGTERM')
-    const rest = ['--client', place.client, '--data', join(folder, '0')]
+    const rest = ['--client', endpoint.client, '--data', join(folder, '0')]
     const lines: [args: readonly string[], address: string, differs: number][] = [
       [['--id', '1', '--peers', `${other},${own}`], own, 1],
       [['--join', other], own, 1],
@@ -363,9 +366,9 @@ test('the identity in the directory overrides --id, --peers and --join, which is
       [['--join', own], other, 1],
     ]
     for (const [args, address, differs] of lines) {
-      const cli = await start({ ...place, args: ['replica', ...args, ...rest] })
-      assert.is((await runCli(['get', 'k', '--url', place.url])).stdout, 'v\n')
-      const { members } = JSON.parse((await statusOf(place.url, '/members')).text)
+      const cli = await start({ ...endpoint, args: ['replica', ...args, ...rest] })
+      assert.is((await runCli(['get', 'k', '--url', endpoint.url])).stdout, 'v\n')
+      const { members } = JSON.parse((await statusOf(endpoint.url, '/members')).text)
       assert.equal(
         members.map((member: { id: number; address: string }) => [member.id, member.address]),
         [[0, address]],
@@ -378,30 +381,30 @@ test('the identity in the directory overrides --id, --peers and --join, which is
 
 test('refuses the directory of another cluster, and a newer or foreign one, with 3', () =>
   withFolder(async (folder) => {
-    const place = await alone(folder)
-    await (await start(place)).kill('SIGTERM')
+    const endpoint = await alone(folder)
+    await (await start(endpoint)).kill('SIGTERM')
     const foreign = join(folder, 'foreign')
     mkdirSync(foreign)
     writeFileSync(join(foreign, 'letter.txt'), '')
     const identity = join(folder, '0', 'identity.json')
     const results = [
-      await runCli([...place.args, '--cluster', 'another']),
-      await runCli(with_(place.args, '--data', foreign)),
+      await runCli([...endpoint.args, '--cluster', 'another']),
+      await runCli(with_(endpoint.args, '--data', foreign)),
     ]
     writeFileSync(identity, readFileSync(identity, 'utf8').replace(/"formatVersion": \d+/, '"formatVersion": 99'))
-    results.push(await runCli(place.args))
+    results.push(await runCli(endpoint.args))
     const why = [/belongs to cluster local, not another/, /letter\.txt/, /newer/]
     for (const [i, result] of results.entries()) endedWith(result, 3, why[i] as RegExp)
   }))
 
 test('ends with 4 when its storage cannot be used, or its journal is gone', () =>
   withFolder(async (folder) => {
-    const place = await alone(folder)
+    const endpoint = await alone(folder)
     writeFileSync(join(folder, 'file'), '')
-    endedWith(await runCli(with_(place.args, '--data', join(folder, 'file', 'data'))), 4, /cannot be used/)
-    await (await start(place)).kill('SIGTERM')
+    endedWith(await runCli(with_(endpoint.args, '--data', join(folder, 'file', 'data'))), 4, /cannot be used/)
+    await (await start(endpoint)).kill('SIGTERM')
     await rm(join(folder, '0', 'journal'), { recursive: true })
-    endedWith(await runCli(place.args), 4, /journal .* is missing/)
+    endedWith(await runCli(endpoint.args), 4, /journal .* is missing/)
   }))
 
 test('ends with 2 when a port is taken', () =>
@@ -411,9 +414,9 @@ test('ends with 2 when a port is taken', () =>
       server.listen(0, '127.0.0.1', () => resolve((server.address() as { port: number }).port))
     })
     try {
-      const place = await alone(folder)
-      endedWith(await runCli(with_(place.args, '--client', `127.0.0.1:${port}`)), 2, new RegExp(String(port)))
-      endedWith(await runCli(with_(place.args, '--peers', `127.0.0.1:${port}`)), 2, new RegExp(String(port)))
+      const endpoint = await alone(folder)
+      endedWith(await runCli(with_(endpoint.args, '--client', `127.0.0.1:${port}`)), 2, new RegExp(String(port)))
+      endedWith(await runCli(with_(endpoint.args, '--peers', `127.0.0.1:${port}`)), 2, new RegExp(String(port)))
     } finally {
       server.close()
     }
@@ -421,13 +424,13 @@ test('ends with 2 when a port is taken', () =>
 
 test('a replica that comes back, and whose port is taken, logs no other error', () =>
   withFolder(async (folder) => {
-    const place = await alone(folder)
-    await (await start(place)).kill('SIGTERM')
+    const endpoint = await alone(folder)
+    await (await start(endpoint)).kill('SIGTERM')
     const server = createServer()
-    const port = Number(place.args[place.args.indexOf('--peers') + 1]?.split(':')[1])
+    const port = Number(endpoint.args[endpoint.args.indexOf('--peers') + 1]?.split(':')[1])
     await new Promise<void>((resolve) => server.listen(port, '127.0.0.1', resolve))
     try {
-      const result = await runCli(place.args)
+      const result = await runCli(endpoint.args)
       endedWith(result, 2, /cannot listen on/)
       assert.is(result.stderr.match(/"level":[56]0/g)?.length, 1, result.stderr)
     } finally {
@@ -437,21 +440,21 @@ test('a replica that comes back, and whose port is taken, logs no other error', 
 
 test('with --exit-if-refused it ends with 5 on an empty disk; the others, found by name, go on (scenario 12)', () =>
   withFolder(async (folder) => {
-    const all = (await places(3, folder)).map((place) => {
-      const peers = place.args[place.args.indexOf('--peers') + 1] as string
-      return { ...place, args: with_(place.args, '--peers', peers.replaceAll('127.0.0.1', 'localhost')) }
+    const all = (await endpoints(3, folder)).map((endpoint) => {
+      const peers = endpoint.args[endpoint.args.indexOf('--peers') + 1] as string
+      return { ...endpoint, args: with_(endpoint.args, '--peers', peers.replaceAll('127.0.0.1', 'localhost')) }
     })
-    const [, second, third] = (await Promise.all(all.map((place) => start(place)))) as [Cli, Cli, Cli]
-    const [{ url }, , place] = all as readonly Place[] as readonly [Place, Place, Place]
+    const [, second, third] = (await Promise.all(all.map((endpoint) => start(endpoint)))) as [Cli, Cli, Cli]
+    const [{ url }, , endpoint] = all as readonly Endpoint[] as readonly [Endpoint, Endpoint, Endpoint]
     await third.kill('SIGKILL')
     await rename(join(folder, '2'), join(folder, 'lost'))
-    endedWith(await runCli([...place.args, '--exit-if-refused']), 5, /its data directory is lost/)
+    endedWith(await runCli([...endpoint.args, '--exit-if-refused']), 5, /its data directory is lost/)
     assert.is((await runCli(['put', 'k', 'v', '--url', url])).code, 0)
     await rm(join(folder, '2'), { recursive: true })
     await rename(join(folder, 'lost'), join(folder, '2'))
     assert.not(second.ended)
     await second.kill('SIGKILL')
-    await start(place)
+    await start(endpoint)
     assert.is((await runCli(['put', 'k', 'v', '--url', url.replace('127.0.0.1', 'localhost')])).code, 0)
   }))
 

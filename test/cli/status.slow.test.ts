@@ -77,9 +77,9 @@ test('ids are not indexes: it shows the epoch and the visible peers, and queries
 })
 
 test('a learner and a removed replica are shown beside the members', async () => {
-  const joiner = fakeOf(null, 0, [])
-  joiner.clusterId = null
-  assert.equal(cells(await statusOf([joiner]), 'id', 'epoch'), [['learner', '0']])
+  const learner = fakeOf(null, 0, [])
+  learner.clusterId = null
+  assert.equal(cells(await statusOf([learner]), 'id', 'epoch'), [['learner', '0']])
   const removed = await statusOf([fakeOf(0, 6, [4]), fakeOf(4, 6, [4])])
   assert.equal(cells(removed, 'id', 'sees'), [
     ['0', '4'],

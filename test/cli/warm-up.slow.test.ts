@@ -20,36 +20,36 @@ const test = suite('the warm-up of a replica')
 test.after(killAllCli)
 
 const LONG_MS = '60000'
-const LOOK_MS = 20
+const POLL_MS = 20
 
 for (const durability of ['fsync', 'memory']) {
   test(`durability ${durability}: it serves clients meanwhile, /readyz waits, and nothing is left of it`, async () => {
     await withFolder(async (folder) => {
       const data = join(folder, 'data')
-      const practice = join(data, 'warm-up')
+      const warmUpPath = join(data, 'warm-up')
       const [client, peer] = await freePorts(2)
       const url = `http://127.0.0.1:${client}`
       const where = ['--peers', `127.0.0.1:${peer}`, '--client', `127.0.0.1:${client}`, '--data', data]
       const start = (ms: string) =>
         new Cli(['replica', '--id', '0', ...where, '--durability', durability, '--warm-up-ms', ms])
       const statusOf = async (method: string, path: string) => {
-        const answer = await ask({ url, timeoutMs: 5000 }, method, path).catch(() => null)
-        return answer === null ? '' : `${answer.status} ${answer.message}`
+        const response = await ask({ url, timeoutMs: 5000 }, method, path).catch(() => null)
+        return response === null ? '' : `${response.status} ${response.message}`
       }
 
       const first = start(LONG_MS)
-      while (!/^503 .*practises/.test(await statusOf('GET', '/readyz'))) await pause(LOOK_MS)
+      while (!/^503 .*practises/.test(await statusOf('GET', '/readyz'))) await pause(POLL_MS)
       assert.match(await statusOf('PUT', '/kv/a'), /^204/)
       // The warm-up directory is created when the warm-up starts.
-      if (durability === 'fsync') await until(() => existsSync(practice), 'its folder')
+      if (durability === 'fsync') await until(() => existsSync(warmUpPath), 'its folder')
       assert.is((await first.kill('SIGTERM')).code, 0)
-      assert.not(existsSync(practice))
+      assert.not(existsSync(warmUpPath))
 
       // As if the process had been killed meanwhile.
-      if (durability === 'fsync') await mkdir(join(practice, '0', 'journal'), { recursive: true })
+      if (durability === 'fsync') await mkdir(join(warmUpPath, '0', 'journal'), { recursive: true })
       const second = start('1000')
-      while (!(await statusOf('GET', '/readyz')).startsWith('200')) await pause(LOOK_MS)
-      await until(() => !existsSync(practice), 'the end of its folder')
+      while (!(await statusOf('GET', '/readyz')).startsWith('200')) await pause(POLL_MS)
+      await until(() => !existsSync(warmUpPath), 'the end of its folder')
       assert.not(/warm-up failed/.test(second.stderr), second.stderr)
       assert.is((await second.kill('SIGTERM')).code, 0)
     })
@@ -63,8 +63,8 @@ test('where no port may be used, it gives up, and says why', async () => {
     return this
   }
   try {
-    const practice = warmUp({ durability: 'memory', machine: new KeyValueMachine() }, 60_000, new AbortController())
-    await rejects(practice, /failed to find 6 consecutive free ports: listen EPERM/)
+    const warmUpPath = warmUp({ durability: 'memory', machine: new KeyValueMachine() }, 60_000, new AbortController())
+    await rejects(warmUpPath, /failed to find 6 consecutive free ports: listen EPERM/)
   } finally {
     Server.prototype.listen = listen
   }

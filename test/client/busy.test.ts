@@ -62,13 +62,13 @@ class BusyServer {
             return
           }
           if (!this.busy) this.done.push(Buffer.from(message.group).toString('latin1'))
-          socket.send(this.#answer(message.id, readU32(message.group, 8)))
+          socket.send(this.#response(message.id, readU32(message.group, 8)))
         }
       })
     })
   }
 
-  #answer(id: number, commands: number): Uint8Array {
+  #response(id: number, commands: number): Uint8Array {
     if (this.busy) return encodeNotDone(id, 'refused', this.why, 'not now')
     const results = new ResultWriter()
     results.beginGroup()

@@ -76,7 +76,7 @@ test('a transaction gives a result for each operation of its branch', async () =
     { delete: 'a' },
     { delete: 'a' },
   ]
-  const answer = await client.transaction({ if: [{ key: 'a', absent: true }], then, else: [{ get: 'count' }] })
+  const response = await client.transaction({ if: [{ key: 'a', absent: true }], then, else: [{ get: 'count' }] })
   const results = [
     { ok: true },
     { value: Uint8Array.of(255) },
@@ -85,7 +85,7 @@ test('a transaction gives a result for each operation of its branch', async () =
     { deleted: true },
     { deleted: false },
   ]
-  assert.equal(answer, { succeeded: true, results })
+  assert.equal(response, { succeeded: true, results })
   const other = await client.transaction({ if: [{ key: 'a', present: true }], then, else: [{ get: 'count' }] })
   assert.equal(other, { succeeded: false, results: [{ value: new TextEncoder().encode('2') }] })
   await client.close()
@@ -291,8 +291,8 @@ test('values that do not fit beside the others of their turn are fetched alone',
   const values = await Promise.all(Array.from({ length: 20 }, () => client.getBytes('large')))
   for (const got of values) assert.is(Buffer.compare(got!, value), 0)
   const transactions = Array.from({ length: 12 }, (_, i) => ({ then: [{ get: 'large' }, { increment: `with ${i}` }] }))
-  const answers = await Promise.all(transactions.map((transaction) => client.transaction(transaction)))
-  for (const { results } of answers) assert.equal(results[1], { number: 1 }, 'done once, though asked for twice')
+  const responses = await Promise.all(transactions.map((transaction) => client.transaction(transaction)))
+  for (const { results } of responses) assert.equal(results[1], { number: 1 }, 'done once, though asked for twice')
   await client.close()
 })
 
@@ -413,9 +413,9 @@ test('a single link sends groups and gives their results', async () => {
   const results: number[][] = []
   const send = (count: number) => {
     const commands = Array.from({ length: count }, () => incrementCommand('linked'))
-    link.send(encodeGroup(commands), (answer) => {
-      if (answer.outcome !== 'done') throw new Error(answer.message)
-      const reader = new ResultReader(answer.results)
+    link.send(encodeGroup(commands), (response) => {
+      if (response.outcome !== 'done') throw new Error(response.message)
+      const reader = new ResultReader(response.results)
       const numbers: number[] = []
       while (reader.next()) numbers.push(Number(Buffer.from(reader.result.subarray(1)).toString()))
       results.push(numbers)
@@ -429,12 +429,12 @@ test('a single link sends groups and gives their results', async () => {
     [1, 2, 3],
     [4, 5],
   ])
-  let answer = ''
+  let response = ''
   link.send(encodeGroup([getCommand('linked')]), ({ outcome }) => {
-    answer = outcome
+    response = outcome
   })
   link.close()
-  assert.is(answer, 'unknown')
+  assert.is(response, 'unknown')
   throws(() => link.send(encodeGroup([]), () => {}), /closed/)
 })
 

@@ -99,9 +99,9 @@ test('others see that there is something, and no value', async () => {
     entries.map(({ key, value }) => [Buffer.from(key).toString(), value.length]),
     [['seen', 0]],
   )
-  const answer = await fetch(`${replicas.url(0)}/kv/seen`)
-  const { error } = (await answer.json()) as { readonly error: { readonly code: string } }
-  assert.equal([answer.status, error.code], [409, 'wrong_type'])
+  const response = await fetch(`${replicas.url(0)}/kv/seen`)
+  const { error } = (await response.json()) as { readonly error: { readonly code: string } }
+  assert.equal([response.status, error.code], [409, 'wrong_type'])
 })
 
 test('a key of another type, and what is no number, have codes', async () => {

@@ -14,7 +14,7 @@ const test = serverSuite('Client fail-over')
 
 /** The outcomes of calls made one after the other, by several callers at once. */
 interface Tally {
-  answered: number
+  acknowledged: number
   unknown: number
   refused: number
   longestMs: number
@@ -27,14 +27,14 @@ function incrementing(
   callers: number,
   calls: number,
 ): { tally: Tally; done: Promise<void> } {
-  const tally: Tally = { answered: 0, unknown: 0, refused: 0, longestMs: 0 }
+  const tally: Tally = { acknowledged: 0, unknown: 0, refused: 0, longestMs: 0 }
   let left = calls
   const call = async () => {
     while (left-- > 0) {
       const before = performance.now()
       try {
         await client.increment(key)
-        tally.answered++
+        tally.acknowledged++
       } catch (error) {
         tally[(error as CommandError).outcome]++
       }
@@ -50,16 +50,16 @@ test('with sessions no increment is lost or doubled when replicas go and come ba
     const calls = 700
     const clients = await Promise.all([0, 1, 2].map((id) => connect([replicas.url(id), ...replicas.urls])))
     const runs = clients.map((client) => incrementing(client, 'n', 16, calls))
-    const answered = () => runs.reduce((sum, { tally }) => sum + tally.answered, 0)
-    await until(() => answered() > 200, 'work')
+    const acknowledged = () => runs.reduce((sum, { tally }) => sum + tally.acknowledged, 0)
+    await until(() => acknowledged() > 200, 'work')
     await replicas.stop(0)
-    await until(() => answered() > 800, 'work with two')
+    await until(() => acknowledged() > 800, 'work with two')
     await replicas.start(0)
     await replicas.ready()
     await replicas.stop(1)
     await Promise.all(runs.map(({ done }) => done))
     for (const { tally } of runs) {
-      assert.equal([tally.answered, tally.unknown, tally.refused], [calls, 0, 0])
+      assert.equal([tally.acknowledged, tally.unknown, tally.refused], [calls, 0, 0])
       assert.ok(tally.longestMs < LONGEST_CALL_MS, `the longest call took ${tally.longestMs} ms`)
     }
     const client = clients[1] as Client
@@ -76,13 +76,13 @@ test('without a session the count lies between answered and answered + unknown (
   try {
     const client = await connect(replicas.urls, { session: false })
     const { tally, done } = incrementing(client, 'n', 32, 1000)
-    await until(() => tally.answered > 100, 'work')
+    await until(() => tally.acknowledged > 100, 'work')
     await replicas.stop(0)
     await done
-    assert.is(tally.answered + tally.unknown, 1000)
+    assert.is(tally.acknowledged + tally.unknown, 1000)
     assert.ok(tally.unknown > 0 && tally.unknown <= 32, `${tally.unknown} unknown`)
     const count = Number(await client.get('n'))
-    assert.ok(count >= tally.answered && count <= tally.answered + tally.unknown)
+    assert.ok(count >= tally.acknowledged && count <= tally.acknowledged + tally.unknown)
     await client.close()
   } finally {
     await replicas.close()
@@ -113,10 +113,10 @@ test('a replica that falls silent is left within a second, with the link still o
   try {
     const client = await connect([`http://127.0.0.1:${valve.port}`, replicas.url(1), replicas.url(2)])
     const { tally, done } = incrementing(client, 'n', 8, 400)
-    await until(() => tally.answered > 50, 'work')
+    await until(() => tally.acknowledged > 50, 'work')
     valve.shut()
     await done
-    assert.is(tally.answered, 400)
+    assert.is(tally.acknowledged, 400)
     assert.ok(tally.longestMs < LONGEST_CALL_MS, `the longest call took ${tally.longestMs} ms`)
     assert.is(await client.get('n'), '400')
     await client.close()
@@ -153,10 +153,10 @@ test('a replica that is cut off from the others is left, though it answers', asy
   try {
     const client = await connect(replicas.urls)
     const { tally, done } = incrementing(client, 'n', 8, 400)
-    await until(() => tally.answered > 50, 'work')
+    await until(() => tally.acknowledged > 50, 'work')
     replicas.cutOff(0)
     await done
-    assert.is(tally.answered, 400)
+    assert.is(tally.acknowledged, 400)
     assert.ok(tally.longestMs < LONGEST_CALL_MS, `the longest call took ${tally.longestMs} ms`)
     assert.is(await client.get('n'), '400')
     await client.close()

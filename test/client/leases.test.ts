@@ -110,9 +110,9 @@ test('every signal aborts when the lifetime is over, while no replica answers', 
 
 test('a renewal that is never answered does not cost the lock: the next one does not wait for it', async () => {
   const store = new OneLock()
-  const answer = store.transaction.bind(store)
+  const response = store.transaction.bind(store)
   let renewals = 0
-  store.transaction = (transaction) => (renewals++ === 0 ? new Promise(() => {}) : answer(transaction))
+  store.transaction = (transaction) => (renewals++ === 0 ? new Promise(() => {}) : response(transaction))
   const lease = leaseOf(store, 1500)
   await pause(2000)
   assert.ok(lease.held)
@@ -121,11 +121,11 @@ test('a renewal that is never answered does not cost the lock: the next one does
 
 test('a lock that arrives already expired is freed without waiting for its minimum hold time', async () => {
   const store = new OneLock()
-  const answer = store.transaction.bind(store)
+  const response = store.transaction.bind(store)
   const sent: unknown[] = []
   store.transaction = (transaction) => {
     sent.push(transaction.then)
-    return answer(transaction)
+    return response(transaction)
   }
   // The safety margin of a lease is longer than this TTL.
   await leaseOf(store, 100, 60_000).release()

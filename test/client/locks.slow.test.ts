@@ -27,7 +27,7 @@ interface Holder {
   readonly process: ChildProcess
   readonly token: number
   /** The next line that it prints. */
-  said(): Promise<string>
+  output(): Promise<string>
 }
 
 async function startHolder(kind: 'lock' | 'elect', name: string, ttlMs: number): Promise<Holder> {
@@ -35,10 +35,10 @@ async function startHolder(kind: 'lock' | 'elect', name: string, ttlMs: number):
     stdio: ['pipe', 'pipe', 'inherit'],
   })
   const lines = createInterface(child.stdout)[Symbol.asyncIterator]()
-  const said = async () => String((await lines.next()).value)
-  const [word, token] = (await said()).split(' ')
+  const output = async () => String((await lines.next()).value)
+  const [word, token] = (await output()).split(' ')
   assert.is(word, 'has')
-  return { process: child, token: Number(token), said }
+  return { process: child, token: Number(token), output }
 }
 
 /** Makes a call that has to wait for the lock, and resolves with it when it stands in line. */
@@ -59,7 +59,7 @@ test('a holder that was paused for too long knows that it has lost the lock as s
   holder.process.stdin?.write('wake up')
   await pause(50)
   holder.process.kill('SIGCONT')
-  const [word, code, believedMs, more] = (await holder.said()).split(' ')
+  const [word, code, believedMs, more] = (await holder.output()).split(' ')
   assert.equal([word, code, more], ['lost', 'lost', undefined])
   assert.ok(Number(believedMs) < takenMs, `both believed that they had it, ${believedMs} ${takenMs}`)
   await once(holder.process, 'exit')

@@ -23,13 +23,13 @@ import { HANG_MS, until } from '../support/until.ts'
 const test = suite('a client and changes of the members')
 
 /** A fake replica and its client port. */
-class Place {
+class Endpoint {
   readonly fake: FakeRequests
   readonly #server: ClientServer
 
-  static async open(id: number): Promise<Place> {
+  static async open(id: number): Promise<Endpoint> {
     const fake = new FakeRequests(id)
-    return new Place(fake, await serveClients(fake, { host: '127.0.0.1', port: 0 }))
+    return new Endpoint(fake, await serveClients(fake, { host: '127.0.0.1', port: 0 }))
   }
 
   private constructor(fake: FakeRequests, server: ClientServer) {
@@ -68,17 +68,17 @@ async function rejection(call: Promise<unknown>): Promise<EpaxosError> {
   throw new Error('it did not reject')
 }
 
-let places: Place[]
-let a: Place
-let b: Place
-let c: Place
+let endpoints: Endpoint[]
+let a: Endpoint
+let b: Endpoint
+let c: Endpoint
 
 test.before.each(async () => {
-  places = await Promise.all([0, 1, 2].map((id) => Place.open(id)))
-  ;[a, b, c] = places as [Place, Place, Place]
+  endpoints = await Promise.all([0, 1, 2].map((id) => Endpoint.open(id)))
+  ;[a, b, c] = endpoints as [Endpoint, Endpoint, Endpoint]
 })
 test.after.each(async () => {
-  await Promise.all(places.map((place) => place.close()))
+  await Promise.all(endpoints.map((endpoint) => endpoint.close()))
 })
 
 test('it learns the URL of a new member over its link, and forgets that of a removed one', async () => {
@@ -122,7 +122,7 @@ test('a removed replica answers what is in flight, and everything after that goe
   await until(() => connection.leaving, 'the last welcome')
   assert.equal([connection.epoch, connection.clientUrls], [1, [c.url]])
   const next = client.put('k', 'w')
-  for (const answer of a.fake.waiting) answer()
+  for (const response of a.fake.waiting) response()
   await Promise.all([put, next])
   assert.equal([a.fake.done, a.fake.refused, b.fake.done, c.fake.done], [1, 0, 0, 1])
   connection.close()
@@ -215,8 +215,8 @@ test('a replica that becomes another one is left', async () => {
       })
     })
     const connection = await Connection.open(`ws://127.0.0.1:${(server.address() as AddressInfo).port}`)
-    const answered = new Promise((resolve) => connection.send(new Uint8Array(0), resolve))
-    assert.equal(await answered, {
+    const acknowledged = new Promise((resolve) => connection.send(new Uint8Array(0), resolve))
+    assert.equal(await acknowledged, {
       ...{ outcome: 'unknown', code: 'closed', message: 'the replica has become another one' },
     })
     for (const socket of server.clients) socket.terminate()
@@ -244,8 +244,8 @@ test('of real replicas: a client learns the URLs of those that start after it', 
 test('of a real replica: the URLs that it tells are always those of the members that it names', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'epaxos-urls-'))
   const [first, second] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`) as [string, string]
-  const open = (place: object, name: string) =>
-    Replica.open({ ...place, data: join(folder, name), machine: new KeyValueMachine(), advertise: `http://${name}` })
+  const open = (endpoint: object, name: string) =>
+    Replica.open({ ...endpoint, data: join(folder, name), machine: new KeyValueMachine(), advertise: `http://${name}` })
   const replicas = await Promise.all([open({ id: 0, peers: [first] }, 'one'), open({ join: second }, 'two')])
   const seen = new Set<string>()
   let isAdded = false

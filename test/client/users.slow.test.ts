@@ -25,11 +25,11 @@ test.before(async () => {
 test.after(() => replicas.close())
 
 /** A hand-driven client that has named its user: its link, and the challenge for the proof. */
-async function named(user: string): Promise<{ readonly stranger: RawClient; readonly challenge: Challenge }> {
-  const stranger = await RawClient.open(replicas.url(0))
-  stranger.socket.send(encodeHello({ version: CLIENT_VERSION, user, proof: NONCE }))
-  await stranger.hears(2, 'the second challenge')
-  return { stranger, challenge: stranger.messages[1] as Challenge }
+async function named(user: string): Promise<{ readonly outsider: RawClient; readonly challenge: Challenge }> {
+  const outsider = await RawClient.open(replicas.url(0))
+  outsider.socket.send(encodeHello({ version: CLIENT_VERSION, user, proof: NONCE }))
+  await outsider.hears(2, 'the second challenge')
+  return { outsider, challenge: outsider.messages[1] as Challenge }
 }
 
 async function proofFor({ nonce, salt, iterations }: Challenge, password: string): Promise<Uint8Array> {
@@ -59,34 +59,34 @@ test('a wrong password and an unknown user are refused alike', async () => {
   const [one, other] = [await named('nobody'), await named('nobody')]
   assert.equal(one.challenge.salt, other.challenge.salt, 'as if he existed')
   await rejects(connect(replicas.url(0), { user: 'ann' }), 'configuration')
-  await Promise.all([one.stranger.leave(), other.stranger.leave()])
+  await Promise.all([one.outsider.leave(), other.outsider.leave()])
 })
 
 test('a proof is not valid on another link, nor is that of another user', async () => {
   const first = await named('ann')
   const proof = await proofFor(first.challenge, 'correct horse')
-  first.stranger.socket.send(encodeHello({ version: CLIENT_VERSION, user: 'ann', proof }))
-  await first.stranger.hears(3, 'a welcome')
-  assert.is(first.stranger.closed, false)
+  first.outsider.socket.send(encodeHello({ version: CLIENT_VERSION, user: 'ann', proof }))
+  await first.outsider.hears(3, 'a welcome')
+  assert.is(first.outsider.closed, false)
   const second = await named('ann')
-  second.stranger.socket.send(encodeHello({ version: CLIENT_VERSION, user: 'ann', proof }))
+  second.outsider.socket.send(encodeHello({ version: CLIENT_VERSION, user: 'ann', proof }))
   const third = await named('ann')
   const right = await proofFor(third.challenge, 'correct horse')
-  third.stranger.socket.send(encodeHello({ version: CLIENT_VERSION, user: 'bob', proof: right }))
-  for (const { stranger } of [second, third]) {
-    await stranger.hungUp()
-    assert.match(stranger.responses[0]?.code ?? '', /unauthorized|malformed/)
+  third.outsider.socket.send(encodeHello({ version: CLIENT_VERSION, user: 'bob', proof: right }))
+  for (const { outsider } of [second, third]) {
+    await outsider.hungUp()
+    assert.match(outsider.responses[0]?.code ?? '', /unauthorized|malformed/)
   }
   // And nobody gets the session of somebody else by its name.
   const sent = encodeGroup([getCommand('r/1')], { session: 'import', first: 1, acknowledged: 0 })
-  first.stranger.socket.send(encodeRequest(1, sent))
-  first.stranger.socket.send(encodeRequest(2, encodeExpire('import')))
-  await until(() => first.stranger.responses.length === 2, 'answers')
+  first.outsider.socket.send(encodeRequest(1, sent))
+  first.outsider.socket.send(encodeRequest(2, encodeExpire('import')))
+  await until(() => first.outsider.responses.length === 2, 'answers')
   assert.equal(
-    first.stranger.responses.map(({ code }) => code),
+    first.outsider.responses.map(({ code }) => code),
     ['', ''],
   )
-  await first.stranger.leave()
+  await first.outsider.leave()
 })
 
 test('the link of a removed user ends, and so does that of one with other roles, who comes back', async () => {
@@ -108,11 +108,11 @@ test('a client whose password a replica has seen does not wait behind wrong ones
   const joe = { user: 'joe', password: 'again and again' }
   await addUser(replicas.replica(0), joe.user, joe.password, 'read:r/')
   await (await connect(replicas.url(0), joe)).close()
-  const strangers = await Promise.all(Array.from({ length: 12 }, () => named(joe.user)))
-  for (const { stranger } of strangers) {
-    stranger.socket.send(encodeHello({ version: CLIENT_VERSION, user: joe.user, proof: NONCE }))
+  const unauthenticated = await Promise.all(Array.from({ length: 12 }, () => named(joe.user)))
+  for (const { outsider } of unauthenticated) {
+    outsider.socket.send(encodeHello({ version: CLIENT_VERSION, user: joe.user, proof: NONCE }))
   }
-  for (const { stranger } of strangers) await stranger.hungUp()
+  for (const { outsider } of unauthenticated) await outsider.hungUp()
   const db = await connect(replicas.url(0), joe)
   assert.is(await db.get('r/1'), 'v')
   await db.close()

@@ -1,7 +1,7 @@
 import type { InstanceEvent } from '../../../src/consensus/trace/events.ts'
 
 /** An event of replica 0 about `ROW.SLOT`; omitted fields are empty. */
-export function told(instance: string, given: Partial<InstanceEvent> = {}): InstanceEvent {
+export function eventOf(instance: string, given: Partial<InstanceEvent> = {}): InstanceEvent {
   const [row, slot] = instance.split('.').map(Number) as [number, number]
   return {
     atMs: 1000,

@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { InstanceReport, Phase } from '../../../src/consensus/trace/events.ts'
 import { explainInstance } from '../../../src/tools/dashboard/explanation.ts'
-import { told } from './events.ts'
+import { eventOf } from './events.ts'
 
 const test = suite('the explanation of an instance')
 
@@ -12,7 +12,7 @@ function account(
   more: Partial<InstanceReport> = {},
 ): InstanceReport {
   const events = Object.entries(times).map(([phase, atMs]) =>
-    told('1.8', { replica, phase: phase as Phase, atMs, deps: [5, 7, 0], commands: 2, keys: ['x'] }),
+    eventOf('1.8', { replica, phase: phase as Phase, atMs, deps: [5, 7, 0], commands: 2, keys: ['x'] }),
   )
   return { replica, state: 'executed', events, waitsFor: '', ...more }
 }

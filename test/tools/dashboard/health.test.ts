@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { HealthMeter, hotKeysOf } from '../../../src/tools/dashboard/health.ts'
 import { Model } from '../../../src/tools/dashboard/model.ts'
-import { told } from './events.ts'
+import { eventOf } from './events.ts'
 import { NONE, status, vitals } from './statuses.ts'
 
 const test = suite('the health of a cluster')
@@ -55,8 +55,8 @@ test('a replica that is up but reports no status raises no alarm, and its metric
 test('hot keys are those of instances that waited for others', () => {
   const model = new Model({ rows: 2 })
   for (let slot = 1; slot < 9; slot++) {
-    model.add(told(`0.${slot}`, { deps: [slot - 1, slot - 1], keys: [slot % 2 === 0 ? 'hot' : `k${slot}`] }))
-    model.add(told(`1.${slot}`, { deps: [0, slot - 1], keys: ['calm'] }))
+    model.add(eventOf(`0.${slot}`, { deps: [slot - 1, slot - 1], keys: [slot % 2 === 0 ? 'hot' : `k${slot}`] }))
+    model.add(eventOf(`1.${slot}`, { deps: [0, slot - 1], keys: ['calm'] }))
   }
   assert.equal(hotKeysOf(model), ['hot'])
 })

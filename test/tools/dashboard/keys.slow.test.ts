@@ -115,10 +115,10 @@ if (!hasChromium) {
       await reader.clicks('#first')
       const says = async (key: string) => {
         await reader.opens(key)
-        const said = await reader.browser.value(`document.getElementById('edit-say').textContent`)
+        const output = await reader.browser.value(`document.getElementById('edit-say').textContent`)
         const isFixed = await reader.browser.value(`document.getElementById('save').disabled`)
         await reader.clicks('#close')
-        return [said, isFixed]
+        return [output, isFixed]
       }
       const advice = 'Use epaxos get and epaxos put to read and write it.'
       assert.equal(await says('binary'), [`Binary value, 3 bytes. ${advice}`, true])

@@ -1,11 +1,11 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { pack, StreamEventReader, unpack } from '../../../src/tools/dashboard/wire.ts'
-import { told } from './events.ts'
+import { eventOf } from './events.ts'
 
 const test = suite('the stream of events')
 
-const EVENT = told('2.7', {
+const EVENT = eventOf('2.7', {
   atMs: 1234.5,
   phase: 'committed',
   ballot: 3,
@@ -28,7 +28,7 @@ test('an event arrives as it was sent, however the stream is cut', () => {
 })
 
 test('what 1,000 instances a second need of a turn is a small part of it', () => {
-  const events = Array.from({ length: 500 }, (_, i) => told(`1.${i + 1}`, { ...EVENT, row: 1, slot: i + 1 }))
+  const events = Array.from({ length: 500 }, (_, i) => eventOf(`1.${i + 1}`, { ...EVENT, row: 1, slot: i + 1 }))
   const times = Array.from({ length: 20 }, () => {
     const beganMs = performance.now()
     assert.ok(JSON.stringify(events.map(pack)).length < 64_000)
