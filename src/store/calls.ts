@@ -85,7 +85,7 @@ export function transaction(asked: Transaction): Call<TransactionResponse> {
     command: transactionCommand(asked),
     parse: (bytes) => {
       const { outcome, succeeded, results, failedAt } = readTransactionResult(bytes)
-      const failure = failureOf(outcome, failedAt < 0 ? '' : `: operation ${failedAt}, nothing was changed`)
+      const failure = failureOf(outcome, failedAt < 0 ? '' : ` (operation ${failedAt}); nothing was changed`)
       if (failure !== null) throw failure
       const operations = (succeeded ? asked.then : asked.else) ?? []
       return { succeeded, results: results.map((result, i) => operationResult(operations[i] as Operation, result)) }

@@ -164,7 +164,7 @@ export function remainingMs(result: CommandResult): number | null {
   if (stat === null) return null
   if (stat.expiresAt === null) return Number.POSITIVE_INFINITY
   if (stat.remainingMs !== null) return stat.remainingMs
-  throw new CommandError(ErrorCode.clock, 'refused', 'the replica does not know the time')
+  throw new CommandError(ErrorCode.clock, 'refused', 'agreed time is unknown on this replica')
 }
 
 /** Whether a script was rolled back and must be resent in another form. */
@@ -192,22 +192,22 @@ export function failureOf(outcome: ResultOutcome, where = ''): CommandError | nu
 }
 
 const FAILURES: { readonly [outcome in ResultOutcome]?: readonly [code: ErrorCode, why: string] } = {
-  [ResultOutcome.notCounter]: [ErrorCode.notCounter, 'the value is no counter, or the sum is beyond ±(2^53-1)'],
-  [ResultOutcome.overflow]: [ErrorCode.notCounter, 'the sum is beyond 64 bits'],
+  [ResultOutcome.notCounter]: [ErrorCode.notCounter, 'the value is not an integer, or the sum exceeds ±(2^53-1)'],
+  [ResultOutcome.overflow]: [ErrorCode.notCounter, 'the sum overflows 64 bits'],
   [ResultOutcome.tooLarge]: [
     ErrorCode.tooLarge,
-    'the value, the results or the work of the transaction would be too large',
+    'the value is too large, or the transaction exceeds its size or work limit',
   ],
-  [ResultOutcome.replyTooLarge]: [ErrorCode.tooLarge, 'the value or the results would be too large'],
-  [ResultOutcome.undeclared]: [ErrorCode.badCommand, 'the script touches a key that it does not declare'],
+  [ResultOutcome.replyTooLarge]: [ErrorCode.tooLarge, 'the reply of the script is too large'],
+  [ResultOutcome.undeclared]: [ErrorCode.badCommand, 'the script accessed an undeclared key'],
   [ResultOutcome.invalid]: [ErrorCode.badCommand, 'the command cannot be applied'],
-  [ResultOutcome.unknownScript]: [ErrorCode.badCommand, 'the store does not keep the text of the script'],
-  [ResultOutcome.noTime]: [ErrorCode.clock, 'the replica does not know the time'],
-  [ResultOutcome.wrongType]: [ErrorCode.wrongType, 'the key has a collection, and no string'],
+  [ResultOutcome.unknownScript]: [ErrorCode.badCommand, 'script not found in the script cache'],
+  [ResultOutcome.noTime]: [ErrorCode.clock, 'agreed time is unknown on this replica'],
+  [ResultOutcome.wrongType]: [ErrorCode.wrongType, 'the key holds a collection, not a string'],
 }
 
 function malformed(): EpaxosError {
-  return new EpaxosError(ErrorCode.malformed, 'a result of the key-value machine is malformed')
+  return new EpaxosError(ErrorCode.malformed, 'malformed result from the key-value store')
 }
 
 export function writeFailedTransaction(outcome: ResultOutcome, operation: number, result: ResultBuffer): void {

@@ -187,7 +187,7 @@ export interface Transaction {
 export function putCommand(key: Bytes, value: Bytes, ttlMs?: number): Uint8Array {
   const bytes = valueBytes(value)
   if (ttlMs === undefined) return item(Code.put, key, bytes)
-  if (!(ttlMs >= 1)) throw new EpaxosError(ErrorCode.badCommand, `a lifetime is at least 1 ms, not ${ttlMs}`)
+  if (!(ttlMs >= 1)) throw new EpaxosError(ErrorCode.badCommand, `invalid TTL: must be at least 1 ms, got ${ttlMs}`)
   const payload = new Uint8Array(TTL_BYTES + 2 + bytes.length)
   writeTtl(payload, { inMs: ttlMs })
   payload.set(bytes, TTL_BYTES + 2)
@@ -224,14 +224,15 @@ export function statCommand(key: Bytes, { value = false, time = true } = {}): Ui
 export function incrementCommand(key: Bytes, by: number | bigint = 1): Uint8Array {
   if (typeof by === 'bigint') return addItem(key, by)
   if (!Number.isSafeInteger(by))
-    throw new EpaxosError(ErrorCode.badCommand, `a step is a whole number within ±(2⁵³−1), not ${by}`)
+    throw new EpaxosError(ErrorCode.badCommand, `invalid increment: must be an integer within ±(2⁵³−1), got ${by}`)
   const step = new Uint8Array(STEP_BYTES)
   new DataView(step.buffer).setFloat64(0, by, true)
   return item(Code.increment, key, step)
 }
 
 function addItem(key: Bytes, by: bigint): Uint8Array {
-  if (by !== BigInt.asIntN(64, by)) throw new EpaxosError(ErrorCode.badCommand, `a step has at most 64 bits, not ${by}`)
+  if (by !== BigInt.asIntN(64, by))
+    throw new EpaxosError(ErrorCode.badCommand, `invalid increment: must fit in 64 bits, got ${by}`)
   const step = new Uint8Array(STEP_BYTES)
   new DataView(step.buffer).setBigInt64(0, by, true)
   return item(Code.add, key, step)
@@ -252,7 +253,7 @@ export function transactionCommand(transaction: Transaction): Uint8Array {
   assertNames('a transaction', transaction, ['if', 'then', 'else'])
   const { if: conditions = [], then: onTrue = [], else: onFalse = [] } = transaction
   if (![conditions, onTrue, onFalse].every(Array.isArray)) {
-    throw new EpaxosError(ErrorCode.badCommand, 'if, then and else of a transaction are lists')
+    throw new EpaxosError(ErrorCode.badCommand, 'invalid transaction: if, then and else must be arrays')
   }
   return listOf(Code.transaction, conditions, onTrue.map(operationItem), onFalse.map(operationItem))
 }
@@ -318,8 +319,8 @@ function assertKind(given: object, kinds: typeof CONDITIONS | typeof OPERATIONS,
   assertNames(what, given, names)
 }
 
-const NO_CONDITION = 'a condition has equals, absent: true, or present: true'
-const NO_OPERATION = 'an operation has put, get, delete, ttl, or increment'
+const NO_CONDITION = 'invalid condition: must have equals, absent: true, or present: true'
+const NO_OPERATION = 'invalid operation: must have put, get, delete, ttl, or increment'
 
 function conditionItem(condition: Condition): Uint8Array {
   assertKind(condition, CONDITIONS, NO_CONDITION)
@@ -345,7 +346,7 @@ export function writeTtl(payload: Uint8Array, ttl: Ttl | 'persist' | null): void
   else if (ttl !== 'persist') {
     const ms = 'inMs' in ttl ? ttl.inMs : ttl.atMs
     if (!Number.isInteger(ms))
-      throw new EpaxosError(ErrorCode.badCommand, `a lifetime is a whole number of ms, not ${ms}`)
+      throw new EpaxosError(ErrorCode.badCommand, `invalid TTL: must be an integer number of ms, got ${ms}`)
     payload[TIME_BYTES] = 'inMs' in ttl ? TtlKind.after : TtlKind.at
     // Clamp the value: a negative one expires now, and the largest is 285,000 years away.
     writeU64(payload, TIME_BYTES + 1, Math.min(Math.max(ms, 0), Number.MAX_SAFE_INTEGER))
@@ -368,7 +369,7 @@ export function item(code: Code, key: Bytes, payload: Uint8Array): Uint8Array {
 
 export function keyBytesOf(key: Bytes): Uint8Array {
   const bytes = bytesOf('key', key)
-  if (bytes.length === 0) throw new EpaxosError(ErrorCode.badCommand, 'a key has at least 1 byte')
+  if (bytes.length === 0) throw new EpaxosError(ErrorCode.badCommand, 'invalid key: must not be empty')
   if (bytes.length <= MAX_KEY_BYTES) return bytes
   throw new EpaxosError(ErrorCode.tooLarge, `a key has at most ${MAX_KEY_BYTES} bytes`)
 }
@@ -378,7 +379,7 @@ function bytesOf(what: string, given: Bytes): Uint8Array {
   if (typeof given === 'string') return encoder.encode(given)
   if (ArrayBuffer.isView(given) && given.BYTES_PER_ELEMENT === 1) return given
   const type = given === null ? 'null' : typeof given
-  throw new EpaxosError(ErrorCode.badCommand, `a ${what} is a string or a Uint8Array, not ${type}`)
+  throw new EpaxosError(ErrorCode.badCommand, `invalid ${what}: must be a string or a Uint8Array, got ${type}`)
 }
 
 export function valueBytes(value: Bytes): Uint8Array {

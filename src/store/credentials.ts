@@ -128,5 +128,8 @@ function xor(a: Uint8Array, b: Uint8Array): Uint8Array {
 function subtle(): SubtleCrypto {
   const found = globalThis.crypto?.subtle
   if (found !== undefined) return found
-  throw new EpaxosError(ErrorCode.configuration, 'a password or a secret needs a secure context: https or localhost')
+  throw new EpaxosError(
+    ErrorCode.configuration,
+    'password and secret authentication requires a secure context: https or localhost',
+  )
 }

@@ -83,7 +83,7 @@ export class IncrementalTableSnapshot implements IncrementalSnapshot {
       yield* this.#take()
       if (!this.#open) return
     }
-    assert(this.#left === 0 && this.#lo === 0 && this.#hi === 0, 'an image holds what its table held, no more, no less')
+    assert(this.#left === 0 && this.#lo === 0 && this.#hi === 0, 'a snapshot contains exactly the entries of its table')
     yield* this.#take()
     if (this.#out.length > 0) yield this.#out.take()
     this.release()

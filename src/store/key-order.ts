@@ -53,7 +53,7 @@ export class KeyOrder {
     const index = this.#indexIn(at, key, start, end)
     const leaf = this.#leaves[at] as Int32Array
     const count = this.#counts[at] as number
-    if (index < count && leaf[index] === record) return assert(!this.isComplete, 'a record is entered once')
+    if (index < count && leaf[index] === record) return assert(!this.isComplete, 'a record is inserted once')
     if (count < LEAF_RECORDS) {
       leaf.copyWithin(index + 1, index, count)
       leaf[index] = record
@@ -71,7 +71,7 @@ export class KeyOrder {
 
   /** Replaces a record that is about to be freed with `next`, which has the same key, or removes it if `next` is -1. */
   replace(record: number, next: number): void {
-    if (this.#leaves.length === 0) return assert(!this.isComplete, 'a record that is freed was entered')
+    if (this.#leaves.length === 0) return assert(!this.isComplete, 'a freed record is in the index')
     const key = this.#records.bytes(record)
     const start = this.#records.keyStart(record)
     const end = this.#records.valueStart(record)
@@ -80,7 +80,7 @@ export class KeyOrder {
     const leaf = this.#leaves[at] as Int32Array
     const count = this.#counts[at] as number
     if (index === count || leaf[index] !== record) {
-      assert(!this.isComplete, 'a record that is freed was entered')
+      assert(!this.isComplete, 'a freed record is in the index')
       if (next >= 0) this.insert(next)
     } else if (next >= 0) leaf[index] = next
     else if (count > 1) {

@@ -203,5 +203,5 @@ function check(bytes: Uint8Array, start: number, end: number): void {
   const isKnown = isPage ? flags <= WITH_VALUES + WITH_TYPES : code === Query.scan
   const areLengths = prefix <= MAX_KEY_BYTES && after >= 0 && after <= (isPage ? MAX_KEY_BYTES : 0)
   if (isKnown && areLengths && count >= 1 && count <= MAX_PAGE_KEYS) return
-  throw new EpaxosError(ErrorCode.badCommand, 'not a query of the key-value store')
+  throw new EpaxosError(ErrorCode.badCommand, 'invalid key-value query')
 }

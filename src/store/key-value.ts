@@ -184,7 +184,7 @@ export class KeyValueMachine implements StateMachine {
     try {
       this.#pages.free()
     } catch (cause) {
-      throw new ProtocolError(`the pages of a deleted collection cannot be freed: ${cause}`, { cause })
+      throw new ProtocolError(`failed to free the pages of a deleted collection: ${cause}`, { cause })
     }
   }
 

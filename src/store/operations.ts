@@ -267,9 +267,9 @@ const MAX_CLEARS = 4
  * @throws EpaxosError with code `bad_command` or `too_large`
  */
 export function checkCommand(bytes: Uint8Array, start: number, end: number, keys: FootprintBuilder | null): void {
-  if (start === end) throw bad('no bytes')
+  if (start === end) throw bad('empty command')
   if (isList(bytes[start] as number)) checkTransaction(bytes, start, end, keys)
-  else if (isCondition(bytes[start] as number)) throw bad('a condition outside a transaction')
+  else if (isCondition(bytes[start] as number)) throw bad('condition outside a transaction')
   else checkItem(bytes, start, end, keys)
 }
 
@@ -285,7 +285,7 @@ export function isCommand(bytes: Uint8Array, start: number, end: number): boolea
 }
 
 function checkTransaction(bytes: Uint8Array, start: number, end: number, keys: FootprintBuilder | null): void {
-  if (end - start < TRANSACTION_HEADER_BYTES || bytes[start + 1] !== 0) throw bad('its header')
+  if (end - start < TRANSACTION_HEADER_BYTES || bytes[start + 1] !== 0) throw bad('malformed transaction header')
   const conditions = readU16(bytes, start + 2)
   const items = conditions + readU16(bytes, start + 4) + readU16(bytes, start + 6)
   if (items > maxItems(bytes[start] as number)) {
@@ -296,38 +296,39 @@ function checkTransaction(bytes: Uint8Array, start: number, end: number, keys: F
   for (let i = 0; i < items; i++) {
     const itemStart = at + 4
     const itemEnd = itemStart <= end ? itemStart + readU32(bytes, at) : ANY
-    if (itemEnd > end) throw bad('the size of an item')
+    if (itemEnd > end) throw bad('item exceeds the transaction')
     const code = bytes[itemStart] as number
     const isOperation = !isCondition(code) && !isList(code) && code !== Code.compareAndSet && !isUserCommand(code)
-    if (i < conditions ? !isCondition(code) : !isOperation) throw bad('an item in the wrong place')
+    if (i < conditions ? !isCondition(code) : !isOperation) throw bad('item not allowed at this position')
     if (code === Code.clear && ++clears > MAX_CLEARS) {
       throw tooLarge(`a transaction has at most ${MAX_CLEARS} operations that clear`)
     }
     checkItem(bytes, itemStart, itemEnd, keys)
     at = itemEnd
   }
-  if (at !== end || (bytes[start] === Code.sequence && readU16(bytes, start + 6) > 0)) throw bad('its size')
+  if (at !== end || (bytes[start] === Code.sequence && readU16(bytes, start + 6) > 0))
+    throw bad('wrong transaction size')
 }
 
 function checkItem(bytes: Uint8Array, start: number, end: number, keys: FootprintBuilder | null): void {
   const keyStart = start + ITEM_HEADER_BYTES
-  if (keyStart > end || bytes[start + 1] !== 0) throw bad('the header of an item')
+  if (keyStart > end || bytes[start + 1] !== 0) throw bad('malformed item header')
   const keyLength = readU16(bytes, start + 2)
   if (keyLength > MAX_KEY_BYTES) throw tooLarge(`a key of ${keyLength} bytes is too large`)
   const keyEnd = keyStart + keyLength
   const code = bytes[start] as Code
-  if ((keyLength === 0 && hasKey(code)) || keyEnd > end) throw bad('the length of a key')
+  if ((keyLength === 0 && hasKey(code)) || keyEnd > end) throw bad('wrong key length')
   const known = KINDS[code]
   if (known === undefined) throw bad('unknown code')
   const rest = end - keyEnd - known.minBytes
-  if (rest < 0 || (rest > 0 && known.extraBytes === 0)) throw bad('its length')
+  if (rest < 0 || (rest > 0 && known.extraBytes === 0)) throw bad('wrong payload length')
   if (rest > known.extraBytes) throw tooLarge(`a value or another key of ${rest} bytes is too large`)
-  if (known.isValid?.(bytes, keyEnd, end) === false) throw bad('what follows the key')
+  if (known.isValid?.(bytes, keyEnd, end) === false) throw bad('malformed payload')
   if (known.otherAt > 0 && (isReserved(bytes, keyStart, keyEnd) || isReserved(bytes, keyEnd + known.otherAt, end))) {
     throw reserved('be renamed or copied')
   }
   if (isUserCommand(code)) {
-    if (!isUserName(latin1(bytes, keyStart, keyEnd))) throw bad('the name of a user')
+    if (!isUserName(latin1(bytes, keyStart, keyEnd))) throw bad('malformed user name')
     keys?.write(USERS_KEY)
   } else if (code === Code.clear) keys?.everything()
   else if (code === Code.script) addScriptKeys(bytes, keyEnd, end, keys)
@@ -372,7 +373,7 @@ function addScriptKeys(bytes: Uint8Array, start: number, end: number, keys: Foot
 }
 
 function bad(what: string): EpaxosError {
-  return new EpaxosError(ErrorCode.badCommand, `not a command of the key-value machine: ${what}`)
+  return new EpaxosError(ErrorCode.badCommand, `invalid key-value command: ${what}`)
 }
 
 function reserved(action: string): EpaxosError {
@@ -421,7 +422,7 @@ export function stampCommand(
     const nowMs = now()
     if (isSeeded(code)) seeds.write(bytes, keyEnd + TIME_BYTES)
     if (nowMs === null && needsTime(code, bytes[keyEnd + TIME_BYTES] as number, isList(whole))) {
-      const why = 'this replica does not know the time: its clock and those of others differ'
+      const why = 'agreed time is unknown on this replica: check the clocks of all replicas for skew'
       throw new EpaxosError(ErrorCode.clock, why)
     }
     writeU64(bytes, keyEnd, nowMs ?? 0)

@@ -36,7 +36,7 @@ export class PrintingMachine implements StateMachine {
     }
     const command = bytes.subarray(start, end)
     if (command.includes(NEWLINE) || !isText(command)) {
-      throw new EpaxosError(ErrorCode.badCommand, 'a command of the printing machine is one line of UTF-8 text')
+      throw new EpaxosError(ErrorCode.badCommand, 'invalid command: must be one line of UTF-8 text')
     }
     keys.write(THE_KEY)
   }

@@ -60,7 +60,7 @@ export interface PageEntry {
  */
 export function assertPrefix(range: KeyRange): void {
   if (!('prefix' in range) || range.prefix !== undefined) return
-  throw new EpaxosError(ErrorCode.badCommand, 'the prefix is undefined: leave it out for all keys')
+  throw new EpaxosError(ErrorCode.badCommand, 'invalid prefix: got undefined; omit it to select all keys')
 }
 
 /** Builds a query for a page of keys in byte order. Throws an `EpaxosError` with code `bad_command` or `too_large`. */
@@ -112,7 +112,7 @@ export function scanCommand(
   type: number = ScanType.any,
 ): Uint8Array {
   if (!Number.isInteger(cursor) || cursor < 0 || cursor >= 2 ** 32) {
-    throw new EpaxosError(ErrorCode.badCommand, `a cursor is a whole number from 0 and below 2³², not ${cursor}`)
+    throw new EpaxosError(ErrorCode.badCommand, `invalid cursor: must be an integer from 0 to 2³²−1, got ${cursor}`)
   }
   const start = keyBytes('prefix', prefix)
   const query = new Uint8Array(SCAN_HEADER_BYTES + start.length)
@@ -156,7 +156,10 @@ const encoder = new TextEncoder()
 function keyBytes(name: string, given: Bytes): Uint8Array {
   const bytes = typeof given === 'string' ? encoder.encode(given) : given
   if (!(bytes instanceof Uint8Array)) {
-    throw new EpaxosError(ErrorCode.badCommand, `${name} is a string or a Uint8Array, not ${typeof given}`)
+    throw new EpaxosError(
+      ErrorCode.badCommand,
+      `invalid ${name}: must be a string or a Uint8Array, got ${typeof given}`,
+    )
   }
   if (bytes.length <= MAX_KEY_BYTES) return bytes
   throw new EpaxosError(ErrorCode.tooLarge, `${name} has at most ${MAX_KEY_BYTES} bytes`)
@@ -164,7 +167,10 @@ function keyBytes(name: string, given: Bytes): Uint8Array {
 
 function keyCount(name: string, given: number): number {
   if (Number.isInteger(given) && given >= 1 && given <= MAX_PAGE_KEYS) return given
-  throw new EpaxosError(ErrorCode.badCommand, `${name} is a whole number from 1 to ${MAX_PAGE_KEYS}, not ${given}`)
+  throw new EpaxosError(
+    ErrorCode.badCommand,
+    `invalid ${name}: must be an integer from 1 to ${MAX_PAGE_KEYS}, got ${given}`,
+  )
 }
 
 function payloadOf(result: Uint8Array, minBytes: number): Uint8Array {
@@ -174,5 +180,5 @@ function payloadOf(result: Uint8Array, minBytes: number): Uint8Array {
 }
 
 function malformed(): EpaxosError {
-  return new EpaxosError(ErrorCode.malformed, 'not the answer to this query')
+  return new EpaxosError(ErrorCode.malformed, 'malformed query result')
 }

@@ -60,7 +60,7 @@ export class Replica<Machine extends StateMachine = StateMachine> extends Consen
   ): Promise<JsonResult<Machine, Name>> {
     const machine = this.#machine
     if (!(machine instanceof JsonMachine)) {
-      throw new CommandError(ErrorCode.badCommand, 'refused', 'this call is for a jsonMachine')
+      throw new CommandError(ErrorCode.badCommand, 'refused', 'call() requires a jsonMachine')
     }
     const { group, parse } = built(() => {
       const { command, parse } = jsonCall<JsonResult<Machine, Name>>(name, args)
@@ -106,7 +106,7 @@ export class Replica<Machine extends StateMachine = StateMachine> extends Consen
   /** Another state machine would misinterpret the bytes as one of its own commands. */
   #assertKeys(): void {
     if (this.#machine instanceof KeyValueMachine) return
-    const why = 'this call is for a KeyValueStore: for another state machine there is propose()'
+    const why = 'this method requires a KeyValueStore; use propose() with other state machines'
     throw new CommandError(ErrorCode.badCommand, 'refused', why)
   }
 }

@@ -69,12 +69,12 @@ export function readRoles(bytes: Uint8Array, start: number, end: number): Roles 
 }
 
 function written(grants: readonly Grant[]): Uint8Array {
-  if (grants.length > MAX_GRANTS) throw tooLarge(`a user has at most ${MAX_GRANTS} roles`)
+  if (grants.length > MAX_GRANTS) throw tooLarge(`too many roles for a user (limit ${MAX_GRANTS})`)
   const bytes = new Uint8Array(grants.reduce((sum, { prefix }) => sum + 3 + prefix.length, 1))
   bytes[0] = grants.length
   let at = 1
   for (const { role, prefix } of grants) {
-    if (prefix.length > MAX_PREFIX_BYTES) throw tooLarge(`the prefix of a role has at most ${MAX_PREFIX_BYTES} bytes`)
+    if (prefix.length > MAX_PREFIX_BYTES) throw tooLarge(`role prefix is too long (limit ${MAX_PREFIX_BYTES} bytes)`)
     bytes[at] = role
     writeU16(bytes, at + 1, prefix.length)
     bytes.set(prefix, at + 3)
@@ -90,7 +90,10 @@ export function parseGrant(text: string): Grant {
   const [, name = '', prefix = ''] = /^(\w+)(?::(.*))?$/s.exec(text) ?? []
   const role = Role[name as keyof typeof Role]
   if (!NAMES.includes(name) || /\p{Surrogate}/u.test(prefix)) {
-    throw new EpaxosError(ErrorCode.malformed, `a role is read, write or admin, or that with a prefix: write:app/`)
+    throw new EpaxosError(
+      ErrorCode.malformed,
+      `invalid role: must be read, write or admin, with an optional prefix as in write:app/`,
+    )
   }
   return { role, prefix: new TextEncoder().encode(prefix) }
 }

@@ -58,7 +58,8 @@ export class ScriptTexts {
     for (let left = source.u32(); left > 0; left--) {
       const name = source.bytes(NAME_BYTES)
       const length = source.u32()
-      if (length > MAX_VALUE_BYTES) throw new EpaxosError(ErrorCode.corrupt, 'a snapshot holds an impossible script')
+      if (length > MAX_VALUE_BYTES)
+        throw new EpaxosError(ErrorCode.corrupt, 'corrupt key-value snapshot: invalid script length')
       this.keep(name, source.view(length))
     }
   }

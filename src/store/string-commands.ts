@@ -121,7 +121,7 @@ export function copyCommand(from: Bytes, to: Bytes, replace = false): Uint8Array
  * 00 (databases.ts).
  */
 export function clearCommand(range: { readonly prefix?: Bytes; readonly except?: Bytes } = {}): Uint8Array {
-  assertNames('a clearing', range, ['prefix', 'except'])
+  assertNames('a clear', range, ['prefix', 'except'])
   assertPrefix(range)
   const { prefix = EMPTY, except = EMPTY } = range
   return item(Code.clear, prefix, except.length === 0 ? EMPTY : keyBytesOf(except))
@@ -137,12 +137,15 @@ export function deleteExpiredCommand(key: Bytes, expiresAt: number): Uint8Array 
 /** Rejects unknown names, which would otherwise be encoded as `always`. */
 function codeOf<Name extends string>(codes: { readonly [name in Name]: number }, name: Name): number {
   if (Object.hasOwn(codes, name)) return codes[name]
-  throw new EpaxosError(ErrorCode.badCommand, `onlyIf is ${Object.keys(codes).join(', ')}, not ${name}`)
+  throw new EpaxosError(
+    ErrorCode.badCommand,
+    `invalid onlyIf: must be one of ${Object.keys(codes).join(', ')}, got ${name}`,
+  )
 }
 
 function offsetOf(offset: number): number {
   if (Number.isInteger(offset) && offset >= 0 && offset < 2 ** 32) return offset
-  throw new EpaxosError(ErrorCode.badCommand, `an offset is a whole number below 2³², not ${offset}`)
+  throw new EpaxosError(ErrorCode.badCommand, `invalid offset: must be an integer from 0 to 2³²−1, got ${offset}`)
 }
 
 function flagAndKey(flag: boolean, key: Bytes, at = 0): Uint8Array {

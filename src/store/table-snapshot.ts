@@ -33,7 +33,7 @@ export function* readTable(table: Table, source: ChunkReader): Iterable<void> {
     const hasStamp = hasExpiry && word % HAS_EXPIRY >= HAS_STAMP
     const isCollection = (word & IS_COLLECTION) !== 0
     const keyLength = word & (IS_COLLECTION - 1)
-    if (keyLength === 0 || keyLength > LONGEST_KEY_BYTES) throw corrupt('holds an impossible key')
+    if (keyLength === 0 || keyLength > LONGEST_KEY_BYTES) throw corrupt('invalid key length')
     const valueLength = source.u32()
     const expiresAt = hasExpiry ? source.u64() : 0
     const stampMs = hasStamp ? source.u64() : 0
@@ -46,9 +46,9 @@ export function* readTable(table: Table, source: ChunkReader): Iterable<void> {
   const { totals } = table
   const reserved = table.reserved?.totals ?? { count: 0, lo: 0, hi: 0 }
   const hasSameHash = ((totals.lo + reserved.lo) | 0) === lo && ((totals.hi + reserved.hi) | 0) === hi
-  if (totals.count + reserved.count !== count || !hasSameHash) throw corrupt('is not what its table was')
+  if (totals.count + reserved.count !== count || !hasSameHash) throw corrupt('entry count or hash mismatch')
 }
 
 function corrupt(what: string): EpaxosError {
-  return new EpaxosError(ErrorCode.corrupt, `a snapshot of keys and values ${what}`)
+  return new EpaxosError(ErrorCode.corrupt, `corrupt key-value snapshot: ${what}`)
 }

@@ -346,7 +346,7 @@ export class Table {
 
   /** Starts an incremental snapshot of the current state. Only one can be in progress at a time. */
   capture(): IncrementalTableSnapshot {
-    assert(this.#snapshot === null, 'one image of a table is written at a time')
+    assert(this.#snapshot === null, 'one snapshot of a table is written at a time')
     this.#generation = (this.#generation + 1) % GENERATIONS
     const snapshot = new IncrementalTableSnapshot(this.records, this.#generation, this.totals, () => {
       if (this.#snapshot === snapshot) this.#snapshot = null

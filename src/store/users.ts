@@ -76,7 +76,7 @@ export function isCheckedFor({ lo, hi }: Lanes, bytes: Uint8Array, at: number): 
 
 function checkedName(name: string): string {
   if (isUserName(name)) return name
-  const why = `the name of a user has 1 to 64 visible ASCII characters, no colon, and is not "${DEFAULT_USER}"`
+  const why = `invalid user name: must be 1 to 64 visible ASCII characters without a colon, and not "${DEFAULT_USER}"`
   throw new EpaxosError(ErrorCode.badCommand, why)
 }
 
@@ -258,5 +258,5 @@ function chunksOf(byName: ByName, seed: Uint8Array): Iterable<Uint8Array> {
 }
 
 function corrupt(): EpaxosError {
-  return new EpaxosError(ErrorCode.corrupt, 'a snapshot of the key-value machine holds impossible users')
+  return new EpaxosError(ErrorCode.corrupt, 'corrupt key-value snapshot: invalid users section')
 }

@@ -162,17 +162,17 @@ test('a key or a value that is neither text nor bytes is refused, and the messag
   const client = await connect(replicas.urls)
   const any = client as unknown as Record<string, (...args: unknown[]) => Promise<unknown>>
   const cases: [method: string, args: unknown[], why: string][] = [
-    ['put', ['a', 5], 'a value is a string or a Uint8Array, not number'],
-    ['put', ['a'], 'a value is a string or a Uint8Array, not undefined'],
-    ['put', ['a', new Uint16Array(1)], 'a value is a string or a Uint8Array, not object'],
-    ['compareAndSet', ['a', 'b', null], 'a value is a string or a Uint8Array, not null'],
-    ['get', [7], 'a key is a string or a Uint8Array, not number'],
-    ['delete', [], 'a key is a string or a Uint8Array, not undefined'],
+    ['put', ['a', 5], 'invalid value: must be a string or a Uint8Array, got number'],
+    ['put', ['a'], 'invalid value: must be a string or a Uint8Array, got undefined'],
+    ['put', ['a', new Uint16Array(1)], 'invalid value: must be a string or a Uint8Array, got object'],
+    ['compareAndSet', ['a', 'b', null], 'invalid value: must be a string or a Uint8Array, got null'],
+    ['get', [7], 'invalid key: must be a string or a Uint8Array, got number'],
+    ['delete', [], 'invalid key: must be a string or a Uint8Array, got undefined'],
     ['put', ['a', 'b', { ttl: 500 }], 'a put has ttlMs, not ttl'],
     ['put', ['a', 'b', 500], 'a put has ttlMs, not 500'],
     ['transaction', [{ then: [{ put: 'a', value: 'b', ttl: 5 }] }], 'a put has put, value, ttlMs, not ttl'],
     ['transaction', [{ then: [{ increment: 'n', amount: 5 }] }], 'an increment has increment, by, not amount'],
-    ['transaction', [{ then: [{ put: 'a' }] }], 'a value is a string or a Uint8Array, not undefined'],
+    ['transaction', [{ then: [{ put: 'a' }] }], 'invalid value: must be a string or a Uint8Array, got undefined'],
   ]
   for (const [method, args, why] of cases) {
     const error = await rejection((any[method] as (...args: unknown[]) => Promise<unknown>).call(client, ...args))
@@ -200,8 +200,14 @@ test('a transaction whose conditions are misspelt is refused, not done without t
   await client.put('owner', 'ada')
   const then = [{ put: 'owner', value: 'eve' }]
   const wrong: [transaction: object, why: string][] = [
-    [{ if: [{ key: 'owner', value: 'bob' }], then }, 'a condition has equals, absent: true, or present: true'],
-    [{ if: [{ key: 'owner', present: false }], then }, 'a condition has equals, absent: true, or present: true'],
+    [
+      { if: [{ key: 'owner', value: 'bob' }], then },
+      'invalid condition: must have equals, absent: true, or present: true',
+    ],
+    [
+      { if: [{ key: 'owner', present: false }], then },
+      'invalid condition: must have equals, absent: true, or present: true',
+    ],
     [{ when: [{ key: 'owner', equals: 'bob' }], then }, 'a transaction has if, then, else, not when'],
   ]
   for (const [transaction, why] of wrong) {

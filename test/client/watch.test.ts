@@ -69,7 +69,7 @@ test('who waits for a lock gets it although others take all the room for watches
   const read = full.read.bind(full)
   full.read = (group, consistency, respond, min) => {
     if (!isWatch(group)) return read(group, consistency, respond, min)
-    respond({ outcome: 'refused', code: 'busy', message: 'too many clients watch' })
+    respond({ outcome: 'refused', code: 'busy', message: 'too many concurrent watches' })
   }
   const [holder, other] = await Promise.all([connect(replicas.url(1)), connect(replicas.urls)])
   const held = await holder.lock('job')

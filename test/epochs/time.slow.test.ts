@@ -169,7 +169,7 @@ test('each time a replica loses the time, it refuses XADD * so that clients can 
     await reached(world, () => !knowsTime(zero) && !member.time.isBeingMeasured, 'the clock has jumped')
     assert.is(await xadd(), 'refused: clock')
     assert.is(await settled(world, send(zero, putCommand('k', 'v'))), 'done')
-    await reached(world, () => knowsTime(zero), 'the time is known again')
+    await reached(world, () => knowsTime(zero), 'agreed time is known again')
   }
 })
 

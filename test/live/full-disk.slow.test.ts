@@ -116,7 +116,7 @@ async function allFill(cluster: LiveCluster): Promise<void> {
     await until(`${id} refuses writes`, async () => (await write(id, `meanwhile-${id}`)) !== 204)
     assert.equal(await put(cluster.url(id)), { status: 503, code: 'disk_full' })
     const { warnings } = (await (await fetch(`${cluster.url(id)}/status`)).json()) as Status
-    assert.equal(warnings, ['the disk is nearly full: updates are refused'])
+    assert.equal(warnings, ['the disk is nearly full: writes are refused'])
     for (const read of ['', '?consistency=stale']) {
       assert.is((await fetch(`${cluster.url(id)}/kv/before-1${read}`)).status, 200)
     }

@@ -115,6 +115,6 @@ function output(input: KeyValueInput, result: Uint8Array): string {
   return `${succeeded ? 'then' : 'else'} ${results.map(resultText).join(' ')}`
 }
 
-function resultText({ outcome, value }: { readonly outcome: Outcome; readonly value: Uint8Array }): string {
+function resultText({ outcome, value }: { readonly outcome: ResultOutcome; readonly value: Uint8Array }): string {
   return `${outcome}:${decoder.decode(value)}`
 }

@@ -95,29 +95,29 @@ test('a function that throws, or returns what is no JSON, changes nothing', () =
       () => {
         throw Object.create(null)
       },
-      /^the function threw what is no error$/,
+      /^the function threw a value that cannot be converted to a string$/,
     ],
     [() => undefined, /^the object that run returns has values, result, not undefined$/],
     [() => ({ value: [1] }), /not value$/],
-    [() => ({ values: [] }), /^values has one value for each of the 1 keys/],
-    [() => ({ values: 5 }), /^values has one value/],
-    [async () => ({ values: [1] }), /returns a Promise, and nobody waits for it/],
+    [() => ({ values: [] }), /^invalid values: must be an array with one element per key \(1\)/],
+    [() => ({ values: 5 }), /^invalid values: must be an array/],
+    [async () => ({ values: [1] }), /returned a Promise, but must be synchronous/],
     [
       async () => {
         throw new Error('later')
       },
-      /returns a Promise/,
+      /returned a Promise/,
     ],
     ...(
       [
-        [Number.NaN, /^values\[0\] is NaN: JSON cannot keep that$/],
+        [Number.NaN, /^values\[0\] is NaN: not representable in JSON$/],
         [{ a: [1, new Date()] }, /^values\[0\]\.a\[1\] is a Date/],
         [new Map(), /is a Map/],
         [new Seat(), /is a Seat/],
         [1n, /is a bigint/],
         [() => 1, /is a function/],
         [[undefined], /\[0\] is undefined/],
-        [/a/.exec('a'), /is an array with names/],
+        [/a/.exec('a'), /is an array with extra properties/],
         [{ a: Promise.resolve() }, /a Promise/],
         [Symbol('a'), /a symbol/],
         [Number.POSITIVE_INFINITY, /Infinity/],
@@ -142,14 +142,14 @@ test('a promise that fails later ends no process', async () => {
     throw new Error('later')
   }
   for (const run of [later, () => ({ result: later() }), () => ({ values: [[later()]] })]) {
-    throws(() => call(one(run), 'run'), ['command_failed', /Promise, and nobody waits for it/])
+    throws(() => call(one(run), 'run'), ['command_failed', /returned a Promise|is a Promise/])
   }
   const machine: JsonMachine = jsonMachine({ a: { keys: () => later() as never, run: () => ({}) } })
-  throws(() => call(machine, 'a'), ['bad_command', /keys returns an array/])
+  throws(() => call(machine, 'a'), ['bad_command', /keys must return an array/])
   await new Promise((resolve) => setTimeout(resolve, 5))
 })
 
-test('a value or an answer that is too large is refused, and nothing changes', () => {
+test('a value or a result that is too large is refused, and nothing changes', () => {
   const long = 'x'.repeat(MAX_VALUE_BYTES)
   throws(
     () =>
@@ -190,23 +190,23 @@ test('a call that cannot be is refused before anybody runs it', () => {
     many: { keys: (count: number) => Array.from({ length: count }, (_, i) => `${i}`), run: () => ({}) },
   })
   const refusals: readonly [readonly [string, ...unknown[]], RegExp][] = [
-    [['get'], /^there is no command get: there are set, odd, many$/],
+    [['get'], /^unknown command get; available commands: set, odd, many$/],
     [['toString'], /no command toString/],
     [['__proto__'], /no command __proto__/],
     [['set', 5], /^a key is a text, not 5/],
     [['set', 'a', 'a'], /^keys returns "a" twice$/],
     [['set', ''], /1 to 1024 bytes/],
     [['set', 'ü'.repeat(513)], /1 to 1024 bytes/],
-    [['set', '\ud800'], /half of a character/],
+    [['set', '\ud800'], /unpaired surrogate/],
     [['set', ...Array(1025).fill('a')], /^set: a call has at most 1024 arguments/],
-    [['odd'], /^keys returns an array of texts, not string$/],
+    [['odd'], /^keys must return an array of strings, got string$/],
     [['set', undefined, 'a'], /^set: arguments\[0\] is undefined/],
     [['set', new Date()], /^set: arguments\[0\] is a Date/],
   ]
   for (const [[name, ...args], why] of refusals) throws(() => call(machine, name, ...args), ['bad_command', why])
   throws(() => call(machine, 'many', 1025), 'too_large')
   for (const bytes of [[], [1], Array(9).fill(0), [...Array(9).fill(0), ...Buffer.from('{"a":1}')]]) {
-    throws(() => apply(machine, Uint8Array.from(bytes)), ['bad_command', /no call of a jsonMachine/])
+    throws(() => apply(machine, Uint8Array.from(bytes)), ['bad_command', /this cluster runs a jsonMachine/])
   }
   // A client of its own could send this: a function that walks over it would end every replica.
   const deep = Buffer.from(`\u000012345678["set",[${'['.repeat(5000)}${']'.repeat(5000)}]]`)
@@ -218,8 +218,8 @@ test('functions have the time that the replicas agree on, and no other one', () 
   const machine = one(() => ({ result: agreedTime() }))
   const { command, parse } = jsonCall('run', [])
   assert.is(parse(apply(machine, command, 1_700_000_000_000)), 1_700_000_000_000)
-  throws(() => parse(apply(machine, command, null)), ['clock', /does not know the time/])
-  throws(agreedTime, ['configuration', /for the functions run and read/])
+  throws(() => parse(apply(machine, command, null)), ['clock', /agreed time is unknown/])
+  throws(agreedTime, ['configuration', /only in run or read/])
 })
 
 test('lack of memory or stack stops the replica, also deep in a function', () => {
@@ -264,7 +264,7 @@ test('a call that this program lacks stops the replica: the others know it', () 
   const { command } = jsonCall('old', [])
   const machine = one(() => ({}))
   const apply = () => machine.apply(command, 0, command.length, new ResultBuffer())
-  throws(apply, ['outdated', /^the journal has calls of old,/])
+  throws(apply, ['outdated', /^the journal contains unknown command old;/])
 })
 
 test('a command of a later version waits until the cluster has that', () => {
@@ -275,7 +275,10 @@ test('a command of a later version waits until the cluster has that', () => {
   assert.equal([machine.version, machine.names], [3, { add: 0, addTwo: 3 }])
   machine.useVersion({ ...MIN_CLUSTER_VERSION, machine: 2 })
   assert.is(call(machine, 'add'), 1)
-  throws(() => call(machine, 'addTwo'), ['bad_command', /addTwo needs version 3 .* the cluster has 2: epaxos upgrade/])
+  throws(
+    () => call(machine, 'addTwo'),
+    ['bad_command', /addTwo needs state machine version 3, but the cluster uses 2; run epaxos upgrade/],
+  )
   machine.useVersion({ ...MIN_CLUSTER_VERSION, machine: 3 })
   assert.is(call(machine, 'addTwo'), 3)
 })
@@ -303,16 +306,16 @@ test('a snapshot and an image restore the state, and damage is found', () => {
 test('what are no commands is refused at once', () => {
   const [keys, run] = [() => [], () => ({})]
   const wrong: readonly [unknown, RegExp][] = [
-    [undefined, /has commands by name/],
-    [{}, /has commands by name/],
+    [undefined, /expected an object of commands/],
+    [{}, /expected an object of commands/],
     [{ a: run }, /the command a has keys, run, read, since, not/],
-    [{ a: { run } }, /^a has keys, and either run or read$/],
+    [{ a: { run } }, /^invalid command a: must have keys, and either run or read$/],
     [{ a: { keys, run, read: run } }, /either run or read/],
     [{ a: { keys, run, apply: run } }, /not apply/],
-    [{ a: { keys, run: 5 } }, /run of a is a function, not number/],
+    [{ a: { keys, run: 5 } }, /a\.run: must be a function, got number/],
     [{ a: { keys, run: async () => ({}) } }, /run of a must not be async/],
-    [{ a: { keys, *read() {} } }, /nor a generator/],
-    [{ a: { keys, run, since: 1.5 } }, /since is a version/],
+    [{ a: { keys, *read() {} } }, /or a generator/],
+    [{ a: { keys, run, since: 1.5 } }, /since: must be a non-negative integer/],
   ]
   for (const [commands, why] of wrong) throws(() => jsonMachine(commands as JsonCommands), ['configuration', why])
 })

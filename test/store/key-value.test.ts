@@ -35,7 +35,7 @@ function describe(step: Step, result: Uint8Array): string {
   return describeOne(readResult(result))
 }
 
-function describeOne({ outcome, value }: { outcome: Outcome; value: Uint8Array }): string {
+function describeOne({ outcome, value }: { outcome: ResultOutcome; value: Uint8Array }): string {
   return outcome === ResultOutcome.done ? `done ${text(value)}` : (outcomeNames[outcome] as string)
 }
 

@@ -130,7 +130,7 @@ test('what is no script is refused, and changes nothing where a faulty replica l
     if (length === whole.length - 5) continue
     const part = whole.slice(0, length)
     assert.is(readScript(part, 4, length), null)
-    throws(() => footprint(store(), part), /not a command|too large/)
+    throws(() => footprint(store(), part), /invalid key-value command|too large/)
     assert.equal([...apply(store(), part)], [5])
   }
   assert.equal([...apply(new KeyValueMachine(), whole)], [5], 'a store without scripts')

@@ -31,7 +31,7 @@ export type Entries = Map<string, Entry>
 /** A command, and what it means: `act` changes the entries, and returns the outcome with the value of the result. */
 export interface Action {
   readonly command: Uint8Array
-  act(entries: Entries, nowMs: number): readonly [Outcome, string]
+  act(entries: Entries, nowMs: number): readonly [ResultOutcome, string]
   /** The result as `act` returns it; the bytes of its value if left out. */
   readonly read?: (result: CommandResult) => string
 }
@@ -68,7 +68,7 @@ export function randomAction(random: Random, nowMs: number): Action {
   const value = anyValue(random)
   const atMs = nowMs + random.below(40) - 10
   const ttl: Ttl | 'persist' = random.pick([{ inMs: random.below(30) }, { atMs }, 'persist'] as const)
-  const get = (entries: Entries): readonly [Outcome, string] => {
+  const get = (entries: Entries): readonly [ResultOutcome, string] => {
     const entry = entries.get(key)
     return entry === undefined ? [absent, ''] : [done, entry.value]
   }

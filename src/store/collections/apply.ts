@@ -40,9 +40,9 @@ const OPERATIONS: ReadonlyMap<string, CollectionOperation> = new Map(
 const reply = new ReplyWriter()
 
 /**
- * Each argument of a command may make it walk over a whole collection, or answer a long value: all replicas would work
+ * Each argument of a command may make it walk over a whole collection, or return a long value: all replicas would work
  * for hours, or run out of memory, and again after a restart. So one with more arguments than these has limits, and is
- * taken back if it comes to one; so has one that stores what it makes of other keys. The others take a small multiple
+ * rolled back if it comes to one; so has one that stores what it makes of other keys. The others take a small multiple
  * of what is there, and are faster without that.
  */
 const FEW_ARGUMENTS = 16
@@ -58,10 +58,10 @@ const TAKERS: ReadonlySet<string> = new Set([
   ...['hgetdel', 'hgetex', 'xreadgroup', 'xclaim', 'xautoclaim'],
 ])
 
-/** Nobody can ask for such an answer again: with one that a client may not get, nothing is taken. */
+/** Such a reply cannot be requested again, so nothing is removed if it is too large for a client to receive. */
 export const MAX_TAKEN_BYTES: number = MAX_TRANSACTION_RESULT_BYTES
 
-/** Whether a command with so many arguments, besides its keys, may answer with several elements that it takes. */
+/** Whether a command with so many arguments, besides its keys, may reply with several elements that it takes. */
 export function takesSeveral(name: string, args: number): boolean {
   return args > 0 && TAKERS.has(name)
 }
@@ -103,7 +103,7 @@ export function writtenKeys({ name }: CollectionCommand): number {
   return (OPERATIONS.get(name) as CollectionOperation).writes
 }
 
-/** Does a command, and writes what Redis would answer. */
+/** Does a command, and writes the reply that Redis would send. */
 export function applyCollection(table: Table, item: Item, result: ResultBuffer): ResultOutcome {
   const { bytes, keyStart, keyEnd, end } = item
   const command = readCollectionCommand(bytes, keyEnd, end)
@@ -127,7 +127,7 @@ export function applyCollection(table: Table, item: Item, result: ResultBuffer):
   return ResultOutcome.done
 }
 
-/** Returns whether it was done; otherwise the answer says why not. */
+/** Returns whether it was done; otherwise the reply says why not. */
 function run(operation: CollectionOperation, context: CommandContext, version: 2 | 3, maxReplyBytes?: number): boolean {
   reply.begin(version, maxReplyBytes)
   try {

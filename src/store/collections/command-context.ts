@@ -21,7 +21,7 @@ export const ELEMENT_BYTES = 100
 
 const INTEGER = /^(0|-?[1-9]\d{0,18})$/
 
-/** One command at work: its keys and its other arguments, in the order in which they were sent. */
+/** The context of one command: its keys and its other arguments, in the order in which they were sent. */
 export class CommandContext {
   readonly name: string
   readonly keys: readonly Uint8Array[]
@@ -66,12 +66,12 @@ export class CommandContext {
     this.#pages.walk(bytes)
   }
 
-  /** So many bytes of an answer were written for nothing: they count for the script, or the transaction, around it. */
+  /** So many bytes of a reply were written for nothing: they count for the script, or the transaction, around it. */
   wasted(bytes: number): void {
     this.#pages.walkedBytes += bytes
   }
 
-  /** A whole number from 0 up to `below`, without that; the next one is another. */
+  /** Returns the next pseudo-random integer in `[0, below)`. */
   random(below: number): number {
     const [lo, hi] = this.#moment.seed
     let word = (lo + Math.imul(++this.#random, 0x9e3779b1)) ^ hi
@@ -98,7 +98,7 @@ export class CommandContext {
     return Collection.make(this.#table, this.#pages, key, () => nameFor(key, this.#moment, this.#names++), type)
   }
 
-  /** The first key has this instead of whatever it had, and no lifetime; it ends if this is empty. Answers its size. */
+  /** The first key has this instead of whatever it had, and no TTL; it ends if this is empty. Replies with its size. */
   store(made: Collection | Uint8Array): void {
     const key = this.keys[0] as Uint8Array
     const size = made instanceof Uint8Array ? made.length : made.count
@@ -124,7 +124,7 @@ export class CommandContext {
     throw new ReplyError(WRONG_TYPE)
   }
 
-  /** The key keeps its lifetime, if it is there. */
+  /** The key keeps its TTL, if it is there. */
   putString(key: Uint8Array, value: Uint8Array): void {
     const table = this.#table
     const expiresAt = table.records.expiresAt(table.find(key, 0, key.length))
@@ -159,7 +159,7 @@ export class CommandContext {
     return this.text(at).toUpperCase()
   }
 
-  /** A whole number of 64 bits, as Redis writes it. */
+  /** A 64-bit integer, as Redis writes it. */
   integer(at: number, problem = NO_INTEGER): bigint {
     const text = this.text(at)
     const number = INTEGER.test(text) ? BigInt(text) : null

@@ -154,7 +154,7 @@ export class ConsumerGroup {
     return to - from
   }
 
-  /** The last one that somebody has, where somebody has any. */
+  /** The last pending entry, if there is one. */
   get lastPending(): Id {
     const [, to] = ranksWith(this.#pending, this.#prefix)
     return this.#pending.at(to - 1).key.slice(this.#prefix.length)
@@ -198,7 +198,7 @@ export class ConsumerGroup {
     this.#pending.put(key, entryOf(key, value))
   }
 
-  /** Nobody has it any more. Returns whether somebody had it. */
+  /** Removes a pending entry. Returns whether it was pending. */
   acknowledge(id: Id): boolean {
     const present = this.pending(id)
     if (present === null) return false

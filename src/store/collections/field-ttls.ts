@@ -14,7 +14,7 @@ import { expiredUntil, TIME_BYTES, timeAt, timeBytes } from './root.ts'
 
 const NOTHING = new Uint8Array(0)
 
-/** What the commands answer for each field. */
+/** What the commands reply for each field. */
 const Code = { noField: -2, noTtl: -1, unmet: 0, done: 1, deleted: 2 } as const
 
 /** One command removes at most so many expired fields, which takes some tens of ms. */
@@ -298,7 +298,7 @@ function optionsOf(
   return { fields, condition }
 }
 
-/** Answers a code for each field; the hash is saved if one of them may have changed it. */
+/** Replies with a code for each field; the hash is saved if one of them may have changed it. */
 function each(
   context: CommandContext,
   fields: readonly Uint8Array[],

@@ -193,7 +193,7 @@ function writeValue({ out }: CommandContext, hash: Collection | null, field: Uin
   else out.bytes(value)
 }
 
-/** Returns whether the field is new. Its lifetime ends, unless it is kept. */
+/** Returns whether the field is new. Its TTL ends, unless it is kept. */
 function put(hash: Collection, field: Uint8Array, value: Uint8Array, keepsTtl = false): boolean {
   const key = memberKey(field)
   if (isExpired(hash, key)) removeField(hash, key)

@@ -149,7 +149,7 @@ function take(context: CommandContext, list: Collection, end: End, count: number
   list.save()
 }
 
-/** The first of the lists that has something gives elements: the answer is its key, and these. */
+/** The first of the lists that has something gives elements: the reply is its key, and these. */
 function popSome(context: CommandContext, end: End, count: number): void {
   for (const key of context.keys) {
     const list = context.find(key, 'list')

@@ -44,7 +44,7 @@ const MAX_EFFORT = 128
  * A step of a walk over the members, from the cursor on that is the first argument. It finds every member that stays,
  * also if the walk goes on at another replica: a cursor is the hash of the next member.
  *
- * @param write the answer for one entry, which has so many parts
+ * @param write the reply for one entry, which has so many parts
  * @param isLive false for an entry that is left out
  */
 export function scan(
@@ -106,7 +106,7 @@ function hashAt({ bytes, keyStart }: Entry): number {
   return ((word << 24) | ((word & 0xff00) << 8) | ((word >>> 8) & 0xff00) | (word >>> 24)) >>> 0
 }
 
-/** More than that many elements do not fit into an answer. */
+/** More than that many elements do not fit into a reply. */
 const MAX_REPEATED = 1 << 20
 
 /**

@@ -49,7 +49,7 @@ export class Pages implements CollectionStorage {
   maxWalkedBytes: number = Number.POSITIVE_INFINITY
   /** Pages that were written while others had ended: as many of these go, and more, or they would fill the memory. */
   #puts = 0
-  /** There was a field with a lifetime. */
+  /** There was a field with a TTL. */
   #timers = false
 
   constructor(table: Table) {
@@ -180,7 +180,7 @@ export class Pages implements CollectionStorage {
   }
 
   /**
-   * The part of an image, of all pages as they are now; null if there are none. Behind the table stand those that are
+   * The part of a snapshot, of all pages as they are now; null if there are none. Behind the table stand those that are
    * not freed yet.
    */
   capture(): IncrementalSnapshot | null {

@@ -102,7 +102,7 @@ function idsOf(context: CommandContext, first: number): { readonly ids: readonly
 }
 
 /**
- * Answers a {@link Code} for each.
+ * Replies with a {@link Code} for each.
  * @param group has to acknowledge them first
  */
 function each(
@@ -113,7 +113,7 @@ function each(
   group: ConsumerGroup | null = null,
 ): void {
   const { out } = context
-  // Where there is no stream, nobody looks at them.
+  // Where there is no stream, they are not checked.
   const ids = stream === null ? [] : texts.map((text) => readId(text))
   const groups = stream === null ? [] : groupsOf(stream)
   out.array(texts.length)
@@ -179,8 +179,7 @@ export function trimOf(context: CommandContext, isAdding: boolean): TrimOptions 
   if (limit !== null && sign !== '~') {
     throw new ReplyError('ERR syntax error, LIMIT cannot be used without the special ~ option')
   }
-  const trim =
-    kind === null ? null : { most: max, least: min, way: way ?? 'KEEPREF', isRough: sign === '~', limit: limit || ALL }
+  const trim = kind === null ? null : { max, min, way: way ?? 'KEEPREF', isRough: sign === '~', limit: limit || ALL }
   return { trim, makes, end: at }
 }
 

@@ -4,10 +4,10 @@ const FIRST_BYTES = 1024
 /** A larger buffer is not kept. */
 const KEPT_BYTES = 64 << 10
 
-/** A command has come to a limit, wherever it was: what it has changed must be taken back. */
+/** A command has come to a limit, wherever it was: what it has changed must be rolled back. */
 export class LimitExceededError extends Error {}
 
-/** Writes what a command answers, in the protocol of Redis: in the version in which its client, or script, reads it. */
+/** Writes the reply of a command, in the RESP version that its client or script uses. */
 export class ReplyWriter {
   version: 2 | 3 = 2
   #bytes = new Uint8Array(FIRST_BYTES)
@@ -22,7 +22,7 @@ export class ReplyWriter {
     if (this.#bytes.length > KEPT_BYTES) this.#bytes = new Uint8Array(FIRST_BYTES)
   }
 
-  /** A view, valid until the next answer. */
+  /** A view, valid until the next reply. */
   get written(): Uint8Array {
     return this.#bytes.subarray(0, this.#end)
   }
@@ -75,7 +75,7 @@ export class ReplyWriter {
     this.#line(this.version === 2 ? '*-1' : '_')
   }
 
-  /** So many answers follow. */
+  /** So many replies follow. */
   array(count: number): void {
     this.#line(`*${count}`)
   }
@@ -122,7 +122,7 @@ export class ReplyWriter {
   }
 
   #reserve(size: number): void {
-    if (this.#end + size > this.#maxBytes) throw new LimitExceededError('the answer is too large')
+    if (this.#end + size > this.#maxBytes) throw new LimitExceededError('the reply is too large')
     if (this.#end + size <= this.#bytes.length) return
     const larger = new Uint8Array(Math.max(2 * this.#bytes.length, this.#end + size))
     larger.set(this.#bytes.subarray(0, this.#end))

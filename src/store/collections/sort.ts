@@ -70,7 +70,7 @@ function sort(context: CommandContext, isStored: boolean): void {
   const source = context.keys[isStored ? 1 : 0] as Uint8Array
   const { elements, type } = elementsOf(context, source)
   const isUnsorted = by !== null && !by.includes('*')
-  // The order of a set is that of hashes: a script, or whoever keeps the result, gets one that means something.
+  // The order of a set is that of hashes: a script, or a command that stores the result, gets one that means something.
   const isForced = isUnsorted && type === 'set'
   let sorted = elements
   if (!isUnsorted || isForced) {

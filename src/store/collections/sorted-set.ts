@@ -398,7 +398,7 @@ function removeRanks(set: Collection, from: number, to: number): void {
   ranks(set).splice(from, to)
 }
 
-/** If more than one of so many members go, the others are written anew: sooner than to look for each that goes. */
+/** If more than one of so many members go, the others are rewritten: sooner than to look for each that goes. */
 const MANY = 32
 
 /** Tells whether a member, with its score, has none of these ranks. */
@@ -446,7 +446,7 @@ function pop(context: CommandContext, end: End): void {
   }
 }
 
-/** The first of the sets that has something gives members: the answer is its key, and these with their scores. */
+/** The first of the sets that has something gives members: the reply is its key, and these with their scores. */
 function popSome(context: CommandContext, end: End, count: number): void {
   const { out } = context
   for (const key of context.keys) {

@@ -119,7 +119,7 @@ export function readOptions(
   return { count, isSilent, ids: keys.map((_, i) => context.text(args.length - keys.length + i)) }
 }
 
-/** What `XREAD` answers for the streams that have something. */
+/** What `XREAD` replies for the streams that have something. */
 export function writeStreams(
   { out }: CommandContext,
   streams: readonly { key: Uint8Array; write: () => void }[],

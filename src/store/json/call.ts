@@ -50,7 +50,7 @@ export function readCall(bytes: Uint8Array, start: number, end: number): { name:
   } catch (error) {
     if (isOutOfMemory(error)) throw error
   }
-  throw new EpaxosError(ErrorCode.badCommand, 'this is no call of a jsonMachine: its clients use call(name, …)')
+  throw new EpaxosError(ErrorCode.badCommand, 'invalid command: this cluster runs a jsonMachine; use call(name, …)')
 }
 
 /** The time of a command; 0 if the replica did not know the agreed time. */
@@ -86,7 +86,7 @@ function messageOf(cause: unknown): string {
     if (typeof message !== 'string') return String(cause)
     return name === 'Error' || cause instanceof EpaxosError ? message : `${name}: ${message}`
   } catch {
-    return 'the function threw what is no error'
+    return 'the function threw a value that cannot be converted to a string'
   }
 }
 

@@ -93,12 +93,14 @@ export class JsonMachine<Commands extends JsonCommands = JsonCommands> implement
     const { name, args } = readCall(bytes, start, end)
     const command = this.#byName.get(name)
     if (command === undefined)
-      throw bad(`there is no command ${name}: there are ${[...this.#byName.keys()].join(', ')}`)
+      throw bad(`unknown command ${name}; available commands: ${[...this.#byName.keys()].join(', ')}`)
     const { since = 0 } = command
     if (since > this.#version) {
-      throw bad(`${name} needs version ${since} of the state machine, the cluster has ${this.#version}: epaxos upgrade`)
+      throw bad(
+        `${name} needs state machine version ${since}, but the cluster uses ${this.#version}; run epaxos upgrade`,
+      )
     }
-    if (args.length > MAX_ARGUMENTS) throw bad(`${name}: a call has at most ${MAX_ARGUMENTS} arguments: use an array`)
+    if (args.length > MAX_ARGUMENTS) throw bad(`${name}: too many arguments (limit ${MAX_ARGUMENTS}); pass an array`)
     // A function that recurses over deeply nested arguments would overflow the stack and stop every replica.
     assertJson(args, `${name}: arguments`)
     for (const key of keysOf(command, args)) {
@@ -116,7 +118,7 @@ export class JsonMachine<Commands extends JsonCommands = JsonCommands> implement
     const { name, args } = readCall(bytes, start, end)
     const command = this.#byName.get(name)
     if (command === undefined) {
-      const why = `the journal has calls of ${name}, which this program lacks: keep it, or begin with empty directories`
+      const why = `the journal contains unknown command ${name}; restore that command, or use empty data directories`
       throw new EpaxosError(ErrorCode.outdated, why)
     }
     let work = end - start

@@ -29,9 +29,9 @@ let timeMs: number | null = null
  */
 export function agreedTime(): number {
   if (timeMs === null) {
-    throw new EpaxosError(ErrorCode.configuration, 'agreedTime() is for the functions run and read of a jsonMachine')
+    throw new EpaxosError(ErrorCode.configuration, 'agreedTime() can be called only in run or read of a jsonMachine')
   }
-  if (timeMs === 0) throw new EpaxosError(ErrorCode.clock, 'the replica does not know the time')
+  if (timeMs === 0) throw new EpaxosError(ErrorCode.clock, 'agreed time is unknown on this replica')
   return timeMs
 }
 
@@ -41,18 +41,18 @@ export function agreedTime(): number {
  */
 export function keysOf({ keys }: JsonWrite | JsonRead, args: readonly unknown[]): Uint8Array[] {
   const named: unknown = keys(...args)
-  if (isPromise(named) || !Array.isArray(named)) throw bad(`keys returns an array of texts, not ${typeof named}`)
-  if (named.length > MAX_KEYS) throw new EpaxosError(ErrorCode.tooLarge, `a call has at most ${MAX_KEYS} keys`)
+  if (isPromise(named) || !Array.isArray(named)) throw bad(`keys must return an array of strings, got ${typeof named}`)
+  if (named.length > MAX_KEYS) throw new EpaxosError(ErrorCode.tooLarge, `too many keys in a call (limit ${MAX_KEYS})`)
   // With two values for one key, one of them would be lost.
   if (new Set(named).size < named.length) {
-    throw bad(`keys returns ${JSON.stringify(named.find((key, i) => named.indexOf(key) < i))} twice`)
+    throw bad(`keys returned duplicate key ${JSON.stringify(named.find((key, i) => named.indexOf(key) < i))}`)
   }
   return named.map((key) => {
-    if (typeof key !== 'string') throw bad(`a key is a text, not ${JSON.stringify(key)}: use String(…)`)
+    if (typeof key !== 'string') throw bad(`invalid key: must be a string, got ${JSON.stringify(key)}; use String(…)`)
     const bytes = encoder.encode(key)
-    if (key === '' || bytes.length > MAX_KEY_BYTES) throw bad(`a key has 1 to ${MAX_KEY_BYTES} bytes`)
+    if (key === '' || bytes.length > MAX_KEY_BYTES) throw bad(`invalid key: must be 1 to ${MAX_KEY_BYTES} bytes long`)
     // Different strings with unpaired surrogates can have the same UTF-8 encoding.
-    if (/\p{Surrogate}/u.test(key)) throw bad('a key has half of a character')
+    if (/\p{Surrogate}/u.test(key)) throw bad('invalid key: contains an unpaired surrogate')
     return bytes
   })
 }
@@ -79,7 +79,7 @@ export function runCommand(
   } finally {
     timeMs = null
   }
-  if (isPromise(returned)) throw bad('the function returns a Promise, and nobody waits for it')
+  if (isPromise(returned)) throw bad('the function returned a Promise, but must be synchronous')
   if (!('run' in command)) return { result: bytesOf(returned, 'result'), changes: [] }
   assertNames('the object that run returns', returned, ['values', 'result'])
   const { values: after, result } = returned as { values?: unknown; result?: unknown }
@@ -92,7 +92,7 @@ function changesOf(
   after: unknown,
 ): readonly Change[] {
   if (!Array.isArray(after) || after.length !== keys.length) {
-    throw bad(`values has one value for each of the ${keys.length} keys, and undefined deletes a key`)
+    throw bad(`invalid values: must be an array with one element per key (${keys.length}); undefined deletes a key`)
   }
   return keys.flatMap((key, i) => {
     const text = after[i] === undefined ? undefined : jsonText(after[i], `values[${i}]`)

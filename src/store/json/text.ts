@@ -25,9 +25,9 @@ function whyNotJson(value: unknown, depth: number): string | null {
   if (typeof value === 'number') return Number.isFinite(value) ? null : ` is ${value}`
   if (value === null || typeof value === 'string' || typeof value === 'boolean') return null
   if (typeof value !== 'object') return value === undefined ? ' is undefined, not null' : ` is a ${typeof value}`
-  if (depth === 0) throw notJson(`something contains itself, or has more than ${MAX_DEPTH} levels`)
+  if (depth === 0) throw notJson(`a value is circular, or nested more than ${MAX_DEPTH} levels deep`)
   if (Array.isArray(value)) return whyNotList(value, depth)
-  if (isPromise(value)) return ' is a Promise, and nobody waits for it'
+  if (isPromise(value)) return ' is a Promise'
   if (!isPlain(value)) return ` is a ${nameOf(value)}`
   for (const [name, item] of Object.entries(value)) {
     const why = item === undefined ? null : whyNotJson(item, depth - 1)
@@ -42,7 +42,7 @@ function whyNotList(list: readonly unknown[], depth: number): string | null {
     if (why !== null) return `[${i}]${why}`
   }
   // For example, the result of `RegExp.exec` has the extra properties `input` and `groups`.
-  return Object.keys(list).length === list.length ? null : ' is an array with names'
+  return Object.keys(list).length === list.length ? null : ' is an array with extra properties'
 }
 
 /** Whether the value is a promise. It is never awaited, so its rejection is handled here, or the process would exit. */
@@ -53,7 +53,7 @@ export function isPromise(value: unknown): boolean {
 }
 
 function notJson(what: string): EpaxosError {
-  return new EpaxosError(ErrorCode.badCommand, `${what}: JSON cannot keep that`)
+  return new EpaxosError(ErrorCode.badCommand, `${what}: not representable in JSON`)
 }
 
 /** Also accepts plain objects from another realm, which some test runners create. */

@@ -52,7 +52,7 @@ export class Interpreter {
     this.#L = lua.luaL_newstate()
     lua.luaL_openlibs(this.#L)
     const isLoaded = this.#memory.load(this.#L, Buffer.from(PRELUDE)) && lua.lua_pcall(this.#L, 0, 2, 0) === 0
-    if (!isLoaded) throw new Error(`the prelude of scripts failed: ${this.#top()}`)
+    if (!isLoaded) throw new Error(`failed to load the Lua prelude: ${this.#top()}`)
     this.#ready = this.#memory.capture()
   }
 

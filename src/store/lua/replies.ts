@@ -57,7 +57,7 @@ export class ReplyReader {
         })
       }
       default:
-        throw new Error(`a reply of kind ${kind} in a script`)
+        throw new Error(`unexpected RESP type ${kind} in a reply to a script`)
     }
   }
 

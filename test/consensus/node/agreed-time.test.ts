@@ -132,7 +132,7 @@ test('is not known while a majority is not heard, or two that are heard contradi
   two.silent = true
   members.run(2000)
   assert.equal([one.time.now(), three.time.now()], [null, null])
-  assert.ok(members.warnings.includes('the clocks of the members that are heard differ'))
+  assert.ok(members.warnings.includes('clock skew between the reachable members is too large'))
   two.silent = false
   members.run(200)
   assert.equal(members.wrongBy, [0, 0, 0])
@@ -165,7 +165,7 @@ test('is known for a day without a member, while the clocks of the others do not
     assert.ok(a === null || b === null || Math.abs(a - b) < 170, `${a} and ${b} after ${minute + 1} minutes`)
     assert.is(a !== null && b !== null, minute < 60, `after ${minute + 1} minutes`)
   }
-  assert.ok(members.warnings.includes('the clocks of the members that are heard differ'))
+  assert.ok(members.warnings.includes('clock skew between the reachable members is too large'))
 })
 
 test('stays within 140 ms, or becomes unknown, while one member is down and the clock of another is slewed', () => {

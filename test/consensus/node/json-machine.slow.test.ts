@@ -53,7 +53,7 @@ test('a program calls them by name, and TypeScript knows their arguments and ans
   await db.call('reserve', '12D')
   // @ts-expect-error a seat is a text
   await rejects(db.call('holder', 12), 'bad_command')
-  await rejects(db.put('a', 'b'), ['bad_command', /for a KeyValueStore/])
+  await rejects(db.put('a', 'b'), ['bad_command', /requires a KeyValueStore/])
   const any: Replica = db
   assert.is(await any.call('holder', '12A'), 'Ada')
   await db.close()
@@ -128,7 +128,7 @@ test('a key-value store has none of them, and says so', async () => {
   await db.ready()
   const client = await connect(`ws://127.0.0.1:${server.port}`)
   for (const call of [db.call('reserve'), client.call('reserve')]) {
-    await rejects(call, ['bad_command', /this call is for a jsonMachine/])
+    await rejects(call, ['bad_command', /call\(\) requires a jsonMachine/])
   }
   assert.is((await ask(`http://127.0.0.1:${server.port}`, 'POST', '/call/reserve')).status, 404)
   await Promise.all([client.close(), db.close()])

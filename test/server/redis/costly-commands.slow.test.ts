@@ -9,7 +9,7 @@ const test = suite('commands that would cost too much')
 
 const LONG = 'm'.repeat(1_000_000)
 const WORK = '-ERR the command is too much work: nothing was changed\r\n'
-const REPLY = '-ERR the answer is too large: nothing was changed\r\n'
+const REPLY = '-ERR the reply is too large: nothing was changed\r\n'
 
 function times(count: number, words: (at: number) => readonly string[]): string[] {
   return Array.from({ length: count }, (_, at) => words(at)).flat()

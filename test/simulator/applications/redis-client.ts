@@ -34,7 +34,7 @@ const EXPECTED: readonly string[] = [
   'NOSCRIPT',
   'EXECABORT Transaction discarded because WATCH failed',
   // The read that confirms the timeout of a blocking command has timed out.
-  'ERR the state was not new enough in time',
+  'ERR timed out waiting for the replica to catch up',
 ]
 
 /** One RESP2 connection. It never sends a command again. */

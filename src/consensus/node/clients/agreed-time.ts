@@ -41,7 +41,7 @@ const MEASURE_MS = 50
 /** An unknown time is logged only after this delay, because it is normal at startup. */
 const LOG_AFTER_MS = 1000
 
-const TOO_FEW = 'too few members are heard'
+const TOO_FEW = 'too few members are reachable'
 
 /** The clocks of a peer, as offsets in ms from the local monotonic clock. */
 interface ClockSample {
@@ -230,7 +230,7 @@ export class AgreedTime {
     this.#reason = why
     const { logger } = this.#options
     if (why === null) {
-      if (this.#isLogged) logger.info({ offMs: this.metrics.clockOffsetMs }, 'the time is known again')
+      if (this.#isLogged) logger.info({ offMs: this.metrics.clockOffsetMs }, 'agreed time is known again')
       this.#unknownMs = Number.POSITIVE_INFINITY
       this.#isLogged = false
       return
@@ -240,7 +240,7 @@ export class AgreedTime {
     // Without a majority the replica is not ready, which is logged already.
     if (this.#isLogged || why === TOO_FEW || nowMs - this.#unknownMs < LOG_AFTER_MS) return
     this.#isLogged = true
-    logger.warn({ reason: why }, 'the time is not known: no key gets a deadline here, and none expires')
+    logger.warn({ reason: why }, 'agreed time is unknown; this replica cannot set TTLs or expire keys')
   }
 
   #whyUnknown(nowMs: number): string | null {
@@ -289,7 +289,7 @@ export class AgreedTime {
     if (maxMs - minMs > 2 * MAX_ERROR_MS) {
       this.#aheadMs = null
       this.#next = null
-      return 'the clocks of the members that are heard differ'
+      return 'clock skew between the reachable members is too large'
     }
     if (this.#next === null || Math.abs(this.#next.aheadMs - aheadMs) > TOLERANCE_MS) {
       this.#next = { aheadMs, sinceMs: nowMs }

@@ -151,7 +151,7 @@ export class ClientRequests {
   #dispatch(to: ServingParts, group: Uint8Array, mode: ReadMode, respond: Respond, min: string, nowMs: number): void {
     if (mode === 'min') {
       if (to.reads.submit(group, nowMs, upTo(to, min), respond)) return
-      throw new EpaxosError(ErrorCode.badCommand, 'a min read is of commands that each read one key')
+      throw new EpaxosError(ErrorCode.badCommand, 'invalid min read: each command must read exactly one key')
     }
     // Only the log can order a read of several keys, or a command that names no key. A read of an expired key also goes
     // through the log, where the key is deleted first.
@@ -169,7 +169,8 @@ function dispatchQuery(
   respond: Respond,
   min: string,
 ): void {
-  if (consistency === 'log') throw new EpaxosError(ErrorCode.badCommand, 'a query does not go through the log')
+  if (consistency === 'log')
+    throw new EpaxosError(ErrorCode.badCommand, 'invalid consistency for a query: queries cannot go through the log')
   if (to.suspended) throw new EpaxosError(ErrorCode.notReady, 'the disk is full')
   to.reads.query(group, consistency === 'min' ? upTo(to, min) : consistency, respond)
 }

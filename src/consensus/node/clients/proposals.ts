@@ -256,7 +256,7 @@ export class Proposals implements TurnPart {
     this.#admission.rejected(queued.work)
     for (const entry of queued.entries) {
       if (entry.key !== null) this.#bySession.delete(entry.key)
-      const message = 'it was done while this replica was behind: its result is not known here'
+      const message = 'the request was applied while this replica was lagging, so its result is not available here'
       this.#respondAll(entry, { outcome: 'unknown', code: ErrorCode.timeout, message })
     }
   }
@@ -298,7 +298,7 @@ export class Proposals implements TurnPart {
    */
   poll(nowMs: number): void {
     this.#shed(nowMs)
-    this.#reportUnknown((entry) => entry.deadlineMs <= nowMs, ErrorCode.timeout, 'not answered in time')
+    this.#reportUnknown((entry) => entry.deadlineMs <= nowMs, ErrorCode.timeout, 'request timed out')
   }
 
   /** Reports all open requests as unknown, because this replica will not learn their outcome. */
@@ -457,7 +457,7 @@ export class Proposals implements TurnPart {
 
 const BUSY = 'too many commands are waiting'
 
-const CLOSED = { outcome: 'refused', code: ErrorCode.notReady, message: 'the members have changed' } as const
+const CLOSED = { outcome: 'refused', code: ErrorCode.notReady, message: 'the cluster membership has changed' } as const
 
 /** Reads may run any number of times, so only the writes of a session are deduplicated. */
 function keyOf({ kind, session, first, count, writeCommands: updates }: PreparedGroup): string | null {

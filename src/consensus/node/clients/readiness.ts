@@ -127,10 +127,10 @@ export class Readiness implements TurnPart {
   /** Why the replica is not ready; null if it is ready. */
   get reason(): string | null {
     const { core } = this.#options
-    if (core.isDiskHung) return 'the disk hangs'
+    if (core.isDiskHung) return 'the disk is unresponsive'
     if (!core.hasQuorum) return 'no quorum of replicas is connected'
     if (this.#stage === 'done') return null
-    return this.#decided ? 'catching up' : 'commands of before the restart are being decided'
+    return this.#decided ? 'catching up' : 'recovering commands from before the restart'
   }
 
   get dueMs(): number {

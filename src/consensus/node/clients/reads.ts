@@ -208,11 +208,12 @@ export class Reads implements TurnPart {
 
   #checkQueries(bytes: Uint8Array): void {
     const reader = this.#reader
-    if (!isOneGroup(reader, bytes)) throw new EpaxosError(ErrorCode.malformed, 'not one group of queries')
+    if (!isOneGroup(reader, bytes))
+      throw new EpaxosError(ErrorCode.malformed, 'malformed request: expected exactly one group of queries')
     while (reader.next()) {
       const { commandStart, commandEnd } = reader
       if (commandStart === commandEnd || !this.#machineQueries.has(bytes, commandStart)) {
-        throw new EpaxosError(ErrorCode.badCommand, 'a group of queries holds nothing else')
+        throw new EpaxosError(ErrorCode.badCommand, 'invalid group: queries cannot be mixed with other commands')
       }
       try {
         this.#machineQueries.prepare(bytes, commandStart, commandEnd)
@@ -318,7 +319,7 @@ export class Reads implements TurnPart {
       if (waitedMs >= requestTimeoutMs) {
         this.counts.timedOut++
         this.#close(group)
-        group.respond({ outcome: 'unknown', code: ErrorCode.timeout, message: 'not answered in time' })
+        group.respond({ outcome: 'unknown', code: ErrorCode.timeout, message: 'request timed out' })
       } else if (group.left > 0 && group.left < group.reads.length && !group.partial) {
         group.partial = true
         this.#ready.push(group)
@@ -328,7 +329,7 @@ export class Reads implements TurnPart {
     this.background()
     for (const group of this.#queries.groups) {
       if (nowMs - group.sinceMs < requestTimeoutMs) break
-      if (group.left > 0) this.#refuse(group, ErrorCode.timeout, 'the state was not new enough in time')
+      if (group.left > 0) this.#refuse(group, ErrorCode.timeout, 'timed out waiting for the replica to catch up')
     }
   }
 

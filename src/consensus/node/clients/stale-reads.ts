@@ -75,7 +75,8 @@ export class StaleReads implements TurnPart {
 
   #results(bytes: Uint8Array): Uint8Array {
     const reader = this.#reader
-    if (!isOneGroup(reader, bytes)) throw new EpaxosError(ErrorCode.malformed, 'not one group of commands')
+    if (!isOneGroup(reader, bytes))
+      throw new EpaxosError(ErrorCode.malformed, 'malformed request: expected exactly one group of commands')
     const notReady = reader.count === 0 ? this.#options.notReady() : null
     if (notReady !== null) throw new EpaxosError(ErrorCode.notReady, notReady)
     while (reader.next()) this.#check(bytes, reader.commandStart, reader.commandEnd)

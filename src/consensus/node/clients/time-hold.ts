@@ -75,7 +75,8 @@ export class TimeHold implements TurnPart {
    */
   hold(group: Uint8Array, respond: Respond, submit: (group: Uint8Array) => void): void {
     const bytes = this.heldBytes + group.length + REQUEST_BYTES
-    if (bytes > MAX_WAITING_BYTES) throw new EpaxosError(ErrorCode.busy, 'too many commands are waiting for the time')
+    if (bytes > MAX_WAITING_BYTES)
+      throw new EpaxosError(ErrorCode.busy, 'too many commands are waiting for the agreed time')
     this.heldBytes = bytes
     this.#held.push({ group: Uint8Array.from(group), respond, submit })
   }
@@ -141,5 +142,5 @@ export class TimeHold implements TurnPart {
 }
 
 function unknownTime(): EpaxosError {
-  return new EpaxosError(ErrorCode.clock, 'this replica does not know the time at the moment')
+  return new EpaxosError(ErrorCode.clock, 'agreed time is currently unknown on this replica')
 }

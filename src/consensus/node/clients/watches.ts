@@ -114,10 +114,10 @@ export class Watches implements TurnPart {
   submit(group: Uint8Array, respond: Respond): void {
     const { machine, clock, arm } = this.#options
     const { prefix, token } = decodeWatch(group)
-    if (token.length > MAX_TOKEN_LENGTH) throw new EpaxosError(ErrorCode.malformed, 'not a token of a watch')
-    if (this.#waiting.size === MAX_WATCHES) throw new EpaxosError(ErrorCode.busy, 'too many clients watch')
+    if (token.length > MAX_TOKEN_LENGTH) throw new EpaxosError(ErrorCode.malformed, 'invalid watch token')
+    if (this.#waiting.size === MAX_WATCHES) throw new EpaxosError(ErrorCode.busy, 'too many concurrent watches')
     if (machine.changed === undefined) {
-      throw new EpaxosError(ErrorCode.badCommand, 'this state machine does not say what changes')
+      throw new EpaxosError(ErrorCode.badCommand, 'this state machine does not support watches')
     }
     this.keep()
     const nowMs = clock.now()

@@ -5,7 +5,7 @@ import { kindOf } from '../../execution/sweep.ts'
 import type { TurnPart } from '../turn-part.ts'
 
 /** The message for a nearly full disk, in the log, in the status, and for refused writes. */
-export const NEARLY_FULL = 'the disk is nearly full: updates are refused'
+export const NEARLY_FULL = 'the disk is nearly full: writes are refused'
 
 /**
  * Refuses groups because of what they would change: any write in a read-only epoch, and writes that need space on the
@@ -44,17 +44,17 @@ export class WriteLimits {
     if (!isForCommands || group.changes > 0) {
       if (this.#isReadOnly && !isDue) {
         if (this.#repeatsOnly(group)) return
-        throw new EpaxosError(ErrorCode.readOnly, 'the cluster takes no writes since its final backup')
+        throw new EpaxosError(ErrorCode.readOnly, 'the cluster is read-only since its final backup')
       }
       if (this.onlyReads) throw new EpaxosError(ErrorCode.diskFull, NEARLY_FULL)
     }
     if (bytes > this.maxWriteBytes) {
-      const message = 'too much is kept for a replica that is just coming back: again in a moment'
+      const message = 'writes are throttled while a replica catches up; retry shortly'
       throw new EpaxosError(ErrorCode.busy, message)
     }
     const kind = kindOf(group.session)
     if ((this.areCrowded[kind] && this.#addsName(group)) || (this.areFull[kind] && fillsSessions(group))) {
-      throw new EpaxosError(ErrorCode.busy, 'all sessions together keep too much: again in a moment')
+      throw new EpaxosError(ErrorCode.busy, 'the session table is full; retry shortly')
     }
   }
 
