@@ -96,13 +96,13 @@ export type ErrorCode = (typeof ErrorCode)[keyof typeof ErrorCode]
 export function reasonOf(error: Error & { readonly code?: string }): string {
   if (error instanceof AggregateError) return error.errors.map(reasonOf).join(', ')
   const { message, code = '' } = error
-  if (/wrong version number|packet length too long/.test(message)) return 'it speaks no TLS'
+  if (/wrong version number|packet length too long/.test(message)) return 'the server does not use TLS'
   if (/^(SELF_SIGNED|DEPTH_ZERO|UNABLE_TO)_/.test(code)) {
-    return `${message}: none of its authorities is known here (--tls-ca, or tls.ca in the library)`
+    return `${message}: the certificate is not signed by a trusted CA (set --tls-ca, or tls.ca in the library)`
   }
-  if (code.startsWith('HPE_')) return 'it speaks no HTTP'
-  if (code === 'ECONNREFUSED') return `${message}: nothing listens there`
-  return message === 'socket hang up' ? 'it closed the connection without a word, as a port with TLS does' : message
+  if (code.startsWith('HPE_')) return 'the response is not HTTP'
+  if (code === 'ECONNREFUSED') return `${message}: no server is listening on that address`
+  return message === 'socket hang up' ? 'connection closed without a response (the port may require TLS)' : message
 }
 
 /** V8's complete messages. A part of a message proves nothing, because messages may quote the input of a client. */

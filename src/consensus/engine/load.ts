@@ -31,7 +31,7 @@ async function compile(): Promise<WebAssembly.Module> {
   try {
     return await WebAssembly.compile(Uint8Array.from(atob(engineWasm), (character) => character.charCodeAt(0)))
   } catch (cause) {
-    const why = `the engine in WebAssembly does not run here: ${(cause as Error).message}`
+    const why = `failed to compile the WebAssembly engine on this platform: ${(cause as Error).message}`
     throw new EpaxosError(ErrorCode.unsupportedPlatform, why, { cause })
   }
 }

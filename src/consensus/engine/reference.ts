@@ -128,7 +128,7 @@ export class ReferenceEngine implements Engine {
     const known = this.#row(row).instances.get(slot)
     if (known?.outcome !== undefined) return
     if (deps !== null && (known === undefined || known.payload === null)) {
-      throw new RangeError(`${row}.${slot} is committed before its payload was entered`)
+      throw new RangeError(`cannot commit instance ${row}.${slot}: its payload is unknown`)
     }
     const instance = this.#instance(row, slot)
     instance.outcome = deps === null ? null : [...deps]
@@ -183,7 +183,7 @@ export class ReferenceEngine implements Engine {
   truncate(floor: Vector): void {
     checkVector(this.replicas, floor)
     if (floor.some((slot, row) => slot > this.#row(row).executed)) {
-      throw new RangeError(`not all up to ${floor} has executed`)
+      throw new RangeError(`cannot truncate to [${floor}]: not all instances have executed`)
     }
     for (const [row, state] of this.#rows.entries()) {
       for (; state.floor < (floor[row] as number); state.floor++) state.instances.delete(state.floor + 1)
@@ -207,7 +207,7 @@ export class ReferenceEngine implements Engine {
     checkInstance(this.replicas, row, slot)
     if (footprint !== null) checkFootprint(footprint)
     const { floor, instances } = this.#row(row)
-    if (slot <= floor || instances.has(slot)) throw new RangeError(`${row}.${slot} is known`)
+    if (slot <= floor || instances.has(slot)) throw new RangeError(`instance ${row}.${slot} is already known`)
     const instance = this.#instance(row, slot)
     instance.outcome = null
     instance.executed = true

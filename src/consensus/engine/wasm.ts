@@ -31,7 +31,7 @@ export interface EngineExports {
 export const engineImports: WebAssembly.Imports = {
   host: {
     outOfMemory: () => {
-      throw noMemory('it has grown to its limit, or the system gives no more')
+      throw noMemory('the 4 GiB limit was reached, or the system is out of memory')
     },
   },
 }
@@ -40,7 +40,7 @@ export const engineImports: WebAssembly.Imports = {
 export function noMemory(why: string, options?: ErrorOptions): EpaxosError {
   return new EpaxosError(
     ErrorCode.resources,
-    `no memory for the engine in WebAssembly (the reference engine needs none): ${why}`,
+    `failed to allocate memory for the WebAssembly engine (the reference engine reserves none): ${why}`,
     options,
   )
 }
@@ -136,7 +136,7 @@ export class WasmEngine implements Engine {
     checkVector(this.replicas, deps)
     this.#writeVector(deps)
     if (!this.#wasm.commit(row, slot))
-      throw new RangeError(`${row}.${slot} is committed before its payload was entered`)
+      throw new RangeError(`cannot commit instance ${row}.${slot}: its payload is unknown`)
   }
 
   execute(): Float64Array {
@@ -163,7 +163,7 @@ export class WasmEngine implements Engine {
   truncate(floor: Vector): void {
     checkVector(this.replicas, floor)
     this.#writeVector(floor)
-    if (!this.#wasm.truncate()) throw new RangeError(`not all up to ${floor} has executed`)
+    if (!this.#wasm.truncate()) throw new RangeError(`cannot truncate to [${floor}]: not all instances have executed`)
   }
 
   restart(floor: Vector): void {
@@ -176,7 +176,9 @@ export class WasmEngine implements Engine {
   enterExecuted(row: number, slot: number, footprint: Footprint | null): void {
     checkInstance(this.replicas, row, slot)
     if (footprint !== null) this.#writeFootprint(footprint)
-    if (!this.#wasm.enterExecuted(row, slot, footprint?.length ?? 0)) throw new RangeError(`${row}.${slot} is known`)
+    if (!this.#wasm.enterExecuted(row, slot, footprint?.length ?? 0)) {
+      throw new RangeError(`instance ${row}.${slot} is already known`)
+    }
   }
 
   footprint(row: number, slot: number): Footprint | null {

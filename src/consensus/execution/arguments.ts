@@ -7,7 +7,7 @@ import { isBytes } from './bytes.ts'
 export function assertBytes(command: Uint8Array): void {
   if (isBytes(command)) return
   const type = command === null ? 'null' : typeof command
-  throw new EpaxosError(ErrorCode.badCommand, `a command is a Uint8Array, not ${type}`)
+  throw new EpaxosError(ErrorCode.badCommand, `invalid command: must be a Uint8Array, got ${type}`)
 }
 
 /**
@@ -22,7 +22,9 @@ export function assertNames(
 ): void {
   const isObject = typeof given === 'object' && given !== null
   const other = isObject ? Object.keys(given).find((name) => !names.includes(name)) : String(given)
-  if (other !== undefined) throw new EpaxosError(code, `${what} has ${names.join(', ')}, not ${other}`)
+  if (other !== undefined) {
+    throw new EpaxosError(code, `${what} accepts only the properties ${names.join(', ')}; got ${other}`)
+  }
 }
 
 /** Runs a command builder, and rethrows its `EpaxosError` as a `CommandError` with the outcome `refused`. */

@@ -122,7 +122,7 @@ export class ChunkReader {
   /** Throws unless everything was read. */
   end(): void {
     if (this.hasEnded) return
-    throw new EpaxosError(ErrorCode.corrupt, 'a snapshot is longer than it should be')
+    throw new EpaxosError(ErrorCode.corrupt, 'corrupt snapshot: unexpected trailing bytes')
   }
 
   /** Reads piece by piece, so that a corrupt length cannot allocate more memory than the input has. */
@@ -131,7 +131,7 @@ export class ChunkReader {
     let coalesced = 0
     while (coalesced < size) {
       if (this.#at === this.#chunk.length && !this.#next()) {
-        throw new EpaxosError(ErrorCode.corrupt, 'a snapshot ends too early')
+        throw new EpaxosError(ErrorCode.corrupt, 'corrupt snapshot: unexpected end of data')
       }
       const piece = this.#chunk.subarray(this.#at, Math.min(this.#chunk.length, this.#at + size - coalesced))
       this.#at += piece.length

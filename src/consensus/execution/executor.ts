@@ -157,7 +157,7 @@ export class Executor {
 
   /** Executes the executable instances until the budget is spent. Returns the number of instances that finished. */
   run(budget: Budget = UNLIMITED): number {
-    assert(!this.#running, 'execution is not re-entered, and does not go on after a machine threw')
+    assert(!this.#running, 'run() must not be re-entered, or called after the state machine threw')
     this.#running = true
     if (this.#members === 0 && this.#at === this.#words) this.#takeOrder()
     let instances = 0
@@ -204,7 +204,7 @@ export class Executor {
    * `capture`.
    */
   capture(): ExecutionSnapshot {
-    assert(this.betweenComponents, 'an image is begun between two components')
+    assert(this.betweenComponents, 'a snapshot must start between two components')
     return captureExecution(this.#options.machine, this.sessions.capture())
   }
 
@@ -213,7 +213,7 @@ export class Executor {
    * the replica must stop.
    */
   restore(chunksOf: (section: ExecutedSection) => Iterable<Uint8Array>): void {
-    assert(this.betweenComponents, 'the state is replaced between two components')
+    assert(this.betweenComponents, 'the state must be replaced between two components')
     const { steps, finish } = this.beginRestore(chunksOf)
     for (const _ of steps);
     finish()
@@ -225,7 +225,7 @@ export class Executor {
     return {
       steps,
       finish: () => {
-        assert(this.betweenComponents, 'the state is replaced between two components')
+        assert(this.betweenComponents, 'the state must be replaced between two components')
         finish()
         // The instances that were next in the order are in the snapshot, or will be committed again.
         this.#words = 0

@@ -61,7 +61,7 @@ export function encodeGroup(commands: readonly Uint8Array[], options?: GroupOpti
   const count = commands.length
   if (count > MAX_GROUP_COMMANDS) throw tooManyCommands()
   if (options !== undefined && !areNumbers(options.first, options.acknowledged, count)) {
-    throw malformed('its request numbers')
+    throw malformed('invalid request numbers')
   }
   let at = group.length - size
   for (const command of commands) {
@@ -151,10 +151,12 @@ function encodeHeader(
 ): Uint8Array {
   const id = session === undefined ? new Uint8Array(0) : sessionBytes(session)
   const totalBytes = GROUP_HEADER_BYTES + id.length + size
-  if (totalBytes > MAX_GROUP_BYTES)
-    throw new EpaxosError(ErrorCode.tooLarge, `a group of ${totalBytes} bytes is too large`)
+  if (totalBytes > MAX_GROUP_BYTES) throw tooLarge(totalBytes)
   if (!Number.isSafeInteger(first) || !Number.isSafeInteger(acknowledged) || first < 0 || acknowledged < 0) {
-    throw new EpaxosError(ErrorCode.badCommand, `request numbers are whole, below 2⁵³: not ${first}, ${acknowledged}`)
+    throw new EpaxosError(
+      ErrorCode.badCommand,
+      `invalid request numbers: must be integers from 0 to 2⁵³ - 1, got ${first} and ${acknowledged}`,
+    )
   }
   const group = new Uint8Array(totalBytes)
   writeU32(group, 0, group.length)
@@ -170,7 +172,10 @@ function encodeHeader(
 function sessionBytes(session: string | Uint8Array): Uint8Array {
   const id = typeof session === 'string' ? new TextEncoder().encode(session) : session
   if (id.length > 0 && id.length <= MAX_SESSION_ID_BYTES) return id
-  throw new EpaxosError(ErrorCode.badCommand, `a session id has 1 to ${MAX_SESSION_ID_BYTES} bytes, not ${id.length}`)
+  throw new EpaxosError(
+    ErrorCode.badCommand,
+    `invalid session id: must be 1 to ${MAX_SESSION_ID_BYTES} bytes, got ${id.length}`,
+  )
 }
 
 /**
@@ -204,12 +209,12 @@ export class GroupReader {
    */
   open(bytes: Uint8Array, at: number): void {
     const size = at + GROUP_HEADER_BYTES <= bytes.length ? readU32(bytes, at) : 0
-    if (size < GROUP_HEADER_BYTES || at + size > bytes.length) throw malformed('its size')
-    if (size > MAX_GROUP_BYTES) throw new EpaxosError(ErrorCode.tooLarge, `a group of ${size} bytes is too large`)
+    if (size < GROUP_HEADER_BYTES || at + size > bytes.length) throw malformed('invalid size')
+    if (size > MAX_GROUP_BYTES) throw tooLarge(size)
     this.reopen(bytes, at)
-    if (readU16(bytes, at + 6) !== 0) throw malformed('its reserved bytes')
+    if (readU16(bytes, at + 6) !== 0) throw malformed('invalid reserved bytes')
     if (this.sessionEnd - this.sessionStart > MAX_SESSION_ID_BYTES || this.sessionEnd > this.end) {
-      throw malformed('its session id')
+      throw malformed('invalid session id')
     }
     if (this.count > MAX_GROUP_COMMANDS) throw tooManyCommands()
     this.#checkNumbers()
@@ -272,34 +277,35 @@ export class GroupReader {
   #checkNumbers(): void {
     const { first, acknowledged, count } = this
     if (this.kind === GroupKind.commands && this.hasSession) {
-      if (!areNumbers(first, acknowledged, count)) throw malformed('its request numbers')
+      if (!areNumbers(first, acknowledged, count)) throw malformed('invalid request numbers')
     } else if (this.kind === GroupKind.sweep) {
       if (this.hasSession || count !== 0 || acknowledged !== 0 || !Number.isSafeInteger(first))
-        throw malformed('a sweep')
+        throw malformed('invalid sweep')
     } else if (this.kind === GroupKind.tick) {
       const areIntegers = Number.isSafeInteger(first) && Number.isSafeInteger(acknowledged)
-      if (this.hasSession || count !== 0 || !areIntegers) throw malformed('a tick')
+      if (this.hasSession || count !== 0 || !areIntegers) throw malformed('invalid tick')
     } else if (this.kind === GroupKind.reconfigure) {
       if (this.hasSession || count !== 1 || first !== 0 || acknowledged !== 0)
-        throw malformed('a change of the members')
+        throw malformed('invalid membership change')
     } else if (this.kind === GroupKind.open) {
       const isName =
         this.sessionEnd - this.sessionStart === OPENED_NAME_BYTES && this.#bytes[this.sessionStart] === OPENED_MARK
-      if (!isName || count !== 0 || first !== 0 || acknowledged !== 0) throw malformed('the opening of a session')
+      if (!isName || count !== 0 || first !== 0 || acknowledged !== 0)
+        throw malformed('invalid request to open a session')
     } else if (this.kind === GroupKind.commands || (this.kind === GroupKind.expire && this.hasSession && count === 0)) {
-      if (first !== 0 || acknowledged !== 0) throw malformed('its request numbers')
+      if (first !== 0 || acknowledged !== 0) throw malformed('invalid request numbers')
     } else {
-      throw malformed('its kind')
+      throw malformed('invalid kind')
     }
   }
 
   #checkCommands(): void {
     let at = this.sessionEnd
     for (let i = 0; i < this.count; i++) {
-      if (at + 4 > this.end) throw malformed('the lengths of its commands')
+      if (at + 4 > this.end) throw malformed('invalid command lengths')
       at += 4 + (readU32(this.#bytes, at) % ONLY_READS)
     }
-    if (at !== this.end) throw malformed('the lengths of its commands')
+    if (at !== this.end) throw malformed('invalid command lengths')
   }
 }
 
@@ -308,8 +314,12 @@ function areNumbers(first: number, acknowledged: number, count: number): boolean
   return first >= 1 && acknowledged < first && Number.isSafeInteger(first + count)
 }
 
+function tooLarge(bytes: number): EpaxosError {
+  return new EpaxosError(ErrorCode.tooLarge, `command group too large: at most ${MAX_GROUP_BYTES} bytes, got ${bytes}`)
+}
+
 function tooManyCommands(): EpaxosError {
-  return new EpaxosError(ErrorCode.tooLarge, 'a group has too many commands')
+  return new EpaxosError(ErrorCode.tooLarge, `too many commands in a group: at most ${MAX_GROUP_COMMANDS}`)
 }
 
 /** Returns the size in bytes of the validated group at `at`. */
@@ -318,7 +328,7 @@ export function groupSize(bytes: Uint8Array, at: number): number {
 }
 
 function malformed(what: string): EpaxosError {
-  return new EpaxosError(ErrorCode.malformed, `a group of commands is malformed: ${what}`)
+  return new EpaxosError(ErrorCode.malformed, `malformed command group: ${what}`)
 }
 
 /**
@@ -377,12 +387,14 @@ export function prepareGroup(
   const mark = keys.mark()
   try {
     reader.open(group, 0)
-    if (reader.end !== group.length) throw malformed('its size')
-    if (!CLIENT_KINDS.has(reader.kind)) throw malformed('its kind')
+    if (reader.end !== group.length) throw malformed('invalid size')
+    if (!CLIENT_KINDS.has(reader.kind)) throw malformed('invalid kind')
     const [writeCommands, changes] = prepareCommands(group, reader, machine, keys, now)
     if (reader.hasSession && (writeCommands > 0 || reader.kind !== GroupKind.commands))
       writeSessionKey(group, reader, keys)
-    if (keys.keys > MAX_FOOTPRINT_KEYS) throw new EpaxosError(ErrorCode.tooLarge, 'a group names too many keys')
+    if (keys.keys > MAX_FOOTPRINT_KEYS) {
+      throw new EpaxosError(ErrorCode.tooLarge, `too many keys in a command group: at most ${MAX_FOOTPRINT_KEYS}`)
+    }
     return {
       kind: reader.kind,
       count: reader.count,

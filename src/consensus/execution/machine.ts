@@ -240,5 +240,5 @@ export function addTime(
 export function refusalOf(cause: unknown): EpaxosError {
   if (cause instanceof EpaxosError) return cause
   const why = cause instanceof Error ? cause.message : String(cause)
-  return new EpaxosError(ErrorCode.badCommand, `the state machine refuses the command: ${why}`, { cause })
+  return new EpaxosError(ErrorCode.badCommand, `the state machine rejected the command: ${why}`, { cause })
 }

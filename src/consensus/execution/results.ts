@@ -263,20 +263,21 @@ export function errorOf(
   if (status === Status.applied || status === Status.kept) return null
   const elsewhere = once || onlyReads ? 'refused' : 'unknown'
   const here = onlyReads ? 'refused' : 'unknown'
-  const gone = 'it was done before, and its result is not kept any more'
-  const expired = 'the request was acknowledged before, or its session was closed: it may have been done before'
-  const failed = `the state machine fails at a command that only reads: ${new TextDecoder().decode(result)}`
+  const gone = 'the request was already applied, and its result is no longer retained'
+  const expired = 'the request was already acknowledged, or its session is closed: it may have been applied earlier'
+  const refused = 'too many unacknowledged requests or results in the session: a duplicate may still be applied'
+  const failed = `read-only command failed in the state machine: ${new TextDecoder().decode(result)}`
   const errors: Record<typeof status, readonly [ErrorCode, 'refused' | 'unknown', string]> = {
     [Status.expired]: [ErrorCode.sessionExpired, elsewhere, expired],
-    [Status.refused]: [ErrorCode.busy, elsewhere, 'too much of the session is not acknowledged: a copy may be done'],
+    [Status.refused]: [ErrorCode.busy, elsewhere, refused],
     [Status.gone]: [ErrorCode.resultGone, 'unknown', gone],
     [Status.failed]: [ErrorCode.badCommand, 'refused', failed],
     [Status.omitted]: [ErrorCode.tooLarge, here, 'the result is too large'],
-    [Status.crowded]: [ErrorCode.busy, here, 'the result did not fit beside those of other commands'],
+    [Status.crowded]: [ErrorCode.busy, here, 'the results of the batch exceed the size limit'],
   }
   return new CommandError(...errors[status])
 }
 
 function malformed(): EpaxosError {
-  return new EpaxosError(ErrorCode.malformed, 'a group of results is malformed')
+  return new EpaxosError(ErrorCode.malformed, 'malformed group of results')
 }

@@ -180,7 +180,7 @@ export class SessionTable {
 
   /** Starts a snapshot of the table (session-snapshot.ts). Only one may be open at a time. */
   capture(): SessionSnapshot {
-    assert(this.#snapshot === null, 'one image of the sessions is written at a time')
+    assert(this.#snapshot === null, 'only one session snapshot may be open at a time')
     this.#snapshotNumber++
     const snapshot = new SessionSnapshot(
       this.#snapshotNumber,
@@ -216,7 +216,8 @@ export class SessionTable {
     const tombstones: [id: string, generation: number][] = []
     for (let left = size; left > 0; left--) {
       const id = latin1(source.bytes(source.u8()))
-      if (this.#sessions.has(id)) throw new EpaxosError(ErrorCode.corrupt, 'a snapshot names a session twice')
+      if (this.#sessions.has(id))
+        throw new EpaxosError(ErrorCode.corrupt, 'corrupt session snapshot: duplicate session')
       if (source.u8() === 1) readSession(source, this.openNew(id))
       else tombstones.push([id, source.u64()])
       if (left % SESSIONS_PER_STEP === 0) yield
@@ -225,7 +226,7 @@ export class SessionTable {
     for (const [id, generation] of tombstones.sort(([, a], [, b]) => a - b)) this.#addTombstone(id, generation)
     const hash = this.#totalHash
     if (this.size !== size || hash.lo !== lo || hash.hi !== hi) {
-      throw new EpaxosError(ErrorCode.corrupt, 'a snapshot of the sessions is not what the table was')
+      throw new EpaxosError(ErrorCode.corrupt, 'corrupt session snapshot: size or hash mismatch')
     }
   }
 
@@ -287,7 +288,7 @@ function readClockState(source: ChunkReader): AgeClockState {
   const [ticks, epoch, claims] = [source.u64(), source.u64(), source.u32()]
   const count = source.u8()
   if (count < 1 || count > TTL_TICKS + 1) {
-    throw new EpaxosError(ErrorCode.corrupt, 'a snapshot of the sessions has no such number of ticks')
+    throw new EpaxosError(ErrorCode.corrupt, `corrupt session snapshot: invalid tick count ${count}`)
   }
   return { ticks, epoch, claims, begins: Array.from({ length: count }, () => source.u64()) }
 }
@@ -299,7 +300,7 @@ function readSession(source: ChunkReader, session: Session): void {
     const number = source.u64()
     const length = source.u32()
     if (!session.restore(number, length === GONE_LENGTH ? GONE : shared(source.bytes(length)))) {
-      throw new EpaxosError(ErrorCode.corrupt, 'a snapshot names a request of a session twice, or out of its window')
+      throw new EpaxosError(ErrorCode.corrupt, 'corrupt session snapshot: duplicate or out-of-range request number')
     }
   }
 }

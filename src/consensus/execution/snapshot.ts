@@ -81,7 +81,7 @@ export function* snapshotChunks(machine: StateMachine): Iterable<Uint8Array> {
 }
 
 function noChunk(given: unknown): EpaxosError {
-  const why = `snapshot() of a state machine gives a list of chunks, each a Uint8Array, not ${typeof given}`
+  const why = `snapshot() of a state machine must return an iterable of Uint8Array chunks, got ${typeof given}`
   return new EpaxosError(ErrorCode.configuration, why)
 }
 

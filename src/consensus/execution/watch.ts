@@ -88,7 +88,7 @@ export function readChanges(result: Uint8Array): { readonly token: string; reado
 }
 
 function malformed(): EpaxosError {
-  return new EpaxosError(ErrorCode.malformed, 'not a watch, or not an answer to one')
+  return new EpaxosError(ErrorCode.malformed, 'malformed watch request or response')
 }
 
 export interface WatchOptions {
@@ -145,7 +145,7 @@ function textOf(bytes: Uint8Array): string {
   try {
     return decoder.decode(bytes)
   } catch {
-    throw new EpaxosError(ErrorCode.malformed, 'not UTF-8: there are keyBytes and valueBytes, too')
+    throw new EpaxosError(ErrorCode.malformed, 'key or value is not valid UTF-8: use keyBytes or valueBytes')
   }
 }
 
@@ -196,7 +196,7 @@ export class Watch implements AsyncIterable<Change> {
     assertNames('a watch', options, ['token', 'present'])
     const bytes = typeof prefix === 'string' ? new TextEncoder().encode(prefix) : prefix
     if (!isBytes(bytes))
-      throw new EpaxosError(ErrorCode.badCommand, 'the prefix of a watch is a string or a Uint8Array')
+      throw new EpaxosError(ErrorCode.badCommand, 'invalid watch prefix: must be a string or a Uint8Array')
     const { token, present = false } = options
     this.#prefix = bytes.slice()
     this.#token = token ?? (present ? FROM_PRESENT : FROM_NOW)

@@ -23,7 +23,7 @@ export function startAccept(
   holders: Votes,
   recovery: boolean,
 ): void {
-  assert(instance.ballot === ballot && !instance.committed, 'an instance is accepted in the ballot it is in', instance)
+  assert(instance.ballot === ballot && !instance.committed, 'Accept must use the promised ballot', instance)
   vote(context, instance, ballot, command, deps)
   const attempt: Accepting = {
     kind: 'accepting',

@@ -21,5 +21,5 @@ export function contradiction(what: string): EpaxosError {
 export function assert(condition: boolean, what: string, about?: unknown, slot?: number): asserts condition {
   if (condition) return
   const instance = slot === undefined ? about : `${about}.${slot}`
-  throw new ProtocolError(instance === undefined ? what : `${what}: ${instance}`)
+  throw new ProtocolError(`invariant violated: ${what}${instance === undefined ? '' : `: ${instance}`}`)
 }

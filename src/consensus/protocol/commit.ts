@@ -168,7 +168,7 @@ export function onCommit(context: Context, from: number, message: Commit): void 
   const instance = context.open(message.row, message.slot)
   if (instance.committed) {
     if (contradicts(context, instance, message)) {
-      throw contradiction(`replica ${from} has committed ${instance} with another outcome`)
+      throw contradiction(`replica ${from} has committed instance ${instance} with a different outcome`)
     }
     return
   }

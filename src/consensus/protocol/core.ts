@@ -170,7 +170,7 @@ export class Core extends Context {
    * the journal up to the last value that {@link take} returned, and is valid once the journal is durable up to there.
    */
   snapshot(): CoreSnapshot {
-    assert(this.#started, 'an image is made after the start')
+    assert(this.#started, 'a snapshot is taken after the start')
     return new CoreSnapshot(this)
   }
 
@@ -191,7 +191,7 @@ export class Core extends Context {
 
   /** Restores one part of a snapshot, in order, before the first {@link replay} of the journal that follows it. */
   restore(part: SnapshotPart): void {
-    assert(!this.#started, 'a checkpoint is taken over before the start')
+    assert(!this.#started, 'a checkpoint is restored before the start')
     restore(this, part)
   }
 
@@ -236,7 +236,7 @@ export class Core extends Context {
   /** Proposes a batch as one instance. {@link take} eventually returns the instance as committed or as rejected. */
   propose(batch: Batch): Instance {
     assert(this.#started, 'nothing is proposed before the start')
-    assert(this.bootstrapped, 'nothing is proposed before the founding')
+    assert(this.bootstrapped, 'nothing is proposed before bootstrap')
     return propose(this, batch)
   }
 
@@ -266,11 +266,11 @@ export class Core extends Context {
 
   #mayRead(): void {
     assert(this.#started, 'nothing is read before the journal is replayed')
-    assert(this.bootstrapped, 'nothing is read before the founding')
+    assert(this.bootstrapped, 'nothing is read before bootstrap')
   }
 
   receive(from: number, message: Message): void {
-    assert(this.#started, 'nothing is answered before the journal is replayed')
+    assert(this.#started, 'no message is handled before the journal is replayed')
     const peer = this.peers.of(from)
     if (!peer.alive && peer.linked) {
       peer.alive = true

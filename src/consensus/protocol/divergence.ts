@@ -12,7 +12,7 @@ import type { Peer } from './peers.ts'
 const LASTING_MS = 1000
 
 const RECOVERY =
-  'If a majority still runs, replace this member. Otherwise restore a new cluster from the directory of one replica: ' +
+  'If a majority is still up, replace this member. Otherwise restore a new cluster from the directory of one replica: ' +
   'see docs/backup.md#replicas-have-diverged'
 
 /**
@@ -94,7 +94,7 @@ function stopIfOutvoted(context: Context): void {
     else if (alive || heartbeatMs >= differentSinceMs) agreeing++
   }
   if (against < agreeing || nowMs < differentSinceMs + LASTING_MS) return
-  const why = `${against} of the others have another state after the same instances, [${context.executed.vector}]`
+  const why = `state divergence: ${against} peer(s) differ after executing the same instances [${context.executed.vector}]`
   if (options.differs === undefined) throw contradiction(`${why}. ${RECOVERY}`)
   options.differs(why)
 }

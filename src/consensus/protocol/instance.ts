@@ -287,7 +287,7 @@ export class Row {
   }
 
   make(slot: number): Instance {
-    assert(slot > this.dropped && !this.#instances.has(slot), 'a slot is made once', this.row, slot)
+    assert(slot > this.dropped && !this.#instances.has(slot), 'an instance is created once', this.row, slot)
     const instance = new Instance(this.row, slot)
     this.#instances.set(slot, instance)
     if (slot > this.highest) this.highest = slot
@@ -349,7 +349,12 @@ export class Row {
     while (this.dropped < upTo) {
       const slot = ++this.dropped
       const block = this.#kept.get(blockOf(slot))
-      assert(block !== undefined && block.state[slot % SLOTS] !== NOTHING, 'an instance is kept', this.row, slot)
+      assert(
+        block !== undefined && block.state[slot % SLOTS] !== NOTHING,
+        'only executed instances are truncated',
+        this.row,
+        slot,
+      )
       block.clear(slot % SLOTS)
       if (block.count === 0) this.#kept.delete(blockOf(slot))
       const batch = this.#batches.get(slot)

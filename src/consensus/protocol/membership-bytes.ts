@@ -62,15 +62,15 @@ export function encodeMembership({ epoch, nextId, isReadOnly, clusterVersion, me
 /** Throws an `EpaxosError` with code `malformed` for bytes that {@link encodeMembership} cannot have produced. */
 export function decodeMembership(bytes: Uint8Array): Membership {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
-  need(bytes.length >= HEADER_BYTES, 'its header')
+  need(bytes.length >= HEADER_BYTES, 'truncated header')
   const count = view.getUint16(8, true)
   const members: MemberInfo[] = []
   let at = HEADER_BYTES
   for (let row = 0; row < count; row++) {
-    need(at + MEMBER_BYTES <= bytes.length, `member ${row}`)
+    need(at + MEMBER_BYTES <= bytes.length, `truncated member ${row}`)
     const length = view.getUint16(at + 4 + INCARNATION_BYTES, true)
     const end = at + MEMBER_BYTES + length
-    need(length <= MAX_ADDRESS_BYTES && end <= bytes.length, `the address of member ${row}`)
+    need(length <= MAX_ADDRESS_BYTES && end <= bytes.length, `invalid address of member ${row}`)
     const incarnation = bytes.slice(at + 4, at + 4 + INCARNATION_BYTES)
     members.push({
       id: view.getUint32(at, true),
@@ -79,11 +79,11 @@ export function decodeMembership(bytes: Uint8Array): Membership {
     })
     at = end
   }
-  need(at + WORD_BYTES * view.getUint32(12, true) === bytes.length, 'its size')
+  need(at + WORD_BYTES * view.getUint32(12, true) === bytes.length, 'invalid size')
   const isReadOnly = at < bytes.length && view.getUint32(bytes.length - WORD_BYTES, true) === READ_ONLY
   const format = view.getUint16(10, true)
   const isNamed = format >= FIRST_NAMED_FORMAT
-  need(isNamed ? at < bytes.length : format === 0, 'its level')
+  need(isNamed ? at < bytes.length : format === 0, 'invalid cluster version')
   const clusterVersion = { format, machine: isNamed ? view.getUint32(at, true) : 0 }
   try {
     return membership(view.getUint32(0, true), members, { nextId: view.getUint32(4, true), isReadOnly, clusterVersion })
@@ -95,14 +95,14 @@ export function decodeMembership(bytes: Uint8Array): Membership {
 function addressBytes(address: string): Uint8Array {
   const bytes = writeText.encode(address)
   if (bytes.length <= MAX_ADDRESS_BYTES) return bytes
-  throw new EpaxosError(ErrorCode.tooLarge, `an address of ${bytes.length} bytes`)
+  throw new EpaxosError(ErrorCode.tooLarge, `address too long: at most ${MAX_ADDRESS_BYTES} bytes, got ${bytes.length}`)
 }
 
 function addressOf(bytes: Uint8Array, row: number): string {
   try {
     return readText.decode(bytes)
   } catch (cause) {
-    throw malformed(`the address of member ${row}`, cause)
+    throw malformed(`invalid address of member ${row}`, cause)
   }
 }
 
@@ -111,7 +111,7 @@ function need(condition: boolean, what: string): asserts condition {
 }
 
 function malformed(what: string, cause?: unknown): EpaxosError {
-  return new EpaxosError(ErrorCode.malformed, `not a membership: ${what}`, { cause })
+  return new EpaxosError(ErrorCode.malformed, `malformed membership: ${what}`, { cause })
 }
 
 /** Like {@link decodeMembership}, but returns null for invalid bytes. */

@@ -65,19 +65,19 @@ export function membership(epoch: number, members: readonly MemberInfo[], option
     isReadOnly = false,
     clusterVersion = OWN_CLUSTER_VERSION,
   } = options
-  check(isUint32(epoch), `epoch ${epoch}`)
+  check(isUint32(epoch), `epoch must be an unsigned 32-bit integer, got ${epoch}`)
   const sizes = quorums(members.length, options.fastCrashes)
-  check(isUint32(nextId), `next id ${nextId}`)
+  check(isUint32(nextId), `next id must be an unsigned 32-bit integer, got ${nextId}`)
   for (const { id, address, incarnation } of members) {
-    check(isUint32(id) && id < nextId, `id ${id}, the next one is ${nextId}`)
+    check(isUint32(id) && id < nextId, `id must be an integer below the next id ${nextId}, got ${id}`)
     check(address !== '', `replica ${id} has no address`)
-    check((incarnation === null) === (epoch === 0), `the incarnation of replica ${id} in epoch ${epoch}`)
-    check(incarnation === null || isIncarnation(incarnation), `the incarnation of replica ${id}`)
+    check((incarnation === null) === (epoch === 0), `replica ${id} must have an incarnation in every epoch but 0`)
+    check(incarnation === null || isIncarnation(incarnation), `invalid incarnation of replica ${id}`)
   }
-  check(isDistinct(members.map(({ id }) => id)), 'an id occurs twice')
-  check(isDistinct(members.map(({ address }) => address)), 'an address occurs twice')
+  check(isDistinct(members.map(({ id }) => id)), 'duplicate id')
+  check(isDistinct(members.map(({ address }) => address)), 'duplicate address')
   const incarnations = members.flatMap(({ incarnation }) => (incarnation === null ? [] : [incarnation.join()]))
-  check(isDistinct(incarnations), 'an incarnation occurs twice')
+  check(isDistinct(incarnations), 'duplicate incarnation')
   return Object.freeze({
     epoch,
     members: Object.freeze([...members]),
@@ -146,7 +146,7 @@ function isDistinct(values: readonly unknown[]): boolean {
 }
 
 function check(condition: boolean, what: string): asserts condition {
-  if (!condition) throw new RangeError(`membership: ${what}`)
+  if (!condition) throw new RangeError(`invalid membership: ${what}`)
 }
 
 /** A replica that is about to become a member, as it identified itself at its address. */
@@ -186,15 +186,15 @@ export function applyChange(
   const removedRow = change.kind === 'add' ? -1 : requireRow(current, change.id)
   const members = membersOf(current, incarnationOf)
   if (change.kind === 'remove') {
-    if (members.length === 1) throw refused(`replica ${change.id} is the last member: a cluster has at least one`)
+    if (members.length === 1) throw refused(`cannot remove replica ${change.id}: it is the last member`)
     members.splice(removedRow, 1)
     return membership(current.epoch + 1, members, { nextId: current.nextId, isReadOnly, clusterVersion })
   }
   const { address, incarnation } = change.learner
   const same = members.find((member) => isSameDirectory(member, incarnation))
-  if (same !== undefined) throw refused(`the replica at ${address} is a member already: replica ${same.id}`)
+  if (same !== undefined) throw refused(`the replica at ${address} is already a member: replica ${same.id}`)
   const neighbour = members.find((member, row) => row !== removedRow && member.address === address)
-  if (neighbour !== undefined) throw refused(`${address} is the address of replica ${neighbour.id}, which stays`)
+  if (neighbour !== undefined) throw refused(`address ${address} is in use by replica ${neighbour.id}`)
   const joined = { id: current.nextId, address, incarnation }
   if (change.kind === 'replace') members[removedRow] = joined
   else if (members.length === MAX_REPLICAS) throw refused(`a cluster has at most ${MAX_REPLICAS} members`)
@@ -251,7 +251,7 @@ function requireRow(current: Membership, id: number): number {
   const row = rowOf(current, id)
   if (row >= 0) return row
   const ids = current.members.map((member) => member.id).join(', ')
-  throw refused(`no member has the id ${id}: the members are ${ids}`)
+  throw refused(`member ${id} not found: the members are ${ids}`)
 }
 
 function isSameDirectory(member: MemberInfo, incarnation: Uint8Array | null): boolean {

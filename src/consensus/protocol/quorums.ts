@@ -31,14 +31,14 @@ export function quorums(replicas: number, fastCrashes = largestFastCrashes(repli
   const n = replicas
   const f = crashesOf(n)
   const e = fastCrashes
-  check(Number.isInteger(n) && n >= 1 && n <= MAX_REPLICAS, `1 to ${MAX_REPLICAS} replicas, not ${n}`)
+  check(Number.isInteger(n) && n >= 1 && n <= MAX_REPLICAS, `must have 1 to ${MAX_REPLICAS} replicas, got ${n}`)
   check(Number.isInteger(e) && e >= 0 && e <= f, `0 ≤ e ≤ f: e = ${e}, f = ${f}`)
   check(n >= Math.max(2 * e + f - 1, 2 * f + 1), `n ≥ max(2e + f − 1, 2f + 1): n = ${n}, e = ${e}, f = ${f}`)
   const fast = n - e
   const slow = n - f
-  check(2 * slow > n, 'two slow quorums meet')
-  check(fast + slow > n, 'a fast quorum meets every slow quorum')
-  check(fast >= slow, 'a fast commit is as widely known as a slow one')
+  check(2 * slow > n, 'two slow quorums must intersect')
+  check(fast + slow > n, 'a fast quorum must intersect every slow quorum')
+  check(fast >= slow, 'a fast quorum must be at least as large as a slow one')
   const wideCrashes = Math.min(e, Math.floor((n - f - 1) / 2))
   const wide = n - wideCrashes
   return { replicas: n, crashes: f, fastCrashes: e, fast, wideCrashes, wide, slow, recovery: slow, waiting: n - f - e }
@@ -62,7 +62,7 @@ function largestFastCrashes(n: number): number {
 }
 
 function check(condition: boolean, what: string): asserts condition {
-  if (!condition) throw new RangeError(`quorums: ${what}`)
+  if (!condition) throw new RangeError(`invalid quorums: ${what}`)
 }
 
 /** A set of replicas, as a bit mask. Votes are sets rather than counters, so a duplicate message has no effect. */

@@ -83,7 +83,7 @@ export class CoreSnapshot {
   }
 
   *parts(): Generator<SnapshotPart> {
-    assert(this.#isOpen, 'an image is read before it is released')
+    assert(this.#isOpen, 'a snapshot is read before it is released')
     yield { kind: 'head', head: this.head }
     const { dropped, executed, beyond } = this.head
     for (const [row, last] of executed.entries()) {
@@ -101,7 +101,7 @@ export class CoreSnapshot {
 
   #executed(row: number, slot: number): SnapshotPart {
     const instance = this.#context.find(row, slot)
-    assert(instance?.kept === true, 'an instance is kept while an image is read', row, slot)
+    assert(instance?.kept === true, 'an instance is kept while a snapshot is read', row, slot)
     const { command, voteBallot, batchNumber, batchIndex, batch } = instance
     // A record that is not in the journal yet may never be, and another value may get its number.
     const isWritten = batchNumber > 0 && batchNumber <= this.#number
@@ -235,7 +235,7 @@ interface Indexed {
 export function install(context: Context, parts: Iterable<SnapshotPart>): InstallResult {
   const iterator = parts[Symbol.iterator]()
   const first = iterator.next().value as SnapshotPart | undefined
-  assert(first?.kind === 'head', 'an image begins with its head')
+  assert(first?.kind === 'head', 'a snapshot begins with its head')
   const { head } = first
   checkHead(context, head)
   const indexed = indexOf(context)
@@ -267,13 +267,13 @@ export function install(context: Context, parts: Iterable<SnapshotPart>): Instal
 }
 
 function checkHead(context: Context, head: SnapshotHead): void {
-  assert(head.epoch === context.epoch, 'an image of this epoch is installed')
+  assert(head.epoch === context.epoch, 'a snapshot of this epoch is installed')
   const { executed } = context
   const containsAll = contains(executedOf(head.executed, head.beyond), executed.runs)
-  assert(containsAll, 'an image contains what has executed here')
+  assert(containsAll, 'a snapshot contains what has executed here')
   // The sender can have truncated only what every member has durably executed.
   const isKnown = head.dropped.every((slot, row) => slot <= executed.prefix(row))
-  if (!isKnown) throw contradiction('a peer has forgotten what this replica never said to have executed')
+  if (!isKnown) throw contradiction('a peer has truncated instances that this replica has not executed')
 }
 
 /** Returns the instances that have executed here and are not truncated. */
@@ -296,7 +296,7 @@ function installExecuted(context: Context, part: ExecutedPart): void {
   const known = context.find(row, slot)
   if (known?.committed) {
     const isSame = known.command === command && (isNoop || equal(known.deps ?? [], deps))
-    if (!isSame) throw contradiction(`a peer has executed ${known} with another outcome`)
+    if (!isSame) throw contradiction(`a peer has executed instance ${known} with a different outcome`)
   }
   if (known !== undefined) context.endAttempt(known)
   if (isNoop && row === context.id && known !== undefined) context.reject(known)

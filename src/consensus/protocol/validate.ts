@@ -93,7 +93,7 @@ function invalidating(context: Context, instance: Instance, batch: Batch, deps: 
   const open: Conflict[] = []
   for (const id of context.engine.conflicts(row, slot, batch.footprint, deps)) {
     const other = context.find(id.row, id.slot)
-    assert(other !== undefined, 'what is indexed is known', id.row, id.slot)
+    assert(other !== undefined, 'every indexed instance is known', id.row, id.slot)
     if (other.committed) {
       // One committed invalidating instance decides the recovery, so the others need not be sent.
       if (invalidates(other, row, slot)) return [{ row: id.row, slot: id.slot, phase: Phase.committed }]
