@@ -127,7 +127,7 @@ withProc('too little address space for the journal or the engine is refused with
     const [endpoint] = (await endpoints(1, folder)) as [Endpoint]
     const journal = /the journal needs 65\.0 GiB of address space.*ulimit -v/
     // Node.js 22 reserves the most addresses for the engine. Node.js 24 reserves none, so there the journal is first.
-    const engine = NODE < 24 ? /no memory for the engine in WebAssembly/ : journal
+    const engine = NODE < 24 ? /failed to allocate memory for the WebAssembly engine/ : journal
     const limits = [
       [4_000_000, engine],
       [20_000_000, NODE === 22 ? engine : journal],

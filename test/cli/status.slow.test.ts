@@ -143,9 +143,9 @@ test('says so if the URL is that of another port of a replica, or has the wrong 
     const [redisPort, tlsPort] = await Promise.all([redis, tls].map(portOf))
     for (const [url, why] of [
       [`http://127.0.0.1:${replicas.peerPort(0)}`, /HTTP status 404: the response is not from a replica's client port/],
-      [replicas.url(0).replace('http:', 'https:'), /it speaks no TLS$/m],
-      [`http://127.0.0.1:${redisPort}`, /it speaks no HTTP$/m],
-      [`http://127.0.0.1:${tlsPort}`, /as a port with TLS does$/m],
+      [replicas.url(0).replace('http:', 'https:'), /the server does not use TLS$/m],
+      [`http://127.0.0.1:${redisPort}`, /the response is not HTTP$/m],
+      [`http://127.0.0.1:${tlsPort}`, /the port may require TLS\)$/m],
     ] as const) {
       const { code, stderr } = await runCli(['status', '--url', url])
       assert.is(code, 4)

@@ -65,7 +65,7 @@ test('a cluster with TLS serves every command, and reads its certificate again a
     assert.is(await epaxos('lock', 'job', '--', 'echo', 'done'), 'done\n')
     const outsider = await runCli(['get', 'greeting', '--url', env.EPAXOS_URL])
     assert.is(outsider.code, 4)
-    assert.match(outsider.stderr, /none of its authorities is known here \(--tls-ca/)
+    assert.match(outsider.stderr, /not signed by a trusted CA \(set --tls-ca/)
     assert.match(await epaxos('members'), /https:.* yes\n.*https:.* yes\n.*https:.* yes\n/)
     assert.not.match(await epaxos('status'), /down|warning/)
     assert.match(await epaxos('backup', join(folder, 'backup')), /digest/)

@@ -168,10 +168,18 @@ test('a key or a value that is neither text nor bytes is refused, and the messag
     ['compareAndSet', ['a', 'b', null], 'invalid value: must be a string or a Uint8Array, got null'],
     ['get', [7], 'invalid key: must be a string or a Uint8Array, got number'],
     ['delete', [], 'invalid key: must be a string or a Uint8Array, got undefined'],
-    ['put', ['a', 'b', { ttl: 500 }], 'a put has ttlMs, not ttl'],
-    ['put', ['a', 'b', 500], 'a put has ttlMs, not 500'],
-    ['transaction', [{ then: [{ put: 'a', value: 'b', ttl: 5 }] }], 'a put has put, value, ttlMs, not ttl'],
-    ['transaction', [{ then: [{ increment: 'n', amount: 5 }] }], 'an increment has increment, by, not amount'],
+    ['put', ['a', 'b', { ttl: 500 }], 'a put accepts only the properties ttlMs; got ttl'],
+    ['put', ['a', 'b', 500], 'a put accepts only the properties ttlMs; got 500'],
+    [
+      'transaction',
+      [{ then: [{ put: 'a', value: 'b', ttl: 5 }] }],
+      'a put accepts only the properties put, value, ttlMs; got ttl',
+    ],
+    [
+      'transaction',
+      [{ then: [{ increment: 'n', amount: 5 }] }],
+      'an increment accepts only the properties increment, by; got amount',
+    ],
     ['transaction', [{ then: [{ put: 'a' }] }], 'invalid value: must be a string or a Uint8Array, got undefined'],
   ]
   for (const [method, args, why] of cases) {
@@ -208,7 +216,10 @@ test('a transaction whose conditions are misspelt is refused, not done without t
       { if: [{ key: 'owner', present: false }], then },
       'invalid condition: must have equals, absent: true, or present: true',
     ],
-    [{ when: [{ key: 'owner', equals: 'bob' }], then }, 'a transaction has if, then, else, not when'],
+    [
+      { when: [{ key: 'owner', equals: 'bob' }], then },
+      'a transaction accepts only the properties if, then, else; got when',
+    ],
   ]
   for (const [transaction, why] of wrong) {
     const refusal = await rejection(client.transaction(transaction))
@@ -232,7 +243,7 @@ test('a command that is not bytes is refused, by the client and by a replica, an
   for (const [given, type] of wrong) {
     const command = given as Uint8Array
     const refusal = await rejection(client.execute(command))
-    const message = `a command is a Uint8Array, not ${type}`
+    const message = `invalid command: must be a Uint8Array, got ${type}`
     assert.equal([refusal.code, refusal.outcome, refusal.message], ['bad_command', 'refused', message])
     const { code, message: own } = await rejection(replicas.replica(0).propose(command))
     assert.equal([code, own], ['bad_command', message])

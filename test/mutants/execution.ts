@@ -61,8 +61,8 @@ export const EXECUTION: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/protocol/commit.ts',
-        from: ' with another outcome`)\n    }\n    return\n',
-        to: ' with another outcome`)\n    }\n    return context.execute(instance, false)\n',
+        from: ' with a different outcome`)\n    }\n    return\n',
+        to: ' with a different outcome`)\n    }\n    return context.execute(instance, false)\n',
       },
       {
         file: 'consensus/execution/executor.ts',

@@ -8,12 +8,12 @@ export const FAILURE_FREE: readonly Mutant[] = [
       { file: 'consensus/protocol/quorums.ts', from: 'const fast = n - e\n', to: 'const fast = n - e - 1\n' },
       {
         file: 'consensus/protocol/quorums.ts',
-        from: "  check(fast + slow > n, 'a fast quorum meets every slow quorum')\n",
+        from: "  check(fast + slow > n, 'a fast quorum must intersect every slow quorum')\n",
         to: '',
       },
       {
         file: 'consensus/protocol/quorums.ts',
-        from: "  check(fast >= slow, 'a fast commit is as widely known as a slow one')\n",
+        from: "  check(fast >= slow, 'a fast quorum must be at least as large as a slow one')\n",
         to: '',
       },
     ],
@@ -23,10 +23,14 @@ export const FAILURE_FREE: readonly Mutant[] = [
     name: 'a slow quorum one smaller',
     patches: [
       { file: 'consensus/protocol/quorums.ts', from: 'const slow = n - f\n', to: 'const slow = n - f - 1\n' },
-      { file: 'consensus/protocol/quorums.ts', from: "  check(2 * slow > n, 'two slow quorums meet')\n", to: '' },
       {
         file: 'consensus/protocol/quorums.ts',
-        from: "  check(fast + slow > n, 'a fast quorum meets every slow quorum')\n",
+        from: "  check(2 * slow > n, 'two slow quorums must intersect')\n",
+        to: '',
+      },
+      {
+        file: 'consensus/protocol/quorums.ts',
+        from: "  check(fast + slow > n, 'a fast quorum must intersect every slow quorum')\n",
         to: '',
       },
     ],

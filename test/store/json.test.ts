@@ -97,7 +97,7 @@ test('a function that throws, or returns what is no JSON, changes nothing', () =
       },
       /^the function threw a value that cannot be converted to a string$/,
     ],
-    [() => undefined, /^the object that run returns has values, result, not undefined$/],
+    [() => undefined, /^the object that run returns accepts only the properties values, result; got undefined$/],
     [() => ({ value: [1] }), /not value$/],
     [() => ({ values: [] }), /^invalid values: must be an array with one element per key \(1\)/],
     [() => ({ values: 5 }), /^invalid values: must be an array/],

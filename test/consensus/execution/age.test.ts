@@ -123,7 +123,7 @@ test('tables that executed the same have the same hash, images included, through
 
 test('a client cannot send a tick, and a damaged one is no group', () => {
   const keys = new FootprintBuilder()
-  throws(() => prepareGroup(encodeTick(0, 0), new KeyValueMachine(), keys), /malformed: its kind/)
+  throws(() => prepareGroup(encodeTick(0, 0), new KeyValueMachine(), keys), /malformed command group: invalid kind/)
   const whole = encodeTick(7, 3)
   const reader = new GroupReader()
   reader.open(whole, 0)

@@ -74,7 +74,7 @@ test('an engine that gives an instance twice is caught', () => {
   engine.commit(0, 1, null)
   engine.commit(0, 1, null)
   throws(() => executor.run(), /executes once: 0\.1/)
-  throws(() => executor.run(), /does not go on/)
+  throws(() => executor.run(), /after the state machine threw/)
 })
 
 test('slots behind a gap are executed beyond the prefix, until the gap closes', () => {

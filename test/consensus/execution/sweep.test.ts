@@ -177,7 +177,7 @@ test('while there are too many chosen names, only those are refused', () => {
 
 test('a client cannot ask for a sweep', () => {
   const keys = new FootprintBuilder()
-  throws(() => prepareGroup(encodeSweep(0), new KeyValueMachine(), keys), /malformed: its kind/)
+  throws(() => prepareGroup(encodeSweep(0), new KeyValueMachine(), keys), /malformed command group: invalid kind/)
 })
 
 test('a replica proposes a sweep when a table is full, one at a time, and now and then when much has come', () => {

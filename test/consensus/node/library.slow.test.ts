@@ -210,7 +210,7 @@ test('who writes an `apply` that is not the same everywhere learns it, without a
   await replicas[0]?.propose(Uint8Array.of(7))
   const [{ message }] = (await warned) as [Error]
   assert.match(message, 'apply() or snapshot() of the state machine is not deterministic')
-  assert.match(message, 'another state after the same instances')
+  assert.match(message, 'differ after executing the same instances')
   await Promise.all(replicas.map((replica) => replica.close()))
 })
 

@@ -32,15 +32,15 @@ test('what cannot be is refused, and named', () => {
   refused({ cluster: 'a b' }, /a b/)
   refused({ secret: 'short' }, /8 bytes/)
   refused({ id: '0' } as object, /got the string 0; use Number/)
-  refused({ fouding: false } as object, /a replica has .*, not fouding/)
+  refused({ fouding: false } as object, /a replica accepts only the properties .*; got fouding/)
 })
 
 test('a state machine that would lose its state is refused before it has one', () => {
   const snapshots: [snapshot: () => unknown, given: RegExp][] = [
-    [() => [JSON.stringify({})], /each a Uint8Array, not string/],
-    [() => Buffer.from('{}'), /each a Uint8Array, not number/],
-    [() => {}, /each a Uint8Array, not undefined/],
-    [() => Promise.resolve([]), /each a Uint8Array, not object/],
+    [() => [JSON.stringify({})], /Uint8Array chunks, got string/],
+    [() => Buffer.from('{}'), /Uint8Array chunks, got number/],
+    [() => {}, /Uint8Array chunks, got undefined/],
+    [() => Promise.resolve([]), /Uint8Array chunks, got object/],
   ]
   for (const [snapshot, given] of snapshots) {
     refused({ machine: Object.assign(new PrintingMachine(), { snapshot, capture: undefined }) as StateMachine }, given)

@@ -100,23 +100,23 @@ test('the last member stays', () => {
 })
 
 test('a member that is not there can be neither removed nor replaced', () => {
-  refused(later(3), { kind: 'remove', id: 3 }, /no member has the id 3: the members are 0, 1, 2/)
-  refused(later(3), { kind: 'replace', id: 7, learner: learner(50) }, /no member has the id 7/)
+  refused(later(3), { kind: 'remove', id: 3 }, /member 3 not found: the members are 0, 1, 2/)
+  refused(later(3), { kind: 'replace', id: 7, learner: learner(50) }, /member 7 not found/)
   const without = applyChange(later(3), { kind: 'remove', id: 1 })
   refused(without, { kind: 'remove', id: 1 }, /the members are 0, 2/)
 })
 
 test('a member joins once', () => {
   const again = { address: 'elsewhere:7100', incarnation: directory(2) }
-  refused(later(3), { kind: 'add', learner: again }, /member already: replica 1/)
-  refused(later(3), { kind: 'replace', id: 1, learner: again }, /member already: replica 1/)
-  refused(members(3), { kind: 'add', learner: again }, /member already: replica 1/)
+  refused(later(3), { kind: 'add', learner: again }, /already a member: replica 1/)
+  refused(later(3), { kind: 'replace', id: 1, learner: again }, /already a member: replica 1/)
+  refused(members(3), { kind: 'add', learner: again }, /already a member: replica 1/)
 })
 
 test('the address of a member that stays is taken', () => {
   const taken = { address: later(3).members[1]!.address, incarnation: directory(50) }
-  refused(later(3), { kind: 'add', learner: taken }, /is the address of replica 1, which stays/)
-  refused(later(3), { kind: 'replace', id: 0, learner: taken }, /is the address of replica 1, which stays/)
+  refused(later(3), { kind: 'add', learner: taken }, /is in use by replica 1/)
+  refused(later(3), { kind: 'replace', id: 0, learner: taken }, /is in use by replica 1/)
 })
 
 test('a full cluster takes nobody, but replaces', () => {

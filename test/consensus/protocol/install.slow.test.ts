@@ -146,7 +146,7 @@ each('a checkpoint with another outcome than the one known here stops the replic
     batch: null,
   }
   replica.core.receive(1, wrong)
-  throws(() => replica.installImage(image), /another outcome/)
+  throws(() => replica.installImage(image), /a different outcome/)
 })
 
 each('killed before its own checkpoint is whole, it is where it was, and installs again', (maker) => {

@@ -346,7 +346,7 @@ test('a replica answers no probe before the founding, and begins no read', () =>
   core.start(0, 1000)
   core.receive(0, message)
   assert.equal(core.take().messages, [])
-  throws(() => core.read([]), /before the founding/)
+  throws(() => core.read([]), /before bootstrap/)
   core.markBootstrapped()
   core.receive(0, message)
   assert.is(core.take().messages.filter(({ message }) => message.type === probeOk).length, 1)

@@ -86,7 +86,7 @@ test('whoever wants to hear that the states differ hears it, and the replica goe
   const heard: string[] = []
   const { hear } = coreOf(2, (why) => heard.push(why))
   for (const afterMs of [0, 900, 200]) hear(1, 8, afterMs)
-  assert.equal(heard, ['1 of the others have another state after the same instances, [0,0]'])
+  assert.equal(heard, ['state divergence: 1 peer(s) differ after executing the same instances [0,0]'])
 })
 
 test('a state that is not said, or that agrees again, stops nobody', () => {

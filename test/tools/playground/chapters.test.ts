@@ -55,7 +55,7 @@ test('replicas that find out that a command was lost stop themselves, and the pa
   const stopped = runs.old.world.replicas.filter(({ failure }) => failure !== null)
   assert.ok(stopped.length > 0)
   for (const { failure, up, id } of stopped) {
-    assert.match(failure ?? '', /has committed 0\.1 with another outcome/)
+    assert.match(failure ?? '', /has committed instance 0\.1 with a different outcome/)
     assert.not.ok(up)
     assert.match(runs.old.do({ kind: 'restart', replica: id }) ?? '', /has stopped itself for good/)
   }
