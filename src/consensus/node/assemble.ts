@@ -55,8 +55,8 @@ export async function assemble<Made>(options: ReplicaOptions, construct: (parts:
     // Check the id before the directory records it.
     if (disk.isNew) await assertOwnMachine(asked)
     const newest = newestEpochStart(disk.checkpoints)
-    const { owner, initialVersion: foundingLevel } = disk.directory
-    const self = disk.isNew ? asked : selfByDirectory(resolved, owner, newest, foundingLevel)
+    const { owner, initialVersion } = disk.directory
+    const self = disk.isNew ? asked : selfByDirectory(resolved, owner, newest, initialVersion)
     if (self.members !== null) disk.directory.assertReads(self.members.clusterVersion)
     if (self.differs)
       logger.info(logFieldsOf(self), 'ignoring id, peers and join options that differ from the data directory')

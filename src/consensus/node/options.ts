@@ -158,7 +158,8 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
   const { cluster = 'local', durability = 'fsync', engine = 'wasm', server } = options
   const { journal = DEFAULT_JOURNAL } = options
   const machine = instantiate(options.machine)
-  const place = options.join === undefined ? initialMemberPlacement(options) : learnerPlacement(options, options.join)
+  const placement =
+    options.join === undefined ? initialMemberPlacement(options) : learnerPlacement(options, options.join)
   for (const method of METHODS) {
     check(
       typeof machine?.[method] === 'function',
@@ -207,9 +208,9 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
     tls === null || !/^(http|ws):/i.test(advertise),
     `invalid advertise URL: must be https://… with TLS, got ${advertise}`,
   )
-  assertSecretIfExposed(place.listen, secret)
+  assertSecretIfExposed(placement.listen, secret)
   return {
-    ...place,
+    ...placement,
     bootstrap,
     exitIfRefused,
     machine,

@@ -248,7 +248,7 @@ export class Replica extends LocalCalls implements Requests {
       epoch = 0,
       nextId = 0,
       isReadOnly = false,
-      clusterVersion: level = MIN_CLUSTER_VERSION,
+      clusterVersion = MIN_CLUSTER_VERSION,
       members = [],
     } = this.#runner.members ?? {}
     return {
@@ -256,7 +256,7 @@ export class Replica extends LocalCalls implements Requests {
       nextId,
       leaving: this.#runner.isLeaving,
       readOnly: isReadOnly,
-      clusterVersion: level,
+      clusterVersion,
       members: members.map(({ id, address }) => ({
         id,
         address,
@@ -307,14 +307,14 @@ export class Replica extends LocalCalls implements Requests {
   quickStatus(): QuickStatus {
     const { cluster, durability, engine } = this.#options
     const metrics = this.metrics()
-    const { members, clusterVersion: level } = this.members()
+    const { members, clusterVersion } = this.members()
     return {
       id: this.id,
       cluster,
       clusterId: this.clusterId,
       version: VERSION,
       format: FORMAT_VERSION,
-      clusterVersion: level,
+      clusterVersion,
       ready: this.notReady === null,
       reason: this.notReady ?? '',
       replicas: members.map(({ id, client, up }) => ({ id, client, up })),

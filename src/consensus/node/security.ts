@@ -78,10 +78,10 @@ export class Security {
 
   get #expiry(): string | null {
     if (this.tls === null) return null
-    const { expiresAtMs: untilMs, validityMs: lifetimeMs } = this.tls
-    const leftMs = untilMs - Date.now()
-    if (leftMs > Math.min(lifetimeMs * LATE_PART, LATE_DAYS * DAY_MS)) return null
-    const when = new Date(untilMs).toISOString()
+    const { expiresAtMs, validityMs } = this.tls
+    const leftMs = expiresAtMs - Date.now()
+    if (leftMs > Math.min(validityMs * LATE_PART, LATE_DAYS * DAY_MS)) return null
+    const when = new Date(expiresAtMs).toISOString()
     if (leftMs <= 0) return `the certificate expired at ${when}: new connections to this replica fail`
     return `the certificate expires at ${when}: replace it before then`
   }

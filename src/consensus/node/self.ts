@@ -25,10 +25,10 @@ export interface LocalNode {
   readonly differs: boolean
 }
 
-/** Derives the identity from the options, for a new data directory. `level` is the version to bootstrap with. */
-export function selfByOptions({ id, peers, listen }: Placement, level: ClusterVersion): LocalNode {
+/** Derives the identity from the options, for a new data directory. `clusterVersion` is the version to bootstrap with. */
+export function selfByOptions({ id, peers, listen }: Placement, clusterVersion: ClusterVersion): LocalNode {
   if (id === null) return { members: null, id: LEARNER_ID, listen, peers: new Map(), differs: false }
-  const members = initialMembership(peers.map(formatAddress), { clusterVersion: level })
+  const members = initialMembership(peers.map(formatAddress), { clusterVersion })
   return { members, id, listen, peers: addressesOf(members), differs: false }
 }
 
@@ -39,25 +39,25 @@ export function selfByOptions({ id, peers, listen }: Placement, level: ClusterVe
  *
  * @param owner the identity in the directory, with the addresses of its last start
  * @param newest the start of the directory's current epoch; null in epoch 0
- * @param level the cluster version of epoch 0
+ * @param clusterVersion the cluster version of epoch 0
  * @throws EpaxosError `foreign_directory` if neither the options nor the directory have the member addresses
  */
 export function selfByDirectory(
   options: Placement,
   owner: Owner,
   newest: { readonly start: EpochStart; readonly id: number } | null,
-  level: ClusterVersion,
+  clusterVersion: ClusterVersion,
 ): LocalNode {
   if (newest !== null) return memberOf(options, newest)
   const { id, replicas } = owner
-  if (id === LEARNER_ID) return selfByOptions({ id: null, peers: [], listen: options.listen }, level)
+  if (id === LEARNER_ID) return selfByOptions({ id: null, peers: [], listen: options.listen }, clusterVersion)
   const isSameSize = options.peers.length === replicas
   const addresses = isSameSize ? options.peers.map(formatAddress) : owner.addresses
   if (addresses === undefined) {
     const whose = `the data directory belongs to replica ${id} of ${replicas}, but does not record the member addresses`
     throw new EpaxosError(ErrorCode.foreignDirectory, `${whose}: start it with --id ${id} and all addresses in --peers`)
   }
-  const members = initialMembership(addresses, { clusterVersion: level })
+  const members = initialMembership(addresses, { clusterVersion })
   const listen = parseAddress(addresses[id] as string)
   return { members, id, listen, peers: addressesOf(members), differs: !isSameSize || options.id !== id }
 }

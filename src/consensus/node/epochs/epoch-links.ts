@@ -275,7 +275,7 @@ export class EpochLinks {
     const { type, epoch } = message
     if (type === MessageType.versionRequired)
       return upgrade.onVersionNeeded(from, { format: message.format, machine: message.machine })
-    if (type === MessageType.logAsk || type === MessageType.checkpointAsk) reconfiguration.cluster(from, message)
+    if (type === MessageType.logAsk || type === MessageType.checkpointAsk) reconfiguration.onRequest(from, message)
     else if (type === MessageType.notYet && epoch === identity.members?.epoch) reconfiguration.postpone()
     else if (type !== MessageType.checkpointChunk) joining?.receive(from, message)
   }

@@ -290,7 +290,7 @@ export class Reconfiguration {
   }
 
   /** Handles a request from a learner or a replica of another epoch. The checkpoint sender serves the chunks. */
-  cluster(from: number, ask: CheckpointAsk | LogAsk): void {
+  onRequest(from: number, ask: CheckpointAsk | LogAsk): void {
     if (ask.type === MessageType.checkpointAsk) this.#rollover.onCheckpointRequest(from, ask)
     if (this.#feed !== null) this.#feed.onRequest(from, ask)
     else if (ask.type === MessageType.logAsk) {
@@ -330,8 +330,8 @@ export class Reconfiguration {
 }
 
 /** Whether the change is already in effect, for example because it was also requested on another replica. */
-function isMade(request: PlannedChange, { isReadOnly, clusterVersion: level }: Membership): boolean {
+function isMade(request: PlannedChange, { isReadOnly, clusterVersion }: Membership): boolean {
   return request.kind === 'writes'
     ? request.isReadOnly === isReadOnly
-    : request.kind === 'upgrade' && supports(level, request.clusterVersion)
+    : request.kind === 'upgrade' && supports(clusterVersion, request.clusterVersion)
 }

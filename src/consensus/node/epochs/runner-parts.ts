@@ -98,7 +98,7 @@ export function makeUpgrade(context: RunnerContext): Upgrade {
       const { epoch } = current().identity.members as Membership
       current().otherEpochs?.send(id, { type: MessageType.versionRequired, epoch, format, machine })
     },
-    upgradeTo: (level) => current().reconfiguration.change({ kind: 'upgrade', clusterVersion: level }, false),
+    upgradeTo: (clusterVersion) => current().reconfiguration.change({ kind: 'upgrade', clusterVersion }, false),
   })
 }
 

@@ -153,8 +153,8 @@ export class Refusals {
   fatalReason({ clusterId, bootstrapped: founded }: HandshakeState): string | null {
     const refusers = founded ? this.#byOwn(clusterId) : this.#bySome()
     if (refusers === null) return null
-    const whole = refusers.map(([, { reason }]) => reason)
-    const meaning = whole.includes('amnesiac')
+    const reasons = refusers.map(([, { reason }]) => reason)
+    const meaning = reasons.includes('amnesiac')
       ? `this id is registered with a different data directory; ${REPLACE}`
       : 'they have seen a later start of this data directory, so it is an outdated copy'
     const peers = refusers.map(([peer]) => peer).join(', ')
