@@ -104,7 +104,7 @@ function blocking(command: RedisCommand, call: Call, { type, timeoutAt, isOfFirs
   }
   const keys = positions.map((at) => call.key(at))
   // Idle workers get here thousands of times a second: an object spread would add 10% to their time.
-  const attempt = { operations, reads, room: budget, reply, isPop }
+  const attempt = { operations, reads, budget, reply, isPop }
   return new Wait(call, attempt, isOfFirst ? keys.slice(0, 1) : keys, type, timeoutMs).plan
 }
 
