@@ -12,9 +12,9 @@ import {
 } from '../../src/server/outcomes.ts'
 import { failureOf, ResultOutcome } from '../../src/store/command-results.ts'
 
-const test = suite('what outcomes mean outside of the library')
+const test = suite('HTTP statuses and exit codes')
 
-test('each code has a meaning, and codes with one HTTP status have one exit code', () => {
+test('each code is mapped, and codes with the same HTTP status have the same exit code', () => {
   assert.equal(Object.keys(ERROR_MAPPINGS).sort(), Object.values(ErrorCode).sort())
   for (const [code, { status, command }] of Object.entries(ERROR_MAPPINGS)) {
     assert.is(commandExit(status), command, code)
@@ -29,7 +29,7 @@ test('the reason of a connection that failed at several addresses is that of eac
   assert.is(reasonOf(new AggregateError([new Error('no ::1'), new Error('no 127.0.0.1')])), 'no ::1, no 127.0.0.1')
 })
 
-test('a replica ends with the exit code of its reason; what is no error of ours is a defect', () => {
+test('a replica exits with the code of its error; an unknown error counts as a bug', () => {
   assert.is(replicaExit({ code: ErrorCode.corrupt }), ReplicaExit.storage)
   assert.is(replicaExit({ code: ErrorCode.refusedByPeers }), 5)
   assert.is(replicaExit({ code: ErrorCode.removed }), 5)
@@ -42,7 +42,7 @@ const output = (status: Status, how = {}): string => {
   return error === null ? 'done' : `${error.code} ${error.outcome}`
 }
 
-test('a command without a result is unknown unless nothing else can have done it', () => {
+test('a command without a result is unknown, unless no other copy can have been applied', () => {
   assert.is(output(Status.kept), 'done')
   assert.is(output(Status.expired), 'session_expired unknown')
   assert.is(output(Status.expired, { once: true }), 'session_expired refused')
@@ -51,14 +51,14 @@ test('a command without a result is unknown unless nothing else can have done it
   assert.is(output(Status.gone, { once: true }), 'result_gone unknown')
 })
 
-test('a result that had no room is refused only for a read, which can be sent again', () => {
+test('a result beyond the reply budget is refused only for a read, which can be retried', () => {
   assert.is(output(Status.omitted, { once: true }), 'too_large unknown')
   assert.is(output(Status.omitted, { onlyReads: true }), 'too_large refused')
   assert.is(output(Status.crowded, { once: true }), 'busy unknown')
   assert.is(output(Status.crowded, { onlyReads: true }), 'busy refused')
 })
 
-test('what the key-value store did not do is certainly not done', () => {
+test('a command that the key-value store rejects is definitely not applied', () => {
   const codes = [ResultOutcome.notCounter, ResultOutcome.tooLarge, ResultOutcome.invalid].map((outcome) =>
     failureOf(outcome),
   )

@@ -3,9 +3,9 @@ import * as assert from 'uvu/assert'
 import { LoginThrottle } from '../../../src/server/auth/passwords.ts'
 import { rejects } from '../../support/throws.ts'
 
-const test = suite('wrong passwords')
+const test = suite('login throttling')
 
-/** Attempts at a time that the test sets. */
+/** A throttle with a clock that the test controls. */
 function attemptsAt(): { readonly attempts: LoginThrottle; readonly clock: { nowMs: number } } {
   const clock = { nowMs: 1000 }
   return { attempts: new LoginThrottle(() => clock.nowMs), clock }
@@ -15,7 +15,7 @@ function fail(attempts: LoginThrottle, times: number, address = 'a', user = 'ann
   for (let i = 0; i < times; i++) attempts.failed(address, user)
 }
 
-test('cost nothing at first, then more and more, up to some seconds', async () => {
+test('the first failures are free; then the delay grows, up to a few seconds', async () => {
   const { attempts, clock } = attemptsAt()
   fail(attempts, 4)
   assert.is(attempts.waitMs('a', 'ann'), 0)
@@ -33,7 +33,7 @@ test('cost nothing at first, then more and more, up to some seconds', async () =
   assert.is(attempts.waitMs('a', 'ann'), 0, 'nothing is held against anybody for long')
 })
 
-test('slow down neither other addresses nor, at first, other users there', () => {
+test('failures delay neither other addresses nor, at first, other users at the same address', () => {
   const { attempts } = attemptsAt()
   fail(attempts, 40)
   assert.ok(attempts.waitMs('a', 'ann') > 0)
@@ -43,7 +43,7 @@ test('slow down neither other addresses nor, at first, other users there', () =>
   assert.ok(attempts.waitMs('a', 'bob') > 0, 'one password is tried on many users')
 })
 
-test('come one after the other, and whoever would wait for long is refused', async () => {
+test('attempts are serialized, and one that would wait too long is refused', async () => {
   const { attempts } = attemptsAt()
   fail(attempts, 20)
   assert.equal(
@@ -53,7 +53,7 @@ test('come one after the other, and whoever would wait for long is refused', asy
   await rejects(attempts.waitForSlot('a', 'ann'), 'busy')
 })
 
-test('take little memory, from however many addresses they come', () => {
+test('memory is bounded, however many addresses fail', () => {
   const { attempts } = attemptsAt()
   for (let i = 0; i < 12_000; i++) fail(attempts, 1, `address ${i}`)
   assert.is(attempts.size, 10_000)

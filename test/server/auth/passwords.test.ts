@@ -7,11 +7,11 @@ import type { StoreRequests } from '../../../src/store/requests.ts'
 import { FakeRequests } from '../../support/fake-requests.ts'
 import { rejects } from '../../support/throws.ts'
 
-const test = suite('passwords that are hashed')
+const test = suite('password hashing')
 const RIGHT = await credentialsOf('right', 1000)
 const AT_ONCE = async () => {}
 
-test('many from one address take no place from the others, and those that pause take none at all', async () => {
+test('one address cannot fill the queue, and throttled attempts are not queued', async () => {
   const passwords = new Passwords()
   const guesses = Array.from({ length: 150 }, (_, i) => passwords.check(`guess ${i}`, RIGHT, 'a', AT_ONCE))
   const never = new Promise<void>(() => {})
@@ -24,7 +24,7 @@ test('many from one address take no place from the others, and those that pause 
   assert.is(await passwords.check('wrong', RIGHT, 'a', AT_ONCE), false, 'there is room again')
 })
 
-test('each address has its turn, however many wait at another one', async () => {
+test('addresses are served round-robin, however long the queue of one is', async () => {
   const passwords = new Passwords()
   const order: string[] = []
   const check = async (address: string, i: number) => {
@@ -36,14 +36,14 @@ test('each address has its turn, however many wait at another one', async () => 
   assert.is(order.join('').slice(0, 8), 'aabcabaa')
 })
 
-test('the same one is hashed once for all who send it from one address', async () => {
+test('identical attempts from one address share one hash', async () => {
   const passwords = new Passwords()
   const checks = Array.from({ length: 50 }, () => passwords.check('right', RIGHT, 'a', AT_ONCE))
   assert.equal(new Set(await Promise.all(checks)), new Set([true]))
   assert.ok(passwords.isKnown('right', RIGHT))
 })
 
-test('whoever has a network of IPv6 counts as one address', () => {
+test('an IPv6 /64 network counts as one address', () => {
   for (const address of ['2001:db8:0:7::1', '2001:db8:0:7:a:b:c:d', '2001:db8:0:7:1::']) {
     assert.is(networkOf(address), '2001:db8:0:7')
   }
@@ -51,7 +51,7 @@ test('whoever has a network of IPv6 counts as one address', () => {
   for (const address of ['10.0.0.1', '::ffff:10.0.0.1', '']) assert.is(networkOf(address), address)
 })
 
-test('a password is right at once only where it came from before: elsewhere that would tell who guesses', async () => {
+test('a correct password skips the throttle only from a known network, so timing confirms no guess', async () => {
   const user = { name: 'ann', credentials: RIGHT }
   const users = { size: 1, find: (name: string) => (name === user.name ? user : undefined) }
   const requests = Object.assign(new FakeRequests(0), { users }) as unknown as StoreRequests
@@ -59,7 +59,7 @@ test('a password is right at once only where it came from before: elsewhere that
   await accounts.login('ann', 'right', '10.0.0.1')
   assert.ok(accounts.known('ann', 'right', '10.0.0.1'))
   assert.is(accounts.known('ann', 'right', '10.0.0.2'), null)
-  // Those who wait keep no process alive.
+  // Throttled attempts do not keep the process alive.
   const alive = setInterval(() => {}, 1000)
   for (let i = 0; i < 6; i++) await rejects(accounts.login('ann', `guess ${i}`, '10.0.0.2'), 'unauthorized')
   const startedAt = performance.now()

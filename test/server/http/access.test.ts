@@ -34,7 +34,7 @@ function upgrade(url: string, headers: Record<string, string>): Promise<number> 
   })
 }
 
-test('a page of another origin is 403, whatever host it names', async () => {
+test('a request from another origin gets 403, whatever its Host', async () => {
   const port = open.port(0)
   const foreign = [
     { Origin: 'http://evil.example' },
@@ -53,7 +53,7 @@ test('a page of another origin is 403, whatever host it names', async () => {
   }
 })
 
-test('its own pages and the allowed ones may', async () => {
+test("the replica's own origins and the allowed origins are accepted", async () => {
   const port = open.port(0)
   for (const origin of [open.url(0), `http://localhost:${port}`, 'https://example.org', 'HTTPS://EXAMPLE.ORG']) {
     assert.is((await ask(open.url(0), 'GET', '/kv/a', '', { Origin: origin })).status, 404, origin)
@@ -61,7 +61,7 @@ test('its own pages and the allowed ones may', async () => {
   }
 })
 
-test('a browser learns that an allowed page may send and read everything, before any secret', async () => {
+test('a CORS preflight from an allowed origin succeeds without credentials', async () => {
   const question = { Origin: 'https://example.org', 'Access-Control-Request-Method': 'PUT' }
   const { status, headers } = await ask(open.url(0), 'OPTIONS', '/kv/a', '', question)
   assert.equal([status, headers['access-control-allow-origin']], [204, question.Origin])
@@ -74,7 +74,7 @@ test('a browser learns that an allowed page may send and read everything, before
   assert.is(read.headers['access-control-allow-origin'], 'https://example.org')
 })
 
-test('a page whose name was rebound to this address reads nothing, though it sends no origin', async () => {
+test('a DNS-rebound page cannot read, although it sends no Origin', async () => {
   const port = open.port(0)
   for (const host of [`evil.example:${port}`, 'evil.example', 'localhost.evil.example', '127.0.0.1.evil.example']) {
     assert.is((await ask(open.url(0), 'GET', '/kv/a', '', { Host: host })).status, 403, host)
@@ -85,13 +85,13 @@ test('a page whose name was rebound to this address reads nothing, though it sen
   }
 })
 
-test('who asks for the path of the client library without a WebSocket hears what a proxy must do', async () => {
+test('a plain request for /client gets an error that explains the proxy configuration', async () => {
   const { status, headers, text } = await ask(open.url(0), 'GET', '/client')
   assert.equal([status, headers.upgrade], [426, 'websocket'])
   assert.match(text, 'a proxy must forward the Upgrade and Connection headers')
 })
 
-test('with a secret everything but the probes asks for it', async () => {
+test('with a secret, everything but the probes requires it', async () => {
   const url = guarded.url(0)
   const requests = [
     ['GET', '/kv/a'],
@@ -118,7 +118,7 @@ test('with a secret everything but the probes asks for it', async () => {
   assert.is((await ask(url, 'GET', '/status', '', right)).status, 200)
 })
 
-test('with a secret the host may have any name: a page does not know the secret', async () => {
+test('with a secret, any Host is accepted: a rebound page does not know the secret', async () => {
   const headers = { Host: 'replica-0.internal:80', Authorization: `Bearer ${SECRET}` }
   assert.is((await ask(guarded.url(0), 'GET', '/kv/none', '', headers)).status, 404)
 })

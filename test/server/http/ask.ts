@@ -79,7 +79,7 @@ export async function atOnce(port: number, requests: readonly Uint8Array[], betw
   )
   const write = (socket: Socket, bytes: Uint8Array) => new Promise((resolve) => socket.write(bytes, resolve))
   await Promise.all(sockets.map((socket, i) => write(socket, (requests[i] as Uint8Array).subarray(0, -1))))
-  // The server, in this process, reads a part of what the system has taken in each turn: up to 1 MiB within these.
+  // The in-process server reads part of the buffered bytes in each turn: up to 1 MiB within this many turns.
   for (let turn = 0; turn < 100; turn++) await new Promise((resolve) => setImmediate(resolve))
   between()
   sockets.forEach((socket, i) => {

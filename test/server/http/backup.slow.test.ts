@@ -15,7 +15,7 @@ async function codeOf(response: Response): Promise<string> {
   return ((await response.json()) as { error: { code: string } }).error.code
 }
 
-test('GET /backup sends a whole backup with its length; no other method does anything', () =>
+test('GET /backup sends a complete backup with its length; other methods are refused', () =>
   withFolder(async (folder) => {
     const replicas = await Replicas.open({ count: 1, durability: 'fsync' })
     try {
@@ -43,7 +43,7 @@ test('GET /backup sends a whole backup with its length; no other method does any
     }
   }))
 
-test('two backups at a time are given, and the next is refused; later ones are given again', async () => {
+test('two backups are served concurrently and a third is refused; later ones succeed again', async () => {
   const replicas = await Replicas.open({ count: 1, durability: 'fsync' })
   try {
     const ask = () => fetch(`${replicas.url(0)}/backup`)
@@ -62,7 +62,7 @@ test('two backups at a time are given, and the next is refused; later ones are g
   }
 })
 
-test('a long body leaves turns of the event loop to others, however fast its client is', async () => {
+test('a long body yields to the event loop, however fast its client is', async () => {
   let turns = 0
   let counting = true
   const count = () => {
@@ -93,7 +93,7 @@ test('a long body leaves turns of the event loop to others, however fast its cli
   )
 })
 
-test('a body whose pieces end early is cut, not ended, and the reason is known', async () => {
+test('a body whose source fails is aborted, not completed, and the error is returned', async () => {
   let reason: Error | undefined
   function* pieces(): Iterable<Uint8Array> {
     yield new Uint8Array(1000)

@@ -33,7 +33,7 @@ let replicas: Replicas
 let guarded: Replicas
 
 test.before(async () => {
-  // A long timeout: what a client may have under way is tested here, not how long it may wait on a slow machine.
+  // A long timeout: these tests are about in-flight limits, not about latency on a slow machine.
   replicas = await Replicas.open({ requestTimeoutMs: 60_000 })
   guarded = await Replicas.open({ count: 1, secret: SECRET })
 })
@@ -49,7 +49,7 @@ function onlyResult(results: Uint8Array): Uint8Array {
   return reader.result
 }
 
-test('the replica challenges, and welcomes with where all replicas are', async () => {
+test('the replica sends a challenge, then a welcome with the URLs of all replicas', async () => {
   await until(() => replicas.replica(1).clientUrls.every((url) => url !== ''), 'addresses learned')
   const rawClient = await RawClient.admitted(replicas.url(1))
   const [challenge, welcome] = rawClient.messages as [Challenge, Welcome]
@@ -62,7 +62,7 @@ test('the replica challenges, and welcomes with where all replicas are', async (
   await rawClient.leave()
 })
 
-test('a client of a later version is let in, and speaks the one of the replica', async () => {
+test("a client with a newer protocol version is admitted, and uses the replica's version", async () => {
   const rawClient = await RawClient.open(replicas.url(0))
   rawClient.socket.send(encodeHello({ version: CLIENT_VERSION + 1, proof: NO_PROOF }))
   await until(() => rawClient.messages.length === 2, 'a welcome')
@@ -112,11 +112,11 @@ test('no request is served before the secret is proved', async () => {
   assert.is((await ask(guarded.url(0), 'GET', '/kv/stolen', '', authorization)).status, 404)
 })
 
-test('the answers of one turn leave as one frame', async () => {
+test('the responses of one turn are sent as one frame', async () => {
   const rawClient = await RawClient.admitted(replicas.url(0))
   const requests = Array.from({ length: 40 }, (_, i) => encodeRequest(i, encodeGroup([putCommand(`k${i}`, 'x')])))
   rawClient.socket.send(frame(requests))
-  await until(() => rawClient.responses.length === 40, 'all answers')
+  await until(() => rawClient.responses.length === 40, 'all responses')
   assert.is(rawClient.frames.length, 3)
   assert.equal(
     rawClient.responses.map(({ id }) => id),
@@ -126,7 +126,7 @@ test('the answers of one turn leave as one frame', async () => {
   await rawClient.leave()
 })
 
-test('stale groups are answered locally, a stale write is refused', async () => {
+test('stale reads are served locally, and a stale write is refused', async () => {
   const rawClient = await RawClient.admitted(replicas.url(2))
   const before = replicas.replica(2).status().committed[2]
   const requests = [
@@ -138,7 +138,7 @@ test('stale groups are answered locally, a stale write is refused', async () => 
     encodeRequest(12, encodeGroup([Uint8Array.of(99)]), { consistency: 'stale' }),
   ]
   rawClient.socket.send(frame(requests))
-  await until(() => rawClient.responses.length === 6, 'all answers')
+  await until(() => rawClient.responses.length === 6, 'all responses')
   assert.equal(
     rawClient.responses.map(({ id, code }) => `${id} ${code}`),
     ['7 ', '8 bad_command', '9 ', '10 malformed', '11 malformed', '12 bad_command'],
@@ -148,27 +148,27 @@ test('stale groups are answered locally, a stale write is refused', async () => 
   await rawClient.leave()
 })
 
-test('the token of an answer includes the one that came with the request; a wrong one is refused', async () => {
+test("a response's token includes the request's token; an invalid token is refused", async () => {
   const rawClient = await RawClient.admitted(replicas.url(1))
   const put = encodeGroup([putCommand('token', 'x')])
   const clusterId = replicas.replica(1).clusterId as string
   const ask = (id: number, min: string) => rawClient.socket.send(frame([encodeRequest(id, put, { min, tokens: true })]))
   ask(1, `${clusterId.slice(0, 8)}-0-123456.0.0`)
   ask(2, '00000000-0-1.1.1'.replace('0', clusterId.startsWith('0') ? '1' : '0'))
-  await until(() => rawClient.responses.length === 2, 'two answers')
+  await until(() => rawClient.responses.length === 2, 'two responses')
   const [done, refused] = rawClient.responses.toSorted((a, b) => a.id - b.id)
   assert.match(done?.token ?? '', /-0-123456\.\d+\.\d+$/)
   assert.equal([refused?.outcome, refused?.code], [ResponseOutcome.refused, 'malformed'])
   await rawClient.leave()
 })
 
-test('a group that cannot be read is refused, and the link goes on', async () => {
+test('a malformed group is refused, and the link stays open', async () => {
   const rawClient = await RawClient.admitted(replicas.url(0))
   const good = encodeGroup([incrementCommand('n')])
   const bad = [good.subarray(1), encodeGroup([Uint8Array.of(0)]), new Uint8Array(0), new Uint8Array([...good, 0])]
   const requests = bad.map((group, i) => encodeRequest(i, group))
   rawClient.socket.send(frame([...requests, encodeRequest(99, good)]))
-  await until(() => rawClient.responses.length === 5, 'all answers')
+  await until(() => rawClient.responses.length === 5, 'all responses')
   for (const { id, outcome, code } of rawClient.responses) {
     assert.is(outcome, id === 99 ? ResponseOutcome.done : ResponseOutcome.refused)
     assert.ok(id === 99 || code === 'malformed' || code === 'bad_command', code)
@@ -176,7 +176,7 @@ test('a group that cannot be read is refused, and the link goes on', async () =>
   await rawClient.leave()
 })
 
-test('what is no word of a client is hung up on', async () => {
+test('a link that sends an invalid message is closed', async () => {
   const hello = encodeHello({ version: CLIENT_VERSION, proof: NO_PROOF })
   const request = encodeRequest(1, encodeGroup([]))
   const unadmitted = [
@@ -199,7 +199,7 @@ test('what is no word of a client is hung up on', async () => {
   }
 })
 
-test('those who never say who they are do not keep clients out', async () => {
+test('connections that never authenticate do not lock clients out', async () => {
   const rawClients = await Promise.all(Array.from({ length: 70 }, () => RawClient.open(replicas.url(0))))
   const sockets = await Promise.all(Array.from({ length: MAX_UNAUTHENTICATED + 20 }, () => silent(replicas.port(0))))
   const startedAt = performance.now()
@@ -214,17 +214,17 @@ test('those who never say who they are do not keep clients out', async () => {
   for (const rawClient of rawClients) rawClient.socket.terminate()
 })
 
-test('a client that was admitted stays, however many strangers come', async () => {
+test('an admitted client is never evicted by unauthenticated connections', async () => {
   const client = await RawClient.admitted(replicas.url(0))
   const sockets = await Promise.all(Array.from({ length: 2 * MAX_UNAUTHENTICATED }, () => silent(replicas.port(0))))
   await until(() => sockets.filter(({ closed }) => closed).length >= MAX_UNAUTHENTICATED, 'the oldest gone')
   client.socket.send(encodeRequest(1, encodeGroup([getCommand('none')])))
-  await until(() => client.responses.length === 1, 'an answer')
+  await until(() => client.responses.length === 1, 'a response')
   for (const socket of sockets) socket.destroy()
   await client.leave()
 })
 
-test('with a secret, who asks only for what is open to all stays a stranger', async () => {
+test('with a secret, a connection that requests only open paths stays unauthenticated', async () => {
   const probe = 'GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\nGET /readyz HTTP/1.1\r\n'
   const sockets = await Promise.all(Array.from({ length: 2 * MAX_UNAUTHENTICATED }, () => silent(guarded.port(0))))
   const startedAt = performance.now()
@@ -235,7 +235,7 @@ test('with a secret, who asks only for what is open to all stays a stranger', as
   for (const socket of sockets) socket.destroy()
 })
 
-test('a stranger that sends much before it has said who it is is hung up on', async () => {
+test('a connection that sends too much before authenticating is closed', async () => {
   const rawClient = await RawClient.open(replicas.url(0))
   const head = Buffer.from([0x82, 0xff, 0, 0, 0, 0, 0, 0xff, 0, 0, 1, 2, 3, 4])
   const socket = (rawClient.socket as unknown as { _socket: Socket })._socket
@@ -243,7 +243,7 @@ test('a stranger that sends much before it has said who it is is hung up on', as
   await rawClient.hungUp()
 })
 
-/** A connection on which nothing is said. */
+/** A connection that sends nothing. */
 function silent(port: number): Promise<Socket> {
   return new Promise((resolve, reject) => {
     const socket = connect(port, '127.0.0.1', () => resolve(socket))
@@ -251,30 +251,31 @@ function silent(port: number): Promise<Socket> {
   })
 }
 
-test('beyond so many bytes under way a client is refused', async () => {
+test('requests beyond the in-flight byte limit are refused', async () => {
   const group = encodeGroup([getCommand('none')])
   // A request counts for more than its bytes; all requests arrive at once.
   const count = Math.ceil(MAX_IN_FLIGHT_BYTES / 256)
   const requests = frame(Array.from({ length: count }, (_, i) => encodeRequest(i, group).slice()))
   let refused = 0
-  // A slow machine takes so long a turn for a pause: then all are answered as unknown, and none is under way.
+  // On a slow machine such a long turn counts as a process pause: all outcomes are then unknown, and nothing is in
+  // flight.
   for (let round = 0; round < 5 && refused === 0; round++) {
     const rawClient = await RawClient.admitted(replicas.url(0))
     rawClient.socket.send(requests)
-    await until(() => rawClient.responses.length === count, 'all answers')
+    await until(() => rawClient.responses.length === count, 'all responses')
     refused = rawClient.responses.filter(({ code }) => code === 'busy').length
     await rawClient.leave()
   }
   assert.ok(refused > 0 && refused < count / 2, `${refused} of ${count}`)
 })
 
-/** The clients that replica 0 has hung up on. */
+/** The number of clients that replica 0 has dropped. */
 async function dropped(): Promise<number> {
   const { text } = await ask(replicas.url(0), 'GET', '/metrics')
   return Number(/^epaxos_client_websockets_dropped_total (\d+)$/m.exec(text)?.[1])
 }
 
-test('a client that does not take its answers is hung up on, the others go on', async () => {
+test('a client that does not read its responses is disconnected; others are unaffected', async () => {
   await ask(replicas.url(0), 'PUT', '/kv/large', new Uint8Array(1 << 20))
   const lazy = await RawClient.admitted(replicas.url(0))
   const group = encodeGroup([getCommand('large')])
@@ -287,37 +288,37 @@ test('a client that does not take its answers is hung up on, the others go on', 
   }
   const busy = await RawClient.admitted(replicas.url(0))
   busy.socket.send(encodeRequest(1, encodeGroup([getCommand('none')])))
-  await until(() => busy.responses.length === 1, 'an answer to another client')
+  await until(() => busy.responses.length === 1, 'a response to another client')
   lazy.socket.resume()
   await lazy.hungUp()
   assert.ok(lazy.responses.length < asked)
   await busy.leave()
 })
 
-test('large answers that are taken arrive whole and in order', async () => {
+test('large responses arrive complete and in order', async () => {
   const rawClient = await RawClient.admitted(replicas.url(0))
   const group = encodeGroup([getCommand('large')])
   rawClient.socket.send(frame(Array.from({ length: 40 }, (_, i) => encodeRequest(i, group))))
-  await until(() => rawClient.responses.length === 40, '40 MiB of answers')
+  await until(() => rawClient.responses.length === 40, '40 MiB of responses')
   for (const { results } of rawClient.responses) assert.is(onlyResult(results).length, 1 + (1 << 20))
   await rawClient.leave()
 })
 
-test('a client that asks for more stale reads than it takes is refused some, and stays', async () => {
+test('a client that requests stale reads faster than it reads them has some refused, and stays connected', async () => {
   const rawClient = await RawClient.admitted(replicas.url(0))
   const group = encodeGroup([getCommand('large')])
   const count = 2 * (MAX_UNSENT_BYTES >>> 20)
   const before = await dropped()
   const requests = Array.from({ length: count }, (_, i) => encodeRequest(i, group, { consistency: 'stale' }).slice())
   rawClient.socket.send(frame(requests))
-  await until(() => rawClient.responses.length === count, 'all answers')
+  await until(() => rawClient.responses.length === count, 'all responses')
   const codes = new Set(rawClient.responses.map(({ code }) => code))
   assert.equal([...codes].sort(), ['', 'busy'])
   assert.is(await dropped(), before)
   await rawClient.leave()
 })
 
-test('the answers of a client that has gone are dropped', async () => {
+test('the responses for a disconnected client are dropped', async () => {
   for (let i = 0; i < 20; i++) {
     const rawClient = await RawClient.admitted(replicas.url(0))
     rawClient.socket.send(encodeRequest(1, encodeGroup([incrementCommand('gone')])))
@@ -348,7 +349,7 @@ test('mutated frames never stop the replica', async () => {
   await rawClient.leave()
   const good = await RawClient.admitted(replicas.url(0))
   good.socket.send(encodeRequest(1, encodeGroup([putCommand('alive', 'yes')])))
-  await until(() => good.responses.length === 1, `an answer after all, seed ${seed}`)
+  await until(() => good.responses.length === 1, `a response after all, seed ${seed}`)
   assert.is(good.responses[0]?.outcome, ResponseOutcome.done, `seed ${seed}`)
   await good.leave()
   assert.is(replicas.replica(0).notReady, null, `seed ${seed}`)

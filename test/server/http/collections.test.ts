@@ -12,7 +12,7 @@ test.before(async () => {
 })
 test.after(() => replicas.close())
 
-/** The answer; of an error its status and its code. */
+/** The response body; for an error, its status and code. */
 async function responseTo(method: string, path: string, body?: string, headers = {}): Promise<unknown> {
   const { status, text } = await ask(replicas.url(method === 'GET' ? 1 : 0), method, path, body, headers)
   const response = JSON.parse(text)
@@ -36,14 +36,14 @@ test('each type is changed at one replica, and read at another one', async () =>
   assert.equal([await get('/list/absent'), await post('/list/absent/pop')], [[], null])
 })
 
-test('a pop that is repeated in its session takes one element', async () => {
+test('a pop that is retried in its session removes one element', async () => {
   await post('/list/once/push', 'a', 'b')
   const session = { 'Epaxos-Session': 'pops', 'Epaxos-Request': '1' }
   for (let i = 0; i < 2; i++) assert.is(await responseTo('POST', '/list/once/shift', '', session), 'a')
   assert.equal(await get('/list/once'), ['b'])
 })
 
-test('a condition is refused, and not passed over', async () => {
+test('a precondition is refused, not ignored', async () => {
   for (const path of ['/list/guarded/push', '/kv/guarded/increment']) {
     assert.is(
       await responseTo('POST', path, path.endsWith('push') ? '["a"]' : '1', { 'If-Match': '*' }),
@@ -53,7 +53,7 @@ test('a condition is refused, and not passed over', async () => {
   assert.equal(await get('/list/guarded'), [])
 })
 
-test('what is wrong has its code, and changes nothing', async () => {
+test('an invalid request gets its error code, and changes nothing', async () => {
   await post('/list/kept/push', 'a')
   assert.is(await get('/hash/kept'), '409 wrong_type')
   assert.is(await post('/set/kept/add', 'a'), '409 wrong_type')
@@ -71,7 +71,7 @@ test('what is wrong has its code, and changes nothing', async () => {
   assert.equal(await get('/list/kept'), ['a'])
 })
 
-test('a pop of what is no text is not said to be refused', async () => {
+test('a pop of an element that is not UTF-8 is not reported as refused', async () => {
   const client = await connect(replicas.url(0).replace('http', 'ws'))
   await client.list('bytes').push(Uint8Array.of(0xff))
   await client.close()

@@ -10,7 +10,7 @@ import { Replicas } from '../../support/replicas.ts'
 import { until } from '../../support/until.ts'
 import { ask, codeOf } from './ask.ts'
 
-const test = suite('looking at a cluster')
+const test = suite('cluster diagnostics')
 const SECRET = 'open sesame'
 const HEADERS = { Authorization: `Bearer ${SECRET}` }
 const WHY = new TextEncoder().encode('why')
@@ -21,7 +21,7 @@ test.before(async () => {
 })
 test.after(() => replicas.close())
 
-/** One who looks. */
+/** A client of the event stream. */
 class Viewer {
   readonly told: StreamEvent[] = []
   ended = false
@@ -66,7 +66,7 @@ class Viewer {
 
 const put = (id: number, key: string) => ask(replicas.url(id), 'PUT', `/kv/${key}`, 'x', HEADERS)
 
-test('the stream tells each step of an instance, and how all members are', async () => {
+test('the stream reports each step of an instance, and the status of all members', async () => {
   const viewer = await Viewer.open(replicas.url(0))
   try {
     await until(() => viewer.vitals.some(({ replicas }) => replicas.length === 3), 'the state of all')
@@ -83,7 +83,7 @@ test('the stream tells each step of an instance, and how all members are', async
   }
 })
 
-test('of members that take no part it says what they say themselves, if everybody may hear that', async () => {
+test('silent members are reported with their own readiness error, if that needs no secret', async () => {
   const full = new FakeRequests(1)
   full.notReady = 'the disk is full'
   const host = { host: '127.0.0.1', port: 0, secret: SECRET }
@@ -94,7 +94,7 @@ test('of members that take no part it says what they say themselves, if everybod
   for (const server of servers) await server.close()
 })
 
-test('nobody looks without the secret, and the page itself tells nothing', async () => {
+test('diagnostics require the secret, and the page itself contains no data', async () => {
   for (const path of ['/events', '/instances/0.1', '/instances?key=a']) {
     assert.equal(codeOf(await ask(replicas.url(0), 'GET', path)), 'unauthorized', path)
   }
@@ -136,7 +136,7 @@ test('an instance is explained with what every member knows, and so is a key', a
   assert.equal((await explain(0, '/instances?key=nobody')).instances, [])
 })
 
-test('a question that has no sense is refused', async () => {
+test('an invalid query is refused', async () => {
   for (const path of [
     '/instances',
     '/instances/',
@@ -151,7 +151,7 @@ test('a question that has no sense is refused', async () => {
   assert.equal([beyond.status, codeOf(beyond)], [400, 'malformed'])
 })
 
-test('there are places for 16, and one who leaves makes room', async () => {
+test('up to 16 viewers are served, and one that leaves frees its slot', async () => {
   const viewers = await Promise.all(Array.from({ length: 16 }, () => Viewer.open(replicas.url(1))))
   const refused = await ask(replicas.url(1), 'GET', '/events', '', HEADERS)
   assert.equal([refused.status, codeOf(refused)], [429, 'busy'])

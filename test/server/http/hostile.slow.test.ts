@@ -24,7 +24,7 @@ async function assertServes(): Promise<void> {
   assert.is(replicas.replica(0).notReady, null)
 }
 
-test('what is not HTTP is disconnected or answered with an error', async () => {
+test('input that is not HTTP gets an error or a disconnect', async () => {
   const garbage = [
     'garbage\r\n\r\n',
     '\r\n\r\n\r\n',
@@ -71,20 +71,20 @@ test('a body that grows beyond the limit is cut off while it streams', async () 
   await assertServes()
 })
 
-test('a chunked body is taken whole', async () => {
+test('a chunked body is received completely', async () => {
   const head = 'PUT /kv/chunked HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n'
   assert.match(await raw(port(), `${head}3\r\nabc\r\n2\r\nde\r\n0\r\n\r\n`), /^HTTP\/1\.1 204/)
   assert.is((await ask(replicas.url(0), 'GET', '/kv/chunked')).text, 'abcde')
 })
 
-test('a request that does not wait for the answer before it is answered after that', async () => {
+test('pipelined requests get their responses in order', async () => {
   const one = 'POST /kv/pipelined/increment HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\n1'
   const responses = await raw(port(), one.repeat(5))
   assert.equal(responses.match(/\r\n\r\n\d/g), ['\r\n\r\n1', '\r\n\r\n2', '\r\n\r\n3', '\r\n\r\n4', '\r\n\r\n5'])
   await assertServes()
 })
 
-test('clients that go before their answer, or in the middle of their body, leave nothing behind', async () => {
+test('clients that disconnect before the response, or in the middle of the body, leak nothing', async () => {
   for (let i = 0; i < 50; i++) {
     const half = i % 2 === 0
     await new Promise<void>((resolve) => {
@@ -119,7 +119,7 @@ test('unfinished bodies are bounded together: 429 beyond', async () => {
   await assertServes()
 })
 
-test('a request with a body that means nothing takes no room from others when it is over', async () => {
+test('an ignored body stops counting against the shared limit when its request ends', async () => {
   const body = Buffer.alloc(64 << 10)
   const head = `GET /watch HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${body.length}\r\n\r\n`
   for (let left = MAX_RECEIVING_BYTES; left >= 0; left -= body.length) {
@@ -166,7 +166,7 @@ test('mutated requests never stop the replica', async () => {
   volume('mutated HTTP requests', rounds)
 })
 
-/** Sends bytes and closes after the first answer, or as soon as the other side does. */
+/** Sends bytes and closes after the first response, or as soon as the server closes. */
 function sendOff(bytes: Uint8Array): Promise<void> {
   return new Promise((resolve) => {
     const socket = connect(port(), '127.0.0.1', () => socket.end(bytes))

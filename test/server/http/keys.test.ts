@@ -42,7 +42,7 @@ test('each page names the next one, at whichever replica, and all together hold 
   )
 })
 
-test('a page holds what was answered at another replica just before', async () => {
+test('a page includes a write that another replica has just acknowledged', async () => {
   for (let i = 0; i < 50; i++) {
     await ask(url(i % 3), 'PUT', `/kv/fresh/${101 + i}`, 'x')
     assert.equal((await page(`?after=fresh/${100 + i}&limit=1`, (i + 1) % 3)).keys, [{ key: `fresh/${101 + i}` }])
@@ -67,7 +67,7 @@ test('keys are ordered by their bytes, whatever these are', async () => {
   assert.equal((await page('?prefix=bytes:a%2Bb')).keys, [{ key: 'bytes:a+b' }])
 })
 
-test('a page with a token sees what the token names, and a stale one says its age', async () => {
+test('a page with a token reflects that token, and a stale page reports its age', async () => {
   const put = await ask(url(0), 'PUT', '/kv/token/1', 'x')
   const token = String(put.headers['epaxos-token'])
   const min = await ask(url(1), 'GET', '/keys?prefix=token/&consistency=min', undefined, { 'Epaxos-Token': token })
@@ -76,7 +76,7 @@ test('a page with a token sees what the token names, and a stale one says its ag
   assert.ok(stale.headers['epaxos-age-ms'] !== undefined)
 })
 
-test('a query that says anything else is refused', async () => {
+test('any other query is refused', async () => {
   const wrong = [
     '?',
     '?limit',
@@ -95,7 +95,7 @@ test('a query that says anything else is refused', async () => {
   assert.is((await ask(url(), 'POST', '/keys', 'x')).status, 405)
 })
 
-test('collections of Redis have a type, and an empty value', async () => {
+test('Redis collections have a type, and an empty value', async () => {
   const db = await connect(replicas.urls)
   await Promise.all([
     db.list('kinds/list').push('a'),

@@ -28,7 +28,7 @@ const change = (body: unknown): Promise<HttpResponse> =>
 
 const messageOf = ({ text }: HttpResponse): string => (JSON.parse(text) as { error: { message: string } }).error.message
 
-test('GET says who they are, also at a replica that is not ready; HEAD has no body', async () => {
+test('GET lists the members, even on a replica that is not ready; HEAD has no body', async () => {
   fake.enter(7, [fakeMember(1, 'http://a'), { ...fakeMember(4), up: false }])
   fake.notReady = 'catching up'
   const response = await ask(url, 'GET', '/members')
@@ -48,7 +48,7 @@ test('GET says who they are, also at a replica that is not ready; HEAD has no bo
   assert.equal([head.status, head.text], [200, ''])
 })
 
-test('a joiner says that it is nobody yet: no id in status and metrics, and no client is admitted', async () => {
+test('a learner has no id yet in status and metrics, and admits no client', async () => {
   fake.id = null
   fake.clusterId = null
   fake.present = []
@@ -60,7 +60,7 @@ test('a joiner says that it is nobody yet: no id in status and metrics, and no c
   assert.match((await ask(url, 'GET', '/metrics')).text, /epaxos_info\{id="5",cluster="local"/)
 })
 
-test('each change is passed on in full, and its answer is the new members', async () => {
+test('each change is passed on in full, and the response lists the new members', async () => {
   const bodies = [
     { add: '127.0.0.1:7105' },
     { remove: 0 },
@@ -83,7 +83,7 @@ test('each change is passed on in full, and its answer is the new members', asyn
   ])
 })
 
-test('what is no change is 400, with the place of the fault, and nothing is asked of the replica', async () => {
+test('an invalid change gets 400 with the location of the error, and never reaches the replica', async () => {
   const cases: [body: unknown, why: RegExp][] = [
     ['', /must be JSON/],
     ['{"add"', /must be JSON/],
@@ -127,12 +127,12 @@ test('what is no change is 400, with the place of the fault, and nothing is aske
   assert.equal(fake.changes, [])
 })
 
-test('a change that is refused has the status of its code; one that may be done is 504', async () => {
+test('a refused change gets the status of its code; an unknown outcome gets 504', async () => {
   const cases: [error: Error, status: number, code: string][] = [
     [new EpaxosError('bad_change', 'the last member stays'), 409, 'bad_change'],
     [new EpaxosError('busy', 'another change is under way'), 429, 'busy'],
     [new EpaxosError('no_quorum', '1 of 2 would be up'), 503, 'no_quorum'],
-    [new EpaxosError('unreachable', 'nobody answers at a:1'), 503, 'unreachable'],
+    [new EpaxosError('unreachable', 'no response from a:1'), 503, 'unreachable'],
     [new CommandError('not_ready', 'refused', 'no quorum'), 503, 'not_ready'],
     [new CommandError('timeout', 'unknown', 'not decided in 2000 ms'), 504, 'timeout'],
   ]
@@ -146,7 +146,7 @@ test('a change that is refused has the status of its code; one that may be done 
   assert.is(fake.changes.length, cases.length)
 })
 
-test('a secret is asked for, as for everything', async () => {
+test('changing members requires the secret', async () => {
   const guarded = await serveClients(fake, { host: '127.0.0.1', port: 0, secret: 'open sesame' })
   const at = `http://127.0.0.1:${guarded.port}`
   for (const method of ['GET', 'POST']) {
@@ -184,7 +184,7 @@ real('are those that found it: epoch 0, where ids are positions', async () => {
   }
 })
 
-real('a change answers who is up in the next epoch; a second one at the same time is busy', async () => {
+real('a change responds with the members of the next epoch; a concurrent one gets busy', async () => {
   const replicas = await Replicas.open({ count: 4, durability: 'fsync' })
   try {
     const remove = (id: number) => ask(replicas.url(0), 'POST', '/members', `{"remove":${id}}`)

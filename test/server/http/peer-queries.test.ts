@@ -6,9 +6,9 @@ import { readPage, shownStatus } from '../../../src/server/http/diagnostics.ts'
 import { historiesOf, PeerQueries } from '../../../src/server/http/peer-queries.ts'
 import { FakeRequests, fakeMember } from '../../support/fake-requests.ts'
 
-const test = suite('what client ports ask each other')
+const test = suite('peer queries between client ports')
 
-/** Its notices arrive at the others at once. */
+/** A replica whose broadcasts reach the others immediately. */
 class Linked extends FakeRequests {
   readonly others: Linked[] = []
   readonly #listeners = new Set<BroadcastListener>()
@@ -24,7 +24,7 @@ class Linked extends FakeRequests {
   }
 }
 
-/** Three members, of which the first asks; the others say what `answer` does. */
+/** Three members: the first one queries, and the others respond with the result of `response`. */
 function asking(response: (id: number) => unknown): { readonly own: Linked; readonly peers: PeerQueries } {
   const all = [0, 1, 2].map((id) => new Linked(id))
   for (const one of all) one.others.push(...all.filter((other) => other !== one))
@@ -36,7 +36,7 @@ function asking(response: (id: number) => unknown): { readonly own: Linked; read
   return { own: all[0] as Linked, peers: peers as PeerQueries }
 }
 
-test('a member that fails at a question answers null, and goes on', async () => {
+test('a member whose handler throws responds with null, and keeps running', async () => {
   const { peers } = asking((id) => {
     if (id === 2) throw new RangeError('no such row')
     return 'fine'
@@ -56,10 +56,10 @@ test('a member that fails at a question answers null, and goes on', async () => 
   }
 })
 
-test('while the members change, what was known before is told, and who went on counts as silent', async () => {
+test('during a membership change the old epoch is reported, and members in the new epoch count as silent', async () => {
   const account = (row: number): InstanceReport => ({ replica: row, state: 'unknown', events: [], waitsFor: '' })
   const { own, peers } = asking((id) => {
-    // One member is left: the row of the question is no more.
+    // One member remains, so the queried row no longer exists.
     own.enter(1, [fakeMember(0)])
     return id === 1 ? account(1) : null
   })
@@ -88,7 +88,7 @@ test('the state of the cluster is shown without a hash of the state', () => {
   assert.not('stateHash' in shownStatus(replica))
 })
 
-test('a page that cannot be read is not there', () => {
+test('an unreadable page counts as missing', () => {
   // A directory: to read it fails, but not with ENOENT.
   assert.is(readPage([new URL('.', import.meta.url)]), null)
 })

@@ -15,7 +15,7 @@ import { ask, atOnce, codeOf, statusOf } from './ask.ts'
 
 const test = serverSuite('HTTP without a quorum')
 
-test('a lone replica of three answers client work with 503 at once, and holds nothing (scenario 24)', async () => {
+test('a lone replica of three responds with 503 immediately, and queues nothing (scenario 24)', async () => {
   const replicas = await Replicas.open({ open: [1] })
   try {
     const url = replicas.url(1)
@@ -52,7 +52,7 @@ test('a lone replica of three answers client work with 503 at once, and holds no
   }
 })
 
-test('a stale read is answered without a quorum, over HTTP and WebSocket and by the library', async () => {
+test('a stale read is served without a quorum, over HTTP and WebSocket and by the library', async () => {
   const replicas = await Replicas.open()
   try {
     const client = await connect(replicas.url(0), { learn: false, requestTimeoutMs: 1000 })
@@ -73,7 +73,7 @@ test('a stale read is answered without a quorum, over HTTP and WebSocket and by 
     assert.is(await fresh.get('k', { consistency: 'stale' }), 'v')
     assert.equal(Buffer.from(readResult(replicas.replica(0).readStale(getCommand('k'))).value).toString(), 'v')
     const { code, outcome } = (await refused) as CommandError
-    // The deadline may come while it is being asked once more.
+    // The deadline may pass during a retry.
     assert.ok(code === 'not_ready' || code === 'timeout', code)
     assert.is(outcome, 'refused')
     await Promise.all([client.close(), fresh.close()])
@@ -82,7 +82,7 @@ test('a stale read is answered without a quorum, over HTTP and WebSocket and by 
   }
 })
 
-test('a stale read says so while the journal is not replayed', async () => {
+test('a stale read is refused while the journal is being replayed', async () => {
   const [port] = (await freePorts(1)) as [number]
   const peers = [`127.0.0.1:${port}`]
   const replica = await Replica.create({ id: 0, peers, machine: new KeyValueMachine(), durability: 'memory' })
@@ -91,7 +91,7 @@ test('a stale read says so while the journal is not replayed', async () => {
   await replica.close()
 })
 
-test('what was taken before the quorum was lost is 504 after the request timeout (scenario 24, 26)', async () => {
+test('a request accepted before the quorum was lost gets 504 after the request timeout (scenario 24, 26)', async () => {
   const replicas = await Replicas.open({ requestTimeoutMs: 600, valves: true })
   try {
     const seen: { status: number; code: string; tookMs: number }[] = []
@@ -113,7 +113,7 @@ test('what was taken before the quorum was lost is 504 after the request timeout
     assert.ok(unknown.length > 0, 'each writer had one in flight')
     for (const { code, tookMs } of unknown) {
       assert.is(code, 'timeout')
-      assert.ok(tookMs >= 590 && tookMs < LONGEST_CALL_MS, `answered after ${tookMs} ms`)
+      assert.ok(tookMs >= 590 && tookMs < LONGEST_CALL_MS, `responded after ${tookMs} ms`)
     }
     assert.is(await write(), 503)
   } finally {
@@ -121,7 +121,7 @@ test('what was taken before the quorum was lost is 504 after the request timeout
   }
 })
 
-test('more than can wait is 429: certainly not done', async () => {
+test('requests beyond the queue limit get 429: definitely not applied', async () => {
   const statuses = new Set<number>()
   // On a slow machine the loss of the quorum may be noticed first, and everything is 503: try again.
   for (let attempt = 0; attempt < 5 && !statuses.has(429); attempt++) {
@@ -142,7 +142,7 @@ test('more than can wait is 429: certainly not done', async () => {
   assert.not.ok(statuses.has(204))
 })
 
-test('a replica that closes answers what it took, then refuses', async () => {
+test('a closing replica responds to accepted requests, then refuses new ones', async () => {
   const replicas = await Replicas.open()
   try {
     const asked = Array.from({ length: 50 }, (_, i) => ask(replicas.url(0), 'PUT', `/kv/${i}`, 'x'))
@@ -161,7 +161,7 @@ test('a replica that closes answers what it took, then refuses', async () => {
   }
 })
 
-/** Asks again while it is refused: on a slow machine a replica may miss its peers for a moment. */
+/** Retries while the request is refused: on a slow machine a replica may briefly lose its peers. */
 async function askUntilReady(url: string, path: string) {
   const deadline = performance.now() + HANG_MS
   for (;;) {

@@ -10,7 +10,7 @@ import { REQUESTS, type RequestCase } from './requests.ts'
 
 const test = suite('Requests, whole and cut at every byte')
 let replicas: Replicas
-/** Opened first, looked at last: they say nothing, or never end. */
+/** Connections that send nothing, or never finish a request. They are opened first and checked last. */
 let slow: Conversation[]
 
 test.before(async () => {
@@ -23,7 +23,7 @@ test.before(async () => {
 })
 test.after(() => replicas.close())
 
-/** A connection on which raw bytes are written, and answers are heard. */
+/** A connection that writes raw bytes and collects the responses. */
 class Conversation {
   readonly #socket = connect(replicas.port(0), '127.0.0.1').setNoDelay(true)
   text = ''
@@ -43,7 +43,7 @@ class Conversation {
     if (bytes.length > 0) this.#socket.write(bytes)
   }
 
-  /** Nothing follows. */
+  /** Half-closes the connection. */
   end(): void {
     this.#socket.end()
   }
@@ -70,7 +70,7 @@ async function send({ title, bytes, statuses, closes }: RequestCase, cut: number
     await turns()
     conversation.write(bytes.subarray(cut))
     const response = () => conversation.statuses.length >= statuses.length && (conversation.closed || !closes)
-    await until(() => response() || conversation.closed, `${title}, cut at ${cut}: an answer`)
+    await until(() => response() || conversation.closed, `${title}, cut at ${cut}: a response`)
     await turns()
     assert.equal(conversation.statuses, statuses, `${title}, cut at ${cut}: ${conversation.text}`)
     assert.is(conversation.closed, closes, `${title}, cut at ${cut}`)
@@ -102,7 +102,7 @@ test('more lines than any client sends, and longer ones: 431', async () => {
   }
 })
 
-test('an answer comes also to who has said that nothing follows', async () => {
+test('a client that has half-closed its connection still gets the response', async () => {
   const conversation = new Conversation()
   const put = 'PUT /kv/half HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\nx'
   conversation.write(Buffer.from(put + put))
@@ -111,12 +111,12 @@ test('an answer comes also to who has said that nothing follows', async () => {
   assert.equal(conversation.statuses, [204, 204])
 })
 
-test('thousands of requests that do not wait are done in order, each answered in its turn', async () => {
+test('thousands of pipelined requests are applied and get their responses in order', async () => {
   const count = 3000
   const one = 'POST /kv/many/increment HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\n1'
   const conversation = new Conversation()
   conversation.write(Buffer.from(one.repeat(count)))
-  await until(() => conversation.statuses.length === count, 'all answers')
+  await until(() => conversation.statuses.length === count, 'all responses')
   const numbers = [...conversation.text.matchAll(/\r\n\r\n(\d+)/g)].map(([, number]) => Number(number))
   assert.equal(
     numbers,
@@ -125,7 +125,7 @@ test('thousands of requests that do not wait are done in order, each answered in
   conversation.leave()
 })
 
-test('what came whole before garbage is answered first', async () => {
+test('complete requests before garbage get their responses first', async () => {
   const put = 'PUT /kv/first HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\nx'
   const conversation = new Conversation()
   conversation.write(Buffer.from(`${put}${put}garbage\r\n\r\n${put}`))
@@ -133,12 +133,12 @@ test('what came whole before garbage is answered first', async () => {
   assert.equal(conversation.statuses, [204, 204, 400])
 })
 
-test('a large body that is refused does not destroy its answer', async () => {
+test('the response to a refused large body is not lost', async () => {
   const response = await ask(replicas.url(0), 'PUT', '/kv/large', Buffer.alloc(4 << 20))
   assert.is(response.status, 413)
 })
 
-test('a client that sends nothing, or never ends a request, gets an answer in time', async () => {
+test('a client that sends nothing, or never finishes a request, gets a response in time', async () => {
   await until(() => slow.every(({ closed }) => closed), 'the end of the connections', HEADERS_TIMEOUT_MS + 5000)
   for (const { statuses, text } of slow) assert.equal(statuses, [408], text)
 })

@@ -1,9 +1,9 @@
-/** Requests as bytes, with the statuses of their answers: legal ones that few programs send, and illegal ones. */
+/** Raw requests with their expected statuses: legal but unusual ones, and illegal ones. */
 export interface RequestCase {
   readonly title: string
   readonly bytes: Buffer
   readonly statuses: readonly number[]
-  /** The server closes the connection after the last answer. */
+  /** The server closes the connection after the last response. */
   readonly closes: boolean
 }
 
@@ -42,7 +42,7 @@ const legal: readonly (readonly [string, string, readonly number[]])[] = [
   ['one in chunks', get([HOST, CHUNKED], '5\r\nhello\r\n0\r\n\r\n'), [200]],
   ['one of a DELETE', request('DELETE /kv/none HTTP/1.1', [HOST, 'Content-Length: 5'], 'hello'), [404]],
   ['a body that is waited for', put(['Content-Length: 3', 'Expect: 100-continue'], 'abc'), [100, 204]],
-  ['requests that do not wait for answers', get([HOST]).repeat(3), [200, 200, 200]],
+  ['pipelined requests', get([HOST]).repeat(3), [200, 200, 200]],
   [
     'a write and a read that do not wait',
     put(['Content-Length: 1'], 'x') + request('GET /kv/odd HTTP/1.1', [HOST]) + get([HOST]),
@@ -65,7 +65,7 @@ const lastOnes: readonly (readonly [string, string, readonly number[]])[] = [
 
 const illegal: readonly (readonly [string, string, number])[] = [
   ['a length that is no number', get([HOST, 'Content-Length: zero']), 400],
-  ['a coding that nobody knows', get([HOST, 'Transfer-Encoding: morse']), 400],
+  ['an unknown coding', get([HOST, 'Transfer-Encoding: morse']), 400],
   ['a length and a coding', put(['Content-Length: 15', CHUNKED], '5\r\nhello\r\n0\r\n\r\n'), 400],
   ['a chunk without a size', put([CHUNKED], 'hello\r\n0\r\n\r\n'), 400],
   ['two sessions', get([HOST, 'Epaxos-Session: a', 'epaxos-session: b']), 400],
@@ -117,7 +117,7 @@ const illegal: readonly (readonly [string, string, number])[] = [
 const refused = illegal.map(([title, text, status]) => [title, text, [status]] as const)
 
 const offer = put(['Content-Length: 3', 'Connection: Upgrade', 'Upgrade: h2c'], 'abc')
-/** Node 26 may drop what follows this offer, so its answer closes the connection. */
+/** Node 26 may drop what follows this upgrade request, so its response closes the connection. */
 const endsWithOffer = Number(process.versions.node.split('.')[0]) >= 26
 
 export const REQUESTS: readonly RequestCase[] = [

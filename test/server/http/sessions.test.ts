@@ -20,13 +20,13 @@ function inSession(session: string, request: number, acknowledged?: number): Rec
 const increment = (id: number, headers: Record<string, string>) =>
   ask(replicas.url(id), 'POST', '/kv/n/increment', '', headers)
 
-test('a repeated write is done once, and answered as the first time, at whichever replica (scenario 15)', async () => {
+test('a retried write is applied once and gets the same response, on any replica (scenario 15)', async () => {
   for (const id of [0, 1, 2, 0]) assert.is((await increment(id, inSession('s', 1))).text, '1')
   assert.is((await increment(1, inSession('s', 2))).text, '2')
   assert.is((await increment(2, inSession('s', 1))).text, '1')
 })
 
-test('repetitions that are in flight at the same time are done once', async () => {
+test('concurrent retries are applied once', async () => {
   const responses = await Promise.all([0, 1, 2, 0, 1, 2].map((id) => increment(id, inSession('together', 1))))
   assert.is(new Set(responses.map(({ text }) => text)).size, 1)
 })
@@ -44,7 +44,7 @@ test('every kind of write takes a session', async () => {
   assert.is((await ask(replicas.url(0), 'GET', '/kv/kinds')).text, '1')
 })
 
-test('what was acknowledged is not kept, and not done again', async () => {
+test('an acknowledged request is neither cached nor applied again', async () => {
   await increment(0, inSession('ack', 1))
   await increment(0, inSession('ack', 2, 1))
   const late = await increment(1, inSession('ack', 1))
@@ -52,7 +52,7 @@ test('what was acknowledged is not kept, and not done again', async () => {
   assert.is(codeOf(late), 'session_expired')
 })
 
-test('a request that was done is never told as refused when its session has ended', async () => {
+test('an applied request is never reported as refused after its session has expired', async () => {
   const body = JSON.stringify({ then: [{ increment: 'ended' }] })
   const transact = () => ask(replicas.url(0), 'POST', '/transaction', body, inSession('ended', 1))
   assert.is((await transact()).status, 200)
@@ -63,7 +63,7 @@ test('a request that was done is never told as refused when its session has ende
   assert.is((await ask(replicas.url(0), 'GET', '/kv/ended')).text, '1')
 })
 
-test('a request number too far beyond the acknowledged one is unknown: a copy of it may be done later', async () => {
+test('a request number too far beyond the acknowledged one is unknown: a copy may still be applied', async () => {
   const put = (request: number) => ask(replicas.url(0), 'PUT', '/kv/far', 'x', inSession('far', request))
   const far = await put(2 ** 20 + 2)
   assert.is(far.status, 504)
@@ -73,7 +73,7 @@ test('a request number too far beyond the acknowledged one is unknown: a copy of
   assert.is((await put(2 ** 20 + 2)).status, 204, 'the copy is done')
 })
 
-test('without a session there is none: a repeat applies twice', async () => {
+test('without a session, a retry is applied twice', async () => {
   const first = Number((await increment(0, {})).text)
   assert.is(Number((await increment(0, {})).text), first + 1)
 })

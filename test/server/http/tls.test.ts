@@ -19,7 +19,7 @@ import { freePorts } from '../../support/ports.ts'
 import { rejects } from '../../support/throws.ts'
 import { until } from '../../support/until.ts'
 
-const test = suite('The ports of clients, with TLS')
+const test = suite('client ports with TLS')
 
 const MAX_CONNECTIONS = 20
 
@@ -58,7 +58,7 @@ async function ask(path: string, options: RequestOptions = {}): Promise<string> 
   return await text(response)
 }
 
-/** Resolves with what came until the other side closed, and the code of the error, if there was one. */
+/** Resolves with the data received until the server closed, and with the error code, if any. */
 function untilClosed(socket: Socket): Promise<string> {
   let received = ''
   socket.on('data', (bytes) => {
@@ -74,7 +74,7 @@ function dial(port: number, options: ConnectionOptions & { readonly allowHalfOpe
   return connectTls({ host: '127.0.0.1', port, ca, ...options })
 }
 
-test('a client of the library, one of HTTP and one of Redis see the same value', async () => {
+test('library, HTTP and Redis clients see the same value', async () => {
   const client = await connect(`https://127.0.0.1:${http.port}`, { tls: { ca: paths.ca } })
   await client.put('greeting', 'hello')
   assert.is(await ask('/kv/greeting'), 'hello')
@@ -84,7 +84,7 @@ test('a client of the library, one of HTTP and one of Redis see the same value',
   await client.close()
 })
 
-test('who has announced the end of its data gets its answer, and who offers HTTP/2 gets it in HTTP/1.1', async () => {
+test('a half-closed connection gets its response, and an HTTP/2 upgrade is served over HTTP/1.1', async () => {
   await replica.put('a', 'value of a')
   const lines = ['GET /kv/a HTTP/1.1', 'Host: 127.0.0.1', 'Connection: Upgrade, HTTP2-Settings', 'Upgrade: h2c']
   for (const count of [2, 4]) {
@@ -106,7 +106,7 @@ test('neither port takes a client without TLS, or with TLS 1.0 or 1.1', async ()
   }
 })
 
-test('a client sends nothing to whoever has another authority or name, nor to a URL without TLS', async () => {
+test('a client sends nothing to a server with another CA or name, nor to a URL without TLS', async () => {
   const url = `wss://127.0.0.1:${http.port}`
   const other = await TestAuthority.make()
   await rejects(connect(url), ['unreachable', /--tls-ca, or tls\.ca/])
@@ -116,7 +116,7 @@ test('a client sends nothing to whoever has another authority or name, nor to a 
   await rejects(connect(url, { tls: { ca: join(folder, 'none') } }), ['configuration', /ENOENT/])
 })
 
-test('connections that never end their handshake keep no client out', async () => {
+test('connections that never finish their handshake lock no client out', async () => {
   for (const port of [http.port, redis.port]) {
     const idle = Array.from({ length: MAX_CONNECTIONS + 5 }, () => connectPlain(port, '127.0.0.1'))
     const ends = idle.map(untilClosed)
@@ -130,7 +130,7 @@ test('connections that never end their handshake keep no client out', async () =
   }
 })
 
-test('a new certificate serves for new connections, and open ones go on; a bad one changes nothing', async () => {
+test('a new certificate applies to new connections, and open ones continue; a bad one changes nothing', async () => {
   const before = dial(redis.port)
   await once(before, 'secureConnect')
   const serial = before.getPeerCertificate().serialNumber
@@ -156,7 +156,7 @@ test('a new certificate serves for new connections, and open ones go on; a bad o
     await rejects(replica.reloadCertificate(), ['configuration', why])
     assert.is(await serialNow(http.port), serial)
   }
-  // Within a minute it looks by itself.
+  // The replica also reloads the files by itself within a minute.
   write(good)
   await replica.security.refresh()
   for (const port of [http.port, redis.port]) assert.is.not(await serialNow(port), serial)
@@ -165,7 +165,7 @@ test('a new certificate serves for new connections, and open ones go on; a bad o
     received += bytes
   })
   before.write('ping\r\n')
-  await until(() => received === '+PONG\r\n', 'the answer on the old connection')
+  await until(() => received === '+PONG\r\n', 'the response on the old connection')
   before.destroy()
 })
 

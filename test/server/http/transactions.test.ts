@@ -42,14 +42,14 @@ test('each operation gives its result', async () => {
   assert.equal(JSON.parse(response.text), { succeeded: true, results })
 })
 
-test('a transaction says for how long keys live', async () => {
+test('a transaction reports the TTLs of keys', async () => {
   const then = [
     { put: 'brief', value: '1', ttlMs: 60_000 },
     ...[{ ttl: 'brief' }, { put: 'endless', value: '1' }, { ttl: 'endless' }, { ttl: 'none' }],
   ]
   const { results } = JSON.parse((await transact({ then })).text)
   const { ttlMs } = results[1]
-  // The clock may have gone on between the two operations.
+  // The clock may have advanced between the two operations.
   assert.ok(ttlMs > 50_000 && ttlMs <= 60_000, `${ttlMs} ms`)
   assert.equal(results, [{ ok: true }, { ttlMs }, { ok: true }, { ttlMs: null }, { absent: true }])
   assert.is(codeOf(await transact({ then: [{ ttl: 'brief', value: 'x' }] })), 'malformed')
@@ -84,7 +84,7 @@ test('branches may be left out', async () => {
   assert.equal(JSON.parse((await transact({ if: [condition] })).text), { succeeded: false, results: [] })
 })
 
-test('what cannot be done is 409, and nothing of it is', async () => {
+test('a transaction that fails gets 409, and nothing is applied', async () => {
   await transact({ then: [{ put: 'text', value: 'one' }] })
   const response = await transact({ then: [{ put: 'half', value: 'x' }, { increment: 'text' }] })
   assert.is(response.status, 409)
@@ -128,7 +128,7 @@ test('transactions are atomic: money moved to and fro stays the same', async () 
   }
 })
 
-test('what is refused names its place', async () => {
+test('an error names the position of the invalid element', async () => {
   const misspelt = { then: [{ get: 'a' }, { put: 'a', value: 1 }] }
   assert.match(JSON.parse((await transact(misspelt)).text).error.message, /^"then"\[1\]: "value" must be a string$/)
   const long = { if: [{ key: 'k'.repeat(600), absent: true }] }
@@ -137,12 +137,12 @@ test('what is refused names its place', async () => {
   assert.match(JSON.parse((await transact(twice)).text).error.message, /^duplicate field "value"$/)
 })
 
-test('names and values that only look like names that stand twice are taken', async () => {
+test('strings that only look like duplicate fields are accepted', async () => {
   const then = [{ put: 'get', value: 'get' }, { put: '"get":1,"get"', value: '{"a":1,"a":2}\\' }, { get: 'get' }]
   assert.is((await transact({ if: [], then, else: then })).status, 200)
 })
 
-test('what is misspelt is 400', async () => {
+test('a misspelt field gets 400', async () => {
   const deep = `${'['.repeat(200_000)}${']'.repeat(200_000)}`
   const bodies = [
     '',
@@ -194,7 +194,7 @@ test('what is misspelt is 400', async () => {
   assert.is(latin1.status, 400)
 })
 
-test('what is too large is 413', async () => {
+test('an oversized transaction gets 413', async () => {
   const many = Array.from({ length: 1025 }, () => ({ get: 'a' }))
   const cases = [
     { then: many },

@@ -30,7 +30,7 @@ test.after(() => replicas.close())
 const statusOf = async (method: string, path: string, body = '', headers: Record<string, string> = ANN) =>
   (await ask(url, method, path, body, headers)).status
 
-test('a user does what his roles allow, at every replica, and nothing else', async () => {
+test('a user can do exactly what its roles allow, on every replica', async () => {
   for (const at of replicas.urls) assert.is((await ask(at, 'GET', '/kv/r/1', '', ANN)).text, 'v')
   const allowed = [
     ['PUT', '/kv/w/2', 'v'],
@@ -73,7 +73,7 @@ test('a user does what his roles allow, at every replica, and nothing else', asy
   assert.equal((await ask(url, 'GET', '/users', '', ROOT)).status, 200)
 })
 
-test('whoever may not change a user has no password hashed for it', async () => {
+test('no password is hashed for an unauthorized user change', async () => {
   const { subtle } = globalThis.crypto
   const derive = subtle.deriveBits.bind(subtle)
   let hashed = 0
@@ -100,7 +100,7 @@ test('whoever may not change a user has no password hashed for it', async () => 
   for (const name of ['app', 'new']) await removeUser(replicas.replica(0), name)
 })
 
-test('a wrong password, an unknown user and no user are 401, in the same words', async () => {
+test('a wrong password, an unknown user and no user get 401 with the same message', async () => {
   const wrong = [
     ...[basic('ann', 'correct horsf'), basic('nobody', 'correct horse'), basic('ann', ''), basic('default', SECRET)],
     ...['ann', 'Basic !', 'Bearer ann:', 'Bearer :correct horse', 'Digest ann:correct horse'],
@@ -131,7 +131,7 @@ test('administrators make, change, list and remove users', async () => {
   const base64 = (bytes: Uint8Array) => Buffer.from(bytes).toString('base64')
   const kept = { salt: base64(salt), iterations, storedKey: base64(storedKey), serverKey: base64(serverKey) }
   const put = (body: object) => ask(url, 'PUT', '/users/bob', JSON.stringify(body), root)
-  assert.is((await put({ roles: ['read'] })).status, 404, 'he has no password yet')
+  assert.is((await put({ roles: ['read'] })).status, 404, 'the user has no password yet')
   assert.is((await put({ roles: ['read'], ...kept })).status, 204)
   assert.is(await statusOf('GET', '/kv/x/1', '', basic('bob', 'staple')), 200)
   assert.is((await put({ roles: ['write:b/', 'read:ü/'] })).status, 204)
@@ -169,7 +169,7 @@ test('administrators make, change, list and remove users', async () => {
   ]
   for (const body of wrong) assert.is((await put(body)).status, 400, JSON.stringify(body).slice(0, 80))
   const right = JSON.stringify({ roles: ['read'], password: 'correct horse' })
-  assert.is(await statusOf('PUT', '/users/bob?ttl=60', right, root), 400, 'users have no lifetime')
+  assert.is(await statusOf('PUT', '/users/bob?ttl=60', right, root), 400, 'users have no TTL')
   const large = [{ roles: Array(33).fill('read') }, { roles: [`read:${'x'.repeat(257)}`] }]
   for (const body of large) assert.is((await put(body)).status, 413)
   for (const name of ['a%20b', 'default', 'x'.repeat(65), 'a%3Ab', '%C3%BC']) {
@@ -193,7 +193,7 @@ test('of two administrators who remove each other at the same moment, one stays'
   await removeUser(replicas.replica(0), left)
 })
 
-test('the watch of a user ends when he is removed, at another replica, too', async () => {
+test("a user's watch ends when the user is removed, even through another replica", async () => {
   await addUser(replicas.replica(0), 'eve', 'watching', 'read:r/')
   await until(() => replicas.replica(1).users?.find('eve') !== undefined, 'eve at the other replica')
   const ended = new Promise<void>((resolve, reject) => {
@@ -213,18 +213,18 @@ test('the watch of a user ends when he is removed, at another replica, too', asy
   assert.ok(performance.now() - sinceMs < 4000, 'before the watch would have said anything')
 })
 
-test('a session that a user names is his own', async () => {
+test('client-chosen session names are scoped to the user', async () => {
   await addUser(replicas.replica(0), 'bob', 'staple', 'write:w/')
   const numbered = { 'Epaxos-Session': 'import', 'Epaxos-Request': '1' }
   const increment = (headers: object) => ask(url, 'POST', '/kv/w/s/increment', '', { ...headers, ...numbered })
   assert.is((await increment(ANN)).text, '1')
   assert.is((await increment(ANN)).text, '1', 'it was done once')
-  assert.is((await increment(basic('bob', 'staple'))).text, '2', 'he gets no result of hers')
+  assert.is((await increment(basic('bob', 'staple'))).text, '2', 'no user gets the results of another')
   assert.is((await increment(ROOT)).text, '3')
   await removeUser(replicas.replica(0), 'bob')
 })
 
-test('users survive a restart, and before it is over nobody gets in as one of old', async () => {
+test('users survive a restart, and outdated credentials are not accepted during replay', async () => {
   const durable = await Replicas.open({ count: 1, durability: 'fsync', secret: SECRET })
   try {
     await addUser(durable.replica(0), 'ann', 'correct horse', 'read')
@@ -241,7 +241,7 @@ test('users survive a restart, and before it is over nobody gets in as one of ol
   }
 })
 
-test('numbers for Prometheus are open to all if the operator says so, and nothing else is', async () => {
+test('the operator can open /metrics, and nothing else, to unauthenticated clients', async () => {
   const options = { host: '127.0.0.1', port: 0, secret: SECRET }
   const server = await serveClients(new FakeRequests(0), { ...options, openPaths: ['metrics'] })
   const at = `http://127.0.0.1:${server.port}`

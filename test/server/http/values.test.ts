@@ -47,7 +47,7 @@ test('an empty value is a value', async () => {
   assert.is(got.body.length, 0)
 })
 
-test('HEAD says what GET says, without the body', async () => {
+test('HEAD returns the headers of GET, without the body', async () => {
   await ask(url(), 'PUT', '/kv/head', '12345')
   const head = await ask(url(), 'HEAD', '/kv/head')
   assert.is(head.status, 200)
@@ -56,7 +56,7 @@ test('HEAD says what GET says, without the body', async () => {
   assert.is((await ask(url(), 'HEAD', '/kv/none')).status, 404)
 })
 
-test('keys are the bytes behind their percent codes, whatever these are', async () => {
+test('keys are percent-decoded to arbitrary bytes', async () => {
   for (const path of ['%00%FF%FE', 'a%2Fb', '%25', 'increment', 'a', '%C3%A9', "!$&'()*+,;=:@-._~"]) {
     assert.is((await ask(url(), 'PUT', `/kv/${path}`, path)).status, 204, path)
     assert.is((await ask(url(1), 'GET', `/kv/${path}`)).text, path)
@@ -75,7 +75,7 @@ test('slashes belong to the key, and dots are taken as they are', async () => {
   for (const path of paths) assert.is((await ask(url(), 'DELETE', `/kv/${path}`)).status, 204, path)
 })
 
-test('a key with a lifetime says how much is left, and is gone afterwards', async () => {
+test('a key with a TTL reports the remaining time, and then expires', async () => {
   assert.is((await ask(url(), 'PUT', '/kv/brief?ttl=0.4', 'x')).status, 204)
   assert.is((await ask(url(), 'PUT', '/kv/long?ttl=100', 'x')).status, 204)
   const long = await ask(url(1), 'GET', '/kv/long')
@@ -88,14 +88,14 @@ test('a key with a lifetime says how much is left, and is gone afterwards', asyn
   }
 })
 
-test('a write may demand what its key is: an ETag, anything, or nothing', async () => {
+test('a write can be conditional on an ETag, on presence or on absence', async () => {
   const put = async (headers: Record<string, string>) => (await ask(url(), 'PUT', '/kv/tagged', 'x', headers)).status
   assert.is(await put({ 'If-Match': '*' }), 412)
   assert.is(await put({ 'If-None-Match': '*' }), 204)
   assert.is(await put({ 'If-None-Match': '*' }), 412)
   const tag = (await ask(url(1), 'GET', '/kv/tagged')).headers.etag as string
   assert.is((await ask(url(1), 'GET', '/kv/tagged', undefined, { 'If-None-Match': tag })).status, 304)
-  // As a proxy gives it that compresses the answer.
+  // A proxy that compresses the response makes the ETag weak.
   const weak = `W/${tag}`
   assert.is((await ask(url(1), 'GET', '/kv/tagged', undefined, { 'If-None-Match': weak })).status, 304)
   assert.is(await put({ 'If-Match': weak }), 204)
@@ -108,7 +108,7 @@ test('a write may demand what its key is: an ETag, anything, or nothing', async 
   assert.is(await put({ 'If-Match': '*', 'If-None-Match': '*' }), 400)
 })
 
-test('a POST increments what stands before its last /increment', async () => {
+test('a POST increments the key before its last /increment', async () => {
   for (const [path, key] of [
     ['x/y/increment', 'x/y'],
     ['x/increment/increment', 'x/increment'],
@@ -120,7 +120,7 @@ test('a POST increments what stands before its last /increment', async () => {
   }
 })
 
-test('what is no key is 400 or 413', async () => {
+test('an invalid key gets 400 or 413', async () => {
   for (const path of ['/kv/', '/kv/%', '/kv/%1', '/kv/%zz', '/kv/a/%', '/kv//increment']) {
     const response = await ask(url(), path.endsWith('increment') ? 'POST' : 'GET', path)
     assert.is(response.status, 400, path)
@@ -177,7 +177,7 @@ test('counters count at all replicas, by 1 or by a step', async () => {
   assert.is((await increment(1)).text, '101')
 })
 
-test('what is no counter, or would leave the range, is 409 and stays', async () => {
+test('incrementing a non-integer, or overflowing, gets 409 and changes nothing', async () => {
   await ask(url(), 'PUT', '/kv/text', 'one')
   const text = await ask(url(), 'POST', '/kv/text/increment')
   assert.is(text.status, 409)
@@ -191,7 +191,7 @@ test('what is no counter, or would leave the range, is 409 and stays', async () 
   }
 })
 
-test('stale reads are answered from local state, and catch up', async () => {
+test('stale reads are served from local state, and catch up', async () => {
   await ask(url(0), 'PUT', '/kv/stale', 'new')
   const before = replicas.replica(1).status().committed
   let text = ''
@@ -226,9 +226,9 @@ test('a min read sees what its token names, at any replica', async () => {
   }
 })
 
-test('the token of every answer includes the one that came with the request', async () => {
+test("every response's token includes the request's token", async () => {
   const { headers } = await ask(url(0), 'PUT', '/kv/carried', '1')
-  // Far ahead of what any replica has executed: nobody names that by itself.
+  // This token is far ahead of all replicas, so none would produce it by itself.
   const carried = (headers['epaxos-token'] as string).replace(/\d+\.(\d+\.\d+)$/, '123456.$1')
   for (const [method, path, body, status] of [
     ['PUT', '/kv/carried', '2', 204],
@@ -270,7 +270,7 @@ test('a read with a token from the future ends with the request timeout', async 
   }
 })
 
-test('a stale read says how old it may be', async () => {
+test('a stale read reports its maximum age', async () => {
   await ask(url(0), 'PUT', '/kv/age', 'x')
   let age = 'unknown'
   for (let i = 0; i < 100 && !(Number(age) < 1000); i++) {
@@ -289,7 +289,7 @@ test('any other query is 400, and so is a stale write', async () => {
   assert.is((await ask(url(), 'DELETE', '/kv/a?consistency=stale')).status, 400)
 })
 
-test('the status says what the surface promises', async () => {
+test('the status has the documented fields', async () => {
   await until(
     () =>
       replicas
@@ -316,7 +316,7 @@ test('the status says what the surface promises', async () => {
   assert.is((await ask(url(), 'GET', '/readyz')).status, 200)
 })
 
-test('a read that has no room beside others is too much at a time, not unknown', async () => {
+test('a read that exceeds the shared reply budget is busy, not unknown', async () => {
   const url = replicas.url(0)
   assert.is((await ask(url, 'PUT', '/kv/crowded', 'x'.repeat(1 << 20))).status, 204)
   const seen = new Set<number>()
@@ -326,7 +326,7 @@ test('a read that has no room beside others is too much at a time, not unknown',
       Buffer.from('GET /kv/crowded?consistency=log HTTP/1.1\r\nHost: localhost\r\n\r\n'),
     )
     const responses = await atOnce(replicas.port(0), reads)
-    // A slow machine takes so long a turn for a pause, and then what was in flight is unknown.
+    // On a slow machine such a long turn counts as a process pause, and in-flight outcomes become unknown.
     for (const response of responses)
       if (!/paused during the request/.test(String(response))) seen.add(statusOf(response))
   }

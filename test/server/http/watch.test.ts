@@ -63,7 +63,7 @@ class Events {
   }
 }
 
-test('changes come in their order, and go on at another replica behind the last one', async () => {
+test('changes arrive in order, and a watch resumes on another replica after the last one', async () => {
   const events = await Events.open(0, '?prefix=w/')
   for (const [id, value] of ['1', '2', '3'].entries()) await ask(url(id), 'PUT', '/kv/w/a', value)
   await ask(url(1), 'PUT', '/kv/other', 'x')
@@ -81,7 +81,7 @@ test('changes come in their order, and go on at another replica behind the last 
   await until(() => later.seen.length === 1, 'what came in between')
   assert.equal(later.seen, [{ put: 'w/a', value: '4' }])
   later.close()
-  // All replicas keep changes since somebody watches.
+  // All replicas retain changes from the first watch on.
   await ask(url(2), 'PUT', '/kv/w/a', '5')
   const elsewhere = await Events.open(1, `?prefix=w/&token=${later.lastId}`)
   await until(() => elsewhere.seen.length === 1, 'what came in between')
@@ -89,7 +89,7 @@ test('changes come in their order, and go on at another replica behind the last 
   elsewhere.close()
 })
 
-test('all keys that there are come first, if they are asked for', async () => {
+test('the existing keys are sent first, if requested', async () => {
   for (const name of ['b', 'a']) await ask(url(), 'PUT', `/kv/present/${name}`, name)
   const events = await Events.open(1, '?prefix=present/&present=true')
   await until(() => events.seen.length >= 3, 'both keys')
@@ -98,7 +98,7 @@ test('all keys that there are come first, if they are asked for', async () => {
   events.close()
 })
 
-test('what is wrong with the question is an error', async () => {
+test('an invalid watch request gets an HTTP error', async () => {
   for (const query of ['?token=x', '?present=yes', '?prefix=a&prefix=b', '?consistency=stale']) {
     const response = await ask(url(), 'GET', `/watch${query}`)
     assert.equal([response.status, codeOf(response)], [400, 'malformed'], query)
@@ -106,7 +106,7 @@ test('what is wrong with the question is an error', async () => {
   assert.is((await ask(url(), 'HEAD', '/watch')).status, 405)
 })
 
-test('without a quorum a browser is told when to come again', async () => {
+test('without a quorum, a browser is told when to reconnect', async () => {
   const lone = await Replicas.open({ open: [1] })
   const texts = new Set<string>()
   for (const query of ['', '?present=true', '?prefix=x']) {
@@ -120,7 +120,7 @@ test('without a quorum a browser is told when to come again', async () => {
   await lone.close()
 })
 
-test('a browser that knows another cluster, of before a restore, gets all keys', async () => {
+test('a browser with a token from before a restore gets all keys', async () => {
   const events = await Events.open(0, '')
   const restored = await Replicas.open({ count: 1 })
   await ask(restored.url(0), 'PUT', '/kv/a', '1')
@@ -134,7 +134,7 @@ test('a browser that knows another cluster, of before a restore, gets all keys',
   await restored.close()
 })
 
-test('what comes when the client has just gone ends the answer, too', async () => {
+test('a response also ends if an event arrives just after the client has disconnected', async () => {
   let ended: Promise<void> | null = null
   const server = createServer((request, response) => {
     const reply = new HttpReply(request, response, new HttpConnection(request.socket, () => {}), false)
@@ -158,7 +158,7 @@ test('what comes when the client has just gone ends the answer, too', async () =
   await new Promise((resolve) => server.close(resolve))
 })
 
-test('a port that closes ends what it sends', async () => {
+test('closing the port ends its streams', async () => {
   const others = await Replicas.open({ count: 1 })
   const before = replicas
   replicas = others

@@ -44,7 +44,7 @@ export class Alone {
     this.#context = { session: this.#session, port: port as never as Port, isFirst: true, isQueued: false }
   }
 
-  /** What Redis would answer, as bytes of its protocol. */
+  /** Runs a command, and returns its reply as RESP bytes. */
   ask(args: readonly (string | Uint8Array)[], version: RespVersion = 2): Buffer {
     this.#session.version = this.#out.version = version
     const given = args.map((arg) => Buffer.from(arg))

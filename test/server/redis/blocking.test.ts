@@ -9,8 +9,8 @@ import { Replicas } from '../../support/replicas.ts'
 import { until } from '../../support/until.ts'
 import { Client } from './conversation.ts'
 
-/** Commands that wait until there is something for them, at three replicas. */
-const test = suite('waiting for elements')
+/** Blocking commands on three replicas. */
+const test = suite('blocking commands')
 
 let replicas: Replicas
 let servers: RedisServer[]
@@ -34,7 +34,7 @@ function clientOf(id: number): Client {
   return client
 }
 
-/** Has a client wait, and returns when its replica says so. */
+/** Blocks a client, and returns once its replica reports it as blocked. */
 async function waits(id: number, command: string): Promise<Client> {
   const [client, other] = [clientOf(id), clientOf(id)]
   const count = async () => Number(/blocked_clients:(\d+)/.exec(await other.ask('info clients'))?.[1])
@@ -54,7 +54,7 @@ function refuseNextWrite(): void {
   }
 }
 
-test('a push at one replica reaches those who wait at another one, the first one first', async () => {
+test('a push on one replica wakes the clients blocked on another, in arrival order', async () => {
   const first = await waits(1, 'blpop jobs 0')
   const second = await waits(1, 'brpop others jobs 0')
   const third = await waits(1, 'blpop jobs 0')
@@ -66,7 +66,7 @@ test('a push at one replica reaches those who wait at another one, the first one
   assert.equal(await third.replies(1), ['*2 $4 jobs $1 c'])
 })
 
-test('each element goes to one of many who wait at all replicas', async () => {
+test('each element goes to exactly one of many clients blocked on all replicas', async () => {
   const waiting = await Promise.all(Array.from({ length: 60 }, (_, i) => waits(i % 3, 'bzpopmin queue 0')))
   const other = clientOf(0)
   for (let i = 0; i < 60; i++) other.write(`zadd queue ${i} job${i}\r\n`)
@@ -76,7 +76,7 @@ test('each element goes to one of many who wait at all replicas', async () => {
   assert.is(await other.ask('zcard queue'), ':0')
 })
 
-test('a wait ends with its time, with its client, and by CLIENT UNBLOCK', async () => {
+test('blocking ends with the timeout, with a disconnect, and by CLIENT UNBLOCK', async () => {
   const client = clientOf(1)
   assert.is(await client.ask('blpop nothing 0.05'), '*-1')
   assert.is(await client.ask('blmove nothing other left right 0.05'), '$-1')
@@ -89,10 +89,10 @@ test('a wait ends with its time, with its client, and by CLIENT UNBLOCK', async 
   gone.close()
   await pause(50)
   assert.is(await other.ask('rpush left a'), ':1')
-  assert.is(await other.ask('lrange left 0 -1'), '*1 $1 a', 'nobody has taken it')
+  assert.is(await other.ask('lrange left 0 -1'), '*1 $1 a', 'no client has popped it')
 })
 
-test('a client that ends its side while it waits hears nothing, as from Redis', async () => {
+test('a blocked client that half-closes gets no reply, as in Redis', async () => {
   const socket = connect((servers[1] as RedisServer).port, '127.0.0.1')
   const received = text(socket)
   const other = clientOf(1)
@@ -103,30 +103,30 @@ test('a client that ends its side while it waits hears nothing, as from Redis', 
   assert.is(await other.ask('exists behind'), ':0')
 })
 
-test('one that has ended its side before its wait begins does not stay, and takes no later element', async () => {
+test('a client that half-closes before it blocks is not enqueued, and takes no later element', async () => {
   const socket = connect((servers[1] as RedisServer).port, '127.0.0.1')
-  // What stands in front takes several turns.
+  // The earlier commands take several turns.
   socket.end(`${'incr before\r\ninfo clients\r\n'.repeat(5)}blpop ended 0\r\n`)
   assert.match(await Promise.race([text(socket), pause(5000, 'it stays', { ref: false })]), ':5\r\n')
   assert.is(await clientOf(1).ask('rpush ended job'), ':1')
   assert.is(await clientOf(1).ask('llen ended'), ':1')
 })
 
-test('a wait whose time is over before what stands in front of it is done ends, too', async () => {
+test('a blocking command times out even if its timeout expires before earlier commands complete', async () => {
   const client = clientOf(1)
   const long = 'eval "for i = 1, 300000 do end return 1" 0\r\n'
   client.write(`${long.repeat(10)}blpop nothing 0.001\r\nping\r\n`)
   assert.equal((await client.replies(12)).slice(-2), ['*-1', '+PONG'])
 })
 
-test('in transactions and scripts nobody waits', async () => {
+test('commands do not block in transactions and scripts', async () => {
   const client = clientOf(2)
   for (const line of ['multi', 'blpop nothing 0']) await client.ask(line)
   assert.is(await client.ask('exec'), '*1 *-1')
   assert.is(await client.ask(`eval "return redis.call('blpop', KEYS[1], 0)" 1 nothing`), '$-1')
 })
 
-test('streams tell all who wait, and a group each entry once', async () => {
+test('a stream entry wakes all readers, and one consumer per group', async () => {
   const other = clientOf(0)
   const readers = [await waits(1, 'xread block 0 streams log $'), await waits(2, 'xread block 0 streams log $')]
   assert.is(await other.ask('xadd log 5-1 field value'), '$3 5-1')
@@ -252,7 +252,7 @@ test('consumers are woken when their group is moved back, and behind one that re
   for (const [at, client] of blocked.entries()) assert.match(String(await client.replies(1)), `1-${at + 1}`)
 })
 
-test('a wait goes on when a key has something else, and says it where Redis does', async () => {
+test('a client stays blocked when its key gets another type, and fails where Redis does', async () => {
   const other = clientOf(0)
   assert.is(await other.ask('set text value'), '+OK')
   assert.match(await clientOf(1).ask('blpop text 0'), /^-WRONGTYPE/)
@@ -261,7 +261,7 @@ test('a wait goes on when a key has something else, and says it where Redis does
   assert.equal(await waiting.replies(1), ['*2 $5 later $1 a'])
 })
 
-test('a wait that was refused takes no place from those who wait later', async () => {
+test('a refused blocking command does not hold up clients that block later', async () => {
   const [refused, other] = [clientOf(1), clientOf(0)]
   assert.is(await other.ask('rpush refused a'), ':1')
   assert.is(await refused.ask('llen refused'), ':1')
@@ -275,7 +275,7 @@ test('a wait that was refused takes no place from those who wait later', async (
   assert.ok(performance.now() - sentMs < 15_000, 'it was not woken by its timeout')
 })
 
-test('what is wrong is said at once, also where the key is absent', async () => {
+test('invalid arguments are reported immediately, even if the key is absent', async () => {
   const client = clientOf(0)
   for (const line of ['blmove none other up down 0', 'blmpop 0 1 none min', 'bzmpop 0 1 none left']) {
     assert.is(await client.ask(line), '-ERR syntax error')
@@ -285,7 +285,7 @@ test('what is wrong is said at once, also where the key is absent', async () => 
   assert.match((await client.replies(2)).join(), /^\+OK,-WRONGTYPE/)
 })
 
-test('a reader gets the entry of another stream of the same length, which takes the place of its own', async () => {
+test('a reader gets the entry of a stream of the same length that replaces its own', async () => {
   const other = clientOf(0)
   for (const line of ['xadd first 1-1 a b', 'xadd second 2-1 c d']) await other.ask(line)
   const reader = await waits(1, 'xread block 0 streams first $')
@@ -293,7 +293,7 @@ test('a reader gets the entry of another stream of the same length, which takes 
   assert.match((await reader.replies(1)).join(), '2-1')
 })
 
-test('an element is not lost behind reads that take all room for results', async () => {
+test('an element is not lost behind reads that use the whole reply budget', async () => {
   const client = clientOf(0)
   const push = (key: string, bytes: number) => {
     client.write(`*3\r\n$5\r\nrpush\r\n$${key.length}\r\n${key}\r\n$${bytes}\r\n${'v'.repeat(bytes)}\r\n`)
@@ -304,13 +304,13 @@ test('an element is not lost behind reads that take all room for results', async
   assert.is((await client.replies(9)).at(-1)?.slice(0, 10), '$1000000 v')
 })
 
-/** The id of the last client that has begun to wait at the replica of this one. */
+/** The id of the client that blocked last on the same replica as `other`. */
 async function waitingId(other: Client): Promise<string | undefined> {
   const lines = (await other.ask('client list')).split('\\x0a')
   return lines.findLast((line) => line.includes('cmd=blpop'))?.match(/id=(\d+)/)?.[1]
 }
 
-test('who ends the wait of another client keeps its own replies', async () => {
+test('a client that unblocks another keeps its own replies', async () => {
   const [waiting, other] = [await waits(2, 'blpop never 0'), clientOf(2)]
   await other.ask('set secret mine')
   other.write(`get secret\r\nclient unblock ${await waitingId(other)}\r\n`)
@@ -318,7 +318,7 @@ test('who ends the wait of another client keeps its own replies', async () => {
   assert.equal(await other.replies(2), ['$4 mine', ':1'])
 })
 
-test('what a client has sent behind a wait is not done when it is cut off', async () => {
+test('commands pipelined behind a blocking command do not run after a disconnect', async () => {
   const other = clientOf(2)
   await other.ask('rpush kept job')
   const waiting = await waits(2, 'blpop token 0\r\nlpop kept')
@@ -328,13 +328,13 @@ test('what a client has sent behind a wait is not done when it is cut off', asyn
   assert.is(await other.ask('llen kept'), ':1')
 })
 
-test('a client is seen to go also with much behind its wait', async () => {
+test("a blocked client's disconnect is noticed even with much pipelined input", async () => {
   const waiting = await waits(2, `blpop much 0\r\n${`set k ${'v'.repeat(50_000)}\r\n`.repeat(25)}`)
   waiting.close()
   await clientOf(2).untilReply('info clients', /blocked_clients:0/)
 })
 
-test('a client that does not read holds no place before its wait has its turn', async () => {
+test('a client that does not read is not enqueued before its blocking command runs', async () => {
   const [slow, other] = [clientOf(2), clientOf(2)]
   await other.ask('setrange large 999999 v')
   slow.pause()

@@ -17,7 +17,7 @@ const test = suite('commands on collections, at the store')
 
 const NOW = 1_700_000_000_000
 
-/** As a replica does it that takes the command: it is checked, gets the time, and is applied. */
+/** Validates, stamps and applies a command, as the receiving replica does. */
 function send(store: KeyValueStore, command: Uint8Array): string {
   store.footprint(command, 0, command.length, new FootprintBuilder())
   store.stamp(command, 0, command.length, () => NOW)
@@ -52,7 +52,7 @@ const WORDS = [
   ...['STREAMS', 'FIELDS', 'IDS', 'MAXLEN', 'MINID', 'WEIGHTS', 'AGGREGATE', 'SUM', 'WITHSCORES', 'MKSTREAM', 'PX'],
 ]
 
-test('whatever a client of its own sends is refused, or has a result: nothing is thrown at all replicas', () => {
+test('any command from a custom client is refused or has a result: nothing throws on all replicas', () => {
   const seed = freshSeed()
   const random = new Random(seed)
   let [store, done] = [new KeyValueStore(), 0]
@@ -103,7 +103,7 @@ test('a group reads a stream that is named twice as one, and each entry once', (
   assert.is(String(alone.ask(['xack', 's', 'g', ...Array.from({ length: 200 }, (_, i) => `${i + 1}-0`)])), ':200\r\n')
 })
 
-test('a field ends whose deadline is the very first moment', () => {
+test('a field with the earliest possible expiry time expires', () => {
   const alone = new Alone()
   alone.ask(['hset', 'h', 'f', 'v'])
   alone.ask(['hgetex', 'h', 'pxat', '0', 'fields', '1', 'f'])
@@ -118,7 +118,7 @@ test('a key that is too long is refused wherever it stands', () => {
   throws(() => send(new KeyValueStore(), Uint8Array.from(whole)), ErrorCode.badCommand)
 })
 
-test('an image has the scripts of its moment: a replica that begins with it does the same as the others', () => {
+test('a snapshot includes its scripts: a replica restored from it behaves like the others', () => {
   const text = Buffer.from("return redis.call('rpop', KEYS[1])")
   const how = { args: [], database: 0, seed: 1, version: 2, isReadOnly: false, keys: [Buffer.from('jobs')] } as const
   const store = new KeyValueStore()
@@ -140,7 +140,7 @@ test('an image has the scripts of its moment: a replica that begins with it does
   assert.is(other.stateHash(), store.stateHash())
 })
 
-test('pages that nothing leads to are freed as fast as new ones come, also those of scripts', () => {
+test('unreachable pages are freed as fast as new ones are allocated, including those of scripts', () => {
   const store = new KeyValueStore()
   const members = (from: number, count: number) =>
     Array.from({ length: count }, (_, i) => [`${from + i}`, `m${from + i}`])
@@ -157,7 +157,7 @@ test('pages that nothing leads to are freed as fast as new ones come, also those
   assert.ok(store.pages < 3 * pages, `${store.pages} pages after scripts`)
 })
 
-/** Sends a line to a store of its own; the lines of the answer stand behind each other. */
+/** Returns a client with its own store; each reply is joined into one line. */
 function client(): (line: string) => string {
   const alone = new Alone()
   return (line) => alone.ask(line.split(' ')).toString().replaceAll('\r\n', ' ').trim()
@@ -192,7 +192,7 @@ test('a count that a stream cannot keep is refused, and not cut off', () => {
   assert.match(ask('xinfo groups s'), `:${2 ** 52}`)
 })
 
-test('a value that reads like an option is none', () => {
+test('a value that looks like an option is not parsed as one', () => {
   const ask = client()
   ask('rpush k 1')
   assert.is(ask('sort k get store get #'), '*2 $-1 $1 1')
@@ -200,11 +200,11 @@ test('a value that reads like an option is none', () => {
   assert.is(ask('xreadgroup group block streams streams s >'), '*-1')
 })
 
-test('a whole score is written with all its digits up to 2⁶², as by Redis 8', () => {
+test('an integer score is written with all its digits up to 2⁶², as in Redis 8', () => {
   assert.is(client()(`zincrby z ${2n ** 62n} m`), `$19 ${2n ** 62n}`)
 })
 
-test('nobody hears of the end of a key that gets something else by the same command', () => {
+test('no expiry is reported for a key that the same command overwrites', () => {
   const alone = new Alone()
   const ask = (line: string) => alone.ask(line.split(' '))
   for (const line of ['sadd s 1', 'set v 1', 'rpush l 1', 'set target 1']) ask(line)

@@ -8,7 +8,7 @@ import { rejects } from '../../support/throws.ts'
 import { until } from '../../support/until.ts'
 import { Client } from './conversation.ts'
 
-const test = suite('The port for clients of Redis')
+const test = suite('the Redis port')
 const SECRET = 'a long text'
 
 let replicas: Replicas
@@ -40,7 +40,7 @@ test.after(async () => {
   await Promise.all([...servers, guarded].map((server) => server.close()))
 })
 
-test('answers a long pipeline in its order, writes and reads mixed', async () => {
+test('replies in order to a long pipeline of mixed writes and reads', async () => {
   const one = client()
   const count = 20_000
   one.write(
@@ -61,7 +61,7 @@ test('reads more than one group of results can hold', async () => {
   const last = client()
   last.write(`${'get big\r\n'.repeat(20)}quit\r\n`)
   assert.equal((await last.replies(21)).map(({ length }) => length > value.length).lastIndexOf(true), 19, 'before QUIT')
-  // What changes something and returns a value never lacks the room for it.
+  // The result of a write always fits into the reply budget.
   one.write('getset big x\r\n'.replace('x', value.slice(0, 60_000)).repeat(1))
   one.write('get big\r\ngetdel big\r\nget big\r\n')
   assert.equal(
@@ -76,7 +76,7 @@ async function pipeline(one: Client, ...lines: readonly string[]): Promise<strin
   return (await one.replies(lines.length)).join()
 }
 
-test('EXEC does not take back the SELECT behind it', async () => {
+test('EXEC does not undo a later SELECT', async () => {
   const one = client()
   await pipeline(one, 'multi', 'set before 1', 'exec', 'select 1')
   await one.ask('set behind 1')
@@ -97,7 +97,7 @@ test('a client that kills itself gets its replies first', async () => {
   await until(() => one.isClosed, 'the end of the connection')
 })
 
-test('the protocol does not change in a transaction, and a client of a sharded channel only listens', async () => {
+test('the RESP version cannot change in a transaction, and a shard channel puts a client in subscriber mode', async () => {
   const one = client()
   assert.match(await pipeline(one, 'multi', 'hello 3', 'exec'), /\*1 -ERR the protocol version cannot be changed/)
   assert.match(await pipeline(one, 'ssubscribe channel', 'get k', 'ping'), /-ERR Can't execute 'get'.*,\*2 \$4 pong/)
@@ -122,7 +122,7 @@ test('EXEC does nothing if another replica has changed a watched key, whatever c
   assert.equal(replies, ['+OK', '+OK', '+QUEUED', '+QUEUED', '*2 :3 +OK', '$-1', '+OK', '$1 3'])
 })
 
-test('needs the secret where there is one, and beyond loopback always', async () => {
+test('requires the secret if there is one, and always on a non-loopback address', async () => {
   const one = client(0, guarded)
   assert.match(await one.ask('get a'), /^-NOAUTH/)
   assert.match(await one.ask('hello 3'), /^-NOAUTH/)
@@ -132,7 +132,7 @@ test('needs the secret where there is one, and beyond loopback always', async ()
   await rejects(serve(0, { host: '0.0.0.0' }), ['configuration', /a secret is required/])
 })
 
-test('closes the connection of a web page before its commands, after QUIT, and after what is no command', async () => {
+test('closes the connection on an HTTP request, after QUIT, and after a protocol error', async () => {
   for (const text of [
     'POST / HTTP/1.1\r\nHost: x\r\n\r\nset page 1\r\n',
     'quit\r\nset page 1\r\n',
@@ -145,7 +145,7 @@ test('closes the connection of a web page before its commands, after QUIT, and a
   assert.is(await client().ask('exists page'), ':0')
 })
 
-test('a client that reads nothing waits, and nobody else does', async () => {
+test('a client that reads nothing is stalled, and other clients are not', async () => {
   const [silent, other] = [client(), client()]
   await other.ask(`set long ${'x'.repeat(60_000)}`)
   silent.pause()
@@ -154,7 +154,7 @@ test('a client that reads nothing waits, and nobody else does', async () => {
   assert.ok(process.memoryUsage().arrayBuffers < 500 << 20)
 })
 
-test('answers a pipeline that is written as a whole before anything is read', async () => {
+test('replies to a pipeline that is written completely before anything is read', async () => {
   const count = 200_000
   // Longer than what the system keeps for a connection.
   const key = 'whole'.padEnd(100, '.')
@@ -169,7 +169,7 @@ test('answers a pipeline that is written as a whole before anything is read', as
   assert.is(length, count * ('$100\r\n\r\n'.length + 100))
 })
 
-test('cuts off who leaves the most unread if too much waits for all clients', async () => {
+test('disconnects the client with the most unread output when the total limit is exceeded', async () => {
   const lines: object[] = []
   const logger = { info: () => {}, error: () => {}, warn: (fields: object) => void lines.push(fields) }
   const own = await serve(0, { logger })
@@ -187,7 +187,7 @@ test('cuts off who leaves the most unread if too much waits for all clients', as
   await own.close()
 })
 
-test('refuses connections beyond its limit, and tells them so', async () => {
+test('refuses connections beyond its limit, with an error', async () => {
   const small = await serve(0, { maxConnections: 1 })
   const [one, other] = [client(0, small), client(0, small)]
   assert.is(await one.ask('ping'), '+PONG')
@@ -207,7 +207,7 @@ test('closes a connection that it has refused, also if the other side does not',
   }
   assert.is(await client(0, small).ask('ping'), '+PONG')
   const refused = await Promise.all(Array.from({ length: 100 }, open))
-  // Whoever writes to a connection that is gone hears that.
+  // Writing to a closed connection fails.
   await until(() => {
     for (const socket of refused) if (!socket.destroyed) socket.write('\r\n')
     return refused.every(({ destroyed }) => destroyed)
@@ -236,7 +236,7 @@ test('a message reaches the subscribers of all replicas, and they are counted to
   assert.equal(received, [`*3 ${message}`, `>3 ${message}`, '*4 $8 pmessage $2 n* $4 news $5 hello'])
 })
 
-test('as a Sentinel, names this replica if it is ready, and tells when another one is gone', async () => {
+test('as a Sentinel, names this replica if it is ready, and announces when another one is down', async () => {
   const one = client(0)
   const address = (id: number) => `*2 $9 127.0.0.1 $5 ${servers[id]?.port}`
   assert.is(await one.ask('sentinel get-master-addr-by-name any'), address(0))
@@ -252,7 +252,7 @@ test('as a Sentinel, names this replica if it is ready, and tells when another o
   assert.match(one.received, `any ${from} 127.0.0.1 ${servers[0]?.port}`)
 })
 
-test('an address for listening is told to nobody: clients learn the one at which they have come in', async () => {
+test('a wildcard address is never advertised: clients get the local address of their connection', async () => {
   const others = await Replicas.open({ count: 3 })
   const everywhere = ['0.0.0.0', '::', '::'].map((host, id) =>
     serveRedis(others.replica(id), { host, port: 0, secret: SECRET }),
@@ -287,7 +287,7 @@ test('an address for listening is told to nobody: clients learn the one at which
   }
 })
 
-test('what is advertised is told, wherever a client has come in', async () => {
+test('a configured address is advertised on every connection', async () => {
   const named = await serve(0, { host: '0.0.0.0', secret: SECRET, advertise: 'db-0.example:6400' })
   const one = client(0, named)
   await one.ask(`auth "${SECRET}"`)
@@ -295,8 +295,8 @@ test('what is advertised is told, wherever a client has come in', async () => {
   await named.close()
 })
 
-// After this the replicas have not heard each other for a moment.
-test('subscribers that read are not cut off, however much they are sent at one moment', async () => {
+// After this test the replicas have briefly lost contact.
+test('subscribers that read are not disconnected, however large a burst they are sent', async () => {
   const port = servers[0]?.port ?? 0
   const message = 'x'.repeat(2_000_000)
   let [listening, length] = [0, 0]
@@ -317,7 +317,7 @@ test('subscribers that read are not cut off, however much they are sent at one m
   for (const socket of subscribers) socket.destroy()
 })
 
-test('a replica that is not ready answers no PING, so that a proxy sends its clients elsewhere', async () => {
+test('a replica that is not ready fails PING, so that a proxy sends its clients elsewhere', async () => {
   const one = client(0)
   await replicas.stop(1)
   await one.untilReply('ping', /^-LOADING no quorum/)

@@ -39,7 +39,7 @@ export class Client {
     })
   }
 
-  /** What was heard and not returned, in one line. */
+  /** The data received and not yet returned, on one line. */
   get received(): string {
     return shown(this.#received)
   }
@@ -103,7 +103,7 @@ export class Client {
   }
 }
 
-/** Sends the commands as lines, one after the other, and returns what was answered to each. */
+/** Sends the commands inline, one at a time, and returns the reply to each. */
 export async function converse(port: number, commands: readonly string[]): Promise<string[]> {
   const client = new Client(port)
   const replies: string[] = []

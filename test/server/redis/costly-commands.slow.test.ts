@@ -17,7 +17,7 @@ function times(count: number, words: (at: number) => readonly string[]): string[
 
 const numbers = times(3000, (at) => [String(at)])
 
-type Case = readonly [what: string, before: readonly string[][], command: string[], answer: string]
+type Case = readonly [what: string, before: readonly string[][], command: string[], reply: string]
 
 const CASES: readonly Case[] = [
   [
@@ -29,7 +29,7 @@ const CASES: readonly Case[] = [
   ['a long member, drawn again and again', [['sadd', 'k', LONG]], ['srandmember', 'k', '-1000'], REPLY],
   ['the same of a sorted set', [['zadd', 'k', '0', LONG]], ['zrandmember', 'k', '-1000'], WORK],
   [
-    'fields that are taken, with more than an answer holds',
+    'fields that are taken, with more than a reply holds',
     times(30, (at) => [String(at)]).map((field) => ['hset', 'k', field, LONG]),
     ['hgetdel', 'k', 'fields', '30', ...times(30, (at) => [String(at)])],
     REPLY,
@@ -111,19 +111,19 @@ test('count in a script also where they are refused', () => {
   }
 })
 
-test('are no sums of numbers with far exponents', () => {
+test('sums of numbers with very different exponents are not too costly', () => {
   const alone = new Alone()
   const sums = ['1', '9e-9999', '0e9999', '-1e9999'].map((step) => String(alone.ask(['incrbyfloat', 'k', step])))
   assert.equal(sums.slice(0, 3), Array(3).fill('$1\r\n1\r\n'))
   assert.match(sums[3] as string, 'Infinity')
 })
 
-test('are none that merely bring many elements', () => {
+test('commands that merely carry many elements are not too costly', () => {
   const pairs = times(20_000, (at) => [String((at * 7919) % 20_011), `member:${at}`])
   assert.is(String(new Alone().ask(['zadd', 'k', ...pairs])), ':20000\r\n')
 })
 
-test('are none that name many keys: their time does not grow with the square', () => {
+test('commands with many keys are not too costly: their time is not quadratic', () => {
   const command = ['sunion', ...times(60_000, (at) => [`key${at}`])]
   const cpuMs = () => {
     const before = process.cpuUsage()
@@ -134,7 +134,7 @@ test('are none that name many keys: their time does not grow with the square', (
   assert.ok(Math.min(cpuMs(), cpuMs(), cpuMs()) < 1000)
 })
 
-test('fields that are due together end in several commands', () => {
+test('fields that are due together expire in several commands', () => {
   const alone = new Alone()
   alone.ask(['hsetex', 'k', 'px', '10', 'fields', '3000', ...times(3000, (at) => [String(at), 'v'])])
   alone.ask(['hset', 'k', 'live', 'v'])

@@ -47,16 +47,16 @@ const ARGUMENTS = [
   ...['x'.repeat(1025), 'x'.repeat(70_000)],
 ]
 
-/** What an error says that nobody has thought of. */
+/** Matches the text of an unexpected error. */
 const DEFECT = /internal:|Cannot |is not a function|is not iterable|undefined/
 
-/** These have an answer for each channel, and what is published comes between the answers. */
+/** These commands have one reply per channel, and published messages come between the replies. */
 const MANY = /subscribe|publish/
 
 /** These end the connection, or change what it may do. */
 const ENDS = ['quit', 'client|kill']
 
-test('has one answer, and harms nobody', async () => {
+test('gets exactly one reply, and does no harm', async () => {
   const random = new Random(seed)
   const names = TABLE.commands.flatMap(({ name, subcommands }) => [
     name,
@@ -88,7 +88,7 @@ test('has one answer, and harms nobody', async () => {
       waker.write(`client unblock ${id}\r\n`)
       return client.isClosed || client.received.endsWith('+RESET')
     }
-    await until(isEnded, `an answer to all (EPAXOS_SEED=${seed}, ${round})`)
+    await until(isEnded, `a reply to all (EPAXOS_SEED=${seed}, ${round})`)
     assert.not(client.isClosed, `EPAXOS_SEED=${seed}, round ${round}`)
     assert.not(DEFECT.test(client.received), `EPAXOS_SEED=${seed}, round ${round}: ${client.received}`)
     if (isCounted) {

@@ -5,9 +5,9 @@ import { Replicas } from '../../support/replicas.ts'
 import { until } from '../../support/until.ts'
 import { Client } from './conversation.ts'
 
-const test = suite('events of keys for clients of Redis')
+const test = suite('keyspace notifications')
 
-test('who subscribes hears what happens at all replicas, in each database, without a setting', async () => {
+test('a subscriber receives the events of all replicas and databases, without a setting', async () => {
   const replicas = await Replicas.open()
   const servers = await Promise.all(
     [0, 1].map((id) => serveRedis(replicas.replica(id), { host: '127.0.0.1', port: 0 })),
@@ -21,7 +21,7 @@ test('who subscribes hears what happens at all replicas, in each database, witho
     }, words)
   }
   await listener.ask('psubscribe __key*__:*')
-  // It begins when somebody listens.
+  // Notifications start with the first subscriber.
   while (!received.includes('__keyspace@0__:first')) {
     await writer.ask('set first x')
     received += listener.take()

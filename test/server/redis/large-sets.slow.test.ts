@@ -113,7 +113,7 @@ test('a range of ranks leaves a sorted set, whether it is short or long', () => 
   }
 })
 
-test('a walk over a collection counts as work: a turn ends after it, and a transaction has a limit', () => {
+test('a scan of a collection counts as work: a turn ends after it, and a transaction has a limit', () => {
   const alone = new Alone()
   alone.ask(['rpush', 'list', ...Array.from({ length: 1000 }, () => 'x'.repeat(1000))])
   const search = collectionCommand('lpos', ['list'], ['absent'])

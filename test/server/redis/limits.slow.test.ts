@@ -8,7 +8,7 @@ import { Replicas } from '../../support/replicas.ts'
 import { until } from '../../support/until.ts'
 import { Client } from './conversation.ts'
 
-const test = suite('What one client of Redis may ask of a replica')
+const test = suite('limits per Redis client')
 
 let replicas: Replicas
 let server: RedisServer
@@ -32,7 +32,7 @@ function words(count: number, length = 1): string[] {
 
 async function replyTo(one: Client, sent: readonly string[]): Promise<string> {
   const bytes = command(sent)
-  // On a busy machine, making them may take so long that the replica believes that it was stopped.
+  // On a busy machine, creating them may take so long that the replica detects a process pause.
   await replicas.ready()
   one.write(bytes)
   return (await one.replies(1))[0] as string
@@ -54,7 +54,7 @@ test('DEL, UNLINK, EXISTS and TOUCH take as many keys as Redis does', async () =
   const one = client()
   const keys = words(70_001)
   const replies: string[] = []
-  // On a busy machine the replica may believe that it was stopped in the middle.
+  // On a busy machine the replica may detect a process pause in the middle.
   while (replies.length === 0 || replies.some((reply) => reply.startsWith('-UNKNOWN'))) {
     await one.ask('mset k0 a k2047 a k2048 a k65536 a k70000 a')
     replies.length = 0
@@ -63,7 +63,7 @@ test('DEL, UNLINK, EXISTS and TOUCH take as many keys as Redis does', async () =
   assert.equal(replies, [':5', ':5', ':0'])
 })
 
-test('what is too large to be done at one moment has an error, and nobody else notices', async () => {
+test('an atomic operation that is too large gets an error, and other clients are unaffected', async () => {
   const [one, other] = [client(), client()]
   const value = 'x'.repeat(1_048_560)
   assert.match(
@@ -79,7 +79,7 @@ test('what is too large to be done at one moment has an error, and nobody else n
   assert.is(await other.ask('ping'), '+PONG')
 })
 
-test('an error that nobody has thought of ends the connection that met it, and no other', async () => {
+test('an unexpected error closes its own connection, and no other', async () => {
   const logged: string[] = []
   const broken = new Proxy(replicas.replica(0) as StoreRequests, {
     get(replica, name) {
@@ -100,7 +100,7 @@ test('an error that nobody has thought of ends the connection that met it, and n
   await other.close()
 })
 
-test('what is kept for a client has a limit, also if it is many small things', async () => {
+test('the memory per client is limited, even for many small items', async () => {
   const one = client()
   assert.match(await replyTo(one, ['del', ...words(140_000)]), /^-ERR command too large: .* arguments/)
   assert.match(await replyTo(one, ['x'.repeat(5 << 20)]), /^-ERR command too large: .* arguments/)
@@ -118,7 +118,7 @@ test('what is kept for a client has a limit, also if it is many small things', a
   assert.match(await replyTo(one, ['subscribe', ...words(4000, 999)]), /^-ERR subscription limit reached/)
 })
 
-test('a client that has sent everything still gets its answers', async () => {
+test('a client that has half-closed its connection still gets its replies', async () => {
   for (const sent of ['ping\r\n', 'set half 1\r\n', 'get half\r\nincr half\r\n']) {
     const socket = connect(server.port, '127.0.0.1')
     socket.end(sent)
@@ -127,7 +127,7 @@ test('a client that has sent everything still gets its answers', async () => {
   }
 })
 
-test('replies that take long leave turns to others, also in a transaction', async () => {
+test('slow replies yield to the event loop, even in a transaction', async () => {
   const [one, other] = [client(), client()]
   await one.ask(`mset a ${'ab'.repeat(255)} b ${'ba'.repeat(255)}`)
   for (const [before, behind] of [
@@ -152,17 +152,17 @@ test('a pattern that takes long to compare is refused', async () => {
   assert.match(await replyTo(one, ['psubscribe', ...costly]), /^-ERR subscription limit reached/)
 })
 
-test('a long number that is none is refused at once', async () => {
+test('a long invalid number is refused quickly', async () => {
   const reply = await replyTo(client(), ['incrbyfloat', 'n', `${'1'.repeat(1_000_000)}x`])
   assert.is(reply, '-ERR value is not a valid float')
 })
 
-test('a message that the other replicas could not be told is refused', async () => {
+test('a message too large to broadcast to the other replicas is refused', async () => {
   const reply = await replyTo(client(), ['publish', 'c', 'x'.repeat(2 << 20)])
   assert.match(reply, /^-ERR message too large/)
 })
 
-test('a client that listens, or no longer does, is told before what follows in the same piece', async () => {
+test('subscribe and unsubscribe confirmations come before the effects of later pipelined commands', async () => {
   const one = client()
   one.write('subscribe c\r\nget no\r\nunsubscribe\r\nget no\r\nhello 3\r\nsubscribe c\r\npublish c x\r\n')
   const replies = await one.replies(8)

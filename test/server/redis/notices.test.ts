@@ -7,7 +7,7 @@ import { Channels } from '../../../src/server/redis/channels.ts'
 import { Notices } from '../../../src/server/redis/notices.ts'
 import type { StoreRequests } from '../../../src/store/requests.ts'
 
-const test = suite('What the ports for clients of Redis tell each other')
+const test = suite('notices between Redis ports')
 
 /** Member 0 of three, with its port; the others are as the test says. */
 function open(up: Set<number>, hosts = '127.0.0.') {
@@ -37,7 +37,7 @@ function open(up: Set<number>, hosts = '127.0.0.') {
   return { notices, told, say }
 }
 
-test('a port says where it is as soon as a member comes up, however long that took', () => {
+test('a port announces its address as soon as a member comes up, however long that took', () => {
   mock.timers.enable({ apis: ['setTimeout'] })
   try {
     const up = new Set([0])
@@ -52,7 +52,7 @@ test('a port says where it is as soon as a member comes up, however long that to
     }
     const { length } = told
     mock.timers.tick(100_000)
-    assert.ok(told.length > length && told.length < length + 12, 'rarely if nobody answers')
+    assert.ok(told.length > length && told.length < length + 12, 'rarely if no member responds')
     say(1, 'here', 'there:1')
     say(2, 'here', 'there:2')
     const last = told.length
@@ -64,7 +64,7 @@ test('a port says where it is as soon as a member comes up, however long that to
   }
 })
 
-test('of a port that listens on every address, others know the host at which they reach its machine', () => {
+test('a port with a wildcard address is known to others by its peer host', () => {
   const { notices, say } = open(new Set([0, 1, 2]), '10.0.0.')
   notices.start('here:1')
   say(1, 'here', '0.0.0.0:6400')
@@ -75,7 +75,7 @@ test('of a port that listens on every address, others know the host at which the
   notices.close()
 })
 
-test('a notice of any form harms nobody', () => {
+test('a malformed notice does no harm', () => {
   const { notices, told, say } = open(new Set([0, 1, 2]))
   notices.start('here:1')
   say(1, 'here', 'there:1')

@@ -42,7 +42,7 @@ function cut(bytes: Buffer, random: Random): Buffer[] {
   return pieces
 }
 
-test('finds the same commands in any cut, and leaves their bytes alone', () => {
+test('parses the same commands however the input is split, and does not modify it', () => {
   const random = new Random(seed)
   for (let run = 0; run < 300; run++) {
     const commands = Array.from({ length: 1 + random.below(20) }, () =>
@@ -61,7 +61,7 @@ test('finds the same commands in any cut, and leaves their bytes alone', () => {
   }
 })
 
-test('takes any bytes: each is a part of a command, or ends the connection', () => {
+test('accepts any bytes: each is part of a command, or causes a protocol error', () => {
   const random = new Random(seed)
   const pieces = [
     '*1\r\n',
@@ -90,7 +90,7 @@ test('takes any bytes: each is a part of a command, or ends the connection', () 
   }
 })
 
-test('drops what is too long while it comes, and goes on behind it', () => {
+test('discards an oversized command as it arrives, and continues after it', () => {
   const parser = new Parser()
   const piece = Buffer.alloc(1 << 20, 'x')
   parser.push(Buffer.from(`*3\r\n$3\r\nset\r\n$1\r\na\r\n$${100 << 20}\r\n`))
@@ -117,11 +117,11 @@ const WRONG: readonly (readonly [string, RegExp])[] = [
   ['x'.repeat(70_000), /too big inline request$/],
 ]
 
-test('says what is wrong, as Redis does', () => {
+test('reports protocol errors as Redis does', () => {
   for (const [text, why] of WRONG) throws(() => parse([Buffer.from(text)]), [ProtocolError, why], text.slice(0, 20))
 })
 
-test('a client that has not proved itself sends short commands only', () => {
+test('an unauthenticated client may send only short commands', () => {
   const parser = new Parser()
   parser.isUnauthenticated = true
   parser.push(Buffer.from('*11\r\n'))

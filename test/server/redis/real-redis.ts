@@ -8,7 +8,7 @@ import { endOf } from './conversation.ts'
 /** Where `.ci/run` installs it, beside that of the system. */
 const OWN = join(import.meta.dirname, '../../../.ci/redis/bin/redis-server')
 
-/** The program of a Redis 8, or of a later one; null if there is none. */
+/** The binary of Redis 8 or later; null if there is none. */
 export function redisBinary(): string | null {
   for (const program of [OWN, 'redis-server']) {
     if (program === OWN && !existsSync(OWN)) continue

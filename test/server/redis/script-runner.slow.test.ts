@@ -69,7 +69,7 @@ test('the time is that of the script', () => {
   assert.match(run(store, longest, { nowMs: NOW + 1 }), 'invalid expire time')
 })
 
-test('a script that lacks the time has an outcome of its own, by which clients know that they may try again', () => {
+test('a script without the agreed time has its own outcome, which tells clients to retry', () => {
   const store = new KeyValueStore()
   const early = "return redis.call('set', KEYS[1], 1, 'EX', 5)"
   assert.is(run(store, early, { nowMs: null }), 'no time')
@@ -77,7 +77,7 @@ test('a script that lacks the time has an outcome of its own, by which clients k
   assert.is(run(store, "return redis.call('time')", { nowMs: null }), 'no time')
 })
 
-test('a script that lacks the time is undone: no counter stays without its lifetime', () => {
+test('a script without the agreed time is rolled back: no counter is left without its TTL', () => {
   const store = new KeyValueStore()
   const calls = ["'pexpire', KEYS[1], 1000", "'xadd', KEYS[2], '*', 'event', 'added'", "'time'"]
   for (const call of calls.flatMap((args) => [`call(${args})`, `pcall(${args})`])) {
@@ -115,7 +115,7 @@ test('a script may touch the keys that it names, in its database', () => {
   assert.is(run(store, "redis.call('select', 1) return redis.call('get', 'k')", { isWide: true }), '$1 1')
 })
 
-test('what a script did stays if it raises an error, and is taken back if it is cut off', () => {
+test('the writes of a script stay if it raises an error, and are rolled back if it is aborted', () => {
   const store = new KeyValueStore()
   assert.match(run(store, "redis.call('set', KEYS[1], 1) error('x')"), '-ERR user_script:1: x')
   assert.match(run(store, "redis.call('set', KEYS[1], 2) while true do end"), '-ERR script ended and undone')
@@ -245,7 +245,7 @@ test('an empty key, and one that begins like another database, are keys like oth
   assert.is(store.size, 2)
 })
 
-test('what the memory of this machine lacks ends the replica, and is no error of the script', () => {
+test('running out of memory stops the replica, and is not a script error', () => {
   const command = scriptCommand({
     args: [],
     database: 0,

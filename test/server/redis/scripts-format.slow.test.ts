@@ -47,7 +47,7 @@ function* scripts(random: Random): Iterable<readonly [text: string, args: readon
   for (let i = 0; i < 3000; i++) yield ['return redis.call(unpack(ARGV))', randomCommand(random)]
 }
 
-test('is the same in all programs with this format version', () => assertSameInFormat(digestAt, KNOWN, CHANGED))
+test('is the same in all binaries with this format version', () => assertSameInFormat(digestAt, KNOWN, CHANGED))
 
 function digestAt(level: ClusterVersion): string {
   const store: StateMachine & KeyValueStore = new KeyValueStore()

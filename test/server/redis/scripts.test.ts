@@ -47,7 +47,7 @@ test('Lua is ready before the first script comes', async () => {
   assert.is(instances, before)
 })
 
-test('an argument that is too long ends neither its script without a word nor a replica', async () => {
+test('an oversized argument fails the script with an error, and does not stop the replica', async () => {
   const text = "local s = 'x' for i = 1, 21 do s = s .. s end return redis.call('echo', s)"
   assert.match(await first().ask(`eval "${text}" 0`), /^-ERR argument too large: must be at most 1048576 bytes/)
   for (const client of clients) assert.is(await client.ask('ping'), '+PONG')
@@ -66,7 +66,7 @@ test('a script that has run once is known at all replicas', async () => {
   assert.is(await first().ask(`script exists ${sha1(text)}`), '*1 :0')
 })
 
-test('a long pipeline of scripts is asked in parts, so that each is answered in time', () => {
+test('a long pipeline of scripts is split into groups, so that each completes in time', () => {
   const text = Buffer.from('return 1')
   const script = { text, keys: [], args: [], database: 0, seed: 0, version: 2, isReadOnly: false } as const
   const plan = writing([scriptCommand(script)], () => {})
@@ -100,7 +100,7 @@ test('in a transaction, too: all of it is done once', async () => {
   assert.is(await first().ask('get y'), '$1 1')
 })
 
-test('what a script publishes is sent once, if the script was not undone', async () => {
+test('messages that a script publishes are sent once, unless it is rolled back', async () => {
   const listener = new Client((servers[2] as RedisServer).port)
   await listener.ask('subscribe news')
   const publish = "redis.call('publish', 'news', ARGV[1])"
@@ -127,7 +127,7 @@ test('a reply that is suddenly much longer is not lost, nor is its effect double
   const text = "redis.call('incr', KEYS[1]) return redis.call('get', KEYS[2])"
   const script = (key: string) => `eval "${text}" 2 runs ${key}`
   assert.is(await first().ask(script('small')), '$1 x')
-  // More than fits into one answer.
+  // This is more than fits into one response.
   const keys = ['small', 'large', 'small', ...new Array(15).fill('large'), 'small']
   const lines = keys.flatMap((key) => [script(key), 'get runs'])
   first().write(`${lines.join('\r\n')}\r\n`)
@@ -150,7 +150,7 @@ test('scripts on the same key run one after the other at all replicas', async ()
   assert.is(Math.max(...numbers), 300)
 })
 
-test('an endless script ends, and its client hears why', async () => {
+test('an endless script is aborted, and its client gets the reason', async () => {
   const text = "redis.call('set', KEYS[1], 1) while true do end"
   assert.match(await first().ask(`eval "${text}" 1 endless`), /^-ERR script ended and undone: it took more than/)
   assert.is(await second().ask('exists endless'), ':0')

@@ -14,7 +14,7 @@ import { RealRedis, redisBinary } from './real-redis.ts'
  * afterwards, and the same commands abort a `WATCH`. Each run draws the same commands, so that it fails only because of
  * the change under test. `EPAXOS_SEED=N` draws others.
  */
-const test = suite('all types answer like a Redis beside them')
+const test = suite('all types reply like a real Redis')
 
 /** Each round starts without keys, and has its own mix of commands. */
 const ROUNDS = rounds(40)

@@ -46,7 +46,7 @@ test.after(async () => {
   await server.close()
 })
 
-test('a user shows his password, once by a hash, and what follows waits for that', async () => {
+test('a password is hashed only once, and later commands wait for the check', async () => {
   const client = open()
   client.write('auth ann wrong\r\nget r/1\r\nauth nobody horse\r\nhello 3 auth ann horse setname app\r\nget r/1\r\n')
   const replies = await client.replies(5)
@@ -59,7 +59,7 @@ test('a user shows his password, once by a hash, and what follows waits for that
   assert.is(await client.ask('get r/1'), '-NOAUTH Authentication required.')
 })
 
-test('what stands before another user in a pipeline is done as the one before', async () => {
+test('commands pipelined before an AUTH run as the previous user', async () => {
   const client = open()
   client.write(`auth "${SECRET}"\r\nget x/1\r\nauth ann horse\r\nget x/1\r\nget r/1\r\nauth "${SECRET}"\r\nget x/1\r\n`)
   assert.equal(await client.replies(7), ['+OK', '$1 v', '+OK', NO_KEY, '$1 v', '+OK', '$1 v'])
@@ -129,7 +129,7 @@ test('a script is checked in each of its commands, with keys that it declares or
   assert.is(await root.ask(`eval "return redis.call('get', 'x/1')" 0`), '$1 v')
 })
 
-test('walks over all keys show only those that the user may read', async () => {
+test('scans return only the keys that the user may read', async () => {
   const keys = async (line: string) => (await ann.ask(line)).match(/\b[rwx]\/\d/g)?.sort()
   assert.equal(await keys('keys *'), ['r/1', 'w/1'])
   assert.equal(await keys('scan 0 count 1000'), ['r/1', 'w/1'])
@@ -139,7 +139,7 @@ test('walks over all keys show only those that the user may read', async () => {
   assert.match(await ann.ask('time'), /^\*2/)
 })
 
-test('messages and events of keys come to those who may read them', async () => {
+test('messages and keyspace notifications reach only clients that may read them', async () => {
   const [listener, other] = [open(), open()]
   for (const client of [listener, other]) await client.ask('auth ann horse')
   assert.is(await listener.ask('subscribe x/news'), NO_CHANNEL)
@@ -190,7 +190,7 @@ test('the connection of a removed user ends at once', async () => {
   assert.is(await ann.ask('get r/1'), '$1 v', 'others stay')
 })
 
-test('an element stays that is being taken while its user is changed', async () => {
+test('an element is not lost if its user is changed during the pop', async () => {
   for (let round = 0; round < 5; round++) {
     const [client, key] = [open(), `w/queue${round}`]
     await addUser(replicas.replica(0), 'worker', 'horse', 'write:w/')
@@ -206,7 +206,7 @@ test('an element stays that is being taken while its user is changed', async () 
   }
 })
 
-test('nothing is kept of a client that is cut off while its password is checked', async () => {
+test('a client that is disconnected during its password check leaks nothing', async () => {
   const { login, onInvalidated: onEnd } = Accounts.prototype
   let [isChecked, listeners] = [false, 0]
   Accounts.prototype.login = async function (...args) {
@@ -250,7 +250,7 @@ test('a password does not count if its user was changed while it was checked', a
   }
 })
 
-test('whoever is nobody again makes room for others', async () => {
+test('a client that has logged out can be evicted for others', async () => {
   const small = await serveRedis(replicas.replica(0), { host: '127.0.0.1', port: 0, secret: SECRET, maxConnections: 1 })
   const connected = () => {
     const client = new Client(small.port)
@@ -290,7 +290,7 @@ const ARGUMENTS = [
 /** A script that does the command in its arguments. */
 const ANY = 'return redis.call(unpack(ARGV))'
 
-test('whatever a user sends, he neither sees nor changes what is not his', async () => {
+test('no command lets a user read or change keys outside its roles', async () => {
   const seed = freshSeed()
   const random = new Random(seed)
   const names = TABLE.commands.flatMap(({ name, subcommands }) => [
@@ -312,7 +312,7 @@ test('whatever a user sends, he neither sees nor changes what is not his', async
     client.write(lines.join(''))
     assert.is(await root.ask('append x/2 TOPSECRET'), `:${9 * (round + 2)}`, `EPAXOS_SEED=${seed}, round ${round}`)
     client.write('reset\r\n')
-    await until(() => client.isClosed || client.received.endsWith('+RESET'), `an answer to all, EPAXOS_SEED=${seed}`)
+    await until(() => client.isClosed || client.received.endsWith('+RESET'), `a reply to all, EPAXOS_SEED=${seed}`)
     assert.not.match(client.received, 'TOPSECRET', `EPAXOS_SEED=${seed}, round ${round}`)
     client.close()
     volume('commands of a user with any arguments', lines.length)

@@ -7,10 +7,10 @@ import { sizesCommand } from '../../../src/store/queries.ts'
 import type { StoreRequests } from '../../../src/store/requests.ts'
 import { until } from '../../support/until.ts'
 
-const test = suite('who waits for elements, and who is next')
+const test = suite('the queues of blocked clients')
 
 /**
- * A replica that lacks an element of `second`, which was answered elsewhere. A read of one key waits only for the
+ * A replica that lacks an element of `second` whose write was acknowledged elsewhere. A read of one key waits only for the writes of that key (docs/protocol.md, §7), and a read of all keys for all writes.
  * writes of that key (docs/protocol.md, §7), and one of everything for all.
  */
 function behind(): StoreRequests {
@@ -31,7 +31,7 @@ function behind(): StoreRequests {
   } as unknown as StoreRequests
 }
 
-test('nobody gives up while any of its keys has something that was answered elsewhere', async () => {
+test('a client does not time out while one of its keys has data that was acknowledged elsewhere', async () => {
   const waiters = new Waiters(behind())
   const why = await new Promise<Woken>((woken) => {
     const keys = ['first', 'second'].map((key) => Buffer.from(key))
@@ -63,7 +63,7 @@ function waiting(waiters: Waiters, woken: Waiter['woken'], type: Waiter['type'] 
   return waiter
 }
 
-test('a worker comes and goes without a look at the others that wait for its key', () => {
+test('a worker blocks and leaves without visiting the other waiters of its key', () => {
   for (const type of ['list', 'stream'] as const) {
     const { waiters } = empty()
     let looks = 0
@@ -81,7 +81,7 @@ test('a worker comes and goes without a look at the others that wait for its key
   }
 })
 
-test('timeouts that follow each other share their reads, and one who has gone hears nothing', async () => {
+test('consecutive timeouts share their reads, and a client that has left is not woken', async () => {
   const { replica, waiters } = empty()
   const received: Woken[] = []
   const startedMs = performance.now()

@@ -33,20 +33,20 @@ test.after(async () => {
 const NOTHING = '*-1'
 const DONE = '*1 +OK'
 
-test('a key that was changed and changed back has changed, for whoever has read it in between', async () => {
+test('a key that was changed and changed back counts as changed for a client that read it in between', async () => {
   const [one, other] = [client(0), client(1)]
   await other.ask('set n 5')
   await one.ask('watch n')
   await other.ask('set n 6')
   assert.is(await one.ask('get n'), '$1 6')
   await other.ask('set n 5')
-  // What another client has changed is executed here before the next read of this one is answered.
+  // Another client's write is executed here before this client's next read gets its reply.
   assert.is(await one.ask('get n'), '$1 5')
   for (const command of ['multi', 'set n 7']) await one.ask(command)
   assert.is(await one.ask('exec'), NOTHING)
 })
 
-/** What Redis 7.0 answers to an `EXEC` after these commands; with `>` by another client. */
+/** The reply of Redis 7.0 to an `EXEC` after these commands; `>` marks a command of another client. */
 const CASES: readonly (readonly [commands: string, reply: string])[] = [
   ['> set n 5; watch n; > set n 5', NOTHING],
   ['> set n 5; watch n; set n 5', NOTHING],
@@ -66,7 +66,7 @@ const CASES: readonly (readonly [commands: string, reply: string])[] = [
   ['> set n 5; watch n; > rename n m; > rename m n', NOTHING],
 ]
 
-test('EXEC answers as Redis does, whatever has happened to the watched key', async () => {
+test('EXEC replies as Redis does, whatever has happened to the watched key', async () => {
   const [one, other] = [client(0), client(1)]
   for (const [commands, reply] of CASES) {
     await other.ask('flushall')
@@ -86,7 +86,7 @@ test('EXEC answers as Redis does, whatever has happened to the watched key', asy
   }
 })
 
-test('FLUSHALL tells those who watch keys to begin anew, if there are very many', async () => {
+test('FLUSHALL of very many keys tells watchers to start again', async () => {
   const one = client(0)
   for (let from = 0; from < 30_000; from += 5000) {
     await one.ask(`mset ${Array.from({ length: 5000 }, (_, i) => `many${from + i} v`).join(' ')}`)

@@ -8,10 +8,10 @@ import { until } from '../../../support/until.ts'
 import { some } from '../../../support/volumes.ts'
 import { clientsOf, killTheirs, programs } from './programs.ts'
 
-const test = suite('Applications of Redis, as they are')
+const test = suite('unmodified Redis applications')
 const FOLDER = import.meta.dirname
 
-/** So often each does its usual work before its replica is killed, and after each kill. */
+/** The iterations that each application completes before its replica is killed, and after each kill. */
 const TIMES = 5
 
 interface Run {
@@ -26,12 +26,12 @@ const present = all.filter((file) => !missing.includes(file))
 const chosen = some('applications of Redis', present, 4)
 const files = [...chosen, ...missing]
 const runs = new Map<string, Run>()
-/** Of each replica: how many clients worked with it before the first one was killed. */
+/** The number of clients of each replica before the first kill. */
 let atWork: readonly number[]
 
 const timesDone = (output: string) => output.match(/^done/gm)?.length ?? 0
 
-/** Waits until each has done its work so many times more, or has ended. */
+/** Waits until each application has completed that many more iterations, or has exited. */
 async function goOn(): Promise<void> {
   const wanted = [...runs.values()].map(({ cli }) => ({ cli, times: timesDone(cli.stdout) + TIMES }))
   const haveDone = () => wanted.every(({ cli, times }) => cli.ended || timesDone(cli.stdout) >= times)
@@ -78,7 +78,7 @@ for (const file of files) {
     const after = output.slice(1).join('')
     const pauses = Array.from(after.matchAll(/^done after (\d+) ms/gm), ([, ms]) => Number(ms))
     const failures = new Set(after.match(/^failed: .*/gm)?.map((line) => line.slice(0, 200)))
-    console.log([`${name}: at most ${Math.max(...pauses)} ms without an answer`, ...failures].join('\n  '))
+    console.log([`${name}: at most ${Math.max(...pauses)} ms without a reply`, ...failures].join('\n  '))
     assert.is(cli.stderr, '')
     assert.ok(output.length === 3 && output.every((part) => timesDone(part) >= TIMES), cli.stdout.slice(-1000))
   })

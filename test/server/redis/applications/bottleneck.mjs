@@ -15,8 +15,8 @@ await usually(async () => {
     await pause(5)
     running--
   }
-  // A job whose end was not answered keeps its place until its time is over, and nobody hears of it.
+  // A job whose completion got no reply keeps its slot until it expires, and no event is emitted.
   const jobs = [1, 2, 3].map(() => limiter.schedule({ expiration: 1000 }, job))
   const isDone = await Promise.race([Promise.all(jobs), pause(3000, null)])
-  if (isDone === null) throw new Error('no answer')
+  if (isDone === null) throw new Error('no reply')
 })

@@ -10,7 +10,7 @@ const PHP = `
   foreach (['Queue', 'Redis', 'Events'] as $part) require "Illuminate/$part/autoload.php";
   exit(extension_loaded('redis') && class_exists('Predis\\Client') ? 0 : 1);`
 
-/** What runs the applications of this folder, by the ends of their names; null where it is missing. */
+/** The interpreters for the applications in this directory, by file extension; null if not installed. */
 export const programs: Readonly<Record<string, string | null>> = {
   '.mjs': isInstalled() ? nodeFrom22() : null,
   '.py': found('python3-django-redis, -rq, -celery and -channels-redis', '/usr/bin/python3', '-c', PYTHON),
@@ -60,7 +60,7 @@ function nodeFrom22(): string | null {
   }
 }
 
-/** Of each replica that runs: how many clients work with it. Those that only asked where to go do not count. */
+/** The number of clients of each running replica, not counting those that only made Sentinel queries. */
 export function clientsOf(cluster: LiveCluster): Promise<number[]> {
   return Promise.all(
     cluster.ids.map(async (id) => {

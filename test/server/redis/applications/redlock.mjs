@@ -12,7 +12,7 @@ await usually(async () => {
   const sinceMs = performance.now()
   const lock = await patient.lock(['lock:a', 'lock:b'], 1000)
   const other = await hasty.lock('lock:b', 1000).catch((error) => error)
-  // On a busy machine its time may be over.
+  // On a busy machine the lock may have expired.
   assert.ok(other instanceof Error || performance.now() - sinceMs > 800, 'the lock has two holders')
   const longer = await lock.extend(1000)
   await longer.unlock()

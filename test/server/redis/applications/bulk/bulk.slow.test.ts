@@ -5,7 +5,7 @@ import { LiveCluster } from '../../../../live/cluster.ts'
 import { Cli } from '../../../../support/cli.ts'
 import { programs } from '../programs.ts'
 
-const test = suite('BullMQ with many jobs at one moment')
+const test = suite('BullMQ with many jobs at once')
 const node = programs['.mjs']
 
 /** Like those of the queues: one command keeps each replica busy for so long that it needs a core of its own. */

@@ -1,4 +1,4 @@
-/** Gives BullMQ many jobs at one moment, and says how many it has done: `node bullmq.mjs HOST:PORT delayed|flow N`. */
+/** Adds many BullMQ jobs at once, and prints how many completed: `node bullmq.mjs HOST:PORT delayed|flow N`. */
 import { setTimeout as pause } from 'node:timers/promises'
 import { FlowProducer, Queue, Worker } from 'bullmq'
 

@@ -1,9 +1,9 @@
-/** What became of the jobs of a queue, by what its program says (see jobs.mjs). */
+/** The outcomes of a queue's jobs, according to the application's output (see jobs.mjs). */
 export class Account {
   readonly #added = new Set<string>()
   /** How often each was done. */
   readonly #done = new Map<string, number>()
-  /** Of these the library says that it does them again. */
+  /** The jobs that the library reported as retried. */
   readonly #again = new Set<string>()
   /** How often a worker took a job and never got it. */
   taken = 0

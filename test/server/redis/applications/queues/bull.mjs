@@ -1,7 +1,7 @@
 import Queue from 'bull'
 import { addJobs, perform, replicas, say } from './jobs.mjs'
 
-// A job whose worker never heard that it got it begins again after this time, by default 30 s.
+// A job whose worker never received it is retried after this time, by default 30 s.
 const settings = { lockDuration: 2000, stalledInterval: 1000, maxStalledCount: 10 }
 const queue = new Queue('bull', { redis: { name: 'mymaster', sentinels: replicas }, settings })
 queue.on('error', () => {})

@@ -2,10 +2,10 @@ import { Queue, Worker } from 'bullmq'
 import { addJobs, perform, replicas, say } from './jobs.mjs'
 
 const connection = { name: 'mymaster', sentinels: replicas, maxRetriesPerRequest: null }
-// So all keys of the queue belong together, and nobody else waits for its scripts. bull.mjs does without it.
+// The hash tag groups all keys of the queue, so other clients do not wait for its scripts. bull.mjs has none.
 const prefix = '{bull}'
 const queue = new Queue('bullmq', { connection, prefix })
-// A job whose worker never heard that it got it begins again after this time, by default 30 s.
+// A job whose worker never received it is retried after this time, by default 30 s.
 const stalled = { lockDuration: 2000, stalledInterval: 1000, maxStalledCount: 10 }
 // After an error it takes no job for so long, by default 15 s.
 const runRetryDelay = 500

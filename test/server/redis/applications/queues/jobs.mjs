@@ -17,8 +17,8 @@ export function perform(id) {
 }
 
 /**
- * Adds jobs, as fast as they are done. `add` may fail: then nobody knows whether the job is in the queue. A queue that
- * knows its jobs by their ids gets it again.
+ * Adds jobs as fast as they complete. If `add` fails, it is unknown whether the job was enqueued; with a queue that
+ * deduplicates by job id, it is added again.
  */
 export async function addJobs(add, { again = false } = {}) {
   const addOne = async (id) => {

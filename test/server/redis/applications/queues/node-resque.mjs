@@ -5,7 +5,7 @@ import { addJobs, perform, replicas, say } from './jobs.mjs'
 
 const jobs = { job: { perform: async (id) => perform(id) } }
 
-/** Without the last option, a push is sent again when its answer is lost: then there are two jobs. */
+/** Without the last option, a push is resent when its reply is lost, which duplicates the job. */
 function connect() {
   const redis = new Redis({ name: 'mymaster', sentinels: replicas, autoResendUnfulfilledCommands: false })
   return { redis: redis.on('error', () => {}) }

@@ -77,7 +77,7 @@ async function killTwice(cluster: LiveCluster, cli: Cli, name: string): Promise<
     return due.filter((id) => open.has(id))
   }
   const mayLose = LOSING.includes(name)
-  // A job that nobody got does not come back: those behind it are done meanwhile.
+  // A job that no worker received does not come back; later jobs complete in the meantime.
   const [enough, end] = [account.done + MANY, performance.now() + RETURN_MS]
   const isOver = () => lost().length === 0 || (mayLose && account.done >= enough && performance.now() > end)
   await until(() => cli.ended || isOver(), `${name} to do ${due}`).catch(() => {})
@@ -87,7 +87,7 @@ async function killTwice(cluster: LiveCluster, cli: Cli, name: string): Promise<
   volume('jobs of queues', done)
   assert.equal(twice, [], 'done twice')
   assert.ok(lost().length <= (mayLose ? MAX_LOST : 0), `lost: ${lost()}`)
-  // Celery tells that it takes care of what was on its way.
+  // Celery logs that it restores the messages that were in flight.
   assert.is(cli.stderr.replace(/^Restoring \d+ unacknowledged message.*\n/gm, ''), '')
 }
 
