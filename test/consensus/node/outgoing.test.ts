@@ -91,13 +91,13 @@ test('a frame of another epoch is counted and not handled, one that is damaged i
   const damaged = (own as Uint8Array).slice()
   damaged[4] = 1
   assert.not(receive(damaged))
-  assert.equal([handled.length, drops[1]], [1, 'damaged: damaged frame from replica 1'])
+  assert.equal([handled.length, drops[1]], [1, 'corrupt: corrupt frame from replica 1'])
 })
 
 test('what a member and its core drop of other epochs is one number', () => {
   const dropped = new DropCounter(SILENT)
   dropped.add('epoch', 'a frame')
-  dropped.add('damaged', 'a frame')
+  dropped.add('corrupt', 'a frame')
   const byCore = { epoch: 2, slot: 3, field: 0, heartbeat: 0, ballot: 0 }
   const { epoch, damaged, slot } = dropped.all(byCore as Parameters<DropCounter['all']>[0])
   assert.equal([epoch, damaged, slot, dropped.count], [3, 1, 3, 2])

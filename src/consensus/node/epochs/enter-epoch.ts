@@ -7,7 +7,8 @@ import type { CheckpointReader } from '../../storage/checkpoints.ts'
 import type { EpochStart } from '../checkpoints/epoch-start.ts'
 import { STATE_SECTIONS, type WriteOptions, writeCheckpoint } from '../checkpoints/write-checkpoint.ts'
 
-export interface EnterEpochOptions extends Omit<WriteOptions, 'level' | 'members' | 'core' | 'state' | 'seal'> {
+export interface EnterEpochOptions
+  extends Omit<WriteOptions, 'clusterVersion' | 'members' | 'core' | 'state' | 'seal'> {
   /** The checkpoint of a peer. */
   readonly reader: CheckpointReader
   readonly start: EpochStart

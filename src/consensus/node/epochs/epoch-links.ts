@@ -208,9 +208,9 @@ export class EpochLinks {
   }
 
   /** Whether a connecting replica would not otherwise be dialled. One of the two needs a checkpoint from the other. */
-  #isGuest({ id, bootstrapped: founded, address }: Claim): boolean {
+  #isGuest({ id, bootstrapped, address }: Claim): boolean {
     const { members } = this.#options.current.identity
-    return address !== '' && founded && (members === null || rowOf(members, id) < 0)
+    return address !== '' && bootstrapped && (members === null || rowOf(members, id) < 0)
   }
 
   #refused(peer: number, reason: Refusal, clusterId: string | null, details = ''): void {

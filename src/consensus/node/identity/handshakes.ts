@@ -150,8 +150,8 @@ export class Refusals {
   }
 
   /** Returns why this replica must stop permanently; null if it need not. */
-  fatalReason({ clusterId, bootstrapped: founded }: HandshakeState): string | null {
-    const refusers = founded ? this.#byOwn(clusterId) : this.#bySome()
+  fatalReason({ clusterId, bootstrapped }: HandshakeState): string | null {
+    const refusers = bootstrapped ? this.#byOwn(clusterId) : this.#bySome()
     if (refusers === null) return null
     const reasons = refusers.map(([, { reason }]) => reason)
     const meaning = reasons.includes('amnesiac')

@@ -184,7 +184,7 @@ export class PeerFrames implements TurnPart {
     const row = rowOf(members, from)
     const frame = unsealed(bytes)
     if (frame === null) {
-      drops.add('damaged', `corrupt frame from replica ${from}`)
+      drops.add('corrupt', `corrupt frame from replica ${from}`)
       return false
     }
     if (frame.epoch !== members.epoch) {
@@ -211,7 +211,7 @@ function isForeign(error: unknown): error is EpaxosError {
 }
 
 /** Why a frame from an admitted peer is dropped: a wrong checksum, another epoch, or an invalid message. */
-export type FrameDrop = 'damaged' | 'epoch' | 'malformed'
+export type FrameDrop = 'corrupt' | 'epoch' | 'malformed'
 
 /**
  * Counts dropped messages and links by reason, and logs them with a rate limit, so that a flood of garbage does not
@@ -224,7 +224,7 @@ export class DropCounter {
     handshake: 0,
     refused: 0,
     link: 0,
-    damaged: 0,
+    corrupt: 0,
     epoch: 0,
     malformed: 0,
   }
