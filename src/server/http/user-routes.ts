@@ -109,9 +109,8 @@ function credentialsIn(fields: Fields, password: unknown): UserRequest['credenti
   }
   const isPassword = typeof password === 'string' && password.length > 0 && password.length <= MAX_PASSWORD_LENGTH
   if (isPassword && kept.length === 0) return (hash) => hash(password)
-  throw malformed(
-    `invalid credentials: must be "password" (1 to ${MAX_PASSWORD_LENGTH} characters) or all of ${CREDENTIAL_FIELDS.join(', ')}`,
-  )
+  const all = CREDENTIAL_FIELDS.join(', ')
+  throw malformed(`invalid credentials: must be "password" (1 to ${MAX_PASSWORD_LENGTH} characters) or all of ${all}`)
 }
 
 function bytesOf(fields: Fields, name: string, length: number): Uint8Array {

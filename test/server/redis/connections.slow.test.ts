@@ -97,7 +97,7 @@ test('a client that kills itself gets its replies first', async () => {
   await until(() => one.isClosed, 'the end of the connection')
 })
 
-test('the RESP version cannot change in a transaction, and a shard channel puts a client in subscriber mode', async () => {
+test('the RESP version is fixed in a transaction, and SSUBSCRIBE enters subscriber mode', async () => {
   const one = client()
   assert.match(await pipeline(one, 'multi', 'hello 3', 'exec'), /\*1 -ERR the protocol version cannot be changed/)
   assert.match(await pipeline(one, 'ssubscribe channel', 'get k', 'ping'), /-ERR Can't execute 'get'.*,\*2 \$4 pong/)

@@ -10,8 +10,8 @@ import { until } from '../../support/until.ts'
 const test = suite('the queues of blocked clients')
 
 /**
- * A replica that lacks an element of `second` whose write was acknowledged elsewhere. A read of one key waits only for the writes of that key (docs/protocol.md, §7), and a read of all keys for all writes.
- * writes of that key (docs/protocol.md, §7), and one of everything for all.
+ * A replica that lacks an element of `second` whose write was acknowledged elsewhere. A read of one key waits only for
+ * the writes of that key (docs/protocol.md, §7), and a read of all keys for all writes.
  */
 function behind(): StoreRequests {
   let isThere = false

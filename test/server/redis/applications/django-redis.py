@@ -30,21 +30,21 @@ from django.contrib.sessions.backends.cache import SessionStore  # noqa: E402
 from django.core.cache import cache  # noqa: E402
 
 tried = 0
-answered = 0
+acknowledged = 0
 session = SessionStore()
 
 
 def work():
-    global tried, answered, session
+    global tried, acknowledged, session
     tried += 1
     session = SessionStore(session.session_key)
     session['views'] = session.get('views', 0) + 1
     session.save()
-    answered += 1
-    assert answered <= session['views'] <= tried, f"{answered} <= {session['views']} <= {tried}"
+    acknowledged += 1
+    assert acknowledged <= session['views'] <= tried, f"{acknowledged} <= {session['views']} <= {tried}"
     name = f'user-{tried}'
     if not cache.add(name, {'id': tried}, timeout=60):
-        raise RuntimeError('sent again after a lost answer, it found what it had added')
+        raise RuntimeError('sent again after a lost reply, it found what it had added')
     assert not cache.add(name, {'id': 0}, timeout=60)
     assert cache.get_many([name, 'none']) == {name: {'id': tried}}
     assert 0 < cache.ttl(name) <= 60

@@ -1,6 +1,6 @@
 <?php
 // The sessions of PHP, with locks. PHP connects anew for each request, and shares its sessions out if `save_path` has
-// several servers. So an application names one that answers, before it starts the session.
+// several servers. So an application names one that responds, before it starts the session.
 $replicas = array_slice($argv, 1);
 
 function start(array $replicas): void
@@ -17,7 +17,7 @@ function start(array $replicas): void
             session_abort();
         }
     }
-    throw new RuntimeException('no replica answers');
+    throw new RuntimeException('no replica responds');
 }
 
 ini_set('session.save_handler', 'redis');
@@ -27,7 +27,7 @@ ini_set('redis.session.locking_enabled', '1');
 ini_set('redis.session.lock_expire', '1');
 ini_set('redis.session.lock_retries', '100');
 
-$tried = $answered = 0;
+$tried = $acknowledged = 0;
 $last = hrtime(true);
 while (true) {
     try {
@@ -40,9 +40,9 @@ while (true) {
         if (error_get_last() !== null) {
             throw new RuntimeException(error_get_last()['message']);
         }
-        $answered++;
-        if ($views < $answered || $views > $tried) {
-            fwrite(STDERR, "$answered <= $views <= $tried\n");
+        $acknowledged++;
+        if ($views < $acknowledged || $views > $tried) {
+            fwrite(STDERR, "$acknowledged <= $views <= $tried\n");
             exit(1);
         }
         $now = hrtime(true);

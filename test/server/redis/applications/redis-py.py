@@ -7,11 +7,11 @@ from usual import replicas, usually
 
 redis = Sentinel(replicas).master_for('mymaster')
 tried = 0
-answered = 0
+acknowledged = 0
 
 
 def work():
-    global answered
+    global acknowledged
     since = time.monotonic()
     with redis.lock('redis-py:lock', timeout=1, blocking_timeout=2, sleep=0.02) as lock:
         other = redis.lock('redis-py:lock', timeout=1).acquire(blocking=False)
@@ -19,12 +19,12 @@ def work():
         assert not other or time.monotonic() - since > 0.8, 'the lock has two holders'
         lock.extend(1)
     [visits] = redis.transaction(lambda pipe: count(pipe), 'redis-py:visits')
-    answered += 1
-    assert answered <= visits <= tried, f'{answered} <= {visits} <= {tried}'
+    acknowledged += 1
+    assert acknowledged <= visits <= tried, f'{acknowledged} <= {visits} <= {tried}'
 
 
 def count(pipe):
-    # redis-py tries again by itself if the connection ends before the answer comes: then both may be done.
+    # redis-py tries again by itself if the connection ends before the reply comes: then both may be done.
     global tried
     tried += 1
     visits = int(pipe.get('redis-py:visits') or 0)

@@ -19,7 +19,7 @@ app.conf.update(
     broker_transport_options=options,
     result_backend_transport_options=options,
     broker_connection_retry_on_startup=True,
-    # A task is sent again when its answer is lost: then there are two.
+    # A task is sent again when its reply is lost: then there are two.
     task_publish_retry=False,
 )
 Channel._brpop_read = taking(Channel._brpop_read)
@@ -38,7 +38,7 @@ def double(self, id):
 
 
 def check(id, result):
-    """The news that there is a result may be lost. Whoever waits anew looks for the result first."""
+    """The notification of a result may be lost. Each new wait checks for the result first."""
     for _ in range(10):
         try:
             if result.get(timeout=3) != 2 * id:

@@ -31,7 +31,7 @@ NO_ANSWER = re.compile('closed|reading|reset|UNKNOWN|timed out|Timeout')
 
 
 def taking(take):
-    """Says when `take` gets no answer: then a job may be lost."""
+    """Says when `take` gets no reply: then a job may be lost."""
 
     @functools.wraps(take)
     def counted(*args, **options):
@@ -39,7 +39,7 @@ def taking(take):
             return take(*args, **options)
         except (RedisError, OSError) as error:
             if NO_ANSWER.search(str(error)):
-                say(f'taken without an answer: {error}')
+                say(f'taken without a reply: {error}')
             raise
 
     return counted

@@ -40,7 +40,7 @@ function connect(array $replicas): Manager
     $options = ['replication' => 'sentinel', 'service' => 'mymaster'];
     $container = new Container();
     $redis = new RedisManager($container, 'predis', ['default' => $sentinels, 'options' => $options]);
-    // Predis sends a push again when its answer is lost: then there are two jobs.
+    // Predis sends a push again when its reply is lost: then there are two jobs.
     $redis->connection()->client()->getConnection()->setRetryLimit(0);
     $container->instance('redis', $redis);
     $queue = new Manager($container);

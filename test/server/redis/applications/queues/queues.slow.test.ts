@@ -28,7 +28,7 @@ const RETURN_MS = 30_000
 test('a lost job, and one that was done twice, are found', () => {
   const account = new Account()
   account.read(
-    'added 1\nadded 2\nadded 99\ndone 1\ndone 1\ndone 2\nagain 2\ndone 2\nunknown 4: why\ntaken without an answer\ndo',
+    'added 1\nadded 2\nadded 99\ndone 1\ndone 1\ndone 2\nagain 2\ndone 2\nunknown 4: why\ntaken without a reply\ndo',
   )
   assert.equal([account.done, account.open, account.twice, account.taken], [2, ['99'], ['1'], 1])
 })

@@ -9,7 +9,7 @@ sentinels = ARGV.map do |address|
 end
 Sidekiq.logger.level = Logger::FATAL
 Redis.silence_deprecations = true
-# Without the last option, a push is sent again when its answer is lost: then there are two jobs.
+# Without the last option, a push is sent again when its reply is lost: then there are two jobs.
 redis = { url: 'redis://mymaster', sentinels: sentinels, reconnect_attempts: 0 }
 [:configure_client, :configure_server].each { |configure| Sidekiq.public_send(configure) { |it| it.redis = redis } }
 
@@ -20,12 +20,12 @@ def say(line)
   $stdout.flush
 end
 
-# A pop without an answer may have lost a job. The client repeats it, and tells nobody.
+# A pop without a reply may have lost a job. The client repeats it, and reports nothing.
 module Taking
   def call(command)
     super
   rescue Redis::BaseError => error
-    say("taken without an answer: #{error.message}") if command.first == :brpop && error.message.match?(/lost|timed out|UNKNOWN/)
+    say("taken without a reply: #{error.message}") if command.first == :brpop && error.message.match?(/lost|timed out|UNKNOWN/)
     raise
   end
 end
