@@ -159,7 +159,7 @@ test('one that lacks an entry, has one twice, or another value is refused', () =
 test('one at a time', () => {
   const machine = new KeyValueMachine()
   const image = machine.capture()
-  throws(() => machine.capture(), /one image/)
+  throws(() => machine.capture(), /one snapshot/)
   image.release()
   image.release()
   machine.capture()

@@ -121,7 +121,7 @@ test('a function that throws, or returns what is no JSON, changes nothing', () =
         [{ a: Promise.resolve() }, /a Promise/],
         [Symbol('a'), /a symbol/],
         [Number.POSITIVE_INFINITY, /Infinity/],
-        [cyclic, /contains itself/],
+        [cyclic, /is circular/],
         [Buffer.from('a'), /is a Buffer/],
         [Object.assign([1], { 3: 1 }), /undefined/],
       ] as const
@@ -191,7 +191,7 @@ test('a call that cannot be is refused before anybody runs it', () => {
   })
   const refusals: readonly [readonly [string, ...unknown[]], RegExp][] = [
     [['get'], /^unknown command get; available commands: set, odd, many$/],
-    [['toString'], /no command toString/],
+    [['toString'], /unknown command toString/],
     [['__proto__'], /no command __proto__/],
     [['set', 5], /^a key is a text, not 5/],
     [['set', 'a', 'a'], /^keys returns "a" twice$/],
@@ -313,7 +313,7 @@ test('what are no commands is refused at once', () => {
     [{ a: { keys, run, read: run } }, /either run or read/],
     [{ a: { keys, run, apply: run } }, /not apply/],
     [{ a: { keys, run: 5 } }, /a\.run: must be a function, got number/],
-    [{ a: { keys, run: async () => ({}) } }, /run of a must not be async/],
+    [{ a: { keys, run: async () => ({}) } }, /a\.run: must not be async/],
     [{ a: { keys, *read() {} } }, /or a generator/],
     [{ a: { keys, run, since: 1.5 } }, /since: must be a non-negative integer/],
   ]

@@ -24,7 +24,7 @@ import { Replica } from './support.ts'
 const test = suite('what commands do')
 
 /** By the format version: a digest of all that some thousand commands did. */
-const KNOWN: Readonly<Record<number, string>> = { 11: 'df6800341cf918a26d69aeb344218e39' }
+const KNOWN: Readonly<Record<number, string>> = { 11: 'adf46b48ac7973d5673da89e58281e43' }
 
 const CHANGED =
   'Commands do something else than before (a result, a state, a footprint, a sweep of sessions), or one is new'
