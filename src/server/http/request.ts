@@ -178,7 +178,7 @@ export interface CollectionTarget {
 }
 
 /** What a path names; `key` holds all bytes that follow `/kv/`, percent-decoded. */
-export type Target =
+export type RouteTarget =
   | { readonly name: 'value' | 'increment'; readonly key: Uint8Array }
   | CollectionTarget
   | { readonly name: 'user'; readonly user: string }
@@ -206,7 +206,7 @@ interface Rules {
 const READ = ['get', 'head']
 
 /** The rules for each target. */
-export const RULES: Readonly<Record<Target['name'], Rules>> = {
+export const RULES: Readonly<Record<RouteTarget['name'], Rules>> = {
   value: { methods: [...READ, 'put', 'delete'], role: null, isOfStore: true },
   increment: { methods: ['post'], role: null, isOfStore: true },
   collection: { methods: [...READ, 'post'], role: null, isOfStore: true },
@@ -240,7 +240,7 @@ const INSTANCES = '/instances/'
  *
  * @param method in lower case
  */
-export function targetOf(method: string, path: string): Target {
+export function targetOf(method: string, path: string): RouteTarget {
   if (path.startsWith(KV)) return keyTarget(method, path.slice(KV.length))
   if (path === '/') return { name: 'page' }
   if (path === '/instances') return { name: 'instances', instance: '' }
@@ -258,7 +258,7 @@ export function targetOf(method: string, path: string): Target {
   throw new EpaxosError(ErrorCode.notFound, 'path not found')
 }
 
-function keyTarget(method: string, rest: string): Target {
+function keyTarget(method: string, rest: string): RouteTarget {
   const increments = method === 'post' && rest.endsWith(INCREMENT)
   return increments
     ? { name: 'increment', key: decodeKey(rest.slice(0, -INCREMENT.length)) }

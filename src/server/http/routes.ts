@@ -31,10 +31,10 @@ import {
   type Head,
   malformed,
   NO_WEBSOCKET,
+  type RouteTarget,
   RULES,
   readHead,
   sessionOf,
-  type Target,
   targetOf,
   WEBSOCKET_ONLY,
 } from './request.ts'
@@ -106,7 +106,7 @@ export class Routes {
   }
 
   /** Authorizes and validates an authenticated request, then routes it. Throws if the request is invalid. */
-  #enter(target: Target, reply: HttpReply, head: Head, principal: Principal, isOpen: boolean): void {
+  #enter(target: RouteTarget, reply: HttpReply, head: Head, principal: Principal, isOpen: boolean): void {
     const replica = this.#replica
     const { method, header, hasOptions } = head
     if (reply.connection.isUnauthenticated && (!isOpen || this.#port.accounts.isOpen)) this.#port.admitted(reply)
@@ -136,7 +136,7 @@ export class Routes {
     else reply.read(MAX_IGNORED_BODY_BYTES, () => this.#route(target, call))
   }
 
-  #route(target: Target, call: HttpCall): void {
+  #route(target: RouteTarget, call: HttpCall): void {
     const { reply, head } = call
     const { method, query } = head
     // These routes leave the readiness check to the replica, which still serves reads that need no quorum.

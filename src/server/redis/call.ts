@@ -6,18 +6,18 @@ import type { StoreRequests } from '../../store/requests.ts'
 import type { Accounts, Principal } from '../auth/accounts.ts'
 import type { Channels, SubscriptionKind } from './channels.ts'
 import { type Args, MAX_NAME_BYTES } from './parser.ts'
-import { NO_INTEGER, type Plan, ReplyError } from './plan.ts'
+import { NO_INTEGER, type Plan, RedisError } from './plan.ts'
 import type { PutBacks } from './put-backs.ts'
-import type { ReplyWriter } from './reply.ts'
+import type { RespWriter } from './reply.ts'
 import type { ScriptCache } from './scripts.ts'
-import type { Session } from './session.ts'
-import type { Waiters } from './waiting.ts'
+import type { RedisSession } from './session.ts'
+import type { BlockedClients } from './waiting.ts'
 
 /** Plans a command. Returns null if it cannot be planned until all earlier commands have their replies. */
-export type CommandHandler = (call: Call) => Plan | null
+export type CommandHandler = (call: RedisCall) => Plan | null
 
 /** The command flags that `COMMAND` reports. */
-export type Flag = 'readonly' | 'write' | 'fast' | 'denyoom' | 'pubsub' | 'no_auth' | 'no_multi'
+export type CommandFlag = 'readonly' | 'write' | 'fast' | 'denyoom' | 'pubsub' | 'no_auth' | 'no_multi'
 
 /** One entry of the command table. */
 export interface RedisCommand {
@@ -26,13 +26,13 @@ export interface RedisCommand {
   /** The arguments, as the help shows them. */
   readonly syntax: string
   readonly summary: string
-  readonly flags: readonly Flag[]
+  readonly flags: readonly CommandFlag[]
   /** The number of arguments including the name (two words for a subcommand); -N means at least N. */
   readonly arity: number
   /** Which arguments are keys: the first, the last (negative from the end) and the step; 0, 0, 0 for none. */
   readonly keys: readonly [first: number, last: number, step: number]
   /** Finds the key positions, if they depend on the arguments. */
-  readonly keysAt?: (call: Call) => readonly number[]
+  readonly keysAt?: (call: RedisCall) => readonly number[]
   readonly run: CommandHandler
   /** The subcommands by lower-case name. */
   readonly subcommands: ReadonlyMap<string, RedisCommand>
@@ -45,7 +45,7 @@ export interface CommandGroup {
 }
 
 /** All commands, by name. */
-export interface Table {
+export interface CommandTable {
   readonly commands: readonly RedisCommand[]
   /** Finds the command or subcommand for the arguments. Throws a `ReplyError` with Redis's text. */
   find(args: Args): RedisCommand
@@ -60,20 +60,20 @@ export interface Port {
   readonly replica: StoreRequests
   readonly runtime: Runtime
   readonly accounts: Accounts
-  readonly table: Table
+  readonly table: CommandTable
   /** The sessions of the connected clients. */
-  readonly sessions: ReadonlySet<Session>
+  readonly sessions: ReadonlySet<RedisSession>
   readonly channels: Channels
   readonly listeners: Subscribers
   readonly scripts: ScriptCache
-  readonly waiters: Waiters
+  readonly waiters: BlockedClients
   readonly putBacks: PutBacks
   /** The ids of the other members whose Redis ports are known. */
   readonly others: readonly number[]
   /** The id of a replica that accepts writes, or else is ready, preferring this one; null if none is known. */
   readonly master: number | null
   /** Where the client reaches the Redis port of this replica or of one of the {@link others}: `HOST:PORT`. */
-  addressOf(id: number, session: Session): string
+  addressOf(id: number, session: RedisSession): string
   /** The master names that Sentinel clients have asked for. */
   readonly masterNames: Set<string>
   readonly host: string
@@ -84,11 +84,11 @@ export interface Port {
   /** Above this memory usage, this port refuses `denyoom` commands; 0 for no limit. */
   memoryLimit: number
   /** Sets the identity of a client; the anonymous principal logs it out. */
-  admitted(session: Session, principal: Principal): void
+  admitted(session: RedisSession, principal: Principal): void
   /** Sends a message to the subscribers on all replicas; returns the number of local receivers. */
   publish(kind: 'channels' | 'shardChannels', channel: Buffer, message: Buffer): number
   /** Returns a plan that replies once all reachable replicas have reported their subscriber counts. */
-  ask(question: CountQuery, reply: (counted: ReadonlyMap<string, number>, out: ReplyWriter) => void): Plan
+  ask(question: CountQuery, reply: (counted: ReadonlyMap<string, number>, out: RespWriter) => void): Plan
 }
 
 /** A query for the subscriber count of each name; with `names` null, of all names that have subscribers. */
@@ -114,7 +114,7 @@ const MAX_INT64 = 2n ** 63n - 1n
 
 /** The context in which a command is planned. */
 export interface CallContext {
-  readonly session: Session
+  readonly session: RedisSession
   readonly port: Port
   /** All earlier commands of the client have their replies. */
   readonly isFirst: boolean
@@ -125,10 +125,10 @@ export interface CallContext {
 }
 
 /** One command of a client. */
-export class Call {
+export class RedisCall {
   /** The arguments, starting with the name of the command or subcommand. */
   readonly args: Args
-  readonly session: Session
+  readonly session: RedisSession
   readonly port: Port
   readonly isFirst: boolean
   readonly isQueued: boolean
@@ -166,13 +166,13 @@ export class Call {
   name(at: number): Buffer {
     const bytes = this.bytes(at)
     if (bytes.length <= MAX_NAME_BYTES) return bytes
-    throw new ReplyError(`ERR pattern or name too long: must be at most ${MAX_NAME_BYTES} bytes`)
+    throw new RedisError(`ERR pattern or name too long: must be at most ${MAX_NAME_BYTES} bytes`)
   }
 
   pattern(at: number): Buffer {
     const bytes = this.name(at)
     if (effortOf(bytes) <= MAX_EFFORT) return bytes
-    throw new ReplyError(`ERR pattern too complex: must have at most ${MAX_EFFORT} bytes from its first * to its last`)
+    throw new RedisError(`ERR pattern too complex: must have at most ${MAX_EFFORT} bytes from its first * to its last`)
   }
 
   text(at: number): string {
@@ -191,13 +191,13 @@ export class Call {
       const number = BigInt(text)
       if (number >= MIN_INT64 && number <= MAX_INT64) return number
     }
-    throw new ReplyError(problem)
+    throw new RedisError(problem)
   }
 
   /** Like {@link integer}, but returns a number within the given bounds. */
   number(at: number, min: number, max: number, problem = NO_INTEGER): number {
     const number = Number(this.integer(at, problem))
-    if (number < min || number > max) throw new ReplyError(problem)
+    if (number < min || number > max) throw new RedisError(problem)
     return number
   }
 }

@@ -1,8 +1,8 @@
 import { effortOf, matches } from '../../store/glob.ts'
 import { Role } from '../../store/roles.ts'
 import { COST_BYTES, MAX_NAME_BYTES } from './parser.ts'
-import { ReplyWriter, type RespVersion } from './reply.ts'
-import type { Session } from './session.ts'
+import { type RespVersion, RespWriter } from './reply.ts'
+import type { RedisSession } from './session.ts'
 
 /** The kinds of subscription. A session has a set with each of these names. */
 export const KINDS = ['channels', 'patterns', 'shardChannels'] as const
@@ -27,21 +27,21 @@ function isOfSwitches(kind: SubscriptionKind, name: string): boolean {
   return kind === 'channels' && name === SWITCHED
 }
 
-type Message = Buffer | ((session: Session) => Buffer)
-type Writer = (out: ReplyWriter, message: Buffer) => void
+type Payload = Buffer | ((session: RedisSession) => Buffer)
+type Writer = (out: RespWriter, message: Buffer) => void
 
 /** The pub/sub subscriptions of this replica's clients. Names are Latin-1 strings: one character per byte. */
 export class Channels {
   readonly #listeners = {
-    channels: new Map<string, Set<Session>>(),
-    patterns: new Map<string, Set<Session>>(),
-    shardChannels: new Map<string, Set<Session>>(),
+    channels: new Map<string, Set<RedisSession>>(),
+    patterns: new Map<string, Set<RedisSession>>(),
+    shardChannels: new Map<string, Set<RedisSession>>(),
   }
   /** The number of subscriptions to keyspace notifications. */
   #keyspaceCount = 0
   /** The number of subscriptions that match {@link SWITCHED}. */
   #switchCount = 0
-  readonly #out = new ReplyWriter()
+  readonly #out = new RespWriter()
 
   /** Whether any client subscribes to keyspace notifications. */
   get hasKeyspaceSubscribers(): boolean {
@@ -53,7 +53,7 @@ export class Channels {
     return this.#switchCount > 0
   }
 
-  add(kind: SubscriptionKind, name: string, session: Session): void {
+  add(kind: SubscriptionKind, name: string, session: RedisSession): void {
     if (session[kind].has(name)) return
     if (name.startsWith(KEYSPACE_PREFIX)) this.#keyspaceCount++
     if (isOfSwitches(kind, name)) this.#switchCount++
@@ -64,18 +64,18 @@ export class Channels {
     else listeners.add(session)
   }
 
-  delete(kind: SubscriptionKind, name: string, session: Session): void {
+  delete(kind: SubscriptionKind, name: string, session: RedisSession): void {
     if (!session[kind].delete(name)) return
     if (name.startsWith(KEYSPACE_PREFIX)) this.#keyspaceCount--
     if (isOfSwitches(kind, name)) this.#switchCount--
     session.subscriptionCost -= costOf(kind, name)
-    const listeners = this.#listeners[kind].get(name) as Set<Session>
+    const listeners = this.#listeners[kind].get(name) as Set<RedisSession>
     listeners.delete(session)
     if (listeners.size === 0) this.#listeners[kind].delete(name)
   }
 
   /** Removes all subscriptions of a client that has disconnected or sent `RESET`. */
-  leave(session: Session): void {
+  leave(session: RedisSession): void {
     for (const kind of KINDS) {
       for (const name of [...session[kind]]) this.delete(kind, name, session)
     }
@@ -98,7 +98,7 @@ export class Channels {
   publish(
     kind: 'channels' | 'shardChannels',
     channel: Buffer,
-    message: Message,
+    message: Payload,
     about: Uint8Array | null = channel,
   ): number {
     const name = channel.toString('latin1')
@@ -125,7 +125,7 @@ export class Channels {
   }
 
   /** Encodes a message once per RESP version, and sends it to the subscribers. */
-  #push(listeners: Iterable<Session> = [], about: Uint8Array | null, message: Message, write: Writer): number {
+  #push(listeners: Iterable<RedisSession> = [], about: Uint8Array | null, message: Payload, write: Writer): number {
     const byVersion = new Map<RespVersion, Buffer>()
     let count = 0
     // Iterate over a copy: a subscriber that does not read is disconnected, which removes it.

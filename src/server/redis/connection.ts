@@ -7,10 +7,10 @@ import type { Runtime, Timer } from '../../consensus/runtime.ts'
 import type { CallContext, Port } from './call.ts'
 import { planOf } from './execute.ts'
 import { PlanGroup } from './group.ts'
-import { type Args, Parser, ProtocolError } from './parser.ts'
+import { type Args, Parser, RespProtocolError } from './parser.ts'
 import { type Plan, refused } from './plan.ts'
-import type { ReplyWriter } from './reply.ts'
-import { Session, type Wire } from './session.ts'
+import type { RespWriter } from './reply.ts'
+import { RedisSession, type Wire } from './session.ts'
 
 /** Input is buffered while a group is in flight; beyond this many bytes, the socket is paused. */
 const MAX_WAITING_BYTES = 1 << 20
@@ -46,18 +46,18 @@ export const CLOSE_MS = 1000
 /** The byte stream of one client, which may be half open: TCP, TLS, or the simulator's. */
 export type ClientSocket = Duplex & Pick<Socket, 'localAddress' | 'remoteAddress' | 'remotePort'>
 
-export interface ConnectionOptions {
+export interface RedisConnectionOptions {
   readonly port: Port
   readonly id: number
   /** The client's address, `HOST:PORT`. */
   readonly address: string
   /** The shared reply buffer; it is empty between calls. */
-  readonly out: ReplyWriter
-  /** Called when there is output to {@link Connection.flush}. */
+  readonly out: RespWriter
+  /** Called when there is output to {@link RedisConnection.flush}. */
   readonly wrote: () => void
   /** Flushes all connections that have written. */
   readonly flush: () => void
-  /** Called when the client's buffers have grown: see {@link Connection.bufferedBytes}. */
+  /** Called when the client's buffers have grown: see {@link RedisConnection.bufferedBytes}. */
   readonly grown: () => void
   /** Called when the client is disconnected for not reading. */
   readonly unread: () => void
@@ -69,10 +69,10 @@ export interface ConnectionOptions {
  * One client connection. All commands received so far form one group. The next group waits for that group's replies,
  * which preserves the order of commands.
  */
-export class Connection implements Wire {
-  readonly session: Session
+export class RedisConnection implements Wire {
+  readonly session: RedisSession
   readonly #socket: ClientSocket
-  readonly #options: ConnectionOptions
+  readonly #options: RedisConnectionOptions
   readonly #runtime: Runtime
   readonly #parser = new Parser()
   /** The contexts for the first command of a group, and for the others. */
@@ -96,11 +96,11 @@ export class Connection implements Wire {
   /** The buffered bytes at the last check of the limit for all clients. */
   #checkedBytes = 0
 
-  constructor(socket: ClientSocket, options: ConnectionOptions) {
+  constructor(socket: ClientSocket, options: RedisConnectionOptions) {
     this.#socket = socket
     this.#options = options
     this.#runtime = options.port.runtime
-    this.session = new Session(options.id, options.address, this, options.port.accounts.anonymous)
+    this.session = new RedisSession(options.id, options.address, this, options.port.accounts.anonymous)
     this.session.host = plainHost(socket.localAddress ?? '')
     this.session.sinceMs = this.session.lastMs = this.#runtime.now()
     const { port } = options
@@ -282,7 +282,7 @@ export class Connection implements Wire {
         break
       }
     } catch (error) {
-      if (!(error instanceof ProtocolError)) throw error
+      if (!(error instanceof RespProtocolError)) throw error
       session.isClosing = true
       group.add(refused(`ERR ${error.message}`), session.principal)
     }

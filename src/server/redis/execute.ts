@@ -1,9 +1,9 @@
 import { EpaxosError } from '../../consensus/errors.ts'
-import { Call, type CallContext, type Port, type RedisCommand } from './call.ts'
+import { type CallContext, type Port, RedisCall, type RedisCommand } from './call.ts'
 import { errorText } from './errors.ts'
 import { type Args, COST_BYTES, MAX_COMMAND_BYTES, MAX_KEPT_ARGUMENTS } from './parser.ts'
 import { checkKeys, checkRun } from './permission.ts'
-import { asOne, type Plan, ReplyError, refused, replying } from './plan.ts'
+import { asOne, type Plan, RedisError, refused, replying } from './plan.ts'
 import { takes } from './table.ts'
 
 /** These commands run immediately between `MULTI` and `EXEC`; all others are queued. */
@@ -36,18 +36,18 @@ export function planOf(args: Args, isTooLong: boolean, context: CallContext): Pl
       return refused('ERR HTTP is not supported on the Redis port')
     }
     // Even the command name was too long.
-    if (args.length === 0) throw new ReplyError(TOO_LONG)
+    if (args.length === 0) throw new RedisError(TOO_LONG)
     const command = port.table.find(args)
     session.lastCommand = command.name
-    if (isTooLong) throw new ReplyError(TOO_LONG)
+    if (isTooLong) throw new RedisError(TOO_LONG)
     check(command, args, context)
     if (queue === null || NOT_QUEUED.has(command.name)) {
       const plan = run(command, args, context)
       return plan === null ? null : asOne(plan)
     }
-    if (command.flags.includes('no_multi')) throw new ReplyError('ERR Command not allowed inside a transaction')
+    if (command.flags.includes('no_multi')) throw new RedisError('ERR Command not allowed inside a transaction')
     queue.bytes += args.reduce((sum, { length }) => sum + length + COST_BYTES, COST_BYTES)
-    if (queue.bytes > MAX_QUEUED_BYTES) throw new ReplyError(TOO_MANY)
+    if (queue.bytes > MAX_QUEUED_BYTES) throw new RedisError(TOO_MANY)
     // Copy the arguments: views would retain the whole receive buffer.
     queue.commands.push(args.map((arg) => Buffer.from(arg)))
     return QUEUED
@@ -60,7 +60,7 @@ export function planOf(args: Args, isTooLong: boolean, context: CallContext): Pl
 /** Plans a command without queueing it. Throws if its arguments are invalid or its keys are forbidden. */
 export function run(command: RedisCommand, args: Args, context: CallContext): Plan | null {
   const own = command.name.includes('|') ? args.slice(1) : args
-  const plan = command.run(new Call(own, context))
+  const plan = command.run(new RedisCall(own, context))
   if (plan !== null) checkKeys(plan, context.session)
   return plan
 }
@@ -68,7 +68,7 @@ export function run(command: RedisCommand, args: Args, context: CallContext): Pl
 export function refusalOf(error: unknown): Plan {
   if (error instanceof EpaxosError) return refused(errorText(error))
   const { message } = error as Error
-  return refused(error instanceof ReplyError ? message : `ERR internal: ${message}`)
+  return refused(error instanceof RedisError ? message : `ERR internal: ${message}`)
 }
 
 /** Detects cross-protocol attacks: a web page could send commands in the body of an HTTP request. */
@@ -85,17 +85,17 @@ export function lacksMemory({ memoryLimit }: Port): boolean {
 
 /** Throws an OOM error if the process uses more memory than `maxmemory`. */
 export function checkMemory(port: Port): void {
-  if (lacksMemory(port)) throw new ReplyError(NO_MEMORY)
+  if (lacksMemory(port)) throw new RedisError(NO_MEMORY)
 }
 
 function check(command: RedisCommand, args: Args, { session, port }: CallContext): void {
   const { name, flags } = command
-  if (!takes(command, args.length)) throw new ReplyError(`ERR wrong number of arguments for '${name}' command`)
-  if (!session.isAdmitted && !flags.includes('no_auth')) throw new ReplyError('NOAUTH Authentication required.')
+  if (!takes(command, args.length)) throw new RedisError(`ERR wrong number of arguments for '${name}' command`)
+  if (!session.isAdmitted && !flags.includes('no_auth')) throw new RedisError('NOAUTH Authentication required.')
   checkRun(command, session)
   if (flags.includes('denyoom')) checkMemory(port)
   if (session.isSubscriberOnly && !flags.includes('pubsub') && !WHILE_SUBSCRIBED.has(name)) {
-    throw new ReplyError(
+    throw new RedisError(
       `ERR Can't execute '${name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this ` +
         'context',
     )

@@ -10,7 +10,7 @@ import type { Principal } from '../auth/accounts.ts'
 import { failed, missing, NO_TIME, notDone } from './errors.ts'
 import { asOne, type Plan, replyOf } from './plan.ts'
 import type { PutBacks } from './put-backs.ts'
-import type { ReplyWriter } from './reply.ts'
+import type { RespWriter } from './reply.ts'
 
 /** A group is closed at this many commands or bytes; later commands go into the next group. */
 const MAX_COMMANDS = 4096
@@ -131,7 +131,7 @@ export class PlanGroup {
    * retried (their results did not fit, took too long, or would be out of order), or with a script that must be retried
    * in another form. It includes all later plans, which the replicas have refused.
    */
-  *reply(response: GroupResponse | null, out: ReplyWriter): Generator<void, PlanGroup | null> {
+  *reply(response: GroupResponse | null, out: RespWriter): Generator<void, PlanGroup | null> {
     const isBegun = this.#plans[0]?.isBegun === true
     const error =
       response === null || response.outcome === 'done'
@@ -182,7 +182,7 @@ export function commandOf({ command, operations }: Plan): Uint8Array | undefined
 }
 
 /** Writes the reply, or returns the follow-up plan that must run first. */
-export function write(plan: Plan, result: Uint8Array, out: ReplyWriter): Plan | null {
+export function write(plan: Plan, result: Uint8Array, out: RespWriter): Plan | null {
   const isOne = plan.command === undefined
   if (result[0] === ResultOutcome.undeclared) {
     plan.repeated?.(isOne ? 0 : readTransactionResult(result).failedAt)
@@ -220,7 +220,7 @@ export function write(plan: Plan, result: Uint8Array, out: ReplyWriter): Plan | 
   return null
 }
 
-function fail(plan: Plan, message: string, out: ReplyWriter): void {
+function fail(plan: Plan, message: string, out: RespWriter): void {
   plan.failed?.()
   out.error(message)
 }

@@ -6,7 +6,7 @@ import type { CountQuery } from './call.ts'
 import { type Channels, KINDS, type SubscriptionKind } from './channels.ts'
 import { partsOf } from './commands/sentinel.ts'
 import { type Args, Parser } from './parser.ts'
-import { ReplyWriter } from './reply.ts'
+import { RespWriter } from './reply.ts'
 
 /** A member that does not respond to a query within this time is left out. */
 const QUERY_TIMEOUT_MS = 500
@@ -52,7 +52,7 @@ export class Notices {
   readonly #replica: StoreRequests
   readonly #channels: Channels
   readonly #runtime: Runtime
-  readonly #out = new ReplyWriter()
+  readonly #out = new RespWriter()
   readonly #open = new Map<string, PendingQuery>()
   #asked = 0
   #address = ''
@@ -160,8 +160,8 @@ export class Notices {
     else if (word === 'counted') this.#onCounts(from, args)
   }
 
-  #published([, given, channel, message]: Args): void {
-    const kind = kindOf(given)
+  #published([, kindName, channel, message]: Args): void {
+    const kind = kindOf(kindName)
     if (kind === null || kind === 'patterns' || channel === undefined || message === undefined) return
     this.#channels.publish(kind, channel, message)
   }

@@ -39,7 +39,7 @@ const ZERO = 0x30
 const NOTHING: Buffer = Buffer.alloc(0)
 
 /** The input is not valid RESP, so the start of the next command cannot be found. */
-export class ProtocolError extends Error {
+export class RespProtocolError extends Error {
   constructor(message: string) {
     super(`Protocol error: ${message}`)
   }
@@ -99,7 +99,7 @@ export class Parser {
     this.#isOwn = true
   }
 
-  /** Returns the next command, or null if it is incomplete. Throws a {@link ProtocolError}. */
+  /** Returns the next command, or null if it is incomplete. Throws a {@link RespProtocolError}. */
   next(): Args | null {
     while (this.#missing === 0) {
       if (this.#at === this.#end) return null
@@ -112,7 +112,7 @@ export class Parser {
       const count = this.#header('invalid multibulk length', MAX_ARGUMENTS)
       if (count === null) return null
       if (this.isUnauthenticated && count > MAX_UNAUTHENTICATED_ARGUMENTS)
-        throw new ProtocolError('unauthenticated multibulk length')
+        throw new RespProtocolError('unauthenticated multibulk length')
       // An empty array is skipped.
       this.#missing = Math.max(0, count)
     }
@@ -133,12 +133,12 @@ export class Parser {
     if (this.#length < 0) {
       if (this.#at === this.#end) return false
       const first = this.#bytes[this.#at] as number
-      if (first !== DOLLAR) throw new ProtocolError(`expected '$', got '${String.fromCharCode(first)}'`)
+      if (first !== DOLLAR) throw new RespProtocolError(`expected '$', got '${String.fromCharCode(first)}'`)
       const length = this.#header('invalid bulk length', MAX_BULK_BYTES)
       if (length === null) return false
-      if (length < 0) throw new ProtocolError('invalid bulk length')
+      if (length < 0) throw new RespProtocolError('invalid bulk length')
       if (this.isUnauthenticated && length > MAX_UNAUTHENTICATED_BYTES)
-        throw new ProtocolError('unauthenticated bulk length')
+        throw new RespProtocolError('unauthenticated bulk length')
       this.#size += length
       this.#drops ||= this.#size > MAX_COMMAND_BYTES || this.#args.length === MAX_KEPT_ARGUMENTS
       // The length includes the trailing CRLF.
@@ -169,11 +169,11 @@ export class Parser {
     let number = 0
     for (; at < this.#end && bytes[at] !== CR; at++) {
       const digit = (bytes[at] as number) - ZERO
-      if (digit < 0 || digit > 9 || at - first > MAX_HEADER_BYTES) throw new ProtocolError(problem)
+      if (digit < 0 || digit > 9 || at - first > MAX_HEADER_BYTES) throw new RespProtocolError(problem)
       number = number * 10 + digit
     }
     if (at + 2 > this.#end) return null
-    if (at === first || number > max) throw new ProtocolError(problem)
+    if (at === first || number > max) throw new RespProtocolError(problem)
     this.#at = at + 2
     return isNegative ? -number : number
   }
@@ -181,13 +181,13 @@ export class Parser {
   /** Parses an inline command; returns null if the line is incomplete. */
   #line(): Buffer[] | null {
     const end = this.#bytes.subarray(0, this.#end).indexOf(LF, Math.max(this.#at, this.#searched))
-    if ((end < 0 ? this.#end : end) - this.#at > MAX_LINE_BYTES) throw new ProtocolError('too big inline request')
+    if ((end < 0 ? this.#end : end) - this.#at > MAX_LINE_BYTES) throw new RespProtocolError('too big inline request')
     this.#searched = this.#end
     if (end < 0) return null
     const last = end > this.#at && this.#bytes[end - 1] === CR ? end - 1 : end
     const words = splitLine(this.#bytes.subarray(this.#at, last))
     this.#at = this.#searched = end + 1
-    if (words === null) throw new ProtocolError('unbalanced quotes in request')
+    if (words === null) throw new RespProtocolError('unbalanced quotes in request')
     return words
   }
 }

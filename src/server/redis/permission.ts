@@ -2,13 +2,13 @@ import { ALL_ROLES, Role } from '../../store/roles.ts'
 import type { RedisCommand } from './call.ts'
 import { KEYSPACE_PREFIX, SWITCHED } from './channels.ts'
 import { commandOf } from './group.ts'
-import { type Plan, ReplyError } from './plan.ts'
-import type { Session } from './session.ts'
+import { type Plan, RedisError } from './plan.ts'
+import type { RedisSession } from './session.ts'
 
 const REFUSED = 'NOPERM this user has no permissions to'
 
 /** A permission error. Between `MULTI` and `EXEC`, it aborts the whole transaction. */
-export class Forbidden extends ReplyError {}
+export class Forbidden extends RedisError {}
 
 /** Commands that every user may run: they reveal nothing secret, or affect only the client's own connection. */
 const FREE: ReadonlySet<string> = new Set([
@@ -76,7 +76,7 @@ const FREE: ReadonlySet<string> = new Set([
  * Throws a {@link Forbidden} if the client may not run the command at all. Reads and writes are authorized later, by
  * their keys. Any other command that is not listed above requires the admin role.
  */
-export function checkRun({ name, flags }: RedisCommand, { principal }: Session): void {
+export function checkRun({ name, flags }: RedisCommand, { principal }: RedisSession): void {
   const { roles } = principal
   if (roles === ALL_ROLES || FREE.has(name) || name.endsWith('|help') || flags.includes('no_auth')) return
   if (flags.includes('readonly') || flags.includes('write') || flags.includes('denyoom')) return
@@ -84,7 +84,7 @@ export function checkRun({ name, flags }: RedisCommand, { principal }: Session):
 }
 
 /** Throws a {@link Forbidden} if the client may not use the keys of a plan. */
-export function checkKeys(plan: Plan, { principal }: Session): void {
+export function checkKeys(plan: Plan, { principal }: RedisSession): void {
   if (principal.roles === ALL_ROLES || plan.isFiltered === true) return
   const asked = plan.command === undefined ? plan.operations : [commandOf(plan) as Uint8Array]
   for (const command of asked) {
@@ -93,7 +93,7 @@ export function checkKeys(plan: Plan, { principal }: Session): void {
 }
 
 /** Throws a {@link Forbidden} if the client may not subscribe or publish to a channel. Channels count as keys. */
-export function checkChannel(role: Role, channel: Uint8Array, { principal }: Session): void {
+export function checkChannel(role: Role, channel: Uint8Array, { principal }: RedisSession): void {
   if (principal.roles.has(role, channel)) return
   const name = Buffer.from(channel).toString('latin1')
   if (role === Role.read && (name.startsWith(KEYSPACE_PREFIX) || name === SWITCHED)) return

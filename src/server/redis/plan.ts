@@ -3,7 +3,7 @@ import { GROUP_HEADER_BYTES, MAX_GROUP_BYTES } from '../../consensus/execution/g
 import { type CommandResult, ResultOutcome } from '../../store/command-results.ts'
 import { type Condition, sequenceCommand } from '../../store/commands.ts'
 import { failed } from './errors.ts'
-import type { ReplyWriter } from './reply.ts'
+import type { RespWriter } from './reply.ts'
 
 /**
  * The store operations of a Redis command, and how to write its reply. Plans are made, and their replies written, in
@@ -14,7 +14,7 @@ export interface Plan {
   readonly operations: readonly Uint8Array[]
   /** Unless all conditions hold, nothing is applied, and {@link unmet} writes the reply. */
   readonly conditions?: readonly Condition[]
-  unmet?(out: ReplyWriter): void
+  unmet?(out: RespWriter): void
   /** The operations and conditions as one store command; absent for a single operation. See {@link asOne}. */
   readonly command?: Uint8Array
   /** The plan only reads, so it is safe to retry. */
@@ -55,13 +55,13 @@ export interface Plan {
    * @param results one per operation; valid only during the call
    * @param result the encoded result, if there is exactly one operation
    */
-  reply(out: ReplyWriter, results: readonly CommandResult[], result: Uint8Array): void
+  reply(out: RespWriter, results: readonly CommandResult[], result: Uint8Array): void
   /** Continues the reply, yielding after each part that {@link isLong}. */
-  rest?(out: ReplyWriter): Iterable<void>
+  rest?(out: RespWriter): Iterable<void>
 }
 
 /** An error reply. Its message has the Redis format `CODE text`. */
-export class ReplyError extends Error {}
+export class RedisError extends Error {}
 
 export const SYNTAX = 'ERR syntax error'
 export const NO_INTEGER = 'ERR value is not an integer or out of range'
@@ -70,7 +70,7 @@ const NONE: readonly Uint8Array[] = []
 const NOTHING: Uint8Array = new Uint8Array(0)
 
 /** A plan that replies without the store. */
-export function replying(reply: (out: ReplyWriter) => void): Plan {
+export function replying(reply: (out: RespWriter) => void): Plan {
   return { operations: NONE, reads: true, budget: 0, reply }
 }
 
@@ -78,7 +78,7 @@ export function replying(reply: (out: ReplyWriter) => void): Plan {
  * Like {@link replying}, for commands that change how later commands are handled or which messages are delivered. Later
  * commands wait until this reply is written.
  */
-export function alone(reply: (out: ReplyWriter) => void): Plan {
+export function alone(reply: (out: RespWriter) => void): Plan {
   return { ...replying(reply), isAlone: true }
 }
 
@@ -105,7 +105,7 @@ export function asOne(plan: Plan): Plan {
   if (operations.length < 2 && conditions === undefined) return plan
   const command = sequenceCommand(operations, conditions)
   if (command.length <= MAX_STORE_BYTES) return { ...plan, command }
-  throw new ReplyError(
+  throw new RedisError(
     `ERR atomic operation too large: must be at most ${MAX_STORE_BYTES} bytes, including per-command overhead`,
   )
 }
@@ -123,7 +123,7 @@ export function writing(operations: readonly Uint8Array[], reply: Plan['reply'],
 export function replyOf(
   plan: Plan,
   results: readonly CommandResult[],
-  out: ReplyWriter,
+  out: RespWriter,
   result: Uint8Array = NOTHING,
 ): void {
   const { length } = out
@@ -134,6 +134,6 @@ export function replyOf(
   } catch (error) {
     if (out.isReplicated && isOutOfMemory(error)) throw error
     out.rewind(length)
-    out.error(error instanceof ReplyError ? error.message : `ERR ${(error as Error).message}`)
+    out.error(error instanceof RedisError ? error.message : `ERR ${(error as Error).message}`)
   }
 }

@@ -10,7 +10,7 @@ const LF = 0x0a
 export type RespVersion = 2 | 3
 
 /** Encodes a sequence of replies in RESP2 or RESP3. */
-export class ReplyWriter {
+export class RespWriter {
   version: RespVersion = 2
   #bytes = Buffer.allocUnsafeSlow(64 << 10)
   #end = 0

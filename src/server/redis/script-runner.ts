@@ -11,7 +11,7 @@ import { ALL_ROLES } from '../../store/roles.ts'
 import type { AppliedCommand, FoundScript, ScriptResult, ScriptRunner } from '../../store/script.ts'
 import { type SentScript, TextForm } from '../../store/script-command.ts'
 import type { Principal } from '../auth/accounts.ts'
-import { Call, type Port, type RedisCommand } from './call.ts'
+import { type Port, RedisCall, type RedisCommand } from './call.ts'
 import { BITS } from './commands/bits.ts'
 import { BLOCKING } from './commands/blocking.ts'
 import { HASHES, LISTS, OTHERS, SETS, SORTED_SETS, STREAMS } from './commands/collections.ts'
@@ -23,10 +23,10 @@ import { NO_MEMORY, refusalOf } from './execute.ts'
 import { commandOf, write } from './group.ts'
 import { lua } from './lua.ts'
 import { checkRun, Forbidden } from './permission.ts'
-import { asOne, type Plan, ReplyError, replying, replyOf } from './plan.ts'
-import { ReplyWriter, type RespVersion } from './reply.ts'
-import { type Message, withMessages } from './script-messages.ts'
-import { Session } from './session.ts'
+import { asOne, type Plan, RedisError, replying, replyOf } from './plan.ts'
+import { type RespVersion, RespWriter } from './reply.ts'
+import { type ScriptMessage, withMessages } from './script-messages.ts'
+import { RedisSession } from './session.ts'
 import { takes } from './table.ts'
 
 /** The estimated cost of one Lua step, in ns. */
@@ -59,7 +59,7 @@ const NO_ACCESS =
  * identically on all replicas.
  */
 export class RedisScripts implements ScriptRunner {
-  readonly #out = new ReplyWriter({ isReplicated: true })
+  readonly #out = new RespWriter({ isReplicated: true })
 
   nameOf(text: Uint8Array): Uint8Array {
     return createHash('sha1').update(text).digest()
@@ -86,28 +86,28 @@ export class RedisScripts implements ScriptRunner {
 /** The commands of one script. */
 class ScriptCommands {
   /** The published messages. Every replica runs the script, but only the client's replica sends them. */
-  readonly messages: Message[] = []
+  readonly messages: ScriptMessage[] = []
   /** The number of commands called. */
   count = 0
   /** See {@link ScriptResult.lacksTime}. */
   lacksTime = false
   readonly #script: SentScript
   readonly #apply: (command: Uint8Array) => AppliedCommand
-  readonly #out: ReplyWriter
-  readonly #session: Session
+  readonly #out: RespWriter
+  readonly #session: RedisSession
   #hasWritten = false
   readonly #port = {
-    publish: (kind: Message['kind'], channel: Buffer, message: Buffer) => {
+    publish: (kind: ScriptMessage['kind'], channel: Buffer, message: Buffer) => {
       this.messages.push({ kind, channel: Buffer.from(channel), message: Buffer.from(message) })
       return 0
     },
   } as unknown as Port
 
-  constructor(script: SentScript, apply: (command: Uint8Array) => AppliedCommand, out: ReplyWriter) {
+  constructor(script: SentScript, apply: (command: Uint8Array) => AppliedCommand, out: RespWriter) {
     this.#script = script
     this.#apply = apply
     this.#out = out
-    this.#session = new Session(0, '', NO_WIRE, { roles: script.roles ?? ALL_ROLES } as Principal)
+    this.#session = new RedisSession(0, '', NO_WIRE, { roles: script.roles ?? ALL_ROLES } as Principal)
     this.#session.database = script.database
   }
 
@@ -146,7 +146,7 @@ class ScriptCommands {
         replyOf(plan, [], this.#out)
         break
       }
-      if (!this.#mayDo(plan, command)) throw new ReplyError(NO_ACCESS)
+      if (!this.#mayDo(plan, command)) throw new RedisError(NO_ACCESS)
       const applied = this.#applied(command)
       bytes += applied.bytes * (plan.effort ?? 1)
       plan = write(plan, applied.result, this.#out)
@@ -182,7 +182,7 @@ class ScriptCommands {
       const command = commandOf(plan)
       return command === undefined || this.#mayDo(plan, command)
     } catch (error) {
-      if (!(error instanceof ReplyError) || error.message.startsWith('ERR Invalid command')) throw error
+      if (!(error instanceof RedisError) || error.message.startsWith('ERR Invalid command')) throw error
       return !(error instanceof Forbidden)
     } finally {
       session.database = database
@@ -193,21 +193,21 @@ class ScriptCommands {
     const command = find(args, 'ERR Unknown Redis command called from script')
     const { name, flags } = command
     const { isReadOnly, lacksMemory, nowMs } = this.#script
-    if (!ALLOWED.has(command)) throw new ReplyError('ERR This Redis command is not allowed from script')
-    if (!takes(command, args.length)) throw new ReplyError('ERR Wrong number of args calling Redis command from script')
+    if (!ALLOWED.has(command)) throw new RedisError('ERR This Redis command is not allowed from script')
+    if (!takes(command, args.length)) throw new RedisError('ERR Wrong number of args calling Redis command from script')
     if (args.some(({ length }) => length > MAX_VALUE_BYTES)) {
-      throw new ReplyError(`ERR argument too large: must be at most ${MAX_VALUE_BYTES} bytes`)
+      throw new RedisError(`ERR argument too large: must be at most ${MAX_VALUE_BYTES} bytes`)
     }
     if (isReadOnly && (flags.includes('write') || PUBLISHING.includes(name))) {
-      throw new ReplyError('ERR Write commands are not allowed from read-only scripts.')
+      throw new RedisError('ERR Write commands are not allowed from read-only scripts.')
     }
-    if (lacksMemory && !this.#hasWritten && flags.includes('denyoom')) throw new ReplyError(NO_MEMORY)
+    if (lacksMemory && !this.#hasWritten && flags.includes('denyoom')) throw new RedisError(NO_MEMORY)
     this.#hasWritten ||= flags.includes('write')
     if (name === 'time') return timePlan(nowMs)
     const own = name.includes('|') ? args.slice(1) : args
     const context = { session: this.#session, port: this.#port, isFirst: true, isQueued: true, nowMs: nowMs ?? 0 }
-    const plan = command.run(new Call(own, context))
-    if (plan === null) throw new ReplyError('ERR This Redis command is not allowed from script')
+    const plan = command.run(new RedisCall(own, context))
+    if (plan === null) throw new RedisError('ERR This Redis command is not allowed from script')
     return plan
   }
 }
@@ -219,12 +219,12 @@ function find(args: Buffer[], problem: string): RedisCommand {
   try {
     return TABLE.find(args)
   } catch (error) {
-    throw error instanceof ReplyError ? new ReplyError(problem) : error
+    throw error instanceof RedisError ? new RedisError(problem) : error
   }
 }
 
 /** Replies with the script's time, never the local clock. */
 function timePlan(nowMs: number | null): Plan {
-  if (nowMs === null) throw new ReplyError(NO_TIME)
+  if (nowMs === null) throw new RedisError(NO_TIME)
   return replying((out) => out.texts([`${Math.floor(nowMs / 1000)}`, `${(nowMs % 1000) * 1000}`]))
 }

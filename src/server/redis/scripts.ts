@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto'
 import { replyBudgetFor } from '../../store/script-command.ts'
-import { ReplyError } from './plan.ts'
+import { RedisError } from './plan.ts'
 
 /** The size limit of the script cache, in bytes. Clients send the text again after `NOSCRIPT`. */
 const KEPT_BYTES = 64 << 20
@@ -56,21 +56,21 @@ const FLAGS: ReadonlySet<string> = new Set([
 ])
 
 /**
- * Parses the flags of a shebang line such as `#!lua flags=no-writes`; null without one. Throws a {@link ReplyError}
+ * Parses the flags of a shebang line such as `#!lua flags=no-writes`; null without one. Throws a {@link RedisError}
  * where Redis does.
  */
 function flagsOf(text: Uint8Array): readonly string[] | null {
   if (text[0] !== 0x23 || text[1] !== 0x21) return null
   const end = text.indexOf(0x0a)
-  if (end < 0) throw new ReplyError('ERR Invalid script shebang')
+  if (end < 0) throw new RedisError('ERR Invalid script shebang')
   const [engine, ...options] = Buffer.from(text.subarray(0, end)).toString('latin1').trim().split(/ +/)
-  if (engine !== '#!lua') throw new ReplyError(`ERR Unexpected engine in script shebang: ${engine}`)
+  if (engine !== '#!lua') throw new RedisError(`ERR Unexpected engine in script shebang: ${engine}`)
   const flags = options.flatMap((option) => {
     if (option.startsWith('flags=')) return option.slice(6).split(',')
-    throw new ReplyError(`ERR Unknown lua shebang option: ${option}`)
+    throw new RedisError(`ERR Unknown lua shebang option: ${option}`)
   })
   const wrong = flags.find((flag) => flag !== '' && !FLAGS.has(flag))
-  if (wrong !== undefined) throw new ReplyError(`ERR Unexpected flag in script shebang: ${wrong}`)
+  if (wrong !== undefined) throw new RedisError(`ERR Unexpected flag in script shebang: ${wrong}`)
   return flags
 }
 
@@ -79,13 +79,13 @@ export class ScriptCache {
   readonly #bySha = new Map<string, CachedScript>()
   #bytes = 0
 
-  add(given: Uint8Array): CachedScript {
-    const sha = createHash('sha1').update(given).digest('hex')
+  add(source: Uint8Array): CachedScript {
+    const sha = createHash('sha1').update(source).digest('hex')
     const known = this.find(sha)
     if (known !== undefined) return known
-    const script = new CachedScript(sha, Uint8Array.from(given))
+    const script = new CachedScript(sha, Uint8Array.from(source))
     this.#bySha.set(sha, script)
-    this.#bytes += given.length
+    this.#bytes += source.length
     for (const [oldest, { text }] of this.#bySha) {
       if (this.#bytes <= KEPT_BYTES) break
       this.#bySha.delete(oldest)

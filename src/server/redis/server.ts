@@ -16,17 +16,17 @@ import { Channels } from './channels.ts'
 import { TABLE } from './commands/index.ts'
 import { partsOf } from './commands/sentinel.ts'
 import { endWatch } from './commands/transactions.ts'
-import { CLOSE_MS, type ClientSocket, Connection, closeGracefully } from './connection.ts'
+import { CLOSE_MS, type ClientSocket, closeGracefully, RedisConnection } from './connection.ts'
 import { KeyspaceEvents } from './keyspace.ts'
 import { prepareLua } from './lua.ts'
 import { atHost, atHostOf, Notices } from './notices.ts'
 import { type Plan, replying } from './plan.ts'
 import { PutBacks } from './put-backs.ts'
-import { ReplyWriter } from './reply.ts'
+import { RespWriter } from './reply.ts'
 import { ScriptCache } from './scripts.ts'
-import type { Session } from './session.ts'
+import type { RedisSession } from './session.ts'
 import { MasterSwitches } from './switches.ts'
-import { Waiters } from './waiting.ts'
+import { BlockedClients } from './waiting.ts'
 
 /** The limit on unauthenticated connections; beyond it, the oldest is closed. */
 const MAX_UNAUTHENTICATED = 256
@@ -100,7 +100,7 @@ export class RedisPort implements Port, RedisServer {
   readonly table = TABLE
   readonly channels = new Channels()
   readonly scripts = new ScriptCache()
-  readonly waiters: Waiters
+  readonly waiters: BlockedClients
   readonly putBacks: PutBacks
   readonly host: string
   readonly counts: Counts
@@ -113,13 +113,13 @@ export class RedisPort implements Port, RedisServer {
   readonly #notices: Notices
   readonly #keyspace: KeyspaceEvents
   readonly #switches = new MasterSwitches(this)
-  readonly #connections = new Map<Session, Connection>()
+  readonly #connections = new Map<RedisSession, RedisConnection>()
   readonly #maxConnections: number
   readonly #logger: Logger
-  readonly #out = new ReplyWriter()
+  readonly #out = new RespWriter()
   readonly #server: Server
   #endHandshakes = () => {}
-  readonly #unauthenticated: UnauthenticatedConnections<Session>
+  readonly #unauthenticated: UnauthenticatedConnections<RedisSession>
   /** Connections whose TLS handshake is in progress. */
   readonly #handshaking = new UnauthenticatedConnections<Socket>({
     limit: MAX_UNAUTHENTICATED,
@@ -127,7 +127,7 @@ export class RedisPort implements Port, RedisServer {
     evict: (socket) => socket.destroy(),
   })
   /** Connections that have something to send. */
-  #written: Connection[] = []
+  #written: RedisConnection[] = []
   #warnedAtMs = Number.NEGATIVE_INFINITY
   #endFlush: () => void = () => {}
 
@@ -141,7 +141,7 @@ export class RedisPort implements Port, RedisServer {
     this.runtime = runtime
     this.counts = { connections: 0, refused: 0, commands: 0, sinceMs: runtime.now() }
     this.listeners = new Subscribers(replica, runtime)
-    this.waiters = new Waiters(replica, runtime)
+    this.waiters = new BlockedClients(replica, runtime)
     this.putBacks = new PutBacks(replica, runtime, logger)
     this.#advertise = advertise
     this.#notices = new Notices(replica, this.channels, runtime)
@@ -182,7 +182,7 @@ export class RedisPort implements Port, RedisServer {
     return this.#connections.size + more >= this.#maxConnections
   }
 
-  get sessions(): ReadonlySet<Session> {
+  get sessions(): ReadonlySet<RedisSession> {
     return new Set(this.#connections.keys())
   }
 
@@ -198,7 +198,7 @@ export class RedisPort implements Port, RedisServer {
     return forWrites.find((id) => others.includes(id)) ?? (notReady === null ? own : null)
   }
 
-  addressOf(id: number, { host }: Session): string {
+  addressOf(id: number, { host }: RedisSession): string {
     const address = this.#notices.addresses.get(id) ?? this.#address
     return atHost(address, host)
   }
@@ -238,7 +238,7 @@ export class RedisPort implements Port, RedisServer {
     this.#handshaking.close()
   }
 
-  admitted(session: Session, principal: Principal): void {
+  admitted(session: RedisSession, principal: Principal): void {
     // The client may have disconnected while its password was being checked.
     if (!this.#connections.has(session)) return
     session.principal = principal
@@ -254,7 +254,7 @@ export class RedisPort implements Port, RedisServer {
     return this.channels.publish(kind, channel, message)
   }
 
-  ask(question: CountQuery, reply: (counted: ReadonlyMap<string, number>, out: ReplyWriter) => void): Plan {
+  ask(question: CountQuery, reply: (counted: ReadonlyMap<string, number>, out: RespWriter) => void): Plan {
     const { kind, names } = question
     const counted = new Map<string, number>()
     return {
@@ -273,7 +273,7 @@ export class RedisPort implements Port, RedisServer {
     socket.on('error', () => {})
     if (this.#isFull(0) && !this.#unauthenticated.evictOne()) return this.#refuse(socket)
     const { remoteAddress: host = '', remotePort: port = 0 } = socket
-    const connection = new Connection(socket, {
+    const connection = new RedisConnection(socket, {
       port: this,
       out: this.#out,
       id: this.counts.connections,

@@ -33,7 +33,7 @@ export interface Wire {
 }
 
 /** What a server knows about one of its clients, besides the socket. */
-export class Session {
+export class RedisSession {
   readonly id: number
   /** `HOST:PORT`. */
   readonly address: string

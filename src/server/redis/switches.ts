@@ -1,7 +1,7 @@
 import type { Port } from './call.ts'
 import { SWITCHED } from './channels.ts'
 import { partsOf } from './commands/sentinel.ts'
-import type { Session } from './session.ts'
+import type { RedisSession } from './session.ts'
 
 /**
  * Publishes Sentinel's `+switch-master` when a replica is down, or stops accepting writes while others accept them, so
@@ -35,7 +35,7 @@ export class MasterSwitches {
   #publishSwitch(from: number, to: number): void {
     const { masterNames, channels } = this.#port
     for (const name of masterNames) {
-      const message = (session: Session) => {
+      const message = (session: RedisSession) => {
         const words = [from, to].flatMap((id) => partsOf(this.#port.addressOf(id, session)))
         return Buffer.from([name, ...words].join(' '))
       }

@@ -1,4 +1,4 @@
-import type { CommandHandler, Flag, RedisCommand } from './call.ts'
+import type { CommandFlag, CommandHandler, RedisCommand } from './call.ts'
 import { replying } from './plan.ts'
 
 const NO_SUBCOMMANDS: ReadonlyMap<string, RedisCommand> = new Map()
@@ -14,7 +14,7 @@ export function row(line: string, summary: string, flags: string, run: CommandHa
     name,
     syntax: words.join(' '),
     summary,
-    flags: flags.split(' ').filter((flag) => flag !== '') as Flag[],
+    flags: flags.split(' ').filter((flag) => flag !== '') as CommandFlag[],
     arity: line.includes('[') ? -required : required,
     keys: keysOf(words),
     run,

@@ -15,7 +15,7 @@ export type Awaited = 'list' | 'zset' | 'stream'
 export type Woken = 'ask' | 'timeout' | 'unblocked' | 'gone' | Exclude<GroupResponse, { outcome: 'done' }>
 
 /** A client that is blocked until one of its keys has data. */
-export interface Waiter {
+export interface BlockedClient {
   /** The keys, without duplicates. */
   readonly keys: readonly Uint8Array[]
   readonly type: Awaited
@@ -25,7 +25,7 @@ export interface Waiter {
   isInFlight: boolean
   /** The positions of the streams at the last attempt of an `XREAD`. */
   seen: string
-  /** Called once after each {@link Waiters.wait}. */
+  /** Called once after each {@link BlockedClients.wait}. */
   woken: (why: Woken) => void
 }
 
@@ -34,14 +34,14 @@ interface Queue {
   readonly key: Uint8Array
   readonly watch: KeyWatch
   /** The waiters by {@link lineOf}. No line is empty. */
-  readonly lines: Map<string, Set<Waiter>>
+  readonly lines: Map<string, Set<BlockedClient>>
 }
 
 /** The line of `XREAD` clients: each of them gets every entry. */
 const READERS = 'stream'
 
 /** Names the line of a waiter. Except among {@link READERS}, each element or entry goes to one waiter of a line. */
-function lineOf({ type, group }: Waiter): string {
+function lineOf({ type, group }: BlockedClient): string {
   return group === undefined ? type : `group ${group}`
 }
 
@@ -56,13 +56,13 @@ const CONFIRM_MS = 100
  * as there are elements (or undelivered entries, for a consumer group), in arrival order. Between replicas, the log
  * decides which client gets an element; a client that gets nothing stays blocked and keeps its position.
  */
-export class Waiters {
+export class BlockedClients {
   readonly #replica: StoreRequests
   readonly #runtime: Runtime
   readonly #queues = new Map<string, Queue>()
   readonly #changed = new Set<Queue>()
   /** The waiters whose timeouts have expired, pending confirmation that there is no data for them. */
-  readonly #timedOut = new Set<Waiter>()
+  readonly #timedOut = new Set<BlockedClient>()
   #isConfirmDue = false
   #confirmedMs = Number.NEGATIVE_INFINITY
 
@@ -79,18 +79,18 @@ export class Waiters {
   }
 
   /** Enqueues the waiter, which may then send its command or {@link wait}. */
-  enter(waiter: Waiter): void {
+  enter(waiter: BlockedClient): void {
     const name = lineOf(waiter)
     for (const key of waiter.keys) {
       const { lines } = this.#queues.get(latin1(key)) ?? this.#open(key)
-      lines.set(name, (lines.get(name) ?? new Set<Waiter>()).add(waiter))
+      lines.set(name, (lines.get(name) ?? new Set<BlockedClient>()).add(waiter))
     }
     waiter.seen = this.#progressOf(waiter)
     waiter.isInFlight = true
   }
 
   /** Blocks a waiter that found no data. Calls `woken` when there is data, or after {@link end}. */
-  wait(waiter: Waiter): void {
+  wait(waiter: BlockedClient): void {
     waiter.isInFlight = false
     // Data may have arrived since the last attempt.
     const name = lineOf(waiter)
@@ -99,7 +99,7 @@ export class Waiters {
   }
 
   /** Removes a waiter that has been served, or has given up. */
-  leave(waiter: Waiter): void {
+  leave(waiter: BlockedClient): void {
     this.#timedOut.delete(waiter)
     const queues = this.#queuesOf(waiter)
     const name = lineOf(waiter)
@@ -117,7 +117,7 @@ export class Waiters {
   /**
    * Times a waiter out: it is woken with `timeout` once a read confirms that there is no data. Waiters share the read.
    */
-  end(waiter: Waiter): void {
+  end(waiter: BlockedClient): void {
     this.#timedOut.add(waiter)
     if (this.#isConfirmDue) return
     this.#isConfirmDue = true
@@ -142,7 +142,7 @@ export class Waiters {
     })
   }
 
-  #queuesOf({ keys }: Waiter): Queue[] {
+  #queuesOf({ keys }: BlockedClient): Queue[] {
     return keys.map((key) => this.#queues.get(latin1(key))).filter((queue) => queue !== undefined)
   }
 
@@ -179,25 +179,25 @@ export class Waiters {
   }
 
   /** How many waiters of this line would get a reply from the key. If their group is missing, all get an error. */
-  #available(key: Uint8Array, { type, group }: Waiter): number {
+  #available(key: Uint8Array, { type, group }: BlockedClient): number {
     const { keys } = this.#replica
     if (keys === null) return 0
     if (group === undefined) return keys.sizeOf(key, type)
     return keys.undeliveredOf(key, fromLatin1(group)) ?? Number.POSITIVE_INFINITY
   }
 
-  #ask(waiter: Waiter): void {
+  #ask(waiter: BlockedClient): void {
     waiter.isInFlight = true
     waiter.seen = this.#progressOf(waiter)
     waiter.woken('ask')
   }
 
-  #hasSomething(waiter: Waiter): boolean {
+  #hasSomething(waiter: BlockedClient): boolean {
     if (lineOf(waiter) === READERS) return this.#progressOf(waiter) !== waiter.seen
     return waiter.keys.some((key) => this.#available(key, waiter) > 0)
   }
 
-  #progressOf(waiter: Waiter): string {
+  #progressOf(waiter: BlockedClient): string {
     return lineOf(waiter) === READERS ? waiter.keys.map((key) => this.#replica.keys?.progressOf(key)).join() : ''
   }
 }

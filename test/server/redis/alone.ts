@@ -7,9 +7,9 @@ import { planOf } from '../../../src/server/redis/execute.ts'
 import { commandOf, write } from '../../../src/server/redis/group.ts'
 import type { Plan } from '../../../src/server/redis/plan.ts'
 import { replyOf } from '../../../src/server/redis/plan.ts'
-import { ReplyWriter, type RespVersion } from '../../../src/server/redis/reply.ts'
+import { type RespVersion, RespWriter } from '../../../src/server/redis/reply.ts'
 import { ScriptCache } from '../../../src/server/redis/scripts.ts'
-import { Session } from '../../../src/server/redis/session.ts'
+import { RedisSession } from '../../../src/server/redis/session.ts'
 import { KeyValueStore } from '../../../src/server/redis/store.ts'
 import type { KeyValueMachine } from '../../../src/store/key-value.ts'
 import { ALL_ROLES } from '../../../src/store/roles.ts'
@@ -19,13 +19,13 @@ const NO_WIRE = { push() {}, close() {}, leave() {} }
 /** One client of the Redis port on one state machine: without a cluster, a log or a socket. */
 export class Alone {
   readonly store: KeyValueMachine
-  readonly #session = new Session(1, '', NO_WIRE, {
+  readonly #session = new RedisSession(1, '', NO_WIRE, {
     roles: ALL_ROLES,
     isValid: true,
     may: () => true,
   } as never as Principal)
   readonly #context: CallContext
-  readonly #out = new ReplyWriter()
+  readonly #out = new RespWriter()
   readonly #result = new ResultBuffer()
   nowMs = 1_700_000_000_000
   /** If false, commands are stamped as by a replica that does not know the agreed time. */

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Args, MAX_COMMAND_BYTES, Parser, ProtocolError } from '../../../src/server/redis/parser.ts'
+import { type Args, MAX_COMMAND_BYTES, Parser, RespProtocolError } from '../../../src/server/redis/parser.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { throws } from '../../support/throws.ts'
 import { volume } from '../../support/volumes.ts'
@@ -84,7 +84,7 @@ test('accepts any bytes: each is part of a command, or causes a protocol error',
     try {
       parse(cut(Buffer.from(text, 'latin1'), random))
     } catch (error) {
-      assert.ok(error instanceof ProtocolError, `EPAXOS_SEED=${seed}, ${JSON.stringify(text)}: ${error}`)
+      assert.ok(error instanceof RespProtocolError, `EPAXOS_SEED=${seed}, ${JSON.stringify(text)}: ${error}`)
     }
     volume('hostile texts parsed', 1)
   }
@@ -118,18 +118,18 @@ const WRONG: readonly (readonly [string, RegExp])[] = [
 ]
 
 test('reports protocol errors as Redis does', () => {
-  for (const [text, why] of WRONG) throws(() => parse([Buffer.from(text)]), [ProtocolError, why], text.slice(0, 20))
+  for (const [text, why] of WRONG) throws(() => parse([Buffer.from(text)]), [RespProtocolError, why], text.slice(0, 20))
 })
 
 test('an unauthenticated client may send only short commands', () => {
   const parser = new Parser()
   parser.isUnauthenticated = true
   parser.push(Buffer.from('*11\r\n'))
-  throws(() => parser.next(), [ProtocolError, /unauthenticated multibulk length$/])
+  throws(() => parser.next(), [RespProtocolError, /unauthenticated multibulk length$/])
   const other = new Parser()
   other.isUnauthenticated = true
   other.push(Buffer.from('*1\r\n$20000\r\n'))
-  throws(() => other.next(), [ProtocolError, /unauthenticated bulk length$/])
+  throws(() => other.next(), [RespProtocolError, /unauthenticated bulk length$/])
 })
 
 test.run()

@@ -2,7 +2,7 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
-import { type Waiter, Waiters, type Woken } from '../../../src/server/redis/waiting.ts'
+import { type BlockedClient, BlockedClients, type Woken } from '../../../src/server/redis/waiting.ts'
 import { sizesCommand } from '../../../src/store/queries.ts'
 import type { StoreRequests } from '../../../src/store/requests.ts'
 import { until } from '../../support/until.ts'
@@ -32,10 +32,10 @@ function behind(): StoreRequests {
 }
 
 test('a client does not time out while one of its keys has data that was acknowledged elsewhere', async () => {
-  const waiters = new Waiters(behind())
+  const waiters = new BlockedClients(behind())
   const why = await new Promise<Woken>((woken) => {
     const keys = ['first', 'second'].map((key) => Buffer.from(key))
-    const waiter: Waiter = { keys, type: 'list', isInFlight: false, seen: '', woken }
+    const waiter: BlockedClient = { keys, type: 'list', isInFlight: false, seen: '', woken }
     waiters.enter(waiter)
     waiters.wait(waiter)
     waiters.end(waiter)
@@ -53,11 +53,15 @@ function empty() {
       respond({ outcome: 'done', results: new Uint8Array(0) })
     },
   }
-  return { replica, waiters: new Waiters(replica as unknown as StoreRequests) }
+  return { replica, waiters: new BlockedClients(replica as unknown as StoreRequests) }
 }
 
-function waiting(waiters: Waiters, woken: Waiter['woken'], type: Waiter['type'] = 'list'): Waiter {
-  const waiter: Waiter = { keys: [Buffer.from('jobs')], type, isInFlight: false, seen: '', woken }
+function waiting(
+  waiters: BlockedClients,
+  woken: BlockedClient['woken'],
+  type: BlockedClient['type'] = 'list',
+): BlockedClient {
+  const waiter: BlockedClient = { keys: [Buffer.from('jobs')], type, isInFlight: false, seen: '', woken }
   waiters.enter(waiter)
   waiters.wait(waiter)
   return waiter

@@ -1,6 +1,6 @@
 import { Role } from '../../../store/roles.ts'
 import { DEFAULT_USER, type User } from '../../../store/users.ts'
-import type { Call, CommandGroup, Port } from '../call.ts'
+import type { CommandGroup, Port, RedisCall } from '../call.ts'
 import { type Plan, replying } from '../plan.ts'
 import { container, row } from '../table.ts'
 
@@ -22,12 +22,12 @@ function names({ replica }: Port): string[] {
   return [...(replica.users?.all.keys() ?? [])].sort()
 }
 
-function whoAmI({ session }: Call): Plan {
+function whoAmI({ session }: RedisCall): Plan {
   return replying((out) => out.text(session.principal.name))
 }
 
 /** Lists the users in Redis ACL syntax, as far as it can express their roles. */
-function list({ port }: Call): Plan {
+function list({ port }: RedisCall): Plan {
   return replying((out) => {
     const { accounts, replica } = port
     const state = accounts.isOpen ? 'on nopass' : accounts.secret.isNeeded ? 'on' : 'off'

@@ -1,8 +1,8 @@
 import { ResultOutcome } from '../../../store/command-results.ts'
 import { getCommand, MAX_VALUE_BYTES } from '../../../store/commands.ts'
 import { setBitCommand } from '../../../store/string-commands.ts'
-import type { Call, CommandGroup } from '../call.ts'
-import { type Plan, ReplyError, reading, SYNTAX, writing } from '../plan.ts'
+import type { CommandGroup, RedisCall } from '../call.ts'
+import { type Plan, RedisError, reading, SYNTAX, writing } from '../plan.ts'
 import { row } from '../table.ts'
 import { writeNumber } from './numbers.ts'
 
@@ -26,11 +26,11 @@ const NO_OFFSET = 'ERR bit offset is not an integer or out of range'
 /** The largest offset that Redis accepts, for strings of 512 MiB. */
 const MAX_OFFSET = 2 ** 32 - 1
 
-function setBit(call: Call): Plan {
+function setBit(call: RedisCall): Plan {
   const offset = call.number(2, 0, MAX_OFFSET, NO_OFFSET)
   const bit = call.number(3, 0, 1, 'ERR bit is not an integer or out of range') as 0 | 1
   if (offset >= 8 * MAX_VALUE_BYTES) {
-    throw new ReplyError(`ERR string exceeds maximum allowed size (${MAX_VALUE_BYTES} bytes)`)
+    throw new RedisError(`ERR string exceeds maximum allowed size (${MAX_VALUE_BYTES} bytes)`)
   }
   return writing([setBitCommand(call.key(1), offset, bit)], writeNumber)
 }
@@ -39,7 +39,7 @@ function bitAt(value: Uint8Array, at: number): number {
   return ((value[at >>> 3] ?? 0) >>> (7 - (at & 7))) & 1
 }
 
-function getBit(call: Call): Plan {
+function getBit(call: RedisCall): Plan {
   const offset = call.number(2, 0, MAX_OFFSET, NO_OFFSET)
   return reading([getCommand(call.key(1))], MAX_VALUE_BYTES, (out, [result]) => {
     out.integer(
@@ -49,11 +49,11 @@ function getBit(call: Call): Plan {
 }
 
 /** Parses `start end [BYTE | BIT]` from argument `at`; returns a function from a value's length to its bit range. */
-function rangeOf(call: Call, at: number): (bytes: number) => readonly [first: number, last: number] {
+function rangeOf(call: RedisCall, at: number): (bytes: number) => readonly [first: number, last: number] {
   const start = call.count > at ? Number(call.integer(at)) : 0
   const end = call.count > at + 1 ? Number(call.integer(at + 1)) : -1
   const unit = call.count > at + 2 ? call.word(at + 2) : 'BYTE'
-  if (call.count > at + 3 || (unit !== 'BYTE' && unit !== 'BIT')) throw new ReplyError(SYNTAX)
+  if (call.count > at + 3 || (unit !== 'BYTE' && unit !== 'BIT')) throw new RedisError(SYNTAX)
   return (bytes) => {
     const length = unit === 'BIT' ? 8 * bytes : bytes
     if (start < 0 && end < 0 && start > end) return [0, -1]
@@ -66,8 +66,8 @@ function rangeOf(call: Call, at: number): (bytes: number) => readonly [first: nu
 /** The number of 1 bits in each byte value. */
 const ONES = Uint8Array.from({ length: 256 }, (_, byte) => byte.toString(2).replaceAll('0', '').length)
 
-function bitCount(call: Call): Plan {
-  if (call.count === 3) throw new ReplyError(SYNTAX)
+function bitCount(call: RedisCall): Plan {
+  if (call.count === 3) throw new RedisError(SYNTAX)
   const range = rangeOf(call, 2)
   return reading([getCommand(call.key(1))], MAX_VALUE_BYTES, (out, [result]) => {
     const value = result?.outcome === ResultOutcome.done ? result.value : new Uint8Array(0)
@@ -83,7 +83,7 @@ function bitCount(call: Call): Plan {
   })
 }
 
-function bitPos(call: Call): Plan {
+function bitPos(call: RedisCall): Plan {
   const bit = call.number(2, 0, 1, 'ERR The bit argument must be 1 or 0.')
   const range = rangeOf(call, 3)
   const hasEnd = call.count > 4

@@ -2,13 +2,13 @@ import { latin1 } from '../../../consensus/execution/bytes.ts'
 import type { Timer } from '../../../consensus/runtime.ts'
 import { collectionCommand } from '../../../store/collection-command.ts'
 import { type CommandResult, ResultOutcome } from '../../../store/command-results.ts'
-import type { Call, CommandGroup, RedisCommand } from '../call.ts'
+import type { CommandGroup, RedisCall, RedisCommand } from '../call.ts'
 import { notDone } from '../errors.ts'
 import { checkKeys } from '../permission.ts'
-import { type Plan, ReplyError, refused, replying, SYNTAX } from '../plan.ts'
-import { type ReplyWriter, textsOf } from '../reply.ts'
+import { type Plan, RedisError, refused, replying, SYNTAX } from '../plan.ts'
+import { type RespWriter, textsOf } from '../reply.ts'
 import { row } from '../table.ts'
-import type { Awaited, Waiter, Woken } from '../waiting.ts'
+import type { Awaited, BlockedClient, Woken } from '../waiting.ts'
 import { ELEMENT_BUDGET, keysAt, optionAt, planOf } from './collections.ts'
 
 /** The maximum delay of a timer. */
@@ -86,7 +86,11 @@ interface Waiting {
 }
 
 /** Plans a blocking pop or move. In transactions and scripts it does not block. */
-function blocking(command: RedisCommand, call: Call, { type, timeoutAt, isOfFirst = false }: Waiting): Plan | null {
+function blocking(
+  command: RedisCommand,
+  call: RedisCall,
+  { type, timeoutAt, isOfFirst = false }: Waiting,
+): Plan | null {
   const { operations, reads, budget, reply, isPop = false } = planOf(command, call, { budget: ELEMENT_BUDGET })
   const timeoutMs = timeoutOf(call, timeoutAt < 0 ? call.count + timeoutAt : timeoutAt)
   if (call.isQueued) return { operations, reads, budget, reply }
@@ -96,10 +100,10 @@ function blocking(command: RedisCommand, call: Call, { type, timeoutAt, isOfFirs
   const last = positions.at(-1) as number
   // Errors in the arguments after the keys are reported before blocking.
   const isSide = (at: number) => (type === 'list' ? /^(LEFT|RIGHT)$/ : /^(MIN|MAX)$/).test(call.word(at))
-  if (command.name === 'blmove' && !(isSide(last + 1) && isSide(last + 2))) throw new ReplyError(SYNTAX)
+  if (command.name === 'blmove' && !(isSide(last + 1) && isSide(last + 2))) throw new RedisError(SYNTAX)
   if (timeoutAt === 1) {
     const hasCount = call.count === last + 4 && call.word(last + 2) === 'COUNT'
-    if (!isSide(last + 1) || !(hasCount || call.count === last + 2)) throw new ReplyError(SYNTAX)
+    if (!isSide(last + 1) || !(hasCount || call.count === last + 2)) throw new RedisError(SYNTAX)
     if (hasCount) call.number(last + 3, 1, Infinity, 'ERR count should be greater than 0')
   }
   const keys = positions.map((at) => call.key(at))
@@ -109,13 +113,13 @@ function blocking(command: RedisCommand, call: Call, { type, timeoutAt, isOfFirs
 }
 
 /** Plans `XREAD` and `XREADGROUP`, which block with the option `BLOCK`. */
-function blockingRead(command: RedisCommand, call: Call): Plan | null {
+function blockingRead(command: RedisCommand, call: RedisCall): Plan | null {
   const positions = keysAt(command, call)
   const at = optionAt(call, 'BLOCK')
   const attempt = planOf(command, call)
   if (at < 0 || call.isQueued) return attempt
   const timeoutMs = call.number(at + 1, -Infinity, Infinity, 'ERR timeout is not an integer or out of range')
-  if (timeoutMs < 0) throw new ReplyError('ERR timeout is negative')
+  if (timeoutMs < 0) throw new RedisError('ERR timeout is negative')
   // A client must not hold a place in a line before its command can be sent.
   if (!call.isFirst) return null
   const keys = positions.map((position) => call.key(position))
@@ -139,21 +143,21 @@ function blockingRead(command: RedisCommand, call: Call): Plan | null {
   return { ...attempt, operations: [last], isAlone: true, more }
 }
 
-function timeoutOf(call: Call, at: number): number {
+function timeoutOf(call: RedisCall, at: number): number {
   const seconds = /^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i.test(call.text(at)) ? Number(call.text(at)) : Number.NaN
-  if (!(Math.abs(seconds) < 2 ** 53 / 1000)) throw new ReplyError('ERR timeout is not a float or out of range')
-  if (seconds < 0) throw new ReplyError('ERR timeout is negative')
+  if (!(Math.abs(seconds) < 2 ** 53 / 1000)) throw new RedisError('ERR timeout is not a float or out of range')
+  if (seconds < 0) throw new RedisError('ERR timeout is negative')
   return Math.ceil(1000 * seconds)
 }
 
 /** A blocked command: a sequence of plans that alternate between waiting and retrying, until there is a reply. */
-class Wait implements Waiter {
+class Wait implements BlockedClient {
   readonly keys: readonly Uint8Array[]
   readonly type: Awaited
   readonly group: string | undefined
   isInFlight = false
   seen = ''
-  readonly #call: Call
+  readonly #call: RedisCall
   readonly #attempt: Plan
   #timer: Timer | undefined
   #isFinished = false
@@ -162,7 +166,7 @@ class Wait implements Waiter {
   #done: (() => void) | null = null
 
   constructor(
-    call: Call,
+    call: RedisCall,
     attempt: Plan,
     keys: readonly Uint8Array[],
     type: Awaited,
@@ -254,7 +258,7 @@ class Wait implements Waiter {
     return this.keys.every((key) => replica.keys?.typeOf(key) === 'stream')
   }
 
-  #reply(out: ReplyWriter): void {
+  #reply(out: RespWriter): void {
     const why = this.#why
     if (typeof why === 'object') out.error(notDone(why))
     // Redis sends no further replies either.

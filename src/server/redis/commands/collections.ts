@@ -2,12 +2,12 @@ import { collectionCommand } from '../../../store/collection-command.ts'
 import { MAX_TAKEN_BYTES, takesSeveral } from '../../../store/collections/apply.ts'
 import { type CommandResult, ResultOutcome } from '../../../store/command-results.ts'
 import { MAX_KEY_BYTES, MAX_VALUE_BYTES } from '../../../store/commands.ts'
-import type { Call, CommandGroup, RedisCommand } from '../call.ts'
+import type { CommandGroup, RedisCall, RedisCommand } from '../call.ts'
 import { failed } from '../errors.ts'
 import type { Args } from '../parser.ts'
-import { type Plan, ReplyError, SYNTAX } from '../plan.ts'
+import { type Plan, RedisError, SYNTAX } from '../plan.ts'
 import { isPop } from '../pops.ts'
-import type { ReplyWriter } from '../reply.ts'
+import type { RespWriter } from '../reply.ts'
 import { container, row } from '../table.ts'
 
 /** The reply budget for one popped element, with its key and score: see `Plan.budget`. */
@@ -279,7 +279,7 @@ const VALUES: ReadonlyMap<string, number> = new Map(
 )
 
 /** The last position of an option from `first` on, or -1. Option values that look like the option are skipped. */
-export function optionAt(call: Call, name: string, first = 1): number {
+export function optionAt(call: RedisCall, name: string, first = 1): number {
   let found = -1
   for (let at = first; at < call.count; at += 1 + (VALUES.get(call.word(at)) ?? 0)) {
     if (call.word(at) === name) found = at
@@ -288,13 +288,13 @@ export function optionAt(call: Call, name: string, first = 1): number {
 }
 
 /** The position of `STORE key`, or -1. */
-function storeAt(call: Call): number {
+function storeAt(call: RedisCall): number {
   const at = optionAt(call, 'STORE', 2)
   return at + 1 < call.count ? at : -1
 }
 
 /** With a BY or GET pattern, `SORT` can read any key, and therefore conflicts with all writes. */
-function sort(call: Call): Plan {
+function sort(call: RedisCall): Plan {
   const store = call.word(0) === 'SORT' ? storeAt(call) : -1
   const isStored = store > 0
   const args = call.args.filter((_, at) => at > 1 && (!isStored || (at !== store && at !== store + 1)))
@@ -308,7 +308,7 @@ function sort(call: Call): Plan {
 }
 
 /** The positions of the keys in a call. */
-export function keysAt({ name, keys: [first, last, step], syntax }: RedisCommand, call: Call): readonly number[] {
+export function keysAt({ name, keys: [first, last, step], syntax }: RedisCommand, call: RedisCall): readonly number[] {
   if (first > 0) {
     const end = last < 0 ? call.count + last : last
     const positions: number[] = []
@@ -323,9 +323,9 @@ export function keysAt({ name, keys: [first, last, step], syntax }: RedisCommand
     ? `ERR at least 1 input key is needed for '${name}' command`
     : 'ERR numkeys should be greater than 0'
   const count = call.number(numberAt, -Infinity, Infinity, isCombined ? undefined : problem)
-  if (count < 1) throw new ReplyError(problem)
+  if (count < 1) throw new RedisError(problem)
   if (count > call.count - numberAt - 1) {
-    throw new ReplyError(name === 'sintercard' ? "ERR Number of keys can't be greater than number of args" : SYNTAX)
+    throw new RedisError(name === 'sintercard' ? "ERR Number of keys can't be greater than number of args" : SYNTAX)
   }
   const keys = Array.from({ length: count }, (_, i) => numberAt + 1 + i)
   // A key before `numkeys` is the destination.
@@ -333,16 +333,16 @@ export function keysAt({ name, keys: [first, last, step], syntax }: RedisCommand
 }
 
 /** `STREAMS` is followed by the keys, and then by one id per key. */
-function streamsAt(name: string, call: Call): readonly number[] {
+function streamsAt(name: string, call: RedisCall): readonly number[] {
   const at = optionAt(call, 'STREAMS')
-  if (at < 0) throw new ReplyError(SYNTAX)
+  if (at < 0) throw new RedisError(SYNTAX)
   const count = (call.count - at - 1) / 2
   if (count < 1 || !Number.isInteger(count)) {
     // Errors in earlier arguments are reported first.
     const limit = optionAt(call, 'COUNT')
     if (limit > 0) call.number(limit + 1, -Infinity, Infinity)
     const ids = name === 'xread' ? "an ID, '+', or '$'" : "an ID or '>'"
-    throw new ReplyError(`ERR Unbalanced '${name}' list of streams: for each stream key ${ids} must be specified.`)
+    throw new RedisError(`ERR Unbalanced '${name}' list of streams: for each stream key ${ids} must be specified.`)
   }
   return Array.from({ length: count }, (_, i) => at + 1 + i)
 }
@@ -356,7 +356,7 @@ interface PlanOptions {
   readonly budget?: number
 }
 
-export function planOf(command: RedisCommand, call: Call, options: PlanOptions = {}): Plan {
+export function planOf(command: RedisCommand, call: RedisCall, options: PlanOptions = {}): Plan {
   const { name = command.name, given = call.args, budget = 0 } = options
   const positions = keysAt(command, call)
   const keys = positions.map((at) => call.key(at))
@@ -378,7 +378,7 @@ function without(args: Args, positions: ReadonlySet<number>): Args {
 }
 
 /** Writes a result that the store has already encoded as RESP. */
-export function writeEncoded(out: ReplyWriter, [result]: readonly CommandResult[]): void {
+export function writeEncoded(out: RespWriter, [result]: readonly CommandResult[]): void {
   if (result?.outcome === ResultOutcome.done) out.written(result.value)
   else out.error(failed(result?.outcome ?? ResultOutcome.invalid))
 }

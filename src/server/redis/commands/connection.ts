@@ -1,10 +1,10 @@
 import { EpaxosError, ErrorCode } from '../../../consensus/errors.ts'
 import { DATABASES } from '../../../store/databases.ts'
 import { DEFAULT_USER } from '../../../store/users.ts'
-import type { Call, CommandGroup } from '../call.ts'
-import { alone, OK, type Plan, ReplyError, refused, replying, SYNTAX } from '../plan.ts'
+import type { CommandGroup, RedisCall } from '../call.ts'
+import { alone, OK, type Plan, RedisError, refused, replying, SYNTAX } from '../plan.ts'
 import type { RespVersion } from '../reply.ts'
-import type { Session } from '../session.ts'
+import type { RedisSession } from '../session.ts'
 import { container, row } from '../table.ts'
 import { REDIS_VERSION } from '../version.ts'
 import { partsOf } from './sentinel.ts'
@@ -36,12 +36,12 @@ export const CONNECTION: CommandGroup = {
   ],
 }
 
-function ping(call: Call): Plan {
-  if (call.count > 2) throw new ReplyError("ERR wrong number of arguments for 'ping' command")
+function ping(call: RedisCall): Plan {
+  if (call.count > 2) throw new RedisError("ERR wrong number of arguments for 'ping' command")
   const { session, port, isQueued } = call
   // Health checks use PING. In a script, all replicas must give the same reply.
   const notReady = isQueued ? null : port.replica.notReady
-  if (notReady !== null) throw new ReplyError(`LOADING ${notReady}`)
+  if (notReady !== null) throw new RedisError(`LOADING ${notReady}`)
   return replying((out) => {
     if (call.count === 1 && !session.isSubscriberOnly) return out.status('PONG')
     if (session.isSubscriberOnly) {
@@ -52,15 +52,15 @@ function ping(call: Call): Plan {
   })
 }
 
-function hello(call: Call): Plan {
+function hello(call: RedisCall): Plan {
   const { session } = call
   let { version } = session
   if (call.count > 1) {
     const wanted = call.number(1, -Infinity, Infinity, 'ERR Protocol version is not an integer or out of range')
-    if (wanted !== 2 && wanted !== 3) throw new ReplyError('NOPROTO unsupported protocol version')
+    if (wanted !== 2 && wanted !== 3) throw new RedisError('NOPROTO unsupported protocol version')
     // The store encodes all replies of a transaction before this one is written.
     if (call.isQueued && wanted !== version)
-      throw new ReplyError('ERR the protocol version cannot be changed inside a transaction')
+      throw new RedisError('ERR the protocol version cannot be changed inside a transaction')
     version = wanted as RespVersion
   }
   let [authAt, name] = [0, session.name]
@@ -72,11 +72,11 @@ function hello(call: Call): Plan {
     } else if (option === 'SETNAME' && at + 1 < call.count) {
       name = nameOf(call, at + 1)
       at += 2
-    } else throw new ReplyError(`ERR Syntax error in HELLO option '${call.text(at)}'`)
+    } else throw new RedisError(`ERR Syntax error in HELLO option '${call.text(at)}'`)
   }
   if (authAt === 0 && !session.isAdmitted) {
     const how = 'HELLO <proto> AUTH <user> <pass>'
-    throw new ReplyError(
+    throw new RedisError(
       `NOAUTH HELLO must be called with the client already authenticated, otherwise the ${how} option can be used to ` +
         'authenticate the client and select the RESP protocol version at the same time',
     )
@@ -97,10 +97,10 @@ function hello(call: Call): Plan {
   return authAt === 0 ? greeting : authenticating(call, call.text(authAt + 1), call.bytes(authAt + 2), greeting)
 }
 
-function auth(call: Call): Plan {
-  if (call.count > 3) throw new ReplyError(SYNTAX)
+function auth(call: RedisCall): Plan {
+  if (call.count > 3) throw new RedisError(SYNTAX)
   if (call.count === 2 && !call.port.accounts.secret.isNeeded) {
-    throw new ReplyError(
+    throw new RedisError(
       'ERR AUTH <password> called without any password configured for the default user. Are you sure your ' +
         'configuration is correct?',
     )
@@ -111,11 +111,11 @@ function auth(call: Call): Plan {
 const WRONG = 'WRONGPASS invalid username-password pair or user is disabled.'
 
 /** Authenticates the client, and then runs `plan`. The password of the user `default` is the secret. */
-function authenticating(call: Call, user: string, password: Buffer, plan: Plan): Plan {
+function authenticating(call: RedisCall, user: string, password: Buffer, plan: Plan): Plan {
   const { session, port, isQueued } = call
   const { accounts } = port
   if (user === DEFAULT_USER) {
-    if (!accounts.isOpen && !(accounts.secret.isNeeded && accounts.secret.is(password))) throw new ReplyError(WRONG)
+    if (!accounts.isOpen && !(accounts.secret.isNeeded && accounts.secret.is(password))) throw new RedisError(WRONG)
     port.admitted(session, accounts.isOpen ? accounts.anonymous : accounts.administrator)
     return plan
   }
@@ -126,7 +126,7 @@ function authenticating(call: Call, user: string, password: Buffer, plan: Plan):
     port.admitted(session, known)
     return plan
   }
-  if (isQueued) throw new ReplyError('ERR AUTH with a username is not allowed inside a transaction')
+  if (isQueued) throw new RedisError('ERR AUTH with a username is not allowed inside a transaction')
   let problem: EpaxosError | null = null
   return {
     ...plan,
@@ -152,14 +152,14 @@ function authenticating(call: Call, user: string, password: Buffer, plan: Plan):
   }
 }
 
-function select(call: Call): Plan {
+function select(call: RedisCall): Plan {
   const index = call.integer(1)
-  if (index < 0n || index >= DATABASES) throw new ReplyError('ERR DB index is out of range')
+  if (index < 0n || index >= DATABASES) throw new RedisError('ERR DB index is out of range')
   call.session.database = Number(index)
   return OK
 }
 
-function reset({ session, port }: Call): Plan {
+function reset({ session, port }: RedisCall): Plan {
   session.queue = null
   endWatch(session, port)
   session.database = 0
@@ -172,7 +172,7 @@ function reset({ session, port }: Call): Plan {
   })
 }
 
-function quit({ session }: Call): Plan {
+function quit({ session }: RedisCall): Plan {
   session.isClosing = true
   return OK
 }
@@ -181,19 +181,19 @@ function textOrNothing(text: string): Plan {
   return replying((out) => (text === '' ? out.nothing() : out.text(text)))
 }
 
-function setName(call: Call): Plan {
+function setName(call: RedisCall): Plan {
   call.session.name = nameOf(call, 1)
   return OK
 }
 
 /** Names appear in the output of `CLIENT LIST`, so they must not contain separators. */
-function nameOf(call: Call, at: number): string {
+function nameOf(call: RedisCall, at: number): string {
   const name = call.name(at).toString()
   if (/^[!-~]*$/.test(name)) return name
-  throw new ReplyError('ERR Client names cannot contain spaces, newlines or special characters.')
+  throw new RedisError('ERR Client names cannot contain spaces, newlines or special characters.')
 }
 
-function setInfo(call: Call): Plan {
+function setInfo(call: RedisCall): Plan {
   const { session } = call
   const what = call.word(1)
   if (what === 'LIB-NAME') session.library = nameOf(call, 2)
@@ -202,7 +202,7 @@ function setInfo(call: Call): Plan {
   return OK
 }
 
-function list(call: Call): Plan {
+function list(call: RedisCall): Plan {
   let chosen = [...call.port.sessions]
   if (call.word(1) === 'ID') {
     const ids = new Set(
@@ -210,20 +210,20 @@ function list(call: Call): Plan {
     )
     chosen = chosen.filter(({ id }) => ids.has(id))
   } else if (call.count === 3 && call.word(1) === 'TYPE') chosen = chosen.filter(ofType(call, 2))
-  else if (call.count > 1) throw new ReplyError(SYNTAX)
+  else if (call.count > 1) throw new RedisError(SYNTAX)
   return replying((out) => out.verbatim(chosen.map((session) => line(session, call.port.runtime.now())).join('')))
 }
 
 const TYPES: readonly string[] = ['normal', 'pubsub', 'master', 'replica', 'slave']
 
 /** Whether a client is of the type that an argument names. Replicas do not connect here. */
-function ofType(call: Call, at: number): (session: Session) => boolean {
+function ofType(call: RedisCall, at: number): (session: RedisSession) => boolean {
   const type = call.text(at).toLowerCase()
-  if (!TYPES.includes(type)) throw new ReplyError(`ERR Unknown client type '${call.text(at)}'`)
+  if (!TYPES.includes(type)) throw new RedisError(`ERR Unknown client type '${call.text(at)}'`)
   return ({ subscriptions, shardChannels }) => type === (subscriptions + shardChannels.size > 0 ? 'pubsub' : 'normal')
 }
 
-function line(session: Session, nowMs: number): string {
+function line(session: RedisSession, nowMs: number): string {
   const { id, address, name, sinceMs, lastMs, database, queue, version, lastCommand } = session
   const seconds = (ms: number) => Math.floor((nowMs - ms) / 1000)
   const { channels, patterns, shardChannels } = session
@@ -249,18 +249,18 @@ function line(session: Session, nowMs: number): string {
   return `${texts.join(' ')}\n`
 }
 
-function kill(call: Call): Plan {
+function kill(call: RedisCall): Plan {
   const isOld = call.count === 2
   let [id, address, skipsMe] = [0, isOld ? call.text(1) : '', !isOld]
-  let isOfType = (_: Session) => true
+  let isOfType = (_: RedisSession) => true
   for (let at = 1; at < call.count && !isOld; at += 2) {
     const option = call.word(at)
-    if (at + 1 === call.count) throw new ReplyError(SYNTAX)
+    if (at + 1 === call.count) throw new RedisError(SYNTAX)
     if (option === 'ID') id = call.number(at + 1, 1, Number.MAX_SAFE_INTEGER, 'ERR client-id should be greater than 0')
     else if (option === 'ADDR') address = call.text(at + 1)
     else if (option === 'TYPE') isOfType = ofType(call, at + 1)
     else if (option === 'SKIPME') skipsMe = call.word(at + 1) !== 'NO'
-    else throw new ReplyError(SYNTAX)
+    else throw new RedisError(SYNTAX)
   }
   const meant = [...call.port.sessions].filter(
     (session) =>
@@ -281,11 +281,11 @@ function kill(call: Call): Plan {
   })
 }
 
-function unblock(call: Call): Plan {
+function unblock(call: RedisCall): Plan {
   const id = call.number(1, -Infinity, Infinity)
   const how = call.count > 2 ? call.word(2) : 'TIMEOUT'
   if (call.count > 3 || (how !== 'TIMEOUT' && how !== 'ERROR'))
-    throw new ReplyError('ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR')
+    throw new RedisError('ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR')
   const waiting = [...call.port.sessions].find((session) => session.id === id && session.endWait !== null)
   return replying((out) => {
     waiting?.endWait?.(how === 'ERROR' ? 'unblocked' : 'timeout')

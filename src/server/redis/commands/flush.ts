@@ -3,23 +3,23 @@ import { deleteCommand } from '../../../store/commands.ts'
 import { databasePrefix, shownKey } from '../../../store/databases.ts'
 import { readScan } from '../../../store/queries.ts'
 import { clearCommand } from '../../../store/string-commands.ts'
-import type { Call } from '../call.ts'
-import { type Plan, ReplyError, SYNTAX, writing } from '../plan.ts'
-import type { ReplyWriter } from '../reply.ts'
+import type { RedisCall } from '../call.ts'
+import { type Plan, RedisError, SYNTAX, writing } from '../plan.ts'
+import type { RespWriter } from '../reply.ts'
 import { MAX_KEYS, query, step } from './scans.ts'
 
 const TOO_MANY = 'ERR too many keys to flush one database atomically: use FLUSHDB outside MULTI'
 
 const isDone = ({ outcome }: CommandResult) => outcome === ResultOutcome.done
-const ok = (out: ReplyWriter) => out.ok()
+const ok = (out: RespWriter) => out.ok()
 
-export function flushAll(call: Call): Plan {
+export function flushAll(call: RedisCall): Plan {
   checkFlush(call)
   return writing([clearCommand()], ok)
 }
 
 /** Flushes atomically if no other database has keys, or there are few keys in total; otherwise in several steps. */
-export function flushDb(call: Call): Plan {
+export function flushDb(call: RedisCall): Plan {
   const { database } = call.session
   checkFlush(call)
   const range = database === 0 ? { except: databasePrefix(null) } : { prefix: databasePrefix(database) }
@@ -45,6 +45,6 @@ function deletion(database: number, cursor: number): Plan {
   return { ...query(step(database, cursor, MAX_KEYS), { isFiltered: true, more, reply: ok }), isBegun: true }
 }
 
-function checkFlush(call: Call): void {
-  if (call.count > 2 || (call.count === 2 && !/^A?SYNC$/.test(call.word(1)))) throw new ReplyError(SYNTAX)
+function checkFlush(call: RedisCall): void {
+  if (call.count > 2 || (call.count === 2 && !/^A?SYNC$/.test(call.word(1)))) throw new RedisError(SYNTAX)
 }

@@ -1,6 +1,6 @@
-import type { CommandGroup, RedisCommand, Table } from '../call.ts'
+import type { CommandGroup, CommandTable, RedisCommand } from '../call.ts'
 import type { Args } from '../parser.ts'
-import { ReplyError } from '../plan.ts'
+import { RedisError } from '../plan.ts'
 import { ACL } from './acl.ts'
 import { BITS } from './bits.ts'
 import { BLOCKING } from './blocking.ts'
@@ -51,7 +51,7 @@ function lettersOf(name: Buffer): number {
   return letters
 }
 
-class AllCommands implements Table {
+class AllCommands implements CommandTable {
   readonly commands = GROUPS.flatMap(({ commands }) => commands)
   readonly #byName = new Map(this.commands.map((command) => [command.name, command]))
   /** A faster index for the commands with short names. */
@@ -73,7 +73,7 @@ class AllCommands implements Table {
     const word = wordOf(args, 1)
     const subcommand = command.subcommands.get(word.toLowerCase())
     if (subcommand !== undefined) return subcommand
-    throw new ReplyError(`ERR unknown subcommand '${word.slice(0, SHOWN)}'. Try ${command.name.toUpperCase()} HELP.`)
+    throw new RedisError(`ERR unknown subcommand '${word.slice(0, SHOWN)}'. Try ${command.name.toUpperCase()} HELP.`)
   }
 
   named(name: string): RedisCommand | undefined {
@@ -83,15 +83,15 @@ class AllCommands implements Table {
   }
 }
 
-export const TABLE: Table = new AllCommands()
+export const TABLE: CommandTable = new AllCommands()
 
 /** Clients read this text: it must name the command and its arguments as they were sent. */
-function unknownCommand(name: string, args: Args): ReplyError {
+function unknownCommand(name: string, args: Args): RedisError {
   let shown = ''
   for (let at = 1; at < args.length && shown.length < SHOWN; at++) {
     shown += `'${wordOf(args, at).slice(0, SHOWN - shown.length)}' `
   }
-  return new ReplyError(`ERR unknown command '${name.slice(0, SHOWN)}', with args beginning with: ${shown}`)
+  return new RedisError(`ERR unknown command '${name.slice(0, SHOWN)}', with args beginning with: ${shown}`)
 }
 
 function wordOf(args: Args, at: number): string {

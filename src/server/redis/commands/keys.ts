@@ -3,9 +3,9 @@ import { type CommandResult, ResultOutcome, readStat } from '../../../store/comm
 import { deleteCommand, statCommand } from '../../../store/commands.ts'
 import { DATABASES, storedKey } from '../../../store/databases.ts'
 import { copyCommand, existsCommand, expireCommand, renameCommand } from '../../../store/string-commands.ts'
-import type { Call, CommandGroup } from '../call.ts'
+import type { CommandGroup, RedisCall } from '../call.ts'
 import { NO_TIME } from '../errors.ts'
-import { type Plan, ReplyError, reading, SYNTAX, writing } from '../plan.ts'
+import { type Plan, RedisError, reading, SYNTAX, writing } from '../plan.ts'
 import { container, row } from '../table.ts'
 import { writeEncoded } from './collections.ts'
 import { flushAll, flushDb } from './flush.ts'
@@ -58,7 +58,7 @@ const isDone = (result: CommandResult | undefined) => result?.outcome === Result
 /** Replies with the number of operations that succeeded. */
 const doneCount: Plan['reply'] = (out, results) => out.integer(results.filter(isDone).length)
 
-function keysOf(call: Call): Uint8Array[] {
+function keysOf(call: RedisCall): Uint8Array[] {
   return call.args.slice(1).map((_, at) => call.key(at + 1))
 }
 
@@ -66,7 +66,7 @@ function keysOf(call: Call): Uint8Array[] {
 const STEP_KEYS = 2048
 
 /** Applies an operation to each key, and replies with the number that succeeded. */
-function countEach(call: Call, operation: (key: Uint8Array) => Uint8Array, reads: boolean): Plan {
+function countEach(call: RedisCall, operation: (key: Uint8Array) => Uint8Array, reads: boolean): Plan {
   const operations = keysOf(call).map((key) => operation(key))
   const all: Plan = { operations, reads, budget: 0, reply: doneCount }
   if (call.isQueued || operations.length <= STEP_KEYS) return all
@@ -85,16 +85,16 @@ function countEach(call: Call, operation: (key: Uint8Array) => Uint8Array, reads
   return step(0)
 }
 
-function del(call: Call): Plan {
+function del(call: RedisCall): Plan {
   return countEach(call, deleteCommand, false)
 }
 
-function exists(call: Call): Plan {
+function exists(call: RedisCall): Plan {
   return countEach(call, existsCommand, true)
 }
 
 /** Plans a query about a key of any type. */
-function inspect(call: Call, name: 'type' | 'encoding'): Plan {
+function inspect(call: RedisCall, name: 'type' | 'encoding'): Plan {
   return reading([collectionCommand(name, [call.key(1)], [], call.session.version)], 0, writeEncoded)
 }
 
@@ -104,12 +104,12 @@ const CONFLICTS = [
 ] as const
 
 /** @param isTime the argument is a Unix time, not a duration */
-function expire(call: Call, unit: bigint, isTime = false): Plan {
+function expire(call: RedisCall, unit: bigint, isTime = false): Plan {
   const options = new Set(call.args.slice(3).map((_, at) => call.word(at + 3)))
   for (const [at, option] of [...options].entries()) {
-    if (!['NX', 'XX', 'GT', 'LT'].includes(option)) throw new ReplyError(`ERR Unsupported option ${call.text(at + 3)}`)
+    if (!['NX', 'XX', 'GT', 'LT'].includes(option)) throw new RedisError(`ERR Unsupported option ${call.text(at + 3)}`)
   }
-  for (const [conflict, message] of CONFLICTS) if (conflict.test([...options].join())) throw new ReplyError(message)
+  for (const [conflict, message] of CONFLICTS) if (conflict.test([...options].join())) throw new RedisError(message)
   const ttl = checkedTtl(call, call.integer(2) * unit, isTime)
   return writing([expireCommand(call.key(1), ttl, conditionOf(options))], doneCount)
 }
@@ -124,7 +124,7 @@ function conditionOf(options: ReadonlySet<string>): Parameters<typeof expireComm
 const NO_KEY = -2
 const NO_EXPIRY = -1
 
-function remaining(call: Call, unit: number): Plan {
+function remaining(call: RedisCall, unit: number): Plan {
   return reading([statCommand(call.key(1))], 0, (out, [result]) => {
     const stat = result && readStat(result)
     if (!stat) out.integer(NO_KEY)
@@ -134,7 +134,7 @@ function remaining(call: Call, unit: number): Plan {
   })
 }
 
-function expiryTime(call: Call, unit: number): Plan {
+function expiryTime(call: RedisCall, unit: number): Plan {
   return reading([statCommand(call.key(1), { time: false })], 0, (out, [result]) => {
     const stat = result && readStat(result)
     if (!stat) out.integer(NO_KEY)
@@ -143,18 +143,18 @@ function expiryTime(call: Call, unit: number): Plan {
   })
 }
 
-function persist(call: Call): Plan {
+function persist(call: RedisCall): Plan {
   return writing([expireCommand(call.key(1), 'persist')], doneCount)
 }
 
-function rename(call: Call): Plan {
+function rename(call: RedisCall): Plan {
   return writing([renameCommand(call.key(1), call.key(2))], (out, [result]) => {
     if (isDone(result)) out.ok()
     else out.error('ERR no such key')
   })
 }
 
-function renameNx(call: Call): Plan {
+function renameNx(call: RedisCall): Plan {
   return writing([renameCommand(call.key(1), call.key(2), true)], (out, [result]) => {
     if (result?.outcome === ResultOutcome.absent) out.error('ERR no such key')
     else out.integer(isDone(result) ? 1 : 0)
@@ -163,29 +163,29 @@ function renameNx(call: Call): Plan {
 
 const SAME = 'ERR source and destination objects are the same'
 
-function databaseOf(call: Call, at: number): number {
+function databaseOf(call: RedisCall, at: number): number {
   return call.number(at, 0, DATABASES - 1, /^-?\d+$/.test(call.text(at)) ? 'ERR DB index is out of range' : undefined)
 }
 
-function copy(call: Call): Plan {
+function copy(call: RedisCall): Plan {
   let [database, replaces] = [call.session.database, false]
   for (let at = 3; at < call.count; at++) {
     const option = call.word(at)
     if (option === 'REPLACE') replaces = true
     else if (option === 'DB' && at + 1 < call.count) database = databaseOf(call, ++at)
-    else throw new ReplyError(SYNTAX)
+    else throw new RedisError(SYNTAX)
   }
-  if (database === call.session.database && call.bytes(1).equals(call.bytes(2))) throw new ReplyError(SAME)
+  if (database === call.session.database && call.bytes(1).equals(call.bytes(2))) throw new RedisError(SAME)
   return writing([copyCommand(call.key(1), storedKey(database, call.bytes(2)), replaces)], doneCount)
 }
 
-function move(call: Call): Plan {
+function move(call: RedisCall): Plan {
   const database = databaseOf(call, 2)
-  if (database === call.session.database) throw new ReplyError(SAME)
+  if (database === call.session.database) throw new RedisError(SAME)
   return writing([renameCommand(call.key(1), storedKey(database, call.bytes(1)), true)], doneCount)
 }
 
-function ofExisting(call: Call, number: number): Plan {
+function ofExisting(call: RedisCall, number: number): Plan {
   return reading([existsCommand(call.key(1))], 0, (out, [result]) => {
     if (isDone(result)) out.integer(number)
     else out.nothing()
@@ -193,7 +193,7 @@ function ofExisting(call: Call, number: number): Plan {
 }
 
 function noFrequency(): Plan {
-  throw new ReplyError(
+  throw new RedisError(
     'ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching ' +
       'between policies at runtime LRU and LFU data will take some time to adjust.',
   )

@@ -1,7 +1,7 @@
 import { getCommand, MAX_VALUE_BYTES } from '../../../store/commands.ts'
-import type { Call } from '../call.ts'
-import { type Plan, ReplyError, reading, SYNTAX } from '../plan.ts'
-import type { ReplyWriter } from '../reply.ts'
+import type { RedisCall } from '../call.ts'
+import { type Plan, RedisError, reading, SYNTAX } from '../plan.ts'
+import type { RespWriter } from '../reply.ts'
 
 /** The limit on the product of both lengths, so that no turn takes long. */
 const MAX_CELLS = 1 << 18
@@ -10,7 +10,7 @@ const MAX_CELLS = 1 << 18
 type Match = readonly [readonly [number, number], readonly [number, number]]
 
 /** The longest common subsequence of two values. */
-export function lcs(call: Call): Plan {
+export function lcs(call: RedisCall): Plan {
   let [wantsLength, wantsIndexes, withLengths, min] = [false, false, false, 0]
   for (let at = 3; at < call.count; at++) {
     const option = call.word(at)
@@ -18,10 +18,10 @@ export function lcs(call: Call): Plan {
     else if (option === 'IDX') wantsIndexes = true
     else if (option === 'WITHMATCHLEN') withLengths = true
     else if (option === 'MINMATCHLEN' && at + 1 < call.count) min = Number(call.integer(++at))
-    else throw new ReplyError(SYNTAX)
+    else throw new RedisError(SYNTAX)
   }
   if (wantsLength && wantsIndexes) {
-    throw new ReplyError('ERR If you want both the length and indexes, please just use IDX.')
+    throw new RedisError('ERR If you want both the length and indexes, please just use IDX.')
   }
   const operations = [getCommand(call.key(1)), getCommand(call.key(2))]
   const plan = reading(operations, 2 * MAX_VALUE_BYTES, (out, results) => {
@@ -40,7 +40,7 @@ export function lcs(call: Call): Plan {
   return { ...plan, isLong: true }
 }
 
-function writeMatch([inA, inB]: Match, withLength: boolean, out: ReplyWriter): void {
+function writeMatch([inA, inB]: Match, withLength: boolean, out: RespWriter): void {
   out.array(withLength ? 3 : 2)
   for (const [first, last] of [inA, inB]) {
     out.array(2)
@@ -53,7 +53,7 @@ function writeMatch([inA, inB]: Match, withLength: boolean, out: ReplyWriter): v
 /** The matches come from the end to the beginning. */
 function common(a: Uint8Array, b: Uint8Array): { readonly bytes: Uint8Array; readonly matches: readonly Match[] } {
   const width = b.length + 1
-  if ((a.length + 1) * width > MAX_CELLS) throw new ReplyError('ERR values too long for LCS')
+  if ((a.length + 1) * width > MAX_CELLS) throw new RedisError('ERR values too long for LCS')
   /** The LCS length for each pair of prefix lengths. */
   const lengths = new Uint32Array((a.length + 1) * width)
   const at = (i: number, j: number) => lengths[i * width + j] as number

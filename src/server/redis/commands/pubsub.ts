@@ -1,12 +1,12 @@
 import { effortOf, matches } from '../../../store/glob.ts'
 import { Role } from '../../../store/roles.ts'
-import type { Call, CommandGroup } from '../call.ts'
+import type { CommandGroup, RedisCall } from '../call.ts'
 import { costOf, type SubscriptionKind } from '../channels.ts'
 import { MAX_NOTICE_PAYLOAD_BYTES } from '../notices.ts'
 import { checkChannel } from '../permission.ts'
-import { alone, type Plan, ReplyError, replying } from '../plan.ts'
-import type { ReplyWriter } from '../reply.ts'
-import type { Session } from '../session.ts'
+import { alone, type Plan, RedisError, replying } from '../plan.ts'
+import type { RespWriter } from '../reply.ts'
+import type { RedisSession } from '../session.ts'
 import { container, row } from '../table.ts'
 
 /** In a transaction, messages would come between its replies. */
@@ -59,22 +59,22 @@ const TOO_MANY =
 const WORDS = { channels: 'subscribe', patterns: 'psubscribe', shardChannels: 'ssubscribe' } as const
 
 /** As in Redis, shard channels are counted separately. */
-function countOf(session: Session, kind: SubscriptionKind): number {
+function countOf(session: RedisSession, kind: SubscriptionKind): number {
   return kind === 'shardChannels' ? session.shardChannels.size : session.subscriptions
 }
 
-function nameOf(call: Call, at: number): string {
+function nameOf(call: RedisCall, at: number): string {
   return call.name(at).toString('latin1')
 }
 
-function subscribe(call: Call, kind: SubscriptionKind): Plan {
+function subscribe(call: RedisCall, kind: SubscriptionKind): Plan {
   const names = call.args
     .slice(1)
     .map((_, at) => (kind === 'patterns' ? call.pattern(at + 1) : call.name(at + 1)).toString('latin1'))
   const { session, port } = call
   if (kind !== 'patterns') for (const name of call.args.slice(1)) checkChannel(Role.read, name, session)
   const cost = names.reduce((sum, name) => sum + costOf(kind, name), session.subscriptionCost)
-  if (cost > MAX_SUBSCRIPTION_COST) throw new ReplyError(TOO_MANY)
+  if (cost > MAX_SUBSCRIPTION_COST) throw new RedisError(TOO_MANY)
   return alone((out) => {
     port.listeners.add(session, () => session.wire.leave())
     for (const name of names) {
@@ -84,11 +84,11 @@ function subscribe(call: Call, kind: SubscriptionKind): Plan {
   })
 }
 
-function unsubscribe(call: Call, kind: SubscriptionKind): Plan {
-  const given = call.args.slice(1).map((_, at) => nameOf(call, at + 1))
+function unsubscribe(call: RedisCall, kind: SubscriptionKind): Plan {
+  const requested = call.args.slice(1).map((_, at) => nameOf(call, at + 1))
   const { session, port } = call
   return alone((out) => {
-    const names = given.length === 0 ? [...session[kind]] : given
+    const names = requested.length === 0 ? [...session[kind]] : requested
     for (const name of names) {
       port.channels.delete(kind, name, session)
       confirm(out, `${WORDS[kind].replace('sub', 'unsub')}`, name, countOf(session, kind))
@@ -98,7 +98,7 @@ function unsubscribe(call: Call, kind: SubscriptionKind): Plan {
 }
 
 /** Writes the confirmation for one name. */
-function confirm(out: ReplyWriter, word: string, name: string | null, count: number): void {
+function confirm(out: RespWriter, word: string, name: string | null, count: number): void {
   out.push(3)
   out.text(word)
   if (name === null) out.nothing()
@@ -107,11 +107,11 @@ function confirm(out: ReplyWriter, word: string, name: string | null, count: num
 }
 
 /** The message is sent after all earlier commands have completed, so a subscriber notified of a write can read it. */
-function publish(call: Call, kind: 'channels' | 'shardChannels'): Plan {
+function publish(call: RedisCall, kind: 'channels' | 'shardChannels'): Plan {
   const [channel, message] = [call.name(1), call.bytes(2)]
   checkChannel(Role.write, channel, call.session)
   if (channel.length + message.length > MAX_NOTICE_PAYLOAD_BYTES) {
-    throw new ReplyError(
+    throw new RedisError(
       `ERR message too large: channel and message must total at most ${MAX_NOTICE_PAYLOAD_BYTES} bytes`,
     )
   }
@@ -121,12 +121,12 @@ function publish(call: Call, kind: 'channels' | 'shardChannels'): Plan {
 /** The limit on the steps for matching all channels against a pattern. */
 const MAX_STEPS = 1 << 24
 
-function names(call: Call, kind: SubscriptionKind): Plan {
+function names(call: RedisCall, kind: SubscriptionKind): Plan {
   const pattern = call.count > 1 ? call.pattern(1) : Buffer.from('*')
   return call.port.ask({ kind, names: null }, (counted, out) => {
     const bytes = [...counted.keys()].reduce((sum, { length }) => sum + length, 0)
     if (bytes * effortOf(pattern) > MAX_STEPS)
-      throw new ReplyError('ERR too many channels to match against this pattern')
+      throw new RedisError('ERR too many channels to match against this pattern')
     const found = [...counted.keys()].filter((name) => matches(pattern, Buffer.from(name, 'latin1')))
     out.array(found.length)
     for (const name of found) out.bytes(Buffer.from(name, 'latin1'))
@@ -136,10 +136,10 @@ function names(call: Call, kind: SubscriptionKind): Plan {
 /** The framing overhead of each name in a notice. */
 const LENGTH_BYTES = 16
 
-function counts(call: Call, kind: SubscriptionKind): Plan {
+function counts(call: RedisCall, kind: SubscriptionKind): Plan {
   const names = call.args.slice(1).map((_, at) => nameOf(call, at + 1))
   const bytes = names.reduce((sum, { length }) => sum + length + LENGTH_BYTES, 0)
-  if (bytes > MAX_NOTICE_PAYLOAD_BYTES) throw new ReplyError('ERR too many channels in one command')
+  if (bytes > MAX_NOTICE_PAYLOAD_BYTES) throw new RedisError('ERR too many channels in one command')
   return call.port.ask({ kind, names }, (counted, out) => {
     out.array(2 * names.length)
     for (const name of names) {
@@ -149,6 +149,6 @@ function counts(call: Call, kind: SubscriptionKind): Plan {
   })
 }
 
-function numPat(call: Call): Plan {
+function numPat(call: RedisCall): Plan {
   return call.port.ask({ kind: 'patterns', names: null }, (counted, out) => out.integer(counted.size))
 }

@@ -3,10 +3,10 @@ import { DATABASES, databasePrefix, shownKey } from '../../../store/databases.ts
 import { effortOf, matches } from '../../../store/glob.ts'
 import { readScan, readSizes, ScanType, scanCommand, sizesCommand } from '../../../store/queries.ts'
 import { Role } from '../../../store/roles.ts'
-import type { Call, CommandGroup } from '../call.ts'
-import { type Plan, ReplyError, SYNTAX } from '../plan.ts'
-import type { ReplyWriter } from '../reply.ts'
-import type { Session } from '../session.ts'
+import type { CommandGroup, RedisCall } from '../call.ts'
+import { type Plan, RedisError, SYNTAX } from '../plan.ts'
+import type { RespWriter } from '../reply.ts'
+import type { RedisSession } from '../session.ts'
 import { row } from '../table.ts'
 
 const FLAGS = 'readonly no_multi'
@@ -52,7 +52,7 @@ function keysFor(pattern: Uint8Array): number {
 /** Decodes a scan step: the next cursor, and the keys that the client may read, without their database prefix. */
 function readStep(
   result: Uint8Array,
-  { database, principal }: Session,
+  { database, principal }: RedisSession,
 ): { readonly cursor: number; readonly found: Uint8Array[] } {
   const { cursor, keys } = readScan(result)
   const { roles } = principal
@@ -60,20 +60,20 @@ function readStep(
   return { cursor, found: readable.flatMap((key) => shownKey(database, key) ?? []) }
 }
 
-function scan(call: Call): Plan {
+function scan(call: RedisCall): Plan {
   const { session } = call
   const { database } = session
   const cursor = call.number(1, 0, END - 1, 'ERR invalid cursor')
   let [pattern, count, type]: [Buffer | null, number, number] = [null, FEW, ScanType.any]
   for (let at = 2; at < call.count; at += 2) {
     const option = call.word(at)
-    if (at + 1 === call.count) throw new ReplyError(SYNTAX)
+    if (at + 1 === call.count) throw new RedisError(SYNTAX)
     if (option === 'MATCH') pattern = call.pattern(at + 1)
     else if (option === 'COUNT') {
       count = call.number(at + 1, -Infinity, Infinity)
-      if (count < 1) throw new ReplyError(SYNTAX)
+      if (count < 1) throw new RedisError(SYNTAX)
     } else if (option === 'TYPE') type = typeOf(call.word(at + 1).toLowerCase())
-    else throw new ReplyError(SYNTAX)
+    else throw new RedisError(SYNTAX)
   }
   const max = Math.min(count, pattern === null ? MAX_KEYS : keysFor(pattern))
   return query(step(database, cursor, max, type), {
@@ -99,12 +99,12 @@ function typeOf(name: string): number {
   return at < 0 ? ScanType.none : ScanType.string + at
 }
 
-function writeKeys(out: ReplyWriter, keys: readonly Uint8Array[]): void {
+function writeKeys(out: RespWriter, keys: readonly Uint8Array[]): void {
   out.array(keys.length)
   for (const key of keys) out.bytes(key)
 }
 
-function keys(call: Call): Plan {
+function keys(call: RedisCall): Plan {
   const { session } = call
   const { database } = session
   const pattern = call.pattern(1)
@@ -129,7 +129,7 @@ function keys(call: Call): Plan {
   return walk(0)
 }
 
-function randomKey(call: Call): Plan {
+function randomKey(call: RedisCall): Plan {
   const { session } = call
   const { database } = session
   const first = Math.floor(call.port.runtime.random() * END)
@@ -148,7 +148,7 @@ function randomKey(call: Call): Plan {
   return walk(first, first === 0)
 }
 
-function dbSize(call: Call): Plan {
+function dbSize(call: RedisCall): Plan {
   const { database } = call.session
   return query(sizesCommand(), { reply: (out, _, result) => out.integer(sizesOf(result)[database] as number) })
 }

@@ -1,12 +1,12 @@
 import { ResultOutcome } from '../../../store/command-results.ts'
 import { Role } from '../../../store/roles.ts'
 import { scriptCommand, TextForm, wideScript } from '../../../store/script-command.ts'
-import type { Call, CommandGroup } from '../call.ts'
+import type { CommandGroup, RedisCall } from '../call.ts'
 import { failed } from '../errors.ts'
 import { lacksMemory, NO_MEMORY } from '../execute.ts'
 import { lua } from '../lua.ts'
-import { OK, type Plan, ReplyError, replying } from '../plan.ts'
-import { type Message, takeMessages } from '../script-messages.ts'
+import { OK, type Plan, RedisError, replying } from '../plan.ts'
+import { type ScriptMessage, takeMessages } from '../script-messages.ts'
 import type { CachedScript } from '../scripts.ts'
 import { container, row } from '../table.ts'
 
@@ -28,30 +28,30 @@ export const SCRIPTS: CommandGroup = {
   ],
 }
 
-const textOf = (call: Call) => call.port.scripts.add(call.bytes(1))
+const textOf = (call: RedisCall) => call.port.scripts.add(call.bytes(1))
 
 /** Finds a script by its SHA-1: in the port's cache, or in the store if it has run through any replica. */
-function shaOf(call: Call): CachedScript {
+function shaOf(call: RedisCall): CachedScript {
   const { scripts, replica } = call.port
   const sha = call.text(1)
   const known = scripts.find(sha)
   if (known !== undefined) return known
   const text = sha.length === 40 ? replica.keys?.texts.find(Buffer.from(sha, 'hex')) : undefined
-  if (text === undefined) throw new ReplyError('NOSCRIPT No matching script. Please use EVAL.')
+  if (text === undefined) throw new RedisError('NOSCRIPT No matching script. Please use EVAL.')
   return scripts.add(text)
 }
 
-function evaluate(call: Call, find: (call: Call) => CachedScript, isReadOnly = false): Plan {
+function evaluate(call: RedisCall, find: (call: RedisCall) => CachedScript, isReadOnly = false): Plan {
   const count = call.number(2, Number.NEGATIVE_INFINITY, Number.POSITIVE_INFINITY)
-  if (count < 0) throw new ReplyError("ERR Number of keys can't be negative")
-  if (count > call.count - 3) throw new ReplyError("ERR Number of keys can't be greater than number of args")
+  if (count < 0) throw new RedisError("ERR Number of keys can't be negative")
+  if (count > call.count - 3) throw new RedisError("ERR Number of keys can't be greater than number of args")
   const { session } = call
   const { roles } = session.principal
   const script = find(call)
   const { budget } = script
   const { isWide } = script
   const isShort = !script.mayGrow && lacksMemory(call.port)
-  if (isShort && script.hasFlags) throw new ReplyError(NO_MEMORY)
+  if (isShort && script.hasFlags) throw new RedisError(NO_MEMORY)
   const { isKept } = script
   // Later commands will find the text in the store.
   script.isKept = true
@@ -83,20 +83,20 @@ function evaluate(call: Call, find: (call: Call) => CachedScript, isReadOnly = f
     reply(out, [result]) {
       if (result?.outcome !== ResultOutcome.done) return out.error(failed(result?.outcome ?? ResultOutcome.invalid))
       script.learn(result.value.length)
-      const send = ({ kind, channel, message }: Message) => void call.port.publish(kind, channel, message)
+      const send = ({ kind, channel, message }: ScriptMessage) => void call.port.publish(kind, channel, message)
       out.written(takeMessages(result.value, send))
     },
   }
 }
 
-function load(call: Call): Plan {
+function load(call: RedisCall): Plan {
   const { sha, text } = call.port.scripts.add(call.bytes(1))
   const problem = lua().check(text, Buffer.from(sha, 'hex'))
   if (problem !== null) return replying((out) => out.written(problem))
   return replying((out) => out.text(sha))
 }
 
-function exists(call: Call): Plan {
+function exists(call: RedisCall): Plan {
   const found = call.args.slice(1).map((sha) => call.port.scripts.find(sha.toString('latin1')) !== undefined)
   return replying((out) => {
     out.array(found.length)
@@ -104,14 +104,14 @@ function exists(call: Call): Plan {
   })
 }
 
-function flush(call: Call): Plan {
+function flush(call: RedisCall): Plan {
   if (call.count > 2 || (call.count === 2 && !/^A?SYNC$/.test(call.word(1)))) {
-    throw new ReplyError('ERR SCRIPT FLUSH only support SYNC|ASYNC option')
+    throw new RedisError('ERR SCRIPT FLUSH only support SYNC|ASYNC option')
   }
   call.port.scripts.flush()
   return OK
 }
 
 function kill(): Plan {
-  throw new ReplyError('NOTBUSY No scripts in execution right now.')
+  throw new RedisError('NOTBUSY No scripts in execution right now.')
 }

@@ -1,6 +1,6 @@
-import type { Call, CommandGroup, Port } from '../call.ts'
+import type { CommandGroup, Port, RedisCall } from '../call.ts'
 import { type Plan, replying } from '../plan.ts'
-import type { ReplyWriter } from '../reply.ts'
+import type { RespWriter } from '../reply.ts'
 import { container, row } from '../table.ts'
 
 /**
@@ -44,7 +44,7 @@ function learn(name: string, port: Port): void {
   if (port.masterNames.size < MAX_NAMES) port.masterNames.add(name)
 }
 
-function address(call: Call): Plan {
+function address(call: RedisCall): Plan {
   const { port } = call
   learn(call.name(1).toString(), port)
   return replying((out) => {
@@ -54,12 +54,12 @@ function address(call: Call): Plan {
   })
 }
 
-function masterOf({ port, session }: Call): string | null {
+function masterOf({ port, session }: RedisCall): string | null {
   return port.master === null ? null : port.addressOf(port.master, session)
 }
 
 /** @param name the client's name for the cluster; null to list all known names */
-function masters(call: Call, name: string | null): Plan {
+function masters(call: RedisCall, name: string | null): Plan {
   if (name !== null) learn(name, call.port)
   return replying((out) => {
     const master = masterOf(call)
@@ -76,7 +76,7 @@ function masters(call: Call, name: string | null): Plan {
   })
 }
 
-function sentinels({ port, session }: Call): Plan {
+function sentinels({ port, session }: RedisCall): Plan {
   return replying((out) => {
     out.array(port.others.length)
     for (const id of port.others) {
@@ -86,7 +86,7 @@ function sentinels({ port, session }: Call): Plan {
 }
 
 function writeFields(
-  out: ReplyWriter,
+  out: RespWriter,
   name: string,
   address: string,
   flags: string,
@@ -101,7 +101,7 @@ function writeFields(
   }
 }
 
-function quorum({ port }: Call): Plan {
+function quorum({ port }: RedisCall): Plan {
   return replying((out) => {
     const { notReady } = port.replica
     if (notReady === null) out.status('OK the cluster is accepting commands')

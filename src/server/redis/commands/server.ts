@@ -6,12 +6,12 @@ import { statCommand } from '../../../store/commands.ts'
 import { matches } from '../../../store/glob.ts'
 import { sizesCommand } from '../../../store/queries.ts'
 import { EVERYTHING, Role } from '../../../store/roles.ts'
-import { Call, type CommandGroup, type RedisCommand } from '../call.ts'
+import { type CommandGroup, RedisCall, type RedisCommand } from '../call.ts'
 import { NO_TIME } from '../errors.ts'
 import { infoOf } from '../info.ts'
 import type { Args } from '../parser.ts'
-import { OK, type Plan, ReplyError, reading, refused, replying } from '../plan.ts'
-import type { ReplyWriter } from '../reply.ts'
+import { OK, type Plan, RedisError, reading, refused, replying } from '../plan.ts'
+import type { RespWriter } from '../reply.ts'
 import { container, row, takes } from '../table.ts'
 import { writeEncoded } from './collections.ts'
 import { sizesOf } from './scans.ts'
@@ -70,15 +70,15 @@ export const SERVER: CommandGroup = {
   ],
 }
 
-function memoryUsage(call: Call): Plan {
+function memoryUsage(call: RedisCall): Plan {
   return reading([collectionCommand('memory', [call.key(1)], [], call.session.version)], 0, writeEncoded)
 }
 
-function lastSave({ port }: Call): Plan {
+function lastSave({ port }: RedisCall): Plan {
   return replying((out) => out.integer(Math.floor(port.runtime.wall() / 1000)))
 }
 
-function info(call: Call): Plan {
+function info(call: RedisCall): Plan {
   const { port } = call
   const sections = call.args.slice(1).map((_, at) => call.text(at + 1).toLowerCase())
   const isLimited = !call.session.principal.roles.has(Role.read)
@@ -97,7 +97,7 @@ function info(call: Call): Plan {
 }
 
 /** Replies with the agreed time, which the result of every stat command includes. */
-function time({ session }: Call): Plan {
+function time({ session }: RedisCall): Plan {
   // Use a key that the client may read; it need not exist.
   const key = session.principal.roles.grants[0]?.prefix ?? EVERYTHING
   return reading([statCommand(key.length === 0 ? 'time' : key)], 0, (out, [result]) => {
@@ -117,14 +117,14 @@ function role(): Plan {
 }
 
 /** Acknowledged writes are already on a majority, so `WAIT` replies at once with the size of a majority minus one. */
-function wait(call: Call): Plan {
+function wait(call: RedisCall): Plan {
   call.integer(1)
   if (call.integer(2, 'ERR timeout is not an integer or out of range') < 0n)
-    throw new ReplyError('ERR timeout is negative')
+    throw new RedisError('ERR timeout is negative')
   return replying((out) => out.integer(Math.floor(call.port.replica.members().members.length / 2)))
 }
 
-function configGet(call: Call): Plan {
+function configGet(call: RedisCall): Plan {
   const patterns = call.args.slice(1).map((_, at) => Buffer.from(call.pattern(at + 1)))
   return replying((out) => {
     const found = [...settingsOf(call.port)].filter(([name]) =>
@@ -138,8 +138,8 @@ function configGet(call: Call): Plan {
   })
 }
 
-function configSet(call: Call): Plan {
-  if (call.count % 2 === 0) throw new ReplyError("ERR wrong number of arguments for 'config|set' command")
+function configSet(call: RedisCall): Plan {
+  if (call.count % 2 === 0) throw new RedisError("ERR wrong number of arguments for 'config|set' command")
   const changes = call.args.slice(1).map((_, at) => call.text(at + 1))
   return replying((out) => {
     for (let at = 0; at < changes.length; at += 2) {
@@ -152,13 +152,13 @@ function configSet(call: Call): Plan {
 const nameOf = ({ name }: RedisCommand) => name
 
 /** The commands named by the arguments from `first` on, with null for unknown names; all commands if none is named. */
-function chosen(call: Call, first: number): readonly (RedisCommand | null)[] {
+function chosen(call: RedisCall, first: number): readonly (RedisCommand | null)[] {
   const { table } = call.port
   if (call.count <= first) return table.commands
   return call.args.slice(first).map((_, at) => table.named(call.text(at + first)) ?? null)
 }
 
-function details(call: Call, first: number): Plan {
+function details(call: RedisCall, first: number): Plan {
   const commands = chosen(call, first)
   return replying((out) => {
     out.array(commands.length)
@@ -166,7 +166,7 @@ function details(call: Call, first: number): Plan {
   })
 }
 
-function writeDetails(command: RedisCommand | null, out: ReplyWriter): void {
+function writeDetails(command: RedisCommand | null, out: RespWriter): void {
   if (command === null) return out.nothing()
   const { name, arity, flags, keys, subcommands } = command
   out.array(10)
@@ -181,7 +181,7 @@ function writeDetails(command: RedisCommand | null, out: ReplyWriter): void {
   for (const subcommand of subcommands.values()) writeDetails(subcommand, out)
 }
 
-function docs(call: Call): Plan {
+function docs(call: RedisCall): Plan {
   const commands = chosen(call, 1).filter((command) => command !== null)
   return replying((out) => {
     out.map(commands.length)
@@ -190,7 +190,7 @@ function docs(call: Call): Plan {
 }
 
 /** redis-cli shows this as its help. The arguments are one string, because no client needs their structure. */
-function writeDocs({ name, summary, syntax, subcommands }: RedisCommand, group: string, out: ReplyWriter): void {
+function writeDocs({ name, summary, syntax, subcommands }: RedisCommand, group: string, out: RespWriter): void {
   out.text(name)
   const isContainer = subcommands.size > 0
   const hasArguments = syntax !== '' && !isContainer
@@ -213,16 +213,20 @@ function keysIn({ syntax, keys: [first, end, step] }: RedisCommand, args: Args):
   const countAt = syntax.split(' ').indexOf('numkeys') + 1
   const count = Number(args[countAt])
   if (countAt > 0) return count < args.length - countAt ? args.slice(countAt + 1, countAt + 1 + Math.max(count, 0)) : []
-  if (first === 0) throw new ReplyError('ERR The command has no key arguments')
+  if (first === 0) throw new RedisError('ERR The command has no key arguments')
   const last = end < 0 ? args.length + end : end
   return args.filter((_, at) => at >= first && at <= last && (at - first) % step === 0)
 }
 
-function getKeys(call: Call): Plan {
+function getKeys(call: RedisCall): Plan {
   const args = call.args.slice(1)
   const command = call.port.table.find(args)
-  if (!takes(command, args.length)) throw new ReplyError('ERR Invalid number of arguments specified for command')
-  const own = new Call(command.name.includes('|') ? args.slice(1) : args, { ...call, isFirst: true, isQueued: true })
+  if (!takes(command, args.length)) throw new RedisError('ERR Invalid number of arguments specified for command')
+  const own = new RedisCall(command.name.includes('|') ? args.slice(1) : args, {
+    ...call,
+    isFirst: true,
+    isQueued: true,
+  })
   const found = command.keysAt?.(own).map((at) => own.bytes(at)) ?? keysIn(command, args)
   return replying((out) => {
     out.array(found.length)

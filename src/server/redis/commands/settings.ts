@@ -1,7 +1,7 @@
 import { DATABASES } from '../../../store/databases.ts'
 import type { Port } from '../call.ts'
 import { MAX_COMMAND_BYTES } from '../parser.ts'
-import { ReplyError } from '../plan.ts'
+import { RedisError } from '../plan.ts'
 
 /** Settings that are fixed on every replica. `CONFIG SET` accepts only the current value. */
 const FIXED: Readonly<Record<string, string>> = {
@@ -63,12 +63,12 @@ export function changeSetting(port: Port, name: string, value: string): void {
   const failure = `ERR CONFIG SET failed (possibly related to argument '${name}') -`
   if (known === 'maxmemory') {
     const [, digits, unit = ''] = /^(\d+)(b|kb?|mb?|gb?)?$/i.exec(value) ?? []
-    if (digits === undefined) throw new ReplyError(`${failure} argument must be a memory value`)
+    if (digits === undefined) throw new RedisError(`${failure} argument must be a memory value`)
     port.memoryLimit = Number(digits) * (UNITS[unit.toLowerCase()] ?? 1)
     return
   }
   const fixed = settingsOf(port).get(known)
-  if (fixed === undefined) throw new ReplyError(`ERR Unknown option or number of arguments for CONFIG SET - '${name}'`)
+  if (fixed === undefined) throw new RedisError(`ERR Unknown option or number of arguments for CONFIG SET - '${name}'`)
   if (fixed === value.toLowerCase()) return
-  throw new ReplyError(`${failure} the value is fixed at '${fixed}'`)
+  throw new RedisError(`${failure} the value is fixed at '${fixed}'`)
 }

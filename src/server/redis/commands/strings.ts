@@ -10,10 +10,10 @@ import {
   setRangeCommand,
   type Ttl,
 } from '../../../store/string-commands.ts'
-import type { Call, CommandGroup } from '../call.ts'
+import type { CommandGroup, RedisCall } from '../call.ts'
 import { failed } from '../errors.ts'
-import { type Plan, ReplyError, reading, SYNTAX, writing } from '../plan.ts'
-import type { ReplyWriter } from '../reply.ts'
+import { type Plan, RedisError, reading, SYNTAX, writing } from '../plan.ts'
+import type { RespWriter } from '../reply.ts'
 import { row } from '../table.ts'
 import { lcs } from './lcs.ts'
 import { writeNumber } from './numbers.ts'
@@ -62,18 +62,18 @@ export const STRINGS: CommandGroup = {
   ],
 }
 
-function get(call: Call): Plan {
+function get(call: RedisCall): Plan {
   return reading([getCommand(call.key(1))], MAX_VALUE_BYTES, valueOrNothing)
 }
 
 const valueOrNothing: Plan['reply'] = (out, [result]) => writeValue(out, result)
 
-function writeValue(out: ReplyWriter, result: CommandResult | undefined): void {
+function writeValue(out: RespWriter, result: CommandResult | undefined): void {
   if (result?.outcome === ResultOutcome.done) out.bytes(result.value)
   else out.nothing()
 }
 
-function set(call: Call): Plan {
+function set(call: RedisCall): Plan {
   if (call.count === 3) return writing([putCommand(call.key(1), call.bytes(2))], okOrNothing)
   let [onlyIf, ttl, returnOld]: [SetOptions['onlyIf'], SetOptions['ttl'], boolean] = [undefined, undefined, false]
   for (let at = 3; at < call.count; at++) {
@@ -82,7 +82,7 @@ function set(call: Call): Plan {
     else if (option === 'GET') returnOld = true
     else if (option === 'KEEPTTL' && ttl === undefined) ttl = 'keep'
     else if (isTtlOption(option) && ttl === undefined && at + 1 < call.count) ttl = parseTtl(call, option, ++at)
-    else throw new ReplyError(SYNTAX)
+    else throw new RedisError(SYNTAX)
   }
   const options = { ...(onlyIf && { onlyIf }), ...(ttl && { ttl }), returnOld }
   const operations = [setCommand(call.key(1), call.bytes(2), options)]
@@ -100,34 +100,34 @@ const old: Plan['reply'] = (out, [result]) => {
   else out.bytes(value)
 }
 
-function setNx(call: Call): Plan {
+function setNx(call: RedisCall): Plan {
   const operations = [setCommand(call.key(1), call.bytes(2), { onlyIf: 'absent' })]
   return writing(operations, (out, [result]) => out.integer(result?.outcome === ResultOutcome.done ? 1 : 0))
 }
 
-function setEx(call: Call, unit: bigint): Plan {
+function setEx(call: RedisCall, unit: bigint): Plan {
   const ttl = parseTtl(call, unit === 1n ? 'PX' : 'EX', 2)
   return writing([setCommand(call.key(1), call.bytes(3), { ttl })], okOrNothing)
 }
 
-function getSet(call: Call): Plan {
+function getSet(call: RedisCall): Plan {
   return writing([setCommand(call.key(1), call.bytes(2), { returnOld: true })], old, MAX_VALUE_BYTES)
 }
 
-function getDel(call: Call): Plan {
+function getDel(call: RedisCall): Plan {
   return writing([getAndDeleteCommand(call.key(1))], valueOrNothing, MAX_VALUE_BYTES)
 }
 
-function getEx(call: Call): Plan {
+function getEx(call: RedisCall): Plan {
   if (call.count === 2) return get(call)
   const option = call.word(2)
   let ttl: Ttl | 'persist' = 'persist'
   if (isTtlOption(option) && call.count === 4) ttl = parseTtl(call, option, 3)
-  else if (option !== 'PERSIST' || call.count !== 3) throw new ReplyError(SYNTAX)
+  else if (option !== 'PERSIST' || call.count !== 3) throw new RedisError(SYNTAX)
   return writing([getAndExpireCommand(call.key(1), ttl)], valueOrNothing, MAX_VALUE_BYTES)
 }
 
-function mGet(call: Call): Plan {
+function mGet(call: RedisCall): Plan {
   const keys = call.args.slice(1).map((_, at) => getCommand(call.key(at + 1)))
   const reply: Plan['reply'] = (out, results) => {
     out.array(keys.length)
@@ -136,11 +136,11 @@ function mGet(call: Call): Plan {
   return { ...reading(keys, keys.length * MAX_VALUE_BYTES, reply), ofAnyType: true }
 }
 
-function mSet(call: Call): Plan {
+function mSet(call: RedisCall): Plan {
   return writing(putsOf(call), (out) => out.ok())
 }
 
-function mSetNx(call: Call): Plan {
+function mSetNx(call: RedisCall): Plan {
   const operations = putsOf(call)
   return {
     ...writing(operations, (out) => out.integer(1)),
@@ -149,19 +149,19 @@ function mSetNx(call: Call): Plan {
   }
 }
 
-function putsOf(call: Call): Uint8Array[] {
+function putsOf(call: RedisCall): Uint8Array[] {
   const name = call.word(0).toLowerCase()
-  if (call.count % 2 === 0) throw new ReplyError(`ERR wrong number of arguments for '${name}' command`)
+  if (call.count % 2 === 0) throw new RedisError(`ERR wrong number of arguments for '${name}' command`)
   const puts: Uint8Array[] = []
   for (let at = 1; at < call.count; at += 2) puts.push(setCommand(call.key(at), call.bytes(at + 1)))
   return puts
 }
 
-function append(call: Call): Plan {
+function append(call: RedisCall): Plan {
   return writing([appendCommand(call.key(1), call.bytes(2))], writeNumber)
 }
 
-function strLen(call: Call): Plan {
+function strLen(call: RedisCall): Plan {
   return reading([statCommand(call.key(1), { time: false })], 0, (out, [result]) => {
     const stat = result && readStat(result)
     if (stat?.isCollection) out.error(failed(ResultOutcome.wrongType))
@@ -169,9 +169,9 @@ function strLen(call: Call): Plan {
   })
 }
 
-function getRange(call: Call): Plan {
+function getRange(call: RedisCall): Plan {
   const [start, end] = [Number(call.integer(2)), Number(call.integer(3))]
-  return reading([getCommand(call.key(1))], MAX_VALUE_BYTES, (out: ReplyWriter, [result]) => {
+  return reading([getCommand(call.key(1))], MAX_VALUE_BYTES, (out: RespWriter, [result]) => {
     const { value, outcome } = result ?? { value: new Uint8Array(0), outcome: ResultOutcome.absent }
     const { length } = value
     const first = start < 0 ? Math.max(0, length + start) : start
@@ -181,30 +181,30 @@ function getRange(call: Call): Plan {
   })
 }
 
-function setRange(call: Call): Plan {
+function setRange(call: RedisCall): Plan {
   const offset = call.number(2, -Infinity, Infinity)
-  if (offset < 0) throw new ReplyError('ERR offset is out of range')
+  if (offset < 0) throw new RedisError('ERR offset is out of range')
   const part = call.bytes(3)
   if (part.length > 0 && offset + part.length > MAX_VALUE_BYTES) {
-    throw new ReplyError(`ERR string exceeds maximum allowed size (${MAX_VALUE_BYTES} bytes)`)
+    throw new RedisError(`ERR string exceeds maximum allowed size (${MAX_VALUE_BYTES} bytes)`)
   }
   return writing([setRangeCommand(call.key(1), part.length === 0 ? 0 : offset, part)], writeNumber)
 }
 
-function add(call: Call, step: bigint): Plan {
+function add(call: RedisCall, step: bigint): Plan {
   return writing([incrementCommand(call.key(1), step)], writeNumber)
 }
 
-function decrBy(call: Call): Plan {
+function decrBy(call: RedisCall): Plan {
   const step = call.integer(2)
-  if (step === -(2n ** 63n)) throw new ReplyError('ERR decrement would overflow')
+  if (step === -(2n ** 63n)) throw new RedisError('ERR decrement would overflow')
   return add(call, -step)
 }
 
-function incrByFloat(call: Call): Plan {
+function incrByFloat(call: RedisCall): Plan {
   const step = call.text(2)
-  if (/^[+-]?inf(inity)?$/i.test(step)) throw new ReplyError(NO_FINITE)
-  if (!/^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i.test(step)) throw new ReplyError(NO_FLOAT)
+  if (/^[+-]?inf(inity)?$/i.test(step)) throw new RedisError(NO_FINITE)
+  if (!/^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i.test(step)) throw new RedisError(NO_FLOAT)
   return writing([incrementFloatCommand(call.key(1), step)], (out, [result]) => {
     if (result?.outcome === ResultOutcome.done) out.bytes(result.value)
     else if (result?.outcome === ResultOutcome.notCounter) out.error(NO_FLOAT)

@@ -1,12 +1,12 @@
 import { type CommandResult, NO_TAG, readStat } from '../../../store/command-results.ts'
 import { statCommand } from '../../../store/commands.ts'
 
-import type { Call, CommandGroup, Port } from '../call.ts'
+import type { CommandGroup, Port, RedisCall } from '../call.ts'
 import { checkMemory, refusalOf, run } from '../execute.ts'
 import type { Args } from '../parser.ts'
 import { checkKeys, Forbidden } from '../permission.ts'
-import { OK, type Plan, ReplyError, reading, refused, replying, replyOf } from '../plan.ts'
-import type { Session } from '../session.ts'
+import { OK, type Plan, RedisError, reading, refused, replying, replyOf } from '../plan.ts'
+import type { RedisSession } from '../session.ts'
 import { row } from '../table.ts'
 
 export const TRANSACTIONS: CommandGroup = {
@@ -23,37 +23,37 @@ export const TRANSACTIONS: CommandGroup = {
 /** Watched keys and queued commands share a limit of 16,384 per transaction. */
 const MAX_WATCHED = 8192
 
-function multi({ session }: Call): Plan {
+function multi({ session }: RedisCall): Plan {
   if (session.queue !== null) return refused('ERR MULTI calls can not be nested')
   session.queue = { commands: [], bytes: 0, isBroken: false }
   return OK
 }
 
-function discard({ session, port }: Call): Plan {
-  if (session.queue === null) throw new ReplyError('ERR DISCARD without MULTI')
+function discard({ session, port }: RedisCall): Plan {
+  if (session.queue === null) throw new RedisError('ERR DISCARD without MULTI')
   session.queue = null
   endWatch(session, port)
   return OK
 }
 
-function unwatch({ session, port }: Call): Plan {
+function unwatch({ session, port }: RedisCall): Plan {
   endWatch(session, port)
   return OK
 }
 
 /** Stops watching all keys. */
-export function endWatch(session: Session, { replica }: Port): void {
+export function endWatch(session: RedisSession, { replica }: Port): void {
   for (const watch of session.watched?.watches ?? []) replica.keys?.unwatch(watch)
   session.watched = null
 }
 
-function watch(call: Call): Plan {
+function watch(call: RedisCall): Plan {
   const { session } = call
   if (session.queue !== null) return refused('ERR WATCH inside MULTI is not allowed')
   const watched = session.watched ?? { conditions: [], watches: [], pending: 0 }
   const keys = call.args.slice(1).map((_, at) => Uint8Array.from(call.key(at + 1)))
   if (watched.conditions.length + keys.length > MAX_WATCHED)
-    throw new ReplyError(`ERR too many watched keys: must be at most ${MAX_WATCHED}`)
+    throw new RedisError(`ERR too many watched keys: must be at most ${MAX_WATCHED}`)
   const stats = keys.map((key) => statCommand(key, { time: false }))
   const plan = reading(stats, 0, (out, results) => {
     const conditions = keys.map((key, at) => {
@@ -75,10 +75,10 @@ function watch(call: Call): Plan {
   return { ...plan, isAlone: true }
 }
 
-function exec(call: Call): Plan | null {
+function exec(call: RedisCall): Plan | null {
   const { session, port } = call
   const { queue, watched, database } = session
-  if (queue === null) throw new ReplyError('ERR EXEC without MULTI')
+  if (queue === null) throw new RedisError('ERR EXEC without MULTI')
   // Earlier commands may still change the watched keys.
   if (watched !== null && !call.isFirst) return null
   session.queue = null
@@ -90,7 +90,7 @@ function exec(call: Call): Plan | null {
   try {
     if (adds) checkMemory(port)
   } catch (error) {
-    return refused(`EXECABORT Transaction discarded because of: ${(error as ReplyError).message}`)
+    return refused(`EXECABORT Transaction discarded because of: ${(error as RedisError).message}`)
   }
   let plans: readonly Plan[]
   try {
@@ -103,7 +103,7 @@ function exec(call: Call): Plan | null {
   const selected = session.database
   session.database = database
   const conditions = watched?.conditions ?? []
-  let given: readonly CommandResult[] | null = null
+  let applied: readonly CommandResult[] | null = null
   return {
     operations: plans.flatMap((plan) => plan.operations),
     reads: plans.every(({ reads }) => reads),
@@ -127,13 +127,13 @@ function exec(call: Call): Plan | null {
       // Without a change of database this plan is not alone, and a later SELECT may already have taken effect.
       if (selected !== database) session.database = selected
       out.array(plans.length)
-      given = results
+      applied = results
     },
     *rest(out) {
-      if (given === null) return
+      if (applied === null) return
       let at = 0
       for (const plan of plans) {
-        replyOf(plan, given.slice(at, at + plan.operations.length), out)
+        replyOf(plan, applied.slice(at, at + plan.operations.length), out)
         at += plan.operations.length
         if (plan.isLong) yield
       }
@@ -142,7 +142,7 @@ function exec(call: Call): Plan | null {
 }
 
 /** A command with invalid arguments replies with its error, and the others still run. Throws a {@link Forbidden}. */
-function planQueued(args: Args, { session, port }: Call): Plan {
+function planQueued(args: Args, { session, port }: RedisCall): Plan {
   try {
     return run(port.table.find(args), args, { session, port, isFirst: false, isQueued: true }) as Plan
   } catch (error) {

@@ -1,6 +1,6 @@
 import type { Ttl } from '../../../store/string-commands.ts'
-import type { Call } from '../call.ts'
-import { ReplyError } from '../plan.ts'
+import type { RedisCall } from '../call.ts'
+import { RedisError } from '../plan.ts'
 
 const MAX_INT64 = 2n ** 63n - 1n
 
@@ -12,7 +12,7 @@ export function isTtlOption(option: string): option is keyof typeof UNITS {
 }
 
 /** Parses the argument of such an option, which must be positive. */
-export function parseTtl(call: Call, option: keyof typeof UNITS, at: number): Ttl {
+export function parseTtl(call: RedisCall, option: keyof typeof UNITS, at: number): Ttl {
   const value = call.integer(at)
   if (value <= 0n) throw invalid(call)
   return checkedTtl(call, value * UNITS[option], option.endsWith('AT'))
@@ -22,12 +22,12 @@ export function parseTtl(call: Call, option: keyof typeof UNITS, at: number): Tt
  * Checks the range as Redis does: an expiry time has 63 bits.
  * @param isTime `ms` is a Unix time, not a duration
  */
-export function checkedTtl(call: Call, ms: bigint, isTime: boolean): Ttl {
+export function checkedTtl(call: RedisCall, ms: bigint, isTime: boolean): Ttl {
   const atMs = isTime ? ms : ms + BigInt(call.nowMs)
   if (atMs > MAX_INT64 || ms < -MAX_INT64) throw invalid(call)
   return isTime ? { atMs: Number(ms) } : { inMs: Number(ms) }
 }
 
-function invalid(call: Call): ReplyError {
-  return new ReplyError(`ERR invalid expire time in '${call.word(0).toLowerCase()}' command`)
+function invalid(call: RedisCall): RedisError {
+  return new RedisError(`ERR invalid expire time in '${call.word(0).toLowerCase()}' command`)
 }
