@@ -47,7 +47,7 @@ export interface CommandGroup {
 /** All commands, by name. */
 export interface CommandTable {
   readonly commands: readonly RedisCommand[]
-  /** Finds the command or subcommand for the arguments. Throws a `ReplyError` with Redis's text. */
+  /** Finds the command or subcommand for the arguments. Throws a `RedisError` with Redis's text. */
   find(args: Args): RedisCommand
   /** Finds a command by the name that `COMMAND` reports, such as `container|name`; undefined if there is none. */
   named(name: string): RedisCommand | undefined
