@@ -3,10 +3,10 @@ import * as assert from 'uvu/assert'
 import { rounds } from '../support/volumes.ts'
 import { ask, emptied, founded, idsOf, load, type Replica, reached, settled } from './steps.ts'
 
-/** Replicas that lose their disks, and are started again by the command lines of founders. */
+/** Replicas that lose their disks, and are restarted with the command lines of initial members. */
 const test = suite('an emptied replica')
 
-test('waits until it is taken in at its address, a second time as well, and votes for nothing before', async () => {
+test('waits to be added at its address, also a second time, and does not vote before that', async () => {
   const world = await founded(3)
   const [zero, , two] = world.replicas as [Replica, Replica, Replica]
   const unload = load(world)
@@ -29,7 +29,7 @@ test('waits until it is taken in at its address, a second time as well, and vote
   await unload()
 })
 
-test('that founded its cluster alone does not found it again', async () => {
+test('does not bootstrap again if it bootstrapped its cluster alone', async () => {
   const world = await founded(1)
   const [zero] = world.replicas as [Replica]
   assert.is(await settled(world, ask(zero, 'a k x')), '1')
@@ -46,7 +46,7 @@ test('that founded its cluster alone does not found it again', async () => {
     await world.run(500)
   }
   assert.match(back.runner?.notReady ?? '', 'members replace 0')
-  // It knows by now that it is not new: it founds nothing when the others are silent, either.
+  // The replica now knows that it is not new, so it does not bootstrap even when the others are silent.
   for (const place of world.replicas.slice(1, 3)) place.crash()
   await world.run(30_000)
   assert.match(back.runner?.notReady ?? '', 'an existing cluster contacted this replica and has gone silent')
@@ -58,7 +58,7 @@ test('that founded its cluster alone does not found it again', async () => {
   assert.is(await settled(world, ask(back, 'r k')), 'x')
 })
 
-test('one of two names what helps: its change has no majority', async () => {
+test('names the remedy in a cluster of two, where its replacement has no quorum', async () => {
   const world = await founded(2)
   const [zero, one] = world.replicas as [Replica, Replica]
   one.crash()
@@ -71,7 +71,7 @@ test('one of two names what helps: its change has no majority', async () => {
   assert.is(await settled(world, zero.change({ kind: 'replace', id: 1 })), 'not_ready')
 })
 
-test('founds a cluster with others that are empty as well, when no member is left that knows it', async () => {
+test('bootstraps a cluster with other empty replicas when no member that knows it is left', async () => {
   const world = await founded(3)
   const places = world.replicas.slice() as [Replica, Replica, Replica]
   places[2].crash()
@@ -107,11 +107,11 @@ test('gets a large state over a slow link, although the members dial it as the o
   assert.is(code, null)
 })
 
-test('forgets whom it met in a founding that came to nothing', async () => {
+test('discards the peer records of an abandoned bootstrap', async () => {
   const world = await founded(3)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   for (const place of [zero, one, two]) place.crash()
-  // Two have lost their disks, it seems, and meet; then the disk of one of them turns up.
+  // Two replicas seem to have lost their disks and connect to each other; then the disk of one of them reappears.
   const [wrong, back] = [emptied(world, one, 1), emptied(world, two, 2)]
   await world.run(2000)
   wrong.crash()

@@ -6,7 +6,7 @@ import type { World } from '../simulator/world.ts'
 import { add, ask, foreigner, founded, idsOf, joiner, load, type Replica, reached, settled } from './steps.ts'
 import { STORIES } from './stories.ts'
 
-/** Changes of the members (protocol.md §11), in virtual time: stories. */
+/** Membership change scenarios (protocol.md §11), in virtual time. */
 const test = suite('epochs')
 
 test('a member is added, and has the state', async () => {
@@ -68,7 +68,7 @@ test('a cluster grows from one member to nine, and shrinks to one again', async 
   assert.is(await settled(world, ask(zero, 'r k')), 'x')
 })
 
-test('the removed one may be the one that is asked', async () => {
+test('a member can be asked to remove itself', async () => {
   const world = await founded(3)
   const [zero, one] = world.replicas as [Replica, Replica]
   assert.is(await settled(world, zero.change({ kind: 'remove', id: 0 })), null)
@@ -76,7 +76,7 @@ test('the removed one may be the one that is asked', async () => {
   assert.equal(idsOf(one), [1, 2])
 })
 
-test('who closes an epoch itself keeps its state; who follows takes that of a peer', async () => {
+test('a replica that closes an epoch keeps its state; one that follows installs the state of a peer', async () => {
   const world = await founded(3)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   const restores = [0, 0, 0]
@@ -106,12 +106,12 @@ test('who closes an epoch itself keeps its state; who follows takes that of a pe
   for (const place of world.replicas) assert.is(await settled(world, ask(place, 'r k')), 'x,y')
 })
 
-test('a replica whose newest checkpoint does not tell its epoch never takes part in the one before', async () => {
+test('a replica whose newest checkpoint has lost its epoch never participates in the previous one', async () => {
   const world = await founded(3)
   const [zero, one] = world.replicas as [Replica, Replica]
   const three = await joiner(world)
   world.onStage = (place, stage) => {
-    // Its first chunk is gone: it says who the members are.
+    // The first chunk, which lists the members, is lost.
     if (place === one && stage === 'has closed')
       world.time.after(0, () => {
         one.crash()
@@ -144,7 +144,7 @@ test('a member that was stopped before a change comes back after two', async () 
   assert.is(world.counters.get('epochs jumped over'), 1)
 })
 
-test('a member that was stopped before its removal learns of it, and ends', async () => {
+test('a member that was down during its removal learns of it, and stops', async () => {
   const world = await founded(3)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   two.crash()
@@ -155,7 +155,7 @@ test('a member that was stopped before its removal learns of it, and ends', asyn
   assert.is(world.counters.get('removed replicas that learn it late'), 1)
 })
 
-test('a removed member that comes late stays until a quorum of the others has what it has', async () => {
+test('a removed member that comes late stays until a quorum of the others has its state', async () => {
   const world = await founded(3)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   two.crash()
@@ -169,7 +169,7 @@ test('a removed member that comes late stays until a quorum of the others has wh
   await reached(world, () => two.ended === 'removed' && one.ready, 'it ends')
 })
 
-test('a removed replica that is started again ends again', async () => {
+test('a removed replica that is restarted stops again', async () => {
   const world = await founded(3)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   assert.is(await settled(world, zero.change({ kind: 'remove', id: 2 })), null)
@@ -209,7 +209,7 @@ const WRONG: readonly (readonly [string, (world: World) => Promise<Parameters<Re
       const [zero, , two] = world.replicas as [Replica, Replica, Replica]
       await settled(world, zero.change({ kind: 'remove', id: 2 }))
       await reached(world, () => two.ended === 'removed' && zero.ready, 'it ends')
-      // It stays as long as nobody answers it.
+      // The replica keeps running as long as no member responds.
       for (const id of [0, 1]) {
         world.network.cut(id, 2)
         world.network.cut(2, id)
@@ -243,13 +243,13 @@ test('refused: the last member', async () => {
   assert.is(zero.epoch, 0)
 })
 
-test('refused: an address where nobody is', async () => {
+test('refused: an address with no replica', async () => {
   const world = await founded(3)
   const [zero] = world.replicas as [Replica]
   assert.is(await settled(world, zero.change({ kind: 'add', address: 'nobody:1' }, true)), 'unreachable')
 })
 
-test('when a change is answered, the replica that was asked knows who is up', async () => {
+test('when a change completes, the replica that received it knows which members are up', async () => {
   const world = await founded(4)
   const [zero, , , three] = world.replicas as [Replica, Replica, Replica, Replica]
   three.crash()
@@ -307,7 +307,7 @@ test('refused without force: members that would have no quorum up', async () => 
   assert.is(await settled(world, zero.change({ kind: 'remove', id: 1 })), 'no_quorum')
 })
 
-test('refused: a joiner without room for the state, and the others go on', async () => {
+test('refused: a learner without disk space for the state; the others continue', async () => {
   const world = await founded(3)
   const [zero, , two] = world.replicas as [Replica, Replica, Replica]
   two.crash()
@@ -322,7 +322,7 @@ test('refused: a joiner without room for the state, and the others go on', async
   assert.is(await settled(world, ask(zero, 'a k y')), '2')
 })
 
-test('a change that was made is not answered as refused when its replica is stopped', async () => {
+test('a change that was applied is not reported as refused when its replica is stopped', async () => {
   const world = await founded(3)
   const [zero, one] = world.replicas as [Replica, Replica]
   zero.fill('checkpoints')

@@ -11,8 +11,8 @@ import { readBackup } from '../support/backup-bytes.ts'
 import { ask, founded, type Replica, settled } from './steps.ts'
 
 /**
- * Replicas 0 and 1 are far from each other, and replica 2 is near to both: what 0 answers reaches 1 long after 1 could
- * answer what a client asks next.
+ * Replicas 0 and 1 are far apart, and replica 2 is close to both: a write that 0 acknowledges reaches 1 long after 1
+ * could respond to the client's next request.
  */
 const test = suite('replicas far apart')
 
@@ -34,7 +34,7 @@ function lengthIn(machine: ListMachine, key: string): number {
   return result.text === '' ? 0 : result.text.split(',').length
 }
 
-test('a backup never holds a gift without what was taken for it before', async () => {
+test('a backup never contains the credit of a transfer without the preceding debit', async () => {
   const world = await farApart()
   const [zero, one] = world.replicas as [Replica, Replica]
   // So a checkpoint takes as long as many transfers, and is often being written when a backup is asked for.
@@ -54,7 +54,7 @@ test('a backup never holds a gift without what was taken for it before', async (
   }
 })
 
-/** The list of the key at a replica, as soon as it is as new as the token. */
+/** Reads the list at a key from a replica, once that is as new as the token. */
 function readFrom(place: Replica, key: string, token: string): Promise<string> {
   const group = encodeGroup([encoder.encode(`r ${key}`)])
   return new Promise((resolve) => {
@@ -65,7 +65,7 @@ function readFrom(place: Replica, key: string, token: string): Promise<string> {
   })
 }
 
-test('who sends the last token back reads its own writes, also those of before at another replica', async () => {
+test('a client that sends its last token reads its own writes, including earlier ones on another replica', async () => {
   const world = await farApart()
   const [zero, one] = world.replicas as [Replica, Replica]
   assert.is(await settled(world, ask(zero, 'a first x')), '1')
@@ -73,7 +73,7 @@ test('who sends the last token back reads its own writes, also those of before a
   assert.is(await settled(world, ask(one, 'a second y')), '1')
   const second = (one.runner as EpochRunner).requests.token
   assert.is(await settled(world, readFrom(one, 'first', second)), '', 'replica 1 alone does not know the first write')
-  // As the servers answer a request that carried the first token.
+  // This is how the servers respond to a request that carried the first token.
   assert.is(await settled(world, readFrom(one, 'first', union(second, first))), 'x')
 })
 

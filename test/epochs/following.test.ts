@@ -12,7 +12,7 @@ const test = suite('following')
 
 const CLUSTER_ID = 'ab'.repeat(16)
 
-test('a replica that still writes down the level of an epoch that has just begun gives way for no other', async () => {
+test('a replica that is still recording the version of a new epoch does not follow into another', async () => {
   const previous = initialMembership(['a:1', 'b:2', 'c:3'])
   const started = previous.members.map((member) => ({ ...member, incarnation: new Uint8Array(16).fill(1 + member.id) }))
   const members = membership(1, started)

@@ -20,7 +20,7 @@ import { ask, founded, idsOf, joiner, load, type Replica, reached, settled } fro
 /** Joining, and closing an epoch, where something else happens at the same time. */
 const test = suite('joining and closing')
 
-/** The replica crashes as soon as its closing checkpoint is whole, and starts again. */
+/** Crashes the replica as soon as its closing checkpoint is complete, and restarts it. */
 async function crashAfterClosing(world: World, place: Replica, change: () => Promise<unknown>): Promise<void> {
   let isClosed = false
   world.onStage = (at, stage) => {
@@ -35,7 +35,7 @@ async function crashAfterClosing(world: World, place: Replica, change: () => Pro
   await reached(world, () => place.ready, 'it is back')
 }
 
-test('a copy of a joiner is not let in once that is a member, not even by the one who gave it the state', async () => {
+test('a copy of a learner is refused once the learner is a member, even by the sender of its state', async () => {
   const world = await founded(3)
   const [zero] = world.replicas as [Replica]
   const newcomer = await joiner(world)
@@ -63,7 +63,7 @@ test('a change that is proposed between two epochs is refused, and keeps no late
   )
 })
 
-test('whoever has changed the members may write at once', async () => {
+test('a client can write immediately after its membership change', async () => {
   for (const disk of [0, 5, 20, 80]) {
     const world = await founded(1)
     const [zero] = world.replicas as [Replica]
@@ -89,7 +89,7 @@ test('a replica that has just installed a checkpoint of a peer closes the epoch 
   assert.is(await settled(world, ask(two, 'r k')), 'x')
 })
 
-test('a replica whose disk becomes full while it closes an epoch has written what that rests on', async () => {
+test('a replica whose disk becomes full while it closes an epoch has written the records that this depends on', async () => {
   const world = await founded(3)
   const [zero, , two] = world.replicas as [Replica, Replica, Replica]
   assert.is(await settled(world, ask(zero, 'a k x')), '1')
@@ -113,7 +113,7 @@ test('a replica whose disk becomes full while it closes an epoch has written wha
   assert.is(await settled(world, ask(two, 'r k')), 'x')
 })
 
-test('a joiner begins with what it has learned, also over a slow network', async () => {
+test('a learner starts with the state that it has replicated, also over a slow network', async () => {
   const world = await founded(3, { requestTimeoutMs: 10_000, network: { delayMs: () => 50, ordered: true } })
   const [zero] = world.replicas as [Replica]
   const unload = load(world)
@@ -125,7 +125,7 @@ test('a joiner begins with what it has learned, also over a slow network', async
   await unload()
 })
 
-test('a joiner behind a slow link gets what is written once, and becomes a member', async () => {
+test('a learner behind a slow link receives each write once, and becomes a member', async () => {
   const isFar = (from: number, to: number) => from > 2 || to > 2
   const delayMs = (from: number, to: number) => (isFar(from, to) ? 150 : 1)
   let bytes = 0
@@ -158,7 +158,7 @@ test('a joiner behind a slow link gets what is written once, and becomes a membe
   assert.ok(bytes < 1.5 * written, `${bytes} bytes were sent for ${written}`)
 })
 
-test('what a link had not delivered when the epoch began is sent again at once', async () => {
+test('what a link had not delivered when the epoch started is resent immediately', async () => {
   const bytesPerMs = (from: number, to: number) => (from + to > 0 ? 500 : Number.POSITIVE_INFINITY)
   const world = await founded(1, { requestTimeoutMs: 30_000, network: { ordered: true, bytesPerMs } })
   const [zero] = world.replicas as [Replica]
@@ -181,7 +181,7 @@ test('what a link had not delivered when the epoch began is sent again at once',
   assert.is(await settled(world, change), null)
 })
 
-test('a replica that follows but cannot write the state ends, and follows when started (seed 42000013)', async () => {
+test('a replica that follows but cannot write the state stops, and follows after a restart (seed 42000013)', async () => {
   const world = await founded(4, { readMs: 20 })
   const [zero, , two] = world.replicas as [Replica, Replica, Replica]
   two.crash()
@@ -198,7 +198,7 @@ test('a replica that follows but cannot write the state ends, and follows when s
   assert.is(world.failure, null)
 })
 
-test('a joiner whose machine throws ends, and the members go on', async () => {
+test('a learner whose state machine throws stops, and the members continue', async () => {
   const world = await founded(3)
   const [zero] = world.replicas as [Replica]
   const place = await joiner(world)
@@ -217,7 +217,7 @@ test('a joiner whose machine throws ends, and the members go on', async () => {
   assert.ok(zero.ready)
 })
 
-test('a member that goes away while a joiner loads its state is given up', async () => {
+test('a learner abandons a member that goes down while its checkpoint is loading', async () => {
   const image = captureExecution(new ListMachine(), new SessionTable().capture())
   const chunks = new Map(image.sections.map(({ name, chunks }) => [name as string, [...chunks]]))
   const header = {
@@ -261,7 +261,7 @@ test('a member that goes away while a joiner loads its state is given up', async
   assert.ok(joining.needs(3), 'another member may teach it')
 })
 
-test('a fetched checkpoint that a later epoch has made needless leaves no unfinished one', async () => {
+test('a fetched checkpoint that a later epoch has made obsolete leaves no unfinished one', async () => {
   const store = new MemoryCheckpoints().open()
   const header = { formatVersion: 1, cluster: '', id: 7, epoch: 3, journal: 0, executed: [0], beyond: [[]] }
   const chunks = () => {
@@ -280,7 +280,7 @@ test('a fetched checkpoint that a later epoch has made needless leaves no unfini
   await store.begin(header).abandon()
 })
 
-test('the same replica added at two members: one adds it, the other one says at once that it did not', async () => {
+test('the same replica added at two members: one adds it, and the other refuses immediately', async () => {
   for (const delayMs of [0, 5, 50]) {
     const world = await founded(3)
     const [zero, one] = world.replicas as [Replica, Replica]
@@ -300,7 +300,7 @@ test('the same replica added at two members: one adds it, the other one says at 
   }
 })
 
-/** Closing checkpoints of the replica take so long, from its next start on. */
+/** Delays the closing checkpoints of the replica, from its next start on. */
 function slowClosing(world: World, { directory }: Replica, ms: number): void {
   const { checkpoints } = directory
   const open = checkpoints.open.bind(checkpoints)

@@ -9,10 +9,10 @@ import { add, ask, founded, holds, type Replica, reached, settled } from './step
 const SLOW = 1
 const STATE_BYTES = 60_000
 
-/** Whoever remains goes on by then, after a crash that makes a state needed. */
+/** The remaining members must resume within this time after a crash that requires a state transfer. */
 const SOON_MS = 3000
 
-/** Stories of states that are large against the pace at which they are written, and of those who wait for them. */
+/** Scenarios in which a state takes long to write while a peer waits for it. */
 export const LARGE_STATES: { readonly [what: string]: () => Promise<void> } = {
   'a state that a member needs is written at full speed': () => neededState(false),
   'a state that a member needs is written at full speed, also in one piece': () => neededState(true),
@@ -27,7 +27,7 @@ async function fill(world: World, place: Replica): Promise<void> {
   for (let bytes = 0; bytes < STATE_BYTES; bytes += piece.length) await settled(world, ask(place, `a k ${piece}`))
 }
 
-/** The machine gives its state in many pieces, while commands go on. */
+/** Makes the machine produce its snapshot in many chunks, while commands continue. */
 function divide({ life }: Replica): void {
   const { machine } = life as Life
   const capture = (): IncrementalSnapshot => {
@@ -41,8 +41,8 @@ function divide({ life }: Replica): void {
 }
 
 /**
- * Replica 3 is removed while 2 is down. The others begin the next epoch without writing the state. Then 1 crashes, and
- * 2 comes back: only 0 can give it the state, and without 2 nobody is answered.
+ * Replica 3 is removed while 2 is down. The others start the next epoch without writing the state. Then 1 crashes and 2
+ * returns: only 0 can send it the state, and without 2 there is no quorum.
  */
 async function neededState(inOnePiece: boolean): Promise<void> {
   const world = await founded(4, { bytesPerMs: SLOW })
@@ -68,7 +68,7 @@ async function neededState(inOnePiece: boolean): Promise<void> {
   assert.is((await settled(world, ask(two, 'r k'))).length > STATE_BYTES, true)
 }
 
-/** A member that has missed a change asks a peer for the state, and something happens to that peer at this moment. */
+/** A member that has missed a change requests the state from a peer, which fails at that moment. */
 async function silentGiver(strike: (giver: Replica) => void, mostMs: number): Promise<void> {
   let giver: Replica | null = null
   const fate = (from: number, to: number, frame: Uint8Array) => {

@@ -4,14 +4,14 @@ import { EARLIER, LATER } from '../simulator/upgrades.ts'
 import type { World } from '../simulator/world.ts'
 import { emptied, founded, joiner, load, type Replica, reached, settled } from './steps.ts'
 
-/** A cluster rises to what a later program has (protocol.md §11, Levels). */
-const test = suite('levels')
+/** Upgrades of the cluster version (protocol.md §11). */
+const test = suite('cluster versions')
 
 const RISE = { kind: 'upgrade' } as const
 
 const levelOf = ({ runner }: Replica) => runner?.members?.clusterVersion
 
-/** Restarts a replica with this program, and waits until it takes part. */
+/** Restarts a replica with this binary, and waits until it participates. */
 async function restart(world: World, replica: Replica, program = LATER): Promise<void> {
   replica.crash()
   replica.program = program
@@ -19,7 +19,7 @@ async function restart(world: World, replica: Replica, program = LATER): Promise
   await reached(world, () => replica.ready && world.running.every(({ ready }) => ready), 'it takes part again')
 }
 
-test('members get the later program one after the other, may go back, and rise together', async () => {
+test('members get the new binary one by one, may roll back, and upgrade together', async () => {
   const world = await founded(3)
   const unload = load(world)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
@@ -40,7 +40,7 @@ test('members get the later program one after the other, may go back, and rise t
   await unload()
 })
 
-test('the cluster rises by itself when all have known the level for the time that is set', async () => {
+test('the cluster upgrades automatically when all members have supported the version for the configured time', async () => {
   const world = await founded(3, { upgradeAfterMs: 5000 })
   const unload = load(world)
   for (const replica of world.replicas) await restart(world, replica)
@@ -50,7 +50,7 @@ test('the cluster rises by itself when all have known the level for the time tha
   await unload()
 })
 
-test('it does not, as long as one of them waits for an operator', async () => {
+test('the cluster does not upgrade automatically while one member disables that', async () => {
   const world = await founded(3, { upgradeAfterMs: 1000, never: 1 })
   for (const replica of world.replicas) await restart(world, replica)
   await world.run(20_000)
@@ -58,11 +58,11 @@ test('it does not, as long as one of them waits for an operator', async () => {
   assert.is(await settled(world, (world.replicas[0] as Replica).change(RISE)), null)
 })
 
-test('who goes back after it has said that it knows the level keeps the others where they are', async () => {
+test('a member that rolls back after reporting support for a version blocks the upgrade', async () => {
   const world = await founded(3)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   for (const replica of world.replicas) await restart(world, replica)
-  // It hears of nothing until it runs the earlier program.
+  // The replica is partitioned until it runs the old binary.
   for (const other of [zero, one]) world.network.cut(other.memberId, two.memberId, 'silent')
   const risen = zero.change(RISE)
   await world.run(20)
@@ -78,12 +78,12 @@ test('who goes back after it has said that it knows the level keeps the others w
   assert.is(await settled(world, two.change(RISE)), null)
 })
 
-test('who joins with the earlier program between the two steps keeps the others where they are, too', async () => {
+test('a replica that joins with the old binary between the two steps also blocks the upgrade', async () => {
   const world = await founded(3)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   for (const replica of world.replicas) await restart(world, replica)
   const earlier = await joiner(world)
-  // It writes the level down at once. That takes long to reach the one who waits for it.
+  // The replica records the version immediately, but its confirmation is delayed.
   world.network.cut(two.memberId, zero.memberId, 'silent')
   const risen = zero.change(RISE)
   assert.is(await settled(world, one.change({ kind: 'add', address: earlier.address })), null)
@@ -93,7 +93,7 @@ test('who joins with the earlier program between the two steps keeps the others 
   assert.equal(levelOf(earlier), EARLIER)
 })
 
-test('by force the cluster rises without a member, which follows with the later program', async () => {
+test('a forced upgrade proceeds without a member, which follows with the new binary', async () => {
   const world = await founded(3)
   const unload = load(world)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
@@ -114,7 +114,7 @@ test('by force the cluster rises without a member, which follows with the later 
   await unload()
 })
 
-test('a member that runs the earlier program stops before the change, and goes on with the later one', async () => {
+test('a member that runs the old binary stops before the change, and continues with the new one', async () => {
   const world = await founded(3)
   const unload = load(world)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
@@ -130,13 +130,13 @@ test('a member that runs the earlier program stops before the change, and goes o
   await unload()
 })
 
-test('the earlier program is outdated where only the checkpoint has the later level yet', async () => {
+test('the old binary is outdated even if only the checkpoint has the new version so far', async () => {
   const world = await founded(3)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   for (const replica of [zero, one, two]) await restart(world, replica)
   assert.is(await settled(world, one.change(RISE)), null)
   await reached(world, () => two.ready && two.epoch === 1, 'the next epoch')
-  // A member that a forced rise has left behind writes the checkpoint first. It may end before it writes the level.
+  // A member that missed a forced upgrade writes the checkpoint first, and may crash before it records the version.
   two.crash()
   two.directory.level = EARLIER
   two.program = EARLIER
@@ -147,7 +147,7 @@ test('the earlier program is outdated where only the checkpoint has the later le
   assert.not(two.mayGoBack)
 })
 
-test('a replica that belongs to no cluster, or runs the earlier program, lets no cluster rise', async () => {
+test('a replica that belongs to no cluster, or runs the old binary, cannot upgrade a cluster', async () => {
   const world = await founded(3)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   const waiting = await joiner(world)
@@ -159,7 +159,7 @@ test('a replica that belongs to no cluster, or runs the earlier program, lets no
   assert.ok(zero.ready)
 })
 
-test('members that let the cluster rise at the same time begin one epoch', async () => {
+test('concurrent upgrades on several members start one epoch', async () => {
   const world = await founded(3)
   for (const replica of world.replicas) await restart(world, replica)
   const risen = world.replicas.map((replica) => settled(world, replica.change(RISE)))
@@ -171,7 +171,7 @@ test('members that let the cluster rise at the same time begin one epoch', async
   }
 })
 
-test('a new replica that would have founded a later cluster takes the level of the one that takes it in', async () => {
+test('a replica that would have bootstrapped with a newer version adopts that of the cluster it joins', async () => {
   const world = await founded(3)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   for (const replica of [zero, one]) await restart(world, replica)
@@ -188,7 +188,7 @@ test('a new replica that would have founded a later cluster takes the level of t
   for (const replica of [zero, one, later]) assert.ok(replica.mayGoBack, `replica ${replica.id}`)
 })
 
-test('who crashes when it has entered the higher level, and not written it down, does so when it starts', async () => {
+test('a replica that crashes after an upgrade, before recording the version, records it on restart', async () => {
   const world = await founded(3)
   for (const replica of world.replicas) await restart(world, replica)
   const [zero] = world.replicas as [Replica]

@@ -40,8 +40,8 @@ test('nothing changes any more, at any replica, until writes are resumed', async
   assert.ok(String([...listsOf(zero).values()]).length > String([...before.values()]).length, 'clients go on')
 })
 
-test('a replica that was cut off, or down, answers no write as done either', async () => {
-  // What it has proposed is recovered when the silent links have ended.
+test('a replica that was cut off, or down, acknowledges no write either', async () => {
+  // The proposals of the partitioned replica are recovered when its silent links have closed.
   const world = await founded(5, { requestTimeoutMs: 8000 })
   const [zero, one, two, three, four] = world.replicas as [Replica, Replica, Replica, Replica, Replica]
   const unload = load(world)
@@ -63,7 +63,7 @@ test('a replica that was cut off, or down, answers no write as done either', asy
   await unload()
 })
 
-test('a replica that has not heard yet that writes have ended lets clients write again when it is asked', async () => {
+test('a replica that has not learned of the read-only epoch yet still resumes writes on request', async () => {
   const world = await founded(3)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   for (const other of [zero, one]) world.network.cut(other.memberId, two.memberId, 'silent')
@@ -92,7 +92,7 @@ test('a request that was done before is not refused when it is repeated: its res
   assert.is(await settled(world, ask(one, 'r a')), '1')
 })
 
-test('no session is forgotten until writes are resumed: a repetition would be taken for a new request', async () => {
+test('no session expires until writes are resumed: a retry would be mistaken for a new request', async () => {
   const world = await founded(3, { sessionTtlMs: 1000 })
   const [zero, one] = world.replicas as [Replica, Replica]
   const options = { session: 'mine', first: 1, acknowledged: 0 }

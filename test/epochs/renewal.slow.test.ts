@@ -5,10 +5,10 @@ import type { World } from '../simulator/world.ts'
 import { rounds } from '../support/volumes.ts'
 import { add, ask, founded, idsOf, joiner, load, type Replica, reached, settled } from './steps.ts'
 
-/** Members that are away, and epochs that begin without what was kept for them (protocol.md §11, Renewal). */
-const test = suite('renewal')
+/** Epoch rollovers, which drop the backlog for members that are down (protocol.md §11). */
+const test = suite('epoch rollover')
 
-test('a member that is away keeps its seat, however often the epoch is renewed, and comes back', async () => {
+test('a down member stays a member across any number of rollovers, and rejoins', async () => {
   const world = await founded(3, { backlogLimitBytes: 20_000 })
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   const unload = load(world)
@@ -22,7 +22,7 @@ test('a member that is away keeps its seat, however often the epoch is renewed, 
     assert.equal([place.memberId, idsOf(place)], [world.replicas.indexOf(place), [0, 1, 2]])
 })
 
-test('nothing is renewed while nobody is away, or without a limit', async () => {
+test('there is no rollover while all members are up, or without a limit', async () => {
   for (const [backlogLimitBytes, isAway] of [
     [3000, false],
     [0, true],
@@ -37,7 +37,7 @@ test('nothing is renewed while nobody is away, or without a limit', async () => 
   }
 })
 
-test('the epoch is renewed by one, although several notice at the same moment', async () => {
+test('there is one rollover, although several members reach the limit at the same time', async () => {
   const world = await founded(5, { backlogLimitBytes: 20_000 })
   const [zero, one, , , four] = world.replicas as [Replica, Replica, Replica, Replica, Replica]
   const unload = load(world)
@@ -49,7 +49,7 @@ test('the epoch is renewed by one, although several notice at the same moment', 
   await unload()
 })
 
-/** Resolves when a member proposes a renewal, with that member. */
+/** Resolves with the first member that proposes a rollover. */
 async function proposer(world: World): Promise<Replica> {
   let found: Replica | null = null
   world.onStage = (place, stage) => {
@@ -59,7 +59,7 @@ async function proposer(world: World): Promise<Replica> {
   return found as unknown as Replica
 }
 
-test('whoever begins a renewal may crash in the middle', async () => {
+test('the member that starts a rollover may crash during it', async () => {
   for (const ms of [0.5, 2, 6]) {
     const world = await founded(5, { backlogLimitBytes: 20_000 })
     const four = world.replicas[4] as Replica
@@ -77,7 +77,7 @@ test('whoever begins a renewal may crash in the middle', async () => {
   }
 })
 
-test('what an operator asks for is done, although a renewal comes first, here or elsewhere', async () => {
+test('the change of an operator is applied although a rollover comes first, here or elsewhere', async () => {
   for (const isHere of [true, false]) {
     const world = await founded(4, { backlogLimitBytes: 20_000 })
     const [zero, , , three] = world.replicas as [Replica, Replica, Replica, Replica]
@@ -93,7 +93,10 @@ test('what an operator asks for is done, although a renewal comes first, here or
   }
 })
 
-/** It takes some seconds to get this state, and more than the limit is written in each. Returns what ends the load. */
+/**
+ * Builds a state that takes seconds to transfer, and writes more than the limit per second. Returns a function that
+ * stops the load.
+ */
 async function withLargeState(world: World, place: Replica): Promise<() => Promise<void>> {
   for (let i = 0; i < 40; i++) await settled(world, ask(place, `a large${i} ${'v'.repeat(10_000)}`))
   return load(world)
@@ -104,7 +107,7 @@ const slowLinks = (slow: number) => ({
   ordered: true,
 })
 
-test('who comes back gets the state, although the epoch would be renewed again and again meanwhile', async () => {
+test('a returning member receives the state, although rollovers are due repeatedly meanwhile', async () => {
   const world = await founded(3, { backlogLimitBytes: 8000, network: slowLinks(2) })
   const [zero, , two] = world.replicas as [Replica, Replica, Replica]
   const unload = await withLargeState(world, zero)
@@ -119,7 +122,7 @@ test('who comes back gets the state, although the epoch would be renewed again a
   await unload()
 })
 
-test('a joiner gets the state, and is a member, although the epoch would be renewed meanwhile', async () => {
+test('a learner receives the state and becomes a member, although a rollover is due meanwhile', async () => {
   const world = await founded(3, { backlogLimitBytes: 8000, network: slowLinks(3) })
   const [zero, , two] = world.replicas as [Replica, Replica, Replica]
   const unload = await withLargeState(world, zero)
@@ -130,15 +133,15 @@ test('a joiner gets the state, and is a member, although the epoch would be rene
   await unload()
 })
 
-test('who comes back and gets no further is not waited for', async () => {
+test('a returning member that makes no progress does not postpone the rollover', async () => {
   const world = await founded(3, { backlogLimitBytes: 20_000 })
   const [zero, , two] = world.replicas as [Replica, Replica, Replica]
   const unload = load(world)
   two.crash()
-  await reached(world, () => zero.epoch === 1, 'the epoch is renewed')
+  await reached(world, () => zero.epoch === 1, 'the epoch rolls over')
   two.start()
   two.fill('checkpoints')
-  // Each of the others gives it some time.
+  // Each of the other members waits for it for a while.
   for (const epoch of [2, 3]) assert.ok(await world.until(() => zero.epoch === epoch, 40_000), `epoch ${epoch}`)
   two.fill('nothing')
   await reached(world, () => two.ready, 'it is back')

@@ -7,10 +7,10 @@ const test = suite('a replica that comes back with a slow disk')
 
 const WRITE_MS = 4000
 const LONGEST_MS = 500
-/** For three writes of its disk. */
+/** The duration of three writes to the slow disk. */
 const SLOW_MS = rounds(12_000)
 
-test('holds up no client of the others', async () => {
+test('does not delay the clients of the others', async () => {
   const world = await founded(3)
   const [slow, ...others] = world.replicas as [Replica, ...Replica[]]
   let [longestMs, answered] = [0, 0]

@@ -28,7 +28,7 @@ export function ask(replica: Replica, text: string): Promise<string> {
   return askGroup(replica, encodeGroup(texts.map((one) => encoder.encode(one))))
 }
 
-/** The same for a group, with the result of its last command. */
+/** Submits a group, and resolves with the result of its last command or the code of the error. */
 export function askGroup({ runner }: Replica, group: Uint8Array): Promise<string> {
   return new Promise((resolve) => {
     if (runner === null) return resolve('down')
@@ -57,13 +57,13 @@ export interface Scene extends Quiet {
   readonly network?: Partial<MemoryNetworkOptions>
 }
 
-/** Replicas that have founded a cluster of lists, on a quiet network. */
+/** Returns replicas that have bootstrapped a cluster of lists, on a quiet network. */
 export async function founded(founders: number, { network = {}, ...quiet }: Scene = {}): Promise<World> {
   const { delayMs } = network
   const fate = delayMs === undefined ? {} : { fate: (from: number, to: number) => [delayMs(from, to)] }
   const world = new World(quietOptions(founders, quiet), referenceEngine, {}, { ...fate, ...network })
   for (const replica of world.replicas) replica.start()
-  await reached(world, () => world.isAtRest(), 'founded')
+  await reached(world, () => world.isAtRest(), 'bootstrapped')
   return world
 }
 
@@ -73,19 +73,19 @@ export async function reached(world: World, condition: () => boolean, what: stri
   assert.ok(isReached, what)
 }
 
-/** Starts a replica that is to join, at an address of its own or at this one. */
+/** Starts a learner, at a new address or at the given one. */
 export async function joiner(world: World, address?: string): Promise<Replica> {
   const replica = world.join(address === undefined ? {} : { address })
   await world.run(50)
   return replica
 }
 
-/** A replica has lost its disk, and is started again by its command line. */
+/** Restarts a replica with its original command line and an empty disk. */
 export function emptied(world: World, { address }: Replica, line: number): Replica {
   return world.join({ address, line })
 }
 
-/** Clients that append and read; the returned function stops them, and checks what they were told. */
+/** Starts clients that append and read; the returned function stops them and checks their responses. */
 export function load(world: World): () => Promise<void> {
   const clients = Array.from({ length: 4 }, (_, id) => new SimulatedClient(world, id))
   for (const client of clients) client.start()

@@ -17,11 +17,11 @@ const DECIDING: readonly number[] = [
   MessageType.validate,
 ]
 
-/** Stories that mutants are hunted with. */
+/** Scenarios that detect mutants. */
 export const STORIES: { readonly [what: string]: () => Promise<void> } = {
   'a read that waits for the change sees what was written after it': waitingRead,
-  'a group of reads that waits for the change is not answered in part from the closed epoch': waitingGroup,
-  'a replica that has closed its epoch does not say that its state is fresh': closedAge,
+  'a group of reads that waits for the change is not partly served from the closed epoch': waitingGroup,
+  'a replica that has closed its epoch does not report its state as fresh': closedAge,
   'what a replica has in flight when it falls behind is unknown to it, and done once; reads go on': left,
   'a new directory at the address of a replica that joined is not believed': otherDirectory,
   'a copy of a directory is not believed: all have met a later start': () => copied(2, 1),
@@ -29,26 +29,26 @@ export const STORIES: { readonly [what: string]: () => Promise<void> } = {
   'a copy of a directory is not believed, however often it starts': () => copied(1, 20),
   'an earlier copy of a directory is not believed after a change of the members': earlierCopy,
   'a member of another cluster that is in a later epoch is not believed': otherCluster,
-  'a joiner that hears late of the end of the epoch applies nothing of the next one': lateEnd,
-  'a joiner applies nothing that its checkpoint has': loadedOnce,
+  'a learner that learns late of the end of the epoch applies nothing of the next one': lateEnd,
+  'a learner applies nothing that its checkpoint has': loadedOnce,
   'a replica that ends its epoch while it reads a checkpoint of the next one does not enter that again': enteredTwice,
   'the journal of an epoch that has ended stays until a checkpoint has the state': lackingState,
-  'a checkpoint is not whole before the journal that it holds is durable': hangingJournal,
+  'a checkpoint is not complete before the journal that it holds is durable': hangingJournal,
   'a backup is of one moment, although another checkpoint was due just before': cutInTime,
   ...LARGE_STATES,
-  'who was away for long makes a majority with the only member that has kept its disk': lostDisk,
-  'who comes back follows to where the others are, if whoever has begun the next epoch is gone': followsOthers,
+  'a member that was down for long forms a quorum with the only member that has kept its disk': lostDisk,
+  'a returning member follows the others if the member that started the next epoch is gone': followsOthers,
 }
 
-/** What {@link unawareOf} gives. */
+/** The result of {@link unawareOf}. */
 interface Unaware {
   readonly world: World
   readonly zero: Replica
-  /** It has pre-accepted the change, and knows no more. */
+  /** This replica has pre-accepted the change, and knows no more. */
   readonly one: Replica
   /** Replicas 1 and 2 decide what they have pre-accepted. */
   learn(): void
-  /** All hear each other again. */
+  /** Heals the partition. */
   heal(): void
 }
 
@@ -102,7 +102,7 @@ async function unawareOf(ms: number, readMs = 0): Promise<Unaware> {
   }
 }
 
-/** A read of a replica that does not know the change waits for it, and must not be answered before the next epoch. */
+/** A read on a replica that does not know the change waits for it, and must not complete before the next epoch. */
 async function waitingRead(): Promise<void> {
   const { world, one, learn, heal } = await unawareOf(0)
   const read = ask(one, 'r k')
@@ -114,8 +114,8 @@ async function waitingRead(): Promise<void> {
 }
 
 /**
- * The same of a group of reads. The second one waits for a write that comes after the change, so it is void; and the
- * closing checkpoint takes its time. The first one must not be answered alone, from the closed epoch.
+ * Like {@link waitingRead}, for a group. The second read waits for a write that comes after the change and is therefore
+ * void, and the closing checkpoint is slow. The first read must not be served alone from the closed epoch.
  */
 async function waitingGroup(): Promise<void> {
   const { world, one, learn, heal } = await unawareOf(0)
@@ -134,10 +134,10 @@ async function waitingGroup(): Promise<void> {
   heal()
   one.fill('nothing')
   const answer = await settled(world, read)
-  assert.ok(answer.includes('x') || answer === 'unknown', `answered from the past: ${JSON.stringify(answer)}`)
+  assert.ok(answer.includes('x') || answer === 'unknown', `stale result: ${JSON.stringify(answer)}`)
 }
 
-/** A replica that has closed its epoch lacks what is written in the next one: it must not say that it is fresh. */
+/** A replica that has closed its epoch lacks the writes of the next one, so it must not report its state as fresh. */
 async function closedAge(): Promise<void> {
   const { world, one, learn } = await unawareOf(0)
   const writtenMs = world.time.now
@@ -155,8 +155,8 @@ async function closedAge(): Promise<void> {
 }
 
 /**
- * The others decide and execute what replica 2 has proposed, and replica 2 hears nothing of that before they are in the
- * next epoch. There is no session that would recognize the command.
+ * The others commit and execute a proposal of replica 2, which learns nothing of that before they are in the next
+ * epoch. There is no session that would deduplicate the command.
  */
 async function left(): Promise<void> {
   const world = await founded(3, { requestTimeoutMs: 60_000 })
@@ -181,7 +181,7 @@ async function left(): Promise<void> {
   assert.is(await settled(world, ask(two, 'r k')), 'x')
 }
 
-/** Replica 3 joins, goes down, and a joiner with another directory is started in its place. */
+/** Replica 3 joins and goes down, and a learner with another directory is started in its place. */
 async function otherDirectory(): Promise<void> {
   const world = await founded(3)
   const [zero] = world.replicas as [Replica]
@@ -198,8 +198,8 @@ async function otherDirectory(): Promise<void> {
 }
 
 /**
- * Replica 2 is restarted so often. Then an older copy of its directory, which has forgotten votes, is started in its
- * place: if anybody believed that, the true one would be refused.
+ * Replica 2 is restarted `restarts` times. Then an older copy of its directory, which lacks votes, is started in its
+ * place: if a peer accepted the copy, it would refuse the real replica.
  */
 async function copied(restarts: number, starts: number): Promise<void> {
   const world = await founded(3)
@@ -222,8 +222,8 @@ async function copied(restarts: number, starts: number): Promise<void> {
 }
 
 /**
- * Replica 2 is restarted, and is down when the members change; then the others are restarted, too. An older copy of its
- * directory is started in its place, which has forgotten votes: all have met the later start.
+ * Replica 2 is restarted, and is down when the membership changes; then the others are restarted, too. An older copy of
+ * its directory, which lacks votes, is started in its place. All peers have seen the later start.
  */
 async function earlierCopy(): Promise<void> {
   const world = await founded(3)
@@ -248,7 +248,7 @@ async function earlierCopy(): Promise<void> {
   await reached(world, () => two.ready, 'the true one takes part')
 }
 
-/** It dials all members. */
+/** A member of another cluster dials all members. */
 async function otherCluster(): Promise<void> {
   const world = await founded(3)
   await foreigner(world)
@@ -256,7 +256,7 @@ async function otherCluster(): Promise<void> {
   assert.is(await settled(world, ask(world.replicas[0] as Replica, 'a k x')), '1')
 }
 
-/** The end of the epoch reaches the joiner after the members have written in the next one, without a session. */
+/** The end of the epoch reaches the learner after the members have written in the next one, without a session. */
 async function lateEnd(): Promise<void> {
   let isLate = true
   const fate = (_: number, __: number, frame: Uint8Array) => (isLate && holds(frame, MessageType.logEnd) ? [] : [1])
@@ -273,7 +273,7 @@ async function lateEnd(): Promise<void> {
   assert.is(await settled(world, ask(three, 'r k')), 'x')
 }
 
-/** Batches without a session execute between the moment at which a member begins to teach, and its checkpoint. */
+/** Batches without a session execute between the creation of the learner feed and its checkpoint. */
 async function loadedOnce(): Promise<void> {
   const world = await founded(3)
   const [zero] = world.replicas as [Replica]
@@ -337,8 +337,8 @@ async function lackingState(): Promise<void> {
 }
 
 /**
- * A checkpoint becomes due while replica 0 waits for the moment of a backup. Then it learns of the second write before
- * the first one, which was answered before: a backup must not have only the second one.
+ * A checkpoint becomes due while replica 0 waits for the barrier of a backup. It then learns of the second write before
+ * the first, which was acknowledged earlier: a backup must not contain only the second.
  */
 async function cutInTime(): Promise<void> {
   const world = await founded(3, { bytesPerMs: 1e6 })
@@ -383,15 +383,15 @@ async function hangingJournal(): Promise<void> {
 }
 
 /**
- * Three members. One stays away until too much is kept for it, another one loses its disk, and the first one comes
- * back: two of three have their disks, and one of them has everything.
+ * Of three members, one stays down until its backlog exceeds the limit, another loses its disk, and the first returns:
+ * two of three have their disks, and one of them has everything.
  */
 async function lostDisk(): Promise<void> {
   const world = await founded(3, { backlogLimitBytes: 20_000 })
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   two.crash()
   const unload = load(world)
-  await reached(world, () => zero.epoch > 0 && one.epoch > 0, 'too much is kept')
+  await reached(world, () => zero.epoch > 0 && one.epoch > 0, 'the epoch rolls over')
   await unload()
   await reached(world, () => zero.ready && one.ready, 'no epoch is just beginning')
   assert.is(await settled(world, ask(zero, 'a last x')), '1')
@@ -402,8 +402,8 @@ async function lostDisk(): Promise<void> {
 }
 
 /**
- * Three members. One comes back after a change, while the next one is decided. Only one learns of that, begins the
- * epoch, and is gone when the others have heard of it: they need each other to begin it, too.
+ * Of three members, one returns after a change while the next one is decided. Only one member learns of that, starts
+ * the epoch, and is gone by the time the others know: they need each other to start it, too.
  */
 async function followsOthers(): Promise<void> {
   const world = await founded(3)

@@ -76,7 +76,7 @@ function rollOver({ runner }: Replica): Promise<void> {
 test('requests that need the time wait for it after a start, and later writes stay behind them', async () => {
   const world = started()
   const [, , two] = world.replicas as [Replica, Replica, Replica]
-  await reached(world, () => two.ready, 'founded')
+  await reached(world, () => two.ready, 'bootstrapped')
   assert.not.ok(knowsTime(two))
   const commands = [withTtl('k', 'first'), putCommand('k', 'second'), collectionCommand('xadd', ['s'], ['*', 'f', 'v'])]
   const outcomes = await settled(world, Promise.all(commands.map((command) => send(two, command))))
@@ -87,7 +87,7 @@ test('requests that need the time wait for it after a start, and later writes st
 test('no request fails for lack of the time while the epoch changes', async () => {
   const world = started()
   const [zero, one] = world.replicas as [Replica, Replica]
-  await reached(world, () => world.isAtRest() && world.replicas.every(knowsTime), 'founded')
+  await reached(world, () => world.isAtRest() && world.replicas.every(knowsTime), 'bootstrapped')
   await settled(world, send(one, withTtl('k')))
   const outcomes: Promise<string>[] = []
   void rollOver(zero)
@@ -102,11 +102,11 @@ test('no request fails for lack of the time while the epoch changes', async () =
   assert.equal([...seen].sort(), ['done', 'not_ready'])
 })
 
-test('the next epoch goes on with the time while a member is down and the other two clocks differ', async () => {
+test('the next epoch keeps the agreed time while a member is down and the other two clocks differ', async () => {
   const world = started()
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   one.wallOffMs = 3_600_000
-  await reached(world, () => world.isAtRest() && world.replicas.every(knowsTime), 'founded')
+  await reached(world, () => world.isAtRest() && world.replicas.every(knowsTime), 'bootstrapped')
   two.crash()
   await world.run(2000)
   await settled(world, rollOver(zero))
@@ -118,7 +118,7 @@ test('a replica that cannot measure the time holds requests once, for 1 s, and r
   // Heartbeats with a round trip of more than 400 ms measure nothing.
   const world = started(210)
   const [zero] = world.replicas as [Replica]
-  await reached(world, () => zero.ready, 'founded')
+  await reached(world, () => zero.ready, 'bootstrapped')
   const sinceMs = world.time.now
   const held = await settled(world, Promise.all([send(zero, withTtl('k')), send(zero, putCommand('k', 'second'))]))
   assert.equal(held, ['clock', 'clock'])
@@ -127,10 +127,10 @@ test('a replica that cannot measure the time holds requests once, for 1 s, and r
   assert.is(await send(zero, withTtl('k')), 'clock')
 })
 
-test('after the hold, what may need the time is refused for a few seconds, and goes on later', async () => {
+test('after the hold, what may need the time is refused for a few seconds, and accepted later', async () => {
   const world = started(210)
   const [zero] = world.replicas as [Replica]
-  await reached(world, () => zero.ready, 'founded')
+  await reached(world, () => zero.ready, 'bootstrapped')
   const hset = () => settled(world, send(zero, collectionCommand('hset', ['h'], ['f', 'v'])))
   assert.equal([await hset(), await hset()], ['clock', 'clock'])
   assert.is(await settled(world, send(zero, putCommand('k', 'v'))), 'done')
@@ -141,7 +141,7 @@ test('after the hold, what may need the time is refused for a few seconds, and g
 test('a peer that restarts is no clock jump, although its last heartbeat is read after its link closed', async () => {
   const world = started()
   const [zero, , two] = world.replicas as [Replica, Replica, Replica]
-  await reached(world, () => world.isAtRest() && world.replicas.every(knowsTime), 'founded')
+  await reached(world, () => world.isAtRest() && world.replicas.every(knowsTime), 'bootstrapped')
   const { time, options } = (zero.runner as EpochRunner).member
   two.crash()
   await world.run(500)
@@ -155,7 +155,7 @@ test('a peer that restarts is no clock jump, although its last heartbeat is read
 test('each time a replica loses the time, it refuses XADD * so that clients can retry it elsewhere', async () => {
   const world = started()
   const [zero] = world.replicas as [Replica]
-  await reached(world, () => world.isAtRest() && world.replicas.every(knowsTime), 'founded')
+  await reached(world, () => world.isAtRest() && world.replicas.every(knowsTime), 'bootstrapped')
   const { requests, member } = zero.runner as EpochRunner
   const xadd = async () => {
     const group = encodeGroup([getCommand(`~${++names}`), collectionCommand('xadd', ['s'], ['*', 'f', 'v'])])
@@ -176,7 +176,7 @@ test('each time a replica loses the time, it refuses XADD * so that clients can 
 test('a held request is refused as not ready when its replica loses the quorum', async () => {
   const world = started(210)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
-  await reached(world, () => zero.ready, 'founded')
+  await reached(world, () => zero.ready, 'bootstrapped')
   const held = send(zero, withTtl('k'))
   one.crash()
   two.crash()
@@ -186,7 +186,7 @@ test('a held request is refused as not ready when its replica loses the quorum',
 test('a replica without a quorum responds to min reads at once, although it cannot measure the time', async () => {
   const world = started()
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
-  await reached(world, () => world.isAtRest() && world.replicas.every(knowsTime), 'founded')
+  await reached(world, () => world.isAtRest() && world.replicas.every(knowsTime), 'bootstrapped')
   await settled(world, send(zero, collectionCommand('hset', ['h'], ['f', 'v'])))
   const { requests } = zero.runner as EpochRunner
   const { token } = requests

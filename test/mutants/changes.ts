@@ -10,12 +10,12 @@ const READ = 'a read that waits for the change sees what was written after it'
 const OTHER = 'a new directory at the address of a replica that joined is not believed'
 const LEFT = 'what a replica has in flight when it falls behind is unknown to it, and done once; reads go on'
 const COPY = 'an earlier copy of a directory is not believed after a change of the members'
-const GROUP = 'a group of reads that waits for the change is not answered in part from the closed epoch'
-const AGE = 'a replica that has closed its epoch does not say that its state is fresh'
-const LATE_END = 'a joiner that hears late of the end of the epoch applies nothing of the next one'
-const LOADED_ONCE = 'a joiner applies nothing that its checkpoint has'
+const GROUP = 'a group of reads that waits for the change is not partly served from the closed epoch'
+const AGE = 'a replica that has closed its epoch does not report its state as fresh'
+const LATE_END = 'a learner that learns late of the end of the epoch applies nothing of the next one'
+const LOADED_ONCE = 'a learner applies nothing that its checkpoint has'
 const TWICE = 'a replica that ends its epoch while it reads a checkpoint of the next one does not enter that again'
-const LOST_DISK = 'who was away for long makes a majority with the only member that has kept its disk'
+const LOST_DISK = 'a member that was down for long forms a quorum with the only member that has kept its disk'
 const STATE = 'the journal of an epoch that has ended stays until a checkpoint has the state'
 
 /** Reads end although the epoch is closed, and are answered. */
@@ -307,7 +307,7 @@ export const CHANGES: readonly Mutant[] = [
     ],
     hunter: {
       by: 'story',
-      story: 'who comes back follows to where the others are, if whoever has begun the next epoch is gone',
+      story: 'a returning member follows the others if the member that started the next epoch is gone',
     },
   },
 ]

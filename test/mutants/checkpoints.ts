@@ -38,7 +38,7 @@ export const CHECKPOINTS: readonly Mutant[] = [
     patches: [
       { file: CHECKPOINTER, from: 'core.afterDurable(writing.number, () => {', to: 'core.afterDurable(0, () => {' },
     ],
-    hunter: { by: 'story', story: 'a checkpoint is not whole before the journal that it holds is durable' },
+    hunter: { by: 'story', story: 'a checkpoint is not complete before the journal that it holds is durable' },
   },
   {
     name: 'the journal goes although a peer may need it',
@@ -61,7 +61,7 @@ export const CHECKPOINTS: readonly Mutant[] = [
     patches: [
       { file: 'consensus/node/checkpoints/backup-barrier.ts', from: '      executor.atPoint = true\n', to: '' },
     ],
-    hunter: { by: 'test', file: 'consensus/node/cuts.test.ts' },
+    hunter: { by: 'test', file: 'consensus/node/backup-barrier.test.ts' },
   },
   {
     name: 'another checkpoint is being written when the barrier of a backup executes',

@@ -209,7 +209,7 @@ test('what is dropped is counted by its reason', async () => {
   const reasons = families
     .find(({ name }) => name === 'epaxos_peer_drops_total')
     ?.samples.map(({ labels }) => labels.reason)
-  const all = 'ballot connection damaged epoch field handshake heartbeat link malformed refused slot'
+  const all = 'ballot connection corrupt epoch field handshake heartbeat link malformed refused slot'
   assert.equal(reasons?.sort(), all.split(' '))
   const { connection } = dropped()
   await raw(replicas.peerPort(0), 'GET / HTTP/1.1\r\nHost: x\r\n\r\n')

@@ -17,7 +17,7 @@ import { until } from '../../support/until.ts'
 
 const test = suite('closing a replica whose storage fails')
 
-test('what is in flight is answered as unknown, and the failure is reported', async () => {
+test('requests in flight get the outcome unknown, and the failure is reported', async () => {
   let write = (): void => {}
   const disk = new MemoryDisk({
     schedule: (written) => {

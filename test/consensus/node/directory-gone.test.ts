@@ -28,7 +28,7 @@ const LOSSES: readonly [what: string, lose: (data: string) => Promise<void>, jou
 ]
 
 for (const [what, lose, journal = DEFAULT_JOURNAL] of LOSSES) {
-  test(`stops and says why, because what it writes would be called durable: ${what}`, async () => {
+  test(`stops and logs why, because its writes would be reported as durable: ${what}`, async () => {
     const folder = await mkdtemp(join(tmpdir(), 'epaxos-gone-'))
     const data = join(folder, 'data')
     const [port] = (await freePorts(1)) as [number]
@@ -44,7 +44,7 @@ for (const [what, lose, journal = DEFAULT_JOURNAL] of LOSSES) {
   })
 }
 
-test('ends also while it waits for a cluster: a disk that was mounted late hides the directory', async () => {
+test('also stops while it waits for a cluster: a disk that was mounted late hides the directory', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'epaxos-hidden-'))
   const data = join(folder, 'data')
   const [port] = (await freePorts(1)) as [number]

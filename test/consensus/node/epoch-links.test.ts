@@ -7,7 +7,7 @@ import { suite } from '../../support/suite.ts'
 
 const test = suite('the links of a replica over its epochs')
 
-/** Of replica 1 of epoch 0, which is taking in a joiner as replica 2. */
+/** Returns the links of replica 1 of epoch 0, which is adding a learner as replica 2. */
 function links(): EpochLinks {
   const present = {
     identity: { members: members(2), id: 1 },
@@ -28,7 +28,7 @@ const machine = (number: number) => ({ address: memberAddress(number), incarnati
 const joiner = { id: 2, epoch: 0, replicas: 0, bootstrapped: false, clusterId: null, ...machine(4) }
 const member = { id: 2, epoch: 1, replicas: 3, bootstrapped: true, clusterId: 'c', ...machine(5) }
 
-test('a joiner whose id another replica has got in a later epoch does not take the links of that one', async () => {
+test('a learner does not displace the links of a replica that got its id in a later epoch', async () => {
   const { handlers } = links()
   const admit = (claim: object, dialled = false) => handlers.admit(2, claim as Claim, dialled, 1)
   assert.is(await admit(joiner), 'yes', 'it is to become replica 2')
@@ -37,7 +37,7 @@ test('a joiner whose id another replica has got in a later epoch does not take t
   assert.is(await admit(member), 'yes')
 })
 
-test('in the next epoch each id may be taken anew', async () => {
+test('in the next epoch each id may be used again', async () => {
   const replica = links()
   await replica.handlers.admit(2, member as unknown as Claim, false, 1)
   replica.reset()

@@ -1,6 +1,6 @@
 /**
- * Starts a replica of one on each directory that it is told, one after the other, and says how that ended: a directory
- * per line on stdin, a line per directory on stdout. A damaged LMDB file may end the process.
+ * Starts a single-member replica on each given directory in turn, and reports the outcome: one directory per line on
+ * stdin, one line per directory on stdout. A corrupt LMDB file may crash the process.
  */
 import { createInterface } from 'node:readline'
 import { EpaxosError } from '../../../src/consensus/errors.ts'

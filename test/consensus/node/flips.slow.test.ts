@@ -14,20 +14,20 @@ import { fill, openMember } from './on-disk.ts'
 
 const test = sideBySide('flipped bits in data files')
 
-/** With each journal. */
+/** The number of bit flips per kind of journal. */
 const FLIPS = rounds(25)
 
 const CHILD = await programLine(fileURLToPath(new URL('flip-child.ts', import.meta.url)))
 
-/** What a replica may say about a directory that is not as it was. */
+/** The error codes that a replica may report for a modified directory. */
 const FOUND = new Set(['corrupt', 'foreign_directory', 'storage'])
 
-/** Starts replicas on directories; is replaced when a damaged file ends it. */
+/** Starts replicas on directories in a child process, which is replaced when a corrupt file crashes it. */
 class Starter {
   #child: ChildProcess | null = null
   #lines: AsyncIterator<string> | null = null
 
-  /** What came of it; "ended" if it ended the process. */
+  /** Returns the outcome; "ended" if the process crashed. */
   async outcomeOf(directory: string): Promise<string> {
     if (this.#child === null) {
       this.#child = spawn(process.execPath, CHILD, { stdio: ['pipe', 'pipe', 'ignore'] })
@@ -62,7 +62,7 @@ function flip(path: string, random: Random): string {
 }
 
 for (const kind of JOURNAL_KINDS) {
-  test(`each is found, or harmless: then nothing is lost, now or after more writes: ${kind}`, async () => {
+  test(`each is detected, or harmless: then nothing is lost, now or after more writes: ${kind}`, async () => {
     const seed = freshSeed()
     const random = new Random(seed)
     const folder = mkdtempSync(join(tmpdir(), 'epaxos-flips-'))

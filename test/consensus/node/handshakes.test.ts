@@ -15,7 +15,7 @@ const test = suite('handshakes')
 
 const CLUSTER = '0123456789abcdef0123456789abcdef'
 
-/** Of replica 0 in an epoch with these members. */
+/** Returns the handshakes of replica 0 in an epoch with these members. */
 function handshakesAmong(ids: readonly number[]): { handshakes: Handshakes; failures: Error[]; log: string[] } {
   const failures: Error[] = []
   const log: string[] = []
@@ -33,7 +33,7 @@ function loggerTo(log: string[]): Logger {
   return { info: add, warn: add, error: add }
 }
 
-test('a replica that has left ends nobody by its refusal, alone or with others', () => {
+test('a refusal by a removed replica is never fatal, alone or with others', () => {
   for (const ids of [[0], [0, 1], [0, 1, 3]]) {
     const { handshakes, failures } = handshakesAmong(ids)
     for (const leaver of [7, 8, 9]) handshakes.refused(leaver, 'copy', CLUSTER)
@@ -42,7 +42,7 @@ test('a replica that has left ends nobody by its refusal, alone or with others',
   }
 })
 
-test('more than f members end a replica that they refuse', () => {
+test('a replica stops when more than f members refuse it', () => {
   const { handshakes, failures } = handshakesAmong([0, 1, 3])
   handshakes.refused(1, 'copy', CLUSTER)
   assert.equal(failures, [])

@@ -17,8 +17,8 @@ import { message, messageTypes } from '../codec/samples.ts'
 import { Stranger } from '../transport/raw-peer.ts'
 import { laterStartOf } from './impostor.ts'
 
-/** Replicas 0 and 2 are sound; replica 1 says whatever its format has room for. */
-const test = suite('a replica with a member that says anything')
+/** Replicas 0 and 2 are correct; replica 1 sends anything that the format can encode. */
+const test = suite('a replica with a member that sends arbitrary messages')
 
 const EXTREMES = [
   0,
@@ -63,9 +63,9 @@ function extreme(random: Random, type: number): Message {
       fields[name] = (value as Fields[]).map((one) => ({ ...one, slot: at(1) }))
     }
   }
-  // A Commit that contradicts another one ends who hears of both, and must: none of them is in range.
+  // Conflicting Commits must stop a replica that receives both, so none of these is in range.
   if (type === MessageType.commit) (fields.deps as number[])[fields.row as number] = fields.slot as number
-  // Another state after exactly what the victim has executed ends it, too, unless somebody agrees with it.
+  // A different state hash for the victim's exact executed set also stops it, unless another member agrees with it.
   else if (type === MessageType.heartbeat) {
     const executed = fields.executed as number[]
     executed[0] = Math.max(executed[0] as number, 1023)
@@ -100,8 +100,8 @@ function watchTurns(): { longest: () => number; stop: () => void } {
 }
 
 /**
- * Founds the cluster with a replica 1 that is closed then, and dials replica 0 in its place: when the others know the
- * same decisions. What is still open of a member that lies can be decided in two ways, and then they rightly stop.
+ * Bootstraps the cluster, closes replica 1, and dials replica 0 in its place once the others know the same decisions.
+ * An open instance of a lying member can be decided in two ways, and the others then correctly stop.
  */
 type Pose = (victim: Replica, other: Replica) => Promise<Stranger>
 
@@ -125,8 +125,8 @@ async function withReplicas(
   }
   const pose: Pose = async (victim, other) => {
     const member = await open(1)
-    await ready(victim, other, 'the founding')
-    await until(() => member.notReady === null, 'the founding')
+    await ready(victim, other, 'the bootstrap')
+    await until(() => member.notReady === null, 'the bootstrap')
     await member.close()
     await ready(victim, other, 'a quorum without it')
     await until(() => {
@@ -143,7 +143,7 @@ async function withReplicas(
   }
 }
 
-test('every message with every field at its extremes ends no replica, holds none up, and none after a restart', () =>
+test('every message with every field at its extremes stops or delays no replica, even after a restart', () =>
   withReplicas(async (open, pose, failures) => {
     const seed = freshSeed()
     const random = new Random(seed)
@@ -171,7 +171,7 @@ test('every message with every field at its extremes ends no replica, holds none
     assert.equal(failures, [], `EPAXOS_SEED=${seed}`)
   }))
 
-test('a flood of requests holds nobody up', () =>
+test('a flood of requests delays no replica', () =>
   withReplicas(async (open, pose, failures) => {
     const [victim, other] = await Promise.all([open(0), open(2)])
     const peer = await pose(victim, other)

@@ -17,7 +17,7 @@ import { laterStartOf } from './impostor.ts'
 
 const test = serverSuite('a replica with a faulty peer')
 
-/** Of a slot that the replica has not used: what it had open when it was closed is decided by the others. */
+/** A commit for a slot that the replica has not used: the others decide what it had open when it was closed. */
 const NOOP: Commit = {
   type: MessageType.commit,
   epoch: 0,
@@ -29,12 +29,12 @@ const NOOP: Commit = {
   batch: null,
 }
 
-/** Damaged frames, with the log line that reports each. Each ends its link. */
+/** Corrupt frames, with the log line that reports each. Each closes its link. */
 const DAMAGED: readonly (readonly [string, Uint8Array, RegExp])[] = [
-  ['a byte', Uint8Array.of(7), /damaged frame from replica 1/],
-  ['garbage', new Uint8Array(4096).fill(0xa5), /damaged frame from replica 1/],
-  ['half a frame', sealed(encodeMessage(NOOP)).slice(0, 20), /damaged frame from replica 1/],
-  ['a frame with a bit flipped', flipped(sealed(encodeMessage(NOOP)), 300), /damaged frame from replica 1/],
+  ['a byte', Uint8Array.of(7), /corrupt frame from replica 1/],
+  ['garbage', new Uint8Array(4096).fill(0xa5), /corrupt frame from replica 1/],
+  ['half a frame', sealed(encodeMessage(NOOP)).slice(0, 20), /corrupt frame from replica 1/],
+  ['a frame with a bit flipped', flipped(sealed(encodeMessage(NOOP)), 300), /corrupt frame from replica 1/],
   ['a frame above the limit', new Uint8Array(MAX_FRAME_BYTES + 1), /too big/],
 ]
 
@@ -79,7 +79,7 @@ test('garbage, unknown types, rows, epochs and long frames are dropped and have 
     Replica.open({ id, peers, machine: new KeyValueMachine(), durability, data, server, logger })
   const [victim, good, other] = await Promise.all([open(0), open(1, 'fsync'), open(2)])
   try {
-    await until(() => [victim, good, other].every(({ notReady }) => notReady === null), 'the founding')
+    await until(() => [victim, good, other].every(({ notReady }) => notReady === null), 'the bootstrap')
     await good.close()
     const claim = await laterStartOf(data, 1, victim)
     await until(() => victim.notReady === null && other.notReady === null, 'a quorum without it')

@@ -18,10 +18,10 @@ const test = suite('an idle replica')
 const REPLICAS = 3
 const HOP_MS = 5
 
-/** Of each replica: five heartbeats of each, what they cause, and a few checks. */
+/** The limit per replica: five heartbeats from each peer, their effects, and a few checks. */
 const MOST_EVENTS_PER_SECOND = 20
 
-test('rests until something is due, suspects a silent peer as early as a busy one, and answers at once', async () => {
+test('sleeps until something is due, suspects a silent peer as early as a busy replica, and responds at once', async () => {
   const time = new VirtualTime()
   const network = new MemoryNetwork({ schedule: (ms, action) => time.after(ms + HOP_MS, action) })
   const processes = Array.from({ length: REPLICAS }, () => new SimulatedProcess(time, { rate: 1, turnMs: 0.1 }))

@@ -4,7 +4,7 @@ import type { Claim } from '../../../src/consensus/transport/transport.ts'
 import type { Replica } from '../../../src/store/replica.ts'
 import { claimOf } from '../transport/observer.ts'
 
-/** What a later start of a directory would say to a founded member, for a test that poses as its replica. */
+/** The claim that a later start of a directory would send to a bootstrapped member, for a test that impersonates it. */
 export async function laterStartOf(directory: string, id: number, member: Replica): Promise<Claim> {
   const identity = JSON.parse(await readFile(join(directory, 'identity.json'), 'utf8'))
   return claimOf(id, identity.replicas, {

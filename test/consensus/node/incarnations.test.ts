@@ -7,7 +7,7 @@ import type { Claim } from '../../../src/consensus/transport/transport.ts'
 import { members } from '../../support/members.ts'
 import { claimOf } from '../transport/observer.ts'
 
-const test = suite('members that are known')
+const test = suite('incarnations')
 
 const nonce = (fill: number) => new Uint8Array(16).fill(fill)
 
@@ -50,7 +50,7 @@ class Subject {
     await new Promise((resolve) => setImmediate(resolve))
   }
 
-  /** The same disk once more. */
+  /** Returns a subject on a copy of the disk. */
   copy(): Subject {
     const copy = new Subject()
     copy.journal.push(...this.journal)
@@ -74,7 +74,7 @@ class Subject {
     return verdict
   }
 
-  /** Knows 1 and 2, and is founded. */
+  /** Admits replicas 1 and 2, and completes the bootstrap. */
   async found(): Promise<string> {
     for (const id of [1, 2]) assert.is(await this.admits(claimOf(id, 3), true), 'again')
     const { clusterId } = this.incarnations.handshakeState
@@ -90,7 +90,7 @@ const startOf = (number: number, fill: number, journal: number) => ({
   journal,
 })
 
-test('nobody is welcomed before its record is durable', async () => {
+test('no peer is admitted before its record is durable', async () => {
   const subject = new Subject()
   let verdict = ''
   void subject.incarnations.admit(1, claimOf(1, 3), false).then((what) => {
@@ -102,7 +102,7 @@ test('nobody is welcomed before its record is durable', async () => {
   assert.is(verdict, 'yes')
 })
 
-test('the cluster has a name when all are durably known, and is founded when all named it', async () => {
+test('the cluster has an id when all members are durably known, and is bootstrapped when all reported it', async () => {
   const subject = new Subject()
   const { incarnations } = subject
   assert.equal(incarnations.missing, [1, 2])
@@ -123,7 +123,7 @@ test('the cluster has a name when all are durably known, and is founded when all
   assert.equal([incarnations.missing, subject.founded, incarnations.handshakeState.bootstrapped], [[], 1, true])
 })
 
-test('members that begin with the states of different backups have no common name: they are not founded', async () => {
+test('members restored from different backups have no common cluster id and do not bootstrap', async () => {
   const names = new Set<string>()
   for (const origin of [undefined, 'a'.repeat(64), 'b'.repeat(64), 'a'.repeat(64)]) {
     names.add(await new Subject(origin).found())
@@ -137,7 +137,7 @@ test('members that begin with the states of different backups have no common nam
   assert.is(subject.founded, 0)
 })
 
-test('who hears of the founding from one member needs nothing from the others', async () => {
+test('a replica that learns of the bootstrap from one member needs nothing from the others', async () => {
   const subject = new Subject()
   for (const id of [1, 2]) await subject.admits(claimOf(id, 3))
   const { clusterId } = subject.incarnations.handshakeState
@@ -166,7 +166,7 @@ test('all of it survives a restart, and nothing that was not durable', async () 
   assert.is(await half.admits(claimOf(1, 3, { incarnation: nonce(50) })), 'yes')
 })
 
-test('each start has a number one above the last, and says where it stands in the journal', async () => {
+test('each start has a number one above the last, and reports its position in the journal', async () => {
   const subject = new Subject()
   const first = subject.incarnations.start()
   await subject.sync()
@@ -180,7 +180,7 @@ test('each start has a number one above the last, and says where it stands in th
   assert.equal([subject.incarnations.handshakeState.start.number, subject.incarnations.handshakeState.journal], [2, 2])
 })
 
-test('another incarnation is refused for ever, and so is a founded one that names another cluster', async () => {
+test('another incarnation is refused permanently, and so is a bootstrapped peer with another cluster id', async () => {
   const subject = new Subject()
   const clusterId = await subject.found()
   for (const dialled of [true, false]) {
@@ -195,7 +195,7 @@ test('another incarnation is refused for ever, and so is a founded one that name
   }
 })
 
-test('a replica that wants to join is let in by no founder, unless a member has asked for it', async () => {
+test('a learner is admitted by no initial member, unless a member has asked for it', async () => {
   const subject = new Subject()
   await subject.found()
   const claim = { ...claimOf(2, 3), id: 3, replicas: 0 }
@@ -237,7 +237,7 @@ test('of two starts that are being admitted at a time the later one is', async (
   assert.equal([await earlier, await later], ['copy', 'yes'])
 })
 
-test('a start is refused if a later one was heard while the founding was written down', async () => {
+test('a start is refused if a later one connected while the bootstrap was being recorded', async () => {
   const subject = new Subject()
   for (const id of [1, 2]) await subject.admits(claimOf(id, 3), true)
   const { clusterId } = subject.incarnations.handshakeState
@@ -268,7 +268,7 @@ test('an older copy is refused however often it starts', async () => {
   assert.is(await subject.admits(await says(original)), 'yes', 'however many were not heard of')
 })
 
-test('the image of a checkpoint restores starts, peers and the founding, also what is being written', async () => {
+test('the snapshot restores starts, peers and the bootstrap, including pending writes', async () => {
   const subject = new Subject()
   const clusterId = await subject.found()
   subject.heard = 17

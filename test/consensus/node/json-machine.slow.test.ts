@@ -36,7 +36,7 @@ async function alone<Machine extends typeof seats>(machine: Machine): Promise<Re
   return await Replica.open({ id: 0, peers: [`127.0.0.1:${port}`], durability: 'memory', machine })
 }
 
-test('a program calls them by name, and TypeScript knows their arguments and answers', async () => {
+test('an application calls them by name, and TypeScript knows their arguments and results', async () => {
   const db = await alone(seats)
   assert.is(has<boolean>()(await db.call('reserve', '12A', 'Ada')), true)
   assert.is(has<boolean>()(await db.call('reserve', '12A', 'Bob')), false)
@@ -83,7 +83,7 @@ test('clients call them, too, and watch the values', async () => {
   await server.close()
 })
 
-test('anybody calls them over HTTP', async () => {
+test('any client calls them over HTTP', async () => {
   const db = await alone(seats)
   const server = await serveClients(db, { host: '127.0.0.1', port: 0 })
   await db.ready()
@@ -105,7 +105,7 @@ test('anybody calls them over HTTP', async () => {
   await server.close()
 })
 
-test('and from the command line, where what is no JSON is a text', async () => {
+test('and from the command line, where an argument that is not JSON is a string', async () => {
   const machine = jsonMachine({ echo: { keys: () => [], read: (_: unknown[], ...args: unknown[]) => args } })
   const [port] = await freePorts(1)
   const db = await Replica.open({ id: 0, peers: [`127.0.0.1:${port}`], durability: 'memory', machine })
@@ -135,7 +135,7 @@ test('a key-value store has none of them, and says so', async () => {
   await server.close()
 })
 
-test('one definition serves all replicas of a program, and again after a restart', () =>
+test('one definition serves all replicas of a process, and again after a restart', () =>
   withFolder(async (data) => {
     const peers = (await freePorts(3)).map((port) => `127.0.0.1:${port}`)
     const open = (id: number) => Replica.open({ id, peers, data: join(data, `${id}`), machine: seats })

@@ -24,7 +24,7 @@ const test = suite('the library, as its users call it')
 
 const encoder = new TextEncoder()
 
-/** Nobody told its author which errors to throw. */
+/** A state machine that throws arbitrary errors. */
 class JsonStore extends KeyValueMachine {
   override footprint(...[bytes, start, end, keys]: Parameters<KeyValueMachine['footprint']>): void {
     JSON.parse(new TextDecoder().decode(bytes.subarray(start, end)))
@@ -150,7 +150,7 @@ test('a command that waits for a replica that never becomes ready is refused, wi
   assert.is((await ready).code, 'closed')
 })
 
-test('who waits for a replica learns after some seconds for whom that waits, also without a logger', async () => {
+test('ready() reports after a few seconds what the replica is waiting for, even without a logger', async () => {
   const peers = (await freePorts(4)).map((port) => `127.0.0.1:${port}`)
   const logged: string[] = []
   const logger = { ...SILENT, warn: (_: object, message: string) => logged.push(message) }
@@ -166,7 +166,7 @@ test('who waits for a replica learns after some seconds for whom that waits, als
   assert.equal(await Promise.all(ends), ['closed', 'closed'])
 })
 
-test('whatever a machine throws for a command refuses the command, and ends no replica', async () => {
+test('whatever a machine throws for a command refuses the command, and stops no replica', async () => {
   const replica = await alone(new JsonStore())
   const nonsense = encoder.encode('not JSON')
   const refusal = await replica.propose(nonsense).catch((error) => error)
@@ -176,7 +176,7 @@ test('whatever a machine throws for a command refuses the command, and ends no r
   await replica.close()
 })
 
-test('who gave neither a logger nor onFailure reads what their state machine threw', async () => {
+test('without a logger and onFailure, an exception of the state machine is a process warning', async () => {
   class Bank extends KeyValueMachine {
     override apply(): void {
       throw new Error('not enough money')
@@ -193,7 +193,7 @@ test('who gave neither a logger nor onFailure reads what their state machine thr
   assert.equal([ended.code, ended.message], ['closed', message])
 })
 
-test('who writes an `apply` that is not the same everywhere learns it, without a hash of the state', async () => {
+test('a non-deterministic `apply` is reported, even without a state hash', async () => {
   /** Takes the beginning of the array for that of its memory: this holds only where the command was proposed. */
   const machine = (sum = 0): StateMachine => ({
     footprint: (bytes, start, end, keys) => keys.write(bytes, start, end),
@@ -214,7 +214,7 @@ test('who writes an `apply` that is not the same everywhere learns it, without a
   await Promise.all(replicas.map((replica) => replica.close()))
 })
 
-test('a snapshot that fails is said early, and ends no replica that does not need it', async () => {
+test('a failing snapshot is reported early, and stops no replica that does not need it', async () => {
   let isBroken = false
   const machine = (): StateMachine => ({
     footprint: (bytes, start, end, keys) => keys.write(bytes, start, end),
@@ -239,7 +239,7 @@ test('a snapshot that fails is said early, and ends no replica that does not nee
   await Promise.all([one.close(), two.close(), server.close()])
 })
 
-test('a replica that is started again goes on, and keeps its directory', () =>
+test('a restarted replica continues, and keeps its directory', () =>
   withFolder(async (data) => {
     const [port] = await freePorts(1)
     const open = () => Replica.open({ id: 0, peers: [`127.0.0.1:${port}`], data, machine: new KeyValueMachine() })
@@ -264,7 +264,7 @@ test('the directory of a key-value store is refused to another state machine, an
     for (const [name, make] of Object.entries(machines)) await (await open(make(), name)).close()
   }))
 
-test('a replica that was closed is forgotten, with its state', async () => {
+test('a closed replica is garbage collected, with its state', async () => {
   setFlagsFromString('--expose-gc')
   const collect = runInNewContext('gc') as () => void
   const machines: WeakRef<KeyValueMachine>[] = []

@@ -11,10 +11,10 @@ import { Replicas } from '../../support/replicas.ts'
 
 const test = suite('the version of a state machine')
 
-/** Two releases of one program. */
+/** Two releases of one application. */
 class Lists extends ListMachine {
   override readonly version: number
-  /** The versions that it was told of. */
+  /** The versions that the machine was notified of. */
   readonly told: number[] = []
 
   constructor(version: number) {
@@ -28,7 +28,7 @@ class Lists extends ListMachine {
   }
 }
 
-test('rises when all replicas have the new release, and says so to the program', async () => {
+test('is upgraded when all replicas have the new release, and the application is notified', async () => {
   const machines: Lists[] = []
   let release = 2
   const machine = () => {
@@ -56,7 +56,7 @@ test('rises when all replicas have the new release, and says so to the program',
   }
 })
 
-test('is that of the release that founds the cluster, whichever made the empty data directory', () =>
+test('is that of the release that bootstraps the cluster, whichever made the empty data directory', () =>
   withFolder(async (data) => {
     const [port] = await freePorts(1)
     const options = (release: number) => ({
@@ -74,7 +74,7 @@ test('is that of the release that founds the cluster, whichever made the empty d
     }
   }))
 
-test('differs among founders: they refuse each other, and nobody is told to upgrade a cluster that is none', () =>
+test('differs among initial members: they refuse each other, and none suggests an upgrade', () =>
   withFolder(async (data) => {
     const peers = (await freePorts(2)).map((port) => `127.0.0.1:${port}`)
     for (const releases of [

@@ -14,7 +14,7 @@ function refused(wrong: Partial<ReplicaOptions>, why: RegExp): void {
   throws(() => resolveOptions({ ...good, ...wrong }), ['configuration', why])
 }
 
-test('what cannot be is refused, and named', () => {
+test('an invalid option is refused and named', () => {
   assert.is(resolveOptions(good).requestTimeoutMs, 2000)
   refused({ id: 1 }, /id 1/)
   refused({ id: 0.5 }, /invalid id: .* got 0\.5/)
@@ -80,7 +80,7 @@ test('a timeout is one that a timer can wait for', () => {
   assert.is(resolveOptions({ ...good, requestTimeoutMs: 2 ** 31 - 1 }).requestTimeoutMs, 2 ** 31 - 1)
 })
 
-test('a session lives for a day, or as long as said, but for no less than a minute', () => {
+test('the session TTL is a day by default, and at least a minute', () => {
   for (const sessionTtlMs of [0, 59_999, 1e5 + 0.5, Number.NaN, Number.POSITIVE_INFINITY]) {
     refused({ sessionTtlMs }, /invalid sessionTtlMs/)
   }

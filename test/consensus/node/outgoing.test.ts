@@ -76,7 +76,7 @@ test('peers that get other messages, more of them, or the same in another order 
   }
 })
 
-test('a frame of another epoch is counted and not handled, one that is damaged is not whole', () => {
+test('a frame of another epoch is counted and not handled, and a corrupt one is rejected', () => {
   const drops: string[] = []
   const transport = { send: () => true, buffered: () => 0 }
   const add = (reason: string, what: string) => void drops.push(`${reason}: ${what}`)
@@ -99,8 +99,8 @@ test('what a member and its core drop of other epochs is one number', () => {
   dropped.add('epoch', 'a frame')
   dropped.add('corrupt', 'a frame')
   const byCore = { epoch: 2, slot: 3, field: 0, heartbeat: 0, ballot: 0 }
-  const { epoch, damaged, slot } = dropped.all(byCore as Parameters<DropCounter['all']>[0])
-  assert.equal([epoch, damaged, slot, dropped.count], [3, 1, 3, 2])
+  const { epoch, corrupt, slot } = dropped.all(byCore as Parameters<DropCounter['all']>[0])
+  assert.equal([epoch, corrupt, slot, dropped.count], [3, 1, 3, 2])
 })
 
 test.run()

@@ -36,7 +36,7 @@ test('a request is done once, and unknown when it comes again after it was ackno
   assert.is(codeAndOutcome(await propose(1, 0).catch((error) => error)), 'session_expired unknown')
 })
 
-test('a read at which the machine halts or throws is a bad command, whichever way it is answered', async () => {
+test('a read at which the machine halts or throws is a bad command, at every consistency level', async () => {
   const own = await Replicas.open({ count: 1, machine: faultyReads })
   try {
     const client = await connect(own.url(0))
@@ -62,8 +62,8 @@ test('a read at which the machine halts or throws is a bad command, whichever wa
   }
 })
 
-// The last one: its turn is so long that a slow machine takes it for a pause, and what comes next is unknown.
-test('a result that does not fit is not reported as empty, and that of an update is always reported', async () => {
+// This test is last: its turn is so long that a slow machine detects a pause, which fails the next request.
+test('a result that does not fit is not reported as empty, and that of a write is always reported', async () => {
   const replica = replicas.replica(0)
   await replica.propose(putCommand('large', new Uint8Array(MEBIBYTE)))
   // One turn, so one batch.

@@ -18,7 +18,7 @@ function touches(trail: KeyTrail, at: number, key: string): boolean {
   return trail.touches(at, hashed.lo, hashed.hi)
 }
 
-test('the trail finds keys in the last footprints, and forgets the first ones', () => {
+test('the trail finds keys in the last footprints, and evicts the oldest', () => {
   const trail = new KeyTrail()
   const first = trail.add(footprintOf('a', 'b'))
   assert.equal(
@@ -42,7 +42,7 @@ test('a footprint that is too large is cut, and everything touches every key', (
   assert.is(touches(trail, trail.add(builder.take()), 'whatever'), true)
 })
 
-test('a replica says how far back it knows the keys of all instances', () => {
+test('a replica reports how far back it knows the keys of all instances', () => {
   let nowMs = 1000
   const options = { engine: { replicas: 1 }, clock: { now: () => nowMs }, lookers: new InstanceObservers() }
   const recorder = new Recorder({ options } as unknown as Recorded)
@@ -87,7 +87,7 @@ test('an instance is shown with all its steps or not at all, 1,000 in a second',
   assert.is(lookers.isObserved, false)
 })
 
-test('what was under way when somebody began to look is not shown', () => {
+test('an instance that started before the observer subscribed is not shown', () => {
   const lookers = new InstanceObservers()
   lookers.observe(() => {})
   assert.equal([lookers.samples(1, 5, true, 1000), lookers.skipped], [false, 0])

@@ -9,7 +9,7 @@ const [OURS, OTHERS] = ['a'.repeat(32), 'b'.repeat(32)]
 const member = standingOf({ clusterId: OURS, bootstrapped: true })
 const fresh = standingOf()
 
-test('a member ends when more than f members of its own cluster refuse it at present, and not before', () => {
+test('a member stops when more than f members of its own cluster refuse it at present, and not before', () => {
   const refusals = new Refusals(1)
   refusals.refused(0, 'copy', OURS)
   assert.is(refusals.fatalReason(member), null, "one peer's word ends nobody")
@@ -32,7 +32,7 @@ test('where no crash is survived, one is more than f', () => {
   assert.match(refusals.fatalReason(member) ?? '', /a later start/)
 })
 
-test('a replica that is not founded ends when several members know its id with another directory', () => {
+test('a replica that is not bootstrapped stops when several members know its id with another directory', () => {
   const refusals = new Refusals(1)
   refusals.refused(0, 'amnesiac', OURS)
   refusals.refused(1, 'amnesiac', OTHERS)
@@ -46,7 +46,7 @@ test('a replica that is not founded ends when several members know its id with a
   assert.is(ofTwo.fatalReason(fresh), null, "one peer's word ends nobody")
 })
 
-test('it is news once, and is described', () => {
+test('a refusal is reported as new once, and is described', () => {
   const refusals = new Refusals(1)
   assert.ok(refusals.refused(2, 'row', null))
   assert.not(refusals.refused(2, 'row', null))

@@ -7,7 +7,7 @@ import type { Backlog } from '../../../src/consensus/node/member/backlog.ts'
 import { SimulatedProcess } from '../../simulator/process.ts'
 import { VirtualTime } from '../../simulator/time.ts'
 
-const test = suite('Renewal')
+const test = suite('EpochRollover')
 
 const NOTHING: Backlog = { bytes: 0, lags: [] }
 
@@ -15,7 +15,7 @@ function away(bytes: number): Backlog {
   return { bytes, lags: [{ id: 2, isUp: false, instances: 1000 }] }
 }
 
-/** The limit of 1000 bytes at a replica that keeps what `held` says. */
+/** A replica with a backlog limit of 1000 bytes, whose backlog the test sets. */
 class Subject {
   held = NOTHING
   ready = true
@@ -52,7 +52,7 @@ class Subject {
   }
 }
 
-test('the epoch is renewed when more than the limit is kept for somebody, each time', async () => {
+test('the epoch rolls over each time the backlog for a member exceeds the limit', async () => {
   const subject = new Subject()
   subject.held = away(1000)
   await subject.run(20_000)
@@ -68,7 +68,7 @@ test('the epoch is renewed when more than the limit is kept for somebody, each t
   assert.is(subject.told, 0)
 })
 
-test('not while this replica is not ready, or a state is on its way here or at another member', async () => {
+test('no rollover while this replica is not ready, or during a state transfer on any member', async () => {
   const subject = new Subject()
   subject.held = away(2000)
   subject.ready = false
@@ -89,14 +89,14 @@ test('not while this replica is not ready, or a state is on its way here or at a
   assert.is(subject.renewals, 1)
 })
 
-test('not while somebody fetches a checkpoint here and gets further; nor for some time after that', async () => {
+test('no rollover while a checkpoint fetch makes progress, nor for some time afterwards', async () => {
   const subject = new Subject()
   subject.held = away(2000)
   for (let chunk = 1; chunk <= 30; chunk++) {
     subject.renewal.onCheckpointRequest(7, { chunk })
     await subject.run(1000)
   }
-  // It may install it for as long as it took to fetch it.
+  // The peer may take as long to install the checkpoint as it took to fetch it.
   await subject.run(25_000)
   assert.is(subject.renewals, 0)
   for (let i = 0; i < 40; i++) {
@@ -106,7 +106,7 @@ test('not while somebody fetches a checkpoint here and gets further; nor for som
   assert.is(subject.renewals, 1)
 })
 
-test('a fetch that ended long ago says nothing of the next one', async () => {
+test('a fetch that ended long ago does not count towards the next one', async () => {
   const subject = new Subject()
   subject.renewal.onCheckpointRequest(7, { chunk: 5 })
   await subject.run(600_000)
@@ -116,7 +116,7 @@ test('a fetch that ended long ago says nothing of the next one', async () => {
   assert.is(subject.renewals, 1)
 })
 
-test('whoever waits until the state is written is waited for after that', async () => {
+test('a peer that waits for the state to be written still postpones the rollover afterwards', async () => {
   const subject = new Subject()
   subject.held = away(2000)
   subject.moving = true
@@ -129,7 +129,7 @@ test('whoever waits until the state is written is waited for after that', async 
   assert.is(subject.renewals, 0)
 })
 
-test('not while a member that was away catches up; one that was never away is only slow', async () => {
+test('no rollover while a member that was down catches up; one that was never down is just slow', async () => {
   const subject = new Subject()
   const lacking = (instances: number): Backlog => ({ bytes: 2000, lags: [{ id: 2, isUp: true, instances }] })
   subject.held = { ...away(0), bytes: 0 }
@@ -149,7 +149,7 @@ test('not while a member that was away catches up; one that was never away is on
   assert.is(subject.renewals, 3)
 })
 
-test('a renewal that is refused is tried again after some seconds', async () => {
+test('a refused rollover is retried after some seconds', async () => {
   const subject = new Subject()
   subject.refusal = new EpaxosError('no_quorum', 'too few are up')
   subject.held = away(2000)
@@ -159,7 +159,7 @@ test('a renewal that is refused is tried again after some seconds', async () => 
   assert.is(subject.renewals, 2)
 })
 
-test('the epoch is renewed before the limit where the disk has no space for as much again', async () => {
+test('the epoch rolls over below the limit if the disk has no space for as much again', async () => {
   const subject = new Subject(1 << 30)
   subject.freeBytes = 100 << 20
   subject.held = away(90 << 20)
@@ -168,14 +168,14 @@ test('the epoch is renewed before the limit where the disk has no space for as m
   subject.held = away(101 << 20)
   await subject.run(1500)
   assert.is(subject.renewals, 1)
-  // What else fills the disk is not mended by that.
+  // A rollover does not help if something else fills the disk.
   subject.freeBytes = 0
   subject.held = away(1 << 20)
   await subject.run(5000)
   assert.is(subject.renewals, 1)
 })
 
-test('0 is no limit, and after the end nothing is renewed', async () => {
+test('0 is no limit, and there is no rollover after stop()', async () => {
   const never = new Subject(0)
   never.held = away(Number.MAX_SAFE_INTEGER)
   await never.run(20_000)

@@ -27,7 +27,7 @@ const test = suite('the order of a replay')
 
 const COM = { type: RecordType.com, epoch: 0, slot: 1, ballot: 0, command: CommandKind.batch } as const
 
-/** A restart of replica `id` of so many on what the disk holds: what its state says for the key. */
+/** Restarts replica `id` on the disk, and returns the value of the key. */
 async function valueAfterRestart(disk: MemoryDisk, id: number, replicas: number, key: string): Promise<string> {
   disk.sync()
   disk.crash()
@@ -52,7 +52,7 @@ async function valueAfterRestart(disk: MemoryDisk, id: number, replicas: number,
 const valueIn = (machine: KeyValueMachine, key: string) =>
   Buffer.from(readResult(apply(machine, getCommand(key))).value).toString()
 
-/** The state after a replay of the journal behind value `number`, from this image of the core, if any. */
+/** The state after a replay of the journal after value `number`, from this snapshot of the core, if any. */
 async function stateAfter(journal: Journal, number: number, replicas: number, image?: readonly Uint8Array[]) {
   const machine = new KeyValueMachine()
   const state = new OfflineReplica({
@@ -76,7 +76,7 @@ const put = (value: string, ...keys: string[]) => ({
 })
 
 /**
- * What had executed everywhere was forgotten, so 0.1 was decided without a dependency on 1.1, and the other way round
+ * What had executed everywhere was truncated, so 0.1 was decided without a dependency on 1.1, and vice versa
  * (protocol.md §10). By their slots alone, 0.1 comes first.
  */
 test('is that of the journal for what does not know of each other (seed 1210003417)', async () => {

@@ -14,7 +14,7 @@ const test = suite('What an operator is warned of')
 
 const DAY_MS = 86_400_000
 
-/** What it logs. */
+/** Returns a `Security` and its log. */
 function watched(tls: Credentials | null): { security: Security; logged: string[] } {
   const logged: string[] = []
   const log = (_: object, message: string) => void logged.push(message)
@@ -39,7 +39,7 @@ test('ports beyond loopback without TLS are named, once a day in the log', () =>
   assert.is(logged.length, 2)
 })
 
-test('with TLS there is nothing to say until the certificate expires soon, by its own lifetime', async () => {
+test('with TLS there is no warning until the certificate expires soon, relative to its validity', async () => {
   const warns = async (days: number, lifetimeDays: number) => {
     const { security } = watched(await expiring(days, lifetimeDays))
     security.recordListener('10.0.0.1', 'replicas')
@@ -52,7 +52,7 @@ test('with TLS there is nothing to say until the certificate expires soon, by it
   assert.match(await warns(-0.5, 90), /certificate expired at/)
 })
 
-test('of an authority that was renewed with its key, the copy counts that others go by', async () => {
+test('for a CA that was renewed with the same key, the copy that peers use counts', async () => {
   const authority = await TestAuthority.make()
   const { notAfter, ...from } = validFor(50)
   const own = await authority.sign(['a'], { ...from, notAfter })
@@ -70,7 +70,7 @@ test('of an authority that was renewed with its key, the copy counts that others
   }
 })
 
-test('new files that do not serve are a warning, until they do', async () => {
+test('invalid new files are a warning until they are valid', async () => {
   const authority = await TestAuthority.make()
   const folder = mkdtempSync(join(tmpdir(), 'epaxos-security-'))
   const cert = join(folder, 'cert')
@@ -79,7 +79,7 @@ test('new files that do not serve are a warning, until they do', async () => {
     writeFileSync(cert, own.cert + own.key)
     const tls = await Credentials.open({ cert, key: cert, ca: authority.ca }, 'a')
     const { security } = watched(tls)
-    // As an authority makes them whose clock is ahead of ours.
+    // A certificate from a CA whose clock is ahead of ours.
     const early = await authority.sign(['a'], { notBefore: new Date(Date.now() + 2000) })
     writeFileSync(cert, `${early.cert}${early.key} `)
     await security.refresh()
@@ -97,7 +97,7 @@ test('new files that do not serve are a warning, until they do', async () => {
   }
 })
 
-test('a certificate whose key is of no use to TLS is refused like others that do not serve', async () => {
+test('a certificate whose key is unusable for TLS is refused like other invalid ones', async () => {
   const files = await (await TestAuthority.make()).signKey('a', generateKeyPairSync('ec', { namedCurve: 'secp256k1' }))
   await rejects(Credentials.open(files, 'a'), ['configuration', /^TLS handshake failed with this certificate/])
 })

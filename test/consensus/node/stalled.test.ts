@@ -13,15 +13,15 @@ import { MemoryDisk } from '../../support/memory-disk.ts'
 import { MemoryNetwork, MemoryTransport } from '../../support/memory-links.ts'
 import { identityOf } from '../transport/observer.ts'
 
-const test = suite('a process that was stopped')
+const test = suite('a paused process')
 
 const REPLICAS = 3
 
-/** Long enough for PreAccept to leave, and too short for an answer to arrive. */
+/** Long enough for PreAccept to be sent, and too short for a response to arrive. */
 const MID_FLIGHT_MS = 7
 const HOP_MS = 5
 
-/** Frames wait for a process that is stopped, as they do in its sockets. */
+/** Frames queue up for a paused process, as they do in its sockets. */
 function waiting(inner: Transport, process: SimulatedProcess): Transport {
   const drops = new Array<number>(REPLICAS).fill(0)
   return {
@@ -86,7 +86,7 @@ async function outcomesAfter(stoppedMs: number): Promise<string[]> {
   assert.equal(outcomes, [], 'it is in flight')
   processes[0]?.pause()
   await wait(stoppedMs)
-  // It is asked before its first turn.
+  // The request arrives before the first turn after the pause.
   put()
   processes[0]?.resume()
   await wait(2000)
@@ -96,11 +96,11 @@ async function outcomesAfter(stoppedMs: number): Promise<string[]> {
   return outcomes
 }
 
-test('does not believe what its peers said before, nor answer what it began: a copy may run in its place', async () => {
+test('ignores earlier peer messages and acknowledges no pending write: a copy may run in its place', async () => {
   assert.equal(await outcomesAfter(1500), ['refused', 'unknown', 'done'])
 })
 
-test('goes on as if nothing had happened after a short stop', async () => {
+test('continues normally after a short pause', async () => {
   assert.equal(await outcomesAfter(300), ['done', 'done', 'done'])
 })
 

@@ -5,7 +5,7 @@ import * as assert from 'uvu/assert'
 
 const test = suite('a replica in a worker thread')
 
-test('the process goes on when the thread ends without closing it; uWebSockets.js is refused there', () => {
+test('the process continues when the thread ends without closing it; uWebSockets.js is refused there', () => {
   const script = fileURLToPath(new URL('thread-child.ts', import.meta.url))
   const { stdout, stderr, signal } = spawnSync(process.execPath, [...process.execArgv, script], { encoding: 'utf8' })
   assert.equal([signal, stderr], [null, ''], stdout)
