@@ -1,13 +1,13 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { rounds } from '../support/volumes.ts'
-import { ask, emptied, founded, idsOf, load, type Replica, reached, settled } from './steps.ts'
+import { ask, bootstrapped, emptied, idsOf, load, type Replica, reached, settled } from './steps.ts'
 
 /** Replicas that lose their disks, and are restarted with the command lines of initial members. */
 const test = suite('an emptied replica')
 
 test('waits to be added at its address, also a second time, and does not vote before that', async () => {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const [zero, , two] = world.replicas as [Replica, Replica, Replica]
   const unload = load(world)
   let lost = two
@@ -30,7 +30,7 @@ test('waits to be added at its address, also a second time, and does not vote be
 })
 
 test('does not bootstrap again if it bootstrapped its cluster alone', async () => {
-  const world = await founded(1)
+  const world = await bootstrapped(1)
   const [zero] = world.replicas as [Replica]
   assert.is(await settled(world, ask(zero, 'a k x')), '1')
   for (const address of ['b:1', 'c:1']) {
@@ -47,10 +47,10 @@ test('does not bootstrap again if it bootstrapped its cluster alone', async () =
   }
   assert.match(back.runner?.notReady ?? '', 'members replace 0')
   // The replica now knows that it is not new, so it does not bootstrap even when the others are silent.
-  for (const place of world.replicas.slice(1, 3)) place.crash()
+  for (const replica of world.replicas.slice(1, 3)) replica.crash()
   await world.run(30_000)
   assert.match(back.runner?.notReady ?? '', 'an existing cluster contacted this replica and has gone silent')
-  for (const place of world.replicas.slice(1, 3)) place.start()
+  for (const replica of world.replicas.slice(1, 3)) replica.start()
   const one = world.replicas[1] as Replica
   await reached(world, () => one.ready, 'the others are back')
   assert.is(await settled(world, one.change({ kind: 'replace', id: 0 })), null)
@@ -59,7 +59,7 @@ test('does not bootstrap again if it bootstrapped its cluster alone', async () =
 })
 
 test('names the remedy in a cluster of two, where its replacement has no quorum', async () => {
-  const world = await founded(2)
+  const world = await bootstrapped(2)
   const [zero, one] = world.replicas as [Replica, Replica]
   one.crash()
   const back = emptied(world, one, 1)
@@ -72,21 +72,21 @@ test('names the remedy in a cluster of two, where its replacement has no quorum'
 })
 
 test('bootstraps a cluster with other empty replicas when no member that knows it is left', async () => {
-  const world = await founded(3)
-  const places = world.replicas.slice() as [Replica, Replica, Replica]
-  places[2].crash()
-  const two = emptied(world, places[2], 2)
+  const world = await bootstrapped(3)
+  const replicas = world.replicas.slice() as [Replica, Replica, Replica]
+  replicas[2].crash()
+  const two = emptied(world, replicas[2], 2)
   await reached(world, () => /replace 2/.test(two.runner?.notReady ?? ''), 'it waits')
-  for (const place of places) place.crash()
+  for (const replica of replicas) replica.crash()
   world.epochs.begin()
-  const others = [0, 1].map((id) => emptied(world, places[id] as Replica, id))
+  const others = [0, 1].map((id) => emptied(world, replicas[id] as Replica, id))
   for (const { directory } of [two, ...others]) directory.found(world.founders)
   await reached(world, () => [two, ...others].every(({ ready }) => ready), 'a new cluster')
 })
 
 test('gets a large state over a slow link, although the members dial it as the one that is lost, too', async () => {
   const bytesPerMs = (from: number, to: number) => (Math.max(from, to) >= 2 ? 30 : Number.POSITIVE_INFINITY)
-  const world = await founded(3, { requestTimeoutMs: 30_000, network: { ordered: true, bytesPerMs } })
+  const world = await bootstrapped(3, { requestTimeoutMs: 30_000, network: { ordered: true, bytesPerMs } })
   const [zero, , two] = world.replicas as [Replica, Replica, Replica]
   for (let i = 0; i < 40; i++) await settled(world, ask(zero, `a k${i} ${'v'.repeat(10_000)}`))
   two.crash()
@@ -108,18 +108,18 @@ test('gets a large state over a slow link, although the members dial it as the o
 })
 
 test('discards the peer records of an abandoned bootstrap', async () => {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
-  for (const place of [zero, one, two]) place.crash()
+  for (const replica of [zero, one, two]) replica.crash()
   // Two replicas seem to have lost their disks and connect to each other; then the disk of one of them reappears.
   const [wrong, back] = [emptied(world, one, 1), emptied(world, two, 2)]
   await world.run(2000)
   wrong.crash()
-  for (const place of [zero, one]) place.start()
+  for (const replica of [zero, one]) replica.start()
   await reached(world, () => zero.ready && /replace 2/.test(back.runner?.notReady ?? ''), 'it waits')
   assert.is(await settled(world, zero.change({ kind: 'replace', id: 2 })), null)
   await reached(world, () => back.ready, 'it takes part')
-  for (const place of [zero, back]) place.crash()
+  for (const replica of [zero, back]) replica.crash()
   back.start()
   await reached(world, () => back.ready && one.ready, 'it believes the true one')
 })

@@ -3,27 +3,38 @@ import * as assert from 'uvu/assert'
 import { CommandError } from '../../src/consensus/errors.ts'
 import type { Life } from '../simulator/life.ts'
 import type { World } from '../simulator/world.ts'
-import { add, ask, foreigner, founded, idsOf, joiner, load, type Replica, reached, settled } from './steps.ts'
+import {
+  add,
+  ask,
+  bootstrapped,
+  foreigner,
+  idsOf,
+  load,
+  type Replica,
+  reached,
+  settled,
+  startLearner,
+} from './steps.ts'
 import { STORIES } from './stories.ts'
 
 /** Membership change scenarios (protocol.md §11), in virtual time. */
 const test = suite('epochs')
 
 test('a member is added, and has the state', async () => {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const [zero, one] = world.replicas as [Replica, Replica]
   assert.is(await settled(world, ask(zero, 'a k x')), '1')
-  const place = await add(world, zero)
+  const replica = await add(world, zero)
   assert.is(zero.epoch, 1)
   await reached(world, () => world.replicas.every(({ ready }) => ready), 'all take part')
-  assert.is(place.runner?.id, 3)
-  assert.is(await settled(world, ask(place, 'r k')), 'x')
-  assert.is(await settled(world, ask(place, 'a k y')), '2')
+  assert.is(replica.runner?.id, 3)
+  assert.is(await settled(world, ask(replica, 'r k')), 'x')
+  assert.is(await settled(world, ask(replica, 'a k y')), '2')
   assert.is(await settled(world, ask(one, 'r k')), 'x,y')
 })
 
 test('a cluster grows from one to five, loses two, replaces one and shrinks to three, under load', async () => {
-  const world = await founded(1)
+  const world = await bootstrapped(1)
   const [zero] = world.replicas as [Replica]
   const unload = load(world)
   const one = await add(world, zero)
@@ -36,7 +47,7 @@ test('a cluster grows from one to five, loses two, replaces one and shrinks to t
   one.crash()
   four.crash()
   await world.run(2000)
-  const five = await joiner(world, four.address)
+  const five = await startLearner(world, four.address)
   assert.is(await settled(world, zero.change({ kind: 'replace', id: 4, address: four.address })), null)
   await reached(world, () => five.ready && two.ready, 'the one at the same address takes part')
   assert.is(five.memberId, 5)
@@ -50,18 +61,18 @@ test('a cluster grows from one to five, loses two, replaces one and shrinks to t
 })
 
 test('a cluster grows from one member to nine, and shrinks to one again', async () => {
-  const world = await founded(1)
+  const world = await bootstrapped(1)
   const [zero] = world.replicas as [Replica]
   for (let members = 2; members <= 9; members++) await add(world, zero)
   const added = world.replicas.slice(1)
   assert.is(await settled(world, ask(added.at(-1) as Replica, 'a k x')), '1')
-  for (const place of added) {
+  for (const replica of added) {
     await reached(
       world,
       () => world.running.every(({ ready, runner }) => ready || runner?.isLeaving),
       'the others go on',
     )
-    assert.is(await settled(world, zero.change({ kind: 'remove', id: place.memberId })), null)
+    assert.is(await settled(world, zero.change({ kind: 'remove', id: replica.memberId })), null)
   }
   await reached(world, () => zero.ready && added.every(({ ended }) => ended === 'removed'), 'one is left')
   assert.equal(idsOf(zero), [0])
@@ -69,7 +80,7 @@ test('a cluster grows from one member to nine, and shrinks to one again', async 
 })
 
 test('a member can be asked to remove itself', async () => {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const [zero, one] = world.replicas as [Replica, Replica]
   assert.is(await settled(world, zero.change({ kind: 'remove', id: 0 })), null)
   await reached(world, () => zero.ended === 'removed' && one.ready, 'it ends, the others go on')
@@ -77,7 +88,7 @@ test('a member can be asked to remove itself', async () => {
 })
 
 test('a replica that closes an epoch keeps its state; one that follows installs the state of a peer', async () => {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   const restores = [0, 0, 0]
   for (const [i, { life }] of [zero, one, two].entries()) {
@@ -93,7 +104,7 @@ test('a replica that closes an epoch keeps its state; one that follows installs 
     world.network.cut(id, 2)
     world.network.cut(2, id)
   }
-  const three = await joiner(world)
+  const three = await startLearner(world)
   assert.is(await settled(world, zero.change({ kind: 'add', address: three.address })), null)
   await reached(world, () => zero.ready && three.ready, 'the others go on')
   assert.is(await settled(world, ask(zero, 'a k y')), '2')
@@ -103,16 +114,16 @@ test('a replica that closes an epoch keeps its state; one that follows installs 
   }
   await reached(world, () => world.replicas.every(({ ready }) => ready), 'all take part')
   assert.equal(restores, [0, 0, 1])
-  for (const place of world.replicas) assert.is(await settled(world, ask(place, 'r k')), 'x,y')
+  for (const replica of world.replicas) assert.is(await settled(world, ask(replica, 'r k')), 'x,y')
 })
 
 test('a replica whose newest checkpoint has lost its epoch never participates in the previous one', async () => {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const [zero, one] = world.replicas as [Replica, Replica]
-  const three = await joiner(world)
-  world.onStage = (place, stage) => {
+  const three = await startLearner(world)
+  world.onStage = (replica, stage) => {
     // The first chunk, which lists the members, is lost.
-    if (place === one && stage === 'has closed')
+    if (replica === one && stage === 'has closed')
       world.time.after(0, () => {
         one.crash()
         one.excused.add('corrupt')
@@ -129,7 +140,7 @@ test('a replica whose newest checkpoint has lost its epoch never participates in
 })
 
 test('a member that was stopped before a change comes back after two', async () => {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   two.crash()
   const three = await add(world, zero)
@@ -145,7 +156,7 @@ test('a member that was stopped before a change comes back after two', async () 
 })
 
 test('a member that was down during its removal learns of it, and stops', async () => {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   two.crash()
   assert.is(await settled(world, zero.change({ kind: 'remove', id: 2 })), null)
@@ -156,7 +167,7 @@ test('a member that was down during its removal learns of it, and stops', async 
 })
 
 test('a removed member that comes late stays until a quorum of the others has its state', async () => {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   two.crash()
   one.fill('checkpoints')
@@ -170,7 +181,7 @@ test('a removed member that comes late stays until a quorum of the others has it
 })
 
 test('a removed replica that is restarted stops again', async () => {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   assert.is(await settled(world, zero.change({ kind: 'remove', id: 2 })), null)
   await reached(world, () => two.ended === 'removed' && one.ready, 'it ends')
@@ -183,7 +194,7 @@ const WRONG: readonly (readonly [string, (world: World) => Promise<Parameters<Re
   [
     'the replacement of a member that is not there',
     async (world) => {
-      const { address } = await joiner(world)
+      const { address } = await startLearner(world)
       return { kind: 'replace', id: 7, address }
     },
   ],
@@ -224,7 +235,7 @@ const WRONG: readonly (readonly [string, (world: World) => Promise<Parameters<Re
 
 for (const [what, requestOf] of WRONG) {
   test(`refused: ${what}`, async () => {
-    const world = await founded(3)
+    const world = await bootstrapped(3)
     const request = await requestOf(world)
     const [zero, one] = world.replicas as [Replica, Replica]
     const { epoch } = zero
@@ -237,44 +248,44 @@ for (const [what, requestOf] of WRONG) {
 }
 
 test('refused: the last member', async () => {
-  const world = await founded(1)
+  const world = await bootstrapped(1)
   const [zero] = world.replicas as [Replica]
   assert.is(await settled(world, zero.change({ kind: 'remove', id: 0 }, true)), 'bad_change')
   assert.is(zero.epoch, 0)
 })
 
 test('refused: an address with no replica', async () => {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const [zero] = world.replicas as [Replica]
   assert.is(await settled(world, zero.change({ kind: 'add', address: 'nobody:1' }, true)), 'unreachable')
 })
 
 test('when a change completes, the replica that received it knows which members are up', async () => {
-  const world = await founded(4)
+  const world = await bootstrapped(4)
   const [zero, , , three] = world.replicas as [Replica, Replica, Replica, Replica]
   three.crash()
   await world.run(2000)
   const upAt = () => idsOf(zero).map((id) => id === 0 || zero.runner?.isUp(id))
-  const four = await joiner(world)
+  const four = await startLearner(world)
   const changes: Parameters<Replica['change']>[0][] = [
     { kind: 'add', address: four.address },
     { kind: 'remove', id: 1 },
   ]
-  const answers = [
+  const responses = [
     [true, true, true, false, true],
     [true, true, false, true],
   ]
   for (const [i, change] of changes.entries()) {
     await reached(world, () => zero.ready, 'it takes part')
     assert.is(await settled(world, zero.change(change)), null)
-    assert.equal(upAt(), answers[i])
+    assert.equal(upAt(), responses[i])
   }
 })
 
 test('of two changes at one replica the second is busy, and can be made afterwards', async () => {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const [zero] = world.replicas as [Replica]
-  const [three, four] = [await joiner(world), await joiner(world)]
+  const [three, four] = [await startLearner(world), await startLearner(world)]
   const first = zero.change({ kind: 'add', address: three.address })
   assert.is(await settled(world, zero.change({ kind: 'add', address: four.address })), 'busy')
   assert.is(await settled(world, first), null)
@@ -283,9 +294,9 @@ test('of two changes at one replica the second is busy, and can be made afterwar
 })
 
 test('of two changes at a time one is refused', async () => {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const [zero, one] = world.replicas as [Replica, Replica]
-  const [three, four] = [await joiner(world), await joiner(world)]
+  const [three, four] = [await startLearner(world), await startLearner(world)]
   const changes = [
     zero.change({ kind: 'add', address: three.address }),
     one.change({ kind: 'add', address: four.address }),
@@ -298,7 +309,7 @@ test('of two changes at a time one is refused', async () => {
 })
 
 test('refused without force: members that would have no quorum up', async () => {
-  const world = await founded(4)
+  const world = await bootstrapped(4)
   const [zero, one, two, three] = world.replicas as [Replica, Replica, Replica, Replica]
   three.crash()
   await world.run(6000)
@@ -308,11 +319,11 @@ test('refused without force: members that would have no quorum up', async () => 
 })
 
 test('refused: a learner without disk space for the state; the others continue', async () => {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const [zero, , two] = world.replicas as [Replica, Replica, Replica]
   two.crash()
   await world.run(3000)
-  const three = await joiner(world)
+  const three = await startLearner(world)
   three.fill('checkpoints')
   const change = zero.change({ kind: 'add', address: three.address })
   assert.is(await settled(world, ask(zero, 'a k x')), '1')
@@ -323,7 +334,7 @@ test('refused: a learner without disk space for the state; the others continue',
 })
 
 test('a change that was applied is not reported as refused when its replica is stopped', async () => {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const [zero, one] = world.replicas as [Replica, Replica]
   zero.fill('checkpoints')
   const change = zero.runner?.change({ kind: 'remove', id: 2 }, false)

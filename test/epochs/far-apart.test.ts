@@ -8,7 +8,7 @@ import type { Backup, GroupResponse } from '../../src/consensus/node/requests.ts
 import { ListMachine } from '../simulator/list-machine.ts'
 import type { World } from '../simulator/world.ts'
 import { readBackup } from '../support/backup-bytes.ts'
-import { ask, founded, type Replica, settled } from './steps.ts'
+import { ask, bootstrapped, type Replica, settled } from './steps.ts'
 
 /**
  * Replicas 0 and 1 are far apart, and replica 2 is close to both: a write that 0 acknowledges reaches 1 long after 1
@@ -23,7 +23,7 @@ const decoder = new TextDecoder()
 
 async function farApart(): Promise<World> {
   const delayMs = (from: number, to: number) => (from + to === 1 ? FAR_MS : 1)
-  return await founded(3, { network: { delayMs, fate: (from, to) => [delayMs(from, to)] } })
+  return await bootstrapped(3, { network: { delayMs, fate: (from, to) => [delayMs(from, to)] } })
 }
 
 /** The length of the list of a key in the state of a backup. */
@@ -55,13 +55,13 @@ test('a backup never contains the credit of a transfer without the preceding deb
 })
 
 /** Reads the list at a key from a replica, once that is as new as the token. */
-function readFrom(place: Replica, key: string, token: string): Promise<string> {
+function readFrom(replica: Replica, key: string, token: string): Promise<string> {
   const group = encodeGroup([encoder.encode(`r ${key}`)])
   return new Promise((resolve) => {
-    const answered = (answer: GroupResponse) => {
-      resolve(answer.outcome === 'done' ? decoder.decode(onlyResult(answer.results)) : answer.code)
+    const acknowledged = (response: GroupResponse) => {
+      resolve(response.outcome === 'done' ? decoder.decode(onlyResult(response.results)) : response.code)
     }
-    ;(place.runner as EpochRunner).requests.read(group, 'min', answered, token)
+    ;(replica.runner as EpochRunner).requests.read(group, 'min', acknowledged, token)
   })
 }
 

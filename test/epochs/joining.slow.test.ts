@@ -15,30 +15,30 @@ import type { Life } from '../simulator/life.ts'
 import { ListMachine } from '../simulator/list-machine.ts'
 import type { World } from '../simulator/world.ts'
 import { MemoryCheckpoints } from '../support/memory-checkpoints.ts'
-import { ask, founded, idsOf, joiner, load, type Replica, reached, settled } from './steps.ts'
+import { ask, bootstrapped, idsOf, load, type Replica, reached, settled, startLearner } from './steps.ts'
 
 /** Joining, and closing an epoch, where something else happens at the same time. */
 const test = suite('joining and closing')
 
 /** Crashes the replica as soon as its closing checkpoint is complete, and restarts it. */
-async function crashAfterClosing(world: World, place: Replica, change: () => Promise<unknown>): Promise<void> {
+async function crashAfterClosing(world: World, replica: Replica, change: () => Promise<unknown>): Promise<void> {
   let isClosed = false
   world.onStage = (at, stage) => {
-    if (at !== place || stage !== 'has closed') return
+    if (at !== replica || stage !== 'has closed') return
     isClosed = true
-    world.time.after(0.01, () => place.crash())
+    world.time.after(0.01, () => replica.crash())
   }
   void change()
-  await reached(world, () => isClosed && place.runner === null, 'it closes the epoch, and crashes')
-  place.directory.space.release()
-  place.start()
-  await reached(world, () => place.ready, 'it is back')
+  await reached(world, () => isClosed && replica.runner === null, 'it closes the epoch, and crashes')
+  replica.directory.space.release()
+  replica.start()
+  await reached(world, () => replica.ready, 'it is back')
 }
 
 test('a copy of a learner is refused once the learner is a member, even by the sender of its state', async () => {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const [zero] = world.replicas as [Replica]
-  const newcomer = await joiner(world)
+  const newcomer = await startLearner(world)
   const copy = newcomer.copy()
   assert.is(await settled(world, zero.change({ kind: 'add', address: newcomer.address })), null)
   await reached(world, () => newcomer.ready, 'it takes part')
@@ -48,7 +48,7 @@ test('a copy of a learner is refused once the learner is a member, even by the s
 })
 
 test('a change that is proposed between two epochs is refused, and keeps no later one waiting', async () => {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const [zero, one] = world.replicas as [Replica, Replica]
   // Until the next epoch has begun, the replica still has this one.
   const { member } = zero.runner as EpochRunner
@@ -65,9 +65,9 @@ test('a change that is proposed between two epochs is refused, and keeps no late
 
 test('a client can write immediately after its membership change', async () => {
   for (const disk of [0, 5, 20, 80]) {
-    const world = await founded(1)
+    const world = await bootstrapped(1)
     const [zero] = world.replicas as [Replica]
-    const { address } = await joiner(world)
+    const { address } = await startLearner(world)
     zero.addedDiskMs = disk
     assert.is(await settled(world, zero.change({ kind: 'add', address })), null)
     assert.ok(zero.ready, `not ready, with writes of ${disk} ms`)
@@ -75,7 +75,7 @@ test('a client can write immediately after its membership change', async () => {
 })
 
 test('a replica that has just installed a checkpoint of a peer closes the epoch with the state', async () => {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const [zero, , two] = world.replicas as [Replica, Replica, Replica]
   assert.is(await settled(world, ask(zero, 'a k x')), '1')
   await world.run(500)
@@ -90,7 +90,7 @@ test('a replica that has just installed a checkpoint of a peer closes the epoch 
 })
 
 test('a replica whose disk becomes full while it closes an epoch has written the records that this depends on', async () => {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const [zero, , two] = world.replicas as [Replica, Replica, Replica]
   assert.is(await settled(world, ask(zero, 'a k x')), '1')
   await world.run(500)
@@ -114,13 +114,13 @@ test('a replica whose disk becomes full while it closes an epoch has written the
 })
 
 test('a learner starts with the state that it has replicated, also over a slow network', async () => {
-  const world = await founded(3, { requestTimeoutMs: 10_000, network: { delayMs: () => 50, ordered: true } })
+  const world = await bootstrapped(3, { requestTimeoutMs: 10_000, network: { delayMs: () => 50, ordered: true } })
   const [zero] = world.replicas as [Replica]
   const unload = load(world)
-  const place = await joiner(world)
+  const replica = await startLearner(world)
   await world.run(500)
-  assert.is(await settled(world, zero.change({ kind: 'add', address: place.address })), null)
-  await reached(world, () => place.ready, 'it takes part')
+  assert.is(await settled(world, zero.change({ kind: 'add', address: replica.address })), null)
+  await reached(world, () => replica.ready, 'it takes part')
   assert.is(world.counters.get('joiners that begin with what they learned'), 1)
   await unload()
 })
@@ -129,7 +129,7 @@ test('a learner behind a slow link receives each write once, and becomes a membe
   const isFar = (from: number, to: number) => from > 2 || to > 2
   const delayMs = (from: number, to: number) => (isFar(from, to) ? 150 : 1)
   let bytes = 0
-  const world = await founded(3, {
+  const world = await bootstrapped(3, {
     requestTimeoutMs: 10_000,
     network: {
       delayMs,
@@ -152,7 +152,7 @@ test('a learner behind a slow link receives each write once, and becomes a membe
   }
   write()
   await world.run(2000)
-  const { address } = await joiner(world)
+  const { address } = await startLearner(world)
   assert.is(await settled(world, zero.change({ kind: 'add', address })), null)
   isOver = true
   assert.ok(bytes < 1.5 * written, `${bytes} bytes were sent for ${written}`)
@@ -160,7 +160,7 @@ test('a learner behind a slow link receives each write once, and becomes a membe
 
 test('what a link had not delivered when the epoch started is resent immediately', async () => {
   const bytesPerMs = (from: number, to: number) => (from + to > 0 ? 500 : Number.POSITIVE_INFINITY)
-  const world = await founded(1, { requestTimeoutMs: 30_000, network: { ordered: true, bytesPerMs } })
+  const world = await bootstrapped(1, { requestTimeoutMs: 30_000, network: { ordered: true, bytesPerMs } })
   const [zero] = world.replicas as [Replica]
   for (let i = 0; i < 100; i++) await settled(world, ask(zero, `a large ${'v'.repeat(10_000)}`))
   let isOver = false
@@ -171,7 +171,7 @@ test('what a link had not delivered when the epoch started is resent immediately
   }
   write()
   await world.run(500)
-  const { address } = await joiner(world)
+  const { address } = await startLearner(world)
   const change = zero.change({ kind: 'add', address })
   await reached(world, () => !zero.ready, 'the change executes')
   isOver = true
@@ -182,7 +182,7 @@ test('what a link had not delivered when the epoch started is resent immediately
 })
 
 test('a replica that follows but cannot write the state stops, and follows after a restart (seed 42000013)', async () => {
-  const world = await founded(4, { readMs: 20 })
+  const world = await bootstrapped(4, { readMs: 20 })
   const [zero, , two] = world.replicas as [Replica, Replica, Replica]
   two.crash()
   assert.is(await settled(world, zero.change({ kind: 'remove', id: 3 })), null)
@@ -199,27 +199,27 @@ test('a replica that follows but cannot write the state stops, and follows after
 })
 
 test('a learner whose state machine throws stops, and the members continue', async () => {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const [zero] = world.replicas as [Replica]
-  const place = await joiner(world)
-  ;(place.life as Life).machine.apply = () => {
+  const replica = await startLearner(world)
+  ;(replica.life as Life).machine.apply = () => {
     throw new Error('an old machine')
   }
   let isOver = false
   const write = (): void => void ask(zero, 'a k x').then(() => isOver || write())
   write()
-  void zero.change({ kind: 'add', address: place.address })
-  await world.until(() => place.ended !== null)
+  void zero.change({ kind: 'add', address: replica.address })
+  await world.until(() => replica.ended !== null)
   isOver = true
-  assert.is(place.ended, 'internal')
+  assert.is(replica.ended, 'internal')
   assert.match(String(world.failure), 'an old machine')
   world.failure = null
   assert.ok(zero.ready)
 })
 
 test('a learner abandons a member that goes down while its checkpoint is loading', async () => {
-  const image = captureExecution(new ListMachine(), new SessionTable().capture())
-  const chunks = new Map(image.sections.map(({ name, chunks }) => [name as string, [...chunks]]))
+  const snapshot = captureExecution(new ListMachine(), new SessionTable().capture())
+  const chunks = new Map(snapshot.sections.map(({ name, chunks }) => [name as string, [...chunks]]))
   const header = {
     formatVersion: 1,
     cluster: '',
@@ -282,10 +282,10 @@ test('a fetched checkpoint that a later epoch has made obsolete leaves no unfini
 
 test('the same replica added at two members: one adds it, and the other refuses immediately', async () => {
   for (const delayMs of [0, 5, 50]) {
-    const world = await founded(3)
+    const world = await bootstrapped(3)
     const [zero, one] = world.replicas as [Replica, Replica]
-    const place = await joiner(world)
-    const change = { kind: 'add', address: place.address } as const
+    const replica = await startLearner(world)
+    const change = { kind: 'add', address: replica.address } as const
     const codes: (string | null)[] = []
     for (const [at, waitMs] of [
       [zero, 0],
@@ -295,7 +295,7 @@ test('the same replica added at two members: one adds it, and the other refuses 
     }
     await reached(world, () => codes.length === 2, 'both are answered')
     assert.equal(codes.sort(), ['busy', null], `${delayMs} ms`)
-    await reached(world, () => place.ready && world.replicas.every(({ ready }) => ready), 'it takes part')
+    await reached(world, () => replica.ready && world.replicas.every(({ ready }) => ready), 'it takes part')
     assert.equal(idsOf(one), [0, 1, 2, 3])
   }
 })
@@ -321,9 +321,9 @@ function slowClosing(world: World, { directory }: Replica, ms: number): void {
 }
 
 /** The command goes through the log, although it may only read. */
-function inLog(place: Replica, text: string): Promise<string> {
+function inLog(replica: Replica, text: string): Promise<string> {
   return new Promise((resolve) => {
-    place.runner?.requests.submit(encodeGroup([new TextEncoder().encode(text)]), ({ outcome }) => resolve(outcome))
+    replica.runner?.requests.submit(encodeGroup([new TextEncoder().encode(text)]), ({ outcome }) => resolve(outcome))
   })
 }
 

@@ -3,7 +3,7 @@ import type { IncrementalSnapshot } from '../../src/consensus/execution/machine.
 import { MessageType } from '../../src/consensus/protocol/messages.ts'
 import type { Life } from '../simulator/life.ts'
 import type { World } from '../simulator/world.ts'
-import { add, ask, founded, holds, type Replica, reached, settled } from './steps.ts'
+import { add, ask, bootstrapped, holds, type Replica, reached, settled } from './steps.ts'
 
 /** At this pace the state of {@link fill} takes a minute. */
 const SLOW = 1
@@ -17,14 +17,14 @@ export const LARGE_STATES: { readonly [what: string]: () => Promise<void> } = {
   'a state that a member needs is written at full speed': () => neededState(false),
   'a state that a member needs is written at full speed, also in one piece': () => neededState(true),
   'a peer that is killed when it is asked for the state is left at once': () =>
-    silentGiver((giver) => giver.crash(), 400),
+    silentSender((sender) => sender.crash(), 400),
   'a peer that is stopped when it is asked for the state is left soon': () =>
-    silentGiver((giver) => giver.life?.process.pause(), 1000),
+    silentSender((sender) => sender.life?.process.pause(), 1000),
 }
 
-async function fill(world: World, place: Replica): Promise<void> {
+async function fill(world: World, replica: Replica): Promise<void> {
   const piece = 'x'.repeat(2000)
-  for (let bytes = 0; bytes < STATE_BYTES; bytes += piece.length) await settled(world, ask(place, `a k ${piece}`))
+  for (let bytes = 0; bytes < STATE_BYTES; bytes += piece.length) await settled(world, ask(replica, `a k ${piece}`))
 }
 
 /** Makes the machine produce its snapshot in many chunks, while commands continue. */
@@ -45,9 +45,9 @@ function divide({ life }: Replica): void {
  * returns: only 0 can send it the state, and without 2 there is no quorum.
  */
 async function neededState(inOnePiece: boolean): Promise<void> {
-  const world = await founded(4, { bytesPerMs: SLOW })
+  const world = await bootstrapped(4, { bytesPerMs: SLOW })
   const [zero, one, two, three] = world.replicas as [Replica, Replica, Replica, Replica]
-  if (!inOnePiece) for (const place of world.replicas) divide(place)
+  if (!inOnePiece) for (const replica of world.replicas) divide(replica)
   await fill(world, zero)
   two.crash()
   assert.is(await settled(world, zero.change({ kind: 'remove', id: 3 })), null)
@@ -69,15 +69,15 @@ async function neededState(inOnePiece: boolean): Promise<void> {
 }
 
 /** A member that has missed a change requests the state from a peer, which fails at that moment. */
-async function silentGiver(strike: (giver: Replica) => void, mostMs: number): Promise<void> {
-  let giver: Replica | null = null
+async function silentSender(strike: (sender: Replica) => void, maxMs: number): Promise<void> {
+  let sender: Replica | null = null
   const fate = (from: number, to: number, frame: Uint8Array) => {
-    if (giver !== null || from !== 2 || !holds(frame, MessageType.checkpointAsk)) return [1]
-    giver = world.replicas.find(({ memberId }) => memberId === to) as Replica
-    strike(giver)
+    if (sender !== null || from !== 2 || !holds(frame, MessageType.checkpointAsk)) return [1]
+    sender = world.replicas.find(({ memberId }) => memberId === to) as Replica
+    strike(sender)
     return []
   }
-  const world: World = await founded(3, { network: { fate } })
+  const world: World = await bootstrapped(3, { network: { fate } })
   const [zero, , two] = world.replicas as [Replica, Replica, Replica]
   await fill(world, zero)
   two.crash()
@@ -85,10 +85,10 @@ async function silentGiver(strike: (giver: Replica) => void, mostMs: number): Pr
   await reached(world, () => world.running.every(({ ready }) => ready), 'the others go on')
   await world.run(5000)
   two.start()
-  await reached(world, () => giver !== null, 'it asks')
+  await reached(world, () => sender !== null, 'it asks')
   const sinceMs = world.time.now
-  const remain = () => world.running.filter((place) => place !== giver)
+  const remain = () => world.running.filter((replica) => replica !== sender)
   await reached(world, () => remain().every(({ ready }) => ready), 'the others go on')
   const ms = world.time.now - sinceMs
-  assert.ok(ms < mostMs, `nobody is answered for ${ms} ms`)
+  assert.ok(ms < maxMs, `nobody is answered for ${ms} ms`)
 }

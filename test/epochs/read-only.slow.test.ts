@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { encodeGroup } from '../../src/consensus/execution/groups.ts'
 import type { World } from '../simulator/world.ts'
-import { add, ask, askGroup, founded, LOADED, listsOf, load, type Replica, reached, settled } from './steps.ts'
+import { add, ask, askGroup, bootstrapped, LOADED, listsOf, load, type Replica, reached, settled } from './steps.ts'
 
 /** Epochs in which no client changes anything (protocol.md §11, Read-only epochs). */
 const test = suite('read-only epochs')
@@ -13,11 +13,15 @@ const RESUME = { kind: 'writes', isReadOnly: false } as const
 const REFUSED = 'refused read_only'
 
 async function inEpoch(world: World, epoch: number): Promise<void> {
-  await reached(world, () => world.running.every((place) => place.ready && place.epoch === epoch), `epoch ${epoch}`)
+  await reached(
+    world,
+    () => world.running.every((replica) => replica.ready && replica.epoch === epoch),
+    `epoch ${epoch}`,
+  )
 }
 
 test('nothing changes any more, at any replica, until writes are resumed', async () => {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   const unload = load(world)
   await world.run(500)
@@ -26,10 +30,10 @@ test('nothing changes any more, at any replica, until writes are resumed', async
   const before = listsOf(one)
   assert.ok([...before.values()].some((list) => list !== ''))
   await world.run(3000)
-  for (const place of world.replicas) {
-    assert.equal(listsOf(place), before)
-    assert.is(await settled(world, ask(place, 'a a late')), REFUSED)
-    assert.is(await settled(world, ask(place, `r ${LOADED[0]}`)), before.get(LOADED[0] as string))
+  for (const replica of world.replicas) {
+    assert.equal(listsOf(replica), before)
+    assert.is(await settled(world, ask(replica, 'a a late')), REFUSED)
+    assert.is(await settled(world, ask(replica, `r ${LOADED[0]}`)), before.get(LOADED[0] as string))
   }
   assert.is(await settled(world, zero.change(END)), null, 'it is so already')
   assert.is(zero.epoch, 1)
@@ -42,7 +46,7 @@ test('nothing changes any more, at any replica, until writes are resumed', async
 
 test('a replica that was cut off, or down, acknowledges no write either', async () => {
   // The proposals of the partitioned replica are recovered when its silent links have closed.
-  const world = await founded(5, { requestTimeoutMs: 8000 })
+  const world = await bootstrapped(5, { requestTimeoutMs: 8000 })
   const [zero, one, two, three, four] = world.replicas as [Replica, Replica, Replica, Replica, Replica]
   const unload = load(world)
   await world.run(500)
@@ -55,16 +59,16 @@ test('a replica that was cut off, or down, acknowledges no write either', async 
   for (const other of [zero, one, two]) world.network.heal(other.memberId, three.memberId)
   four.start()
   await inEpoch(world, 1)
-  for (const place of [three, four]) {
-    assert.equal(listsOf(place), before)
-    assert.is(await settled(world, ask(place, 'a a late')), REFUSED)
+  for (const replica of [three, four]) {
+    assert.equal(listsOf(replica), before)
+    assert.is(await settled(world, ask(replica, 'a a late')), REFUSED)
   }
   assert.is(await settled(world, four.change(RESUME)), null)
   await unload()
 })
 
 test('a replica that has not learned of the read-only epoch yet still resumes writes on request', async () => {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   for (const other of [zero, one]) world.network.cut(other.memberId, two.memberId, 'silent')
   const ended = zero.change(END)
@@ -80,7 +84,7 @@ test('a replica that has not learned of the read-only epoch yet still resumes wr
 })
 
 test('a request that was done before is not refused when it is repeated: its result comes again', async () => {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const [zero, one] = world.replicas as [Replica, Replica]
   const request = (first: number) =>
     encodeGroup([new TextEncoder().encode(`a a ${first}`)], { session: 'mine', first, acknowledged: 0 })
@@ -93,7 +97,7 @@ test('a request that was done before is not refused when it is repeated: its res
 })
 
 test('no session expires until writes are resumed: a retry would be mistaken for a new request', async () => {
-  const world = await founded(3, { sessionTtlMs: 1000 })
+  const world = await bootstrapped(3, { sessionTtlMs: 1000 })
   const [zero, one] = world.replicas as [Replica, Replica]
   const options = { session: 'mine', first: 1, acknowledged: 0 }
   const request = encodeGroup([new TextEncoder().encode('a a once')], options)
@@ -107,16 +111,16 @@ test('no session expires until writes are resumed: a retry would be mistaken for
 })
 
 test('neither a change of the members nor the restart of all of them resumes writes', async () => {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const [zero] = world.replicas as [Replica]
   assert.is(await settled(world, ask(zero, 'a a first')), '1')
   assert.is(await settled(world, zero.change(END)), null)
   const joined = await add(world, zero)
   assert.is(await settled(world, ask(joined, 'a a late')), REFUSED)
-  for (const place of world.replicas) place.crash()
-  for (const place of world.replicas) place.start()
+  for (const replica of world.replicas) replica.crash()
+  for (const replica of world.replicas) replica.start()
   await inEpoch(world, 2)
-  for (const place of world.replicas) assert.is(await settled(world, ask(place, 'a a late')), REFUSED)
+  for (const replica of world.replicas) assert.is(await settled(world, ask(replica, 'a a late')), REFUSED)
   assert.is(await settled(world, ask(zero, 'r a')), 'first')
 })
 

@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { decodeFrame } from '../../src/consensus/codec/core.ts'
 import { type Unsealed, unsealed } from '../../src/consensus/codec/frame.ts'
 import { initialMembership } from '../../src/consensus/protocol/membership.ts'
-import { ask, founded, type Replica } from './steps.ts'
+import { ask, bootstrapped, type Replica } from './steps.ts'
 
 const test = suite('replicas on slow links')
 
@@ -24,20 +24,20 @@ test('decide values that take seconds, and send each of them about once', async 
     return [1]
   }
   const network = { ordered: true, bytesPerMs: () => BYTES_PER_MS, fate }
-  const world = await founded(3, { requestTimeoutMs: 10_000, network })
-  const answers = [0, 0, 0]
-  const write = async (place: Replica, id: number, bytes: number) => {
+  const world = await bootstrapped(3, { requestTimeoutMs: 10_000, network })
+  const responses = [0, 0, 0]
+  const write = async (replica: Replica, id: number, bytes: number) => {
     while (world.time.now < endMs) {
-      const answer = await ask(place, `a ${id} ${'x'.repeat(bytes)}`)
-      if (/^\d+$/.test(answer)) answers[id] = (answers[id] ?? 0) + 1
+      const response = await ask(replica, `a ${id} ${'x'.repeat(bytes)}`)
+      if (/^\d+$/.test(response)) responses[id] = (responses[id] ?? 0) + 1
     }
   }
   const endMs = world.time.now + 30_000
-  for (const [id, place] of world.replicas.entries()) void write(place, id, id === 0 ? 300_000 : 100_000)
+  for (const [id, replica] of world.replicas.entries()) void write(replica, id, id === 0 ? 300_000 : 100_000)
   await world.run(30_000)
-  const [large = 0, ...smaller] = answers
-  assert.ok(large >= 8 && smaller.every((count) => count >= 15), `${answers} were answered`)
-  const needed = 2 * answers.reduce((sum, count) => sum + count)
+  const [large = 0, ...smaller] = responses
+  assert.ok(large >= 8 && smaller.every((count) => count >= 15), `${responses} were answered`)
+  const needed = 2 * responses.reduce((sum, count) => sum + count)
   assert.ok(copies < 1.5 * needed, `${copies} copies, and ${needed} are needed`)
 })
 

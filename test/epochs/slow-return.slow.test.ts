@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { rounds } from '../support/volumes.ts'
-import { ask, founded, type Replica } from './steps.ts'
+import { ask, bootstrapped, type Replica } from './steps.ts'
 
 const test = suite('a replica that comes back with a slow disk')
 
@@ -11,19 +11,19 @@ const LONGEST_MS = 500
 const SLOW_MS = rounds(12_000)
 
 test('does not delay the clients of the others', async () => {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const [slow, ...others] = world.replicas as [Replica, ...Replica[]]
-  let [longestMs, answered] = [0, 0]
+  let [longestMs, acknowledged] = [0, 0]
   const endMs = world.time.now + 2000 + SLOW_MS
-  const write = async (place: Replica, id: number) => {
+  const write = async (replica: Replica, id: number) => {
     while (world.time.now < endMs) {
       const sinceMs = world.time.now
-      if (/^\d+$/.test(await ask(place, `a key-${id} x`))) answered++
+      if (/^\d+$/.test(await ask(replica, `a key-${id} x`))) acknowledged++
       longestMs = Math.max(longestMs, world.time.now - sinceMs)
       await new Promise<void>((resolve) => world.time.after(20, resolve, true))
     }
   }
-  for (const [id, place] of others.entries()) void write(place, id)
+  for (const [id, replica] of others.entries()) void write(replica, id)
   await world.run(1000)
   slow.crash()
   await world.run(1000)
@@ -31,7 +31,7 @@ test('does not delay the clients of the others', async () => {
   longestMs = 0
   slow.start()
   await world.run(SLOW_MS)
-  assert.ok(answered > SLOW_MS / 28, `${answered} answers`)
+  assert.ok(acknowledged > SLOW_MS / 28, `${acknowledged} answers`)
   assert.ok(longestMs < LONGEST_MS, `a client waited for ${Math.round(longestMs)} ms`)
 })
 

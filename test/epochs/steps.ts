@@ -32,9 +32,9 @@ export function ask(replica: Replica, text: string): Promise<string> {
 export function askGroup({ runner }: Replica, group: Uint8Array): Promise<string> {
   return new Promise((resolve) => {
     if (runner === null) return resolve('down')
-    runner.requests.read(group, 'linearizable', (answer) => {
-      if (answer.outcome !== 'done') return resolve(`${answer.outcome} ${answer.code}`)
-      const reader = new ResultReader(answer.results)
+    runner.requests.read(group, 'linearizable', (response) => {
+      if (response.outcome !== 'done') return resolve(`${response.outcome} ${response.code}`)
+      const reader = new ResultReader(response.results)
       let last = ''
       while (reader.next()) last = decoder.decode(reader.result)
       resolve(last)
@@ -58,10 +58,10 @@ export interface Scene extends Quiet {
 }
 
 /** Returns replicas that have bootstrapped a cluster of lists, on a quiet network. */
-export async function founded(founders: number, { network = {}, ...quiet }: Scene = {}): Promise<World> {
+export async function bootstrapped(initialMembers: number, { network = {}, ...quiet }: Scene = {}): Promise<World> {
   const { delayMs } = network
   const fate = delayMs === undefined ? {} : { fate: (from: number, to: number) => [delayMs(from, to)] }
-  const world = new World(quietOptions(founders, quiet), referenceEngine, {}, { ...fate, ...network })
+  const world = new World(quietOptions(initialMembers, quiet), referenceEngine, {}, { ...fate, ...network })
   for (const replica of world.replicas) replica.start()
   await reached(world, () => world.isAtRest(), 'bootstrapped')
   return world
@@ -74,7 +74,7 @@ export async function reached(world: World, condition: () => boolean, what: stri
 }
 
 /** Starts a learner, at a new address or at the given one. */
-export async function joiner(world: World, address?: string): Promise<Replica> {
+export async function startLearner(world: World, address?: string): Promise<Replica> {
   const replica = world.join(address === undefined ? {} : { address })
   await world.run(50)
   return replica
@@ -110,7 +110,7 @@ export function listsOf(replica: Replica, keys = LOADED): Map<string, string> {
 export const LOADED: readonly string[] = ['a0-0', 'b0-0', 'c0-0']
 
 export async function add(world: World, asked: Replica): Promise<Replica> {
-  const replica = await joiner(world)
+  const replica = await startLearner(world)
   await reached(world, () => asked.ready, 'the one that is asked takes part')
   assert.is(await settled(world, asked.change({ kind: 'add', address: replica.address })), null)
   await reached(world, () => replica.ready && asked.ready, 'it takes part')

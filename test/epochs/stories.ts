@@ -7,7 +7,19 @@ import { initialMembership } from '../../src/consensus/protocol/membership.ts'
 import { MessageType } from '../../src/consensus/protocol/messages.ts'
 import type { World } from '../simulator/world.ts'
 import { LARGE_STATES } from './large-states.ts'
-import { add, ask, foreigner, founded, holds, joiner, listsOf, load, type Replica, reached, settled } from './steps.ts'
+import {
+  add,
+  ask,
+  bootstrapped,
+  foreigner,
+  holds,
+  listsOf,
+  load,
+  type Replica,
+  reached,
+  settled,
+  startLearner,
+} from './steps.ts'
 
 const DECIDING: readonly number[] = [
   MessageType.ask,
@@ -66,9 +78,9 @@ async function unawareOf(ms: number, readMs = 0): Promise<Unaware> {
     return types.some((type) => DECIDING.includes(type))
   }
   const fate = (from: number, to: number, frame: Uint8Array) => (isKept(from, to, frame) ? [] : [1])
-  const world = await founded(3, { readMs, network: { fate } })
+  const world = await bootstrapped(3, { readMs, network: { fate } })
   const [zero, one] = world.replicas as [Replica, Replica]
-  const three = await joiner(world)
+  const three = await startLearner(world)
   await world.run(ms)
   keeps = true
   for (const id of [1, 2]) {
@@ -124,8 +136,8 @@ async function waitingGroup(): Promise<void> {
   one.fill('checkpoints')
   const group = encodeGroup(['r k', 'r m'].map((text) => new TextEncoder().encode(text)))
   const read = new Promise<string>((resolve) => {
-    one.runner?.requests.read(group, 'linearizable', (answer) => {
-      resolve(answer.outcome === 'done' ? Buffer.from(answer.results).toString('latin1') : answer.outcome)
+    one.runner?.requests.read(group, 'linearizable', (response) => {
+      resolve(response.outcome === 'done' ? Buffer.from(response.results).toString('latin1') : response.outcome)
     })
   })
   await world.run(20)
@@ -133,8 +145,8 @@ async function waitingGroup(): Promise<void> {
   await world.run(1500)
   heal()
   one.fill('nothing')
-  const answer = await settled(world, read)
-  assert.ok(answer.includes('x') || answer === 'unknown', `stale result: ${JSON.stringify(answer)}`)
+  const response = await settled(world, read)
+  assert.ok(response.includes('x') || response === 'unknown', `stale result: ${JSON.stringify(response)}`)
 }
 
 /** A replica that has closed its epoch lacks the writes of the next one, so it must not report its state as fresh. */
@@ -159,14 +171,14 @@ async function closedAge(): Promise<void> {
  * epoch. There is no session that would deduplicate the command.
  */
 async function left(): Promise<void> {
-  const world = await founded(3, { requestTimeoutMs: 60_000 })
+  const world = await bootstrapped(3, { requestTimeoutMs: 60_000 })
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   for (const id of [0, 1]) world.network.cut(id, 2)
-  const answer = ask(two, 'a k x')
+  const response = ask(two, 'a k x')
   await world.run(20)
   for (const id of [0, 1]) world.network.cut(2, id)
   const read = ask(two, 'r k')
-  const joined = await joiner(world)
+  const joined = await startLearner(world)
   await reached(world, () => hasIt(zero) && hasIt(one), 'the others have executed it')
   assert.is(await settled(world, zero.change({ kind: 'add', address: joined.address })), null)
   await reached(world, () => zero.ready && one.ready && joined.ready, 'the others go on')
@@ -175,7 +187,7 @@ async function left(): Promise<void> {
     world.network.heal(id, 2)
     world.network.heal(2, id)
   }
-  assert.is(await settled(world, answer), 'unknown timeout')
+  assert.is(await settled(world, response), 'unknown timeout')
   assert.is(await settled(world, read), 'x')
   await reached(world, () => two.ready, 'it follows')
   assert.is(await settled(world, ask(two, 'r k')), 'x')
@@ -183,7 +195,7 @@ async function left(): Promise<void> {
 
 /** Replica 3 joins and goes down, and a learner with another directory is started in its place. */
 async function otherDirectory(): Promise<void> {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const [zero] = world.replicas as [Replica]
   const three = await add(world, zero)
   three.crash()
@@ -202,7 +214,7 @@ async function otherDirectory(): Promise<void> {
  * place: if a peer accepted the copy, it would refuse the real replica.
  */
 async function copied(restarts: number, starts: number): Promise<void> {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const [, , two] = world.replicas as [Replica, Replica, Replica]
   const snapshot = two.copy()
   for (let i = 0; i < restarts; i++) {
@@ -226,7 +238,7 @@ async function copied(restarts: number, starts: number): Promise<void> {
  * its directory, which lacks votes, is started in its place. All peers have seen the later start.
  */
 async function earlierCopy(): Promise<void> {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   const snapshot = two.copy()
   two.crash()
@@ -235,9 +247,9 @@ async function earlierCopy(): Promise<void> {
   await world.run(1000)
   two.crash()
   await add(world, zero)
-  for (const place of [zero, one]) {
-    place.crash()
-    place.start()
+  for (const replica of [zero, one]) {
+    replica.crash()
+    replica.start()
   }
   two.start({ directory: snapshot, kind: 'copy' })
   await world.run(3000)
@@ -250,7 +262,7 @@ async function earlierCopy(): Promise<void> {
 
 /** A member of another cluster dials all members. */
 async function otherCluster(): Promise<void> {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   await foreigner(world)
   await world.run(2000)
   assert.is(await settled(world, ask(world.replicas[0] as Replica, 'a k x')), '1')
@@ -260,9 +272,9 @@ async function otherCluster(): Promise<void> {
 async function lateEnd(): Promise<void> {
   let isLate = true
   const fate = (_: number, __: number, frame: Uint8Array) => (isLate && holds(frame, MessageType.logEnd) ? [] : [1])
-  const world = await founded(3, { network: { fate } })
+  const world = await bootstrapped(3, { network: { fate } })
   const [zero] = world.replicas as [Replica]
-  const three = await joiner(world)
+  const three = await startLearner(world)
   const change = zero.change({ kind: 'add', address: three.address })
   await reached(world, () => zero.epoch === 1 && zero.ready, 'the members go on')
   assert.is(await settled(world, ask(zero, 'a k x')), '1')
@@ -275,9 +287,9 @@ async function lateEnd(): Promise<void> {
 
 /** Batches without a session execute between the creation of the learner feed and its checkpoint. */
 async function loadedOnce(): Promise<void> {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const [zero] = world.replicas as [Replica]
-  const three = await joiner(world)
+  const three = await startLearner(world)
   const change = zero.change({ kind: 'add', address: three.address })
   const writes: Promise<string>[] = []
   while (three.epoch < 1) {
@@ -303,8 +315,8 @@ async function enteredTwice(): Promise<void> {
     world.network.heal(1, other)
   }
   let fetches = false
-  world.onStage = (place, stage) => {
-    fetches ||= place === one && stage === 'fetches'
+  world.onStage = (replica, stage) => {
+    fetches ||= replica === one && stage === 'fetches'
   }
   await reached(world, () => fetches, 'it fetches a checkpoint')
   learn()
@@ -319,10 +331,10 @@ async function enteredTwice(): Promise<void> {
 
 /** The checkpoint that closes an epoch has no state. The disk takes no other one for a while; then comes a restart. */
 async function lackingState(): Promise<void> {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const [zero, one] = world.replicas as [Replica, Replica]
   assert.is(await settled(world, ask(zero, 'a k x')), '1')
-  const three = await joiner(world)
+  const three = await startLearner(world)
   const change = zero.change({ kind: 'add', address: three.address })
   await reached(world, () => one.epoch === 1, 'the change is executed')
   one.fill('checkpoints')
@@ -341,7 +353,7 @@ async function lackingState(): Promise<void> {
  * the first, which was acknowledged earlier: a backup must not contain only the second.
  */
 async function cutInTime(): Promise<void> {
-  const world = await founded(3, { bytesPerMs: 1e6 })
+  const world = await bootstrapped(3, { bytesPerMs: 1e6 })
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   const has = (key: string) => listsOf(zero, [key]).get(key)?.length !== 0
   for (const id of [1, 2]) world.network.cut(id, 0)
@@ -367,7 +379,7 @@ async function cutInTime(): Promise<void> {
 
 /** The journal of a replica hangs, and its disk takes a checkpoint; then comes a restart. */
 async function hangingJournal(): Promise<void> {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const [zero, , two] = world.replicas as [Replica, Replica, Replica]
   two.addedDiskMs = 60_000
   assert.is(await settled(world, ask(zero, 'a k x')), '1')
@@ -387,7 +399,7 @@ async function hangingJournal(): Promise<void> {
  * two of three have their disks, and one of them has everything.
  */
 async function lostDisk(): Promise<void> {
-  const world = await founded(3, { backlogLimitBytes: 20_000 })
+  const world = await bootstrapped(3, { backlogLimitBytes: 20_000 })
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   two.crash()
   const unload = load(world)
@@ -406,15 +418,15 @@ async function lostDisk(): Promise<void> {
  * the epoch, and is gone by the time the others know: they need each other to start it, too.
  */
 async function followsOthers(): Promise<void> {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   two.crash()
   assert.is(await settled(world, zero.change({ kind: 'writes', isReadOnly: true })), null)
   await reached(world, () => one.epoch === 1 && one.ready, 'the others are in the next epoch')
   two.start()
   await world.run(50)
-  world.onStage = (place, stage) => {
-    if (place !== zero) return
+  world.onStage = (replica, stage) => {
+    if (replica !== zero) return
     if (stage === 'closes') world.network.cut(zero.memberId, one.memberId)
     if (stage === 'has closed') world.network.heal(zero.memberId, one.memberId)
   }
@@ -427,6 +439,6 @@ async function followsOthers(): Promise<void> {
   assert.equal([one.epoch, two.epoch], [2, 2])
 }
 
-function hasIt(place: Replica): boolean {
-  return listsOf(place, ['k']).get('k') === 'x'
+function hasIt(replica: Replica): boolean {
+  return listsOf(replica, ['k']).get('k') === 'x'
 }

@@ -39,11 +39,11 @@ function send({ runner }: Replica, command: Uint8Array, how: Consistency = 'log'
   // The simulator identifies a write by the first command of its group.
   const commands = how === 'log' ? [getCommand(`~${++names}`), command] : [command]
   return new Promise((resolve) => {
-    runner?.requests.read(encodeGroup(commands), how, (answer) => {
-      if (answer.outcome !== 'done') return resolve(answer.code)
+    runner?.requests.read(encodeGroup(commands), how, (response) => {
+      if (response.outcome !== 'done') return resolve(response.code)
       try {
-        if (how === 'log') done(lastResult(answer.results))
-        else remainingMs(readResult(onlyResult(answer.results)))
+        if (how === 'log') done(lastResult(response.results))
+        else remainingMs(readResult(onlyResult(response.results)))
         resolve('done')
       } catch (error) {
         resolve((error as EpaxosError).code)
@@ -159,8 +159,8 @@ test('each time a replica loses the time, it refuses XADD * so that clients can 
   const { requests, member } = zero.runner as EpochRunner
   const xadd = async () => {
     const group = encodeGroup([getCommand(`~${++names}`), collectionCommand('xadd', ['s'], ['*', 'f', 'v'])])
-    const answer = await settled(world, new Promise<GroupResponse>((respond) => requests.read(group, 'log', respond)))
-    return answer.outcome === 'done' ? 'proposed' : `${answer.outcome}: ${answer.code}`
+    const response = await settled(world, new Promise<GroupResponse>((respond) => requests.read(group, 'log', respond)))
+    return response.outcome === 'done' ? 'proposed' : `${response.outcome}: ${response.code}`
   }
   for (let period = 0; period < 2; period++) {
     assert.is(await xadd(), 'proposed')

@@ -202,7 +202,7 @@ export const CHANGES: readonly Mutant[] = [
         to: 'if (isTransferringHere) {',
       },
     ],
-    hunter: { by: 'test', file: 'consensus/node/renewal.test.ts' },
+    hunter: { by: 'test', file: 'consensus/node/rollover.test.ts' },
   },
   {
     name: 'the checkpoint of a peer takes the place of votes in an epoch that has begun meanwhile',

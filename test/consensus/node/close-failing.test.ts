@@ -47,8 +47,8 @@ test('requests in flight get the outcome unknown, and the failure is reported', 
     return member.notReady === null
   }, 'the member to be ready')
   await started
-  const answers: GroupResponse[] = []
-  member.requests.submit(encodeGroup([putCommand('k', 'v')]), (answer) => answers.push({ ...answer }))
+  const responses: GroupResponse[] = []
+  member.requests.submit(encodeGroup([putCommand('k', 'v')]), (response) => responses.push({ ...response }))
   const closed = member.close()
   await turn()
   disk.full = true
@@ -59,7 +59,7 @@ test('requests in flight get the outcome unknown, and the failure is reported', 
     ['storage'],
   )
   assert.equal(
-    answers.map(({ outcome }) => outcome),
+    responses.map(({ outcome }) => outcome),
     ['unknown'],
   )
 })

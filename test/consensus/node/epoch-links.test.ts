@@ -25,15 +25,15 @@ function links(): EpochLinks {
 /** Where a replica that calls itself replica 2 is, and which directory it has. */
 const machine = (number: number) => ({ address: memberAddress(number), incarnation: new Uint8Array(16).fill(number) })
 
-const joiner = { id: 2, epoch: 0, replicas: 0, bootstrapped: false, clusterId: null, ...machine(4) }
+const learner = { id: 2, epoch: 0, replicas: 0, bootstrapped: false, clusterId: null, ...machine(4) }
 const member = { id: 2, epoch: 1, replicas: 3, bootstrapped: true, clusterId: 'c', ...machine(5) }
 
 test('a learner does not displace the links of a replica that got its id in a later epoch', async () => {
   const { handlers } = links()
   const admit = (claim: object, dialled = false) => handlers.admit(2, claim as Claim, dialled, 1)
-  assert.is(await admit(joiner), 'yes', 'it is to become replica 2')
+  assert.is(await admit(learner), 'yes', 'it is to become replica 2')
   assert.is(await admit(member), 'yes', 'this one is')
-  for (const dialled of [true, false]) assert.is(await admit(joiner, dialled), 'row')
+  for (const dialled of [true, false]) assert.is(await admit(learner, dialled), 'row')
   assert.is(await admit(member), 'yes')
 })
 
@@ -41,7 +41,7 @@ test('in the next epoch each id may be used again', async () => {
   const replica = links()
   await replica.handlers.admit(2, member as unknown as Claim, false, 1)
   replica.reset()
-  assert.is(await replica.handlers.admit(2, joiner as unknown as Claim, false, 1), 'yes')
+  assert.is(await replica.handlers.admit(2, learner as unknown as Claim, false, 1), 'yes')
 })
 
 test.run()

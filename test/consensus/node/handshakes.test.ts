@@ -55,22 +55,22 @@ test('a refusal is logged once, however often the peer is dialled', async () => 
   for (let i = 0; i < 3; i++) for (const peer of [1, 7]) handshakes.refused(peer, 'foreign', CLUSTER)
   assert.is(log.length, 2)
 
-  const ofJoiner: string[] = []
+  const ofLearner: string[] = []
   const started: TransportHandlers[] = []
   const transport = { start: async (given: TransportHandlers) => void started.push(given), close: async () => {} }
-  const joiner = new EpochRunner({
+  const learner = new EpochRunner({
     ...{ identity: joinerAt('replica-2:1'), startNonce: new Uint8Array(16), transport: transport as Transport },
     ...{ engine: wasmEngine.make(1), machine: new KeyValueMachine(), journal: null, clock: realClock },
-    ...{ random: Math.random, requestTimeoutMs: 1000, failed: () => {}, logger: loggerTo(ofJoiner) },
+    ...{ random: Math.random, requestTimeoutMs: 1000, failed: () => {}, logger: loggerTo(ofLearner) },
   })
-  await joiner.start()
+  await learner.start()
   const [{ refused, admit }] = started as [TransportHandlers]
   for (let i = 0; i < 3; i++) refused(0, 'unknown', CLUSTER)
-  assert.equal(ofJoiner, ['connection refused by peer'])
+  assert.equal(ofLearner, ['connection refused by peer'])
   await admit(0, claimOf(0, 3, { clusterId: CLUSTER, bootstrapped: true }), true, 0)
   refused(0, 'unknown', CLUSTER)
-  assert.is(ofJoiner.length, 2, 'it was welcomed in between')
-  await joiner.close()
+  assert.is(ofLearner.length, 2, 'it was welcomed in between')
+  await learner.close()
 })
 
 test.run()

@@ -47,8 +47,8 @@ type Fields = Record<string, unknown>
 /** A message of the type in which every number may be an extreme. */
 function extreme(random: Random, type: number): Message {
   const fields = message(random, type as Message['type'], 3) as unknown as Fields
-  const at = (least: number, most = 2 ** 53 - 1): number => {
-    return Math.min(most, Math.max(least, random.pick(EXTREMES)))
+  const at = (min: number, max = 2 ** 53 - 1): number => {
+    return Math.min(max, Math.max(min, random.pick(EXTREMES)))
   }
   for (const [name, value] of Object.entries(fields)) {
     if (name === 'epoch') fields[name] = random.chance(0.05) ? at(0, 2 ** 32 - 1) : 0

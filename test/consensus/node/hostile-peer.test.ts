@@ -30,7 +30,7 @@ const NOOP: Commit = {
 }
 
 /** Corrupt frames, with the log line that reports each. Each closes its link. */
-const DAMAGED: readonly (readonly [string, Uint8Array, RegExp])[] = [
+const CORRUPT: readonly (readonly [string, Uint8Array, RegExp])[] = [
   ['a byte', Uint8Array.of(7), /corrupt frame from replica 1/],
   ['garbage', new Uint8Array(4096).fill(0xa5), /corrupt frame from replica 1/],
   ['half a frame', sealed(encodeMessage(NOOP)).slice(0, 20), /corrupt frame from replica 1/],
@@ -98,7 +98,7 @@ test('garbage, unknown types, rows, epochs and long frames are dropped and have 
     for (const [what, message, line] of MISTAKES) await sendOne(mistaken, what, sealed(message), line)
     assert.not(mistaken.closed)
     mistaken.socket.terminate()
-    for (const [what, frame, line] of DAMAGED) {
+    for (const [what, frame, line] of CORRUPT) {
       const peer = await greet()
       await sendOne(peer, what, frame, line)
       await peer.hungUp()

@@ -19,7 +19,7 @@ const REPLICAS = 3
 const HOP_MS = 5
 
 /** The limit per replica: five heartbeats from each peer, their effects, and a few checks. */
-const MOST_EVENTS_PER_SECOND = 20
+const MAX_EVENTS_PER_SECOND = 20
 
 test('sleeps until something is due, suspects a silent peer as early as a busy replica, and responds at once', async () => {
   const time = new VirtualTime()
@@ -54,12 +54,12 @@ test('sleeps until something is due, suspects a silent peer as early as a busy r
 
   events.fill(0)
   await wait(10_000)
-  for (const count of events) assert.ok(count / 10 < MOST_EVENTS_PER_SECOND, `${events} events in 10 s`)
+  for (const count of events) assert.ok(count / 10 < MAX_EVENTS_PER_SECOND, `${events} events in 10 s`)
 
   let outcome = ''
   const askedMs = time.now
-  zero.requests.submit(encodeGroup([putCommand('k', 'v')]), (answer) => {
-    outcome = answer.outcome
+  zero.requests.submit(encodeGroup([putCommand('k', 'v')]), (response) => {
+    outcome = response.outcome
   })
   await wait(1000, () => outcome !== '')
   assert.is(outcome, 'done')

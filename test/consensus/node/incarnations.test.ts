@@ -16,7 +16,7 @@ class Subject {
   readonly journal: MemberRecord[] = []
   readonly superseded: number[] = []
   heard = 0
-  founded = 0
+  bootstrapped = 0
   startNonce = nonce(99)
   incarnations: Incarnations
   #waiting: (() => void)[] = []
@@ -40,7 +40,7 @@ class Subject {
       },
       heard: () => this.heard,
       superseded: (peer) => this.superseded.push(peer),
-      bootstrapped: () => this.founded++,
+      bootstrapped: () => this.bootstrapped++,
     })
   }
 
@@ -75,12 +75,12 @@ class Subject {
   }
 
   /** Admits replicas 1 and 2, and completes the bootstrap. */
-  async found(): Promise<string> {
+  async bootstrap(): Promise<string> {
     for (const id of [1, 2]) assert.is(await this.admits(claimOf(id, 3), true), 'again')
     const { clusterId } = this.incarnations.handshakeState
     assert.ok(clusterId)
     for (const id of [1, 2]) assert.is(await this.admits(claimOf(id, 3, { clusterId }), true), 'yes')
-    assert.is(this.founded, 1)
+    assert.is(this.bootstrapped, 1)
     return clusterId
   }
 }
@@ -118,23 +118,23 @@ test('the cluster has an id when all members are durably known, and is bootstrap
   assert.equal(incarnations.missing, [1, 2], 'what a dialler names says nothing of its welcome')
   assert.is(await subject.admits(claimOf(1, 3, { clusterId: 'f'.repeat(32) }), true), 'again')
   assert.is(await subject.admits(claimOf(1, 3, { clusterId }), true), 'yes')
-  assert.equal([incarnations.missing, subject.founded], [[2], 0])
+  assert.equal([incarnations.missing, subject.bootstrapped], [[2], 0])
   assert.is(await subject.admits(claimOf(2, 3, { clusterId }), true), 'yes')
-  assert.equal([incarnations.missing, subject.founded, incarnations.handshakeState.bootstrapped], [[], 1, true])
+  assert.equal([incarnations.missing, subject.bootstrapped, incarnations.handshakeState.bootstrapped], [[], 1, true])
 })
 
 test('members restored from different backups have no common cluster id and do not bootstrap', async () => {
   const names = new Set<string>()
   for (const origin of [undefined, 'a'.repeat(64), 'b'.repeat(64), 'a'.repeat(64)]) {
-    names.add(await new Subject(origin).found())
+    names.add(await new Subject(origin).bootstrap())
   }
   assert.is(names.size, 3)
   const subject = new Subject('a'.repeat(64))
   for (const id of [1, 2]) await subject.admits(claimOf(id, 3), true)
-  const clusterId = await new Subject('b'.repeat(64)).found()
+  const clusterId = await new Subject('b'.repeat(64)).bootstrap()
   for (const id of [1, 2]) assert.is(await subject.admits(claimOf(id, 3, { clusterId }), true), 'again')
   assert.is(await subject.admits(claimOf(1, 3, { clusterId, bootstrapped: true })), 'foreign')
-  assert.is(subject.founded, 0)
+  assert.is(subject.bootstrapped, 0)
 })
 
 test('a replica that learns of the bootstrap from one member needs nothing from the others', async () => {
@@ -142,23 +142,23 @@ test('a replica that learns of the bootstrap from one member needs nothing from 
   for (const id of [1, 2]) await subject.admits(claimOf(id, 3))
   const { clusterId } = subject.incarnations.handshakeState
   assert.is(await subject.admits(claimOf(1, 3, { clusterId, bootstrapped: true })), 'yes')
-  assert.is(subject.founded, 1)
+  assert.is(subject.bootstrapped, 1)
   const other = new Subject()
   for (const id of [1, 2]) await other.admits(claimOf(id, 3))
   await other.admits(claimOf(1, 3, { clusterId }), true)
   other.incarnations.onFrame(2)
   await other.sync()
-  assert.is(other.founded, 0, 'what 2 knows was not named')
+  assert.is(other.bootstrapped, 0, 'what 2 knows was not named')
   other.incarnations.onFrame(1)
   await other.sync()
-  assert.is(other.founded, 1)
+  assert.is(other.bootstrapped, 1)
 })
 
 test('all of it survives a restart, and nothing that was not durable', async () => {
   const subject = new Subject()
-  const clusterId = await subject.found()
+  const clusterId = await subject.bootstrap()
   subject.restart()
-  assert.equal([subject.founded, subject.incarnations.handshakeState.clusterId], [2, clusterId])
+  assert.equal([subject.bootstrapped, subject.incarnations.handshakeState.clusterId], [2, clusterId])
   assert.is(await subject.admits(claimOf(1, 3, { incarnation: nonce(50) })), 'amnesiac')
   const half = new Subject()
   void half.incarnations.admit(1, claimOf(1, 3), false)
@@ -182,7 +182,7 @@ test('each start has a number one above the last, and reports its position in th
 
 test('another incarnation is refused permanently, and so is a bootstrapped peer with another cluster id', async () => {
   const subject = new Subject()
-  const clusterId = await subject.found()
+  const clusterId = await subject.bootstrap()
   for (const dialled of [true, false]) {
     assert.is(await subject.admits(claimOf(1, 3, { incarnation: nonce(50) }), dialled), 'amnesiac')
     assert.is(
@@ -197,14 +197,14 @@ test('another incarnation is refused permanently, and so is a bootstrapped peer 
 
 test('a learner is admitted by no initial member, unless a member has asked for it', async () => {
   const subject = new Subject()
-  await subject.found()
+  await subject.bootstrap()
   const claim = { ...claimOf(2, 3), id: 3, replicas: 0 }
   for (const dialled of [true, false]) assert.is(await subject.admits(claim, dialled), 'unknown')
 })
 
 test('a later start is admitted and ends the earlier one; an earlier one, and its twin, are refused', async () => {
   const subject = new Subject()
-  const clusterId = await subject.found()
+  const clusterId = await subject.bootstrap()
   const say = (number: number, fill: number, journal: number) =>
     subject.admits(claimOf(1, 3, { ...startOf(number, fill, journal), clusterId, bootstrapped: true }))
   subject.superseded.length = 0
@@ -225,7 +225,7 @@ test('a later start is admitted and ends the earlier one; an earlier one, and it
 
 test('of two starts that are being admitted at a time the later one is', async () => {
   const subject = new Subject()
-  const clusterId = await subject.found()
+  const clusterId = await subject.bootstrap()
   const say = (number: number, fill: number) =>
     subject.incarnations.admit(
       1,
@@ -270,14 +270,14 @@ test('an older copy is refused however often it starts', async () => {
 
 test('the snapshot restores starts, peers and the bootstrap, including pending writes', async () => {
   const subject = new Subject()
-  const clusterId = await subject.found()
+  const clusterId = await subject.bootstrap()
   subject.heard = 17
-  const image = subject.incarnations.snapshot()
+  const snapshot = subject.incarnations.snapshot()
   const restored = new Subject()
-  for (const record of image) restored.incarnations.restore(record)
+  for (const record of snapshot) restored.incarnations.restore(record)
   restored.incarnations.restored()
-  const { start, earlier, bootstrapped: founded } = restored.incarnations.handshakeState
-  assert.equal([start.number, earlier.length, founded], [2, EARLIER_START_BYTES, true])
+  const { start, earlier, bootstrapped } = restored.incarnations.handshakeState
+  assert.equal([start.number, earlier.length, bootstrapped], [2, EARLIER_START_BYTES, true])
   assert.is(restored.incarnations.handshakeState.clusterId, clusterId)
   assert.is(await restored.admits({ ...claimOf(1, 3, { clusterId }), ...startOf(2, 7, 17) }), 'copy', 'it had said 17')
 
@@ -298,9 +298,9 @@ test('the snapshot restores starts, peers and the bootstrap, including pending w
 
 test('a start that the journal repeats after the checkpoint counts once', () => {
   const subject = new Subject()
-  const image = subject.incarnations.snapshot()
+  const snapshot = subject.incarnations.snapshot()
   const restored = new Subject()
-  for (const record of [...image, ...image]) restored.incarnations.restore(record)
+  for (const record of [...snapshot, ...snapshot]) restored.incarnations.restore(record)
   restored.incarnations.restored()
   assert.equal(restored.incarnations.handshakeState.start.number, 2)
   assert.is(restored.incarnations.handshakeState.earlier.length, EARLIER_START_BYTES)

@@ -89,8 +89,8 @@ test('any client calls them over HTTP', async () => {
   await db.ready()
   const post = async (name: string, body: string, headers = {}) => {
     const { status, text } = await ask(`http://127.0.0.1:${server.port}`, 'POST', `/call/${name}`, body, headers)
-    const answer = JSON.parse(text)
-    return [status, answer?.error?.code ?? answer]
+    const response = JSON.parse(text)
+    return [status, response?.error?.code ?? response]
   }
   assert.equal(await post('holder', '["12A"]'), [200, null])
   const once = { 'Epaxos-Session': 'one', 'Epaxos-Request': '1' }

@@ -15,7 +15,7 @@ const test = suite('the version of a state machine')
 class Lists extends ListMachine {
   override readonly version: number
   /** The versions that the machine was notified of. */
-  readonly told: number[] = []
+  readonly notified: number[] = []
 
   constructor(version: number) {
     super()
@@ -24,7 +24,7 @@ class Lists extends ListMachine {
 
   override useVersion(level: ClusterVersion): void {
     super.useVersion(level)
-    this.told.push(level.machine)
+    this.notified.push(level.machine)
   }
 }
 
@@ -50,7 +50,7 @@ test('is upgraded when all replicas have the new release, and the application is
     assert.is(level.machine, 3)
     await replicas.ready()
     for (const { replica } of replicas.served) assert.is(replica.machineVersion, 3)
-    for (const { told } of machines.slice(-3)) assert.equal([told[0], told.at(-1)], [2, 3])
+    for (const { notified } of machines.slice(-3)) assert.equal([notified[0], notified.at(-1)], [2, 3])
   } finally {
     await replicas.close()
   }
@@ -81,18 +81,18 @@ test('differs among initial members: they refuse each other, and none suggests a
       [2, 3],
       [3, 3],
     ]) {
-      const founders = await Promise.all(
+      const initialMembers = await Promise.all(
         releases.map((release, id) =>
           Replica.open({ id, peers, data: join(data, `${id}`), machine: new Lists(release) }),
         ),
       )
       try {
-        for (const founder of founders) {
-          await until('it is refused', async () => /incompatible protocol version/.test(founder.notReady ?? ''))
-          assert.equal(founder.status().warnings, [])
+        for (const initialMember of initialMembers) {
+          await until('it is refused', async () => /incompatible protocol version/.test(initialMember.notReady ?? ''))
+          assert.equal(initialMember.status().warnings, [])
         }
       } finally {
-        for (const founder of founders) await founder.close()
+        for (const initialMember of initialMembers) await initialMember.close()
       }
     }
   }))

@@ -50,26 +50,26 @@ test('a state machine that would lose its state is refused before it has one', (
 })
 
 test('a replica that joins has neither id nor peers, a port, and a disk', () => {
-  const joiner: ReplicaOptions = { join: '[::1]:7105', data: 'data', machine: new KeyValueMachine() }
-  const refusedJoiner = (wrong: Partial<ReplicaOptions>, why: RegExp) =>
-    throws(() => resolveOptions({ ...joiner, ...wrong }), ['configuration', why])
-  const { id, peers, listen, data } = resolveOptions(joiner)
+  const learner: ReplicaOptions = { join: '[::1]:7105', data: 'data', machine: new KeyValueMachine() }
+  const refusedLearner = (wrong: Partial<ReplicaOptions>, why: RegExp) =>
+    throws(() => resolveOptions({ ...learner, ...wrong }), ['configuration', why])
+  const { id, peers, listen, data } = resolveOptions(learner)
   assert.equal({ id, peers, listen, data }, { id: null, peers: [], listen: { host: '::1', port: 7105 }, data: 'data' })
   assert.equal(resolveOptions(good).listen, { host: '127.0.0.1', port: 7101 })
-  refusedJoiner({ id: 0 }, /join cannot be combined with id or peers/)
-  refusedJoiner({ peers: ['127.0.0.1:7101'] }, /join cannot be combined with id or peers/)
-  refusedJoiner({ durability: 'memory' }, /durability memory cannot join/)
-  refusedJoiner({ join: '127.0.0.1' }, /must be HOST:PORT, got 127\.0\.0\.1$/)
-  refusedJoiner({ join: '' }, /invalid address/)
-  refusedJoiner({ join: '127.0.0.1:0' }, /port must not be 0/)
+  refusedLearner({ id: 0 }, /join cannot be combined with id or peers/)
+  refusedLearner({ peers: ['127.0.0.1:7101'] }, /join cannot be combined with id or peers/)
+  refusedLearner({ durability: 'memory' }, /durability memory cannot join/)
+  refusedLearner({ join: '127.0.0.1' }, /must be HOST:PORT, got 127\.0\.0\.1$/)
+  refusedLearner({ join: '' }, /invalid address/)
+  refusedLearner({ join: '127.0.0.1:0' }, /port must not be 0/)
   for (const host of ['0.0.0.0', '0', '00.0.0.0', '[::]', '[::0]', '[::ffff:0.0.0.0]']) {
-    refusedJoiner({ join: `${host}:7105`, secret: 'of many bytes' }, /must not be a wildcard address/)
+    refusedLearner({ join: `${host}:7105`, secret: 'of many bytes' }, /must not be a wildcard address/)
   }
-  refusedJoiner({ join: '10.0.0.1:7105' }, /non-loopback address \(10\.0\.0\.1\) needs a secret/)
-  assert.is(resolveOptions({ ...joiner, join: '10.0.0.1:7105', secret: 'of many bytes' }).listen.port, 7105)
-  const { id: _, peers: __, ...nobody } = good
-  throws(() => resolveOptions(nobody), /either id and peers, or join/)
-  throws(() => resolveOptions({ ...nobody, id: 0 }), /either id and peers, or join/)
+  refusedLearner({ join: '10.0.0.1:7105' }, /non-loopback address \(10\.0\.0\.1\) needs a secret/)
+  assert.is(resolveOptions({ ...learner, join: '10.0.0.1:7105', secret: 'of many bytes' }).listen.port, 7105)
+  const { id: _, peers: __, ...anonymous } = good
+  throws(() => resolveOptions(anonymous), /either id and peers, or join/)
+  throws(() => resolveOptions({ ...anonymous, id: 0 }), /either id and peers, or join/)
 })
 
 test('a timeout is one that a timer can wait for', () => {

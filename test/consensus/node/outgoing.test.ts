@@ -88,9 +88,9 @@ test('a frame of another epoch is counted and not handled, and a corrupt one is 
   assert.is(handled.length, 1)
   assert.ok(receive(other as Uint8Array))
   assert.equal([handled.length, drops], [1, ['epoch: from replica 1: a frame of epoch 1 in epoch 0']])
-  const damaged = (own as Uint8Array).slice()
-  damaged[4] = 1
-  assert.not(receive(damaged))
+  const corrupt = (own as Uint8Array).slice()
+  corrupt[4] = 1
+  assert.not(receive(corrupt))
   assert.equal([handled.length, drops[1]], [1, 'corrupt: corrupt frame from replica 1'])
 })
 

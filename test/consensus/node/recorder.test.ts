@@ -44,7 +44,7 @@ test('a footprint that is too large is cut, and everything touches every key', (
 
 test('a replica reports how far back it knows the keys of all instances', () => {
   let nowMs = 1000
-  const options = { engine: { replicas: 1 }, clock: { now: () => nowMs }, lookers: new InstanceObservers() }
+  const options = { engine: { replicas: 1 }, clock: { now: () => nowMs }, observers: new InstanceObservers() }
   const recorder = new Recorder({ options } as unknown as Recorded)
   assert.equal(recorder.reach, { lastMs: 0, isCut: false })
   const commands = new Uint8Array(64)
@@ -70,27 +70,27 @@ test('a replica reports how far back it knows the keys of all instances', () => 
 })
 
 test('an instance is shown with all its steps or not at all, 1,000 in a second', () => {
-  const lookers = new InstanceObservers()
-  const end = lookers.observe(() => {})
+  const observers = new InstanceObservers()
+  const end = observers.observe(() => {})
   const steps = new Map<number, number>()
   for (let slot = 1; slot <= 5000; slot++) {
     for (const isLast of [false, false, true]) {
       // Each ends long after it began.
       const nowMs = slot / 5 + (isLast ? 150 : 0)
-      if (lookers.samples(0, slot, isLast, nowMs)) steps.set(slot, (steps.get(slot) ?? 0) + 1)
+      if (observers.samples(0, slot, isLast, nowMs)) steps.set(slot, (steps.get(slot) ?? 0) + 1)
     }
   }
   assert.ok([...steps.values()].every((count) => count === 3))
   assert.ok(steps.size >= 900 && steps.size <= 1200, String(steps.size))
-  assert.is(lookers.skipped, 5000 - steps.size)
+  assert.is(observers.skipped, 5000 - steps.size)
   end()
-  assert.is(lookers.isObserved, false)
+  assert.is(observers.isObserved, false)
 })
 
 test('an instance that started before the observer subscribed is not shown', () => {
-  const lookers = new InstanceObservers()
-  lookers.observe(() => {})
-  assert.equal([lookers.samples(1, 5, true, 1000), lookers.skipped], [false, 0])
+  const observers = new InstanceObservers()
+  observers.observe(() => {})
+  assert.equal([observers.samples(1, 5, true, 1000), observers.skipped], [false, 0])
 })
 
 test.run()

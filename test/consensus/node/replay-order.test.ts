@@ -53,12 +53,13 @@ const valueIn = (machine: KeyValueMachine, key: string) =>
   Buffer.from(readResult(apply(machine, getCommand(key))).value).toString()
 
 /** The state after a replay of the journal after value `number`, from this snapshot of the core, if any. */
-async function stateAfter(journal: Journal, number: number, replicas: number, image?: readonly Uint8Array[]) {
+async function stateAfter(journal: Journal, number: number, replicas: number, snapshot?: readonly Uint8Array[]) {
   const machine = new KeyValueMachine()
   const state = new OfflineReplica({
     ...{ members: members(replicas), row: 1, engine: wasmEngine.make(replicas), machine, readBatch: null },
   })
-  if (image !== undefined) for (const part of decodeCoreSnapshot(image, members(replicas))) state.core.restore(part)
+  if (snapshot !== undefined)
+    for (const part of decodeCoreSnapshot(snapshot, members(replicas))) state.core.restore(part)
   const parts = { core: state.core, incarnations: { restore: () => {} }, clock: realClock }
   const execute = () => {
     state.execute()

@@ -18,7 +18,7 @@ import { MemoryNetwork, MemoryTransport } from '../../support/memory-links.ts'
 const test = suite('a replica that replays a long journal')
 
 const NOOPS = 100_000
-const LOOK_MS = 5
+const CHECK_MS = 5
 
 /** 1.1 is open; no-ops of another row follow. */
 function longJournal(disk: MemoryDisk): void {
@@ -44,12 +44,12 @@ test('starts nothing before the replay has finished, however often its disk has 
   const disk = new MemoryDisk({ schedule: (written) => setImmediate(written) })
   longJournal(disk)
   const failures: string[] = []
-  const impatient = { ...realClock, every: (_: number, action: () => void) => realClock.every(LOOK_MS, action) }
-  let looks = 0
+  const impatient = { ...realClock, every: (_: number, action: () => void) => realClock.every(CHECK_MS, action) }
+  let checks = 0
   const space = {
     ...{ nearlyFullBytes: 2, fullBytes: 1 },
     // Once full, then with space again, and so on.
-    free: async () => 2 * (looks++ % 2),
+    free: async () => 2 * (checks++ % 2),
   }
   const identity = {
     ...{ cluster: 'replay', members: members(3), id: 0, address: memberAddress(0), clientUrl: '' },

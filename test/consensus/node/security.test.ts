@@ -21,11 +21,11 @@ function watched(tls: Credentials | null): { security: Security; logged: string[
   return { security: new Security(tls, { info: log, warn: log, error: log }), logged }
 }
 
-async function expiring(days: number, lifetimeDays: number): Promise<Credentials> {
+async function expiring(days: number, validityDays: number): Promise<Credentials> {
   const { notAfter } = validFor(days + 1)
-  const notBefore = new Date(notAfter.getTime() - lifetimeDays * DAY_MS)
-  const authority = await TestAuthority.make()
-  return Credentials.open(await authority.sign(['a'], { notBefore, notAfter }), 'a')
+  const notBefore = new Date(notAfter.getTime() - validityDays * DAY_MS)
+  const ca = await TestAuthority.make()
+  return Credentials.open(await ca.sign(['a'], { notBefore, notAfter }), 'a')
 }
 
 test('ports beyond loopback without TLS are named, once a day in the log', () => {
@@ -40,8 +40,8 @@ test('ports beyond loopback without TLS are named, once a day in the log', () =>
 })
 
 test('with TLS there is no warning until the certificate expires soon, relative to its validity', async () => {
-  const warns = async (days: number, lifetimeDays: number) => {
-    const { security } = watched(await expiring(days, lifetimeDays))
+  const warns = async (days: number, validityDays: number) => {
+    const { security } = watched(await expiring(days, validityDays))
     security.recordListener('10.0.0.1', 'replicas')
     return security.warnings.join()
   }
@@ -53,15 +53,15 @@ test('with TLS there is no warning until the certificate expires soon, relative 
 })
 
 test('for a CA that was renewed with the same key, the copy that peers use counts', async () => {
-  const authority = await TestAuthority.make()
+  const ca = await TestAuthority.make()
   const { notAfter, ...from } = validFor(50)
-  const own = await authority.sign(['a'], { ...from, notAfter })
-  const expired = await authority.renewed({ ...from, notAfter: new Date(Date.now() - 1000) })
-  const sooner = await authority.renewed(validFor(20))
+  const own = await ca.sign(['a'], { ...from, notAfter })
+  const expired = await ca.renewed({ ...from, notAfter: new Date(Date.now() - 1000) })
+  const sooner = await ca.renewed(validFor(20))
   for (const copies of [
-    [expired, authority.ca],
-    [authority.ca, expired],
-    [sooner, expired, authority.ca],
+    [expired, ca.ca],
+    [ca.ca, expired],
+    [sooner, expired, ca.ca],
   ]) {
     const { security } = watched(await Credentials.open({ ...own, ca: copies.join('') }, 'a'))
     assert.is(security.status.certificateUntil, new Date(Math.floor(notAfter.getTime() / 1000) * 1000).toISOString())
@@ -71,16 +71,16 @@ test('for a CA that was renewed with the same key, the copy that peers use count
 })
 
 test('invalid new files are a warning until they are valid', async () => {
-  const authority = await TestAuthority.make()
+  const ca = await TestAuthority.make()
   const folder = mkdtempSync(join(tmpdir(), 'epaxos-security-'))
   const cert = join(folder, 'cert')
   try {
-    const own = await authority.sign(['a'])
+    const own = await ca.sign(['a'])
     writeFileSync(cert, own.cert + own.key)
-    const tls = await Credentials.open({ cert, key: cert, ca: authority.ca }, 'a')
+    const tls = await Credentials.open({ cert, key: cert, ca: ca.ca }, 'a')
     const { security } = watched(tls)
     // A certificate from a CA whose clock is ahead of ours.
-    const early = await authority.sign(['a'], { notBefore: new Date(Date.now() + 2000) })
+    const early = await ca.sign(['a'], { notBefore: new Date(Date.now() + 2000) })
     writeFileSync(cert, `${early.cert}${early.key} `)
     await security.refresh()
     assert.match(

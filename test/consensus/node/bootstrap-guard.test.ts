@@ -11,23 +11,23 @@ const test = suite('a replica with a new directory')
 test('does not bootstrap while a member sends it the state, nor with that state later', async () => {
   const time = new VirtualTime()
   let isLearning = false
-  const foundedMs: number[] = []
+  const bootstrappedMs: number[] = []
   const newcomer = new BootstrapGuard({
     ...{ initialMember: identityOf(0, 1), exits: false, address: '127.0.0.1:7100' },
     ...{ clock: new SimulatedProcess(time, { rate: 1, turnMs: 0 }), logger: SILENT },
     ...{ wait: assert.unreachable, failed: assert.unreachable, isLearning: () => isLearning },
-    bootstrap: () => foundedMs.push(time.now),
+    bootstrap: () => bootstrappedMs.push(time.now),
   })
   newcomer.begin(true)
   await time.run(LISTEN_MS / 2)
   isLearning = true
   await time.run(10 * LISTEN_MS)
-  assert.equal(foundedMs, [])
+  assert.equal(bootstrappedMs, [])
   isLearning = false
   await time.run(10.9 * LISTEN_MS)
-  assert.equal(foundedMs, [], 'it listens anew')
+  assert.equal(bootstrappedMs, [], 'it listens anew')
   await time.run(20 * LISTEN_MS)
-  assert.is(foundedMs.length, 1)
+  assert.is(bootstrappedMs.length, 1)
 })
 
 test.run()

@@ -2,46 +2,46 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { EARLIER, LATER } from '../simulator/upgrades.ts'
 import type { World } from '../simulator/world.ts'
-import { emptied, founded, joiner, load, type Replica, reached, settled } from './steps.ts'
+import { bootstrapped, emptied, load, type Replica, reached, settled, startLearner } from './steps.ts'
 
 /** Upgrades of the cluster version (protocol.md §11). */
 const test = suite('cluster versions')
 
-const RISE = { kind: 'upgrade' } as const
+const UPGRADE = { kind: 'upgrade' } as const
 
-const levelOf = ({ runner }: Replica) => runner?.members?.clusterVersion
+const versionOf = ({ runner }: Replica) => runner?.members?.clusterVersion
 
 /** Restarts a replica with this binary, and waits until it participates. */
-async function restart(world: World, replica: Replica, program = LATER): Promise<void> {
+async function restart(world: World, replica: Replica, binary = LATER): Promise<void> {
   replica.crash()
-  replica.program = program
+  replica.program = binary
   replica.start()
   await reached(world, () => replica.ready && world.running.every(({ ready }) => ready), 'it takes part again')
 }
 
 test('members get the new binary one by one, may roll back, and upgrade together', async () => {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const unload = load(world)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   for (const replica of [zero, one]) await restart(world, replica)
-  assert.is(await settled(world, zero.change(RISE)), 'bad_change', 'one runs the earlier program')
+  assert.is(await settled(world, zero.change(UPGRADE)), 'bad_change', 'one runs the earlier program')
   await restart(world, one, EARLIER)
   for (const replica of [one, two]) await restart(world, replica)
-  for (const replica of world.replicas) assert.equal(levelOf(replica), EARLIER)
-  assert.is(await settled(world, two.change(RISE)), null)
+  for (const replica of world.replicas) assert.equal(versionOf(replica), EARLIER)
+  assert.is(await settled(world, two.change(UPGRADE)), null)
   await reached(world, () => world.running.every((one) => one.ready && one.epoch === 1), 'the next epoch')
   for (const replica of world.replicas) {
-    assert.equal(levelOf(replica), LATER)
+    assert.equal(versionOf(replica), LATER)
     assert.not(replica.mayGoBack)
   }
-  assert.is(await settled(world, two.change(RISE)), null, 'there is nothing more')
+  assert.is(await settled(world, two.change(UPGRADE)), null, 'there is nothing more')
   assert.is(two.epoch, 1)
   for (const replica of world.replicas) await restart(world, replica)
   await unload()
 })
 
 test('the cluster upgrades automatically when all members have supported the version for the configured time', async () => {
-  const world = await founded(3, { upgradeAfterMs: 5000 })
+  const world = await bootstrapped(3, { upgradeAfterMs: 5000 })
   const unload = load(world)
   for (const replica of world.replicas) await restart(world, replica)
   await world.run(3000)
@@ -51,50 +51,50 @@ test('the cluster upgrades automatically when all members have supported the ver
 })
 
 test('the cluster does not upgrade automatically while one member disables that', async () => {
-  const world = await founded(3, { upgradeAfterMs: 1000, never: 1 })
+  const world = await bootstrapped(3, { upgradeAfterMs: 1000, never: 1 })
   for (const replica of world.replicas) await restart(world, replica)
   await world.run(20_000)
   assert.is(world.epochs.latest, 0)
-  assert.is(await settled(world, (world.replicas[0] as Replica).change(RISE)), null)
+  assert.is(await settled(world, (world.replicas[0] as Replica).change(UPGRADE)), null)
 })
 
 test('a member that rolls back after reporting support for a version blocks the upgrade', async () => {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   for (const replica of world.replicas) await restart(world, replica)
   // The replica is partitioned until it runs the old binary.
   for (const other of [zero, one]) world.network.cut(other.memberId, two.memberId, 'silent')
-  const risen = zero.change(RISE)
+  const upgraded = zero.change(UPGRADE)
   await world.run(20)
   two.crash()
   two.program = EARLIER
   two.start()
   for (const other of [zero, one]) world.network.heal(other.memberId, two.memberId)
-  assert.is(await settled(world, risen), 'bad_change')
+  assert.is(await settled(world, upgraded), 'bad_change')
   await reached(world, () => world.running.every(({ ready }) => ready), 'all take part')
-  for (const replica of world.replicas) assert.equal(levelOf(replica), EARLIER)
+  for (const replica of world.replicas) assert.equal(versionOf(replica), EARLIER)
   assert.not(zero.mayGoBack, 'it has written the level down')
   await restart(world, two)
-  assert.is(await settled(world, two.change(RISE)), null)
+  assert.is(await settled(world, two.change(UPGRADE)), null)
 })
 
 test('a replica that joins with the old binary between the two steps also blocks the upgrade', async () => {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   for (const replica of world.replicas) await restart(world, replica)
-  const earlier = await joiner(world)
+  const earlier = await startLearner(world)
   // The replica records the version immediately, but its confirmation is delayed.
   world.network.cut(two.memberId, zero.memberId, 'silent')
-  const risen = zero.change(RISE)
+  const upgraded = zero.change(UPGRADE)
   assert.is(await settled(world, one.change({ kind: 'add', address: earlier.address })), null)
   world.network.heal(two.memberId, zero.memberId)
-  assert.is(await settled(world, risen), 'bad_change')
+  assert.is(await settled(world, upgraded), 'bad_change')
   await reached(world, () => world.running.length === 4 && earlier.ready, 'all take part')
-  assert.equal(levelOf(earlier), EARLIER)
+  assert.equal(versionOf(earlier), EARLIER)
 })
 
 test('a forced upgrade proceeds without a member, which follows with the new binary', async () => {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const unload = load(world)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   two.crash()
@@ -104,37 +104,37 @@ test('a forced upgrade proceeds without a member, which follows with the new bin
     replica.start()
     await reached(world, () => zero.ready && one.ready, 'both take part')
   }
-  assert.is(await settled(world, zero.change(RISE)), 'bad_change', 'one is away')
-  assert.is(await settled(world, zero.change(RISE, true)), null)
+  assert.is(await settled(world, zero.change(UPGRADE)), 'bad_change', 'one is away')
+  assert.is(await settled(world, zero.change(UPGRADE, true)), null)
   two.start()
   await world.run(5000)
   assert.not(two.ready, 'the earlier program is not let in')
   await restart(world, two)
-  assert.equal(levelOf(two), LATER)
+  assert.equal(versionOf(two), LATER)
   await unload()
 })
 
 test('a member that runs the old binary stops before the change, and continues with the new one', async () => {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const unload = load(world)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   for (const replica of [zero, one]) await restart(world, replica)
   two.excused.add('outdated')
-  assert.is(await settled(world, one.change(RISE, true)), null)
+  assert.is(await settled(world, one.change(UPGRADE, true)), null)
   await reached(world, () => two.ended === 'outdated' || two.program === LATER, 'it stops')
   two.excused.clear()
   two.program = LATER
   two.start()
   await reached(world, () => world.running.length === 3 && two.ready, 'it takes part again')
-  assert.equal(levelOf(two), LATER)
+  assert.equal(versionOf(two), LATER)
   await unload()
 })
 
 test('the old binary is outdated even if only the checkpoint has the new version so far', async () => {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   for (const replica of [zero, one, two]) await restart(world, replica)
-  assert.is(await settled(world, one.change(RISE)), null)
+  assert.is(await settled(world, one.change(UPGRADE)), null)
   await reached(world, () => two.ready && two.epoch === 1, 'the next epoch')
   // A member that missed a forced upgrade writes the checkpoint first, and may crash before it records the version.
   two.crash()
@@ -148,31 +148,31 @@ test('the old binary is outdated even if only the checkpoint has the new version
 })
 
 test('a replica that belongs to no cluster, or runs the old binary, cannot upgrade a cluster', async () => {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
-  const waiting = await joiner(world)
-  assert.is(await settled(world, waiting.change(RISE)), 'not_ready')
+  const waiting = await startLearner(world)
+  assert.is(await settled(world, waiting.change(UPGRADE)), 'not_ready')
   waiting.crash()
   for (const replica of [one, two]) await restart(world, replica)
-  assert.is(await settled(world, zero.change(RISE, true)), 'bad_change')
+  assert.is(await settled(world, zero.change(UPGRADE, true)), 'bad_change')
   assert.ok(zero.mayGoBack, 'its program opens its directory')
   assert.ok(zero.ready)
 })
 
 test('concurrent upgrades on several members start one epoch', async () => {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   for (const replica of world.replicas) await restart(world, replica)
-  const risen = world.replicas.map((replica) => settled(world, replica.change(RISE)))
-  await Promise.all(risen)
+  const upgraded = world.replicas.map((replica) => settled(world, replica.change(UPGRADE)))
+  await Promise.all(upgraded)
   await world.run(5000)
   for (const replica of world.replicas) {
-    assert.equal(levelOf(replica), LATER)
+    assert.equal(versionOf(replica), LATER)
     assert.is(replica.epoch, 1)
   }
 })
 
 test('a replica that would have bootstrapped with a newer version adopts that of the cluster it joins', async () => {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   for (const replica of [zero, one]) await restart(world, replica)
   two.crash()
@@ -189,10 +189,10 @@ test('a replica that would have bootstrapped with a newer version adopts that of
 })
 
 test('a replica that crashes after an upgrade, before recording the version, records it on restart', async () => {
-  const world = await founded(3)
+  const world = await bootstrapped(3)
   for (const replica of world.replicas) await restart(world, replica)
   const [zero] = world.replicas as [Replica]
-  assert.is(await settled(world, zero.change(RISE)), null)
+  assert.is(await settled(world, zero.change(UPGRADE)), null)
   zero.crash()
   zero.directory.level = EARLIER
   zero.start()

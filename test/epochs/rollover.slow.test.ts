@@ -3,13 +3,13 @@ import * as assert from 'uvu/assert'
 import type { EpochRunner } from '../../src/consensus/node/epochs/epoch-runner.ts'
 import type { World } from '../simulator/world.ts'
 import { rounds } from '../support/volumes.ts'
-import { add, ask, founded, idsOf, joiner, load, type Replica, reached, settled } from './steps.ts'
+import { add, ask, bootstrapped, idsOf, load, type Replica, reached, settled, startLearner } from './steps.ts'
 
 /** Epoch rollovers, which drop the backlog for members that are down (protocol.md §11). */
 const test = suite('epoch rollover')
 
 test('a down member stays a member across any number of rollovers, and rejoins', async () => {
-  const world = await founded(3, { backlogLimitBytes: 20_000 })
+  const world = await bootstrapped(3, { backlogLimitBytes: 20_000 })
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   const unload = load(world)
   two.crash()
@@ -18,18 +18,18 @@ test('a down member stays a member across any number of rollovers, and rejoins',
   two.start()
   await reached(world, () => two.ready, 'it is back')
   await unload()
-  for (const place of [zero, one, two])
-    assert.equal([place.memberId, idsOf(place)], [world.replicas.indexOf(place), [0, 1, 2]])
+  for (const replica of [zero, one, two])
+    assert.equal([replica.memberId, idsOf(replica)], [world.replicas.indexOf(replica), [0, 1, 2]])
 })
 
 test('there is no rollover while all members are up, or without a limit', async () => {
-  for (const [backlogLimitBytes, isAway] of [
+  for (const [backlogLimitBytes, isDown] of [
     [3000, false],
     [0, true],
   ] as const) {
-    const world = await founded(3, { backlogLimitBytes })
+    const world = await bootstrapped(3, { backlogLimitBytes })
     const [zero, , two] = world.replicas as [Replica, Replica, Replica]
-    if (isAway) two.crash()
+    if (isDown) two.crash()
     const unload = load(world)
     await world.run(rounds(5000))
     await unload()
@@ -38,7 +38,7 @@ test('there is no rollover while all members are up, or without a limit', async 
 })
 
 test('there is one rollover, although several members reach the limit at the same time', async () => {
-  const world = await founded(5, { backlogLimitBytes: 20_000 })
+  const world = await bootstrapped(5, { backlogLimitBytes: 20_000 })
   const [zero, one, , , four] = world.replicas as [Replica, Replica, Replica, Replica, Replica]
   const unload = load(world)
   four.crash()
@@ -52,8 +52,8 @@ test('there is one rollover, although several members reach the limit at the sam
 /** Resolves with the first member that proposes a rollover. */
 async function proposer(world: World): Promise<Replica> {
   let found: Replica | null = null
-  world.onStage = (place, stage) => {
-    if (stage === 'renews') found ??= place
+  world.onStage = (replica, stage) => {
+    if (stage === 'renews') found ??= replica
   }
   await reached(world, () => found !== null, 'renews')
   return found as unknown as Replica
@@ -61,31 +61,31 @@ async function proposer(world: World): Promise<Replica> {
 
 test('the member that starts a rollover may crash during it', async () => {
   for (const ms of [0.5, 2, 6]) {
-    const world = await founded(5, { backlogLimitBytes: 20_000 })
+    const world = await bootstrapped(5, { backlogLimitBytes: 20_000 })
     const four = world.replicas[4] as Replica
     const unload = load(world)
     four.crash()
-    const place = await proposer(world)
+    const replica = await proposer(world)
     await world.run(ms)
-    place.crash()
+    replica.crash()
     await reached(world, () => world.running.every(({ ready, epoch }) => ready && epoch >= 1), `after ${ms} ms`)
-    place.start()
+    replica.start()
     four.start()
     await reached(world, () => world.replicas.every(({ ready }) => ready), 'all are back')
     await unload()
-    assert.equal(idsOf(place), [0, 1, 2, 3, 4])
+    assert.equal(idsOf(replica), [0, 1, 2, 3, 4])
   }
 })
 
 test('the change of an operator is applied although a rollover comes first, here or elsewhere', async () => {
   for (const isHere of [true, false]) {
-    const world = await founded(4, { backlogLimitBytes: 20_000 })
+    const world = await bootstrapped(4, { backlogLimitBytes: 20_000 })
     const [zero, , , three] = world.replicas as [Replica, Replica, Replica, Replica]
-    const { address } = await joiner(world)
+    const { address } = await startLearner(world)
     const unload = load(world)
     three.crash()
-    const place = await proposer(world)
-    const asked = isHere ? place : (world.running.find((one) => one !== place && one.ready) as Replica)
+    const replica = await proposer(world)
+    const asked = isHere ? replica : (world.running.find((one) => one !== replica && one.ready) as Replica)
     assert.is(await settled(world, asked.change({ kind: 'replace', id: 3, address })), null)
     await reached(world, () => zero.ready && world.replicas[4]?.ready === true, 'the new one takes part')
     assert.equal(idsOf(zero), [0, 1, 2, 4])
@@ -97,8 +97,8 @@ test('the change of an operator is applied although a rollover comes first, here
  * Builds a state that takes seconds to transfer, and writes more than the limit per second. Returns a function that
  * stops the load.
  */
-async function withLargeState(world: World, place: Replica): Promise<() => Promise<void>> {
-  for (let i = 0; i < 40; i++) await settled(world, ask(place, `a large${i} ${'v'.repeat(10_000)}`))
+async function withLargeState(world: World, replica: Replica): Promise<() => Promise<void>> {
+  for (let i = 0; i < 40; i++) await settled(world, ask(replica, `a large${i} ${'v'.repeat(10_000)}`))
   return load(world)
 }
 
@@ -108,7 +108,7 @@ const slowLinks = (slow: number) => ({
 })
 
 test('a returning member receives the state, although rollovers are due repeatedly meanwhile', async () => {
-  const world = await founded(3, { backlogLimitBytes: 8000, network: slowLinks(2) })
+  const world = await bootstrapped(3, { backlogLimitBytes: 8000, network: slowLinks(2) })
   const [zero, , two] = world.replicas as [Replica, Replica, Replica]
   const unload = await withLargeState(world, zero)
   two.crash()
@@ -123,7 +123,7 @@ test('a returning member receives the state, although rollovers are due repeated
 })
 
 test('a learner receives the state and becomes a member, although a rollover is due meanwhile', async () => {
-  const world = await founded(3, { backlogLimitBytes: 8000, network: slowLinks(3) })
+  const world = await bootstrapped(3, { backlogLimitBytes: 8000, network: slowLinks(3) })
   const [zero, , two] = world.replicas as [Replica, Replica, Replica]
   const unload = await withLargeState(world, zero)
   two.crash()
@@ -134,7 +134,7 @@ test('a learner receives the state and becomes a member, although a rollover is 
 })
 
 test('a returning member that makes no progress does not postpone the rollover', async () => {
-  const world = await founded(3, { backlogLimitBytes: 20_000 })
+  const world = await bootstrapped(3, { backlogLimitBytes: 20_000 })
   const [zero, , two] = world.replicas as [Replica, Replica, Replica]
   const unload = load(world)
   two.crash()
