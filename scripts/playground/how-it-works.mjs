@@ -1,6 +1,6 @@
 /**
- * Writes docs/how-it-works.md and its pictures: the chapters of the playground, played by the shipped core. A sentence
- * that is not true of its run is an error. `--check` compares instead of writing, and exits with 1 if something is
+ * Generates docs/how-it-works.md and its diagrams by running the playground's chapters on the shipped core. A sentence
+ * that does not hold for its run is an error. `--check` compares instead of writing, and exits with 1 if a file is
  * stale. Needs `--import ./scripts/typescript.mjs`.
  */
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -15,7 +15,7 @@ import { loadOldCore } from './old-rule.mjs'
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '../..')
 const docs = join(root, 'docs')
-const FOLDER = 'how-it-works'
+const DIRECTORY = 'how-it-works'
 
 /** Pixels for each replica: GitHub shows pages with a width of about 800. */
 const LANE = 220
@@ -24,8 +24,8 @@ const LINE = 120
 
 const INTRODUCTION = `# How it works
 
-Seven short stories say how replicas agree without a leader. You need to know nothing about consensus. In the playground
-they move, and you can take over at any step: write something, crash a replica, drop a message.
+Seven short scenarios show how replicas reach consensus without a leader. They assume no prior knowledge. In the
+playground they are interactive: at any step you can write a key, crash a replica or drop a message.
 
 \`\`\`sh page
 epaxos playground
@@ -35,34 +35,34 @@ epaxos playground
 http://127.0.0.1:…/
 \`\`\`
 
-\`epaxos playground --out DIR\` makes a folder for a web server. The page is one file, and runs the program of the
-replicas in the browser: their protocol, engine and store, with time, links and disks that are simulated. It leaves out
-heartbeats, the [thrifty mode](protocol.md#12-the-thrifty-mode), and unused places in the log that a restart closes.
+\`epaxos playground --out DIR\` writes the page for static hosting. It is a single file that runs the real protocol,
+engine and store in the browser, with simulated time, network and disks. It omits heartbeats, the
+[thrifty mode](protocol.md#12-the-thrifty-mode), and unused log slots that a restart closes.
 
-In the pictures each line is a replica, and time runs downwards. Arrows are messages. A thick part of a line is a write
-to the disk. Commands have numbers: 2.1 is the first one of replica 2.
+In the diagrams, each vertical line is a replica, and time runs downwards. Arrows are messages, and a thick segment is a
+disk write. Commands have ids: 2.1 is the first command of replica 2.
 `
 
-const END = `## Read on
+const END = `## Further reading
 
-[The protocol](protocol.md) has all rules, with the reason for each, and what breaks without it.
-[Architecture](architecture.md) says where they are in the code.
+[The protocol](protocol.md) specifies all rules, with the reason for each and what breaks without it.
+[Architecture](architecture.md) maps them to the code.
 `
 
 const files = await pages()
 const stale = [...files].filter(([name, text]) => !existsSync(join(docs, name)) || read(name) !== text)
-const left = existsSync(join(docs, FOLDER))
-  ? readdirSync(join(docs, FOLDER)).filter((name) => !files.has(`${FOLDER}/${name}`))
+const left = existsSync(join(docs, DIRECTORY))
+  ? readdirSync(join(docs, DIRECTORY)).filter((name) => !files.has(`${DIRECTORY}/${name}`))
   : []
 if (process.argv.includes('--check')) {
   for (const name of [...stale.map(([one]) => one), ...left]) console.error(`stale: docs/${name}`)
   if (stale.length + left.length > 0) console.error('run `npm run generate`')
   process.exitCode = stale.length + left.length > 0 ? 1 : 0
 } else {
-  rmSync(join(docs, FOLDER), { recursive: true, force: true })
-  mkdirSync(join(docs, FOLDER))
+  rmSync(join(docs, DIRECTORY), { recursive: true, force: true })
+  mkdirSync(join(docs, DIRECTORY))
   for (const [name, text] of files) writeFileSync(join(docs, name), text)
-  console.log(`docs/${FOLDER}.md: ${files.size} files, ${stale.length} changed`)
+  console.log(`docs/${DIRECTORY}.md: ${files.size} files, ${stale.length} changed`)
 }
 
 function read(name) {
@@ -80,18 +80,18 @@ async function pages() {
       if (from > 0 && begins === undefined) continue
       const rule = begins ?? 'present'
       const run = new Run(await openLab({ replicas: 3, rule }, cores[rule]))
-      const name = `${FOLDER}/${chapter.name}${from === 0 ? '' : `-${rule}`}.svg`
+      const name = `${DIRECTORY}/${chapter.name}${from === 0 ? '' : `-${rule}`}.svg`
       const texts = []
       playBeats(chapter, from, run, (beat) => {
-        const [wrong] = Object.entries(beat.says).find(([, holds]) => holds?.(run.world) === false) ?? []
-        if (wrong !== undefined) throw new Error(`${chapter.title}: this is not true any more: ${wrong}`)
+        const [wrong] = Object.entries(beat.sentences).find(([, holds]) => holds?.(run.world) === false) ?? []
+        if (wrong !== undefined) throw new Error(`${chapter.title}: this sentence no longer holds: ${wrong}`)
         texts.push(wordsOf(beat))
       })
       files.set(name, `${diagramOf(run.world, LANE, chapter.title)}\n`)
-      parts.push(`${texts.map(wrapped).join('\n\n')}\n`, `![${chapter.title}, as a picture of the run](${name})\n`)
+      parts.push(`${texts.map(wrapped).join('\n\n')}\n`, `![${chapter.title}: sequence diagram](${name})\n`)
     }
   }
-  return files.set(`${FOLDER}.md`, [...parts, END].join('\n'))
+  return files.set(`${DIRECTORY}.md`, [...parts, END].join('\n'))
 }
 
 function wrapped(text) {

@@ -1,7 +1,7 @@
 /**
- * The rule by which earlier EPaxos lost commands, for chapter 6 of the playground: a replica has one ballot for an
- * instance, so a promise makes its last vote look newer than it is (docs/protocol.md §2). Only pages get this copy of
- * the core: no program that runs a replica can load it.
+ * The bug by which the original EPaxos lost commands, for chapter 6 of the playground: a replica stores one ballot per
+ * instance, so a promise makes its last vote look newer than it is (docs/protocol.md §2). This copy of the core is
+ * built only into pages: no code that runs a replica can load it.
  */
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -51,6 +51,6 @@ export async function loadOldCore(root) {
 
 function withOldRule(text) {
   const { file, from, to } = OLD_RULE
-  if (text.split(from).length !== 2) throw new Error(`src/${file} has not exactly one place that reads ${from}`)
+  if (text.split(from).length !== 2) throw new Error(`src/${file} must contain exactly one occurrence of ${from}`)
   return text.replace(from, () => to)
 }

@@ -1,4 +1,4 @@
-/** Builds the playground: one HTML file that loads nothing. */
+/** Bundles the playground into one self-contained HTML file. */
 import { createHash } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -7,12 +7,12 @@ import { oldCore } from './old-rule.mjs'
 
 /** @returns {Promise<string>} the page */
 export async function playgroundPage(root) {
-  const folder = join(root, 'src/tools/playground/page')
+  const directory = join(root, 'src/tools/playground/page')
   const options = { bundle: true, minify: true, write: false, target: 'es2022', legalComments: 'none' }
   const [script, style, page] = await Promise.all([
-    build({ ...options, entryPoints: [join(folder, 'main.ts')], format: 'iife', plugins: [oldCore(root)] }),
-    build({ ...options, entryPoints: [join(folder, 'page.css')] }),
-    readFile(join(folder, 'page.html'), 'utf8'),
+    build({ ...options, entryPoints: [join(directory, 'main.ts')], format: 'iife', plugins: [oldCore(root)] }),
+    build({ ...options, entryPoints: [join(directory, 'page.css')] }),
+    readFile(join(directory, 'page.html'), 'utf8'),
   ])
   const [code, css] = [script, style].map(({ outputFiles: [file] }) => file.text.trim().replaceAll('</', '<\\/'))
   const hash = createHash('sha256').update(code).digest('base64')

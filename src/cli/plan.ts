@@ -67,7 +67,7 @@ export function textOf({ clients, plans }: PlanResult): string {
   return `${texts.map((lines) => lines.join('\n')).join('\n\n\n')}\n`
 }
 
-function adviceOf({ sites, mayFail, mean, worst, answered: completed, clients, leaders }: SitePlan): string[] {
+function adviceOf({ sites, mayFail, mean, worst, medians: completed, clients, leaders }: SitePlan): string[] {
   const slowest = clients[completed.indexOf(worst)]?.region
   const [leader] = leaders
   return [
@@ -86,7 +86,7 @@ function writesOf({ clients }: SitePlan): string[] {
       ...clients.map(({ region, replica, writes }) => [
         region,
         replica,
-        ...writes.map(({ answered: completed }) => ms(completed.median)),
+        ...writes.map(({ medians: completed }) => ms(completed.median)),
       ]),
     ]),
   ]
@@ -94,7 +94,7 @@ function writesOf({ clients }: SitePlan): string[] {
 
 function othersOf({ down, leaders, mencius, others, ...plan }: SitePlan, clients: readonly string[]): string[] {
   const shown = clients.length > MAX_COLUMNS ? [] : clients
-  const row = (what: string, { mean, worst, answered: completed }: Answers) => {
+  const row = (what: string, { mean, worst, medians: completed }: Answers) => {
     return [what, ms(mean), ms(worst), ...shown.map((_, i) => ms(completed[i] as number))]
   }
   return aligned([

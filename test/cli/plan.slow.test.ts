@@ -24,8 +24,8 @@ test('finds the best three and the best five regions of a cloud by itself, as JS
   for (const plan of plans) {
     for (const other of [...plan.others, ...plan.leaders, plan.mencius]) assert.ok(plan.mean <= 1.02 * other.mean)
     assert.equal(
-      plan.clients.map(({ writes }) => writes[0]?.answered.median),
-      plan.answered,
+      plan.clients.map(({ writes }) => writes[0]?.acknowledged.median),
+      plan.medians,
     )
   }
 })
@@ -55,7 +55,7 @@ const WRONG = [
   [['plan', 'azure'], /^epaxos: unknown cloud azure: must be one of aws, gcp, ibm\n/],
   [['plan', 'aws', '--regions', 'x.json'], /^epaxos: aws and --regions are mutually exclusive\n/],
   [['plan', '--regions', 'nothing.json'], /^epaxos: --regions: ENOENT/],
-  [['plan', 'aws', '--clients', 'us-east1'], /^epaxos: there is no region us-east1; the nearest names are us-east-1, /],
+  [['plan', 'aws', '--clients', 'us-east1'], /^epaxos: unknown region us-east1; the closest names are us-east-1, /],
   [['plan', 'aws', '--sites', 'us-east-1,us-east-2'], /^epaxos: --sites must name 3 to 9 regions, got 2\n/],
   [
     ['plan', 'aws', '--replicas', '3', '--sites', 'us-east-1,us-east-2,us-west-1'],

@@ -19,11 +19,11 @@ export interface EpaxosOptions {
   readonly isThrifty?: (isFrequent: boolean) => boolean
 }
 
-/** The replicas that users run: their cores and engines, with links, disks and clocks of the world. */
+/** The shipped cores and engines, connected to the simulated links, disks and clock. */
 export class Epaxos implements Protocol {
   readonly #replicas: readonly Replica[]
 
-  /** An engine for each site, which begins anew. */
+  /** Takes one engine per site, and resets it. */
   constructor(world: World, engines: readonly Engine[], options: EpaxosOptions = {}) {
     const { down = null } = options
     const members = initialMembership(engines.map((_, site) => `site-${site}:7100`))
@@ -52,7 +52,7 @@ interface ReplicaOptions extends Pick<EpaxosOptions, 'timing' | 'isThrifty'> {
 class Replica {
   readonly #options: ReplicaOptions
   readonly #core: Core
-  /** By the slot. */
+  /** Pending writes by slot. */
   readonly #writes = new Map<number, Write>()
 
   constructor(options: ReplicaOptions) {
@@ -60,7 +60,7 @@ class Replica {
     this.#options = options
     engine.restart(members.members.map(() => 0))
     this.#core = new Core({
-      ...{ id: site, members, engine, timing, isThrifty, random: world.random, start: 1 + site },
+      id: site, members, engine, timing, isThrifty, random: world.random, start: 1 + site,
       readBatch: null,
     })
   }
@@ -97,7 +97,7 @@ class Replica {
     while (this.#handle(this.#core.take()));
   }
 
-  /** Does what the driver of a core does; returns whether there may be more. */
+  /** Handles the effects of the core, as a node's driver does. Returns whether there may be more. */
   #handle({ records, number, messages, commits, rejected }: Effects): boolean {
     const { world, site, send } = this.#options
     if (records.length > 0) {

@@ -3,15 +3,15 @@ import type { Protocol, World } from './world.ts'
 /** Each client waits for up to this long between two writes. */
 const PAUSE_MS = 50
 
-/** Round trips of the longest link: until the replicas know their links and the clients are out of step. */
+/** The warm-up in round trips of the longest link: until replicas know their links and clients are desynchronized. */
 const WARM_UP_TRIPS = 3
 const MEASURED_TRIPS = 12
 
-/** Besides, for replicas that are close to each other: their heartbeats come every 100 ms. */
+/** Added durations for replicas that are close together, since heartbeats are sent every 100 ms. */
 const WARM_UP_MS = 600
 const MEASURED_MS = 1500
 
-/** Where clients are: which replica they use, and how far it is, there and back. */
+/** A client location: the replica that it uses, and the round-trip time to it. */
 export interface Place {
   readonly site: number
   readonly awayMs: number
@@ -22,27 +22,27 @@ export type Latencies = ReturnType<typeof measure>[number]
 
 export interface Load {
   readonly places: readonly Place[]
-  /** At each place. Each has one write in flight. */
+  /** The number of clients per location. Each has one write in flight. */
   readonly clients: number
   /** The percentage of the writes that all write one key; the others conflict with none. */
   readonly conflicts: number
 }
 
-/** The latencies at each place, for clients that write all the time. */
+/** Measures the latencies at each location under a closed-loop write load. */
 export function measure(world: World, protocol: Protocol, { places, clients, conflicts }: Load) {
   const longestMs = Math.max(world.longestMs, ...places.map(({ awayMs }) => awayMs))
   const beginMs = WARM_UP_MS + WARM_UP_TRIPS * longestMs
-  const samples = places.map(() => ({ committed: [] as number[], answered: [] as number[] }))
+  const samples = places.map(() => ({ committed: [] as number[], acknowledged: [] as number[] }))
   let keys = 0
   const write = (place: number) => {
     const { site, awayMs } = places[place] as Place
     const sentMs = world.nowMs
-    const note = (what: 'committed' | 'answered') => {
+    const note = (what: 'committed' | 'acknowledged') => {
       if (world.nowMs >= beginMs) samples[place]?.[what].push(world.nowMs + awayMs / 2 - sentMs)
     }
     const key = 100 * world.random() < conflicts ? 0 : ++keys
     const executed = () => {
-      note('answered')
+      note('acknowledged')
       world.after(awayMs / 2 + PAUSE_MS * world.random(), () => write(place))
     }
     world.after(awayMs / 2, () => protocol.write(site, { key, committed: () => note('committed'), executed }))
@@ -51,11 +51,11 @@ export function measure(world: World, protocol: Protocol, { places, clients, con
     for (let client = 0; client < clients; client++) world.after(beginMs * world.random(), () => write(place))
   }
   world.run(beginMs + MEASURED_MS + MEASURED_TRIPS * longestMs)
-  return samples.map(({ committed, answered }) => ({
-    /** Until the replica knows that the write is decided. */
+  return samples.map(({ committed, acknowledged }) => ({
+    /** Until the replica knows that the write is committed. */
     committed: latency(committed),
-    /** Until it has executed, which is when it is answered. */
-    answered: latency(answered),
+    /** Until the write has executed, which is when it is acknowledged. */
+    acknowledged: latency(acknowledged),
   }))
 }
 

@@ -1,8 +1,8 @@
 import type { Protocol, World, Write } from './world.ts'
 
 /**
- * Multi-Paxos, for comparison: the replica that clients write to leads, and nobody contests that. It needs a majority.
- * Links keep the order, so what is decided executes at once.
+ * Multi-Paxos, for comparison: the replica that clients write to is a stable leader, and needs a majority. Links are
+ * FIFO, so committed writes execute immediately.
  */
 export function multiPaxos(world: World): Protocol {
   const write = (leader: number, write: Write) => {
@@ -20,9 +20,9 @@ export function multiPaxos(world: World): Protocol {
 }
 
 /**
- * Mencius, for comparison: the sites take turns in leading the slots of one log. A replica that gets a proposal gives
- * up its own earlier slots that it has not used, and says so to all. A write is decided when a majority has it and all
- * have said what is in the slots before it; it is answered when those are decided, too.
+ * Mencius, for comparison: leadership of the log's slots rotates among the sites. A replica that receives a proposal
+ * skips its own earlier unused slots, and broadcasts that. A write is committed when a majority has it and all sites
+ * have announced the contents of earlier slots; it is acknowledged when those are committed too.
  */
 export function mencius(world: World): Protocol {
   const toAll: ToAll = (from, act) => {
@@ -38,13 +38,13 @@ class Replica {
   readonly #world: World
   readonly #site: number
   readonly #toAll: ToAll
-  /** The first own slot that is neither used nor given up. */
+  /** The first own slot that is neither used nor skipped. */
   #next: number
-  /** By site: its slots below this are used or given up. */
+  /** By site: its slots below this are used or skipped. */
   readonly #said: number[]
   /** Used slots that have not executed here, and whether a majority has them. */
   readonly #used = new Map<number, boolean>()
-  /** Own writes that are not answered, by slot. */
+  /** Own writes that are not acknowledged yet, by slot. */
   readonly #writes = new Map<number, { readonly write: Write; votes: number; isDecided: boolean }>()
   #executed = -1
 
@@ -72,7 +72,7 @@ class Replica {
     this.#world.after(flushMs, () => this.#toAll(this.#site, (replica) => replica.#hear(this.#site, next, slot)))
   }
 
-  /** The site has accepted the slot, and has used or given up its own slots before `next`. */
+  /** Handles a site's acceptance of the slot; it has used or skipped its own slots before `next`. */
   #hear(site: number, next: number, slot: number): void {
     this.#said[site] = Math.max(this.#said[site] as number, next)
     const own = this.#writes.get(slot)

@@ -13,7 +13,7 @@ export const CONFLICTS = [0, 2, 25, 100] as const
 /** Writes in flight, from all clients, while some of them conflict. */
 const IN_FLIGHT = 30
 
-/** Choices that are named besides the best one. */
+/** The number of alternative placements that are listed. */
 const OTHERS = 3
 
 export interface PlanOptions {
@@ -24,11 +24,11 @@ export interface PlanOptions {
   readonly flushMs: number
 }
 
-/** All times are in ms, and are those that clients see. Writes are answered after execution. */
+/** All times are client-observed, in ms. Writes are acknowledged after execution. */
 export type SitePlan = Awaited<ReturnType<typeof planOf>>
 export type Answers = ReturnType<typeof answersOf>
 
-/** What clients get, simulated: with replicas at these positions of the table, or with so many at the best ones. */
+/** Simulates a placement: the given positions in the table, or the best placement of that many replicas. */
 export async function planOf(chosen: readonly number[] | number, options: PlanOptions) {
   const replicas = typeof chosen === 'number' ? chosen : chosen.length
   const best = bestSites({ ...options, replicas }, 1 + OTHERS)
@@ -52,7 +52,7 @@ export async function planOf(chosen: readonly number[] | number, options: PlanOp
     sites: sites.map(nameOf),
     mayFail: quorums(sites.length).crashes,
     ...answersOf(runs[0] as Latencies[]),
-    /** Each client, with the replica that answers it first, and its writes by {@link CONFLICTS}. */
+    /** Each client, with its fastest replica and its write latencies by {@link CONFLICTS}. */
     clients: clients.map((client, i) => ({
       region: nameOf(client),
       replica: nameOf(sites[nearest[i] as number] as number),
@@ -78,9 +78,9 @@ export async function planOf(chosen: readonly number[] | number, options: PlanOp
 /** Replicas at these positions of the table, and the clients. */
 function clusterAt(sites: readonly number[], { table, clients, flushMs }: PlanOptions) {
   const tripMs = (from: number, to: number) => table.roundTripMs[from]?.[to] as number
-  /** For each client the replica that answers it first. */
+  /** The fastest replica for each client. */
   const nearest = (down: number | null = null) => leastMs(table, sites, clients, down).map(({ site }) => site)
-  /** Each client writes to its one of the replicas. */
+  /** Runs a load in which each client writes to its entry of `replicas`. */
   const run = (make: (world: World) => Protocol, replicas: readonly number[], load: Omit<Load, 'places'>) => {
     const world = new World({ flushMs, roundTripMs: sites.map((from) => sites.map((to) => tripMs(from, to))) })
     const awayMs = (site: number, client: number) => tripMs(clients[client] as number, sites[site] as number)
@@ -89,7 +89,7 @@ function clusterAt(sites: readonly number[], { table, clients, flushMs }: PlanOp
       places: replicas.map((site, i) => ({ site, awayMs: awayMs(site, i) })),
     })
   }
-  /** Without conflicts one client says as much as many. */
+  /** Without conflicts, one client per location is enough. */
   const answers = (make: (world: World) => Protocol, replicas: readonly number[]) => {
     return answersOf(run(make, replicas, { clients: 1, conflicts: 0 }))
   }
@@ -98,6 +98,6 @@ function clusterAt(sites: readonly number[], { table, clients, flushMs }: PlanOp
 
 /** The median time of a write without conflicts: of each client, and over all of them. */
 function answersOf(latencies: readonly Latencies[]) {
-  const answered = latencies.map((one) => one.answered.median)
-  return { answered, mean: Math.round(10 * judge('mean', answered)) / 10, worst: judge('worst', answered) }
+  const medians = latencies.map((one) => one.acknowledged.median)
+  return { medians, mean: Math.round(10 * judge('mean', medians)) / 10, worst: judge('worst', medians) }
 }

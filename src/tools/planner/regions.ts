@@ -6,12 +6,12 @@ export interface RegionTable {
   readonly roundTripMs: readonly (readonly number[])[]
 }
 
-/** The waits of the protocol are made for links on Earth, as the times that are measured here. */
+/** The maximum round-trip time: the protocol's timeouts and the simulated durations assume terrestrial links. */
 const LONGEST_MS = 1000
 
 /**
- * Reads `{"regions": [NAME, …], "roundTripMs": [[MS, …], …]}`; other fields are for people. Throws an `EpaxosError`
- * with code `configuration` that says what is wrong.
+ * Parses `{"regions": [NAME, …], "roundTripMs": [[MS, …], …]}`; other fields are ignored. Throws an `EpaxosError` with
+ * code `configuration` if it is invalid.
  */
 export function regionTable(value: object): RegionTable {
   const { regions, roundTripMs } = value as Record<string, unknown>
@@ -30,7 +30,7 @@ export function regionTable(value: object): RegionTable {
     const to = row.findIndex((ms) => typeof ms !== 'number' || ms < 0 || ms > LONGEST_MS)
     if (to >= 0) {
       const what = `${regions[from]} to ${regions[to]} is ${JSON.stringify(row[to])}`
-      throw wrong(`${what}: a round trip is a number from 0 to ${LONGEST_MS}, in ms`)
+      throw wrong(`${what}: a round trip must be a number from 0 to ${LONGEST_MS}, in ms`)
     }
   }
   const table = roundTripMs as number[][]
@@ -48,7 +48,7 @@ export function positionsOf({ regions }: RegionTable, names: readonly string[]):
     const position = regions.indexOf(name)
     if (position >= 0) return position
     const nearest = [...regions].sort((a, b) => distance(a, name) - distance(b, name)).slice(0, 3)
-    throw wrong(`there is no region ${name}; the nearest names are ${nearest.join(', ')}`)
+    throw wrong(`unknown region ${name}; the closest names are ${nearest.join(', ')}`)
   })
 }
 

@@ -2,16 +2,16 @@ import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
 import { quorums } from '../../consensus/protocol/quorums.ts'
 import type { RegionTable } from './regions.ts'
 
-/** What the choice of sites is judged by: the mean over the places of clients, or the place that waits longest. */
+/** What the placement minimizes: the mean latency over client locations, or the worst. */
 export type Criterion = 'mean' | 'worst'
 
-/** Choices that differ by less are equally good: then the one counts that loses least when a replica fails. */
+/** Placements within this factor are tied, and are ranked by their latency with one replica down. */
 const EQUAL = 1.01
 
 /**
- * For each client the least that the table allows: one round trip to a replica, and one from there to the nearest fast
- * quorum of those that are up (protocol.md §1). Sites and clients are positions in the table; the result names the
- * replica that answers first by its position among the sites.
+ * The lower bound on each client's latency: one round trip to a replica, plus one from there to the nearest fast quorum
+ * of running replicas (protocol.md §1). Sites and clients are positions in the table; the result identifies the fastest
+ * replica by its index in `sites`.
  */
 export function leastMs(
   { roundTripMs }: RegionTable,
@@ -46,19 +46,19 @@ interface Search {
 }
 
 /**
- * The best choices of so many sites for these clients, the best one first. From each region it begins with some choice,
- * and moves one replica at a time to where that helps most. Throws an `EpaxosError` with code `configuration` if the
- * table has too few regions.
+ * The best placements for these clients, best first. It is a local search: starting from each region, it repeatedly
+ * makes the single move that helps most. Throws an `EpaxosError` with code `configuration` if the table has too few
+ * regions.
  */
 export function bestSites({ table, clients, replicas, by }: Search, count: number): number[][] {
   const { length } = table.regions
   if (length < replicas) {
-    const why = `${length} regions are too few for ${replicas} replicas in different ones`
+    const why = `${replicas} replicas need ${replicas} regions, but the table has ${length}`
     throw new EpaxosError(ErrorCode.configuration, why)
   }
   const costOf = (sites: readonly number[], down: number | null = null) => {
     const latencies = leastMs(table, sites, clients, down).map(({ ms }) => ms)
-    // The mean shows the way where the slowest client sees no difference yet.
+    // The mean breaks ties, so that the search progresses while the worst latency is unchanged.
     return judge(by, latencies) + judge('mean', latencies) / 1000
   }
   const known = new Map<string, { readonly sites: number[]; readonly ms: number }>()

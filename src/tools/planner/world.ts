@@ -3,12 +3,12 @@ interface Entry<T> {
   readonly what: T
 }
 
-/** What happens when, in virtual time: in the order of the times, and in the order of entering if they are equal. */
+/** An event queue ordered by virtual time, and by insertion order among equal times. */
 export class Agenda<T> {
-  /** The next one is the last. */
+  /** Sorted so that the next entry is the last. */
   readonly #entries: Entry<T>[] = []
 
-  /** The next entry; it stays. */
+  /** The next entry, without removing it. */
   get next(): Entry<T> | undefined {
     return this.#entries.at(-1)
   }
@@ -28,7 +28,7 @@ export class Agenda<T> {
   }
 }
 
-/** Nothing takes any time but what is asked for, and every run is the same. */
+/** A deterministic virtual clock that advances only through scheduled delays. */
 export class VirtualTime {
   nowMs = 0
   readonly #agenda = new Agenda<() => void>()
@@ -59,9 +59,9 @@ export class VirtualTime {
   }
 }
 
-/** Sites on virtual time: only links and disks take any. */
+/** Sites on virtual time; only links and disks add delay. */
 export class World extends VirtualTime {
-  /** What a replica waits for its disk. */
+  /** The latency of a durable disk write. */
   readonly flushMs: number
   readonly #roundTripMs: readonly (readonly number[])[]
 
@@ -81,7 +81,7 @@ export class World extends VirtualTime {
     return Math.max(...this.#roundTripMs.flat())
   }
 
-  /** Something arrives at the other site, or at once if it is the same. */
+  /** Calls `arrives` after the one-way delay between the sites, which is 0 within a site. */
   send(from: number, to: number, arrives: () => void): void {
     this.after(from === to ? 0 : (this.#roundTripMs[from]?.[to] as number) / 2, arrives)
   }
@@ -90,9 +90,9 @@ export class World extends VirtualTime {
 export interface Write {
   /** Writes of the same key conflict. */
   readonly key: number
-  /** The replica that took it knows that it is decided. */
+  /** Called when the proposing replica knows that the write is committed. */
   committed(): void
-  /** That replica has executed it, and answers. */
+  /** Called when that replica has executed the write, and responds. */
   executed(): void
 }
 

@@ -1,11 +1,11 @@
 import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
 import { type Command, whyImpossible } from './command.ts'
 
-/** What a reader does. The same actions give the same run. */
+/** A user action. The same actions give the same run. */
 export type Action =
   | { readonly kind: 'propose'; readonly replica: number; readonly command: Command }
   | { readonly kind: 'step' }
-  /** New messages wait for the reader, or no longer. */
+  /** Switches between manual and automatic message delivery. */
   | { readonly kind: 'by-hand' | 'by-itself' }
   | { readonly kind: 'deliver' | 'hold' | 'drop'; readonly message: number }
   | { readonly kind: 'crash' | 'restart'; readonly replica: number }
@@ -21,7 +21,7 @@ export interface Setup {
 
 export const MAX_ACTIONS = 500
 
-/** Characters of a link's fragment: the longest run fits, with texts of which each character takes twelve. */
+/** The maximum length of a link's fragment. The longest run fits, even if each character takes twelve encoded. */
 export const MAX_LINK = 16_000
 
 /** The letter of each action in a link, and the numbers that follow it. */
@@ -40,8 +40,8 @@ const COMMANDS = { put: 'p', get: 'g', increment: 'n' } as const
 const SETUPS = { 3: [3, 'present'], '3old': [3, 'old'], 5: [5, 'present'], '5old': [5, 'old'] } as const
 
 /**
- * The run as the fragment of a link: `run-3_p0.color.red_s4_d7`. Steps in a row are counted. Only letters, digits, `-`,
- * `_`, `.` and `%` occur: programs that pass links on may encode other characters, or cut them off at the end.
+ * Encodes a run as a URL fragment: `run-3_p0.color.red_s4_d7`. Consecutive steps are run-length encoded. Only letters,
+ * digits, `-`, `_`, `.` and `%` occur, because applications that forward links may encode or strip other characters.
  */
 export function linkOf({ replicas, rule }: Setup, actions: readonly Action[]): string {
   const words: string[] = []
@@ -72,12 +72,12 @@ function wordOf(action: Action): string {
   return letter + names.map((name) => (action as unknown as Record<string, number>)[name]).join('.')
 }
 
-/** Throws an `EpaxosError` with code `malformed` whose message is for the reader. */
+/** Throws an `EpaxosError` with code `malformed` and a message for the user. */
 export function readLink(fragment: string): { readonly setup: Setup; readonly actions: readonly Action[] } {
   if (fragment.length > MAX_LINK) throw unreadable(`it has more than ${MAX_LINK} characters`)
   const [first = '', ...words] = fragment.split('_')
   const setup = Object.entries(SETUPS).find(([name]) => first === `run-${name}`)?.[1]
-  if (setup === undefined) throw unreadable(`it begins with “${first.slice(0, 20)}”`)
+  if (setup === undefined) throw unreadable(`it starts with “${first.slice(0, 20)}”`)
   const actions: Action[] = []
   for (const word of words) {
     const steps = /^s(\d{1,3})$/.exec(word)
@@ -88,12 +88,12 @@ export function readLink(fragment: string): { readonly setup: Setup; readonly ac
   return { setup: { replicas: setup[0], rule: setup[1] }, actions }
 }
 
-/** Whatever is odd about the word shows when the action is written again. */
+/** Parses one action, and validates it by encoding it again. */
 function readWord(word: string, replicas: number): Action {
   const [letter, texts] = [word.slice(0, 1), word.slice(1).split('.')]
   const action = proposalOf(letter, texts) ?? otherOf(letter, texts)
   const isThere = action !== null && (!('replica' in action) || (action.replica >= 0 && action.replica < replicas))
-  if (!isThere || wordOf(action) !== word) throw unreadable(`it says “${word.slice(0, 20)}”`)
+  if (!isThere || wordOf(action) !== word) throw unreadable(`invalid action “${word.slice(0, 20)}”`)
   return action
 }
 
@@ -126,7 +126,7 @@ function decoded(text: string): string {
   try {
     return decodeURIComponent(text)
   } catch {
-    throw unreadable(`it says “${text.slice(0, 20)}”`)
+    throw unreadable(`invalid text “${text.slice(0, 20)}”`)
   }
 }
 

@@ -7,29 +7,29 @@ import { ResultOutcome, readResult } from '../../store/command-results.ts'
 import { getCommand, incrementCommand, putCommand } from '../../store/commands.ts'
 import type { KeyValueMachine } from '../../store/key-value.ts'
 
-/** What a reader can propose. */
+/** A command that the user can propose. */
 export type Command =
   | { readonly kind: 'put'; readonly key: string; readonly value: string }
   | { readonly kind: 'get' | 'increment'; readonly key: string }
 
-/** Characters of a key or a value: they must fit into the picture. */
+/** The maximum length of a key or value, so that it fits into the diagram. */
 export const MAX_TEXT = 12
 
 export function textOf(command: Command): string {
   return command.kind === 'put' ? `put ${command.key} ${command.value}` : `${command.kind} ${command.key}`
 }
 
-/** Whether the order of the two matters: both are about one key, and one of them changes it. */
+/** Whether the commands conflict: they have the same key, and at least one writes it. */
 export function conflict(a: Command, b: Command): boolean {
   return a.key === b.key && (a.kind !== 'get' || b.kind !== 'get')
 }
 
-/** Why nobody can propose it, for people; null if everything is fine. */
+/** Returns a message for the user if the command is invalid, and null otherwise. */
 export function whyImpossible(command: Command): string | null {
-  if (command.key === '') return 'A key has at least one character.'
+  if (command.key === '') return 'A key must have at least one character.'
   const texts = command.kind === 'put' ? [command.key, command.value] : [command.key]
   if (texts.some((text) => [...text].length > MAX_TEXT)) return `Keys and values have at most ${MAX_TEXT} characters.`
-  return texts.some((text) => /\p{Surrogate}/u.test(text)) ? 'This text is no Unicode.' : null
+  return texts.some((text) => /\p{Surrogate}/u.test(text)) ? 'This text is not valid Unicode.' : null
 }
 
 const keys = new FootprintBuilder()
@@ -46,7 +46,7 @@ function bytesOf(command: Command): Uint8Array {
   return command.kind === 'get' ? getCommand(command.key) : incrementCommand(command.key)
 }
 
-/** What the client reads in the results of its batch. */
+/** Formats the result of a batch as the client sees it. */
 export function answerOf(results: Uint8Array): string {
   const { outcome, value } = readResult(onlyResult(results))
   if (outcome === ResultOutcome.absent) return 'no such key'

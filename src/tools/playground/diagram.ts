@@ -7,18 +7,18 @@ import { LINK_MS, type World } from './world.ts'
 const ROW = 30
 /** The names of the replicas stand above their lines. */
 const TOP = 38
-/** A run that has just begun has room for what comes. */
+/** The minimum height in rows, which leaves space for a run that has just started. */
 const LEAST_ROWS = 6
 const GUTTER = 56
 
 /** The width of a character. */
 const CHARACTER = 6.4
 
-/** A text begins so far from the line of its replica, behind the heads of arrows, and moves up or down by so much. */
+/** A label's distance from its replica's line, clear of arrowheads, and how far it may shift up or down. */
 const BESIDE = 17
 const ASIDE = 9
 
-/** Part of each picture, because the documentation shows them as files. */
+/** The style is embedded in each diagram, because the documentation shows them as separate files. */
 const DIAGRAM_STYLE = `
 .diagram{--paper:#fcfcfa;--ink:#1d2126;--soft:#5f6670;--line:#dcdcd6;--accent:#0a5f9e;--bad:#b03a00;
 --preaccepted:#0072b2;--accepted:#b87400;--committed:#a2407c;--executed:#00785a;--recovering:#c44601;
@@ -34,11 +34,11 @@ font:12px system-ui,sans-serif}
 .diagram .mark{fill:var(--paper);stroke:var(--ink);stroke-width:2}`
 
 /**
- * What has happened in a run, as a picture in SVG: a line for each replica, time runs downwards. A thick part of a line
- * is a write to the disk.
+ * Renders a run as an SVG sequence diagram: one line per replica, with time running downwards. A thick segment is a
+ * disk write.
  *
- * @param laneWidth for each replica
- * @param label for those who do not see it
+ * @param laneWidth the width per replica
+ * @param label the accessible name
  */
 export function diagramOf(world: World, laneWidth: number, label: string): string {
   const width = GUTTER + laneWidth * world.replicas.length
@@ -103,7 +103,7 @@ function lineOf(world: World, sent: Sent, lane: Lane): [x0: number, y0: number, 
   return [x0, y0, x0 + (lane(sent.to) - x0) * (sent.isLost ? 0.6 : 1), heightOf(sent.ended)]
 }
 
-/** Where a message is that has not arrived. One that takes long stays near its sender, out of the way of others. */
+/** The position of a message in flight. A delayed one stays near its sender, out of the way of others. */
 function placeOf(
   { history: { moments }, nowMs }: World,
   { sent, sentMs, held }: Sent,
@@ -156,7 +156,7 @@ function clearest(world: World, lane: Lane, [x, y]: readonly [number, number], w
   return [y, y - ASIDE, y + ASIDE].reduce((best, height) => (covered(height) < covered(best) ? height : best))
 }
 
-/** What the picture of a cluster does not show: the outline in a square of 16 units, and the colour. */
+/** Marks that the dashboard does not have: the outline in a square of 16 units, and the color. */
 const OTHERS: Readonly<Partial<Record<Mark['what'], readonly [outline: string, colour: string]>>> = {
   recovering: ['M8 1.8L14.6 13.6H1.4Z', 'soft'],
   asked: ['M3 2L14 8L3 14Z', 'ink'],
@@ -166,7 +166,7 @@ const OTHERS: Readonly<Partial<Record<Mark['what'], readonly [outline: string, c
   stopped: ['M3 3L13 13M13 3L3 13', 'bad'],
 }
 
-/** The shape says what the colour says. */
+/** Draws a mark. Its shape conveys the same information as its color. */
 function shapeOf(what: Mark['what'], x: number, y: number): string {
   const phase = MARKS.find((mark) => mark.phase === what)
   const [outline, colour] = OTHERS[what] ?? [phase?.outline, phase?.phase]

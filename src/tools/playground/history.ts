@@ -1,7 +1,7 @@
 import type { InstanceMessage } from '../../consensus/protocol/messages.ts'
 import type { InstanceEvent, Phase } from '../../consensus/trace/events.ts'
 
-/** A message that a reader sees. */
+/** A message that is shown to the user. */
 export interface Sent {
   /** Counts the messages, from 1. */
   readonly number: number
@@ -13,18 +13,18 @@ export interface Sent {
   readonly sent: number
   ended: number | null
   isLost: boolean
-  /** It stays on its way until the reader delivers it. */
+  /** Whether it stays in flight until the user delivers it. */
   held: boolean
 }
 
-/** Something that a reader sees at one replica. */
+/** A visible event at one replica. */
 export interface Mark {
   readonly moment: number
   readonly replica: number
   readonly what: 'asked' | 'answered' | 'crashed' | 'restarted' | 'stopped' | Phase
   /** The instance; or what happened to a client or the replica, in words. */
   readonly text: string
-  /** The instance is to do nothing. */
+  /** Whether the instance is a no-op. */
   readonly isNoop: boolean
 }
 
@@ -32,26 +32,26 @@ export interface Mark {
 export interface Write {
   readonly replica: number
   readonly begun: number
-  /** Null while it goes on, and for ever if the replica crashed. */
+  /** Null while the write is in progress, and forever if the replica crashed. */
   ended: number | null
 }
 
-/** What a reader has seen of a run, moment by moment. */
+/** The visible record of a run, moment by moment. */
 export class History {
-  /** The times at which something happened, in ms: each is a moment. What the reader does begins another one. */
+  /** The times at which something happened, in ms: each is a moment. A user action starts a new one. */
   readonly moments: number[] = []
   readonly sent: Sent[] = []
   readonly marks: Mark[] = []
   readonly writes: Write[] = []
   /** What the replicas have learned, in order. */
   readonly events: InstanceEvent[] = []
-  /** Whether anything has happened since this was set back. */
+  /** Whether anything has happened since this flag was cleared. */
   hasChanged = false
-  /** The reader does something: what follows is another moment, although no time has passed. */
+  /** Set by a user action: what follows is a new moment, although no time has passed. */
   #isNew = true
   readonly #now: () => number
 
-  /** @param now in ms, since the reader came */
+  /** @param now returns the time since the start of the run, in ms */
   constructor(now: () => number) {
     this.#now = now
   }
@@ -76,7 +76,7 @@ export class History {
     sent.isLost = isLost
   }
 
-  /** A write begins; the result ends it. */
+  /** Records the start of a disk write. Returns a function that records its end. */
   write(replica: number): () => void {
     const write: Write = { replica, begun: this.#moment(), ended: null }
     this.writes.push(write)
@@ -85,7 +85,7 @@ export class History {
     }
   }
 
-  /** The present moment; something happens in it. */
+  /** Returns the current moment, and notes that something happened in it. */
   #moment(): number {
     this.hasChanged = true
     if (this.#isNew || this.moments.at(-1) !== this.#now()) this.moments.push(this.#now())

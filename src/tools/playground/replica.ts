@@ -13,19 +13,19 @@ import type { VirtualTime } from '../planner/world.ts'
 import { answerOf, batchOf, type Command } from './command.ts'
 import type { History } from './history.ts'
 
-/** What a write to the disk takes, in ms. */
+/** The duration of a disk write, in ms. */
 export const DISK_MS = 5
 
-/** Errors of a core, by their names: a copy of the core has classes of its own. */
+/** Fatal errors of a core, matched by name because the old-rule copy has its own classes. */
 const CONTRADICTIONS = ['EpaxosError', 'ProtocolError']
 
-/** What a record says of its instance. */
+/** The phase that each record type implies. */
 const PHASES: Readonly<Partial<Record<RecordType, Phase>>> = {
-  ...{ [RecordType.pre]: 'preaccepted', [RecordType.acc]: 'accepted' },
-  ...{ [RecordType.com]: 'committed', [RecordType.bal]: 'recovering' },
+  [RecordType.pre]: 'preaccepted', [RecordType.acc]: 'accepted',
+  [RecordType.com]: 'committed', [RecordType.bal]: 'recovering',
 }
 
-/** What a client has asked one replica for. */
+/** A client request to one replica. */
 export interface Request {
   readonly command: Command
   readonly replica: number
@@ -34,7 +34,7 @@ export interface Request {
   slot: number
   /** Null while the client waits. */
   answer: string | null
-  /** The replica crashed before it answered: the client does not know whether it was done. */
+  /** Whether the replica crashed before responding, so that the outcome is unknown. */
   lost: boolean
 }
 
@@ -45,12 +45,12 @@ type Written = Pick<Effects, 'records' | 'number'>
 export interface Known {
   readonly row: number
   readonly slot: number
-  /** `none`: it has only heard of it. */
+  /** `none`: the replica knows only that the instance exists. */
   phase: 'none' | 'preaccepted' | 'accepted' | 'committed' | 'executed'
-  /** The highest that it has promised. */
+  /** The highest ballot that the replica has promised. */
   ballot: number
   deps: readonly number[]
-  /** It was decided that nothing happens here, or this replica has voted for that. */
+  /** Whether a no-op was committed, or this replica has voted for one. */
   isNoop: boolean
 }
 
@@ -58,14 +58,14 @@ export interface ReplicaOptions {
   readonly id: number
   readonly members: Membership
   readonly engine: Engine
-  /** The shipped one; the page has another copy, to show what an old rule did. */
+  /** The shipped core, or the page's copy with the old rule. */
   readonly CoreOfRule: typeof Core
   readonly time: VirtualTime
   readonly history: History
   readonly send: (to: number, message: Message) => void
-  /** An instance has come further here. The event lacks its time and its keys. */
+  /** Called when an instance reaches a new phase here. The event lacks its time and keys. */
   readonly learned: (event: InstanceEvent) => void
-  /** It has found a contradiction, and stops. */
+  /** Called when the replica detects a safety violation and halts. */
   readonly stopped: () => void
 }
 
@@ -77,19 +77,19 @@ export class Replica {
   machine!: KeyValueMachine
   #executor!: Executor
   up = false
-  /** Why it has stopped itself; null if it has not. */
+  /** Why the replica halted; null if it has not. */
   failure: string | null = null
-  /** Counts its starts: what the disk and the links owe to an earlier one is void. */
+  /** The start number. Disk and network callbacks of an earlier start are ignored. */
   life = 0
   journal: Written[] = []
   /** The journal is on the disk up to this value. */
   durable = 0
-  /** What it knows since its start, by the name of the instance: the core itself forgets what all have executed. */
+  /** The instances seen since the start, by name. The core itself truncates those that all have executed. */
   readonly known = new Map<string, Known>()
-  /** The names of what has executed since its start, in order, with those that do nothing. */
+  /** The names of the instances executed since the start, in order, including no-ops. */
   executed: string[] = []
   readonly #waiting = new Map<number, Request>()
-  /** What the core has said, and nobody was told: a proposal has its name only when the core returns. */
+  /** Events that are not reported yet: a proposal gets its name only when the core returns. */
   readonly #steps: InstanceEvent[] = []
   #isReplaying = false
 
@@ -98,7 +98,7 @@ export class Replica {
     this.#options = options
   }
 
-  /** Starts with what the disk has kept. */
+  /** Starts the replica from its durable journal. */
   start(): void {
     const { id, members, engine, CoreOfRule, time } = this.#options
     this.up = true
@@ -110,17 +110,17 @@ export class Replica {
     this.machine = new KeyValueMachine()
     engine.restart(members.members.map(() => 0))
     this.core = new CoreOfRule({
-      ...{ id, members, engine, timing: DEFAULT_TIMING, random: time.random },
+      id, members, engine, timing: DEFAULT_TIMING, random: time.random,
       start: this.life * members.members.length + id,
       readBatch: (number, index) => this.#readBatch(number, index),
       progress: (instance, phase, path) => this.#note(instance, phase, path),
-      // It would ask only some of the others, which is one more thing to explain.
+      // The thrifty mode contacts only some peers, which would be one more thing to explain.
       isThrifty: () => false,
       // A restart closes the slots that are reserved.
       slotsReserved: 1,
     })
     this.#executor = new Executor({
-      ...{ engine, executed: this.core.executed, machine: this.machine, ownRow: id },
+      engine, executed: this.core.executed, machine: this.machine, ownRow: id,
       batchOf: (row, slot) => this.core.batchToExecute(row, slot),
       onExecuted: (row, slot, results) => this.#onExecuted(row, slot, results),
     })
@@ -136,7 +136,7 @@ export class Replica {
     this.#turn()
   }
 
-  /** What was not on the disk is lost, and so are its clients. */
+  /** Drops everything that was not durable, and all pending requests. */
   crash(): void {
     this.up = false
     this.journal.length = this.durable
@@ -172,7 +172,7 @@ export class Replica {
       this.core.tick(this.#options.time.nowMs)
       this.#turn()
     } catch (error) {
-      // A replica that finds a contradiction stops: nothing that it says can be trusted any more.
+      // A replica that detects a safety violation halts, because its state can no longer be trusted.
       const { name, message } = error as Error
       if (!CONTRADICTIONS.includes(name)) throw error
       this.crash()
@@ -189,7 +189,7 @@ export class Replica {
     if (waitMs > 0) this.#options.time.after(waitMs, tick)
   }
 
-  /** Does what the driver of a core does; returns whether there may be more. */
+  /** Handles the effects of the core, as a node's driver does. Returns whether there may be more. */
   #handle(): boolean {
     const { records, number, messages, commits, rejected } = this.core.take()
     if (records.length > 0) this.#write({ records, number })
@@ -228,7 +228,7 @@ export class Replica {
 
   #write(value: Written): void {
     this.journal.push(value)
-    // Nobody waits for a record that says only what others know as well, or which slots come next.
+    // Nothing waits for commit records, which peers also have, or for slot reservations.
     const isAwaited = value.records.some(({ type }) => type !== RecordType.com && type !== RecordType.row)
     const written = isAwaited && !this.#isReplaying ? this.#options.history.write(this.id) : () => {}
     const done = this.#inThisLife(() => {
@@ -267,10 +267,10 @@ export class Replica {
     if (request === undefined || results === null) return
     this.#waiting.delete(slot)
     request.answer = answerOf(results)
-    this.#options.history.mark(row, 'answered', `answer: ${request.answer}`)
+    this.#options.history.mark(row, 'answered', `result: ${request.answer}`)
   }
 
-  /** Its instance became a no-op. */
+  /** Proposes a request again after its instance became a no-op. */
   #proposeAgain(slot: number): void {
     const request = this.#waiting.get(slot)
     this.#waiting.delete(slot)

@@ -5,10 +5,10 @@ import { type Action, MAX_ACTIONS, type Setup } from './actions.ts'
 import { whyImpossible } from './command.ts'
 import { World } from './world.ts'
 
-/** Commands of one run: more do not fit into the picture. */
+/** The limit of commands per run; more do not fit into the diagram. */
 export const MAX_COMMANDS = 40
 
-/** What a run needs to begin, and to begin again. Only one run uses it at a time. */
+/** The resources that a run needs to start and restart. Only one run uses them at a time. */
 export type Lab = Awaited<ReturnType<typeof openLab>>
 
 /** Rejects like `loadEngine`. */
@@ -18,7 +18,7 @@ export async function openLab(setup: Setup, CoreOfRule: typeof Core) {
   return { setup, engines, CoreOfRule }
 }
 
-/** The actions of a reader, and what they led to. */
+/** A sequence of user actions, and the resulting world. */
 export class Run {
   readonly lab: Lab
   world: World
@@ -33,12 +33,12 @@ export class Run {
     return this.#actions
   }
 
-  /** Why the action cannot be done now, for people; null if it can. */
+  /** Returns a message for the user if the action is impossible now, and null otherwise. */
   whyNot(action: Action): string | null {
     if (this.#actions.length >= MAX_ACTIONS)
-      return `A run has at most ${MAX_ACTIONS} actions. Undo some, or begin anew.`
+      return `A run has at most ${MAX_ACTIONS} actions. Undo some, or start over.`
     const { replicas, requests, messages } = this.world
-    if ('message' in action) return messages.has(action.message) ? null : 'This message is not on its way any more.'
+    if ('message' in action) return messages.has(action.message) ? null : 'This message is no longer in flight.'
     if (!('replica' in action)) return null
     const { up, failure, known } = replicas[action.replica] as (typeof replicas)[number]
     if (action.kind === 'restart') return whyNoRestart(action.replica, up, failure)
@@ -46,10 +46,10 @@ export class Run {
     if (action.kind === 'recover') {
       const phase = known.get(`${action.row}.${action.slot}`)?.phase
       const isOpen = phase !== undefined && phase !== 'committed' && phase !== 'executed'
-      return isOpen ? null : 'There is nothing to finish.'
+      return isOpen ? null : 'There is nothing to recover.'
     }
     if (action.kind !== 'propose') return null
-    if (requests.length >= MAX_COMMANDS) return `A run has at most ${MAX_COMMANDS} commands. Undo some, or begin anew.`
+    if (requests.length >= MAX_COMMANDS) return `A run has at most ${MAX_COMMANDS} commands. Undo some, or start over.`
     return whyImpossible(action.command)
   }
 
@@ -58,7 +58,7 @@ export class Run {
     const why = this.whyNot(action)
     if (why !== null) return why
     if (action.kind === 'step') {
-      // Nothing happens any more before somebody does something.
+      // Nothing more happens until the user acts.
       if (this.world.isSettled || this.world.isStuck) return null
       this.world.step()
     } else {
@@ -69,12 +69,12 @@ export class Run {
     return null
   }
 
-  /** Begins anew, and does everything again except the last `count` actions. */
+  /** Replays the run without its last `count` actions. */
   undo(count = 1): void {
     this.replace(this.#actions.slice(0, Math.max(0, this.#actions.length - count)))
   }
 
-  /** Begins anew with these actions. Throws an `EpaxosError` with code `malformed` if one of them cannot be done. */
+  /** Replays the run with these actions. Throws an `EpaxosError` with code `malformed` if one is impossible. */
   replace(actions: readonly Action[]): void {
     this.#actions = []
     this.world = new World(this.lab)
@@ -97,5 +97,5 @@ function apply(world: World, action: Exclude<Action, { readonly kind: 'step' }>)
 
 function whyNoRestart(replica: number, up: boolean, failure: string | null): string | null {
   if (up) return `Replica ${replica} is running.`
-  return failure === null ? null : `Replica ${replica} has stopped itself for good: ${failure}.`
+  return failure === null ? null : `Replica ${replica} has halted permanently: ${failure}.`
 }

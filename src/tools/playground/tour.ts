@@ -5,20 +5,20 @@ import { type Acts, type Chapter, playBeats } from './chapters/chapter.ts'
 import { CHAPTERS } from './chapters/index.ts'
 import { openLab, Run } from './run.ts'
 
-/** A reader's way through the chapters and runs. */
+/** The user's position in the chapters and runs. */
 export class Tour {
-  /** Null for a run of the reader's own. */
+  /** Null in the sandbox. */
   chapter: Chapter | null = null
-  /** The last beat that was told. */
+  /** The last beat that was shown. */
   beat = 0
-  /** The reader has done something in the run of the chapter. */
+  /** Whether the user has acted in the chapter's run. */
   isTakenOver = false
-  /** What the present beat has still to do: {@link go} does it one by one. */
+  /** The remaining actions of the current beat; {@link go} performs them one by one. */
   readonly pending: Action[] = []
   run!: Run
   readonly #cores: Readonly<Record<Rule, typeof Core>>
   readonly #runs = new Map<string, Run>()
-  /** Of the beats from `#first` on. */
+  /** The actions of the beats from `#first` on. */
   #acts: Acts = []
   #first = 0
 
@@ -26,13 +26,13 @@ export class Tour {
     this.#cores = cores
   }
 
-  /** Names what the reader sees, as the fragment of a link. */
+  /** The URL fragment for the current view. */
   get link(): string {
     if (this.chapter === null || this.isTakenOver) return linkOf(this.run.lab.setup, this.run.actions)
     return this.beat === 0 ? this.chapter.name : `${this.chapter.name}.${this.beat + 1}`
   }
 
-  /** Resolves with null; or with what is wrong with the link, for people, and then it begins with the first chapter. */
+  /** Opens a link and resolves with null. If it is invalid, opens the first chapter and resolves with a message. */
   async open(link: string): Promise<string | null> {
     try {
       const [name, beat = '1'] = link.split('.')
@@ -47,14 +47,14 @@ export class Tour {
     }
   }
 
-  /** A run of the reader's own, after these actions. Rejects with an `EpaxosError` if one of them cannot be done. */
+  /** Starts a sandbox run with these actions. Rejects with an `EpaxosError` if one is impossible. */
   async begin({ setup, actions = [] }: { readonly setup: Setup; readonly actions?: readonly Action[] }): Promise<void> {
     const run = await this.#runOf(setup)
     run.replace(actions)
     this.#show(run, null)
   }
 
-  /** Goes to a beat of the chapter, which has happened then. */
+  /** Jumps to the end of a beat of the chapter. */
   async tell(chapter: Chapter, beat: number): Promise<void> {
     const last = Math.min(Math.max(beat, 0), chapter.beats.length - 1)
     await this.#prepare(chapter, last)
@@ -87,7 +87,7 @@ export class Tour {
     while (this.go());
   }
 
-  /** The reader does something; returns why it cannot be done, null if it was done. */
+  /** Performs a user action. Returns why it is impossible, or null on success. */
   do(action: Action): string | null {
     this.finish()
     const why = this.run.do(action)

@@ -8,40 +8,40 @@ import { type Command, textOf } from './command.ts'
 import { History, type Sent } from './history.ts'
 import { Replica, type Request } from './replica.ts'
 
-/** What a message takes, in ms. */
+/** The one-way latency of a message, in ms. */
 export const LINK_MS = 10
 
 /** A replica has a turn at least this often, as in `epaxos replica`. */
 const TURN_MS = 10
 
-/** Before the reader comes: the replicas measure their links. */
+/** Time before the run starts, in which the replicas measure their round-trip times. */
 const WARM_UP_MS = 500
 
-/** If nothing is seen to happen for so long, nothing will. */
+/** A run with no visible event for this long is stuck. */
 const LONGEST_MS = 5000
 
 /** Replicas, links and disks on virtual time: the same calls give the same run. */
 export class World {
   readonly replicas: readonly Replica[]
   readonly requests: Request[] = []
-  /** On their way, in the order in which they were sent. */
+  /** The messages in flight, in send order. */
   readonly messages = new Map<number, Sent>()
   readonly history = new History(() => this.nowMs)
   byHand = false
-  /** The last step found nothing that happens by itself, although not everything is done. */
+  /** Whether the last step made no progress although the run is not settled. */
   isStuck = false
   /** What was proposed, by the name of the instance. */
   readonly #commands = new Map<string, Command>()
   readonly #time = new VirtualTime()
 
-  /** @param engines one for each replica; they begin anew */
+  /** @param engines one per replica; they are reset */
   constructor({ engines, CoreOfRule }: { engines: readonly Engine[]; CoreOfRule: typeof Core }) {
     this.#time.nowMs = WARM_UP_MS
     const members = initialMembership(engines.map((_, id) => `replica-${id}:7100`))
     this.replicas = engines.map(
       (engine, id) =>
         new Replica({
-          ...{ id, members, engine, CoreOfRule, time: this.#time, history: this.history },
+          id, members, engine, CoreOfRule, time: this.#time, history: this.history,
           send: (to, message) => this.#send(id, to, message),
           learned: (event) => this.#learned(event),
           stopped: () => this.#stopped(id),
@@ -53,12 +53,12 @@ export class World {
     this.#time.run(2 * WARM_UP_MS)
   }
 
-  /** Since the reader came, in ms. */
+  /** The time since the start of the run, in ms. */
   get nowMs(): number {
     return this.#time.nowMs - 2 * WARM_UP_MS
   }
 
-  /** Whether everybody who is up has executed everything, and nothing is on its way. */
+  /** Whether all running replicas have executed everything, and no message is in flight. */
   get isSettled(): boolean {
     const up = this.replicas.filter((replica) => replica.up)
     if (this.messages.size > 0 || this.requests.some(({ answer, lost }) => answer === null && !lost)) return false
@@ -66,7 +66,7 @@ export class World {
     return up.every((replica) => [...known].every((name) => replica.known.get(name)?.phase === 'executed'))
   }
 
-  /** What the instance was proposed for; undefined if nobody has used it. */
+  /** The command proposed in the instance; undefined if the slot is unused. */
   commandOf(name: string): Command | undefined {
     return this.#commands.get(name)
   }
@@ -79,7 +79,7 @@ export class World {
     this.#at(id).propose(request)
   }
 
-  /** Goes on until something happens that a reader sees. */
+  /** Advances time to the next visible event. */
   step(): void {
     const endMs = this.#time.nowMs + LONGEST_MS
     this.history.hasChanged = false
@@ -102,7 +102,7 @@ export class World {
     this.#end(number, true)
   }
 
-  /** New messages wait for the reader; or all arrive by themselves, also those that have waited. */
+  /** Switches to manual delivery, or back to automatic delivery, which also releases held messages. */
   deliverByHand(byHand: boolean): void {
     this.byHand = byHand
     for (const sent of byHand ? [] : this.messages.values()) {
@@ -118,7 +118,7 @@ export class World {
     this.#cut(id)
   }
 
-  /** What was on its way to the replica is lost, and its peers notice that it is gone. */
+  /** Drops the messages in flight to the replica, and notifies its peers that it is down. */
   #cut(id: number): void {
     for (const [number, { to }] of this.messages) if (to === id) this.#end(number, true)
     this.#linkAll(id, false)
@@ -131,7 +131,7 @@ export class World {
     this.#linkAll(id, true)
   }
 
-  /** The replica has waited for the instance in vain for long, and recovers it now. */
+  /** Makes the replica recover the instance now, as if its recovery timeout had passed. */
   takeOver(id: number, row: number, slot: number): void {
     const replica = this.#at(id)
     const known = replica.core.instance(row, slot)
@@ -164,10 +164,7 @@ export class World {
     })
   }
 
-  /**
-   * Heartbeats are left out, and what concerns slots that nobody has used: after a restart a replica has them decided
-   * as no-ops.
-   */
+  /** Heartbeats are hidden, as are messages about unused slots, which a restarted replica commits as no-ops. */
   #isShown(message: Message): message is Sent['message'] {
     return 'row' in message && this.#commands.has(`${message.row}.${message.slot}`)
   }
@@ -186,7 +183,7 @@ export class World {
     this.history.end(sent, isLost)
   }
 
-  /** Both ends of each link learn that it stands, or is gone. */
+  /** Notifies both ends of each of the replica's links that it is up or down. */
   #linkAll(id: number, isUp: boolean): void {
     const { life } = this.#at(id)
     for (const other of this.replicas) {
@@ -213,7 +210,7 @@ export class World {
   }
 
   #stopped(id: number): void {
-    this.history.mark(id, 'stopped', 'stops: contradiction')
+    this.history.mark(id, 'stopped', 'halts: safety violation')
     this.#cut(id)
   }
 

@@ -40,11 +40,11 @@ for (const replicas of [3, 5]) {
         const world = new World({ roundTripMs, flushMs: 0 })
         const places = sites.map((_, site) => ({ site, awayMs: 0 }))
         const latencies = measure(world, new Epaxos(world, engines), { places, clients: 2, conflicts: 0 })
-        for (const [site, { committed, answered }] of latencies.entries()) {
+        for (const [site, { committed, acknowledged }] of latencies.entries()) {
           const others = roundTripMs[site]?.filter((_, to) => to !== site).sort((a, b) => a - b) as number[]
           const leastMs = others[(replicas - 1) / 2 - 1] as number
           const where = `${cloud} ${sites.map((position) => table.regions[position])}, ${site}: ${leastMs}`
-          for (const { median, p99 } of [committed, answered]) {
+          for (const { median, p99 } of [committed, acknowledged]) {
             assert.ok(median >= leastMs - 0.1 && p99 <= 1.05 * leastMs, `${where}, not ${median}, ${p99}`)
           }
         }
@@ -58,16 +58,16 @@ test('the simulation agrees with the formula of the search, also while a replica
   const clients = [...table.regions.keys()]
   const sites = someSites(table, 5, new Random(1))
   const plan = await planOf(sites, { table, clients, by: 'mean', flushMs: 0 })
-  const isNear = (answered: readonly number[], down: number | null) => {
+  const isNear = (medians: readonly number[], down: number | null) => {
     for (const [i, { ms }] of leastMs(table, sites, clients, down).entries()) {
       assert.ok(
-        Math.abs((answered[i] as number) - ms) <= 0.1,
-        `${table.regions[i]}, ${down} down: ${answered[i]}, ${ms}`,
+        Math.abs((medians[i] as number) - ms) <= 0.1,
+        `${table.regions[i]}, ${down} down: ${medians[i]}, ${ms}`,
       )
     }
   }
-  isNear(plan.answered, null)
-  for (const [down, { answered }] of plan.down.entries()) isNear(answered, down)
+  isNear(plan.medians, null)
+  for (const [down, { medians }] of plan.down.entries()) isNear(medians, down)
 })
 
 test('two runs give the same', async () => {

@@ -83,9 +83,9 @@ const BAD = [
   [{ regions: ['a', 'b'], roundTripMs: [ROW, [0]] }, /^the row of b in "roundTripMs" is not an array of 2 numbers$/],
   [
     { regions: ['a', 'b'], roundTripMs: [ROW, [-1, 0]] },
-    /^b to a is -1: a round trip is a number from 0 to 1000, in ms$/,
+    /^b to a is -1: a round trip must be a number from 0 to 1000, in ms$/,
   ],
-  [{ regions: ['a', 'b'], roundTripMs: [ROW, [0, null]] }, /^b to b is null: a round trip is /],
+  [{ regions: ['a', 'b'], roundTripMs: [ROW, [0, null]] }, /^b to b is null: a round trip must be /],
 ] as const
 
 for (const [value, why] of BAD) {
@@ -96,14 +96,14 @@ test('an unknown region is refused with the nearest names, and one that is named
   const regions = ['us-east-1', 'us-west-1', 'eu-west-1', 'sa-east-1']
   const table = { ...randomTable(new Random(1), 4), regions }
   assert.equal(positionsOf(table, ['eu-west-1', 'us-east-1']), [2, 0])
-  const unknown = /^there is no region US-east1; the nearest names are us-east-1, us-west-1, sa-east-1$/
+  const unknown = /^unknown region US-east1; the closest names are us-east-1, us-west-1, sa-east-1$/
   throws(() => positionsOf(table, ['US-east1']), ['configuration', unknown])
   throws(() => positionsOf(table, ['us-east-1', 'us-east-1']), ['configuration', /^region us-east-1 is named twice$/])
 })
 
 test('a table with too few regions is refused', () => {
   const search = () => bestSites({ table: randomTable(new Random(1), 4), clients: [0], replicas: 5, by: 'mean' }, 1)
-  throws(search, ['configuration', /^4 regions are too few for 5 replicas in different ones$/])
+  throws(search, ['configuration', /^5 replicas need 5 regions, but the table has 4$/])
 })
 
 test.run()

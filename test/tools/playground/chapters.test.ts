@@ -34,7 +34,7 @@ function falseIn(chapter: Chapter, runOf: (rule: Rule) => Run = (rule) => runs[r
 }
 
 for (const chapter of CHAPTERS) {
-  test(`${chapter.title}: what it says is what happens`, () => {
+  test(`${chapter.title}: every sentence holds for the run`, () => {
     assert.equal(falseIn(chapter), [])
     for (const { says } of chapter.beats) assert.ok(Object.values(says).some((holds) => holds !== null))
     const words = chapter.beats.map(wordsOf).join(' ').split(/\s+/).length
@@ -48,7 +48,7 @@ test('a sentence that is not true is found: by the present rule no command is lo
   assert.match(falseIn({ ...chapter, beats: beats.slice(0, 5) }, () => runs.present)[0] ?? '', /counts for ballot 5/)
 })
 
-test('replicas that find out that a command was lost stop themselves, and the page goes on', () => {
+test('replicas that detect a lost command halt, and the run continues', () => {
   playBeats(CHAPTERS.find(({ name }) => name === 'lost-command') as Chapter, 0, runs.old)
   assert.is(runs.old.do({ kind: 'by-itself' }), null)
   while (!runs.old.world.isSettled && !runs.old.world.isStuck) assert.is(runs.old.do({ kind: 'step' }), null)
@@ -57,7 +57,7 @@ test('replicas that find out that a command was lost stop themselves, and the pa
   for (const { failure, up, id } of stopped) {
     assert.match(failure ?? '', /has committed instance 0\.1 with a different outcome/)
     assert.not.ok(up)
-    assert.match(runs.old.do({ kind: 'restart', replica: id }) ?? '', /has stopped itself for good/)
+    assert.match(runs.old.do({ kind: 'restart', replica: id }) ?? '', /has halted permanently/)
   }
 })
 
@@ -66,7 +66,7 @@ test('the old rule is the defect of the mutants that the model checker finds', (
   assert.equal(mutant?.patches, [OLD_RULE])
 })
 
-test('no program has the old rule, only the page', () => {
+test('only the page contains the old rule', () => {
   const dist = join(root, 'dist')
   const programs = readdirSync(dist, { recursive: true, encoding: 'utf8' }).filter((name) => name.endsWith('.js'))
   const having = (text: string) => programs.filter((name) => readFileSync(join(dist, name), 'utf8').includes(text))

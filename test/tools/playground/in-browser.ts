@@ -1,7 +1,7 @@
 /** What a reader sees at the end of a chapter. */
 export interface Seen {
   readonly title: string
-  /** How many beats he went through. */
+  /** The number of beats that were shown. */
   readonly beats: number
   readonly problem: string
   /** The data of each replica. */

@@ -41,18 +41,18 @@ test('the link of the longest run can be read', () => {
 })
 
 const UNREADABLE: readonly [link: string, why: RegExp][] = [
-  ['run-4', /begins with “run-4”/],
-  ['three-little-pigs', /begins with/],
-  ['run-3_z1', /it says “z1”/],
-  ['run-3_d', /it says “d”/],
-  ['run-3_d01', /it says “d01”/],
-  ['run-3_d7.8', /it says “d7.8”/],
-  ['run-3_c3', /it says “c3”/],
-  ['run-3_t1.0', /it says/],
-  ['run-3_t1.a.b', /it says/],
-  ['run-3_p0.%E0%A4%A', /it says/],
+  ['run-4', /starts with “run-4”/],
+  ['three-little-pigs', /starts with/],
+  ['run-3_z1', /invalid action “z1”/],
+  ['run-3_d', /invalid action “d”/],
+  ['run-3_d01', /invalid action “d01”/],
+  ['run-3_d7.8', /invalid action “d7.8”/],
+  ['run-3_c3', /invalid action “c3”/],
+  ['run-3_t1.0', /invalid action/],
+  ['run-3_t1.a.b', /invalid action/],
+  ['run-3_p0.%E0%A4%A', /invalid text/],
   ['run-3_p0.k.much-too-long-a-value', /at most 12 characters/],
-  ['run-3__', /it says “”/],
+  ['run-3__', /invalid action “”/],
   ['run-3_s999', /more than 500 actions/],
   [`run-3_${'h_'.repeat(MAX_LINK)}`, /more than 16000 characters/],
 ]
@@ -77,7 +77,7 @@ test('a reader who opens a link sees the run; a wrong one leads to the first cha
   assert.match((await tour.open('nowhere')) ?? '', /cannot be read/)
 })
 
-test('a link to a chapter leads to its step; what the reader does there makes the run his own', async () => {
+test('a link to a chapter opens its step; a user action there leaves the script', async () => {
   const tour = new Tour({ present: Core, old: Core })
   assert.is(await tour.open('conflict.3'), null)
   assert.equal([tour.chapter?.name, tour.beat, tour.link], ['conflict', 2, 'conflict.3'])

@@ -29,7 +29,7 @@ test('it loads nothing, and its policy allows only its own script', () => {
 if (!hasChromium) {
   test.skip(`no Chromium at ${chromium}: set CHROMIUM`, () => {})
 } else {
-  test('a reader gets through all chapters by Next, then plays, takes a crash back, and shares the run', async () => {
+  test('a user goes through all chapters with Next, uses the sandbox, undoes a crash, and shares the run', async () => {
     const page = await Page.serve()
     page.pages.set('/playground', html)
     const result = await page.run('/test/tools/playground/in-browser.ts', 'useThePage', '/playground', CHAPTERS.length)
@@ -52,13 +52,13 @@ if (!hasChromium) {
       link: '#run-3_p0.color.%3Cb%3E%26%22_x1_c2',
       isUp: true,
       data: [value, value, value],
-      problem: 'Everything is done. Write something.',
+      problem: 'All commands have executed. Write something.',
       chosen: '0.1: put color <b>&", executed',
-      wrong: 'This link cannot be read: it begins with “run-7”.',
+      wrong: 'This link cannot be read: it starts with “run-7”.',
     })
   })
 
-  test('a finger hits each button, each text can be read, and Step is always beside what it moves', async () => {
+  test('buttons are large enough to tap, text is legible, and Step stays visible beside the diagram', async () => {
     const browser = await Browser.start()
     try {
       const isShown = (id: string) =>

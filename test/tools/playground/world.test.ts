@@ -13,7 +13,7 @@ const test = suite('the playground')
 const STEP: Action = { kind: 'step' }
 
 for (const replicas of [3, 5] as const) {
-  test(`commands at all ${replicas} replicas are answered, in one order where they conflict`, async () => {
+  test(`commands at all ${replicas} replicas complete, in one order where they conflict`, async () => {
     const run = await begin(replicas)
     for (const { id } of run.world.replicas) act(run, propose(id, increment('n')))
     settle(run)
@@ -48,7 +48,7 @@ test('a message that is dropped is sent again, and one that is delayed arrives w
   assert.is(values(run.world, 'k'), 'v v v')
 })
 
-test('messages wait for the reader if he wants that, and go on when he lets them', async () => {
+test('manual delivery holds messages, and automatic delivery releases them', async () => {
   const run = await begin()
   act(run, { kind: 'by-hand' }, propose(0, put('k', 'v')), STEP, STEP)
   assert.is(run.world.messages.get(1)?.message.type, MessageType.preAccept)
@@ -71,7 +71,7 @@ test('a crash loses what was not on the disk, and a restart finds the rest', asy
   assert.is(values(run.world, 'k'), 'v v v')
 })
 
-test('without a majority nothing is answered, and with it everything goes on', async () => {
+test('without a majority no write completes; with one, the run continues', async () => {
   const run = await begin()
   act(run, { kind: 'crash', replica: 0 }, { kind: 'crash', replica: 1 }, propose(2, put('k', 'v')))
   while (!run.world.isStuck) act(run, STEP)
@@ -124,7 +124,7 @@ test('whatever a reader does, the replicas agree in the end; the same actions gi
   }
 })
 
-test('undo takes back the last action, and only that', async () => {
+test('undo reverts only the last action', async () => {
   const run = await begin()
   act(run, propose(0, put('k', 'v')), STEP, STEP)
   const { history, nowMs } = run.world
@@ -139,18 +139,18 @@ test('undo takes back the last action, and only that', async () => {
 test('what cannot be done has a reason, and changes nothing', async () => {
   const run = await begin()
   const whyNot = (action: Action) => run.do(action) ?? 'done'
-  assert.match(whyNot({ kind: 'deliver', message: 1 }), /not on its way/)
+  assert.match(whyNot({ kind: 'deliver', message: 1 }), /no longer in flight/)
   assert.match(whyNot({ kind: 'restart', replica: 0 }), /is running/)
-  assert.match(whyNot({ kind: 'recover', replica: 0, row: 1, slot: 1 }), /nothing to finish/)
+  assert.match(whyNot({ kind: 'recover', replica: 0, row: 1, slot: 1 }), /nothing to recover/)
   assert.match(whyNot(propose(0, put('', 'v'))), /at least one character/)
   assert.match(whyNot(propose(0, put('k', 'v'.repeat(MAX_TEXT + 1)))), /at most/)
-  assert.match(whyNot(propose(0, put('\ud800', 'v'))), /no Unicode/)
+  assert.match(whyNot(propose(0, put('\ud800', 'v'))), /not valid Unicode/)
   act(run, { kind: 'crash', replica: 0 })
   assert.match(whyNot(propose(0, put('k', 'v'))), /is down/)
   assert.is(run.actions.length, 1)
 })
 
-test('a run has an end: so many commands, and so many actions', async () => {
+test('a run has limits on commands and actions', async () => {
   const run = await begin()
   for (let i = 0; i < MAX_COMMANDS; i++) act(run, propose(i % 3, increment('n')))
   assert.match(run.do(propose(0, get('n'))) ?? '', /at most 40 commands/)

@@ -4,15 +4,13 @@ import type { Command } from '../command.ts'
 import type { Run } from '../run.ts'
 import type { World } from '../world.ts'
 
-/**
- * Sentences, and what must be true of the run when a reader has each before him; null for what no run can show.
- */
+/** Maps each sentence to a predicate that must hold for the run when it is shown; null if no run can show it. */
 export type Sentences = Readonly<Record<string, ((world: World) => boolean) | null>>
 
 export interface Beat {
-  /** The run begins anew, by this rule. */
+  /** Starts a new run with this rule. */
   readonly begins?: Rule
-  /** What happens before it is said. */
+  /** The actions to perform before the text is shown. */
   readonly play: (script: Script) => void
   readonly says: Sentences
 }
@@ -23,7 +21,7 @@ export function beat(play: Beat['play'], says: Sentences): Beat {
 
 /** A short explanation on a run of three replicas. */
 export interface Chapter {
-  /** In links. */
+  /** Identifies the chapter in links. */
   readonly name: string
   readonly title: string
   readonly beats: readonly Beat[]
@@ -36,7 +34,7 @@ export function wordsOf(beat: Beat): string {
 /** The actions of each beat. They are the same in each run of the same rule. */
 export type Acts = readonly (readonly Action[])[]
 
-/** Plays the beats from `from` on, up to the next one that begins anew; `told` is called after each. */
+/** Plays the beats from `from` up to the next one that starts a new run. Calls `onBeat` after each. */
 export function playBeats(
   { beats }: Chapter,
   from: number,
@@ -57,7 +55,7 @@ export function playBeats(
   return acts
 }
 
-/** Does to a run what a reader could do, and names messages by what they are. Throws if it cannot be done. */
+/** Performs user actions on a run, addressing messages by type. Throws if an action is impossible. */
 export class Script {
   readonly #run: Run
 
@@ -83,7 +81,7 @@ export class Script {
   until(holds: (world: World) => boolean): this {
     while (!holds(this.#run.world)) {
       const { isSettled, isStuck } = this.#run.world
-      if (isSettled || isStuck) throw new Error('what the story waits for does not happen')
+      if (isSettled || isStuck) throw new Error('the condition that the chapter waits for never holds')
       this.step()
     }
     return this
@@ -93,12 +91,12 @@ export class Script {
     return this.until((world) => world.isSettled)
   }
 
-  /** Until everything is on the disks that was to be written. */
+  /** Steps until all pending disk writes are durable. */
   write(): this {
     return this.until(({ replicas }) => replicas.every(({ up, journal, durable }) => !up || durable === journal.length))
   }
 
-  /** With the newest message of this type between the two. */
+  /** Delivers, holds or drops the newest message of this type from `from` to `to`. */
   send(kind: 'deliver' | 'hold' | 'drop', type: keyof typeof MessageType, from: number, to: number): this {
     const found = [...this.#run.world.messages.values()].filter(
       (sent) => sent.message.type === MessageType[type] && sent.from === from && sent.to === to,
@@ -106,12 +104,12 @@ export class Script {
     return this.do({ kind, message: found.at(-1)?.number ?? 0 })
   }
 
-  /** Question and answer, by hand. */
+  /** Delivers a request and its response manually. */
   ask(question: keyof typeof MessageType, answer: keyof typeof MessageType, from: number, to: number): this {
     return this.send('deliver', question, from, to).write().send('deliver', answer, to, from)
   }
 
-  /** The replica takes over 0.1, and hears what the helper knows of it. */
+  /** Makes the replica recover instance 0.1, and delivers the helper's response. */
   takeOver(replica: number, helper: number): this {
     return this.do({ kind: 'recover', replica, row: 0, slot: 1 }).write().ask('recover', 'recoverOk', replica, helper)
   }

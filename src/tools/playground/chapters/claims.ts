@@ -4,7 +4,7 @@ import { type Command, valueIn } from '../command.ts'
 import type { Replica } from '../replica.ts'
 import type { World } from '../world.ts'
 
-/** What the sentences of the chapters rest on: questions about a run. */
+/** Queries about a run, used to check the sentences of the chapters. */
 
 export const RED: Command = { kind: 'put', key: 'color', value: 'red' }
 export const BLUE: Command = { kind: 'put', key: 'color', value: 'blue' }
@@ -14,18 +14,18 @@ export function at({ replicas }: World, id: number): Replica {
   return replicas[id] as Replica
 }
 
-/** Messages of the type that are on their way, each as `from→to`. */
+/** The messages of this type that are in flight, each as `from→to`. */
 export function underWay({ messages }: World, type: keyof typeof MessageType): string {
   const found = [...messages.values()].filter(({ message }) => message.type === MessageType[type])
   return found.map(({ from, to }) => `${from}→${to}`).join(' ')
 }
 
-/** How far the instance is at each replica: `none`, `preaccepted`, …; or `unknown`. */
+/** The phase of the instance at each replica: `none`, `preaccepted`, …; or `unknown`. */
 export function phases({ replicas }: World, name: string): string {
   return replicas.map(({ known }) => known.get(name)?.phase ?? 'unknown').join(' ')
 }
 
-/** What the instance comes after, as one replica sees it: per row the highest slot. */
+/** The dependencies of the instance at one replica: the highest slot per row. */
 export function after(world: World, id: number, name: string): string {
   return `${at(world, id).known.get(name)?.deps}`
 }
@@ -35,7 +35,7 @@ export function values({ replicas }: World, key: string): string {
   return replicas.map(({ machine }) => valueIn(machine, key) ?? '-').join(' ')
 }
 
-/** What each client has heard: an answer, `waits`, or `lost`. */
+/** What each client has received: a result, `waits`, or `lost`. */
 export function answers({ requests }: World): string {
   return requests.map(({ answer, lost }) => answer ?? (lost ? 'lost' : 'waits')).join(' ')
 }
@@ -58,13 +58,13 @@ export function writing({ replicas }: World): number {
   return replicas.filter(({ journal, durable }) => journal.length > durable).length
 }
 
-/** What an instance was decided by: `fast`, `slow` or `recovered`; and when, in ms. */
+/** The commit path of a row's instance (`fast`, `slow` or `recovered`), and the commit time in ms. */
 export function decided({ history }: World, row: number): string {
   const event = history.events.find((one) => one.row === row && one.path !== null)
   return event === undefined ? 'open' : `${event.path} ${event.atMs}`
 }
 
-/** The last vote of a replica: its ballot, and whether it is for the command or for nothing. */
+/** The last vote of a replica: its ballot, and whether it is for the command or for a no-op. */
 export function vote(world: World, id: number, row: number, slot: number): string {
   const instance = at(world, id).core.instance(row, slot)
   if (instance === undefined || instance.phase < Phase.accepted) return 'none'

@@ -7,35 +7,35 @@ const ALL = [0, 1, 2]
 
 export const CRASH: Chapter = {
   name: 'crash',
-  title: 'A crash, and who finishes',
+  title: 'Crash and recovery',
   beats: [
     beat((script) => script.propose(0, RED).step(2).do({ kind: 'crash', replica: 0 }), {
-      'Replica 0 takes a command and tells the others. Then it crashes, before they can answer.': (world) =>
+      'Replica 0 proposes a command to the others, and crashes before they can reply.': (world) =>
         !at(world, 0).up && phases(world, '0.1').endsWith('preaccepted preaccepted'),
-      'Its client hears nothing: perhaps the command was done, perhaps not.': (world) => answers(world) === 'lost',
+      'Its client gets no response: the outcome is unknown.': (world) => answers(world) === 'lost',
     }),
     beat((script) => script.propose(1, LARGE).until(({ requests }) => requests[1]?.answer === 'done'), {
-      'The other two are a majority, and go on at once. Here replica 1 writes the size.': (world) =>
+      'The other two are a majority, so they continue immediately. Here replica 1 writes the size.': (world) =>
         answers(world) === 'lost done' && phases(world, '0.1').endsWith('preaccepted preaccepted'),
-      'There is no leader to replace, so nobody has to wait for an election.': null,
+      'There is no leader to replace, so there is no election pause.': null,
     }),
     beat((script) => script.until((world) => underWay(world, 'recover') !== ''), {
-      'A moment later, replica 1 finishes what replica 0 has begun, because it is the next in line.': (world) =>
+      'A moment later, replica 1 recovers the unfinished command of replica 0, because it is next in line.': (world) =>
         underWay(world, 'recover') === '1→2',
       'It asks replica 2 what it knows.': null,
     }),
     beat((script) => script.settle(), {
-      'Both have noted red, so replica 0 may have told its client “done”. They make that true.': (world) =>
+      'Both have pre-accepted red, so replica 0 may already have acknowledged it. They therefore commit it.': (world) =>
         values(world, 'color').endsWith('red red'),
     }),
     beat((script) => script.do({ kind: 'restart', replica: 0 }).settle(), {
-      'Replica 0 comes back. It reads its disk, asks for what it has missed, and has the same data again.': (world) =>
+      'Replica 0 restarts. It replays its journal, fetches what it missed, and has the same data again.': (world) =>
         values(world, 'color') === 'red red red' && values(world, 'size') === 'large large large',
     }),
   ],
 }
 
-/** Up to the moment in which the two rules differ: replica 2 has voted, and then promises a higher ballot. */
+/** Plays up to the point where the two rules differ: replica 2 has voted, and then promises a higher ballot. */
 function untilPromise(script: Script): Script {
   for (const { play } of LOST.beats.slice(0, 5)) play(script)
   return script
@@ -56,7 +56,7 @@ export const LOST: Chapter = {
           .write(),
       says: {
         'In 2019 Pierre Sutra found that EPaxos could lose commands. Here is how.': null,
-        'Replica 0 proposes red, but the answers are slow.': (world) => underWay(world, 'preAcceptOk') === '1→0 2→0',
+        'Replica 0 proposes red, but the replies are slow.': (world) => underWay(world, 'preAcceptOk') === '1→0 2→0',
       },
     },
     beat(
@@ -67,7 +67,7 @@ export const LOST: Chapter = {
           .send('deliver', 'validate', 2, 1)
           .write(),
       {
-        'Replica 2 takes over, in ballot 3: a numbered try. Replica 1 helps, slowly.': (world) =>
+        'Replica 2 starts recovery in ballot 3, a numbered attempt. Replica 1 replies slowly.': (world) =>
           at(world, 1).known.get('0.1')?.ballot === 3 && underWay(world, 'validateOk') === '1→2',
       },
     ),
@@ -78,20 +78,20 @@ export const LOST: Chapter = {
           .until((world) => vote(world, 1, 0, 1) !== 'none')
           .write(),
       {
-        'Replica 1 takes over, too, in ballot 5. Nothing is decided, so it votes for “nothing”.': (world) =>
+        'Replica 1 also starts recovery, in ballot 5. Nothing is committed, so it votes for a no-op.': (world) =>
           vote(world, 1, 0, 1) === '5 nothing' && answers(world) === 'waits',
       },
     ),
     beat((script) => script.send('deliver', 'validateOk', 1, 2).write(), {
-      'The help reaches replica 2. It votes for red, in ballot 3.': (world) => vote(world, 2, 0, 1) === '3 command',
+      'The slow reply reaches replica 2. It votes for red, in ballot 3.': (world) => vote(world, 2, 0, 1) === '3 command',
     }),
     beat((script) => script.send('deliver', 'recover', 1, 2).write(), {
-      'It promises to follow ballot 5.': (world) => underWay(world, 'recoverOk') === '2→1',
-      'The old rule keeps one number for promise and vote, so its red now counts for ballot 5.': (world) =>
+      'It then promises ballot 5.': (world) => underWay(world, 'recoverOk') === '2→1',
+      'The old rule stores one ballot for both promise and vote, so its red now counts for ballot 5.': (world) =>
         vote(world, 2, 0, 1) === '5 command',
     }),
     beat((script) => script.send('deliver', 'accept', 1, 2).write(), {
-      'Asked to vote for “nothing”, it says yes, but keeps red.': (world) =>
+      'Asked to accept the no-op, it agrees but keeps red.': (world) =>
         underWay(world, 'acceptOk') === '2→1' && vote(world, 2, 0, 1) === '5 command',
     }),
     beat(
@@ -103,12 +103,12 @@ export const LOST: Chapter = {
           .ask('accept', 'acceptOk', 2, 0)
           .send('deliver', 'commit', 2, 0),
       {
-        'It takes over again, and decides red with replica 0. The client hears: done.': (world) =>
+        'It recovers again, and commits red with replica 0. The write is acknowledged.': (world) =>
           answers(world) === 'done' && values(world, 'color') === 'red - red',
       },
     ),
     beat((script) => script.send('deliver', 'acceptOk', 2, 1), {
-      'The late yes reaches replica 1: two of three for “nothing”.': (world) =>
+      'The late agreement reaches replica 1: a majority for the no-op.': (world) =>
         at(world, 1).known.get('0.1')?.phase === 'executed' && at(world, 1).known.get('0.1')?.isNoop === true,
     }),
     beat(
@@ -123,12 +123,12 @@ export const LOST: Chapter = {
       begins: 'present',
       play: (script) => untilPromise(script).send('deliver', 'accept', 1, 2).write(),
       says: {
-        'Today a vote keeps its own number, so replica 2 really votes for “nothing”.': (world) =>
+        'Today a vote keeps its own ballot, so replica 2 really accepts the no-op.': (world) =>
           vote(world, 2, 0, 1) === '5 nothing',
       },
     },
     beat((script) => script.do({ kind: 'by-itself' }).send('deliver', 'acceptOk', 2, 1).settle(), {
-      'All agree, and replica 0 proposes red anew. Only then the client hears: done.': (world) =>
+      'All agree, and replica 0 proposes red again. Only then is it acknowledged.': (world) =>
         answers(world) === 'done' && values(world, 'color') === 'red red red' && order(world) === '0.2 0.2 0.2',
     }),
   ],
@@ -136,22 +136,22 @@ export const LOST: Chapter = {
 
 export const ONE_SYNC: Chapter = {
   name: 'one-sync',
-  title: 'What one disk write buys',
+  title: 'Durability with one disk write',
   beats: [
     beat((script) => script.propose(0, RED), {
-      'Memory forgets when the power fails, so a command must be on disks. But disks are slow.': null,
-      [`Here a write to a disk takes ${DISK_MS} ms, and a message ${LINK_MS} ms.`]: null,
-      'So replica 0 does not wait for its disk: the messages leave while it writes.': (world) =>
+      'Memory is lost when the power fails, so a command must reach the disks. But disks are slow.': null,
+      [`Here a disk write takes ${DISK_MS} ms, and a message ${LINK_MS} ms.`]: null,
+      'So replica 0 does not wait for its disk: it sends the messages while it writes.': (world) =>
         writing(world) === 1 && underWay(world, 'preAccept') === '0→1 0→2',
     }),
     beat((script) => script.step(3), {
-      'The other two write as well, and answer when the command is on their disks.': (world) =>
+      'The other two write as well, and reply once the command is durable.': (world) =>
         onDisks(world, 'pre', 0) === 3 && underWay(world, 'preAcceptOk') === '1→0 2→0',
     }),
     beat((script) => script.step(), {
-      [`After ${2 * LINK_MS + DISK_MS} ms the client hears: done. It has waited for one write.`]: (world) =>
+      [`After ${2 * LINK_MS + DISK_MS} ms the client gets its response. It has waited for only one disk write.`]: (world) =>
         answers(world) === 'done' && world.nowMs === 2 * LINK_MS + DISK_MS,
-      [`With three writes in a row (here, there, and the decision) it would be ${2 * LINK_MS + 3 * DISK_MS} ms.`]: null,
+      [`Three sequential writes (proposer, peers, commit record) would take ${2 * LINK_MS + 3 * DISK_MS} ms.`]: null,
     }),
     beat(
       (script) => {
@@ -159,7 +159,7 @@ export const ONE_SYNC: Chapter = {
       },
       {
         'Now the power fails everywhere.': (world) => world.replicas.every(({ up }) => !up),
-        'No disk says that red was decided: nobody had written that yet.': (world) => onDisks(world, 'com', 0) === 0,
+        'No disk records that red was committed: no replica had written that yet.': (world) => onDisks(world, 'com', 0) === 0,
       },
     ),
     beat(
@@ -168,10 +168,10 @@ export const ONE_SYNC: Chapter = {
         script.settle()
       },
       {
-        'But all three disks have the command, and say that nothing comes before it.': (world) =>
+        'But all three disks have the command, with no dependencies.': (world) =>
           onDisks(world, 'pre', 0) === 3 && [0, 1, 2].every((id) => after(world, id, '0.1') === '0,0,0'),
-        'From that the replicas find out what was decided.': (world) => order(world) === '0.1 0.1 0.1',
-        'What the client was told is still true: red.': (world) => values(world, 'color') === 'red red red',
+        'From that, recovery reconstructs the commit.': (world) => order(world) === '0.1 0.1 0.1',
+        'The acknowledged write survives: the color is red.': (world) => values(world, 'color') === 'red red red',
       },
     ),
   ],

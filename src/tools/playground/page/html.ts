@@ -8,7 +8,7 @@ import type { Tour } from '../tour.ts'
 import { comesAfter, messageText, PHASES, recordText } from '../words.ts'
 import type { World } from '../world.ts'
 
-/** What the reader reads, and where he writes. */
+/** Renders the parts of the page as HTML. */
 
 export function chaptersHtml({ chapter }: Tour): string {
   const links = CHAPTERS.map(({ name, title }) => {
@@ -16,7 +16,7 @@ export function chaptersHtml({ chapter }: Tour): string {
     return `<li><a href="#${name}"${isHere ? ' aria-current="page"' : ''}>${htmlOf(title)}</a></li>`
   })
   const isFree = chapter === null
-  return `<ol>${links.join('')}</ol><a href="#run-3"${isFree ? ' aria-current="page"' : ''}>Play freely</a>`
+  return `<ol>${links.join('')}</ol><a href="#run-3"${isFree ? ' aria-current="page"' : ''}>Sandbox</a>`
 }
 
 export function storyHtml(tour: Tour): string {
@@ -34,8 +34,8 @@ export function storyHtml(tour: Tour): string {
 }
 
 function takenHtml(): string {
-  return `<p class="taken">You have taken over: this run is yours.</p>
-<div class="moves">${button('return', 'Back to the story')}</div>`
+  return `<p class="taken">You have left the script and control this run.</p>
+<div class="moves">${button('return', 'Back to the chapter')}</div>`
 }
 
 function movesHtml({ chapter, beat }: Tour): string {
@@ -46,19 +46,19 @@ function movesHtml({ chapter, beat }: Tour): string {
     const count = `<span class="soft">${beat + 1} of ${beats.length}</span>`
     return `<div class="moves told-on">${button('next', 'Next', ' class="main"')}${back}${count}</div>`
   }
-  const [link, title] = next === undefined ? ['run-3', 'Play freely'] : [next.name, 'Next story']
+  const [link, title] = next === undefined ? ['run-3', 'Sandbox'] : [next.name, 'Next chapter']
   return `<div class="moves told-on"><a class="main" id="next" href="#${link}">${title} →</a>${back}</div>`
 }
 
 function freeHtml({ run }: Tour): string {
   const { replicas, rule } = run.lab.setup
   const other = replicas === 3 ? 5 : 3
-  const anew = button(`begin-${replicas}`, 'Begin anew')
+  const anew = button(`begin-${replicas}`, 'Start over')
   const warning =
     rule === 'old' ? '<p class="taken">This run follows the old rule of chapter 6, which loses commands.</p>' : ''
   return `<h2>Your own run</h2>${warning}
-<p class="now">Write something at two replicas, then press Step, again and again.</p>
-<p class="now">Crash a replica, delay a message, or drop one. What a client was told stays true.</p>
+<p class="now">Write something at two replicas, then press Step repeatedly.</p>
+<p class="now">Crash a replica, delay a message, or drop one. Acknowledged writes are never lost.</p>
 <div class="moves">${anew}${button(`begin-${other}`, `With ${other} replicas`)}</div>`
 }
 
@@ -72,29 +72,29 @@ export function formHtml({ run }: Tour): string {
 <button id="send">Send</button>`
 }
 
-/** `data-do` says what it does; as it is also the id, the focus stays when the page is written anew. */
+/** `data-do` names the action. It is also the id, so that the focus survives re-rendering. */
 export function button(what: string, text: string, more = ''): string {
   return `<button type="button" id="${what}" data-do="${what}"${more}>${text}</button>`
 }
 
-/** @param label for those who do not see where it stands */
+/** @param label the accessible name, which includes the button's context */
 export function smallButton(what: string, text: string, label: string, more = ''): string {
   return button(what, text, ` class="small" aria-label="${htmlOf(label)}"${more}`)
 }
 
-/** Messages that are listed, the first ones. */
+/** At most this many messages are listed, oldest first. */
 const MOST_MESSAGES = 40
 
-/** Records of a disk that are shown, the last ones. */
+/** At most this many of the newest disk records are shown. */
 const MOST_RECORDS = 4
 
-/** Values that are shown as what they are. */
+/** Values that get a color swatch. */
 const COLORS = ['red', 'blue', 'green', 'yellow', 'orange', 'purple', 'black', 'white', 'pink', 'brown', 'gray']
 
 /**
- * What a reader sees of each replica.
+ * Renders the card of each replica.
  *
- * @param mayTakeOver whether he can have a replica finish what another one has begun
+ * @param mayTakeOver whether the user may trigger recovery of an instance
  */
 export function cardsHtml(world: World, mayTakeOver: boolean): string {
   return world.replicas.map((replica) => cardHtml(world, replica, mayTakeOver)).join('')
@@ -105,7 +105,7 @@ function cardHtml(world: World, replica: Replica, mayTakeOver: boolean): string 
   const power = up
     ? smallButton(`crash-${id}`, 'Crash', `Crash replica ${id}`)
     : smallButton(`restart-${id}`, 'Restart', `Restart replica ${id}`, failure === null ? '' : ' disabled')
-  const why = failure === null ? 'It is down.' : `It has stopped itself: ${failure}.`
+  const why = failure === null ? 'It is down.' : `It has halted: ${failure}.`
   const state = up ? stateHtml(world, replica, mayTakeOver) : `<p class="bad">${htmlOf(why)}</p>`
   return `<section class="card${up ? '' : ' off'}" aria-label="Replica ${id}">
 <header><h3>Replica ${id}</h3>${power}</header>${state}${diskHtml(world, replica)}</section>`
@@ -124,8 +124,8 @@ function stateHtml(world: World, replica: Replica, mayTakeOver: boolean): string
   const commands = names.map((name) => {
     const about = known.get(name) as Known
     const isOpen = about.phase !== 'committed' && about.phase !== 'executed'
-    const label = `Replica ${replica.id} takes over ${name}`
-    const finish = smallButton(`recover-${replica.id}-${name.replace('.', '-')}`, 'take over', label)
+    const label = `Replica ${replica.id} recovers ${name}`
+    const finish = smallButton(`recover-${replica.id}-${name.replace('.', '-')}`, 'recover', label)
     return `<li class="${about.phase}">${instanceHtml(world, name, about)}${isOpen && mayTakeOver ? finish : ''}</li>`
   })
   return `${data}<ol class="commands">${commands.join('')}</ol>`
@@ -139,9 +139,9 @@ function instanceHtml(world: World, name: string, { phase, ballot, deps, isNoop 
   const command = world.commandOf(name)
   const after = comesAfter(world, name, deps)
   const notes = [
-    isNoop ? `${PHASES[phase]}: “nothing”` : PHASES[phase],
+    isNoop ? `${PHASES[phase]}: no-op` : PHASES[phase],
     ...(after.length > 0 ? [`after ${after.join(', ')}`] : []),
-    ...(phase !== 'executed' && ballot > 0 ? [`follows ballot ${ballot}`] : []),
+    ...(phase !== 'executed' && ballot > 0 ? [`promised ballot ${ballot}`] : []),
   ]
   const what = command === undefined ? '' : htmlOf(textOf(command))
   return `<b>${name}</b> ${what}<br><small>${notes.join(', ')}</small>`
@@ -151,19 +151,19 @@ function diskHtml(world: World, { journal, durable }: Replica): string {
   const records = journal.flatMap(({ records, number }) =>
     records.flatMap((record) => {
       const text = recordText(world, record)
-      return text === null ? [] : [number <= durable ? `<li>${text}</li>` : `<li class="writing">writes: ${text}</li>`]
+      return text === null ? [] : [number <= durable ? `<li>${text}</li>` : `<li class="writing">writing: ${text}</li>`]
     }),
   )
   const hidden = records.length - MOST_RECORDS
   const more = hidden > 0 ? `<li>${hidden} more, and</li>` : ''
   const lines = records.length === 0 ? '<li>nothing yet</li>' : records.slice(-MOST_RECORDS).join('')
-  return `<div class="on-disk"><h4>On its disk</h4><ul>${more}${lines}</ul></div>`
+  return `<div class="on-disk"><h4>Journal on disk</h4><ul>${more}${lines}</ul></div>`
 }
 
-/** The messages that are on their way, with what a reader can do to each. */
+/** Renders the messages in flight, with the actions available for each. */
 export function messagesHtml(world: World): string {
   const sent = [...world.messages.values()]
-  if (sent.length === 0) return '<p class="soft">No message is on its way.</p>'
+  if (sent.length === 0) return '<p class="soft">No messages in flight.</p>'
   const hidden = sent.length - MOST_MESSAGES
   const more = hidden > 0 ? `<p class="soft">… and ${hidden} more</p>` : ''
   return `<ul>${sent

@@ -11,19 +11,19 @@ import { comesAfter, PHASES } from '../words.ts'
 import type { World } from '../world.ts'
 import { cardsHtml, chaptersHtml, formHtml, messagesHtml, storyHtml } from './html.ts'
 
-/** The picture covers at least so many ms, and more than the run: the names stand at the left. */
+/** The graph spans at least this many ms, and more than the run, to leave space for the labels on the left. */
 const LEAST_MS = 40
 const LONGER = 1.7
 
-const HINT = 'Choose a mark to see which command it is.'
+const HINT = 'Select a mark to see its command.'
 
-/** Who waits for whom, drawn as in the live page of a cluster. One for each number of replicas. */
+/** The dependency graph, drawn as in the dashboard. There is one per cluster size. */
 export class Graph {
   readonly #model: Model
   readonly #drawing: Drawing
   readonly #story: HTMLElement
   #world: World | null = null
-  /** Events of the world that the model has. */
+  /** The number of the world's events that were added to the model. */
   #told = 0
 
   constructor(canvas: HTMLCanvasElement, story: HTMLElement, replicas: number) {
@@ -46,7 +46,7 @@ export class Graph {
       this.#story.textContent = HINT
     }
     for (const event of events.slice(this.#told)) {
-      // Before the replicas vote, each may say something else.
+      // Before the Accept phase, replicas may disagree on the dependencies.
       const isOpinion = event.phase === 'preaccepted' || event.phase === 'recovering'
       this.#model.add(isOpinion ? { ...event, deps: [] } : event)
     }
@@ -71,11 +71,11 @@ export class Graph {
   }
 }
 
-/** Between two things that happen by themselves, in ms; a long beat takes no longer than a short one. */
+/** The delay between automatic steps, in ms, and the limit for a whole beat. */
 const PACE_MS = 650
 const LONGEST_BEAT_MS = 3500
 
-/** Beside the lanes of the diagram, and the least width of a lane, in pixels. */
+/** The margin beside the lanes of the diagram, and the minimum lane width, in pixels. */
 const GUTTER = 56
 const LEAST_LANE = 100
 
@@ -85,7 +85,7 @@ const graphs = [3, 5].map((replicas) => ({
   canvas: part(`graph-${replicas}`),
   graph: new Graph(part(`graph-${replicas}`) as HTMLCanvasElement, part('chosen'), replicas),
 }))
-/** What goes on by itself: the rest of a beat, or steps until nothing happens any more. */
+/** Drives automatic playback: the rest of a beat, or steps until the run settles. */
 let timer: ReturnType<typeof setTimeout> | undefined
 let isPlaying = false
 
@@ -95,7 +95,7 @@ function part(id: string): HTMLElement {
 
 const written = new Map<string, string>()
 
-/** What was clicked, or typed, stays where it is: only what differs is written. Returns whether anything did. */
+/** Updates an element only if its HTML changed, which preserves focus and input. Returns whether it did. */
 function write(id: string, html: string): boolean {
   const element = part(id)
   if (written.get(id) === html) return false
@@ -141,7 +141,7 @@ function stop(): void {
   isPlaying = false
 }
 
-/** The rest of a beat happens one thing after another, or at once if the reader wants nothing to move. */
+/** Plays the rest of a beat step by step, or at once if the user prefers reduced motion. */
 function goOn(): void {
   if (matchMedia('(prefers-reduced-motion: reduce)').matches) tour.finish()
   const pace = Math.min(PACE_MS, LONGEST_BEAT_MS / Math.max(1, tour.pending.length))
@@ -153,14 +153,14 @@ function goOn(): void {
   later()
 }
 
-/** Returns why nothing happens; null if something did. */
+/** Takes one step. Returns a message if the run cannot continue, and null otherwise. */
 function step(): string | null {
   const why = tour.do({ kind: 'step' })
   const { isSettled, isStuck } = tour.run.world
   if (why !== null || !(isSettled || isStuck)) return why
   return isSettled
-    ? 'Everything is done. Write something.'
-    : 'It goes on when you deliver a message or restart a replica.'
+    ? 'All commands have executed. Write something.'
+    : 'Deliver a message or restart a replica to continue.'
 }
 
 function play(): void {
@@ -178,13 +178,13 @@ async function copyLink(): Promise<void> {
   const link = new URL(`#${tour.link}`, location.href).href
   try {
     await navigator.clipboard.writeText(link)
-    show('The link is copied: whoever opens it sees this run.')
+    show('Link copied. It opens this run.')
   } catch {
-    show(`Copy the address of this page: it holds this run.`)
+    show('Copy the address of this page: it encodes this run.')
   }
 }
 
-/** What a button does: its word, and the numbers that follow it. */
+/** Handles a button; `what` is its action, followed by numeric arguments. */
 async function react(what: string): Promise<void> {
   const wasPlaying = isPlaying
   stop()
@@ -214,7 +214,7 @@ function send(form: HTMLFormElement): void {
   show(tour.do({ kind: 'propose', replica: Number(text('replica')), command }))
 }
 
-/** An error that no button can mend: the reader learns why nothing is there. */
+/** Shows an unrecoverable error. */
 function fail(error: unknown): void {
   stop()
   part('problem').textContent = error instanceof EpaxosError ? error.message : `The playground has failed: ${error}`
