@@ -83,9 +83,9 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
 /** What each client gets, by the share of writes that conflict. */
 function writesOf({ sites, clients }: SitePlan): Row[] {
   return clients.flatMap(({ region, writes }) =>
-    writes.map(({ conflicts, committed, answered }) => ({
+    writes.map(({ conflicts, committed, acknowledged }) => ({
       ...{ sites: sites.join(', '), from: region, conflictsPercent: conflicts, decidedMs: round(committed.median) },
-      ...{ answeredMs: round(answered.median), answeredP99Ms: round(answered.p99) },
+      ...{ answeredMs: round(acknowledged.median), answeredP99Ms: round(acknowledged.p99) },
     })),
   )
 }
