@@ -114,7 +114,7 @@ export async function repeat(
   )
   const latencies = (make: (world: World) => Protocol) => {
     const world = new World({ roundTripMs, flushMs: 0 })
-    return measure(world, make(world), { places, clients, conflicts }).map((one) => one[latency])
+    return measure(world, make(world), { locations: places, clients, conflicts }).map((one) => one[latency])
   }
   // As in the paper: everybody is asked, and nobody is waited for.
   const plain = { timing: { ...DEFAULT_TIMING, patienceMs: 0 }, isThrifty: () => false }

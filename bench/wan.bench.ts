@@ -5,7 +5,7 @@
  */
 import { cloudTable } from '../src/cli/plan.ts'
 import { WINDOW } from '../src/consensus/node/member/member-options.ts'
-import { type Answers, planOf, type SitePlan } from '../src/tools/planner/plan.ts'
+import { type LatencySummary, planOf, type SitePlan } from '../src/tools/planner/plan.ts'
 import { positionsOf } from '../src/tools/planner/regions.ts'
 import { endlessConflicts } from './endless-conflicts.ts'
 import { EXPERIMENTS, repeat } from './paper-latencies.ts'
@@ -93,7 +93,7 @@ function writesOf({ sites, clients }: SitePlan): Row[] {
 /** Writes without conflicts, with and without a leader, and while a replica is down. */
 function choicesOf(plan: SitePlan): Row[] {
   const sites = plan.sites.join(', ')
-  const row = (choice: string, { mean, worst }: Answers) => ({
+  const row = (choice: string, { mean, worst }: LatencySummary) => ({
     ...{ sites, choice, meanMs: round(mean), worstMs: round(worst) },
   })
   return [

@@ -10,7 +10,7 @@ import { Core } from '../../src/consensus/protocol/core.ts'
 import { playBeats, wordsOf } from '../../src/tools/playground/chapters/chapter.ts'
 import { CHAPTERS } from '../../src/tools/playground/chapters/index.ts'
 import { diagramOf } from '../../src/tools/playground/diagram.ts'
-import { openLab, Run } from '../../src/tools/playground/run.ts'
+import { openLab, PlaygroundRun } from '../../src/tools/playground/run.ts'
 import { loadOldCore } from './old-rule.mjs'
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '../..')
@@ -79,7 +79,7 @@ async function pages() {
     for (const [from, { begins }] of chapter.beats.entries()) {
       if (from > 0 && begins === undefined) continue
       const rule = begins ?? 'present'
-      const run = new Run(await openLab({ replicas: 3, rule }, cores[rule]))
+      const run = new PlaygroundRun(await openLab({ replicas: 3, rule }, cores[rule]))
       const name = `${DIRECTORY}/${chapter.name}${from === 0 ? '' : `-${rule}`}.svg`
       const texts = []
       playBeats(chapter, from, run, (beat) => {

@@ -1,6 +1,6 @@
 import { fileURLToPath } from 'node:url'
 import { type EpaxosError, ErrorCode } from '../consensus/errors.ts'
-import { type Answers, CONFLICTS, planOf, type SitePlan } from '../tools/planner/plan.ts'
+import { CONFLICTS, type LatencySummary, planOf, type SitePlan } from '../tools/planner/plan.ts'
 import { positionsOf, type RegionTable, regionTable } from '../tools/planner/regions.ts'
 import { CLOUDS, type plan } from './commands.ts'
 import { aligned, Exit, printed, reportFailure } from './output.ts'
@@ -94,7 +94,7 @@ function writesOf({ clients }: SitePlan): string[] {
 
 function othersOf({ down, leaders, mencius, others, ...plan }: SitePlan, clients: readonly string[]): string[] {
   const shown = clients.length > MAX_COLUMNS ? [] : clients
-  const row = (what: string, { mean, worst, medians: completed }: Answers) => {
+  const row = (what: string, { mean, worst, medians: completed }: LatencySummary) => {
     return [what, ms(mean), ms(worst), ...shown.map((_, i) => ms(completed[i] as number))]
   }
   return aligned([

@@ -12,11 +12,11 @@ test.after(killAllCli)
 
 /** Runs `body` with the URL of a server that sends this response. */
 async function withServer(
-  answer: (response: ServerResponse) => void,
+  respond: (response: ServerResponse) => void,
   body: (url: string) => Promise<void>,
 ): Promise<void> {
   const server: Server = createServer((request, response) => {
-    request.resume().once('end', () => answer(response))
+    request.resume().once('end', () => respond(response))
   })
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
   try {

@@ -1,4 +1,4 @@
-import { Agenda } from '../../src/tools/planner/world.ts'
+import { EventQueue } from '../../src/tools/planner/world.ts'
 
 interface Planned {
   readonly action: () => void
@@ -14,7 +14,7 @@ export class VirtualTime {
   now = 0
   /** While above 0, promises settle after every event; otherwise only after events that request it. */
   unsettled = 0
-  readonly #agenda = new Agenda<Planned>()
+  readonly #agenda = new EventQueue<Planned>()
 
   /** Runs `action` after `ms`. With `settles`, its promises settle before the next event. */
   after(ms: number, action: () => void, settles = false): void {

@@ -12,16 +12,16 @@ const WARM_UP_MS = 600
 const MEASURED_MS = 1500
 
 /** A client location: the replica that it uses, and the round-trip time to it. */
-export interface Place {
+export interface ClientLocation {
   readonly site: number
-  readonly awayMs: number
+  readonly roundTripToSiteMs: number
 }
 
 export type Latency = ReturnType<typeof latency>
 export type Latencies = ReturnType<typeof measure>[number]
 
 export interface Load {
-  readonly places: readonly Place[]
+  readonly locations: readonly ClientLocation[]
   /** The number of clients per location. Each has one write in flight. */
   readonly clients: number
   /** The percentage of the writes that all write one key; the others conflict with none. */
@@ -29,26 +29,28 @@ export interface Load {
 }
 
 /** Measures the latencies at each location under a closed-loop write load. */
-export function measure(world: World, protocol: Protocol, { places, clients, conflicts }: Load) {
-  const longestMs = Math.max(world.longestMs, ...places.map(({ awayMs }) => awayMs))
+export function measure(world: World, protocol: Protocol, { locations, clients, conflicts }: Load) {
+  const longestMs = Math.max(world.longestMs, ...locations.map(({ roundTripToSiteMs }) => roundTripToSiteMs))
   const beginMs = WARM_UP_MS + WARM_UP_TRIPS * longestMs
-  const samples = places.map(() => ({ committed: [] as number[], acknowledged: [] as number[] }))
+  const samples = locations.map(() => ({ committed: [] as number[], acknowledged: [] as number[] }))
   let keys = 0
-  const write = (place: number) => {
-    const { site, awayMs } = places[place] as Place
+  const write = (location: number) => {
+    const { site, roundTripToSiteMs } = locations[location] as ClientLocation
     const sentMs = world.nowMs
     const note = (what: 'committed' | 'acknowledged') => {
-      if (world.nowMs >= beginMs) samples[place]?.[what].push(world.nowMs + awayMs / 2 - sentMs)
+      if (world.nowMs >= beginMs) samples[location]?.[what].push(world.nowMs + roundTripToSiteMs / 2 - sentMs)
     }
     const key = 100 * world.random() < conflicts ? 0 : ++keys
     const executed = () => {
       note('acknowledged')
-      world.after(awayMs / 2 + PAUSE_MS * world.random(), () => write(place))
+      world.after(roundTripToSiteMs / 2 + PAUSE_MS * world.random(), () => write(location))
     }
-    world.after(awayMs / 2, () => protocol.write(site, { key, committed: () => note('committed'), executed }))
+    world.after(roundTripToSiteMs / 2, () =>
+      protocol.write(site, { key, committed: () => note('committed'), executed }),
+    )
   }
-  for (const place of places.keys()) {
-    for (let client = 0; client < clients; client++) world.after(beginMs * world.random(), () => write(place))
+  for (const location of locations.keys()) {
+    for (let client = 0; client < clients; client++) world.after(beginMs * world.random(), () => write(location))
   }
   world.run(beginMs + MEASURED_MS + MEASURED_TRIPS * longestMs)
   return samples.map(({ committed, acknowledged }) => ({

@@ -41,7 +41,7 @@ class Replica {
   /** The first own slot that is neither used nor skipped. */
   #next: number
   /** By site: its slots below this are used or skipped. */
-  readonly #said: number[]
+  readonly #announced: number[]
   /** Used slots that have not executed here, and whether a majority has them. */
   readonly #used = new Map<number, boolean>()
   /** Own writes that are not acknowledged yet, by slot. */
@@ -53,7 +53,7 @@ class Replica {
     this.#site = site
     this.#toAll = toAll
     this.#next = site
-    this.#said = Array.from({ length: world.sites }, () => 0)
+    this.#announced = Array.from({ length: world.sites }, () => 0)
   }
 
   propose(write: Write): void {
@@ -66,29 +66,29 @@ class Replica {
   #accept(from: number, slot: number): void {
     const { sites, flushMs } = this.#world
     this.#used.set(slot, false)
-    this.#said[from] = slot + 1
+    this.#announced[from] = slot + 1
     while (this.#next < slot) this.#next += sites
     const next = this.#next
-    this.#world.after(flushMs, () => this.#toAll(this.#site, (replica) => replica.#hear(this.#site, next, slot)))
+    this.#world.after(flushMs, () => this.#toAll(this.#site, (replica) => replica.#onAccepted(this.#site, next, slot)))
   }
 
   /** Handles a site's acceptance of the slot; it has used or skipped its own slots before `next`. */
-  #hear(site: number, next: number, slot: number): void {
-    this.#said[site] = Math.max(this.#said[site] as number, next)
+  #onAccepted(site: number, next: number, slot: number): void {
+    this.#announced[site] = Math.max(this.#announced[site] as number, next)
     const own = this.#writes.get(slot)
     if (own !== undefined && ++own.votes === Math.floor(this.#world.sites / 2) + 1) {
       this.#toAll(this.#site, (replica) => replica.#chosen(slot))
     }
-    this.#go()
+    this.#advance()
   }
 
   #chosen(slot: number): void {
     this.#used.set(slot, true)
-    this.#go()
+    this.#advance()
   }
 
-  #go(): void {
-    const known = Math.min(...this.#said)
+  #advance(): void {
+    const known = Math.min(...this.#announced)
     for (const [slot, own] of this.#writes) {
       if (own.isDecided || slot > known || this.#used.get(slot) !== true) continue
       own.isDecided = true
@@ -103,6 +103,6 @@ class Replica {
   }
 
   #isDone(slot: number): boolean {
-    return this.#used.get(slot) ?? (this.#said[slot % this.#world.sites] as number) > slot
+    return this.#used.get(slot) ?? (this.#announced[slot % this.#world.sites] as number) > slot
   }
 }

@@ -4,7 +4,7 @@ import { Epaxos } from './epaxos.ts'
 import { type Latencies, type Load, measure } from './load.ts'
 import { mencius, multiPaxos } from './other-protocols.ts'
 import type { RegionTable } from './regions.ts'
-import { bestSites, type Criterion, judge, leastMs } from './sites.ts'
+import { bestSites, type Criterion, judge, lowerBounds } from './sites.ts'
 import { type Protocol, World } from './world.ts'
 
 /** Percentages of writes that conflict. */
@@ -26,7 +26,7 @@ export interface PlanOptions {
 
 /** All times are client-observed, in ms. Writes are acknowledged after execution. */
 export type SitePlan = Awaited<ReturnType<typeof planOf>>
-export type Answers = ReturnType<typeof answersOf>
+export type LatencySummary = ReturnType<typeof summaryOf>
 
 /** Simulates a placement: the given positions in the table, or the best placement of that many replicas. */
 export async function planOf(chosen: readonly number[] | number, options: PlanOptions) {
@@ -46,12 +46,12 @@ export async function planOf(chosen: readonly number[] | number, options: PlanOp
   })
   const leaders = sites.map((site, leader) => {
     const all = clients.map(() => leader)
-    return { region: nameOf(site), ...here.answers(multiPaxos, all) }
+    return { region: nameOf(site), ...here.summarize(multiPaxos, all) }
   })
   return {
     sites: sites.map(nameOf),
     mayFail: quorums(sites.length).crashes,
-    ...answersOf(runs[0] as Latencies[]),
+    ...summaryOf(runs[0] as Latencies[]),
     /** Each client, with its fastest replica and its write latencies by {@link CONFLICTS}. */
     clients: clients.map((client, i) => ({
       region: nameOf(client),
@@ -61,16 +61,16 @@ export async function planOf(chosen: readonly number[] | number, options: PlanOp
     /** While the replica in this region is down. */
     down: sites.map((site, down) => ({
       region: nameOf(site),
-      ...here.answers((world) => new Epaxos(world, engines, { down }), here.nearest(down)),
+      ...here.summarize((world) => new Epaxos(world, engines, { down }), here.nearest(down)),
     })),
     /** If a leader in this region took all writes (Multi-Paxos); the best one first. */
     leaders: leaders.sort((a, b) => a[by] - b[by]),
     /** If the replicas took turns in leading (Mencius). */
-    mencius: here.answers(mencius, nearest),
+    mencius: here.summarize(mencius, nearest),
     /** With the next best choices of sites. */
     others: others.map((choice) => {
       const there = clusterAt(choice, options)
-      return { sites: choice.map(nameOf), ...there.answers(epaxos, there.nearest()) }
+      return { sites: choice.map(nameOf), ...there.summarize(epaxos, there.nearest()) }
     }),
   }
 }
@@ -79,25 +79,25 @@ export async function planOf(chosen: readonly number[] | number, options: PlanOp
 function clusterAt(sites: readonly number[], { table, clients, flushMs }: PlanOptions) {
   const tripMs = (from: number, to: number) => table.roundTripMs[from]?.[to] as number
   /** The fastest replica for each client. */
-  const nearest = (down: number | null = null) => leastMs(table, sites, clients, down).map(({ site }) => site)
+  const nearest = (down: number | null = null) => lowerBounds(table, sites, clients, down).map(({ site }) => site)
   /** Runs a load in which each client writes to its entry of `replicas`. */
   const run = (make: (world: World) => Protocol, replicas: readonly number[], load: Omit<Load, 'places'>) => {
     const world = new World({ flushMs, roundTripMs: sites.map((from) => sites.map((to) => tripMs(from, to))) })
-    const awayMs = (site: number, client: number) => tripMs(clients[client] as number, sites[site] as number)
+    const roundTripToSiteMs = (site: number, client: number) => tripMs(clients[client] as number, sites[site] as number)
     return measure(world, make(world), {
       ...load,
-      places: replicas.map((site, i) => ({ site, awayMs: awayMs(site, i) })),
+      locations: replicas.map((site, i) => ({ site, roundTripToSiteMs: roundTripToSiteMs(site, i) })),
     })
   }
   /** Without conflicts, one client per location is enough. */
-  const answers = (make: (world: World) => Protocol, replicas: readonly number[]) => {
-    return answersOf(run(make, replicas, { clients: 1, conflicts: 0 }))
+  const summarize = (make: (world: World) => Protocol, replicas: readonly number[]) => {
+    return summaryOf(run(make, replicas, { clients: 1, conflicts: 0 }))
   }
-  return { nearest, run, answers }
+  return { nearest, run, summarize }
 }
 
 /** The median time of a write without conflicts: of each client, and over all of them. */
-function answersOf(latencies: readonly Latencies[]) {
+function summaryOf(latencies: readonly Latencies[]) {
   const medians = latencies.map((one) => one.acknowledged.median)
   return { medians, mean: Math.round(10 * judge('mean', medians)) / 10, worst: judge('worst', medians) }
 }

@@ -16,21 +16,23 @@ const LONGEST_MS = 1000
 export function regionTable(value: object): RegionTable {
   const { regions, roundTripMs } = value as Record<string, unknown>
   if (!Array.isArray(regions) || !regions.every((name) => typeof name === 'string' && /^[^,]+$/.test(name))) {
-    throw wrong('"regions" is not an array of names without commas')
+    throw configurationError('"regions" is not an array of names without commas')
   }
   const twice = regions.find((name, i) => regions.indexOf(name) !== i)
-  if (twice !== undefined) throw wrong(`region ${twice} occurs twice`)
+  if (twice !== undefined) throw configurationError(`region ${twice} occurs twice`)
   if (!Array.isArray(roundTripMs) || roundTripMs.length !== regions.length) {
-    throw wrong(`"roundTripMs" is not an array of ${regions.length} rows, one for each region`)
+    throw configurationError(`"roundTripMs" is not an array of ${regions.length} rows, one for each region`)
   }
   for (const [from, row] of roundTripMs.entries()) {
     if (!Array.isArray(row) || row.length !== regions.length) {
-      throw wrong(`the row of ${regions[from]} in "roundTripMs" is not an array of ${regions.length} numbers`)
+      throw configurationError(
+        `the row of ${regions[from]} in "roundTripMs" is not an array of ${regions.length} numbers`,
+      )
     }
     const to = row.findIndex((ms) => typeof ms !== 'number' || ms < 0 || ms > LONGEST_MS)
     if (to >= 0) {
       const what = `${regions[from]} to ${regions[to]} is ${JSON.stringify(row[to])}`
-      throw wrong(`${what}: a round trip must be a number from 0 to ${LONGEST_MS}, in ms`)
+      throw configurationError(`${what}: a round trip must be a number from 0 to ${LONGEST_MS}, in ms`)
     }
   }
   const table = roundTripMs as number[][]
@@ -44,11 +46,11 @@ export function regionTable(value: object): RegionTable {
  */
 export function positionsOf({ regions }: RegionTable, names: readonly string[]): number[] {
   return names.map((name, i) => {
-    if (names.indexOf(name) !== i) throw wrong(`region ${name} is named twice`)
+    if (names.indexOf(name) !== i) throw configurationError(`region ${name} is named twice`)
     const position = regions.indexOf(name)
     if (position >= 0) return position
     const nearest = [...regions].sort((a, b) => distance(a, name) - distance(b, name)).slice(0, 3)
-    throw wrong(`unknown region ${name}; the closest names are ${nearest.join(', ')}`)
+    throw configurationError(`unknown region ${name}; the closest names are ${nearest.join(', ')}`)
   })
 }
 
@@ -66,6 +68,6 @@ function distance(a: string, b: string): number {
   return row.at(-1) as number
 }
 
-function wrong(message: string): EpaxosError {
+function configurationError(message: string): EpaxosError {
   return new EpaxosError(ErrorCode.configuration, message)
 }

@@ -13,7 +13,7 @@ const EQUAL = 1.01
  * of running replicas (protocol.md §1). Sites and clients are positions in the table; the result identifies the fastest
  * replica by its index in `sites`.
  */
-export function leastMs(
+export function lowerBounds(
   { roundTripMs }: RegionTable,
   sites: readonly number[],
   clients: readonly number[],
@@ -57,7 +57,7 @@ export function bestSites({ table, clients, replicas, by }: Search, count: numbe
     throw new EpaxosError(ErrorCode.configuration, why)
   }
   const costOf = (sites: readonly number[], down: number | null = null) => {
-    const latencies = leastMs(table, sites, clients, down).map(({ ms }) => ms)
+    const latencies = lowerBounds(table, sites, clients, down).map(({ ms }) => ms)
     // The mean breaks ties, so that the search progresses while the worst latency is unchanged.
     return judge(by, latencies) + judge('mean', latencies) / 1000
   }

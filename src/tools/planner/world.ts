@@ -4,7 +4,7 @@ interface Entry<T> {
 }
 
 /** An event queue ordered by virtual time, and by insertion order among equal times. */
-export class Agenda<T> {
+export class EventQueue<T> {
   /** Sorted so that the next entry is the last. */
   readonly #entries: Entry<T>[] = []
 
@@ -31,21 +31,21 @@ export class Agenda<T> {
 /** A deterministic virtual clock that advances only through scheduled delays. */
 export class VirtualTime {
   nowMs = 0
-  readonly #agenda = new Agenda<() => void>()
+  readonly #queue = new EventQueue<() => void>()
   #seed = 1
 
   /** When the next action is due; infinity if there is none. */
   get nextMs(): number {
-    return this.#agenda.next?.atMs ?? Number.POSITIVE_INFINITY
+    return this.#queue.next?.atMs ?? Number.POSITIVE_INFINITY
   }
 
   after(ms: number, action: () => void): void {
-    this.#agenda.enter(this.nowMs + ms, action)
+    this.#queue.enter(this.nowMs + ms, action)
   }
 
   run(endMs: number): void {
-    for (let next = this.#agenda.next; next !== undefined && next.atMs <= endMs; next = this.#agenda.next) {
-      this.#agenda.remove()
+    for (let next = this.#queue.next; next !== undefined && next.atMs <= endMs; next = this.#queue.next) {
+      this.#queue.remove()
       this.nowMs = next.atMs
       next.what()
     }

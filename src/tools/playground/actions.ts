@@ -1,9 +1,9 @@
 import { EpaxosError, ErrorCode } from '../../consensus/errors.ts'
-import { type Command, whyImpossible } from './command.ts'
+import { type PlaygroundCommand, whyImpossible } from './command.ts'
 
 /** A user action. The same actions give the same run. */
 export type Action =
-  | { readonly kind: 'propose'; readonly replica: number; readonly command: Command }
+  | { readonly kind: 'propose'; readonly replica: number; readonly command: PlaygroundCommand }
   | { readonly kind: 'step' }
   /** Switches between manual and automatic message delivery. */
   | { readonly kind: 'by-hand' | 'by-itself' }

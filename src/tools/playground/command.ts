@@ -8,24 +8,24 @@ import { getCommand, incrementCommand, putCommand } from '../../store/commands.t
 import type { KeyValueMachine } from '../../store/key-value.ts'
 
 /** A command that the user can propose. */
-export type Command =
+export type PlaygroundCommand =
   | { readonly kind: 'put'; readonly key: string; readonly value: string }
   | { readonly kind: 'get' | 'increment'; readonly key: string }
 
 /** The maximum length of a key or value, so that it fits into the diagram. */
 export const MAX_TEXT = 12
 
-export function textOf(command: Command): string {
+export function textOf(command: PlaygroundCommand): string {
   return command.kind === 'put' ? `put ${command.key} ${command.value}` : `${command.kind} ${command.key}`
 }
 
 /** Whether the commands conflict: they have the same key, and at least one writes it. */
-export function conflict(a: Command, b: Command): boolean {
+export function conflict(a: PlaygroundCommand, b: PlaygroundCommand): boolean {
   return a.key === b.key && (a.kind !== 'get' || b.kind !== 'get')
 }
 
 /** Returns a message for the user if the command is invalid, and null otherwise. */
-export function whyImpossible(command: Command): string | null {
+export function whyImpossible(command: PlaygroundCommand): string | null {
   if (command.key === '') return 'A key must have at least one character.'
   const texts = command.kind === 'put' ? [command.key, command.value] : [command.key]
   if (texts.some((text) => [...text].length > MAX_TEXT)) return `Keys and values have at most ${MAX_TEXT} characters.`
@@ -35,19 +35,19 @@ export function whyImpossible(command: Command): string | null {
 const keys = new FootprintBuilder()
 
 /** The batch that a replica makes of the command when a client sends it. */
-export function batchOf(command: Command, machine: KeyValueMachine): Batch {
+export function batchOf(command: PlaygroundCommand, machine: KeyValueMachine): Batch {
   const group = encodeGroup([bytesOf(command)])
   prepareGroup(group, machine, keys)
   return { footprint: keys.take(), commands: group }
 }
 
-function bytesOf(command: Command): Uint8Array {
+function bytesOf(command: PlaygroundCommand): Uint8Array {
   if (command.kind === 'put') return putCommand(command.key, command.value)
   return command.kind === 'get' ? getCommand(command.key) : incrementCommand(command.key)
 }
 
 /** Formats the result of a batch as the client sees it. */
-export function answerOf(results: Uint8Array): string {
+export function resultOf(results: Uint8Array): string {
   const { outcome, value } = readResult(onlyResult(results))
   if (outcome === ResultOutcome.absent) return 'no such key'
   if (outcome === ResultOutcome.notCounter) return 'not a number'

@@ -8,7 +8,7 @@ const ROW = 30
 /** The names of the replicas stand above their lines. */
 const TOP = 38
 /** The minimum height in rows, which leaves space for a run that has just started. */
-const LEAST_ROWS = 6
+const MIN_ROWS = 6
 const GUTTER = 56
 
 /** The width of a character. */
@@ -42,13 +42,13 @@ font:12px system-ui,sans-serif}
  */
 export function diagramOf(world: World, laneWidth: number, label: string): string {
   const width = GUTTER + laneWidth * world.replicas.length
-  const end = Math.max(LEAST_ROWS, world.history.moments.length)
+  const end = Math.max(MIN_ROWS, world.history.moments.length)
   const height = TOP + end * ROW + 8
   const lane: Lane = (replica) => GUTTER + laneWidth * (replica + 0.12)
   const parts = [
     ...world.history.moments.map((ms, moment) => timeText(world, ms, moment)),
     ...world.replicas.map(({ id }) => `<text class="name" x="${lane(id)}" y="14">Replica ${id}</text>`),
-    ...world.replicas.map(({ id }) => lifeOf(world, id, lane(id), end)),
+    ...world.replicas.map(({ id }) => lifelineOf(world, id, lane(id), end)),
     ...world.history.writes.map(({ replica, begun, ended }) => {
       const [from, to] = [heightOf(begun), heightOf(ended ?? Math.min(begun + 0.6, end))]
       return `<path class="disk" d="M${lane(replica)} ${from}V${to}"/>`
@@ -74,7 +74,7 @@ function timeText(world: World, ms: number, moment: number): string {
 }
 
 /** The line of a replica, with gaps while it is down. */
-function lifeOf({ history: { marks } }: World, id: number, x: number, end: number): string {
+function lifelineOf({ history: { marks } }: World, id: number, x: number, end: number): string {
   let path = `M${x} ${heightOf(0) - 10}`
   for (const { moment, replica, what } of marks) {
     if (replica !== id) continue
@@ -99,12 +99,12 @@ function wayOf(world: World, sent: Sent, lane: Lane): string {
 /** From where a message was sent to where it is, or has ended. */
 function lineOf(world: World, sent: Sent, lane: Lane): [x0: number, y0: number, x1: number, y1: number] {
   const [x0, y0] = [lane(sent.from), heightOf(sent.sent)]
-  if (sent.ended === null) return [x0, y0, ...placeOf(world, sent, x0, lane(sent.to))]
+  if (sent.ended === null) return [x0, y0, ...positionOf(world, sent, x0, lane(sent.to))]
   return [x0, y0, x0 + (lane(sent.to) - x0) * (sent.isLost ? 0.6 : 1), heightOf(sent.ended)]
 }
 
 /** The position of a message in flight. A delayed one stays near its sender, out of the way of others. */
-function placeOf(
+function positionOf(
   { history: { moments }, nowMs }: World,
   { sent, sentMs, held }: Sent,
   x0: number,

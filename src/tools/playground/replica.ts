@@ -10,7 +10,7 @@ import { DEFAULT_TIMING } from '../../consensus/protocol/timing.ts'
 import { type CommitPath, eventOf, type InstanceEvent, type Phase } from '../../consensus/trace/events.ts'
 import { KeyValueMachine } from '../../store/key-value.ts'
 import type { VirtualTime } from '../planner/world.ts'
-import { answerOf, batchOf, type Command } from './command.ts'
+import { batchOf, type PlaygroundCommand, resultOf } from './command.ts'
 import type { History } from './history.ts'
 
 /** The duration of a disk write, in ms. */
@@ -21,19 +21,21 @@ const CONTRADICTIONS = ['EpaxosError', 'ProtocolError']
 
 /** The phase that each record type implies. */
 const PHASES: Readonly<Partial<Record<RecordType, Phase>>> = {
-  [RecordType.pre]: 'preaccepted', [RecordType.acc]: 'accepted',
-  [RecordType.com]: 'committed', [RecordType.bal]: 'recovering',
+  [RecordType.pre]: 'preaccepted',
+  [RecordType.acc]: 'accepted',
+  [RecordType.com]: 'committed',
+  [RecordType.bal]: 'recovering',
 }
 
 /** A client request to one replica. */
 export interface Request {
-  readonly command: Command
+  readonly command: PlaygroundCommand
   readonly replica: number
   /** The instance that carries it; another one after it became a no-op. */
   row: number
   slot: number
   /** Null while the client waits. */
-  answer: string | null
+  result: string | null
   /** Whether the replica crashed before responding, so that the outcome is unknown. */
   lost: boolean
 }
@@ -80,7 +82,7 @@ export class Replica {
   /** Why the replica halted; null if it has not. */
   failure: string | null = null
   /** The start number. Disk and network callbacks of an earlier start are ignored. */
-  life = 0
+  startNumber = 0
   journal: Written[] = []
   /** The journal is on the disk up to this value. */
   durable = 0
@@ -104,14 +106,18 @@ export class Replica {
     this.up = true
     this.#isReplaying = true
     this.failure = null
-    this.life++
+    this.startNumber++
     this.executed = []
     this.known.clear()
     this.machine = new KeyValueMachine()
     engine.restart(members.members.map(() => 0))
     this.core = new CoreOfRule({
-      id, members, engine, timing: DEFAULT_TIMING, random: time.random,
-      start: this.life * members.members.length + id,
+      id,
+      members,
+      engine,
+      timing: DEFAULT_TIMING,
+      random: time.random,
+      start: this.startNumber * members.members.length + id,
       readBatch: (number, index) => this.#readBatch(number, index),
       progress: (instance, phase, path) => this.#note(instance, phase, path),
       // The thrifty mode contacts only some peers, which would be one more thing to explain.
@@ -120,7 +126,10 @@ export class Replica {
       slotsReserved: 1,
     })
     this.#executor = new Executor({
-      engine, executed: this.core.executed, machine: this.machine, ownRow: id,
+      engine,
+      executed: this.core.executed,
+      machine: this.machine,
+      ownRow: id,
       batchOf: (row, slot) => this.core.batchToExecute(row, slot),
       onExecuted: (row, slot, results) => this.#onExecuted(row, slot, results),
     })
@@ -129,7 +138,7 @@ export class Replica {
       this.#recall(records)
       this.#execute(this.core.take().commits)
     }
-    this.#tell()
+    this.#report()
     this.#isReplaying = false
     this.core.markBootstrapped()
     this.core.start(this.journal.length, time.nowMs)
@@ -185,7 +194,7 @@ export class Replica {
     while (this.#handle());
     // A fast commit waits briefly, and not until the next of the usual turns.
     const waitMs = this.core.briefMs - this.#options.time.nowMs
-    const tick = this.#inThisLife(() => this.tick())
+    const tick = this.#inThisRun(() => this.tick())
     if (waitMs > 0) this.#options.time.after(waitMs, tick)
   }
 
@@ -193,7 +202,7 @@ export class Replica {
   #handle(): boolean {
     const { records, number, messages, commits, rejected } = this.core.take()
     if (records.length > 0) this.#write({ records, number })
-    this.#tell()
+    this.#report()
     for (const { to, message } of messages) this.#options.send(to, message)
     for (const { slot } of rejected) this.#proposeAgain(slot)
     return records.length + commits.length + rejected.length + this.#execute(commits) > 0
@@ -215,7 +224,7 @@ export class Replica {
     this.#steps.push(eventOf(instance, phase, path, { atMs: 0, replica: this.id, component, commands, keys: [] }))
   }
 
-  #tell(): void {
+  #report(): void {
     for (const event of this.#steps.splice(0)) {
       const { row, slot, phase, ballot, deps, commands } = event
       const name = `${row}.${slot}`
@@ -231,7 +240,7 @@ export class Replica {
     // Nothing waits for commit records, which peers also have, or for slot reservations.
     const isAwaited = value.records.some(({ type }) => type !== RecordType.com && type !== RecordType.row)
     const written = isAwaited && !this.#isReplaying ? this.#options.history.write(this.id) : () => {}
-    const done = this.#inThisLife(() => {
+    const done = this.#inThisRun(() => {
       this.durable = value.number
       written()
       this.#do(() => this.core.durable(value.number))
@@ -244,10 +253,10 @@ export class Replica {
     return record !== undefined && 'batch' in record ? record.batch : null
   }
 
-  #inThisLife(action: () => void): () => void {
-    const { life } = this
+  #inThisRun(action: () => void): () => void {
+    const { startNumber } = this
     return () => {
-      if (this.up && this.life === life) action()
+      if (this.up && this.startNumber === startNumber) action()
     }
   }
 
@@ -262,12 +271,12 @@ export class Replica {
   #onExecuted(row: number, slot: number, results: Uint8Array | null): void {
     this.core.markExecuted(row, slot)
     this.executed.push(`${row}.${slot}`)
-    this.#tell()
+    this.#report()
     const request = row === this.id ? this.#waiting.get(slot) : undefined
     if (request === undefined || results === null) return
     this.#waiting.delete(slot)
-    request.answer = answerOf(results)
-    this.#options.history.mark(row, 'answered', `result: ${request.answer}`)
+    request.result = resultOf(results)
+    this.#options.history.mark(row, 'answered', `result: ${request.result}`)
   }
 
   /** Proposes a request again after its instance became a no-op. */

@@ -19,7 +19,7 @@ export async function openLab(setup: Setup, CoreOfRule: typeof Core) {
 }
 
 /** A sequence of user actions, and the resulting world. */
-export class Run {
+export class PlaygroundRun {
   readonly lab: Lab
   world: World
   #actions: Action[] = []

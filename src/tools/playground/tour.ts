@@ -3,7 +3,7 @@ import type { Core } from '../../consensus/protocol/core.ts'
 import { type Action, linkOf, type Rule, readLink, type Setup } from './actions.ts'
 import { type Acts, type Chapter, playBeats } from './chapters/chapter.ts'
 import { CHAPTERS } from './chapters/index.ts'
-import { openLab, Run } from './run.ts'
+import { openLab, PlaygroundRun } from './run.ts'
 
 /** The user's position in the chapters and runs. */
 export class Tour {
@@ -15,9 +15,9 @@ export class Tour {
   isTakenOver = false
   /** The remaining actions of the current beat; {@link go} performs them one by one. */
   readonly pending: Action[] = []
-  run!: Run
+  run!: PlaygroundRun
   readonly #cores: Readonly<Record<Rule, typeof Core>>
-  readonly #runs = new Map<string, Run>()
+  readonly #runs = new Map<string, PlaygroundRun>()
   /** The actions of the beats from `#first` on. */
   #acts: Acts = []
   #first = 0
@@ -38,7 +38,7 @@ export class Tour {
       const [name, beat = '1'] = link.split('.')
       const chapter = link === '' ? CHAPTERS[0] : CHAPTERS.find((one) => one.name === name)
       if (chapter === undefined) await this.begin(readLink(link))
-      else await this.tell(chapter, /^\d{1,2}$/.test(beat) ? Number(beat) - 1 : 0)
+      else await this.goTo(chapter, /^\d{1,2}$/.test(beat) ? Number(beat) - 1 : 0)
       return null
     } catch (error) {
       if (!(error instanceof EpaxosError) || link === '') throw error
@@ -55,7 +55,7 @@ export class Tour {
   }
 
   /** Jumps to the end of a beat of the chapter. */
-  async tell(chapter: Chapter, beat: number): Promise<void> {
+  async goTo(chapter: Chapter, beat: number): Promise<void> {
     const last = Math.min(Math.max(beat, 0), chapter.beats.length - 1)
     await this.#prepare(chapter, last)
     this.run.replace(this.#acts.slice(0, last - this.#first + 1).flat())
@@ -109,18 +109,18 @@ export class Tour {
     this.#show(run, chapter)
   }
 
-  #show(run: Run, chapter: Chapter | null): void {
+  #show(run: PlaygroundRun, chapter: Chapter | null): void {
     this.run = run
     this.chapter = chapter
     this.isTakenOver = false
     this.pending.length = 0
   }
 
-  async #runOf(setup: Setup): Promise<Run> {
+  async #runOf(setup: Setup): Promise<PlaygroundRun> {
     const name = `${setup.replicas} ${setup.rule}`
     const known = this.#runs.get(name)
     if (known !== undefined) return known
-    const run = new Run(await openLab(setup, this.#cores[setup.rule]))
+    const run = new PlaygroundRun(await openLab(setup, this.#cores[setup.rule]))
     this.#runs.set(name, run)
     return run
   }

@@ -4,7 +4,7 @@ import { initialMembership } from '../../consensus/protocol/membership.ts'
 import { type Message, MessageType } from '../../consensus/protocol/messages.ts'
 import type { InstanceEvent } from '../../consensus/trace/events.ts'
 import { VirtualTime } from '../planner/world.ts'
-import { type Command, textOf } from './command.ts'
+import { type PlaygroundCommand, textOf } from './command.ts'
 import { History, type Sent } from './history.ts'
 import { Replica, type Request } from './replica.ts'
 
@@ -31,7 +31,7 @@ export class World {
   /** Whether the last step made no progress although the run is not settled. */
   isStuck = false
   /** What was proposed, by the name of the instance. */
-  readonly #commands = new Map<string, Command>()
+  readonly #commands = new Map<string, PlaygroundCommand>()
   readonly #time = new VirtualTime()
 
   /** @param engines one per replica; they are reset */
@@ -41,7 +41,12 @@ export class World {
     this.replicas = engines.map(
       (engine, id) =>
         new Replica({
-          id, members, engine, CoreOfRule, time: this.#time, history: this.history,
+          id,
+          members,
+          engine,
+          CoreOfRule,
+          time: this.#time,
+          history: this.history,
           send: (to, message) => this.#send(id, to, message),
           learned: (event) => this.#learned(event),
           stopped: () => this.#stopped(id),
@@ -61,20 +66,20 @@ export class World {
   /** Whether all running replicas have executed everything, and no message is in flight. */
   get isSettled(): boolean {
     const up = this.replicas.filter((replica) => replica.up)
-    if (this.messages.size > 0 || this.requests.some(({ answer, lost }) => answer === null && !lost)) return false
+    if (this.messages.size > 0 || this.requests.some(({ result, lost }) => result === null && !lost)) return false
     const known = new Set(up.flatMap((replica) => [...replica.known.keys()].filter((name) => this.#commands.has(name))))
     return up.every((replica) => [...known].every((name) => replica.known.get(name)?.phase === 'executed'))
   }
 
   /** The command proposed in the instance; undefined if the slot is unused. */
-  commandOf(name: string): Command | undefined {
+  commandOf(name: string): PlaygroundCommand | undefined {
     return this.#commands.get(name)
   }
 
-  propose(id: number, command: Command): void {
+  propose(id: number, command: PlaygroundCommand): void {
     this.history.turn()
     this.history.mark(id, 'asked', textOf(command))
-    const request: Request = { command, replica: id, row: id, slot: 0, answer: null, lost: false }
+    const request: Request = { command, replica: id, row: id, slot: 0, result: null, lost: false }
     this.requests.push(request)
     this.#at(id).propose(request)
   }
@@ -147,9 +152,9 @@ export class World {
 
   #send(from: number, to: number, message: Message): void {
     if (!this.#at(to).up) return
-    const { life } = this.#at(to)
+    const { startNumber } = this.#at(to)
     if (!this.#isShown(message)) {
-      const arrives = () => this.#at(to).life === life && this.#at(to).receive(from, message)
+      const arrives = () => this.#at(to).startNumber === startNumber && this.#at(to).receive(from, message)
       this.#time.after(LINK_MS, arrives)
       return
     }
@@ -185,11 +190,11 @@ export class World {
 
   /** Notifies both ends of each of the replica's links that it is up or down. */
   #linkAll(id: number, isUp: boolean): void {
-    const { life } = this.#at(id)
+    const { startNumber } = this.#at(id)
     for (const other of this.replicas) {
       if (other.id === id) continue
       this.#time.after(LINK_MS, () => {
-        if (this.#at(id).life !== life || !other.up) return
+        if (this.#at(id).startNumber !== startNumber || !other.up) return
         other.link(id, false)
         if (!isUp) return
         other.link(id, true)

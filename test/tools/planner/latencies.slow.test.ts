@@ -10,7 +10,7 @@ import { Epaxos } from '../../../src/tools/planner/epaxos.ts'
 import { measure } from '../../../src/tools/planner/load.ts'
 import { planOf } from '../../../src/tools/planner/plan.ts'
 import type { RegionTable } from '../../../src/tools/planner/regions.ts'
-import { leastMs } from '../../../src/tools/planner/sites.ts'
+import { lowerBounds } from '../../../src/tools/planner/sites.ts'
 import { World } from '../../../src/tools/planner/world.ts'
 import { Random } from '../../support/random.ts'
 
@@ -39,7 +39,7 @@ for (const replicas of [3, 5]) {
         const roundTripMs = tripsOf(table, sites)
         const world = new World({ roundTripMs, flushMs: 0 })
         const places = sites.map((_, site) => ({ site, awayMs: 0 }))
-        const latencies = measure(world, new Epaxos(world, engines), { places, clients: 2, conflicts: 0 })
+        const latencies = measure(world, new Epaxos(world, engines), { locations: places, clients: 2, conflicts: 0 })
         for (const [site, { committed, acknowledged }] of latencies.entries()) {
           const others = roundTripMs[site]?.filter((_, to) => to !== site).sort((a, b) => a - b) as number[]
           const leastMs = others[(replicas - 1) / 2 - 1] as number
@@ -59,11 +59,8 @@ test('the simulation agrees with the formula of the search, also while a replica
   const sites = someSites(table, 5, new Random(1))
   const plan = await planOf(sites, { table, clients, by: 'mean', flushMs: 0 })
   const isNear = (medians: readonly number[], down: number | null) => {
-    for (const [i, { ms }] of leastMs(table, sites, clients, down).entries()) {
-      assert.ok(
-        Math.abs((medians[i] as number) - ms) <= 0.1,
-        `${table.regions[i]}, ${down} down: ${medians[i]}, ${ms}`,
-      )
+    for (const [i, { ms }] of lowerBounds(table, sites, clients, down).entries()) {
+      assert.ok(Math.abs((medians[i] as number) - ms) <= 0.1, `${table.regions[i]}, ${down} down: ${medians[i]}, ${ms}`)
     }
   }
   isNear(plan.medians, null)

@@ -8,26 +8,27 @@ import { Core } from '../../../src/consensus/protocol/core.ts'
 import type { Rule } from '../../../src/tools/playground/actions.ts'
 import { type Chapter, playBeats, wordsOf } from '../../../src/tools/playground/chapters/chapter.ts'
 import { CHAPTERS } from '../../../src/tools/playground/chapters/index.ts'
-import { openLab, Run } from '../../../src/tools/playground/run.ts'
+import { openLab, PlaygroundRun } from '../../../src/tools/playground/run.ts'
 import { RECOVERY } from '../../mutants/recovery.ts'
 
 const test = suite('the chapters')
 
 const root = fileURLToPath(new URL('../../..', import.meta.url))
 
-const runs: Readonly<Record<Rule, Run>> = {
-  present: new Run(await openLab({ replicas: 3, rule: 'present' }, Core)),
-  old: new Run(await openLab({ replicas: 3, rule: 'old' }, await loadOldCore(root))),
+const runs: Readonly<Record<Rule, PlaygroundRun>> = {
+  present: new PlaygroundRun(await openLab({ replicas: 3, rule: 'present' }, Core)),
+  old: new PlaygroundRun(await openLab({ replicas: 3, rule: 'old' }, await loadOldCore(root))),
 }
 
 /** Plays the chapter, each part by its rule; returns the sentences that are not true. */
-function falseIn(chapter: Chapter, runOf: (rule: Rule) => Run = (rule) => runs[rule]): string[] {
+function falseIn(chapter: Chapter, runOf: (rule: Rule) => PlaygroundRun = (rule) => runs[rule]): string[] {
   return chapter.beats.flatMap(({ begins }, from) => {
     const found: string[] = []
     if (from > 0 && begins === undefined) return found
     const run = runOf(begins ?? 'present')
     playBeats(chapter, from, run, (beat) => {
-      for (const [sentence, holds] of Object.entries(beat.says)) if (holds?.(run.world) === false) found.push(sentence)
+      for (const [sentence, holds] of Object.entries(beat.sentences))
+        if (holds?.(run.world) === false) found.push(sentence)
     })
     return found
   })
@@ -36,7 +37,7 @@ function falseIn(chapter: Chapter, runOf: (rule: Rule) => Run = (rule) => runs[r
 for (const chapter of CHAPTERS) {
   test(`${chapter.title}: every sentence holds for the run`, () => {
     assert.equal(falseIn(chapter), [])
-    for (const { says } of chapter.beats) assert.ok(Object.values(says).some((holds) => holds !== null))
+    for (const { sentences: says } of chapter.beats) assert.ok(Object.values(says).some((holds) => holds !== null))
     const words = chapter.beats.map(wordsOf).join(' ').split(/\s+/).length
     assert.ok(words >= 90 && words <= 165, `${words} words`)
   })

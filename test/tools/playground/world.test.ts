@@ -2,9 +2,9 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MessageType } from '../../../src/consensus/protocol/messages.ts'
 import { type Action, MAX_ACTIONS } from '../../../src/tools/playground/actions.ts'
-import { answers, order, values } from '../../../src/tools/playground/chapters/claims.ts'
+import { order, results, values } from '../../../src/tools/playground/chapters/claims.ts'
 import { MAX_TEXT } from '../../../src/tools/playground/command.ts'
-import { MAX_COMMANDS, type Run } from '../../../src/tools/playground/run.ts'
+import { MAX_COMMANDS, type PlaygroundRun } from '../../../src/tools/playground/run.ts'
 import { Random } from '../../support/random.ts'
 import { act, begin, get, increment, propose, put, settle } from './worlds.ts'
 
@@ -19,12 +19,12 @@ for (const replicas of [3, 5] as const) {
     settle(run)
     act(run, propose(1, get('n')), propose(2, put('word', 'ö')))
     settle(run)
-    const counted = run.world.requests.slice(0, replicas).map(({ answer }) => Number(answer))
+    const counted = run.world.requests.slice(0, replicas).map(({ result }) => Number(result))
     assert.equal(
       counted.sort(),
       Array.from({ length: replicas }, (_, i) => i + 1),
     )
-    assert.is(run.world.requests[replicas]?.answer, `${replicas}`)
+    assert.is(run.world.requests[replicas]?.result, `${replicas}`)
     assert.is(values(run.world, 'word'), Array(replicas).fill('ö').join(' '))
     assert.is(
       new Set(
@@ -42,7 +42,7 @@ test('a message that is dropped is sent again, and one that is delayed arrives w
   act(run, propose(0, put('k', 'v')), { kind: 'drop', message: 1 }, { kind: 'hold', message: 2 })
   act(run, STEP, STEP)
   assert.ok(run.world.messages.has(2))
-  assert.is(answers(run.world), 'waits')
+  assert.is(results(run.world), 'waits')
   act(run, { kind: 'deliver', message: 2 })
   settle(run)
   assert.is(values(run.world, 'k'), 'v v v')
@@ -75,17 +75,17 @@ test('without a majority no write completes; with one, the run continues', async
   const run = await begin()
   act(run, { kind: 'crash', replica: 0 }, { kind: 'crash', replica: 1 }, propose(2, put('k', 'v')))
   while (!run.world.isStuck) act(run, STEP)
-  assert.is(answers(run.world), 'waits')
+  assert.is(results(run.world), 'waits')
   const { length } = run.actions
   act(run, STEP, STEP)
   assert.is(run.actions.length, length, 'nothing happens by itself any more')
   act(run, { kind: 'restart', replica: 0 })
   settle(run)
-  assert.is(answers(run.world), 'done')
+  assert.is(results(run.world), 'done')
 })
 
 /** Whatever a reader may do, drawn at random. */
-function anything(run: Run, random: Random): Action {
+function anything(run: PlaygroundRun, random: Random): Action {
   const { world } = run
   const replica = random.below(world.replicas.length)
   const message = [...world.messages.keys()][random.below(world.messages.size)] ?? 0

@@ -1,7 +1,7 @@
 import { MessageType } from '../../../consensus/protocol/messages.ts'
 import type { Action, Rule } from '../actions.ts'
-import type { Command } from '../command.ts'
-import type { Run } from '../run.ts'
+import type { PlaygroundCommand } from '../command.ts'
+import type { PlaygroundRun } from '../run.ts'
 import type { World } from '../world.ts'
 
 /** Maps each sentence to a predicate that must hold for the run when it is shown; null if no run can show it. */
@@ -12,11 +12,11 @@ export interface Beat {
   readonly begins?: Rule
   /** The actions to perform before the text is shown. */
   readonly play: (script: Script) => void
-  readonly says: Sentences
+  readonly sentences: Sentences
 }
 
-export function beat(play: Beat['play'], says: Sentences): Beat {
-  return { play, says }
+export function beat(play: Beat['play'], sentences: Sentences): Beat {
+  return { play, sentences }
 }
 
 /** A short explanation on a run of three replicas. */
@@ -28,7 +28,7 @@ export interface Chapter {
 }
 
 export function wordsOf(beat: Beat): string {
-  return Object.keys(beat.says).join(' ')
+  return Object.keys(beat.sentences).join(' ')
 }
 
 /** The actions of each beat. They are the same in each run of the same rule. */
@@ -38,8 +38,8 @@ export type Acts = readonly (readonly Action[])[]
 export function playBeats(
   { beats }: Chapter,
   from: number,
-  run: Run,
-  told: (beat: Beat, number: number) => void = () => {},
+  run: PlaygroundRun,
+  onBeat: (beat: Beat, number: number) => void = () => {},
 ): Acts {
   run.replace([])
   const acts: Action[][] = []
@@ -50,16 +50,16 @@ export function playBeats(
     const before = run.actions.length
     beat.play(script)
     acts.push(run.actions.slice(before))
-    told(beat, number)
+    onBeat(beat, number)
   }
   return acts
 }
 
 /** Performs user actions on a run, addressing messages by type. Throws if an action is impossible. */
 export class Script {
-  readonly #run: Run
+  readonly #run: PlaygroundRun
 
-  constructor(run: Run) {
+  constructor(run: PlaygroundRun) {
     this.#run = run
   }
 
@@ -69,7 +69,7 @@ export class Script {
     return this
   }
 
-  propose(replica: number, command: Command): this {
+  propose(replica: number, command: PlaygroundCommand): this {
     return this.do({ kind: 'propose', replica, command })
   }
 
@@ -105,8 +105,8 @@ export class Script {
   }
 
   /** Delivers a request and its response manually. */
-  ask(question: keyof typeof MessageType, answer: keyof typeof MessageType, from: number, to: number): this {
-    return this.send('deliver', question, from, to).write().send('deliver', answer, to, from)
+  ask(request: keyof typeof MessageType, response: keyof typeof MessageType, from: number, to: number): this {
+    return this.send('deliver', request, from, to).write().send('deliver', response, to, from)
   }
 
   /** Makes the replica recover instance 0.1, and delivers the helper's response. */

@@ -1,21 +1,21 @@
 import { MessageType, Phase } from '../../../consensus/protocol/messages.ts'
 import { type JournalRecord, RecordType } from '../../../consensus/protocol/records.ts'
-import { type Command, valueIn } from '../command.ts'
+import { type PlaygroundCommand, valueIn } from '../command.ts'
 import type { Replica } from '../replica.ts'
 import type { World } from '../world.ts'
 
 /** Queries about a run, used to check the sentences of the chapters. */
 
-export const RED: Command = { kind: 'put', key: 'color', value: 'red' }
-export const BLUE: Command = { kind: 'put', key: 'color', value: 'blue' }
-export const LARGE: Command = { kind: 'put', key: 'size', value: 'large' }
+export const RED: PlaygroundCommand = { kind: 'put', key: 'color', value: 'red' }
+export const BLUE: PlaygroundCommand = { kind: 'put', key: 'color', value: 'blue' }
+export const LARGE: PlaygroundCommand = { kind: 'put', key: 'size', value: 'large' }
 
 export function at({ replicas }: World, id: number): Replica {
   return replicas[id] as Replica
 }
 
 /** The messages of this type that are in flight, each as `from→to`. */
-export function underWay({ messages }: World, type: keyof typeof MessageType): string {
+export function inFlight({ messages }: World, type: keyof typeof MessageType): string {
   const found = [...messages.values()].filter(({ message }) => message.type === MessageType[type])
   return found.map(({ from, to }) => `${from}→${to}`).join(' ')
 }
@@ -36,8 +36,8 @@ export function values({ replicas }: World, key: string): string {
 }
 
 /** What each client has received: a result, `waits`, or `lost`. */
-export function answers({ requests }: World): string {
-  return requests.map(({ answer, lost }) => answer ?? (lost ? 'lost' : 'waits')).join(' ')
+export function results({ requests }: World): string {
+  return requests.map(({ result, lost }) => result ?? (lost ? 'lost' : 'waits')).join(' ')
 }
 
 /** The commands that each replica has executed, in its order. */

@@ -1,7 +1,7 @@
 import { DISK_MS } from '../replica.ts'
 import { LINK_MS } from '../world.ts'
 import { beat, type Chapter, type Script } from './chapter.ts'
-import { after, answers, at, LARGE, onDisks, order, phases, RED, underWay, values, vote, writing } from './claims.ts'
+import { after, at, inFlight, LARGE, onDisks, order, phases, RED, results, values, vote, writing } from './claims.ts'
 
 const ALL = [0, 1, 2]
 
@@ -12,16 +12,16 @@ export const CRASH: Chapter = {
     beat((script) => script.propose(0, RED).step(2).do({ kind: 'crash', replica: 0 }), {
       'Replica 0 proposes a command to the others, and crashes before they can reply.': (world) =>
         !at(world, 0).up && phases(world, '0.1').endsWith('preaccepted preaccepted'),
-      'Its client gets no response: the outcome is unknown.': (world) => answers(world) === 'lost',
+      'Its client gets no response: the outcome is unknown.': (world) => results(world) === 'lost',
     }),
-    beat((script) => script.propose(1, LARGE).until(({ requests }) => requests[1]?.answer === 'done'), {
+    beat((script) => script.propose(1, LARGE).until(({ requests }) => requests[1]?.result === 'done'), {
       'The other two are a majority, so they continue immediately. Here replica 1 writes the size.': (world) =>
-        answers(world) === 'lost done' && phases(world, '0.1').endsWith('preaccepted preaccepted'),
+        results(world) === 'lost done' && phases(world, '0.1').endsWith('preaccepted preaccepted'),
       'There is no leader to replace, so there is no election pause.': null,
     }),
-    beat((script) => script.until((world) => underWay(world, 'recover') !== ''), {
+    beat((script) => script.until((world) => inFlight(world, 'recover') !== ''), {
       'A moment later, replica 1 recovers the unfinished command of replica 0, because it is next in line.': (world) =>
-        underWay(world, 'recover') === '1→2',
+        inFlight(world, 'recover') === '1→2',
       'It asks replica 2 what it knows.': null,
     }),
     beat((script) => script.settle(), {
@@ -54,21 +54,21 @@ export const LOST: Chapter = {
           .send('deliver', 'preAccept', 0, 1)
           .send('deliver', 'preAccept', 0, 2)
           .write(),
-      says: {
+      sentences: {
         'In 2019 Pierre Sutra found that EPaxos could lose commands. Here is how.': null,
-        'Replica 0 proposes red, but the replies are slow.': (world) => underWay(world, 'preAcceptOk') === '1→0 2→0',
+        'Replica 0 proposes red, but the replies are slow.': (world) => inFlight(world, 'preAcceptOk') === '1→0 2→0',
       },
     },
     beat(
       (script) =>
         script
           .takeOver(2, 1)
-          .until((world) => underWay(world, 'validate') !== '')
+          .until((world) => inFlight(world, 'validate') !== '')
           .send('deliver', 'validate', 2, 1)
           .write(),
       {
         'Replica 2 starts recovery in ballot 3, a numbered attempt. Replica 1 replies slowly.': (world) =>
-          at(world, 1).known.get('0.1')?.ballot === 3 && underWay(world, 'validateOk') === '1→2',
+          at(world, 1).known.get('0.1')?.ballot === 3 && inFlight(world, 'validateOk') === '1→2',
       },
     ),
     beat(
@@ -79,20 +79,21 @@ export const LOST: Chapter = {
           .write(),
       {
         'Replica 1 also starts recovery, in ballot 5. Nothing is committed, so it votes for a no-op.': (world) =>
-          vote(world, 1, 0, 1) === '5 nothing' && answers(world) === 'waits',
+          vote(world, 1, 0, 1) === '5 nothing' && results(world) === 'waits',
       },
     ),
     beat((script) => script.send('deliver', 'validateOk', 1, 2).write(), {
-      'The slow reply reaches replica 2. It votes for red, in ballot 3.': (world) => vote(world, 2, 0, 1) === '3 command',
+      'The slow reply reaches replica 2. It votes for red, in ballot 3.': (world) =>
+        vote(world, 2, 0, 1) === '3 command',
     }),
     beat((script) => script.send('deliver', 'recover', 1, 2).write(), {
-      'It then promises ballot 5.': (world) => underWay(world, 'recoverOk') === '2→1',
+      'It then promises ballot 5.': (world) => inFlight(world, 'recoverOk') === '2→1',
       'The old rule stores one ballot for both promise and vote, so its red now counts for ballot 5.': (world) =>
         vote(world, 2, 0, 1) === '5 command',
     }),
     beat((script) => script.send('deliver', 'accept', 1, 2).write(), {
       'Asked to accept the no-op, it agrees but keeps red.': (world) =>
-        underWay(world, 'acceptOk') === '2→1' && vote(world, 2, 0, 1) === '5 command',
+        inFlight(world, 'acceptOk') === '2→1' && vote(world, 2, 0, 1) === '5 command',
     }),
     beat(
       (script) =>
@@ -104,7 +105,7 @@ export const LOST: Chapter = {
           .send('deliver', 'commit', 2, 0),
       {
         'It recovers again, and commits red with replica 0. The write is acknowledged.': (world) =>
-          answers(world) === 'done' && values(world, 'color') === 'red - red',
+          results(world) === 'done' && values(world, 'color') === 'red - red',
       },
     ),
     beat((script) => script.send('deliver', 'acceptOk', 2, 1), {
@@ -116,20 +117,20 @@ export const LOST: Chapter = {
         script
           .propose(1, { kind: 'get', key: 'color' })
           .ask('preAccept', 'preAcceptOk', 1, 2)
-          .until(({ requests }) => requests[1]?.answer !== null),
-      { 'A read there finds no color: the command is lost.': (world) => answers(world) === 'done no such key' },
+          .until(({ requests }) => requests[1]?.result !== null),
+      { 'A read there finds no color: the command is lost.': (world) => results(world) === 'done no such key' },
     ),
     {
       begins: 'present',
       play: (script) => untilPromise(script).send('deliver', 'accept', 1, 2).write(),
-      says: {
+      sentences: {
         'Today a vote keeps its own ballot, so replica 2 really accepts the no-op.': (world) =>
           vote(world, 2, 0, 1) === '5 nothing',
       },
     },
     beat((script) => script.do({ kind: 'by-itself' }).send('deliver', 'acceptOk', 2, 1).settle(), {
       'All agree, and replica 0 proposes red again. Only then is it acknowledged.': (world) =>
-        answers(world) === 'done' && values(world, 'color') === 'red red red' && order(world) === '0.2 0.2 0.2',
+        results(world) === 'done' && values(world, 'color') === 'red red red' && order(world) === '0.2 0.2 0.2',
     }),
   ],
 }
@@ -142,15 +143,16 @@ export const ONE_SYNC: Chapter = {
       'Memory is lost when the power fails, so a command must reach the disks. But disks are slow.': null,
       [`Here a disk write takes ${DISK_MS} ms, and a message ${LINK_MS} ms.`]: null,
       'So replica 0 does not wait for its disk: it sends the messages while it writes.': (world) =>
-        writing(world) === 1 && underWay(world, 'preAccept') === '0→1 0→2',
+        writing(world) === 1 && inFlight(world, 'preAccept') === '0→1 0→2',
     }),
     beat((script) => script.step(3), {
       'The other two write as well, and reply once the command is durable.': (world) =>
-        onDisks(world, 'pre', 0) === 3 && underWay(world, 'preAcceptOk') === '1→0 2→0',
+        onDisks(world, 'pre', 0) === 3 && inFlight(world, 'preAcceptOk') === '1→0 2→0',
     }),
     beat((script) => script.step(), {
-      [`After ${2 * LINK_MS + DISK_MS} ms the client gets its response. It has waited for only one disk write.`]: (world) =>
-        answers(world) === 'done' && world.nowMs === 2 * LINK_MS + DISK_MS,
+      [`After ${2 * LINK_MS + DISK_MS} ms the client gets its response. It has waited for only one disk write.`]: (
+        world,
+      ) => results(world) === 'done' && world.nowMs === 2 * LINK_MS + DISK_MS,
       [`Three sequential writes (proposer, peers, commit record) would take ${2 * LINK_MS + 3 * DISK_MS} ms.`]: null,
     }),
     beat(
@@ -159,7 +161,8 @@ export const ONE_SYNC: Chapter = {
       },
       {
         'Now the power fails everywhere.': (world) => world.replicas.every(({ up }) => !up),
-        'No disk records that red was committed: no replica had written that yet.': (world) => onDisks(world, 'com', 0) === 0,
+        'No disk records that red was committed: no replica had written that yet.': (world) =>
+          onDisks(world, 'com', 0) === 0,
       },
     ),
     beat(

@@ -1,7 +1,7 @@
 import { DISK_MS } from '../replica.ts'
 import { LINK_MS } from '../world.ts'
 import { beat, type Chapter } from './chapter.ts'
-import { after, answers, BLUE, decided, LARGE, order, phases, RED, underWay, values, writing } from './claims.ts'
+import { after, BLUE, decided, inFlight, LARGE, order, phases, RED, results, values, writing } from './claims.ts'
 
 const ROUND_TRIP_MS = 2 * LINK_MS + DISK_MS
 
@@ -12,21 +12,22 @@ export const ONE_COMMAND: Chapter = {
     beat((script) => script.propose(0, RED), {
       'Three servers, called replicas, keep the same data.': (world) =>
         world.replicas.length === 3 && values(world, 'color') === '- - -',
-      'A client asks replica 0 to set the color to red.': (world) => answers(world) === 'waits',
-      'Replica 0 proposes the command to the other two.': (world) => underWay(world, 'preAccept') === '0→1 0→2',
+      'A client asks replica 0 to set the color to red.': (world) => results(world) === 'waits',
+      'Replica 0 proposes the command to the other two.': (world) => inFlight(world, 'preAccept') === '0→1 0→2',
     }),
     beat((script) => script.step(2), {
       'Each of them writes the command to its disk.': (world) => writing(world) === 2,
-      'It also looks for conflicting commands, on the same key, that would have to execute first. There are none.': (world) =>
-        [0, 1, 2].every((id) => after(world, id, '0.1') === '0,0,0'),
+      'It also looks for conflicting commands, on the same key, that would have to execute first. There are none.': (
+        world,
+      ) => [0, 1, 2].every((id) => after(world, id, '0.1') === '0,0,0'),
     }),
     beat((script) => script.step(), {
-      'Both reply: “Pre-accepted, with no dependencies.”': (world) => underWay(world, 'preAcceptOk') === '1→0 2→0',
+      'Both reply: “Pre-accepted, with no dependencies.”': (world) => inFlight(world, 'preAcceptOk') === '1→0 2→0',
     }),
     beat((script) => script.step(), {
       'The replies match, so the command is committed.': (world) => decided(world, 0) === `fast ${ROUND_TRIP_MS}`,
       'Replica 0 executes it and responds to its client.': (world) =>
-        answers(world) === 'done' && phases(world, '0.1') === 'executed preaccepted preaccepted',
+        results(world) === 'done' && phases(world, '0.1') === 'executed preaccepted preaccepted',
       'That took one round trip: the fast path.': (world) => world.nowMs === ROUND_TRIP_MS,
     }),
     beat((script) => script.settle(), {
@@ -43,9 +44,9 @@ export const APART: Chapter = {
   title: 'Independent commands',
   beats: [
     beat((script) => script.propose(0, RED).propose(2, LARGE), {
-      'Two clients write concurrently.': (world) => answers(world) === 'waits waits',
+      'Two clients write concurrently.': (world) => results(world) === 'waits waits',
       'One sets the color to red at replica 0; the other sets the size to large at replica 2.': (world) =>
-        underWay(world, 'preAccept') === '0→1 0→2 2→0 2→1',
+        inFlight(world, 'preAccept') === '0→1 0→2 2→0 2→1',
     }),
     beat((script) => script.step(2), {
       'Soon every replica knows both commands.': (world) =>
@@ -58,9 +59,8 @@ export const APART: Chapter = {
         [0, 2].every((row) => decided(world, row) === `fast ${ROUND_TRIP_MS}`),
     }),
     beat((script) => script.settle(), {
-      'Note the execution order: replica 0 executed the color first, and replica 2 the size.': (
-        world,
-      ) => order(world) === '0.1,2.1 0.1,2.1 2.1,0.1',
+      'Note the execution order: replica 0 executed the color first, and replica 2 the size.': (world) =>
+        order(world) === '0.1,2.1 0.1,2.1 2.1,0.1',
       'That is fine: the commands commute, so the final state is the same.': (world) =>
         values(world, 'color') === 'red red red' && values(world, 'size') === 'large large large',
       'With a leader, both commands would have passed through one machine and into one log.': null,
@@ -75,7 +75,7 @@ export const CONFLICT: Chapter = {
   beats: [
     beat((script) => script.propose(0, RED).propose(2, BLUE), {
       'Now both clients write the color: red at replica 0, blue at replica 2.': (world) =>
-        underWay(world, 'preAccept') === '0→1 0→2 2→0 2→1',
+        inFlight(world, 'preAccept') === '0→1 0→2 2→0 2→1',
       'All replicas must end with the same color, so they must agree on the order.': null,
     }),
     beat((script) => script.step(2), {
@@ -83,11 +83,11 @@ export const CONFLICT: Chapter = {
         [0, 1].every((id) => after(world, id, '0.1') === '0,0,0' && after(world, id, '2.1') === '1,0,0'),
       'Only replica 2 saw blue first.': (world) => after(world, 2, '0.1') === '0,0,1',
     }),
-    beat((script) => script.until(({ requests }) => requests[0]?.answer === 'done'), {
+    beat((script) => script.until(({ requests }) => requests[0]?.result === 'done'), {
       'Two of three agree that red has no dependencies. That is a quorum, so red commits.': (world) =>
-        answers(world) === 'done waits',
-      'No other replica agrees with replica 2 that blue has none. So it starts a second round: “Accept blue, after red.”': (world) =>
-        underWay(world, 'accept') === '2→0 2→1' && after(world, 2, '2.1') === '1,0,0',
+        results(world) === 'done waits',
+      'No other replica agrees with replica 2 that blue has none. So it starts a second round: “Accept blue, after red.”':
+        (world) => inFlight(world, 'accept') === '2→0 2→1' && after(world, 2, '2.1') === '1,0,0',
     }),
     beat((script) => script.settle(), {
       'The others accept. Blue took two round trips instead of one: the slow path.': (world) =>
@@ -112,7 +112,8 @@ export const CYCLE: Chapter = {
     ),
     beat((script) => script.step(2), {
       'Replica 0 saw red first, so it reports that blue depends on red.': (world) => after(world, 0, '2.1') === '1,0,0',
-      'Replica 2 saw blue first, so it reports that red depends on blue.': (world) => after(world, 2, '0.1') === '0,0,1',
+      'Replica 2 saw blue first, so it reports that red depends on blue.': (world) =>
+        after(world, 2, '0.1') === '0,0,1',
       'Replica 1 could break the tie, but has received neither.': (world) =>
         phases(world, '0.1') === 'preaccepted unknown preaccepted',
     }),
@@ -121,8 +122,9 @@ export const CYCLE: Chapter = {
         after(world, 0, '0.1') === '0,0,1' && after(world, 2, '2.1') === '1,0,0',
       'That is a cycle: neither can execute before the other is committed.': (world) => order(world) === '  ',
     }),
-    beat((script) => script.until(({ requests }) => requests.every(({ answer }) => answer !== null)), {
-      'Cycles are harmless. Once a replica has the whole cycle committed, it executes the commands in order of their ids.': null,
+    beat((script) => script.until(({ requests }) => requests.every(({ result }) => result !== null)), {
+      'Cycles are harmless. Once a replica has the whole cycle committed, it executes the commands in order of their ids.':
+        null,
       'The ids are the same everywhere: first 0.1, which is red, then 2.1, which is blue.': (world) =>
         order(world) === '0.1,2.1 0.1,2.1 0.1,2.1',
     }),

@@ -23,12 +23,12 @@ export function storyHtml(tour: Tour): string {
   const { chapter, beat, isTakenOver } = tour
   if (chapter === null) return freeHtml(tour)
   const number = CHAPTERS.indexOf(chapter) + 1
-  const told = chapter.beats.slice(0, beat + 1).map((one, at) => {
+  const paragraphs = chapter.beats.slice(0, beat + 1).map((one, at) => {
     const rule =
       one.begins === 'old' ? '<b>The old rule.</b> ' : one.begins === 'present' ? '<b>Today’s rule.</b> ' : ''
     return `<p${at === beat ? ' class="now"' : ''}>${rule}${htmlOf(wordsOf(one))}</p>`
   })
-  return `<h2><span>${number}</span> ${htmlOf(chapter.title)}</h2>${told.join('')}${
+  return `<h2><span>${number}</span> ${htmlOf(chapter.title)}</h2>${paragraphs.join('')}${
     isTakenOver ? takenHtml() : movesHtml(tour)
   }`
 }
@@ -53,13 +53,13 @@ function movesHtml({ chapter, beat }: Tour): string {
 function freeHtml({ run }: Tour): string {
   const { replicas, rule } = run.lab.setup
   const other = replicas === 3 ? 5 : 3
-  const anew = button(`begin-${replicas}`, 'Start over')
+  const restartButton = button(`begin-${replicas}`, 'Start over')
   const warning =
     rule === 'old' ? '<p class="taken">This run follows the old rule of chapter 6, which loses commands.</p>' : ''
   return `<h2>Your own run</h2>${warning}
 <p class="now">Write something at two replicas, then press Step repeatedly.</p>
 <p class="now">Crash a replica, delay a message, or drop one. Acknowledged writes are never lost.</p>
-<div class="moves">${anew}${button(`begin-${other}`, `With ${other} replicas`)}</div>`
+<div class="moves">${restartButton}${button(`begin-${other}`, `With ${other} replicas`)}</div>`
 }
 
 export function formHtml({ run }: Tour): string {
@@ -83,10 +83,10 @@ export function smallButton(what: string, text: string, label: string, more = ''
 }
 
 /** At most this many messages are listed, oldest first. */
-const MOST_MESSAGES = 40
+const MAX_MESSAGES = 40
 
 /** At most this many of the newest disk records are shown. */
-const MOST_RECORDS = 4
+const MAX_RECORDS = 4
 
 /** Values that get a color swatch. */
 const COLORS = ['red', 'blue', 'green', 'yellow', 'orange', 'purple', 'black', 'white', 'pink', 'brown', 'gray']
@@ -154,9 +154,9 @@ function diskHtml(world: World, { journal, durable }: Replica): string {
       return text === null ? [] : [number <= durable ? `<li>${text}</li>` : `<li class="writing">writing: ${text}</li>`]
     }),
   )
-  const hidden = records.length - MOST_RECORDS
+  const hidden = records.length - MAX_RECORDS
   const more = hidden > 0 ? `<li>${hidden} more, and</li>` : ''
-  const lines = records.length === 0 ? '<li>nothing yet</li>' : records.slice(-MOST_RECORDS).join('')
+  const lines = records.length === 0 ? '<li>nothing yet</li>' : records.slice(-MAX_RECORDS).join('')
   return `<div class="on-disk"><h4>Journal on disk</h4><ul>${more}${lines}</ul></div>`
 }
 
@@ -164,10 +164,10 @@ function diskHtml(world: World, { journal, durable }: Replica): string {
 export function messagesHtml(world: World): string {
   const sent = [...world.messages.values()]
   if (sent.length === 0) return '<p class="soft">No messages in flight.</p>'
-  const hidden = sent.length - MOST_MESSAGES
+  const hidden = sent.length - MAX_MESSAGES
   const more = hidden > 0 ? `<p class="soft">… and ${hidden} more</p>` : ''
   return `<ul>${sent
-    .slice(0, MOST_MESSAGES)
+    .slice(0, MAX_MESSAGES)
     .map((one) => messageHtml(world, one))
     .join('')}</ul>${more}`
 }

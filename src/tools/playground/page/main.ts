@@ -4,7 +4,7 @@ import { Core } from '../../../consensus/protocol/core.ts'
 import { Drawing } from '../../dashboard/drawing/drawing.ts'
 import { type GraphInstance, Model } from '../../dashboard/model.ts'
 import { actionOf } from '../actions.ts'
-import { type Command, textOf } from '../command.ts'
+import { type PlaygroundCommand, textOf } from '../command.ts'
 import { diagramOf } from '../diagram.ts'
 import { Tour } from '../tour.ts'
 import { comesAfter, PHASES } from '../words.ts'
@@ -12,7 +12,7 @@ import type { World } from '../world.ts'
 import { cardsHtml, chaptersHtml, formHtml, messagesHtml, storyHtml } from './html.ts'
 
 /** The graph spans at least this many ms, and more than the run, to leave space for the labels on the left. */
-const LEAST_MS = 40
+const MIN_SPAN_MS = 40
 const LONGER = 1.7
 
 const HINT = 'Select a mark to see its command.'
@@ -24,7 +24,7 @@ export class Graph {
   readonly #story: HTMLElement
   #world: World | null = null
   /** The number of the world's events that were added to the model. */
-  #told = 0
+  #added = 0
 
   constructor(canvas: HTMLCanvasElement, story: HTMLElement, replicas: number) {
     this.#model = new Model({ rows: replicas })
@@ -33,7 +33,7 @@ export class Graph {
       canvas,
       model: this.#model,
       nameOf: (row) => `Replica ${row}`,
-      chosen: (instance) => this.#tell(instance),
+      chosen: (instance) => this.#describe(instance),
     })
   }
 
@@ -41,25 +41,25 @@ export class Graph {
     const { events } = world.history
     if (world !== this.#world) {
       this.#model.clear()
-      this.#told = 0
+      this.#added = 0
       this.#world = world
       this.#story.textContent = HINT
     }
-    for (const event of events.slice(this.#told)) {
+    for (const event of events.slice(this.#added)) {
       // Before the Accept phase, replicas may disagree on the dependencies.
       const isOpinion = event.phase === 'preaccepted' || event.phase === 'recovering'
       this.#model.add(isOpinion ? { ...event, deps: [] } : event)
     }
-    this.#told = events.length
-    this.#drawing.layout.spanMs = Math.max(LEAST_MS, LONGER * world.nowMs)
+    this.#added = events.length
+    this.#drawing.layout.spanMs = Math.max(MIN_SPAN_MS, LONGER * world.nowMs)
     this.#draw()
   }
 
   #draw(): void {
-    this.#drawing.draw(Math.max(LEAST_MS / LONGER, this.#world?.nowMs ?? 0))
+    this.#drawing.draw(Math.max(MIN_SPAN_MS / LONGER, this.#world?.nowMs ?? 0))
   }
 
-  #tell(instance: GraphInstance | null): void {
+  #describe(instance: GraphInstance | null): void {
     const name = `${instance?.row}.${instance?.slot}`
     const command = this.#world?.commandOf(name)
     this.#story.textContent = HINT
@@ -77,7 +77,7 @@ const LONGEST_BEAT_MS = 3500
 
 /** The margin beside the lanes of the diagram, and the minimum lane width, in pixels. */
 const GUTTER = 56
-const LEAST_LANE = 100
+const MIN_LANE = 100
 
 const tour = new Tour({ present: Core, old: OldCore })
 const graphs = [3, 5].map((replicas) => ({
@@ -121,7 +121,7 @@ function show(problem: string | null = null): void {
   part('said').textContent = document.querySelector('#story .now')?.textContent ?? ''
   write('form', formHtml(tour))
   write('messages', messagesHtml(world))
-  const lane = Math.max(LEAST_LANE, Math.floor((part('stage').clientWidth - GUTTER) / world.replicas.length))
+  const lane = Math.max(MIN_LANE, Math.floor((part('stage').clientWidth - GUTTER) / world.replicas.length))
   part('cards').style.gridTemplateColumns = `repeat(${world.replicas.length}, ${lane}px)`
   write('cards', cardsHtml(world, tour.chapter === null || tour.isTakenOver))
   write('diagram', diagramOf(world, lane, 'What has happened so far'))
@@ -142,7 +142,7 @@ function stop(): void {
 }
 
 /** Plays the rest of a beat step by step, or at once if the user prefers reduced motion. */
-function goOn(): void {
+function playPending(): void {
   if (matchMedia('(prefers-reduced-motion: reduce)').matches) tour.finish()
   const pace = Math.min(PACE_MS, LONGEST_BEAT_MS / Math.max(1, tour.pending.length))
   const later = () => {
@@ -192,7 +192,7 @@ async function react(what: string): Promise<void> {
   const numbers = rest.map(Number)
   if (word === 'next') {
     await tour.next()
-    return goOn()
+    return playPending()
   }
   if (word === 'play' && !wasPlaying) return play()
   if (word === 'link') return copyLink()
@@ -200,7 +200,7 @@ async function react(what: string): Promise<void> {
   if (word === 'undo') tour.undo()
   else if (word === 'begin') await tour.begin({ setup: { replicas: numbers[0] === 5 ? 5 : 3, rule: 'present' } })
   else if (word === 'back' || word === 'return') {
-    if (tour.chapter !== null) await tour.tell(tour.chapter, tour.beat - (word === 'back' ? 1 : 0))
+    if (tour.chapter !== null) await tour.goTo(tour.chapter, tour.beat - (word === 'back' ? 1 : 0))
   } else if (word !== 'play') return show(tour.do(actionOf(word as Parameters<typeof actionOf>[0], numbers)))
   show()
 }
@@ -209,8 +209,8 @@ function send(form: HTMLFormElement): void {
   stop()
   const data = new FormData(form)
   const text = (name: string) => `${data.get(name) ?? ''}`
-  const [kind, key, value] = [text('kind') as Command['kind'], text('key'), text('value')]
-  const command: Command = kind === 'put' ? { kind, key, value } : { kind, key }
+  const [kind, key, value] = [text('kind') as PlaygroundCommand['kind'], text('key'), text('value')]
+  const command: PlaygroundCommand = kind === 'put' ? { kind, key, value } : { kind, key }
   show(tour.do({ kind: 'propose', replica: Number(text('replica')), command }))
 }
 
