@@ -19,7 +19,7 @@ interface Series {
   readonly what: string
   readonly run: 'EPaxos' | 'Multi-Paxos' | 'Mencius'
   readonly conflicts: number
-  readonly latency: 'committed' | 'answered'
+  readonly latency: 'committed' | 'acknowledged'
   /** What the paper says of each site: the median in ms, with the 99th percentile where it has one. */
   readonly paper: readonly string[]
 }
@@ -54,7 +54,7 @@ export const EXPERIMENTS: readonly Experiment[] = [
         paper: ['88 (107)', '88 (100)', '94 (95)'],
       },
       {
-        ...{ what: 'EPaxos, all conflict: executed', run: 'EPaxos', conflicts: 100, latency: 'answered' },
+        ...{ what: 'EPaxos, all conflict: executed', run: 'EPaxos', conflicts: 100, latency: 'acknowledged' },
         paper: ['125–139', '125–139', '125–139'],
       },
       {
@@ -90,7 +90,7 @@ export const EXPERIMENTS: readonly Experiment[] = [
         paper: ['163 (210)', '155 (195)', '163 (182)', '265 (328)', '303 (383)'],
       },
       {
-        ...{ what: 'EPaxos, all conflict: executed', run: 'EPaxos', conflicts: 100, latency: 'answered' },
+        ...{ what: 'EPaxos, all conflict: executed', run: 'EPaxos', conflicts: 100, latency: 'acknowledged' },
         paper: ['304–319', '304–319', '304–319', '304–319', '304–319'],
       },
       {
@@ -110,7 +110,7 @@ export async function repeat(
   const engines = await Promise.all(sites.map(() => loadEngine({ replicas: sites.length })))
   const leader = sites.indexOf(LEADER)
   const places = sites.map((_, site) =>
-    run === 'Multi-Paxos' ? { site: leader, awayMs: roundTripMs[site]?.[leader] as number } : { site, awayMs: 0 },
+    run === 'Multi-Paxos' ? { site: leader, roundTripToSiteMs: roundTripMs[site]?.[leader] as number } : { site, roundTripToSiteMs: 0 },
   )
   const latencies = (make: (world: World) => Protocol) => {
     const world = new World({ roundTripMs, flushMs: 0 })

@@ -13,7 +13,7 @@ const NOT_ALLOWED = 'it does not answer, or does not allow pages of'
 if (!hasChromium) {
   test.skip(`no Chromium at ${chromium}: set CHROMIUM`, () => {})
 } else {
-  test('a page of an allowed origin works with the cluster, of another one it does not', async () => {
+  test('a page of an allowed origin can use the cluster, and a page of another origin cannot', async () => {
     const page = await Page.serve()
     const replicas = await Replicas.open({ secret: SECRET, allowedOrigins: [page.origin] })
     const foreign = await Replicas.open({ count: 1 })

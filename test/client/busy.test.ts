@@ -22,16 +22,16 @@ const test = suite('a busy replica')
 
 const PUT_DONE = Uint8Array.of(0)
 
-/** Says hello as a replica does, and does what it is given, or says that it is busy. */
+/** A fake replica that completes the handshake, and then applies requests or refuses them as busy. */
 class BusyServer {
   busy = true
-  /** Why it does nothing while it is busy. */
+  /** The refusal that it sends while it is busy. */
   why: ErrorCode = ErrorCode.busy
-  /** So many requests take longer than it waits. */
+  /** The number of requests that time out. */
   late = 0
   requests = 0
   links = 0
-  /** The groups that it has done, as text. */
+  /** The groups that it has applied, as text. */
   readonly done: string[] = []
   readonly #server = new WebSocketServer({ host: '127.0.0.1', port: 0, perMessageDeflate: false })
 
@@ -78,7 +78,7 @@ class BusyServer {
   }
 }
 
-test('is asked less and less, on few links, and what it never took is refused at its deadline', async () => {
+test('gets fewer and fewer requests on few connections, and unsent commands are refused at their deadline', async () => {
   const server = new BusyServer()
   const client = await connect([await server.open()], { requestTimeoutMs: 1000, session: false })
   try {
@@ -92,10 +92,10 @@ test('is asked less and less, on few links, and what it never took is refused at
       )
       await pause(10)
     }
-    // A slow machine may send each call once before it hears of the first refusal.
+    // A slow machine may send each call once before the first refusal arrives.
     const before = server.requests
     const refused = (await Promise.all(calls)).filter(({ outcome, code }) => outcome === 'refused' && code === 'busy')
-    // What is under way at its deadline is unknown: on a slow machine that may be a probe.
+    // A command in flight at its deadline is unknown: on a slow machine that may be a probe.
     assert.ok(refused.length >= 45, `${refused.length} of 50 are refused`)
     // Usually one or two; too many if the pauses do not grow.
     const probes = server.requests - before
@@ -107,7 +107,7 @@ test('is asked less and less, on few links, and what it never took is refused at
   }
 })
 
-test('is asked once more for what took too long: another one would begin anew', async () => {
+test('gets one retry after a timeout, because another replica would start over', async () => {
   const [first, second] = [new BusyServer(), new BusyServer()]
   for (const server of [first, second]) server.busy = false
   try {
@@ -126,7 +126,7 @@ test('is asked once more for what took too long: another one would begin anew', 
   }
 })
 
-test('that takes no writes any more is not asked for each of many', async () => {
+test('that is read-only does not get each of many writes separately', async () => {
   const server = new BusyServer()
   server.why = ErrorCode.readOnly
   const client = await connect([await server.open()], { session: 'one' })
@@ -141,7 +141,7 @@ test('that takes no writes any more is not asked for each of many', async () => 
   }
 })
 
-test('gets what waits when it has time again, in the order of the calls', async () => {
+test('gets the queued commands in call order once it recovers', async () => {
   const server = new BusyServer()
   const client = await connect([await server.open()], { requestTimeoutMs: 5000, session: false })
   try {
@@ -164,7 +164,7 @@ test('gets what waits when it has time again, in the order of the calls', async 
   }
 })
 
-test('what was sent before a refusal counts no more; pauses grow until something is done', () => {
+test('refusals of groups sent before the last refusal are ignored; the backoff grows until a success', () => {
   const congestion = new Congestion(8 << 20, () => 1)
   assert.is(congestion.limitBytes, 8 << 20)
   let nowMs = 1000

@@ -27,7 +27,7 @@ async function rejection(call: Promise<unknown>): Promise<CommandError> {
   throw new Error('it did not reject')
 }
 
-test('every command does what it says, through every replica', async () => {
+test('every command works through every replica', async () => {
   const clients = await Promise.all([0, 1, 2].map((id) => connect(replicas.url(id))))
   const [a, b, c] = clients as [(typeof clients)[0], (typeof clients)[0], (typeof clients)[0]]
   await a.put('key', 'välue')
@@ -50,7 +50,7 @@ test('every command does what it says, through every replica', async () => {
   await Promise.all(clients.map((client) => client.close()))
 })
 
-test('a key lives for as long as it was given, or for ever', async () => {
+test('a key expires after its TTL, or never', async () => {
   const client = await connect(replicas.urls)
   await client.put('brief', 'x', { ttlMs: 100 })
   await client.put('long', 'x', { ttlMs: 100_000 })
@@ -91,7 +91,7 @@ test('a transaction gives a result for each operation of its branch', async () =
   await client.close()
 })
 
-test('a session that the replicas closed is followed by another one, and what was sent once is done', async () => {
+test('an evicted session is replaced, and commands that were sent once are applied', async () => {
   const replica = replicas.replica(0)
   const submit = replica.submit.bind(replica)
   const names = new Set<string>()
@@ -117,7 +117,7 @@ test('a session that the replicas closed is followed by another one, and what wa
   await client.close()
 })
 
-test('each call has its whole time, also behind an older one that waits for the same session', async () => {
+test('each call gets its full timeout, even behind an older one that waits for the same session', async () => {
   const replica = replicas.replica(0)
   const submit = replica.submit.bind(replica)
   replica.submit = (group, respond) => {
@@ -136,7 +136,7 @@ test('each call has its whole time, also behind an older one that waits for the 
   }
 })
 
-test('what cannot be done rejects as refused, with a code', async () => {
+test('invalid calls reject as refused, with a code', async () => {
   const client = await connect(replicas.urls)
   await client.put('text', 'one')
   const cases: [string, () => Promise<unknown>][] = [
@@ -189,7 +189,7 @@ test('a key or a value that is neither text nor bytes is refused, and the messag
   await client.close()
 })
 
-test('a call under fake timers is answered, by the client and by a replica, and they go on', async () => {
+test('a call under fake timers completes, in the client and in a replica, and both keep working', async () => {
   const client = await connect(replicas.urls)
   for (const used of [client, replicas.replica(0)]) {
     const { setImmediate, setTimeout, setInterval } = globalThis
@@ -230,7 +230,7 @@ test('a transaction whose conditions are misspelt is refused, not done without t
   await client.close()
 })
 
-test('a command that is not bytes is refused, by the client and by a replica, and the process goes on', async () => {
+test('a command that is not bytes is refused by the client and by a replica, and the process survives', async () => {
   const client = await connect(replicas.urls)
   const wrong: [unknown, string][] = [
     [{ put: 'a' }, 'object'],
@@ -251,7 +251,7 @@ test('a command that is not bytes is refused, by the client and by a replica, an
   await client.close()
 })
 
-test('a command is the one that it was when it was given to the client', async () => {
+test('a command is copied when it is passed to the client', async () => {
   const client = await connect(replicas.urls)
   const command = putCommand('first', '1')
   const executed = client.execute(command)
@@ -291,7 +291,7 @@ test('hundreds of thousands of calls may be made at once, also before the sessio
   await client.close()
 })
 
-test('calls need not wait for each other, and each gets its own answer', async () => {
+test('calls need not wait for each other, and each gets its own result', async () => {
   const client = await connect(replicas.urls)
   const numbers = await Promise.all(Array.from({ length: 5000 }, () => client.increment('pipelined')))
   assert.equal(
@@ -313,7 +313,7 @@ test('values that do not fit beside the others of their turn are fetched alone',
   await client.close()
 })
 
-test('more than one instance can answer is fetched all the same', async () => {
+test('results that exceed the reply budget of one instance are still fetched', async () => {
   const db = await connect(replicas.urls)
   await db.put('large', new Uint8Array(1 << 20))
   const values = await Promise.all(Array.from({ length: 80 }, () => db.getBytes('large')))
@@ -321,7 +321,7 @@ test('more than one instance can answer is fetched all the same', async () => {
   await db.close()
 })
 
-test('a read of one key is answered without the log, and log asks for it', async () => {
+test('a read of one key bypasses the log, unless its consistency is log', async () => {
   const client = await connect(replicas.url(1))
   await client.put('read', 'x')
   const slots = () => replicas.replica(1).status().committed[1] as number
@@ -359,7 +359,7 @@ test('a min read sees all that a client has written and read, at any replica and
   await Promise.all([a, b, c].map((client) => client.close()))
 })
 
-test('a stale read says how old it may be', async () => {
+test('a stale read reports its staleness', async () => {
   const client = await connect(replicas.url(1))
   await until(() => replicas.replica(1).ageMs !== null, 'the age to be known')
   const { ageMs } = await client.read('age', { consistency: 'stale' })
@@ -368,7 +368,7 @@ test('a stale read says how old it may be', async () => {
   await client.close()
 })
 
-test('a stale read is answered without the log', async () => {
+test('a stale read bypasses the log', async () => {
   const client = await connect(replicas.url(1))
   await client.put('stale', 'x')
   const before = replicas.replica(1).status().committed[1]
@@ -379,7 +379,7 @@ test('a stale read is answered without the log', async () => {
   await client.close()
 })
 
-test('a named session goes on where it was left', async () => {
+test('a named session resumes where it left off', async () => {
   const first = await connect(replicas.url(0), { session: 'mine' })
   assert.is(await first.increment('named'), 1)
   assert.is(await first.increment('named'), 2)
@@ -399,7 +399,7 @@ test('closing waits for what is in flight, and ends the session', async () => {
   await client.close()
 })
 
-test('a wrong secret, a wrong URL and nobody there are distinguished', async () => {
+test('a wrong secret, an invalid URL and an unreachable replica are distinguished', async () => {
   const guarded = await Replicas.open({ count: 1, secret: 'open sesame' })
   try {
     const client = await connect(guarded.urls, { secret: 'open sesame' })
@@ -455,7 +455,7 @@ test('a single link sends groups and gives their results', async () => {
   throws(() => link.send(encodeGroup([]), () => {}), /closed/)
 })
 
-test('closing twice is closing once', async () => {
+test('close is idempotent', async () => {
   const client = await connect(replicas.url(0))
   const put = client.put('closing', 'v')
   await Promise.all([client.close(), client.close()])

@@ -7,7 +7,7 @@ import { throws } from '../support/throws.ts'
 const test = suite('collections of the client')
 let replicas: Replicas
 let db: Client
-/** At another replica. */
+/** A client of another replica. */
 let other: Client
 
 test.before(async () => {
@@ -75,7 +75,7 @@ test('a sorted set has its members in the order of their scores', async () => {
   assert.is(await scores.size(), 0)
 })
 
-test('a stream is read from where one has got to', async () => {
+test('a stream is read from a given id', async () => {
   const stream = db.stream('events')
   const first = await stream.add({ kind: 'begin' })
   await other.stream('events').add({ kind: 'end', by: 'ann' })
@@ -104,7 +104,7 @@ test('others see that there is something, and no value', async () => {
   assert.equal([response.status, error.code], [409, 'wrong_type'])
 })
 
-test('a key of another type, and what is no number, have codes', async () => {
+test('a key of another type, and a value that is not a number, have error codes', async () => {
   await db.put('text', 'x')
   const codeOf = (call: Promise<unknown>) => call.then(String, ({ code }: CommandError) => code)
   assert.is(await codeOf(db.list('text').push('a')), 'wrong_type')

@@ -71,7 +71,7 @@ test('with sessions no increment is lost or doubled when replicas go and come ba
   }
 })
 
-test('without a session the count lies between answered and answered + unknown (scenario 26)', async () => {
+test('without a session the count lies between acknowledged and acknowledged + unknown (scenario 26)', async () => {
   const replicas = await Replicas.open({ requestTimeoutMs: 2000 })
   try {
     const client = await connect(replicas.urls, { session: false })
@@ -89,7 +89,7 @@ test('without a session the count lies between answered and answered + unknown (
   }
 })
 
-test('reads without a session are asked again elsewhere', async () => {
+test('reads without a session are retried on another replica', async () => {
   const replicas = await Replicas.open({ requestTimeoutMs: 2000 })
   try {
     const client = await connect(replicas.urls, { session: false })
@@ -107,7 +107,7 @@ test('reads without a session are asked again elsewhere', async () => {
   }
 })
 
-test('a replica that falls silent is left within a second, with the link still open', async () => {
+test('the client fails over within a second from a silent replica whose connection is still open', async () => {
   const replicas = await Replicas.open({ requestTimeoutMs: 2000 })
   const valve = await Valve.open(replicas.port(0))
   try {
@@ -148,7 +148,7 @@ test('writes that were not awaited keep their order when they are sent to anothe
   }
 })
 
-test('a replica that is cut off from the others is left, though it answers', async () => {
+test('the client fails over from a partitioned replica, although it responds', async () => {
   const replicas = await Replicas.open({ requestTimeoutMs: 2000, valves: true })
   try {
     const client = await connect(replicas.urls)
@@ -165,7 +165,7 @@ test('a replica that is cut off from the others is left, though it answers', asy
   }
 })
 
-test('the others are learned from the one replica that is named', async () => {
+test('the other replicas are discovered from the one that is given', async () => {
   const replicas = await Replicas.open()
   try {
     await until(() => replicas.replica(2).clientUrls.every((url) => url !== ''), 'addresses learned')
@@ -193,7 +193,7 @@ test('a replica that is not ready refuses, and the next one is asked', async () 
   }
 })
 
-test('where nobody can, a call is given up at its deadline, as refused (scenario 26)', async () => {
+test('if no replica can serve it, a call is refused at its deadline (scenario 26)', async () => {
   const lone = await Replicas.open({ requestTimeoutMs: 2000 })
   try {
     await Promise.all([lone.stop(1), lone.stop(2)])
@@ -213,7 +213,7 @@ test('where nobody can, a call is given up at its deadline, as refused (scenario
   }
 })
 
-test('what was in flight when nobody was left is unknown (scenario 26)', async () => {
+test('commands in flight when the last replica goes down are unknown (scenario 26)', async () => {
   const replicas = await Replicas.open({ requestTimeoutMs: 2000, valves: true })
   const valve = await Valve.open(replicas.port(0))
   try {
@@ -228,7 +228,7 @@ test('what was in flight when nobody was left is unknown (scenario 26)', async (
   }
 })
 
-test('what could not be sent during an outage leaves room for what comes after it', async () => {
+test('commands that expire during an outage free the queue for later ones', async () => {
   const fake = new FakeRequests(0)
   const first = await serveClients(fake, { host: '127.0.0.1', port: 0 })
   const client = await connect(`http://127.0.0.1:${first.port}`, { session: false, requestTimeoutMs: 500 })

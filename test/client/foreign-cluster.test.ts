@@ -86,7 +86,7 @@ test('a client that knows its cluster meets no other one, and the replica refuse
   await known.close()
 })
 
-test('a cluster that is not founded has no name yet: no request is sent to it', async () => {
+test('a cluster that is not bootstrapped has no id yet, so no request is sent to it', async () => {
   const replicas = await Replicas.open({ open: [0] })
   const refusal = await rejection(connect(replicas.url(0)))
   assert.is(refusal.code, 'not_ready')
@@ -100,7 +100,7 @@ test('a cluster that is not founded has no name yet: no request is sent to it', 
   await replicas.close()
 })
 
-test('a client that must not learn uses the given addresses only', async () => {
+test('a client with discovery disabled uses only the given addresses', async () => {
   const replicas = await Replicas.open()
   await until(() => replicas.replica(2).clientUrls.every((url) => url !== ''), 'addresses learned')
   const client = await connect(replicas.url(2), { learn: false, requestTimeoutMs: 500 })

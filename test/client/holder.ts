@@ -1,8 +1,8 @@
 import { connect } from '../../src/client/index.ts'
 
 /**
- * A process that takes a lock or leads, to be paused or killed. It prints `has TOKEN` when it has it, and at its end
- * `lost CODE AT`: until when, by the wall clock, it has believed that it has it.
+ * A process that takes a lock or leads, to be paused or killed. It prints `has TOKEN` on acquisition, and finally `lost
+ * CODE AT`, where AT is the last wall-clock time at which it believed that it held the lock.
  */
 const [kind, name, ttlMs, ...urls] = process.argv.slice(2) as [string, string, string, ...string[]]
 const db = await connect(urls)

@@ -8,7 +8,7 @@ import type { TransactionResponse } from '../../src/store/calls.ts'
 import type { Transaction } from '../../src/store/commands.ts'
 import { until } from '../support/until.ts'
 
-/** One that somebody has just got. */
+/** A lock that was just acquired. */
 function leaseOf(store: LeaseStore, ttlMs: number, minHoldMs = 0): Lease {
   const claim = {
     store,
@@ -25,7 +25,7 @@ function leaseOf(store: LeaseStore, ttlMs: number, minHoldMs = 0): Lease {
 
 const test = suite('a lock that is won at the moment when its caller gives up')
 
-/** Knows only who has the lock, and answers at once, or after some time. */
+/** A fake store that tracks only the holder, and responds immediately or after a delay. */
 class OneLock implements LeaseStore {
   isTaken = false
   readonly #delayMs: number
@@ -56,7 +56,7 @@ class OneLock implements LeaseStore {
   }
 }
 
-/** More than there are between the answer of the replica and the caller. */
+/** More than occur between the replica's response and the caller. */
 const STEPS = 20
 
 for (const [what, isKept] of [
@@ -84,7 +84,7 @@ for (const [what, isKept] of [
   })
 }
 
-test('a free lock is given to whoever does not want to wait, however long the answer takes', async () => {
+test('a free lock is acquired with waitMs 0, however long the response takes', async () => {
   const store = new OneLock(30)
   const leases = new Leases(store)
   for (const waitMs of [0, 1]) {
@@ -96,7 +96,7 @@ test('a free lock is given to whoever does not want to wait, however long the an
   }
 })
 
-test('every signal aborts when the lifetime is over, while no replica answers', async () => {
+test('every signal aborts when the TTL ends while no replica responds', async () => {
   const store = new OneLock()
   store.transaction = () => new Promise(() => {})
   let aborted = 0
@@ -108,7 +108,7 @@ test('every signal aborts when the lifetime is over, while no replica answers', 
   await until(() => aborted === 100, 'all signals to abort')
 })
 
-test('a renewal that is never answered does not cost the lock: the next one does not wait for it', async () => {
+test('a renewal without a response does not lose the lock, because the next one does not wait for it', async () => {
   const store = new OneLock()
   const response = store.transaction.bind(store)
   let renewals = 0

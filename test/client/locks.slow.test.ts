@@ -41,7 +41,7 @@ async function startHolder(kind: 'lock' | 'elect', name: string, ttlMs: number):
   return { process: child, token: Number(token), output }
 }
 
-/** Makes a call that has to wait for the lock, and resolves with it when it stands in line. */
+/** Makes a call that has to wait for the lock, and resolves with it once it is queued. */
 async function inLine<Result>(name: string, call: () => [Promise<Result>]): Promise<[Promise<Result>]> {
   const last = () => db.get(`locks/${name}/last`)
   const before = await last()
@@ -67,7 +67,7 @@ test('a holder that was paused for too long knows that it has lost the lock as s
   await lock.release()
 })
 
-test('when the leader is killed another one leads, with a greater term, and whoever watches learns it', async () => {
+test('when the leader is killed, another one leads with a greater term, and observers learn of it', async () => {
   const seen: (Leader | null)[] = []
   const watching = (async () => {
     for await (const leader of (others[0] as Client).leaders('job')) if (seen.push(leader) && leader === null) break
@@ -94,7 +94,7 @@ test('when the leader is killed another one leads, with a greater term, and whoe
   for await (const _ of db.leaders('job', { signal: stop.signal })) stop.abort()
 })
 
-test('one at a time has a lock, in the order in which they came, and tokens grow', async () => {
+test('a lock has one holder at a time, in FIFO order, and tokens increase', async () => {
   const first = await db.lock('line')
   const order: number[] = []
   const tokens: number[] = [first.token]
@@ -106,7 +106,7 @@ test('one at a time has a lock, in the order in which they came, and tokens grow
     tokens.push(lock.token)
     await pause(2)
     holders--
-    // Whoever comes again stands behind the others.
+    // A client that returns queues behind the others.
     const again = id < 3 ? client.lock('line') : null
     await lock.release()
     await (await again)?.release()
@@ -123,7 +123,7 @@ test('one at a time has a lock, in the order in which they came, and tokens grow
   assert.equal(tokens, tokens.map((_, i) => (tokens[0] as number) + i).slice(0, tokens.length))
 })
 
-test('nobody waits for longer than he wants to, and those behind him keep their places', async () => {
+test('a waiter gives up after waitMs, and those behind it keep their positions', async () => {
   const [a, b, c] = others as [Client, Client, Client]
   const lock = await db.lock('limited')
   await rejects(a.lock('limited', { waitMs: 0 }), 'held')
@@ -143,7 +143,7 @@ test('nobody waits for longer than he wants to, and those behind him keep their 
   await (await db.lock('limited'))[Symbol.asyncDispose]()
 })
 
-test('whoever gives up before he knows who is ahead leaves the line as it was', async () => {
+test('a waiter that cancels before it knows its predecessor leaves the queue unchanged', async () => {
   const [a, b] = others as [Client, Client]
   const lock = await db.lock('early')
   const [second] = await inLine('early', () => [a.lock('early')])
@@ -162,7 +162,7 @@ test('whoever gives up before he knows who is ahead leaves the line as it was', 
   await (await second).release()
 })
 
-test('a lock is renewed while it is held; one whose key somebody deletes is lost', async () => {
+test('a lock is renewed while it is held, and lost if its key is deleted', async () => {
   const lock: Lease = await db.lock('renewed', { ttlMs: 9000 })
   const leftMs = async () => (await db.ttl('locks/renewed/holder')) as number
   for (let [before, now] = [9000, await leftMs()]; now <= before; [before, now] = [now, await leftMs()]) await pause(20)
@@ -171,7 +171,7 @@ test('a lock is renewed while it is held; one whose key somebody deletes is lost
   await new Promise((resolve) => lock.signal.addEventListener('abort', resolve))
   assert.is(lock.signal.reason.code, 'lost')
   assert.is(lock.held, false)
-  throws(() => lock.signal.throwIfAborted(), ['lost', /was taken away/])
+  throws(() => lock.signal.throwIfAborted(), ['lost', /was revoked/])
   await lock.release()
 })
 
@@ -200,7 +200,7 @@ test('a released lock is free when its minimum hold time is over, not when its T
   assert.is(await db.get('locks/brief hold/holder'), null)
 })
 
-test('closing a client gives its locks back and ends its waiting', async () => {
+test('closing a client releases its locks and cancels its waiters', async () => {
   const client = await connect(replicas.urls)
   const lock = await client.lock('closed')
   const [waiting] = await inLine('closed', () => [client.lock('closed')])
@@ -214,7 +214,7 @@ test('closing a client gives its locks back and ends its waiting', async () => {
   assert.ok(performance.now() - started < 9000, 'before the lifetime is over')
 })
 
-test('a rate limit is exact over all replicas, and says when to come back', async () => {
+test('a rate limit is exact across all replicas, and reports when to retry', async () => {
   const limit = { limit: 20, windowMs: 60_000 }
   const uses = await Promise.all(
     Array.from({ length: 60 }, (_, i) => (others[i % 3] as Client).rateLimit('api', limit)),
@@ -233,7 +233,7 @@ test('a rate limit is exact over all replicas, and says when to come back', asyn
   const first = await db.rateLimit('brief', brief)
   assert.equal(first, { allowed: true, remaining: 0, retryAfterMs: 700 })
   const startedMs = performance.now()
-  // A key may stay a little longer than its lifetime.
+  // A key may outlive its TTL slightly.
   for (let use = first; ; ) {
     await pause(use.retryAfterMs)
     use = await db.rateLimit('brief', brief)

@@ -81,7 +81,7 @@ test.after.each(async () => {
   await Promise.all(endpoints.map((endpoint) => endpoint.close()))
 })
 
-test('it learns the URL of a new member over its link, and forgets that of a removed one', async () => {
+test('the client discovers the URL of a new member over its connection, and drops that of a removed one', async () => {
   a.fake.enter(0, [a.member, b.member])
   const client = await connect(a.url, { session: false })
   await client.put('k', 'v')
@@ -111,7 +111,7 @@ test('an idle link gets the URLs too, and only when they have changed', async ()
   connection.close()
 })
 
-test('a removed replica answers what is in flight, and everything after that goes elsewhere', async () => {
+test('a removed replica completes requests in flight, and later ones go elsewhere', async () => {
   a.fake.enter(0, [a.member, b.member])
   const client = await connect(a.url, { session: false })
   const connection = await Connection.open(a.url)
@@ -129,7 +129,7 @@ test('a removed replica answers what is in flight, and everything after that goe
   await client.close()
 })
 
-test('an idle client follows the members, also when nobody is left that it knew', async () => {
+test('an idle client follows the membership, even after all replicas that it knew are gone', async () => {
   a.fake.enter(0, [a.member])
   const client = await connect(a.url, { session: false })
   a.fake.enter(1, [a.member, b.member])
@@ -146,7 +146,7 @@ test('an idle client follows the members, also when nobody is left that it knew'
   await client.close()
 })
 
-test('whoever is ready is asked in the end, whatever the others say and in which order they were given', async () => {
+test('a ready replica is reached eventually, whatever the others respond and in any URL order', async () => {
   const all = [a, b, c].map(({ member }) => member)
   for (const { fake } of [a, b, c]) fake.enter(0, all)
   for (const { fake } of [a, b]) fake.notReady = 'no quorum of replicas is connected'
@@ -173,7 +173,7 @@ test('what a removed replica refuses is done elsewhere', async () => {
   await learning.close()
 })
 
-test('a removed replica admits nobody, and the next one is tried', async () => {
+test('a removed replica accepts no connections, and the next one is tried', async () => {
   a.fake.enter(1, [b.member], true)
   const error = await rejection(Connection.open(a.url))
   assert.equal([error.code, error.message], ['not_ready', 'this replica was removed from the cluster'])
@@ -183,7 +183,7 @@ test('a removed replica admits nobody, and the next one is tried', async () => {
   await client.close()
 })
 
-test('a replica that breaks the link with its welcome is left', async () => {
+test('the client fails over from a replica that disconnects right after its welcome', async () => {
   const server = new WebSocketServer({ host: '127.0.0.1', port: 0, perMessageDeflate: false })
   await once(server, 'listening')
   a.fake.enter(0, [a.member])
@@ -202,7 +202,7 @@ test('a replica that breaks the link with its welcome is left', async () => {
   server.close()
 })
 
-test('a replica that becomes another one is left', async () => {
+test('the client disconnects from a replica whose identity changes', async () => {
   for (const wrong of [{ id: 1 }, { clusterId: 'c2' }]) {
     const server = new WebSocketServer({ host: '127.0.0.1', port: 0, perMessageDeflate: false })
     await once(server, 'listening')
@@ -217,7 +217,7 @@ test('a replica that becomes another one is left', async () => {
     const connection = await Connection.open(`ws://127.0.0.1:${(server.address() as AddressInfo).port}`)
     const acknowledged = new Promise((resolve) => connection.send(new Uint8Array(0), resolve))
     assert.equal(await acknowledged, {
-      ...{ outcome: 'unknown', code: 'closed', message: 'the replica has become another one' },
+      outcome: 'unknown', code: 'closed', message: 'the replica changed its id or cluster id',
     })
     for (const socket of server.clients) socket.terminate()
     server.close()
@@ -241,7 +241,7 @@ test('of real replicas: a client learns the URLs of those that start after it', 
   }
 })
 
-test('of a real replica: the URLs that it tells are always those of the members that it names', async () => {
+test('a real replica always reports the URLs of exactly the members that it lists', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'epaxos-urls-'))
   const [first, second] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`) as [string, string]
   const open = (endpoint: object, name: string) =>

@@ -18,7 +18,7 @@ test.after(() => replicas.close())
 // biome-ignore lint/suspicious/noExplicitAny: nobody checks the types of such a program
 type Untyped = any
 
-test('a text, or bytes, in the place of options is the prefix of the keys', async () => {
+test('a string or bytes instead of options is the key prefix', async () => {
   const db = await connect(replicas.urls)
   for (const key of ['tmp/1', 'tmp/2', 'user/7']) await db.put(key, 'x')
   assert.equal((await db.keys('tmp/')).keys, ['tmp/1', 'tmp/2'])
@@ -91,7 +91,7 @@ test('each call refuses options that it does not know, and does nothing', async 
   await db.close()
 })
 
-test('what contradicts itself is refused, too', async () => {
+test('contradictory options are refused', async () => {
   const db: Untyped = await connect(replicas.urls)
   for (const asked of [
     { then: [{ get: 'a', delete: 'a' }] },

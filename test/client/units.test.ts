@@ -53,7 +53,7 @@ numbers.run()
 
 const seen = suite('What a client has seen')
 
-seen('it is what all answers name, over whichever links', () => {
+seen('the token covers all responses, over all connections', () => {
   const tokens = new Tokens()
   const [a, b] = [{}, {}]
   assert.is(tokens.token, '')
@@ -67,7 +67,7 @@ seen('it is what all answers name, over whichever links', () => {
   assert.is(tokens.token, 'c-1-0.0')
 })
 
-seen('a token of another client stays, although the next answer of the replica does not name it', () => {
+seen('the token of another client is kept, although the next response does not cover it', () => {
   const tokens = new Tokens()
   const link = {}
   tokens.record(link, 'c-0-5.9.0', 'c-0-0.9.0')
@@ -95,7 +95,7 @@ urls('the given ones come first, then the learned ones', () => {
   assert.is(hostsOf(known.all), 'abcd')
 })
 
-urls('who came by TLS learns no URL without it, and nobody learns an address for every host', () => {
+urls('a TLS client learns no URL without TLS, and no client learns a wildcard address', () => {
   const known = new ReplicaUrls(['wss://a'])
   known.learn(['http://b', 'ws://c', 'https://d', 'wss://0.0.0.0:7001', 'https://[::]:7001'], 'wss://a/client', 0)
   assert.equal(known.all, ['wss://a/client', 'wss://d/client'])
@@ -134,7 +134,7 @@ urls('where a report lacks URLs, older ones stay until all members are known', (
   const known = new ReplicaUrls(['ws://a'])
   known.learn(['ws://a', 'ws://b', 'ws://c'], 'ws://a/client', 0)
   known.learn(['', 'ws://c', 'ws://d'], 'ws://a/client', 1)
-  // Each may be a member that is away for a moment: a replica that has just started knows no other URL.
+  // Each may be a member that is briefly down: a replica that has just started knows no other URL.
   for (const host of 'abcd') known.tried(`ws://${host}/client`, false)
   assert.is(hostsOf(known.all), 'abcd')
   known.learn([], 'ws://d/client', 2)
@@ -152,7 +152,7 @@ urls('an order that is under way loses what was dropped, and gets what was learn
   assert.is(hostsOf(known.refreshed(order)), 'bad')
 })
 
-urls('URLs of an earlier epoch make room', () => {
+urls('URLs of an earlier epoch are evicted when the list is full', () => {
   const known = new ReplicaUrls(['ws://a'])
   const many = (name: string) => Array.from({ length: 40 }, (_, i) => `http://${name}${i}`)
   known.learn(many('old'), 'ws://a/client', 0)
@@ -161,7 +161,7 @@ urls('URLs of an earlier epoch make room', () => {
   assert.equal([known.all.length, hosts.includes('old3'), hosts.includes('new3')], [32, false, true])
 })
 
-urls('what replicas tell is bounded, and none given is an error', () => {
+urls('discovered URLs are bounded, and an empty list of URLs is an error', () => {
   const known = new ReplicaUrls(['ws://a'])
   known.learn(
     Array.from({ length: 1000 }, (_, i) => `http://h${i}`),
@@ -169,7 +169,7 @@ urls('what replicas tell is bounded, and none given is an error', () => {
     0,
   )
   assert.is(known.all.length, 32)
-  throws(() => new ReplicaUrls([]), /no URL/)
+  throws(() => new ReplicaUrls([]), /at least one replica URL/)
 })
 
 urls.run()

@@ -37,7 +37,7 @@ async function proofFor({ nonce, salt, iterations }: Challenge, password: string
   return (await proveUser(await saltedPassword(password, salt, iterations), exchange)).proof
 }
 
-test('a user connects, and does what his roles allow; the others of one turn are done', async () => {
+test('a user can do what the roles allow; a forbidden command does not affect others of the same turn', async () => {
   const db = await connect(replicas.url(1), { user: 'ann', password: 'correct horse' })
   const results = await Promise.allSettled([
     ...[db.get('r/1'), db.put('w/1', 'v'), db.put('r/1', 'x'), db.increment('w/n'), db.get('x'), db.keys()],
@@ -77,7 +77,7 @@ test('a proof is not valid on another link, nor is that of another user', async 
     await outsider.hungUp()
     assert.match(outsider.responses[0]?.code ?? '', /unauthorized|malformed/)
   }
-  // And nobody gets the session of somebody else by its name.
+  // A session cannot be taken over by naming it.
   const sent = encodeGroup([getCommand('r/1')], { session: 'import', first: 1, acknowledged: 0 })
   first.outsider.socket.send(encodeRequest(1, sent))
   first.outsider.socket.send(encodeRequest(2, encodeExpire('import')))
@@ -89,7 +89,7 @@ test('a proof is not valid on another link, nor is that of another user', async 
   await first.outsider.leave()
 })
 
-test('the link of a removed user ends, and so does that of one with other roles, who comes back', async () => {
+test('a removed user is disconnected; a user with changed roles is disconnected and reconnects', async () => {
   const replica = replicas.replica(0)
   await addUser(replica, 'eve', 'watching', 'read:r/')
   await until(() => replicas.replica(2).users?.find('eve') !== undefined, 'eve at the other replica')
@@ -135,7 +135,7 @@ test('clients with an old password do not keep out those with the new one', asyn
   await Promise.all(clients.map((client) => client.close()))
 })
 
-test('a client with a user talks to no replica that does not know him', async () => {
+test('a client with a user rejects a replica that does not know that user', async () => {
   const open = await Replicas.open({ count: 1 })
   try {
     await rejects(connect(open.url(0), { user: 'ann', password: 'correct horse' }), 'unauthorized')

@@ -46,7 +46,7 @@ test('a watch gives changes, at the library as well, and the present keys before
 test('a stream that is made of a watch ends when it is destroyed, not at the next change', async () => {
   const replicas = await Replicas.open({ count: 1 })
   const db = await connect(replicas.urls)
-  // A stream takes no null, which stands for nobody.
+  // A stream cannot carry null, which means that there is no leader.
   await db.elect('job')
   const watches = [() => db.watch('k/'), () => replicas.replica(0).watch('k/'), () => db.leaders('job')]
   for (const watch of watches) {
@@ -63,7 +63,7 @@ test('a stream that is made of a watch ends when it is destroyed, not at the nex
   await replicas.close()
 })
 
-test('who waits for a lock gets it although others take all the room for watches at his replica', async () => {
+test('a waiter acquires the lock even if its replica is at the watch limit', async () => {
   const replicas = await Replicas.open()
   const full = replicas.replica(0)
   const read = full.read.bind(full)
@@ -99,7 +99,7 @@ test('after a restore a watch says that the cluster is another one, and then giv
   await restored.close()
 })
 
-test('a watch goes on at a replica that was restarted before the changes: each comes', async () => {
+test('a watch resumes on a replica that was restarted before the changes, and misses none', async () => {
   const replicas = await Replicas.open({ durability: 'fsync' })
   const at = (id: number) => connect(replicas.url(id), { learn: false })
   const [first, writer] = await Promise.all([at(0), at(2)])

@@ -20,7 +20,7 @@ interface Scene {
   readonly applied: readonly string[]
   /** What the first replica does with the next writes; it applies them once this is empty. */
   readonly plan: ((write: Arrived) => void)[]
-  /** Resolves when the client has a link to the second replica, and has had an answer there. */
+  /** Resolves when the client is connected to the second replica and has had a response from it. */
   failedOver(): Promise<void>
 }
 
@@ -82,7 +82,7 @@ for (const session of ['named', false] as const) {
     }
   })
 
-  test(`writes wait at the next replica until the previous one has answered earlier writes, ${how}`, async () => {
+  test(`writes wait at the next replica until the previous one has responded to earlier writes, ${how}`, async () => {
     await withTwoReplicas(session, async ({ client, applied, plan, failedOver }) => {
       const slow: Arrived[] = []
       plan.push(

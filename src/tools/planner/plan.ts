@@ -81,7 +81,7 @@ function clusterAt(sites: readonly number[], { table, clients, flushMs }: PlanOp
   /** The fastest replica for each client. */
   const nearest = (down: number | null = null) => lowerBounds(table, sites, clients, down).map(({ site }) => site)
   /** Runs a load in which each client writes to its entry of `replicas`. */
-  const run = (make: (world: World) => Protocol, replicas: readonly number[], load: Omit<Load, 'places'>) => {
+  const run = (make: (world: World) => Protocol, replicas: readonly number[], load: Omit<Load, 'locations'>) => {
     const world = new World({ flushMs, roundTripMs: sites.map((from) => sites.map((to) => tripMs(from, to))) })
     const roundTripToSiteMs = (site: number, client: number) => tripMs(clients[client] as number, sites[site] as number)
     return measure(world, make(world), {

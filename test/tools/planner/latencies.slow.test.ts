@@ -38,7 +38,7 @@ for (const replicas of [3, 5]) {
         const sites = someSites(table, replicas, random)
         const roundTripMs = tripsOf(table, sites)
         const world = new World({ roundTripMs, flushMs: 0 })
-        const places = sites.map((_, site) => ({ site, awayMs: 0 }))
+        const places = sites.map((_, site) => ({ site, roundTripToSiteMs: 0 }))
         const latencies = measure(world, new Epaxos(world, engines), { locations: places, clients: 2, conflicts: 0 })
         for (const [site, { committed, acknowledged }] of latencies.entries()) {
           const others = roundTripMs[site]?.filter((_, to) => to !== site).sort((a, b) => a - b) as number[]
