@@ -110,7 +110,9 @@ export async function repeat(
   const engines = await Promise.all(sites.map(() => loadEngine({ replicas: sites.length })))
   const leader = sites.indexOf(LEADER)
   const places = sites.map((_, site) =>
-    run === 'Multi-Paxos' ? { site: leader, roundTripToSiteMs: roundTripMs[site]?.[leader] as number } : { site, roundTripToSiteMs: 0 },
+    run === 'Multi-Paxos'
+      ? { site: leader, roundTripToSiteMs: roundTripMs[site]?.[leader] as number }
+      : { site, roundTripToSiteMs: 0 },
   )
   const latencies = (make: (world: World) => Protocol) => {
     const world = new World({ roundTripMs, flushMs: 0 })

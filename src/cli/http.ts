@@ -253,7 +253,7 @@ export function refused(name: string, { status, message, isRefusal }: HttpRespon
 }
 
 /** The method, path, body and timeout policy of a request. */
-type RequestSpec = readonly [method: 'GET' | 'POST', path: string, body?: string, patience?: TimeoutPolicy]
+type RequestSpec = readonly [method: 'GET' | 'POST', path: string, body?: string, timeoutPolicy?: TimeoutPolicy]
 
 interface ClientSettings extends Pick<ParsedInput<typeof clientFlags>, 'origins'> {
   readonly settings: ParsedInput<typeof clientFlags>['settings'] & { readonly json?: boolean }

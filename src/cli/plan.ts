@@ -86,7 +86,7 @@ function writesOf({ clients }: SitePlan): string[] {
       ...clients.map(({ region, replica, writes }) => [
         region,
         replica,
-        ...writes.map(({ medians: completed }) => ms(completed.median)),
+        ...writes.map(({ acknowledged }) => ms(acknowledged.median)),
       ]),
     ]),
   ]

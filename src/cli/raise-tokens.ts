@@ -6,7 +6,7 @@ import { reported } from './http.ts'
 import { Exit } from './output.ts'
 import { configurationError, type ParsedInput } from './settings.ts'
 
-/** A floor has at most 15 digits, which leaves room for tokens below 2⁵³. */
+/** A floor has at most 15 digits, which keeps tokens below 2⁵³. */
 const FLOOR = /^[1-9]\d{0,14}$/
 
 /** Raises the token floor of locks and of elections. Resolves with the exit code. */

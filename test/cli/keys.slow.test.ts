@@ -79,7 +79,7 @@ test('each HTTP status has its exit code, and the reason is printed', async () =
 })
 
 test('after a response that is not from a replica, a write is unknown (3) and a read is refused (4)', async () => {
-  const other = JSON.stringify({ error: { code: 502, message: 'the proxy lost the answer' } })
+  const other = JSON.stringify({ error: { code: 502, message: 'the proxy lost the response' } })
   const responses = [
     [502, '<html>Bad Gateway</html>'],
     [503, ''],

@@ -211,7 +211,7 @@ test('when the cluster is gone, all processes get SIGTERM at half of the TTL, an
     assert.match(stderr, /failed to renew lost; stopping the command/)
     // The last renewal was up to a third of the TTL earlier.
     const signalledMs = Number(readFileSync(signalled, 'utf8')) - goneMs
-    assert.ok(signalledMs >= TTL_MS / 12 && signalledMs <= TTL_MS / 2 + 500, `told after ${signalledMs} ms`)
+    assert.ok(signalledMs >= TTL_MS / 12 && signalledMs <= TTL_MS / 2 + 500, `signalled after ${signalledMs} ms`)
     const lastMs = Number(readFileSync(beat, 'utf8')) - goneMs
     assert.ok(lastMs > signalledMs && lastMs < TTL_MS, `killed after ${lastMs} ms`)
   }))

@@ -107,7 +107,7 @@ test('each refusal has its exit code, and an unknown outcome is 3', async () => 
     [new EpaxosError('bad_change', 'the last member stays'), 1],
     [new EpaxosError('busy', 'another change is under way'), 4],
     [new EpaxosError('no_quorum', '1 of 2 would be up'), 4],
-    [new EpaxosError('unreachable', 'nobody answers at a:1'), 4],
+    [new EpaxosError('unreachable', 'a:1 is unreachable'), 4],
     [new CommandError('timeout', 'unknown', 'not decided in 2000 ms'), 3],
   ]
   for (const [error, exit] of cases) {

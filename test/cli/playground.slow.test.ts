@@ -22,7 +22,7 @@ test('serves the page on this machine, until it is asked to stop', () =>
     assert.is((await cli.kill('SIGTERM')).code, 0)
   }))
 
-test('writes a folder for a web server, and replaces nothing', () =>
+test('writes a directory for a web server, and overwrites nothing', () =>
   withFolder(async (cwd) => {
     const args = ['playground', '--out', 'public/epaxos']
     const { code, stdout } = await runCli(args, { cwd })

@@ -253,7 +253,7 @@ test('advertises the given URL, and never an address that stands for every host'
       ...settings,
       args: with_(settings.args, '--peers', peer.replace('127.0.0.1', hostname())),
     })
-    const cases: [told: Endpoint, env: Record<string, string>, url: string][] = [
+    const cases: [settings: Endpoint, env: Record<string, string>, url: string][] = [
       [endpoint, secret, endpoint.url],
       [everywhere, secret, ''],
       [byName(everywhere), secret, endpoint.url.replace('127.0.0.1', hostname())],

@@ -8,7 +8,7 @@ import { addUser } from '../support/users.ts'
 
 const test = suite('Client in a browser')
 const SECRET = 'open sesame'
-const NOT_ALLOWED = 'it does not answer, or does not allow pages of'
+const NOT_ALLOWED = 'it is unreachable, or does not allow the origin'
 
 if (!hasChromium) {
   test.skip(`no Chromium at ${chromium}: set CHROMIUM`, () => {})

@@ -441,7 +441,7 @@ test('a single link sends groups and gives their results', async () => {
   send(3)
   send(2)
   assert.is(link.outstanding, 2)
-  await until(() => link.outstanding === 0, 'both answers')
+  await until(() => link.outstanding === 0, 'both responses')
   assert.equal(results, [
     [1, 2, 3],
     [4, 5],

@@ -52,7 +52,7 @@ class OneLock implements LeaseStore {
   }
 
   watch(): never {
-    throw new Error('nobody waits')
+    throw new Error('no waiter is expected')
   }
 }
 

@@ -73,7 +73,7 @@ test('when the leader is killed, another one leads with a greater term, and obse
     for await (const leader of (others[0] as Client).leaders('job')) if (seen.push(leader) && leader === null) break
   })()
   await watching
-  assert.equal(seen, [null], 'nobody leads')
+  assert.equal(seen, [null], 'there is no leader')
   const holder = await startHolder('elect', 'job', 4000)
   const later = (async () => {
     for await (const leader of db.leaders('job')) if (seen.push(leader) && leader?.value === 'the second') break
@@ -154,7 +154,7 @@ test('a waiter that cancels before it knows its predecessor leaves the queue unc
   stop.abort(new Error('enough'))
   await rejects(third, /^enough$/)
   for (let now = await last(); now !== before; now = await last()) {
-    assert.is.not(now, null, 'nobody knows the line any more')
+    assert.is.not(now, null, 'the queue is lost')
     await pause(5)
   }
   await rejects(b.lock('early', { waitMs: 1 }), 'held')
@@ -207,11 +207,11 @@ test('closing a client releases its locks and cancels its waiters', async () => 
   waiting.catch(() => {})
   await client.close()
   assert.is(lock.held, false)
-  assert.ok(lock.signal.aborted, 'whoever still works under the lock learns it')
+  assert.ok(lock.signal.aborted, 'the holder is notified')
   await rejects(waiting, 'closed')
   const started = performance.now()
   await (await db.lock('closed')).release()
-  assert.ok(performance.now() - started < 9000, 'before the lifetime is over')
+  assert.ok(performance.now() - started < 9000, 'before the TTL ends')
 })
 
 test('a rate limit is exact across all replicas, and reports when to retry', async () => {

@@ -217,7 +217,9 @@ test('the client disconnects from a replica whose identity changes', async () =>
     const connection = await Connection.open(`ws://127.0.0.1:${(server.address() as AddressInfo).port}`)
     const acknowledged = new Promise((resolve) => connection.send(new Uint8Array(0), resolve))
     assert.equal(await acknowledged, {
-      outcome: 'unknown', code: 'closed', message: 'the replica changed its id or cluster id',
+      outcome: 'unknown',
+      code: 'closed',
+      message: 'the replica changed its id or cluster id',
     })
     for (const socket of server.clients) socket.terminate()
     server.close()

@@ -15,7 +15,7 @@ test.before(async () => {
 })
 test.after(() => replicas.close())
 
-// biome-ignore lint/suspicious/noExplicitAny: nobody checks the types of such a program
+// biome-ignore lint/suspicious/noExplicitAny: these callers have no type checks
 type Untyped = any
 
 test('a string or bytes instead of options is the key prefix', async () => {

@@ -57,7 +57,7 @@ test('a wrong password and an unknown user are refused alike', async () => {
     await rejects(connect(replicas.url(0), { user, password: 'x' }), 'unauthorized')
   }
   const [one, other] = [await named('nobody'), await named('nobody')]
-  assert.equal(one.challenge.salt, other.challenge.salt, 'as if he existed')
+  assert.equal(one.challenge.salt, other.challenge.salt, 'as if the user existed')
   await rejects(connect(replicas.url(0), { user: 'ann' }), 'configuration')
   await Promise.all([one.outsider.leave(), other.outsider.leave()])
 })
@@ -81,7 +81,7 @@ test('a proof is not valid on another link, nor is that of another user', async 
   const sent = encodeGroup([getCommand('r/1')], { session: 'import', first: 1, acknowledged: 0 })
   first.outsider.socket.send(encodeRequest(1, sent))
   first.outsider.socket.send(encodeRequest(2, encodeExpire('import')))
-  await until(() => first.outsider.responses.length === 2, 'answers')
+  await until(() => first.outsider.responses.length === 2, 'responses')
   assert.equal(
     first.outsider.responses.map(({ code }) => code),
     ['', ''],

@@ -60,7 +60,13 @@ class Replica {
     this.#options = options
     engine.restart(members.members.map(() => 0))
     this.#core = new Core({
-      id: site, members, engine, timing, isThrifty, random: world.random, start: 1 + site,
+      id: site,
+      members,
+      engine,
+      timing,
+      isThrifty,
+      random: world.random,
+      start: 1 + site,
       readBatch: null,
     })
   }

@@ -159,8 +159,8 @@ function clearest(world: World, lane: Lane, [x, y]: readonly [number, number], w
 /** Marks that the dashboard does not have: the outline in a square of 16 units, and the color. */
 const OTHERS: Readonly<Partial<Record<Mark['what'], readonly [outline: string, colour: string]>>> = {
   recovering: ['M8 1.8L14.6 13.6H1.4Z', 'soft'],
-  asked: ['M3 2L14 8L3 14Z', 'ink'],
-  answered: ['M2.5 2.5H13.5V13.5H2.5Z', 'executed'],
+  requested: ['M3 2L14 8L3 14Z', 'ink'],
+  responded: ['M2.5 2.5H13.5V13.5H2.5Z', 'executed'],
   restarted: ['M3 2L14 8L3 14Z', 'ink'],
   crashed: ['M3 3L13 13M13 3L3 13', 'bad'],
   stopped: ['M3 3L13 13M13 3L3 13', 'bad'],
@@ -170,7 +170,7 @@ const OTHERS: Readonly<Partial<Record<Mark['what'], readonly [outline: string, c
 function shapeOf(what: Mark['what'], x: number, y: number): string {
   const phase = MARKS.find((mark) => mark.phase === what)
   const [outline, colour] = OTHERS[what] ?? [phase?.outline, phase?.phase]
-  const isFilled = what === 'answered' || (OTHERS[what] === undefined && phase?.isFilled === true)
+  const isFilled = what === 'responded' || (OTHERS[what] === undefined && phase?.isFilled === true)
   const fill = isFilled ? `;fill:var(--${colour})` : ''
   const place = `translate(${x - 6.4} ${y - 6.4})scale(.8)`
   return `<path class="mark" style="stroke:var(--${colour})${fill}" transform="${place}" d="${outline}"/>`

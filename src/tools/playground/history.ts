@@ -21,7 +21,7 @@ export interface Sent {
 export interface Mark {
   readonly moment: number
   readonly replica: number
-  readonly what: 'asked' | 'answered' | 'crashed' | 'restarted' | 'stopped' | Phase
+  readonly what: 'requested' | 'responded' | 'crashed' | 'restarted' | 'stopped' | Phase
   /** The instance; or what happened to a client or the replica, in words. */
   readonly text: string
   /** Whether the instance is a no-op. */

@@ -276,7 +276,7 @@ export class Replica {
     if (request === undefined || results === null) return
     this.#waiting.delete(slot)
     request.result = resultOf(results)
-    this.#options.history.mark(row, 'answered', `result: ${request.result}`)
+    this.#options.history.mark(row, 'responded', `result: ${request.result}`)
   }
 
   /** Proposes a request again after its instance became a no-op. */

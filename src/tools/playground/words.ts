@@ -54,7 +54,8 @@ const TEXTS: {
   readonly [T in InstanceMessage['type']]: (message: Extract<InstanceMessage, { type: T }>, about: About) => string
 } = {
   [MessageType.preAccept]: (_, { what }) => `PreAccept: ${what}. Any dependencies?`,
-  [MessageType.preAcceptOk]: ({ deps }, { world, name, what }) => `PreAcceptOk: ${what}; ${afterText(world, name, deps)}.`,
+  [MessageType.preAcceptOk]: ({ deps }, { world, name, what }) =>
+    `PreAcceptOk: ${what}; ${afterText(world, name, deps)}.`,
   [MessageType.accept]: (message, { world, name }) =>
     `Accept: ${valueText(world, name, message)}, in ballot ${message.ballot}.`,
   [MessageType.acceptOk]: ({ ballot }) => `AcceptOk: voted in ballot ${ballot}.`,
@@ -89,7 +90,8 @@ function valueText(world: World, name: string, { command, deps }: Value): string
 
 function knowledgeText(world: World, name: string, message: Value & { phase: Phase; voteBallot: number }): string {
   if (message.phase === Phase.none) return `I have not seen ${name}.`
-  if (message.phase === Phase.preAccepted) return `I have pre-accepted ${name}; ${afterText(world, name, message.deps)}.`
+  if (message.phase === Phase.preAccepted)
+    return `I have pre-accepted ${name}; ${afterText(world, name, message.deps)}.`
   return `My last vote was for ${valueText(world, name, message)}, in ballot ${message.voteBallot}.`
 }
 

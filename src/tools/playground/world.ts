@@ -78,7 +78,7 @@ export class World {
 
   propose(id: number, command: PlaygroundCommand): void {
     this.history.turn()
-    this.history.mark(id, 'asked', textOf(command))
+    this.history.mark(id, 'requested', textOf(command))
     const request: Request = { command, replica: id, row: id, slot: 0, result: null, lost: false }
     this.requests.push(request)
     this.#at(id).propose(request)

@@ -44,10 +44,10 @@ function movesHtml({ chapter, beat }: Tour): string {
   const back = button('back', 'Back', beat === 0 ? ' disabled' : '')
   if (beat + 1 < beats.length) {
     const count = `<span class="soft">${beat + 1} of ${beats.length}</span>`
-    return `<div class="moves told-on">${button('next', 'Next', ' class="main"')}${back}${count}</div>`
+    return `<div class="moves chapter-moves">${button('next', 'Next', ' class="main"')}${back}${count}</div>`
   }
   const [link, title] = next === undefined ? ['run-3', 'Sandbox'] : [next.name, 'Next chapter']
-  return `<div class="moves told-on"><a class="main" id="next" href="#${link}">${title} →</a>${back}</div>`
+  return `<div class="moves chapter-moves"><a class="main" id="next" href="#${link}">${title} →</a>${back}</div>`
 }
 
 function freeHtml({ run }: Tour): string {
