@@ -1,7 +1,7 @@
 /**
- * Writes docs/errors.md: every error code and every exit code. Meanings are the comments in the source, figures its
- * values; what to do stands here. `--check` compares instead of writing, and exits with 1 if the page is stale. A code
- * without advice is an error. Needs `--import ./scripts/typescript.mjs`.
+ * Generates docs/errors.md, which lists every error code and exit code. The meanings come from the comments in the
+ * source, and the remedies from this file; a code without a remedy is an error. `--check` compares instead of writing,
+ * and exits with 1 if the file is stale. Needs `--import ./scripts/typescript.mjs`.
  */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
@@ -19,77 +19,80 @@ const ofProcess = (code) => [ERROR_MAPPINGS[code].replica]
 
 const GROUPS = [
   {
-    title: 'The request was not done',
-    text: `With status ${UNKNOWN_STATUS} (exit code ${CommandExit.unknown}), or without an answer, it may be done.
-With any other answer of a replica it was not, and it is safe to send it again. A 502 of a proxy says nothing.
-The exit code is that of \`put\`, \`get\`, \`del\`, \`incr\`, \`cas\` and \`members\`.`,
+    title: 'The request was not applied',
+    text: `If a replica responds with one of these errors and a status other than ${UNKNOWN_STATUS}, the request was not
+applied and is safe to retry. With status ${UNKNOWN_STATUS} (exit code ${CommandExit.unknown}), with a 502 from a proxy,
+or with no response, it may have been applied.
+The exit codes are those of \`put\`, \`get\`, \`del\`, \`incr\`, \`cas\` and \`members\`.`,
     columns: OF_REQUEST,
     figures: ofRequest,
     advice: {
-      busy: 'Wait a little, then send it again. The client library does so. If it lasts, add CPU or send less.',
-      not_ready: 'Send it to another replica. `/readyz` and the message say what this one waits for.',
-      clock: 'Send it to another replica. If it lasts, correct the clocks of the machines.',
-      disk_full: 'Free space on the disk of this replica, or make it larger. Another replica may take the update.',
-      read_only: 'Send it to the cluster that takes the place of this one. `epaxos resume` ends it here.',
-      closed: 'Send it to another replica.',
-      unreachable: 'Check the URL or the address, and that the replica runs.',
-      no_quorum: 'Start more of the members that would be left, or change the members with `--force`.',
-      bad_change: 'Compare the change with `epaxos members`.',
+      busy: 'Retry with backoff, as the client library does. If it persists, add CPU or reduce the load.',
+      not_ready: 'Retry on another replica. `/readyz` and the message report what this one is waiting for.',
+      clock: 'Retry on another replica. If it persists, synchronize the clocks of the hosts.',
+      disk_full: 'Free space on the disk of this replica, or enlarge it. Another replica may accept the write.',
+      read_only: 'Send the write to the cluster that replaces this one, or enable writes with `epaxos resume`.',
+      closed: 'Retry on another replica.',
+      unreachable: 'Check the URL or the address, and that the replica is running.',
+      no_quorum: 'Start more members of the new membership, or force the change with `--force`.',
+      bad_change: 'Check the change against the output of `epaxos members`.',
       not_found: 'Nothing, if the key may be absent. Otherwise check the path.',
-      changed: 'Read the key again, and decide anew.',
-      held: 'Try again later, or wait for longer.',
-      lost: 'Stop what needs the lock. Then wait for it again.',
-      wrong_type: 'Use a command for the type that the key has, or another key.',
-      command_failed: 'The message is that of the function. Call it with other arguments, or correct it.',
+      changed: 'Read the key again, then retry with the new precondition.',
+      held: 'Retry later, or use a longer timeout.',
+      lost: 'Stop the work that the lock protects, then acquire it again.',
+      wrong_type: 'Use a command for the type of the key, or another key.',
+      command_failed: 'The message comes from the function. Fix the arguments or the function.',
       not_counter: 'Use `put` to set the key to a number, or another key.',
-      bad_command: 'Correct the command: the message says what is wrong.',
-      malformed: 'Correct the request: the message says what is wrong. Both sides may also have different versions.',
-      too_large: 'Send less at once: see the limits in [configuration.md](configuration.md#limits).',
-      method_not_allowed: 'Use one of the methods in the header `Allow`.',
-      forbidden: 'Add the origin of the page to `--allowed-origins`.',
-      unauthorized: 'Give the secret: `--secret-file`, `EPAXOS_SECRET`, or `Authorization: Bearer …`.',
-      foreign_cluster: 'Check the URLs. After a restore, make a new client: the cluster is a new one.',
+      bad_command: 'Fix the command as the message describes.',
+      malformed: 'Fix the request as the message describes. Also check for a client and server version mismatch.',
+      too_large: 'Send smaller requests: see the limits in [configuration.md](configuration.md#limits).',
+      method_not_allowed: 'Use one of the methods in the `Allow` header.',
+      forbidden: 'Add the origin of the web page to `--allowed-origins`, or give the user the required role.',
+      unauthorized: 'Provide the secret: `--secret-file`, `EPAXOS_SECRET`, or `Authorization: Bearer …`.',
+      foreign_cluster: 'Check the URLs. After a restore, create a new client, because the cluster has a new id.',
     },
   },
   {
-    title: 'The request may have been done',
-    text: `The replica does not know, or cannot say any more. A write of a session can be sent again at any replica, and
-is done once. Without a session not even a read settles it: see [lost answers](consistency.md#unknown-outcomes).`,
+    title: 'The request may have been applied',
+    text: `The outcome is unknown, or the replica can no longer report it. A write in a session is idempotent: retry it
+on any replica, and it is applied exactly once. Without a session, not even a read can determine the outcome: see
+[unknown outcomes](consistency.md#unknown-outcomes).`,
     columns: OF_REQUEST,
     figures: () => [UNKNOWN_STATUS, CommandExit.unknown],
     advice: {
-      timeout: 'Send it again with the same session and request number. Without a session, see above.',
-      session_expired: 'Read what the request would have changed. Then go on with a new session.',
-      result_gone: 'Do not send it again: it was done. Read the key if you need the result.',
+      timeout: 'Retry with the same session and request number. Without a session, see above.',
+      session_expired: 'Read the keys that the request would have changed, then continue with a new session.',
+      result_gone: 'Do not retry: the request was applied. Read the key if you need the result.',
     },
   },
   {
-    title: 'A replica ends, or does not start',
-    text: `The last line of its log has the code and the reason. An error without a code of this table ends it with
-${ReplicaExit.internal}; a port that is taken, with ${ReplicaExit.configuration}.`,
+    title: 'A replica exits or fails to start',
+    text: `The last log line contains the code and the reason. An error that is not in this table causes exit code
+${ReplicaExit.internal}, and a port that is already in use causes exit code ${ReplicaExit.configuration}.`,
     columns: OF_PROCESS,
     figures: ofProcess,
     advice: {
-      configuration: 'Correct the flag, variable or file that the message names.',
+      configuration: 'Fix the flag, variable or file that the message names.',
       resources: 'Raise the limit that the message names (`ulimit -n`, `ulimit -v`).',
       unsupported_platform:
-        'Use a platform that has the binary. If it is uWebSockets.js, install it, or use `--server node`.',
-      locked: 'Stop the other process, or wait until it has ended.',
-      foreign_directory: 'Check `--data`. `epaxos inspect DIR` says whose directory it is.',
-      disk_full: 'Free space, then start the replica again.',
-      storage: 'Repair the disk, then start the replica again. If its data is gone, replace the member.',
+        'Use a supported platform. If the dependency is uWebSockets.js, install it or use `--server node`.',
+      locked: 'Stop the other process, or wait until it exits.',
+      foreign_directory: 'Check `--data`. `epaxos inspect DIR` shows which replica the directory belongs to.',
+      disk_full: 'Free space, then restart the replica.',
+      storage: 'Repair the disk, then restart the replica. If its data is lost, replace the member.',
       corrupt: 'Replace the member: see [members.md](members.md#a-lost-disk).',
       refused_by_peers: 'Never start this copy again. Replace the member: see [members.md](members.md#a-lost-disk).',
-      outdated: 'Start the new version there: the cluster uses what it has (`epaxos upgrade`).',
-      removed: 'Nothing. To use the machine again, empty the directory and join.',
+      outdated: 'Start the replica with the new binary: the cluster has been upgraded (`epaxos upgrade`).',
+      removed: 'Nothing. To reuse the host, empty the data directory and join as a new member.',
       contradiction:
-        'Keep the directory and the log, and report it. ' +
-        'Replace the member, or [recover the cluster](backup.md#replicas-have-diverged) if no majority runs.',
+        'Keep the directory and the log, and report a bug. ' +
+        'Replace the member, or [recover the cluster](backup.md#replicas-have-diverged) if no majority is up.',
     },
   },
   {
-    title: 'A backup cannot be made or restored',
-    text: `The exit code is that of \`backup\` and \`restore\`; ${CommandExit.refused} if no replica gives a backup.`,
+    title: 'A backup or restore fails',
+    text: `The exit codes are those of \`backup\` and \`restore\`.
+If no replica provides a backup, the exit code is ${CommandExit.refused}.`,
     columns: OF_PROCESS,
     figures: ofProcess,
     advice: {
@@ -98,17 +101,17 @@ ${ReplicaExit.internal}; a port that is taken, with ${ReplicaExit.configuration}
       wrong_format: 'Restore with the version of epaxos that wrote it.',
       corrupt: 'Copy the file again, or use another backup.',
       disk_full: 'Free space, then run the command again.',
-      storage: 'Check the disk and the rights of the user, then run the command again.',
+      storage: 'Check the disk and the file permissions, then run the command again.',
     },
   },
 ]
 
 const INTRODUCTION = `# Errors
 
-Every error has a stable code and a message for people. Whether a write was done is in the outcome, not in the code:
-[refused or unknown](consistency.md#unknown-outcomes). Over HTTP the body is \`{"error":{"code":"…","message":"…"}}\`. An answer
-without such a body does not come from a replica, but for instance from a proxy, and does not say whether a write was
-done.
+Every error has a stable code and a human-readable message. Whether a write was applied is reported by its outcome,
+[refused or unknown](consistency.md#unknown-outcomes), not by the code. Over HTTP, the response body is
+\`{"error":{"code":"…","message":"…"}}\`. A response without such a body comes from something other than a replica, such
+as a proxy, and does not tell you whether a write was applied.
 
 This page is generated by \`npm run generate\` from \`src/consensus/errors.ts\` and \`src/server/outcomes.ts\`.
 `
@@ -130,7 +133,7 @@ function errorsPage() {
   const groups = GROUPS.flatMap(({ title, text, columns, figures, advice }) => [
     `## ${title}\n\n${text}\n`,
     table(
-      ['code', 'meaning', 'what to do', ...columns],
+      ['code', 'meaning', 'remedy', ...columns],
       Object.entries(advice).map(([code, todo]) => [`\`${code}\``, meaningOf.get(code), todo, ...figures(code)]),
     ),
   ])
@@ -147,10 +150,10 @@ function exitCodes() {
   }
   return `## Exit codes
 
-\`epaxos COMMAND --help\` ends with the exit codes of that command. Of \`epaxos replica\`:
+\`epaxos COMMAND --help\` ends with the exit codes of that command. For \`epaxos replica\`:
 
 ${rows('ReplicaExit', ReplicaExit)}
-Of \`put\`, \`get\`, \`del\`, \`incr\`, \`cas\` and \`members\`:
+For \`put\`, \`get\`, \`del\`, \`incr\`, \`cas\` and \`members\`:
 
 ${rows('CommandExit', CommandExit)}`
 }

@@ -150,7 +150,7 @@ export const CHANGES: readonly Mutant[] = [
     hunter: { by: 'simulator', variant: 'changes' },
   },
   {
-    name: 'the second change of an epoch counts, too',
+    name: 'the second change of an epoch takes effect too',
     patches: [
       {
         file: 'consensus/protocol/membership.ts',
@@ -181,7 +181,7 @@ export const CHANGES: readonly Mutant[] = [
     hunter: { by: 'story', story: AGE },
   },
   {
-    name: 'a member that stays away removed, instead of a renewal',
+    name: 'a member that stays down is removed instead of a rollover',
     patches: [
       {
         file: 'consensus/node/epochs/changes.ts',
@@ -194,7 +194,7 @@ export const CHANGES: readonly Mutant[] = [
     hunter: { by: 'story', story: LOST_DISK },
   },
   {
-    name: 'an epoch renewed while somebody fetches its state',
+    name: 'an epoch rolls over during a state transfer',
     patches: [
       {
         file: 'consensus/node/epochs/rollover.ts',
@@ -297,7 +297,7 @@ export const CHANGES: readonly Mutant[] = [
     hunter: { by: 'story', story: 'a member of another cluster that is in a later epoch is not believed' },
   },
   {
-    name: 'a replica that is behind waits for an epoch in which nobody is any more',
+    name: 'a replica that is behind waits for an epoch with no reachable member',
     patches: [
       {
         file: 'consensus/node/epochs/other-epoch-links.ts',

@@ -41,7 +41,7 @@ export const CHECKPOINTS: readonly Mutant[] = [
     hunter: { by: 'story', story: 'a checkpoint is not complete before the journal that it holds is durable' },
   },
   {
-    name: 'the journal goes although a peer may need it',
+    name: 'the journal is deleted although a peer may need it',
     patches: [{ file: CHECKPOINTER, from: 'Math.min(this.#number, this.#owedFrom - 1)', to: 'this.#number' }],
     hunter: byRelay,
   },
@@ -110,7 +110,7 @@ export const CHECKPOINTS: readonly Mutant[] = [
     hunter: bySimulator,
   },
   {
-    name: 'a checkpoint forgets open instances: votes and promises',
+    name: 'a checkpoint omits open instances: votes and promises',
     patches: [
       {
         file: 'consensus/protocol/snapshot.ts',
@@ -121,7 +121,7 @@ export const CHECKPOINTS: readonly Mutant[] = [
     hunter: bySimulator,
   },
   {
-    name: 'a checkpoint forgets the index of what has executed',
+    name: 'a checkpoint omits the index of executed instances',
     patches: [
       {
         file: 'consensus/protocol/snapshot.ts',

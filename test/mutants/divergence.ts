@@ -28,12 +28,12 @@ export const DIVERGENCE: readonly Mutant[] = [
     hunter: { by: 'test', file: 'consensus/protocol/states.test.ts' },
   },
   {
-    name: 'the change of a slot behind a gap is lost',
+    name: 'the change of a slot after a gap is lost',
     patches: [{ file: SUMS, from: '      this.#append(this.earlyChange(next))\n', to: '      this.#append(0)\n' }],
     hunter: { by: 'simulator' },
   },
   {
-    name: 'a restart forgets the sums of changes',
+    name: 'a restart loses the sums of changes',
     patches: [
       {
         file: IMAGE,
@@ -44,12 +44,12 @@ export const DIVERGENCE: readonly Mutant[] = [
     hunter: { by: 'simulator' },
   },
   {
-    name: 'a checkpoint forgets the changes behind a gap',
+    name: 'a checkpoint omits the changes after a gap',
     patches: [{ file: IMAGE, from: '.map((slot) => sums.earlyChange(slot))', to: '.map(() => 0)' }],
     hunter: { by: 'test', file: 'consensus/protocol/states.test.ts' },
   },
   {
-    name: 'an install keeps the own sums of changes',
+    name: 'an install keeps the local sums of changes',
     patches: [
       {
         file: IMAGE,

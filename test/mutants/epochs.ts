@@ -13,7 +13,7 @@ export const EPOCH_RULES: readonly Mutant[] = [
     hunter: { by: 'model-check', bounds: `${CHANGE} --recoveries 0` },
   },
   {
-    name: 'a vote in a closed epoch, by a replica that has forgotten its votes there',
+    name: 'a vote in a closed epoch, by a replica that has discarded its votes there',
     patches: [
       {
         file: EPOCHS,

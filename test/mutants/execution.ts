@@ -46,7 +46,7 @@ export const EXECUTION: readonly Mutant[] = [
     hunter: { by: 'simulator', engine: 'reference' },
   },
   {
-    name: 'components as they come, not dependencies first',
+    name: 'components in arrival order, not dependencies first',
     patches: [
       {
         file: REFERENCE,
@@ -108,7 +108,7 @@ export const EXECUTION: readonly Mutant[] = [
     hunter: { by: 'simulator' },
   },
   {
-    name: 'updates of one session do not interfere',
+    name: 'writes of one session do not interfere',
     patches: [
       {
         file: 'consensus/execution/groups.ts',
@@ -234,7 +234,7 @@ export const EXECUTION: readonly Mutant[] = [
     hunter: { by: 'simulator' },
   },
   {
-    name: 'one member alone ends a tick of the clock of sessions',
+    name: 'a single member ends a tick of the session clock',
     patches: [
       { file: 'consensus/execution/age.ts', from: '(bits(this.#claims) < majority)', to: '(bits(this.#claims) < 1)' },
     ],

@@ -49,7 +49,7 @@ export const FAILURE_FREE: readonly Mutant[] = [
     hunter: { by: 'model-check', bounds: '--replicas 7 --opening seven --instances 2 --proposers 0,6 --recoveries 2' },
   },
   {
-    name: 'votes are counted, not kept: an AcceptOk that comes again counts again',
+    name: 'votes are counters, not sets: an AcceptOk that comes again counts again',
     patches: [
       {
         file: 'consensus/protocol/accept.ts',
@@ -115,7 +115,7 @@ export const FAILURE_FREE: readonly Mutant[] = [
     hunter: { by: 'model-check', bounds: '--instances 1 --proposers 0 --recoveries 1' },
   },
   {
-    name: 'a PreAccept that comes again is computed again',
+    name: 'a duplicate PreAccept is recomputed',
     patches: [
       {
         file: 'consensus/protocol/preaccept.ts',

@@ -63,7 +63,7 @@ export const FORGETTING: readonly Mutant[] = [
     hunter: { by: 'simulator' },
   },
   {
-    name: 'what has executed here is forgotten, whoever else has executed it',
+    name: 'instances are truncated as soon as they have executed locally',
     patches: [
       {
         file: 'consensus/protocol/floor.ts',
@@ -102,7 +102,7 @@ export const FORGETTING: readonly Mutant[] = [
     hunter: { by: 'test', file: 'consensus/protocol/floor.test.ts' },
   },
   {
-    name: 'a request about what is forgotten is answered as if nothing had ever been known',
+    name: 'a truncated instance is treated as unknown',
     patches: [
       {
         file: 'consensus/protocol/commit.ts',

@@ -8,7 +8,7 @@ const byRelay = { by: 'simulator', variant: 'relay' } as const
 /** Defects of taking over what has executed at a peer (protocol.md §10, "Install, never merge"). */
 export const INSTALLS: readonly Mutant[] = [
   {
-    name: 'an install unites what has executed here with the checkpoint: union instead of replace',
+    name: 'an install merges the local executed set with the checkpoint: union instead of replace',
     patches: [
       {
         file: 'consensus/node/checkpoints/checkpoint-sender.ts',
@@ -39,7 +39,7 @@ export const INSTALLS: readonly Mutant[] = [
     hunter: bySimulator,
   },
   {
-    name: 'the journal goes with an install, although it has what others may need',
+    name: 'an install deletes the journal although peers may need it',
     patches: [
       {
         file: 'consensus/node/checkpoints/checkpointer.ts',
@@ -50,7 +50,7 @@ export const INSTALLS: readonly Mutant[] = [
     hunter: byRelay,
   },
   {
-    name: 'an install forgets the own votes and promises',
+    name: 'an install discards the local votes and promises',
     patches: [
       {
         file: INSTALL,
@@ -90,7 +90,7 @@ export const INSTALLS: readonly Mutant[] = [
     hunter: byTest,
   },
   {
-    name: 'an install forgets the payload of a no-op that the giver has never seen',
+    name: 'an install discards the payload of a no-op that the sender has never seen',
     patches: [{ file: INSTALL, from: ' ?? context.find(row, slot)?.batch?.footprint ?? null\n', to: '\n' }],
     hunter: {
       by: 'model-check',

@@ -20,7 +20,7 @@ function followsProgram(name: string, from: string): Mutant {
 /** Defects of the rise to a higher level (protocol.md §11, Levels). */
 export const LEVELS: readonly Mutant[] = [
   {
-    name: 'the machine follows the program, and not the epoch',
+    name: 'the state machine follows the binary, not the epoch',
     patches: [
       {
         file: 'consensus/node/member/member-parts.ts',
@@ -33,7 +33,7 @@ export const LEVELS: readonly Mutant[] = [
   followsProgram('a footprint follows the program', 'encoder.encode(this.#isLater ?'),
   followsProgram('the hash of the state follows the program', 'if (this.#isLater) lines.reverse()'),
   {
-    name: 'a record has the format of the program',
+    name: 'a record has the format of the binary',
     patches: [
       {
         file: 'consensus/node/member/member-parts.ts',
@@ -44,7 +44,7 @@ export const LEVELS: readonly Mutant[] = [
     hunter: TWO_PROGRAMS,
   },
   {
-    name: 'the level rises before the members have written it down',
+    name: 'the cluster version is raised before the members have recorded it',
     patches: [
       {
         file: 'consensus/node/epochs/upgrade.ts',

@@ -129,7 +129,7 @@ export const MEMBERS: readonly Mutant[] = [
     hunter: { by: 'simulator' },
   },
   {
-    name: 'one refusal ends a member',
+    name: 'a single rejection stops a member',
     patches: [
       {
         file: 'consensus/node/identity/handshakes.ts',
@@ -140,7 +140,7 @@ export const MEMBERS: readonly Mutant[] = [
     hunter: { by: 'simulator' },
   },
   {
-    name: 'an emptied founder founds again',
+    name: 'an initial member with an empty disk bootstraps again',
     patches: [{ file: NEWCOMER, from: 'initialMember === null || isAlone ?', to: 'initialMember === null ?' }],
     hunter: EMPTIED,
   },

@@ -10,7 +10,7 @@ const STORIES: Hunter = { by: 'test', file: 'consensus/protocol/one-sync.test.ts
 /** Defects of the rules that let a write wait for the disk once (protocol.md §4 and §9). */
 export const ONE_SYNC: readonly Mutant[] = [
   {
-    name: 'a coordinator that may have committed is taken for one that has not',
+    name: 'a coordinator that may have committed is treated as one that has not',
     patches: [
       {
         file: 'consensus/protocol/recover.ts',
@@ -78,7 +78,7 @@ export const ONE_SYNC: readonly Mutant[] = [
     },
   },
   {
-    name: 'ballot 0 goes on after a restart',
+    name: 'ballot 0 is resumed after a restart',
     patches: [
       {
         file: 'consensus/protocol/snapshot.ts',
@@ -129,7 +129,7 @@ export const ONE_SYNC: readonly Mutant[] = [
     hunter: STORIES,
   },
   {
-    name: 'the row floor is announced, and not in what the replica computes',
+    name: 'the row floor is announced but omitted from computed dependencies',
     patches: [
       {
         file: 'consensus/protocol/preaccept.ts',
@@ -153,7 +153,7 @@ export const ONE_SYNC: readonly Mutant[] = [
     hunter: STORIES,
   },
   {
-    name: 'the Accept of a recovery overtakes what it rests on',
+    name: 'the Accept of a recovery is sent before its records are durable',
     patches: [
       {
         file: 'consensus/protocol/accept.ts',
@@ -175,7 +175,7 @@ export const ONE_SYNC: readonly Mutant[] = [
     hunter: { by: 'model-check', bounds: FORGOTTEN_VOTE },
   },
   {
-    name: 'a PreAccept leaves before its slot is reserved',
+    name: 'a PreAccept is sent before its slot is reserved',
     patches: [
       {
         file: 'consensus/protocol/preaccept.ts',
@@ -197,7 +197,7 @@ export const ONE_SYNC: readonly Mutant[] = [
     hunter: STORIES,
   },
   {
-    name: 'a Commit that is being written is told',
+    name: 'a Commit is revealed while it is being written',
     patches: [
       {
         file: 'consensus/protocol/context.ts',

@@ -5,7 +5,7 @@ const READS = 'consensus/protocol/reads.ts'
 /** Defects of reads without the log (protocol.md §7). */
 export const READ_MUTANTS: readonly Mutant[] = [
   {
-    name: 'a quorum read counts one answer too few',
+    name: 'a quorum read counts one response too few',
     patches: [
       {
         file: READS,
@@ -27,7 +27,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
     hunter: { by: 'model-check', bounds: '--instances 1 --proposers 0 --recoveries 0 --reads 1' },
   },
   {
-    name: 'the number of a probe is used again',
+    name: 'the number of a probe is reused',
     patches: [
       {
         file: READS,

@@ -55,7 +55,7 @@ export const RECOVERY: readonly Mutant[] = [
     hunter: { by: 'model-check', bounds: '--instances 1 --proposers 0 --recoveries 1' },
   },
   {
-    name: 'R takes also those whose dependencies are not the initial ones',
+    name: 'R includes replicas whose dependencies are not the initial ones',
     patches: [
       {
         file: 'consensus/protocol/recover.ts',
@@ -66,7 +66,7 @@ export const RECOVERY: readonly Mutant[] = [
     hunter: { by: 'model-check', bounds: '--instances 2 --recoveries 1' },
   },
   {
-    name: 'a recoverer leaves out what it knows itself',
+    name: 'a recoverer omits its own response',
     patches: [
       {
         file: 'consensus/protocol/recover.ts',
@@ -244,7 +244,7 @@ export const RECOVERY: readonly Mutant[] = [
     hunter: { by: 'model-check', bounds: '--instances 1 --proposers 0 --recoveries 2' },
   },
   {
-    name: 'no recovery is answered while the link is full',
+    name: 'no recovery gets a response while the link is congested',
     patches: [
       {
         file: 'consensus/protocol/recover.ts',
@@ -255,7 +255,7 @@ export const RECOVERY: readonly Mutant[] = [
     hunter: { by: 'test', file: 'consensus/protocol/outages.test.ts' },
   },
   {
-    name: 'who asks for commits waits while the link is full',
+    name: 'a request for commits waits while the link is congested',
     patches: [
       { file: 'consensus/protocol/allowance.ts', from: ' && nowMs < peer.repeatedMs + peer.roundTripMs', to: '' },
     ],

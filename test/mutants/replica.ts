@@ -3,7 +3,7 @@ import type { Mutant } from './mutant.ts'
 /** Defects of the replica around the core: proposals and their answers. */
 export const REPLICA: readonly Mutant[] = [
   {
-    name: 'what became a no-op is not proposed again',
+    name: 'a batch that became a no-op is not proposed again',
     patches: [
       {
         file: 'consensus/node/clients/proposals.ts',

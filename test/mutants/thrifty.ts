@@ -17,12 +17,12 @@ export const THRIFTY: readonly Mutant[] = [
     hunter: { by: 'model-check', bounds: '--instances 1 --proposers 0 --thrifty 0 --recoveries 1 --restarts 1' },
   },
   {
-    name: 'R takes members that did not say ok',
+    name: 'R includes members that did not respond ok',
     patches: [{ file: 'consensus/protocol/recover.ts', from: '(isThrifty ? a.ok : ', to: '(isThrifty ? true : ' }],
     hunter: { by: 'model-check', bounds: OUTSIDER },
   },
   {
-    name: 'whoever was not chosen counts for the fast path',
+    name: 'a replica that was not chosen counts for the fast path',
     patches: [
       { file: 'consensus/protocol/preaccept.ts', from: '(message.mode === Mode.thrifty && knowsAll', to: '(knowsAll' },
     ],
@@ -40,7 +40,7 @@ export const THRIFTY: readonly Mutant[] = [
     hunter: { by: 'model-check', bounds: FIVE },
   },
   {
-    name: 'a Waiting ends the wait for an instance that it names',
+    name: 'a Waiting ends the wait of an instance that it depends on',
     patches: [
       {
         file: 'consensus/protocol/validate.ts',
@@ -51,7 +51,7 @@ export const THRIFTY: readonly Mutant[] = [
     hunter: { by: 'test', file: 'consensus/protocol/thrifty.test.ts' },
   },
   {
-    name: 'a late answer that is not ok ends the recovery of a thrifty instance',
+    name: 'a late response that is not ok ends the recovery of a thrifty instance',
     patches: [
       {
         file: 'consensus/protocol/validate.ts',

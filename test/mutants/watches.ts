@@ -6,7 +6,7 @@ const hunter = { by: 'test', file: 'consensus/node/watches.slow.test.ts' } as co
 /** Defects after which a client that watches keys misses a change, or sees a key go back (protocol.md §7). */
 export const WATCHING: readonly Mutant[] = [
   {
-    name: 'a token of a watch names the highest slots',
+    name: 'a watch token holds only the highest slots',
     patches: [
       {
         file: WATCHES,
@@ -17,7 +17,7 @@ export const WATCHING: readonly Mutant[] = [
     hunter,
   },
   {
-    name: 'all keys are given before the state has what the client has seen',
+    name: 'all keys are sent before the state includes what the client has seen',
     patches: [
       {
         file: WATCHES,
@@ -28,32 +28,32 @@ export const WATCHING: readonly Mutant[] = [
     hunter,
   },
   {
-    name: 'all keys are given in the middle of an instance',
+    name: 'all keys are sent in the middle of an instance',
     patches: [{ file: WATCHES, from: '!isNow || executor.unfinished !== null ||', to: '!isNow ||' }],
     hunter,
   },
   {
-    name: 'a log of changes begins in the middle of an instance',
+    name: 'a change log starts in the middle of an instance',
     patches: [{ file: WATCHES, from: 'this.#log === null && executor.unfinished === null', to: 'this.#log === null' }],
     hunter,
   },
   {
-    name: 'a client that has missed changes names only what it has seen',
+    name: 'the token after a resync covers only what the client has seen',
     patches: [{ file: WATCHES, from: 'seen: united(seen, this.#executedAt(log)),', to: 'seen,' }],
     hunter,
   },
   {
-    name: 'changes that have left the log are not missed',
+    name: 'a watch ignores changes that were dropped from the change log',
     patches: [{ file: 'consensus/node/clients/change-log.ts', from: '      this.evicted.add(row, slot)\n', to: '' }],
     hunter,
   },
   {
-    name: 'a replica that starts keeps changes only when somebody watches',
+    name: 'a starting replica keeps changes only once a client watches',
     patches: [{ file: 'consensus/node/member/member.ts', from: '    watches.starts()\n', to: '' }],
     hunter: { by: 'test', file: 'client/watch.test.ts' },
   },
   {
-    name: 'a process that was stopped forgets the last changes',
+    name: 'a paused process discards the latest changes',
     patches: [{ file: WATCHES, from: 'if (code === ErrorCode.closed) this.#end()', to: 'this.#end()' }],
     hunter,
   },

@@ -12,8 +12,8 @@ import type { Peer } from './peers.ts'
 const LASTING_MS = 1000
 
 const RECOVERY =
-  'If a majority is still up, replace this member. Otherwise restore a new cluster from the directory of one replica: ' +
-  'see docs/backup.md#replicas-have-diverged'
+  'If a majority is still up, replace this member. Otherwise restore a new cluster from the directory of one ' +
+  'replica: see docs/backup.md#replicas-have-diverged'
 
 /**
  * Returns the state hash for a heartbeat, or 0. The hash is reported only if the state has not changed since the last
@@ -94,7 +94,8 @@ function stopIfOutvoted(context: Context): void {
     else if (alive || heartbeatMs >= differentSinceMs) agreeing++
   }
   if (against < agreeing || nowMs < differentSinceMs + LASTING_MS) return
-  const why = `state divergence: ${against} peer(s) differ after executing the same instances [${context.executed.vector}]`
+  const { vector } = context.executed
+  const why = `state divergence: ${against} peer(s) differ after executing the same instances [${vector}]`
   if (options.differs === undefined) throw contradiction(`${why}. ${RECOVERY}`)
   options.differs(why)
 }
