@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { effortOf, matches } from '../../src/store/glob.ts'
 import { freshSeed, Random } from '../support/random.ts'
 
-const test = suite('Patterns of Redis')
+const test = suite('Redis glob patterns')
 const seed = freshSeed()
 
 const PARTS = ['*', '*', '?', 'a', 'b', 'ab', '[ab]', '[^a]', '[a-c]', '\\*', '\\a', '*a']

@@ -4,9 +4,9 @@ import { GrowingHashIndex } from '../../src/store/hash-index.ts'
 import { freshSeed, Random } from '../support/random.ts'
 import { volume } from '../support/volumes.ts'
 
-const test = suite('places')
+const test = suite('hash index')
 
-/** All handles that are found for a hash, each with its place. */
+/** All handles that are found for a hash, each with its bucket. */
 function found(index: GrowingHashIndex, hash: number): Map<number, number> {
   const within = index.of(hash)
   const handles = new Map<number, number>()
@@ -20,13 +20,13 @@ function sorted(numbers: Iterable<number>): number[] {
   return [...numbers].sort((a, b) => a - b)
 }
 
-/** Hashes, many of which have their home in the last places or in the same place, whatever the number of homes. */
+/** Hashes, many of which have their home in the last buckets or in the same bucket, whatever the number of homes. */
 function crowdedHash(random: Random): number {
   if (random.chance(0.5)) return random.below(0x1_0000_0000) | 0
   return random.chance(0.5) ? -1 - random.below(8) : -1 << random.below(12)
 }
 
-test('what is entered is found, and nothing else, while records come and go and the places grow', () => {
+test('exactly the inserted records are found, while records are added and removed and the index grows', () => {
   const seed = freshSeed()
   const random = new Random(seed)
   let operations = 0
@@ -57,7 +57,7 @@ test('what is entered is found, and nothing else, while records come and go and 
   volume('operations on places', operations)
 })
 
-test('places that double move a few with each record, not all with one', () => {
+test('rehashing moves a few buckets per insert, not all at once', () => {
   const index = new GrowingHashIndex(1024)
   for (let i = 0; i < 512; i++) index.insert(2 * i, i)
   const allAreFound = () => {

@@ -8,7 +8,7 @@ import { throws } from '../support/throws.ts'
 import { volume } from '../support/volumes.ts'
 import { encodeStep, Model, randomStep, text } from './support.ts'
 
-const test = suite('image of the key-value machine')
+const test = suite('incremental snapshot of the key-value machine')
 
 /** The store with its model, under random commands. */
 class Subject {
@@ -48,7 +48,7 @@ function expectContents(machine: KeyValueMachine, values: ReadonlyMap<string, st
   }
 }
 
-test('is what the store held when it was begun, whatever changes while it is read', () => {
+test('contains the state at its start, whatever changes while it is read', () => {
   const seed = freshSeed()
   const random = new Random(seed)
   let steps = 0
@@ -79,7 +79,7 @@ test('is what the store held when it was begun, whatever changes while it is rea
   volume('steps of images with changes between them', steps)
 })
 
-test('equal stores with another history give other images, which restore to equal stores', () => {
+test('equal stores with different histories give different snapshots, which restore to equal stores', () => {
   const [one, two] = [new KeyValueMachine(), new KeyValueMachine()]
   const keys = Array.from({ length: 5000 }, (_, i) => `k${i}`)
   for (const key of keys) apply(one, putCommand(key, `v${key}`))
@@ -110,7 +110,7 @@ test('takes memory for what changes before it is read, never more than the whole
   assert.is(image.waitingBytes, 0)
 })
 
-test('a step writes about a chunk, and looks at a few thousand places where nothing is', () => {
+test('a step writes about one chunk, or visits a few thousand empty blocks', () => {
   const machine = new KeyValueMachine()
   for (let i = 0; i < 100_000; i++) apply(machine, putCommand(`k${i}`, 'v'))
   for (let i = 0; i < 99_000; i++) apply(machine, deleteCommand(`k${i}`))
@@ -125,7 +125,7 @@ test('a step writes about a chunk, and looks at a few thousand places where noth
   )
 })
 
-test('goes on as it was when the state is replaced meanwhile', () => {
+test('is unaffected if the state is replaced meanwhile', () => {
   const machine = new KeyValueMachine()
   for (let i = 0; i < 9000; i++) apply(machine, putCommand(`k${i}`, 'before'))
   const image = machine.capture()
@@ -142,7 +142,7 @@ test('goes on as it was when the state is replaced meanwhile', () => {
   assert.is(restored(next.chunks).size, 1)
 })
 
-test('one that lacks an entry, has one twice, or another value is refused', () => {
+test('a snapshot with a missing, duplicate or changed entry is rejected', () => {
   const machine = new KeyValueMachine()
   for (const key of ['a', 'b', 'c']) apply(machine, putCommand(key, `value of ${key}`))
   const image = Buffer.concat([...machine.capture().chunks])

@@ -57,7 +57,7 @@ test('functions read and change values, and undefined deletes one', () => {
   assert.equal(call(machine, 'sum', 'b', 'a'), [5, null])
 })
 
-test('every kind of JSON comes back as it was, and its names in their order', () => {
+test('every kind of JSON value survives a round trip, with its property order', () => {
   const machine = one((_, given) => ({ values: [given], result: given }))
   const strange = JSON.parse('{"__proto__":{"a":1},"constructor":2,"b":[],"a":{}}')
   for (const value of [null, 0, -1.5e300, '', 'ü\ud800\n', false, [[]], { z: 1, a: 2 }, strange]) {
@@ -68,7 +68,7 @@ test('every kind of JSON comes back as it was, and its names in their order', ()
   assert.equal(call(machine, 'run', { a: undefined, b: 1 }), { b: 1 }, 'a property may be undefined')
 })
 
-test('a function that throws, or returns what is no JSON, changes nothing', () => {
+test('a function that throws, or returns a non-JSON value, changes nothing', () => {
   class Seat {}
   const cyclic: unknown[] = []
   cyclic.push(cyclic)
@@ -137,7 +137,7 @@ test('a function that throws, or returns what is no JSON, changes nothing', () =
   }
 })
 
-test('a promise that fails later ends no process', async () => {
+test('a promise that rejects later does not end the process', async () => {
   const later = async () => {
     throw new Error('later')
   }
@@ -171,7 +171,7 @@ test('a value or a result that is too large is refused, and nothing changes', ()
   assert.is(call(machine, 'run'), long.slice(2))
 })
 
-test('what a function does to its values and arguments stays with it', () => {
+test('mutations of values and arguments are not visible outside the function', () => {
   const machine: JsonMachine = jsonMachine({
     add: {
       keys: (names) => [names.sort().pop()],
@@ -183,7 +183,7 @@ test('what a function does to its values and arguments stays with it', () => {
   assert.equal([call(machine, 'spoil', 'b'), call(machine, 'spoil', 'b')], [[3], [3]])
 })
 
-test('a call that cannot be is refused before anybody runs it', () => {
+test('an invalid call is refused before it is proposed', () => {
   const machine: JsonMachine = jsonMachine({
     set: { keys: (...keys) => keys, run: (values) => ({ values }) },
     odd: { keys: () => 'text' as never, run: () => ({}) },
@@ -192,13 +192,13 @@ test('a call that cannot be is refused before anybody runs it', () => {
   const refusals: readonly [readonly [string, ...unknown[]], RegExp][] = [
     [['get'], /^unknown command get; available commands: set, odd, many$/],
     [['toString'], /unknown command toString/],
-    [['__proto__'], /no command __proto__/],
-    [['set', 5], /^a key is a text, not 5/],
-    [['set', 'a', 'a'], /^keys returns "a" twice$/],
+    [['__proto__'], /unknown command __proto__/],
+    [['set', 5], /^invalid key: must be a string, got 5/],
+    [['set', 'a', 'a'], /^keys returned duplicate key "a"$/],
     [['set', ''], /1 to 1024 bytes/],
     [['set', 'ü'.repeat(513)], /1 to 1024 bytes/],
     [['set', '\ud800'], /unpaired surrogate/],
-    [['set', ...Array(1025).fill('a')], /^set: a call has at most 1024 arguments/],
+    [['set', ...Array(1025).fill('a')], /^set: too many arguments \(limit 1024\)/],
     [['odd'], /^keys must return an array of strings, got string$/],
     [['set', undefined, 'a'], /^set: arguments\[0\] is undefined/],
     [['set', new Date()], /^set: arguments\[0\] is a Date/],
@@ -208,13 +208,13 @@ test('a call that cannot be is refused before anybody runs it', () => {
   for (const bytes of [[], [1], Array(9).fill(0), [...Array(9).fill(0), ...Buffer.from('{"a":1}')]]) {
     throws(() => apply(machine, Uint8Array.from(bytes)), ['bad_command', /this cluster runs a jsonMachine/])
   }
-  // A client of its own could send this: a function that walks over it would end every replica.
+  // A custom client could send this, and a function that recurses over it would stop every replica.
   const deep = Buffer.from(`\u000012345678["set",[${'['.repeat(5000)}${']'.repeat(5000)}]]`)
   throws(() => apply(machine, deep), ['bad_command', /more than 1000 levels/])
   assert.is(call(machine, 'set', 'a', undefined), undefined, 'an argument that is left out')
 })
 
-test('functions have the time that the replicas agree on, and no other one', () => {
+test('functions see the agreed time, and no other', () => {
   const machine = one(() => ({ result: agreedTime() }))
   const { command, parse } = jsonCall('run', [])
   assert.is(parse(apply(machine, command, 1_700_000_000_000)), 1_700_000_000_000)
@@ -244,7 +244,7 @@ test('lack of memory or stack stops the replica, also deep in a function', () =>
   assert.is(call(machine, 'run'), undefined, 'the next one begins anew')
 })
 
-test('what an error says may differ between versions of Node: replicas compare what does not', () => {
+test('error messages may differ between Node versions, so replicas do not compare them', () => {
   const hashes = ['Cannot read x', 'Cannot read properties of undefined, and much more'].map((message) => {
     const result = apply(
       one(() => {
@@ -260,14 +260,14 @@ test('what an error says may differ between versions of Node: replicas compare w
   assert.equal(hashes[0], hashes[1])
 })
 
-test('a call that this program lacks stops the replica: the others know it', () => {
+test('a call of a command that this binary lacks stops the replica, because the others know it', () => {
   const { command } = jsonCall('old', [])
   const machine = one(() => ({}))
   const apply = () => machine.apply(command, 0, command.length, new ResultBuffer())
   throws(apply, ['outdated', /^the journal contains unknown command old;/])
 })
 
-test('a command of a later version waits until the cluster has that', () => {
+test('a command of a later version is refused until the cluster is upgraded', () => {
   const machine: JsonMachine = jsonMachine({
     add: { keys: () => ['n'], run: ([n = 0]) => ({ values: [n + 1], result: n + 1 }) },
     addTwo: { since: 3, keys: () => ['n'], run: ([n = 0]) => ({ values: [n + 2], result: n + 2 }) },
@@ -283,7 +283,7 @@ test('a command of a later version waits until the cluster has that', () => {
   assert.is(call(machine, 'addTwo'), 3)
 })
 
-test('a snapshot and an image restore the state, and damage is found', () => {
+test('full and incremental snapshots restore the state, and corruption is detected', () => {
   const commands: JsonCommands = {
     set: { keys: (key) => [key], run: (_, _key, value) => ({ values: [value] }) },
     get: { keys: (key) => [key], read: ([value]) => value },
@@ -303,7 +303,7 @@ test('a snapshot and an image restore the state, and damage is found', () => {
   }
 })
 
-test('what are no commands is refused at once', () => {
+test('invalid command definitions are rejected immediately', () => {
   const [keys, run] = [() => [], () => ({})]
   const wrong: readonly [unknown, RegExp][] = [
     [undefined, /expected an object of commands/],

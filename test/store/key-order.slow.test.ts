@@ -31,7 +31,7 @@ function apply(store: KeyValueMachine, command: Uint8Array): void {
   store.apply(command, 0, command.length, result)
 }
 
-/** Does everything that must be done before, unless `steps` allows less: null then. */
+/** Runs the preparation steps of the query first; returns null if `steps` does not allow all of them. */
 function ask(store: KeyValueMachine, query: Uint8Array, steps = Number.POSITIVE_INFINITY): Uint8Array | null {
   const work = store.queries.prepare(query, 0, query.length)
   let left = steps
@@ -57,7 +57,7 @@ function scanAll(store: KeyValueMachine, count: number, prefix = '', between = (
   return found
 }
 
-/** Short ones of few bytes, 0 and 255 among them, so that many share a beginning; some long ones. */
+/** Mostly short keys over few byte values, including 0 and 255, so that many share a prefix; some long ones. */
 function randomKey(random: Random): string {
   const length = random.chance(0.01) ? 1024 : 1 + random.below(4)
   return keyOf(Uint8Array.from({ length }, () => [0, 1, 97, 98, 127, 128, 254, 255][random.below(8)] as number))
@@ -81,7 +81,7 @@ test('pages are what a sorted array gives, while the order is built and afterwar
         apply(store, putCommand(bytesOf(key), value))
         model.set(key, value)
       }
-      // The building begins somewhere, and goes on for a few steps between two changes.
+      // The build starts at some point, and advances a few steps between two changes.
       if (i > size && random.chance(0.05)) ask(store, pageCommand(), random.below(4))
       if (i < 2 * size || !random.chance(20 / size)) continue
       asked++
@@ -108,7 +108,7 @@ test('pages are what a sorted array gives, while the order is built and afterwar
   }
 })
 
-test('a scan meets each key that stays once, while the table grows and others come and go', () => {
+test('a scan returns each surviving key once, while the table grows and other keys are added and removed', () => {
   const seed = freshSeed()
   const random = new Random(seed)
   const store = new KeyValueMachine()
@@ -125,7 +125,7 @@ test('a scan meets each key that stays once, while the table grows and others co
   assert.equal(found.sort(), staying.sort(), `seed ${seed}`)
 })
 
-test('a scan goes on at another replica, whose table has another size', () => {
+test('a scan continues on another replica, whose table has another size', () => {
   const [small, large] = [new KeyValueMachine(), new KeyValueMachine()]
   for (let i = 0; i < 50_000; i++) apply(large, putCommand(`gone ${i}`, ''))
   for (let i = 0; i < 50_000; i++) apply(large, deleteCommand(`gone ${i}`))
@@ -141,7 +141,7 @@ test('a scan goes on at another replica, whose table has another size', () => {
   assert.equal(found.sort(), keys.sort())
 })
 
-test('a page ends behind the value with which it is a MiB long, and never without a key', () => {
+test('a page ends after the value that makes it 1 MiB long, and has at least one key', () => {
   const store = new KeyValueMachine()
   for (const key of ['a', 'b', 'c']) apply(store, putCommand(key, 'x'.repeat(1 << 20)))
   const first = page(store, {}, true)
@@ -161,7 +161,7 @@ test('a restored state has its keys in order, too', () => {
   )
 })
 
-test('queries are no commands, and malformed ones are refused', () => {
+test('queries are not commands, and malformed ones are refused', () => {
   const store = new KeyValueMachine()
   const good = [pageCommand({ prefix: 'a' }), scanCommand(5, 10, 'a'), sizesCommand()]
   // What follows the prefix of a page is `after`.

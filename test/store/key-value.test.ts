@@ -85,7 +85,7 @@ test('a counter is decimal digits, absent counts as 0', () => {
   assert.is(run(machine, incrementCommand('n', 2)), 'done 0')
 })
 
-test('what is no counter, or would leave ±(2⁵³−1), is not incremented', () => {
+test('an increment fails for a non-counter, or if the sum would exceed ±(2⁵³−1)', () => {
   const machine = checkedKeyValueStore()
   for (const value of [
     '',
@@ -141,7 +141,7 @@ test('a transaction takes the branch that its conditions choose, each operation 
   assert.equal(second.results.map(describeOne), ['done 7', 'done '])
 })
 
-test('a transaction with an operation that cannot be done changes nothing', () => {
+test('a transaction with a failing operation changes nothing', () => {
   const machine = checkedKeyValueStore()
   run(machine, putCommand('a', 'old'))
   run(machine, putCommand('text', 'no number'))
@@ -176,7 +176,7 @@ test('a transaction whose results are too large changes nothing', () => {
   assert.is(run(machine, getCommand('a')), 'absent')
 })
 
-test('what a command changes does not depend on the room for its result, which is built where it has room', () => {
+test('the effects of a command do not depend on its result budget, and the result is built if it fits', () => {
   const seed = freshSeed()
   const random = new Random(seed)
   const full = new KeyValueMachine()
@@ -231,7 +231,7 @@ function writtenBy(step: Step): Set<unknown> {
   )
 }
 
-test('a listener hears of each key that is changed, after the change, and of no other', () => {
+test('a listener is notified of exactly the changed keys, after each change', () => {
   const seed = freshSeed()
   const random = new Random(seed)
   const machine = new KeyValueMachine()
@@ -279,7 +279,7 @@ test('equal states have equal hashes and snapshots whatever their history, other
   assert.is(new KeyValueMachine().stateHash(), '0000000000000000')
 })
 
-test('a snapshot is restored wherever its chunks are cut, and a damaged one changes nothing', () => {
+test('a snapshot is restored wherever its chunks are cut, and a corrupt one changes nothing', () => {
   const machine = new KeyValueMachine()
   for (let i = 0; i < 2000; i++) run(machine, putCommand(`key ${i}`, 'v'.repeat(i % 200)))
   const whole = Buffer.concat(chunks(machine))
@@ -300,7 +300,7 @@ test('a snapshot is restored wherever its chunks are cut, and a damaged one chan
   }
 })
 
-test('a key that no snapshot would hold is not entered, whoever let it pass', () => {
+test('a key that no snapshot could hold is not inserted, even if validation was skipped', () => {
   const machine = new KeyValueMachine()
   for (const length of [0, 1025]) {
     const command = Uint8Array.of(1, 0, length & 255, length >> 8, ...new Uint8Array(length))
@@ -332,7 +332,7 @@ test('changed bytes are refused or are another command, and even unvalidated one
   volume('mutated key-value commands', total)
 })
 
-test('commands that are loaded ahead, in windows, are applied as those that are not, whatever their bytes are', () => {
+test('prefetching commands in windows does not change their effects, whatever their bytes are', () => {
   const seed = freshSeed()
   const random = new Random(seed)
   const ahead = new KeyValueMachine()

@@ -19,7 +19,7 @@ import { volume } from '../support/volumes.ts'
 import { randomAction } from './string-model.ts'
 import { encodeStep, randomStep } from './support.ts'
 
-const test = suite('who may do what')
+const test = suite('authorization')
 
 const rolesOf = (...texts: string[]) => new Roles(texts.map(parseGrant))
 const may = (roles: Roles, command: Uint8Array, users = new Users()) => mayDo(roles, command, 0, command.length, users)
@@ -75,7 +75,7 @@ test('a role is for the keys with its prefix, and includes the roles below it', 
   }
 })
 
-test('what is about all keys needs a role for everything', () => {
+test('operations on all keys need an unrestricted role', () => {
   for (const command of [sizesCommand(), pageCommand(), scanCommand(0, 1)]) {
     assert.not.ok(may(rolesOf('admin:a/'), command))
     assert.ok(may(rolesOf('read'), command))
@@ -84,7 +84,7 @@ test('what is about all keys needs a role for everything', () => {
   assert.ok(may(rolesOf('write'), strings.clearCommand()))
 })
 
-test('every command is known here: what is not listed is for administrators', () => {
+test('every command is covered, and unlisted ones are for administrators', () => {
   const listed = new Set([...READS, ...WRITES].map((command) => command('w/1')[0]))
   const others = [commands.Code.transaction, commands.Code.sequence, commands.Code.script, ...[23, 24]]
   const conditions = [7, 8, 9, 10]
@@ -97,7 +97,7 @@ test('every command is known here: what is not listed is for administrators', ()
   }
 })
 
-test('whatever is allowed touches only keys that the roles are for', () => {
+test('an allowed command accesses only keys that the roles cover', () => {
   const seed = freshSeed()
   const random = new Random(seed)
   const counts = { allowed: 0, refused: 0, reads: 0, writes: 0 }
@@ -148,7 +148,7 @@ test('a script carries roles that its user has', () => {
   assert.not.ok(may(rolesOf('read'), scriptCommand({ ...script, roles: null })))
 })
 
-test('whoever is an administrator of some keys manages the users of these keys only', () => {
+test('an administrator of a prefix manages only the users of that prefix', () => {
   const users = new Users()
   const credentials = {
     salt: new Uint8Array(16),
@@ -172,7 +172,7 @@ test('whoever is an administrator of some keys manages the users of these keys o
     put('new', 'read'),
     put('root', 'read:a/'),
     deleteUserCommand('root', expected),
-    // Nobody says for which users this was checked, or it was for others.
+    // The command has no hash of the users against which it was authorized, or a stale one.
     deleteUserCommand('ann'),
     deleteUserCommand('ann', { lo: 0, hi: 0 }),
   ]) {

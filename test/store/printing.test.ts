@@ -28,7 +28,7 @@ test('all commands interfere', () => {
   assert.ok(interferes(keysOf('a'), keysOf('b')))
 })
 
-test('what is not one line of text is refused', () => {
+test('a command that is not one line of text is refused', () => {
   const machine = new PrintingMachine()
   const keys = new FootprintBuilder()
   for (const command of [utf8('a\nb'), Uint8Array.of(0xff), new Uint8Array(MAX_LINE_BYTES + 1)]) {
@@ -37,7 +37,7 @@ test('what is not one line of text is refused', () => {
   footprint(machine, new Uint8Array(MAX_LINE_BYTES), keys)
 })
 
-test('a restored machine prints what came before, and goes on from there', () => {
+test('a restored machine prints the earlier lines, and continues from there', () => {
   const machine = new PrintingMachine()
   for (let i = 0; i < 5000; i++) apply(machine, utf8(`line ${i}: ${'x'.repeat(i % 50)}`))
   const printed: string[] = []

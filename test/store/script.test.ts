@@ -14,8 +14,10 @@ import { text, utf8 } from './support.ts'
 
 const test = suite('scripts in the key-value store')
 
-/** Puts its argument into the keys that its text names, and returns what the first one had; `!` cuts it off, and a key
- * `slow` takes long. */
+/**
+ * A fake runner: puts its argument into the keys that its text names, and returns the old value of the first. `!`
+ * aborts it, and a key `slow` takes long.
+ */
 const runner: ScriptRunner = {
   nameOf: (text) => text.slice(0, 20),
   run(script, apply) {
@@ -42,7 +44,7 @@ test('a script reads and writes the keys that it declares', () => {
   assert.equal([get(machine, 'a'), get(machine, 'b')], ['2', '1'])
 })
 
-test('one that touches another key, or is cut off, changes nothing', () => {
+test('a script that accesses an undeclared key, or is aborted, changes nothing', () => {
   const machine = store()
   apply(machine, putCommand('a', '0'))
   const before = machine.stateHash()
@@ -123,7 +125,7 @@ test('its keys that are overdue expire before it', () => {
   assert.equal(machine.expiries.before(command, 0, command.length, 1500), [])
 })
 
-test('what is no script is refused, and changes nothing where a faulty replica let it pass', () => {
+test('a malformed script is refused, and changes nothing if a faulty replica proposed it', () => {
   const whole = script('a b', 'a b', '1')
   for (let length = 4; length < whole.length; length++) {
     // Without its argument it is a script, too.

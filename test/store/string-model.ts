@@ -22,7 +22,7 @@ interface Entry {
   readonly value: string
   /** 0 for none. */
   readonly expiresAt: number
-  /** The latest time of the commands that set the deadline; 0 without one. */
+  /** The latest time of the commands that set the TTL; 0 without one. */
   readonly stampMs: number
 }
 
@@ -42,7 +42,7 @@ const { done, absent, unmet, notCounter, overflow, tooLarge } = ResultOutcome
 const latin1 = (value: string) => Buffer.from(value, 'latin1')
 export const text = (bytes: Uint8Array): string => Buffer.from(bytes).toString('latin1')
 
-/** The deadline that a lifetime gives to an entry, or to a new one; -1 if it has passed. */
+/** The expiry time that a TTL gives to an entry, or to a new one; -1 if it has passed. */
 function expiryOf(ttl: Ttl | 'persist', nowMs: number, entry: Entry | undefined): number {
   if (ttl === 'persist') return 0
   if ('atMs' in ttl) return ttl.atMs > nowMs ? ttl.atMs : -1
@@ -61,7 +61,7 @@ function anyValue(random: Random): string {
   return 'v\xff'.repeat(random.below(random.chance(0.1) ? 4000 : 12))
 }
 
-/** Any operation, with deadlines around `nowMs`. */
+/** A random operation, with expiry times around `nowMs`. */
 export function randomAction(random: Random, nowMs: number): Action {
   const key = random.pick(KEYS)
   const other = random.pick(KEYS)

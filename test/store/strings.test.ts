@@ -43,9 +43,9 @@ import { throws } from '../support/throws.ts'
 import { volume } from '../support/volumes.ts'
 import { type Entries, randomAction, text } from './string-model.ts'
 
-const test = suite('strings and deadlines')
+const test = suite('strings and TTLs')
 
-/** As the replica does that takes the command. */
+/** Stamps the command, as the receiving replica does. */
 function applyAt(machine: StateMachine, command: Uint8Array, nowMs: number): Uint8Array {
   const stamped = command.slice()
   machine.stamp?.(stamped, 0, stamped.length, () => nowMs)
@@ -119,7 +119,7 @@ test('random operations, alone, in sequences and in transactions, do what a plai
   assert.ok(Math.min(...Object.values(counts)) > 100, `seed ${seed}: ${JSON.stringify(counts)}`)
 })
 
-test('an image holds the deadlines of its moment; the same state has the same hash whatever its history', () => {
+test('a snapshot holds the expiry times at its start; the same state has the same hash whatever its history', () => {
   const seed = freshSeed()
   const random = new Random(seed)
   for (let round = 0; round < 30; round++) {
@@ -147,10 +147,10 @@ test('an image holds the deadlines of its moment; the same state has the same ha
   }
 })
 
-/** Written before there were deadlines: `key` is `value`, `other` is `x`. */
+/** A snapshot from before TTLs existed: `key` is `value`, `other` is `x`. */
 const BYTES = `02000000386481cc19600ce2${'03000000050000006b657976616c7565'}${'05000000010000006f7468657278'}`
 
-test('a store without deadlines has the hash and the bytes that it had before there were any', () => {
+test('a store without TTLs has the same hash and bytes as before TTLs existed', () => {
   const machine = new KeyValueMachine()
   run(machine, putCommand('key', 'value'))
   run(machine, setCommand('other', 'x', { ttl: { inMs: 5 } }))
@@ -159,7 +159,7 @@ test('a store without deadlines has the hash and the bytes that it had before th
   assert.is(Buffer.concat([...machine.snapshot()]).toString('hex'), BYTES)
 })
 
-test('a late command never shortens the lifetime that later ones gave, however they and it give one', () => {
+test('a delayed command never shortens the TTL that later commands set, whichever commands they are', () => {
   const late: readonly Uint8Array[] = [
     expireCommand('k', { inMs: 800 }),
     setCommand('k', 'v', { ttl: { inMs: 800 } }),
@@ -190,7 +190,7 @@ test('a late command never shortens the lifetime that later ones gave, however t
   }
 })
 
-test('a late command that gives a time, or no lifetime, does just that', () => {
+test('a delayed command with an absolute expiry time, or without a TTL, is applied as it is', () => {
   const machine = new KeyValueMachine()
   applyAt(machine, setCommand('k', 'v', { ttl: { inMs: 800 } }), 5000)
   applyAt(machine, expireCommand('k', { atMs: 5100 }), 1500)
@@ -201,7 +201,7 @@ test('a late command that gives a time, or no lifetime, does just that', () => {
   assert.is(machine.size, 0)
 })
 
-test('unchanged: the key has the value and the deadline that a look saw, or is absent still', () => {
+test('unchanged: the key has the value and the expiry time that a stat saw, or is still absent', () => {
   const machine = new KeyValueMachine()
   const tag = () => readStat(readResult(applyAt(machine, statCommand('k'), 1)))?.tag ?? NO_TAG
   const holds = (unchanged: Uint8Array) => {
@@ -241,7 +241,7 @@ test('a sequence whose conditions do not hold does nothing; a failure in one is 
   assert.is(run(machine, getCommand('a')), '0 2')
 })
 
-test('small operations do not rewrite large values without end in one transaction: it changes nothing then', () => {
+test('a transaction whose small operations rewrite too many large values changes nothing', () => {
   const machine = new KeyValueMachine()
   run(machine, putCommand('large', new Uint8Array(MAX_VALUE_BYTES)))
   const hash = machine.stateHash()
@@ -251,7 +251,7 @@ test('small operations do not rewrite large values without end in one transactio
   assert.is(machine.stateHash(), hash)
 })
 
-/** Counts how often somebody looks at every key. */
+/** Counts the iterations over all keys. */
 class CountedTable extends Table {
   stats = 0
 
@@ -261,7 +261,7 @@ class CountedTable extends Table {
   }
 }
 
-test('all keys are cleared at once, beside an image, a watch and keys in order; a failure brings them back', () => {
+test('a clear is atomic beside a snapshot, a watch and the sorted index; a failure restores the keys', () => {
   const table = new CountedTable()
   const tables: Table[] = [table]
   const store = new KeyValueMachine(() => tables.pop() ?? new Table())
@@ -298,7 +298,7 @@ test('all keys are cleared at once, beside an image, a watch and keys in order; 
   throws(() => footprint(store, sequenceCommand([...clearAll, ...clearAll, clearCommand()])), /at most 4/)
 })
 
-test('all keys are cleared at once also behind other changes of a sequence, which all are taken back together', () => {
+test('a clear after other changes in a sequence is rolled back together with them', () => {
   const table = new CountedTable()
   const tables: Table[] = [table]
   const store = new KeyValueMachine(() => tables.pop() ?? new Table())
@@ -330,7 +330,7 @@ test('all keys are cleared at once also behind other changes of a sequence, whic
   assert.is(store.stateHash(), same.stateHash())
 })
 
-test('some of very many keys are not cleared at one moment', () => {
+test('a partial clear of very many keys is refused', () => {
   const store = new KeyValueMachine()
   for (let i = 0; i < 20_001; i++) apply(store, putCommand(`k${i}`, ''))
   const before = store.stateHash()
@@ -340,7 +340,7 @@ test('some of very many keys are not cleared at one moment', () => {
   assert.is(text(readResult(apply(store, clearCommand({ prefix: 'k1' }))).value), '11111')
 })
 
-test('keys that were announced before all are cleared are looked up anew', () => {
+test('keys that were prefetched before a clear are looked up again', () => {
   const store = new KeyValueMachine()
   const value = 'v'.repeat(3000)
   for (let i = 0; i < 1000; i++) apply(store, putCommand(`k${i}`, value))
@@ -390,7 +390,7 @@ test('decimals are added exactly, and written without an exponent', () => {
   assert.is(run(machine, incrementFloatCommand('f', '-1.25')), '0 0')
 })
 
-test('a set returns the old value, an empty one unlike none; a lifetime needs the time', () => {
+test('a set returns the old value, and distinguishes empty from absent; a TTL needs the agreed time', () => {
   const machine = new KeyValueMachine()
   const old = (value: string) => {
     const result = oldValue(readResult(applyAt(machine, setCommand('k', value, { returnOld: true }), 1)))

@@ -34,7 +34,7 @@ function restored(chunks: Iterable<Uint8Array>): KeyValueMachine {
   return copy
 }
 
-test('a user is made, changed and deleted, and no key leads to him', () => {
+test('a user is created, changed and deleted, and is not reachable through any key', () => {
   const store = new KeyValueMachine()
   const empty = store.stateHash()
   assert.is(apply(store, put('ann', 'read:a/', 'write:b/'))[0], ResultOutcome.done)
@@ -56,7 +56,7 @@ test('a user is made, changed and deleted, and no key leads to him', () => {
   assert.is(store.stateHash(), empty)
 })
 
-test('a change is done only for the users for whom it was checked', () => {
+test('a change applies only if the users are those against which it was authorized', () => {
   const store = new KeyValueMachine()
   const none = store.users.hash
   assert.is(apply(store, putUserCommand('ann', CREDENTIALS, ALL_ROLES, none))[0], ResultOutcome.done)
@@ -69,7 +69,7 @@ test('a change is done only for the users for whom it was checked', () => {
   assert.is(store.stateHash(), hash)
 })
 
-test('snapshots and images have the users as they were, and those without users are as before', () => {
+test('snapshots contain the users at their start, and snapshots without users keep their old format', () => {
   const store = new KeyValueMachine()
   apply(store, putCommand('k', 'v'))
   const before = Buffer.concat([...store.snapshot()])
@@ -110,7 +110,7 @@ test('all changes of users have one order, and their number has a limit', () => 
   assert.is(apply(store, put('u7', 'admin'))[0], ResultOutcome.done)
 })
 
-test('bad names, roles and places are refused before they are proposed', () => {
+test('invalid names, roles and command positions are refused before they are proposed', () => {
   const store = new KeyValueMachine()
   for (const name of ['', 'a b', 'a:b', 'default', 'ä', 'x'.repeat(65)]) throws(() => put(name, 'read'), 'bad_command')
   for (const text of ['', 'root', 'readx', 'read/a', 'Read']) throws(() => parseGrant(text), 'malformed')
@@ -126,7 +126,7 @@ test('bad names, roles and places are refused before they are proposed', () => {
   assert.is(apply(store, few)[0], ResultOutcome.invalid, 'a faulty replica may pass on anything')
 })
 
-test('all passwords that commands bring have the same number of rounds; those of an image may differ', () => {
+test('passwords in commands must have the standard iteration count; those in a snapshot may differ', () => {
   const store = new KeyValueMachine()
   for (const iterations of [100_000, ITERATIONS - 1, ITERATIONS + 1, 10_000_000]) {
     const command = putUserCommand('ann', { ...CREDENTIALS, iterations }, ALL_ROLES)
@@ -141,7 +141,7 @@ test('all passwords that commands bring have the same number of rounds; those of
   assert.is(restored([image]).users.find('ann')?.credentials.iterations, 100_000)
 })
 
-test('a proof shows that somebody knows the password, in one exchange, and so does the answer', async () => {
+test('the client proof and the server signature show knowledge of the password, for one exchange', async () => {
   const credentials = await credentialsOf('correct horse', 100_000)
   assert.ok(await isPassword('correct horse', credentials))
   assert.not.ok(await isPassword('correct horsf', credentials))

@@ -68,7 +68,7 @@ test('is the median: a wrong clock among three changes nothing, and one that jum
     for (let i = 0; i < 20; i++) {
       members.run(10, 10)
       for (const [row, wrong] of members.wrongBy.entries()) {
-        // Whose clock has jumped may also have slept: it waits for the others.
+        // A member whose clock has jumped may also have been suspended, so it waits for the others.
         assert.ok(wrong === null ? row === 2 : wrong >= 0 && wrong <= 2, `${off}: ${wrong} at ${row}`)
       }
     }
@@ -136,7 +136,7 @@ test('is not known while a majority is not heard, or two that are heard contradi
   two.silent = false
   members.run(200)
   assert.equal(members.wrongBy, [0, 0, 0])
-  // Who knows the time goes on with it for a while, as when a member is restarted.
+  // A member that knows the time keeps it for a while, as when a peer is restarted.
   two.silent = true
   members.run(75_000)
   assert.equal(members.wrongBy, [0, null, 0])
@@ -217,7 +217,7 @@ test('is not known at a member whose clock was slewed while its process was paus
   assert.is(paused.time.now(), null)
 })
 
-test('is not known for a while when a monotonic clock jumps, and no deadline passes more than 200 ms early', () => {
+test('is not known for a while when a monotonic clock jumps, and no key expires more than 200 ms early', () => {
   for (const jumpMs of [HOUR_MS, 900, -700, -HOUR_MS]) {
     const members = new Members([0, 1, 2])
     members.run(1000)

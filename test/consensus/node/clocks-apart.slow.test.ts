@@ -41,7 +41,7 @@ function drawWhile(random: Random): number {
 class Hour {
   readonly #random: Random
   readonly #machines: Machine[]
-  /** Of each pair: in ms, one way. */
+  /** The one-way delay of each pair, in ms. */
   readonly #distancesMs: readonly number[]
   readonly #cutUntilMs: number[]
   #nowMs = 0
@@ -88,7 +88,7 @@ class Hour {
     }
   }
 
-  /** A member is away, or hears another one no more, or its clock goes at another speed. */
+  /** A member goes down, or stops receiving from another one, or its clock changes speed. */
   #disturb(): void {
     const random = this.#random
     const untilMs = this.#nowMs + drawWhile(random)

@@ -46,7 +46,7 @@ test('commands that conflict with nothing take one round trip, also beside those
   assert.ok(median < 2.2 * LINK_MS && p99 < 5 * LINK_MS, `median ${median} ms, p99 ${p99} ms`)
 })
 
-test('each group is in one part, with its keys, and no free one touches what a held one before it touches', () => {
+test('each group is in one part, with its keys, and no free group shares a key with an earlier blocked one', () => {
   const seed = freshSeed()
   const random = new Random(seed)
   for (let round = 0; round < 2000; round++) {
@@ -82,7 +82,7 @@ test('each group is in one part, with its keys, and no free one touches what a h
 })
 
 test('a group that leads the next one waits with it', () => {
-  // The first writes key 1, the second keys 1 and 2, and key 2 is held; the third writes key 3.
+  // The first writes key 1, the second keys 1 and 2, and key 2 is blocked; the third writes key 3.
   const footprint = Uint32Array.of(4, ...[1, 1, 2, 3].flatMap((key) => [key, key + 100]))
   const end = (count: number, words: number, leads: boolean) => ({
     ...{ bytes: count, writes: words, reads: 0, work: count, leads },

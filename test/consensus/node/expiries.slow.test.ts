@@ -15,7 +15,7 @@ const test = suite('keys expire')
 
 const HOUR_MS = 3_600_000
 
-/** So many keys end together, at members that are so far apart that it takes them a while. */
+/** This many keys expire together, on members that are so far apart that it takes them a while. */
 const HERD = 20_000
 const DELAY_MS = 40
 
@@ -59,13 +59,13 @@ async function lifetime(cluster: VirtualCluster, at: number, seenAt: number, ttl
   return cluster.time.now - sinceMs
 }
 
-test('a key is there until its deadline, at all replicas, whatever the clock of one of them says', async () => {
+test('a key exists until its expiry time on all replicas, whatever the clock of one of them shows', async () => {
   const cluster = await started()
   let count = 0
   for (const wrong of [null, 0, 1, 2]) {
     for (const off of wrong === null ? [0] : [HOUR_MS, -HOUR_MS]) {
       for (const [id, { process }] of cluster.replicas.entries()) process.wallOffMs = id === wrong ? off : id
-      // Whose clock was set waits until the others confirm the time.
+      // A replica whose clock was set waits until the others confirm the time.
       await cluster.time.run(cluster.time.now + 2000)
       for (const at of [0, 1, 2]) {
         const ms = await lifetime(cluster, at, (at + 1) % 3, 1000)
@@ -89,7 +89,7 @@ test('a replica that is down delays the expiries it is responsible for by half a
   }
 })
 
-test('a round that nobody answered for long, as without a majority, is followed by the next one at once', () => {
+test('a round that was stalled for long, as without a majority, is followed by the next one immediately', () => {
   let nowMs = 1
   const rounds: Respond[] = []
   const expiries = new Expiries({
@@ -109,7 +109,7 @@ test('a round that nobody answered for long, as without a majority, is followed 
   assert.is(rounds.length, 2)
 })
 
-/** Sets keys that all end at the same moment, and resolves at that moment. */
+/** Sets keys that all expire at the same moment, and resolves at that moment. */
 async function herd(cluster: VirtualCluster): Promise<void> {
   const { time, replicas } = cluster
   // Until all know the time.
@@ -128,7 +128,7 @@ async function herd(cluster: VirtualCluster): Promise<void> {
   assert.is(left, 0)
 }
 
-test('what ends together is ended once, and whoever wants a part of it does not wait for the rest', async () => {
+test('keys that expire together are each expired once, and a request for one does not wait for the rest', async () => {
   const cluster = new VirtualCluster(DELAY_MS)
   await cluster.start()
   await herd(cluster)
@@ -145,7 +145,7 @@ test('what ends together is ended once, and whoever wants a part of it does not 
   volume('keys that expired', HERD)
 })
 
-test('a member that is up but does not know the time: the others end its part', async () => {
+test('the others expire the share of a member that is up but does not know the agreed time', async () => {
   const cluster = await started()
   const { time, replicas } = cluster
   const jump = (toMs: number) => {
@@ -157,7 +157,7 @@ test('a member that is up but does not know the time: the others end its part', 
   assert.ok(await time.run(time.now + 1500, () => replicas.every(({ machine }) => machine.size === 0)))
 })
 
-test('a command that meets an overdue key executes behind its expiry', async () => {
+test('a command that accesses an overdue key executes after its expiry', async () => {
   const cluster = await started()
   for (let i = 0; i < 12; i++) {
     const [lock, counter] = [`lock${i}`, `n${i}`]
@@ -180,7 +180,7 @@ test('a lock that expires never has two holders while the clock of a replica jum
   const cluster = await started()
   const { time, replicas } = cluster
   const ttlMs = 300
-  // Clients take a lock for lost a little earlier than its deadline, because their clocks differ.
+  // Clients treat a lock as expired slightly before its TTL ends, because their clocks differ.
   const driftMs = 0.01 * ttlMs + 2
   const endMs = time.now + 20_000
   const lock = encodeGroup([setCommand('lock', 'v', { onlyIf: 'absent', ttl: { inMs: ttlMs } })])
@@ -224,7 +224,7 @@ test('a lock that expires never has two holders while the clock of a replica jum
   volume('locks taken', holders.length)
 })
 
-test('a put without a lifetime ends the deadline; keys that are overdue at a start expire then', async () => {
+test('a put without a TTL removes the TTL; keys that are overdue at startup expire then', async () => {
   const cluster = await started()
   await ask(cluster, 0, setCommand('stays', 'v', { ttl: { inMs: 300 } }))
   await ask(cluster, 0, putCommand('stays', 'v'))

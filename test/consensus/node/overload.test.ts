@@ -18,7 +18,7 @@ class Model {
   readonly admission = new Admission(TIMEOUT_MS)
   readonly waiting: Batch[] = []
   readonly running: Batch[] = []
-  /** From the offer to the answer, of each batch that was executed. */
+  /** The latency from offer to response of each executed batch. */
   readonly latencies: number[] = []
   refused = 0
   #freeMs = 0

@@ -70,7 +70,7 @@ class Client {
     this.proposals.submit(group, nowMs, (answer: GroupResponse) => this.answers.push(answer.outcome))
   }
 
-  /** The instance executes, and its clients are answered. */
+  /** Executes the instance, and responds to its clients. */
   executed(slot: number, results: Uint8Array, nowMs: number): void {
     this.proposals.executed(slot, results, nowMs)
     this.proposals.run(UNLIMITED)
@@ -96,7 +96,7 @@ function resultsOf(groups: number): Uint8Array {
   return results.take()
 }
 
-test('a request that is repeated while it runs joins it, and leaves none of its keys to the next batch', () => {
+test('a retry of a request in flight joins it, and leaves none of its keys to the next batch', () => {
   const client = new Client()
   const keys = Array.from({ length: 1000 }, (_, i) => `k${i}`)
   client.submit(keys, FIRST)
@@ -106,7 +106,7 @@ test('a request that is repeated while it runs joins it, and leaves none of its 
   assert.equal(client.propose(), [1 + 2 * 1])
 })
 
-test('one that is repeated after it was called unknown joins it as well, and is answered when it has executed', () => {
+test('a retry after an unknown outcome also joins it, and gets a response when it has executed', () => {
   const client = new Client()
   client.submit(['a'], FIRST)
   client.propose()
@@ -122,7 +122,7 @@ test('one that is repeated after it was called unknown joins it as well, and is 
   assert.is(client.propose(2000).length, 1)
 })
 
-test('what waits is counted, and given up, once', () => {
+test('waiting requests are counted, and abandoned, once', () => {
   const client = new Client()
   client.submit(['a'])
   client.submit(['b'])
@@ -134,7 +134,7 @@ test('what waits is counted, and given up, once', () => {
   assert.equal(client.answers, ['unknown', 'unknown'])
 })
 
-/** Three groups have executed; the turn had time to answer one. */
+/** Three groups have executed; the turn had time to respond to one. */
 function withUnanswered(): Client {
   const client = new Client()
   for (const key of ['a', 'b', 'c']) client.submit([key])
@@ -146,7 +146,7 @@ function withUnanswered(): Client {
   return client
 }
 
-test('what has executed and is not answered yet has no deadline, and is answered before the epoch ends', () => {
+test('an executed request has no deadline, and gets its response before the epoch ends', () => {
   const client = withUnanswered()
   client.proposals.poll(2 * TIMEOUT_MS)
   assert.equal(client.answers, ['done'])
@@ -155,14 +155,14 @@ test('what has executed and is not answered yet has no deadline, and is answered
   assert.not.ok(client.proposals.pending)
 })
 
-test('what has executed and is not answered yet is unknown after a stop of the process', () => {
+test('an executed request without a response yet is unknown after a process pause', () => {
   const client = withUnanswered()
   client.proposals.abandon('timeout', 'the process of the replica was paused during the request')
   client.proposals.run(UNLIMITED)
   assert.equal(client.answers, ['done', 'unknown', 'unknown'])
 })
 
-test('while only reads are taken, an update is refused and leaves nothing behind, unless it runs already', () => {
+test('while only reads are accepted, a write is refused without side effects, unless it is already in flight', () => {
   const client = new Client()
   client.submit(['running'], FIRST)
   client.propose()
@@ -204,7 +204,7 @@ function stalled(): Client {
   return client
 }
 
-test('while the oldest command has waited for long, new ones are refused, and repetitions join the first', () => {
+test('while the oldest command has waited for long, new ones are refused, and retries join the first', () => {
   const client = stalled()
   client.submit(['old'], FIRST, 0)
   client.propose()
@@ -217,7 +217,7 @@ test('while the oldest command has waited for long, new ones are refused, and re
   client.submit(['late'], undefined, TIMEOUT_MS / 4 + 1)
 })
 
-test('what arrives in one long turn has not waited', () => {
+test('a long turn does not count as queueing time', () => {
   const client = new Client()
   client.submit(['a'], undefined, 0)
   client.submit(['b'], undefined, 2 * TIMEOUT_MS)
@@ -225,7 +225,7 @@ test('what arrives in one long turn has not waited', () => {
   assert.equal(client.answers, [])
 })
 
-test('what became no-ops is proposed again in its order, here or in the next epoch', () => {
+test('batches that became no-ops are proposed again in order, here or in the next epoch', () => {
   const client = new Client()
   const batches = [['k'], ['k', 'a'], ['k', 'a', 'b']]
   for (const keys of batches) {
@@ -249,7 +249,7 @@ test('what became no-ops is proposed again in its order, here or in the next epo
   assert.is(sizes.length, 4)
 })
 
-test('what has waited for too long is refused and never proposed; what was proposed before is neither', () => {
+test('a batch queued for too long is refused and never proposed, unless it was proposed before', () => {
   const client = stalled()
   client.submit(['a'], FIRST, 0)
   client.propose()
@@ -267,7 +267,7 @@ test('what has waited for too long is refused and never proposed; what was propo
   assert.is(client.propose(TIMEOUT_MS).length, 2, 'what became a no-op, and the repetition of a')
 })
 
-test('what waits for other replicas gets an instance of its own, behind the others, with what comes after it', () => {
+test('groups that wait for other replicas get their own instance after the others, with the groups that follow them', () => {
   const client = new Client()
   client.unexecuted.set('hot', [0, 7])
   for (const keys of [['a'], ['b', 'hot'], ['c'], ['b'], ['d', 'e']]) client.submit(keys)
@@ -278,7 +278,7 @@ test('what waits for other replicas gets an instance of its own, behind the othe
   assert.is(client.answers.length, 5)
 })
 
-test('what waits for an own instance is held up only if that one waits for other replicas', () => {
+test('a group that waits for an own instance is blocked only if that instance waits for other replicas', () => {
   const client = new Client()
   client.unexecuted.set('hot', [0, 7])
   client.submit(['a'], { session: 's', first: 1, acknowledged: 0 })
@@ -293,13 +293,13 @@ test('what waits for an own instance is held up only if that one waits for other
   assert.equal(client.propose(), [1 + 2 * 3, 1 + 2 * 2])
 })
 
-test('what is asked because a write was given up is not given up with it', () => {
+test('a request submitted from the callback of an abandoned write is not abandoned with it', () => {
   const { proposals } = new Client()
   const outcomes: string[] = []
   const write = (key: string) =>
     proposals.submit(encodeGroup([putCommand(key, 'v')]), 0, ({ outcome }) => {
       outcomes.push(`${key} ${outcome}`)
-      // As a client of Redis does that has sent many commands: the next ones are asked at once.
+      // Like a Redis client with a long pipeline, submit the next commands immediately.
       if (outcomes.length < 5) write(`behind ${key}`)
     })
   write('a')

@@ -89,7 +89,7 @@ async function lastValues(opened: readonly Opened[]): Promise<number[]> {
   return opened.map(({ journal }) => journal.last)
 }
 
-test('journal nothing and make no instance, at any replica, and see every write that was answered', () =>
+test('journal nothing and create no instance on any replica, and see every acknowledged write', () =>
   withMembers(5000, async (opened) => {
     const first = opened[0] as Opened
     for (let i = 0; i < 20; i++) await read(first.member, [putCommand(`k${i % 4}`, `${i}`)], 'log')
@@ -151,7 +151,7 @@ function beginSlowWrite({ member }: Opened): void {
   member.member.core.receive(2, { type: MessageType.preAccept, ...about, batch })
 }
 
-test('one key that is being written for long does not hold up the others of its group', () =>
+test('one key with a slow write does not delay the other keys of its group', () =>
   withMembers(1000, async (opened) => {
     const [first, second] = opened as [Opened, Opened]
     await read(first.member, [putCommand('fast', '1')], 'log')
@@ -163,7 +163,7 @@ test('one key that is being written for long does not hold up the others of its 
     assert.is(second.member.member.reads.counts.partial, 1)
   }))
 
-test('ordered reads stop behind the first key that is written after the probe; unordered reads do not', () =>
+test('ordered reads stop after the first key that is written after the probe; unordered reads do not', () =>
   withMembers(5000, async ([first]) => {
     const { member } = first as Opened
     await read(member, [putCommand('a', '1'), putCommand('b', '1'), putCommand('c', '1')], 'log')
@@ -179,7 +179,7 @@ test('ordered reads stop behind the first key that is written after the probe; u
     assert.equal(await whileWriting('a', 'linearizable'), ['1', '1', '1'])
   }))
 
-test('many groups that wait for such a key are answered in part over several turns', () =>
+test('many groups that wait for such a key get partial responses over several turns', () =>
   withMembers(5000, async (opened) => {
     const [first, second] = opened as [Opened, Opened]
     await read(first.member, [putCommand('large', new Uint8Array(MAX_VALUE_BYTES))], 'log')

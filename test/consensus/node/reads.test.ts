@@ -42,7 +42,7 @@ function openReads() {
   return opened
 }
 
-test('a group is answered when all of its keys may be read, whichever is first', () => {
+test('a group is served when all of its keys may be read, in whichever order', () => {
   for (const first of [0, 1]) {
     const opened = openReads()
     const answers: number[][] = []
@@ -61,7 +61,7 @@ test('a group is answered when all of its keys may be read, whichever is first',
   }
 })
 
-test('what is answered is let go, although there is always more to answer', async () => {
+test('served groups are released, although there are always more to serve', async () => {
   setFlagsFromString('--expose-gc')
   const collect = runInNewContext('gc') as () => void
   const opened = openReads()
@@ -94,13 +94,13 @@ test('what is answered is let go, although there is always more to answer', asyn
   assert.ok(kept < waiters.length / 2, `${kept} of ${waiters.length} are kept`)
 })
 
-test('what is asked because a read was given up is not given up with it', () => {
+test('a request submitted from the callback of an abandoned read is not abandoned with it', () => {
   const { reads, submit } = openReads()
   const outcomes: string[] = []
   const ask = (key: string) =>
     submit([key], ({ outcome }) => {
       outcomes.push(`${key} ${outcome}`)
-      // As a client of Redis does that has sent many commands: the next ones are asked at once.
+      // Like a Redis client with a long pipeline, submit the next commands immediately.
       if (outcomes.length < 5) ask(`behind ${key}`)
     })
   ask('a')

@@ -2,11 +2,11 @@ import * as assert from 'uvu/assert'
 import { Throttle } from '../../../src/consensus/node/clients/write-limits.ts'
 import { suite } from '../../support/suite.ts'
 
-const test = suite('Brake')
+const test = suite('Throttle')
 
 const LIMIT = 10_000
 
-/** Writes as much as is accepted, up to 1 byte in each ms; returns what is kept after each second. */
+/** Writes as much as is accepted, up to 1 byte per ms; returns the backlog size after each second. */
 function kept(limitBytes: number, seconds: number): number[] {
   let [bytes, most] = [0, Number.POSITIVE_INFINITY]
   const brake = new Throttle({
@@ -24,7 +24,7 @@ function kept(limitBytes: number, seconds: number): number[] {
   return after
 }
 
-test('up to twice the limit, and for 5 s more, nothing is slowed; then each further limit takes twice as long', () => {
+test('up to twice the limit, and for 5 s more, nothing is throttled; then each further limit takes twice as long', () => {
   const after = kept(LIMIT, 3600)
   const secondsUntil = (limits: number) => after.findIndex((bytes) => bytes >= limits * LIMIT)
   assert.ok(secondsUntil(2.4) < 25)
@@ -33,7 +33,7 @@ test('up to twice the limit, and for 5 s more, nothing is slowed; then each furt
   assert.ok((after.at(-1) as number) < 9 * LIMIT)
 })
 
-test('small updates pass while large ones wait', () => {
+test('small writes pass while large ones wait', () => {
   const MIB = 2 ** 20
   let [bytes, most] = [0, Number.POSITIVE_INFINITY]
   const accept = (mostBytes: number) => {
@@ -55,7 +55,7 @@ test('small updates pass while large ones wait', () => {
   assert.ok(bytes < 96 * MIB, `${bytes}`)
 })
 
-test('after a restart with much that is kept, updates are accepted as before', () => {
+test('after a restart with a large backlog, writes are accepted as before', () => {
   const most: number[] = []
   const brake = new Throttle({ limitBytes: LIMIT, backlogBytes: () => 5 * LIMIT, accept: (bytes) => most.push(bytes) })
   // The replay has taken a minute.
@@ -65,7 +65,7 @@ test('after a restart with much that is kept, updates are accepted as before', (
   assert.ok((most.at(-1) as number) > 50)
 })
 
-test('without a limit nothing is slowed', () => {
+test('without a limit nothing is throttled', () => {
   assert.is(kept(0, 60).at(-1), 60_000)
 })
 

@@ -136,7 +136,7 @@ function apply(store: KeyValueMachine, { key, value }: Step): void {
   store.apply(command, 0, command.length, result)
 }
 
-/** Holds what it gets against the history. */
+/** A watcher that checks what it receives against the history. */
 class Client {
   token: string
   readonly map = new Map<string, string>()
@@ -206,7 +206,7 @@ test('a client that moves among replicas misses nothing, and no key goes back', 
     const client = new Client(history, random.chance(0.5) ? 'present' : '', where)
     let peer = pick()
     let waits = false
-    // An answer that comes when the client has gone is lost.
+    // A response that arrives after the client has gone is lost.
     let question = 0
     const ask = () => {
       const asked = ++question
@@ -246,7 +246,7 @@ test('a client that moves among replicas misses nothing, and no key goes back', 
   assert.ok(compactions > 10 && moves > 1000)
 })
 
-test('the log of a process that was stopped for a while has no gap: a watch goes on in it', () => {
+test('the log of a process that was paused has no gap: a watch continues in it', () => {
   const random = new Random(1)
   const history = new History()
   for (let i = 0; i < 20; i++) history.add(random)
@@ -269,7 +269,7 @@ test('the log of a process that was stopped for a while has no gap: a watch goes
   assert.ok(client.map.size > 0)
 })
 
-test('a token of a later epoch, or anything else, is refused; one of another cluster begins anew', () => {
+test('a token of a later epoch, or a malformed one, is refused; a token of another cluster restarts the watch', () => {
   const random = new Random(1)
   const peer = new Peer(new History(), random, 1 << 20)
   let token = ''

@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { Interpreter, SCRIPT_STEPS } from '../../../src/store/lua/interpreter.ts'
 import { run } from './runs.ts'
 
-const test = suite('the bound of a script')
+const test = suite('the limits of a script')
 
 /** Runs it at two instances with different histories, which must agree. */
 function end(program: string) {
@@ -64,7 +64,7 @@ test('deep recursion is an error of Lua, at the same depth everywhere', () => {
   assert.match(depth('return coroutine.wrap(f)()'), calls)
 })
 
-test('memory ends at the same place everywhere, and a script may go on after that', () => {
+test('memory runs out at the same point everywhere, and a script may continue afterwards', () => {
   const program = `
     local text = 'x'
     local isDone, problem = pcall(function() while true do text = text .. text end end)
@@ -72,7 +72,7 @@ test('memory ends at the same place everywhere, and a script may go on after tha
   assert.is(end(program).reply, '*3\r\n$5\r\nfalse\r\n$17\r\nnot enough memory\r\n:2097152\r\n')
 })
 
-test('addresses, the order of pairs, garbage and what is no number are the same everywhere', () => {
+test('addresses, the order of pairs, garbage collection and NaN are the same everywhere', () => {
   end('return {tostring({}), tostring(function() end), tostring(coroutine.create(print or tostring))}')
   end('local t, s = {}, "" for i = 1, 99 do t[{}] = i end for k, v in pairs(t) do s = s .. v end return s')
   end(`

@@ -11,7 +11,7 @@ const test = suite('random scripts')
 const PROGRAMS = rounds(400)
 const LIMIT_MS = 40
 
-/** Of the processor, in the shortest of some runs: what other processes take from this one does not count. */
+/** The CPU time of the shortest of several runs, so that load from other processes does not count. */
 function shortestMs(lua: Interpreter, program: string): number {
   let shortest = Number.POSITIVE_INFINITY
   for (let tries = 0; tries < 20 && shortest > LIMIT_MS; tries++) {
@@ -31,7 +31,7 @@ test('any program ends in time, in the same step and with the same reply, whatev
   for (let at = 0; at < PROGRAMS; at++) {
     const program = programs.next()
     const ending = run(first, program)
-    // The second one has run others, and half of them only.
+    // The second instance has run other programs, and only half of these.
     if (at % 2 === 0) run(second, programs.next())
     const told = `program ${at} of seed ${seed}:\n${program}`
     assert.equal(run(second, program), ending, told)

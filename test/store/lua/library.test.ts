@@ -27,7 +27,7 @@ test('values of Lua become replies as Redis documents it', () => {
   assert.is(reply('return _G'), '*0')
 })
 
-test('a client that speaks version 3 gets its types', () => {
+test('a RESP3 client gets RESP3 types', () => {
   const reply3 = (program: string) => reply(program, { version: 3 })
   assert.is(reply3('return {false, {double = 3.5}, {set = {a = true}}}'), '*3 _ ,3.5 ~1 $1 a')
   assert.is(reply3('redis.setresp(3) return {true, false}'), '*2 #t #f')

@@ -18,7 +18,7 @@ const NUMBERS = [
   ...['2^63', '2^63 - 1024', '-2^63', '-2^63 - 2048', '2^64', '2^64 - 2048', '1e300', '1/0', '-1/0', '0/0'],
 ]
 
-/** The port of a real Redis that has just been started: its answers are written into the file. */
+/** The port of a freshly started real Redis, whose replies are written into the file. */
 const REAL = process.env.EPAXOS_REDIS_PORT_TO_RECORD
 
 /** In plain ASCII; errors without their place. Which sign 0/0 and its like have differs between functions of C. */

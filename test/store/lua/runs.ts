@@ -10,7 +10,7 @@ export interface Input {
   readonly call?: (...given: Parameters<ScriptInput['call']>) => Uint8Array
 }
 
-/** Answers `GET` with no value, everything else with the number of its arguments. */
+/** Replies to `GET` with null, and to everything else with the number of its arguments. */
 const someReply: NonNullable<Input['call']> = (args) =>
   Buffer.from(Buffer.from(args[0] as Uint8Array).toString() === 'GET' ? '$-1\r\n' : `:${args.length}\r\n`)
 
