@@ -119,7 +119,7 @@ export async function repeat(
     return measure(world, make(world), { locations: places, clients, conflicts }).map((one) => one[latency])
   }
   // As in the paper: everybody is asked, and nobody is waited for.
-  const plain = { timing: { ...DEFAULT_TIMING, patienceMs: 0 }, isThrifty: () => false }
+  const plain = { timing: { ...DEFAULT_TIMING, quorumTimeoutMs: 0 }, isThrifty: () => false }
   return {
     here: latencies((world) => {
       if (run === 'Multi-Paxos') return multiPaxos(world)

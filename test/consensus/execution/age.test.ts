@@ -129,7 +129,7 @@ test('a client cannot send a tick, and a damaged one is no group', () => {
   reader.open(whole, 0)
   assert.equal([reader.kind, reader.first, reader.acknowledged], [GroupKind.tick, 7, 3])
   whole.fill(0xff, 12, 20)
-  throws(() => new GroupReader().open(whole, 0), /a tick/)
+  throws(() => new GroupReader().open(whole, 0), /invalid tick/)
 })
 
 test('with as many tombstones as allowed no session with a chosen name is closed, and there are too many names', () => {

@@ -136,7 +136,7 @@ test('commits may come while instances are executed, running again may not', () 
   assert.equal(seen, [1, 2], 'the order is a copy')
   executor.run()
   assert.equal(seen, [1, 2, 3])
-  assert.match(String(nested), /not re-entered/)
+  assert.match(String(nested), /not be re-entered/)
 })
 
 test('a client retries at another replica: applied once, the first result returned (scenario 15)', () => {
@@ -303,7 +303,7 @@ test('a machine learns each command ahead, once and in order, whether it is then
   const told: string[] = []
   const applied: string[] = []
   class LoadingMachine extends PrintingMachine {
-    loadAhead(bytes: Uint8Array, ranges: Int32Array, count: number): void {
+    prefetch(bytes: Uint8Array, ranges: Int32Array, count: number): void {
       assert.ok(count > 1, 'one alone has nothing to wait together with')
       for (let i = 0; i < count; i++)
         told.push(Buffer.from(bytes.subarray(ranges[2 * i], ranges[2 * i + 1])).toString())

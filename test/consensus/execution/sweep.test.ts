@@ -88,7 +88,7 @@ test('a result that was swept is gone, and its request is remembered: it is neve
   execute(table, 'small', 1, 10)
   const { bytes, numbers } = table.kept
   assert.is(bytes, 8 * 100_000 + 10 + 9 * RESULT_COST_BYTES)
-  assert.equal(table.sweep(0), { forgotten: ['large'], cut: [], expired: [] })
+  assert.equal(table.sweep(0), { resultsDropped: ['large'], cut: [], expired: [] })
   assert.equal(table.kept, { bytes: 10 + RESULT_COST_BYTES, numbers, sessions: 2, tombstones: 0 })
   for (let number = 1; number <= 8; number++) assert.is(judge(table, 'large', number), Status.gone)
   assert.is(judge(table, 'large', 9), Status.applied)

@@ -149,7 +149,7 @@ test('a machine that does not take over the state ends the replica: the other ha
   const restore = () => {
     throw new EpaxosError('corrupt', 'a state that this machine does not know')
   }
-  const machine: StateMachine = Object.assign(new KeyValueMachine(), { restoring: undefined, restore })
+  const machine: StateMachine = Object.assign(new KeyValueMachine(), { beginRestore: undefined, restore })
   try {
     await leaveBehind(trio, LONG)
     await trio.start(LAGGARD, machine)

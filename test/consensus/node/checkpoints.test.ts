@@ -164,7 +164,7 @@ function restoredAtOnce(): StateMachine {
     for (const _ of steps);
     finish()
   }
-  return Object.assign(machine, { restoring: undefined, restore })
+  return Object.assign(machine, { beginRestore: undefined, restore })
 }
 
 for (const makeMachine of [() => new KeyValueMachine(), restoredAtOnce]) {
@@ -208,7 +208,7 @@ test('a machine that refuses an undamaged checkpoint ends the replica, though th
     throw new EpaxosError('corrupt', 'an image of another version')
   }
   const restoring = () => ({ steps: steps(), finish: assert.unreachable })
-  subject.makeMachine = () => Object.assign(new KeyValueMachine(), { restoring })
+  subject.makeMachine = () => Object.assign(new KeyValueMachine(), { beginRestore: restoring })
   const error = (await subject.restart().catch((error) => error)) as EpaxosError
   assert.is(error.message, 'an image of another version')
 })

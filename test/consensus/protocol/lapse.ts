@@ -11,7 +11,7 @@ const { commit, heartbeat, preAccept, recover, tryRecover, validate } = MessageT
 /** Nothing happens by itself before the end of a run. */
 const TIMING = {
   ...{ heartbeatMs: 1e9, idleHeartbeatMs: 1e9, suspectMs: 1e9 },
-  ...{ lookMs: 1, retryMs: 1, recoverMs: 1, maxRetryMs: 4, patienceMs: 1 },
+  ...{ checkIntervalMs: 1, retryMs: 1, recoverMs: 1, maxRetryMs: 4, quorumTimeoutMs: 1 },
 }
 
 /**

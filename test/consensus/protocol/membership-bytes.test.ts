@@ -87,7 +87,7 @@ test('a flipped bit gives another membership or an error, never anything else', 
 })
 
 test('the ids that earlier versions wrote behind the members are read, and mean nothing', () => {
-  const value = { ...drawn(new Random(3)), isReadOnly: false, level: { format: 0, machine: 0 } }
+  const value = { ...drawn(new Random(3)), isReadOnly: false, clusterVersion: { format: 0, machine: 0 } }
   const bytes = encodeMembership(value)
   const earlier = Uint8Array.of(...bytes.subarray(0, bytes.length - 4), 7, 0, 0, 0, 9, 0, 0, 0)
   new DataView(earlier.buffer).setUint32(12, 2, true)
@@ -106,7 +106,7 @@ test('an address has a limit', () => {
   const at = (length: number) =>
     membership(1, [{ id: 0, address: 'x'.repeat(length), incarnation: Uint8Array.of(1, ...new Array(15).fill(0)) }])
   assert.equal(decodeMembership(encodeMembership(at(MAX_ADDRESS_BYTES))), at(MAX_ADDRESS_BYTES))
-  throws(() => encodeMembership(at(MAX_ADDRESS_BYTES + 1)), /address of 263 bytes/)
+  throws(() => encodeMembership(at(MAX_ADDRESS_BYTES + 1)), /address too long: .* got 263/)
 })
 
 test('an address that is not UTF-8 is malformed', () => {
