@@ -30,26 +30,26 @@ test('exactly the inserted records are found, while records are added and remove
   const seed = freshSeed()
   const random = new Random(seed)
   let operations = 0
-  for (const most of [30, 300, 5000]) {
+  for (const max of [30, 300, 5000]) {
     const index = new GrowingHashIndex(8)
     const model = new Map<number, number>()
     let nextHandle = 0
-    for (let round = 0; round < 4 * most; round++, operations++) {
-      const told = `seed ${seed}, at most ${most}, round ${round}`
+    for (let round = 0; round < 4 * max; round++, operations++) {
+      const notified = `seed ${seed}, at most ${max}, round ${round}`
       const handle = random.below(nextHandle + 1)
       const hash = model.get(handle)
-      if (hash !== undefined && random.chance(model.size / most)) {
+      if (hash !== undefined && random.chance(model.size / max)) {
         index.vacate(hash, found(index, hash).get(handle) as number)
         model.delete(handle)
-        assert.not.ok(found(index, hash).has(handle), told)
+        assert.not.ok(found(index, hash).has(handle), notified)
       } else {
         const fresh = crowdedHash(random)
         index.insert(fresh, nextHandle)
         model.set(nextHandle, fresh)
-        assert.ok(found(index, fresh).has(nextHandle), told)
+        assert.ok(found(index, fresh).has(nextHandle), notified)
         nextHandle++
       }
-      assert.is(index.count, model.size, told)
+      assert.is(index.count, model.size, notified)
     }
     assert.equal(sorted(index.handles()), sorted(model.keys()), `seed ${seed}`)
     for (const [handle, hash] of model) assert.ok(found(index, hash).has(handle), `seed ${seed}, handle ${handle}`)

@@ -55,13 +55,13 @@ test('contains the state at its start, whatever changes while it is read', () =>
   for (let round = 0; round < 60; round++) {
     const subject = new Subject(random, random.pick([3, 40, 3000]))
     subject.steps(random.below(4000))
-    for (let images = 1 + random.below(3); images > 0; images--) {
+    for (let incrementals = 1 + random.below(3); incrementals > 0; incrementals--) {
       const values = new Map(subject.model.values)
-      const image = subject.machine.capture()
+      const incremental = subject.machine.capture()
       const chunks: Uint8Array[] = []
       const pace = random.pick([0, 5, 300])
       const end = random.chance(0.2) ? random.below(4) : Number.POSITIVE_INFINITY
-      for (const chunk of image.chunks) {
+      for (const chunk of incremental.chunks) {
         chunks.push(chunk.slice())
         chunk.fill(0xee)
         if (chunks.length > end) break
@@ -69,9 +69,9 @@ test('contains the state at its start, whatever changes while it is read', () =>
         steps++
       }
       const message = `seed ${seed}, round ${round}`
-      if (chunks.length > end) image.release()
+      if (chunks.length > end) incremental.release()
       else expectContents(restored(chunks), values, message)
-      image.release()
+      incremental.release()
       subject.steps(random.below(100))
       expectContents(subject.machine, subject.model.values, message)
     }
@@ -94,20 +94,20 @@ test('takes memory for what changes before it is read, never more than the whole
   const value = 'x'.repeat(100)
   for (let i = 0; i < 20_000; i++) apply(machine, putCommand(`k${i}`, value))
   const size = Buffer.concat([...machine.snapshot()]).length
-  const image = machine.capture()
-  assert.ok(image.waitingBytes < 100)
+  const incremental = machine.capture()
+  assert.ok(incremental.waitingBytes < 100)
   for (let round = 0; round < 3; round++) {
     for (let i = 0; i < 10_000; i++) apply(machine, putCommand(`k${i}`, `${round}`))
-    const waiting = image.waitingBytes
+    const waiting = incremental.waitingBytes
     assert.ok(waiting > 0.45 * size && waiting < 0.55 * size, `${waiting} of ${size}`)
   }
   for (let i = 0; i < 20_000; i++) apply(machine, deleteCommand(`k${i}`))
-  assert.ok(image.waitingBytes <= size)
+  assert.ok(incremental.waitingBytes <= size)
   apply(machine, putCommand('new', 'x'))
-  const copy = restored(image.chunks)
+  const copy = restored(incremental.chunks)
   assert.is(copy.size, 20_000)
   assert.is(machine.size, 1)
-  assert.is(image.waitingBytes, 0)
+  assert.is(incremental.waitingBytes, 0)
 })
 
 test('a step writes about one chunk, or visits a few thousand empty blocks', () => {
@@ -128,8 +128,8 @@ test('a step writes about one chunk, or visits a few thousand empty blocks', () 
 test('is unaffected if the state is replaced meanwhile', () => {
   const machine = new KeyValueMachine()
   for (let i = 0; i < 9000; i++) apply(machine, putCommand(`k${i}`, 'before'))
-  const image = machine.capture()
-  const chunks = image.chunks[Symbol.iterator]()
+  const incremental = machine.capture()
+  const chunks = incremental.chunks[Symbol.iterator]()
   const first = chunks.next().value as Uint8Array
   machine.restore(new KeyValueMachine().snapshot())
   apply(machine, putCommand('k1', 'after'))
@@ -138,30 +138,35 @@ test('is unaffected if the state is replaced meanwhile', () => {
   const copy = restored([first, ...rest])
   assert.is(copy.size, 9000)
   assert.is(text(apply(copy, getCommand('k1'))), '\0before')
-  image.release()
+  incremental.release()
   assert.is(restored(next.chunks).size, 1)
 })
 
 test('a snapshot with a missing, duplicate or changed entry is rejected', () => {
   const machine = new KeyValueMachine()
   for (const key of ['a', 'b', 'c']) apply(machine, putCommand(key, `value of ${key}`))
-  const image = Buffer.concat([...machine.capture().chunks])
-  const entry = (image.length - 12) / 3
-  const twice = Buffer.concat([image.subarray(0, 12 + 2 * entry), image.subarray(12, 12 + entry)])
-  const changed = Buffer.from(image)
-  changed[image.length - 1] = 0
-  for (const damaged of [twice, changed, image.subarray(0, 12 + 2 * entry), Buffer.concat([image, image])]) {
-    throws(() => restored([damaged]), 'corrupt')
+  const incremental = Buffer.concat([...machine.capture().chunks])
+  const entry = (incremental.length - 12) / 3
+  const twice = Buffer.concat([incremental.subarray(0, 12 + 2 * entry), incremental.subarray(12, 12 + entry)])
+  const changed = Buffer.from(incremental)
+  changed[incremental.length - 1] = 0
+  for (const corrupt of [
+    twice,
+    changed,
+    incremental.subarray(0, 12 + 2 * entry),
+    Buffer.concat([incremental, incremental]),
+  ]) {
+    throws(() => restored([corrupt]), 'corrupt')
   }
-  assert.is(restored([image]).size, 3)
+  assert.is(restored([incremental]).size, 3)
 })
 
 test('one at a time', () => {
   const machine = new KeyValueMachine()
-  const image = machine.capture()
+  const incremental = machine.capture()
   throws(() => machine.capture(), /one snapshot/)
-  image.release()
-  image.release()
+  incremental.release()
+  incremental.release()
   machine.capture()
 })
 

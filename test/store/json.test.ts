@@ -290,9 +290,9 @@ test('full and incremental snapshots restore the state, and corruption is detect
   }
   const machine = jsonMachine(commands)
   for (let i = 0; i < 1000; i++) call(machine, 'set', `key ${i}`, { i })
-  const image = machine.capture()
-  const chunks = [...image.chunks]
-  image.release()
+  const incremental = machine.capture()
+  const chunks = [...incremental.chunks]
+  incremental.release()
   for (const given of [[...machine.snapshot()], chunks]) {
     const other = machine.fresh()
     assert.is(call(other, 'get', 'key 7'), undefined)

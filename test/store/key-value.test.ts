@@ -180,17 +180,17 @@ test('the effects of a command do not depend on its result budget, and the resul
   const seed = freshSeed()
   const random = new Random(seed)
   const full = new KeyValueMachine()
-  const cramped = new KeyValueMachine()
+  const overBudget = new KeyValueMachine()
   let missing = 0
   for (let i = 0; i < 10_000; i++) {
     const command = encodeStep(randomStep(random, 12))
     const result = apply(full, command)
-    const room = random.below(result.length + 2) - 1
-    const within = applyWithin(cramped, command, room)
+    const budget = random.below(result.length + 2) - 1
+    const within = applyWithin(overBudget, command, budget)
     if (within !== null) assert.equal(within, result, `seed ${seed}, step ${i}`)
     else missing++
-    if (room >= result.length) assert.ok(within !== null, `seed ${seed}, step ${i}`)
-    assert.is(cramped.stateHash(), full.stateHash(), `seed ${seed}, step ${i}`)
+    if (budget >= result.length) assert.ok(within !== null, `seed ${seed}, step ${i}`)
+    assert.is(overBudget.stateHash(), full.stateHash(), `seed ${seed}, step ${i}`)
   }
   assert.ok(missing > 100, `seed ${seed}: ${missing}`)
 })
@@ -291,9 +291,9 @@ test('a snapshot is restored wherever its chunks are cut, and a corrupt one chan
   assert.is(copy.stateHash(), machine.stateHash())
   assert.is(copy.size, 2000)
 
-  for (const damaged of [whole.subarray(0, whole.length - 1), Buffer.concat([whole, whole]), whole.subarray(2)]) {
+  for (const corrupt of [whole.subarray(0, whole.length - 1), Buffer.concat([whole, whole]), whole.subarray(2)]) {
     assert.is(
-      codeOf(() => copy.restore([damaged])),
+      codeOf(() => copy.restore([corrupt])),
       ErrorCode.corrupt,
     )
     assert.is(copy.stateHash(), machine.stateHash())

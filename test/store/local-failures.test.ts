@@ -146,14 +146,14 @@ test('a failed allocation while a read frees pages stops the replica', () => {
   apply(store, collectionCommand('rpush', [utf8('list')], elements))
   apply(store, deleteCommand('list'))
   // While a checkpoint is written, each page is copied before it is freed.
-  const image = store.capture()
+  const incremental = store.capture()
   const read = getCommand('k')
   const results = new ResultWriter()
   results.beginGroup()
   withMethod(ChunkWriter.prototype, 'bytes', failAllocation, () => {
     throws(() => results.read(store, read, 0, read.length), [ProtocolError, /allocation failed/])
   })
-  image.release()
+  incremental.release()
 })
 
 test('a failed allocation for the reply to a command of a script stops the replica', () => {

@@ -84,16 +84,16 @@ export function randomAction(random: Random, nowMs: number): Action {
     }),
     () => {
       const onlyIf = random.pick([undefined, 'absent', 'present'] as const)
-      const lifetime = random.pick([undefined, 'keep', ttl === 'persist' ? { inMs: 5 } : ttl] as const)
+      const randomTtl = random.pick([undefined, 'keep', ttl === 'persist' ? { inMs: 5 } : ttl] as const)
       const returnOld = random.chance(0.5)
-      const options = { ...(onlyIf && { onlyIf }), ...(lifetime && { ttl: lifetime }), returnOld }
+      const options = { ...(onlyIf && { onlyIf }), ...(randomTtl && { ttl: randomTtl }), returnOld }
       return {
         command: setCommand(key, latin1(value), options),
         act: (entries, now) => {
           const old = entries.get(key)
           const isMet = onlyIf === undefined || (old === undefined) === (onlyIf === 'absent')
           const kept = old?.expiresAt ?? 0
-          const expiresAt = lifetime === 'keep' ? kept : expiryOf(lifetime ?? 'persist', now, old)
+          const expiresAt = randomTtl === 'keep' ? kept : expiryOf(randomTtl ?? 'persist', now, old)
           if (isMet) put(entries, key, value, expiresAt, now)
           return [isMet ? done : unmet, returnOld && old !== undefined ? `\x01${old.value}` : '']
         },

@@ -132,10 +132,10 @@ test('a snapshot holds the expiry times at its start; the same state has the sam
     for (let i = 0; i < 300; i++) step()
     const then = new Map(entries)
     const hash = machine.stateHash()
-    const image = machine.capture()
+    const incremental = machine.capture()
     for (let i = 0; i < 20; i++) step()
     const copy = new KeyValueMachine()
-    copy.restore(image.chunks)
+    copy.restore(incremental.chunks)
     expectEntries(copy, then, `seed ${seed}`)
     assert.is(copy.stateHash(), hash)
     const rebuilt = new KeyValueMachine()
@@ -312,11 +312,11 @@ test('a clear after other changes in a sequence is rolled back together with the
   const large = [putCommand('large', 'x'.repeat(MAX_VALUE_BYTES)), ...new Array(5).fill(getCommand('large'))]
   assert.is(readResult(apply(store, sequenceCommand([...steps, ...large]))).outcome, ResultOutcome.tooLarge)
   assert.equal([store.stateHash(), store.size, store.expiries.nextMs], [before, 3, 5001])
-  const told: string[] = []
+  const notified: string[] = []
   store.changed = (bytes, start, end, value, from, to) =>
-    void told.push(`${latin1(bytes, start, end)} ${value ? latin1(value, from, to) : 'gone'}`)
+    void notified.push(`${latin1(bytes, start, end)} ${value ? latin1(value, from, to) : 'gone'}`)
   assert.is(readResult(apply(store, sequenceCommand(steps))).outcome, ResultOutcome.done)
-  const last = new Map(told.map((change) => change.split(' ') as [string, string]))
+  const last = new Map(notified.map((change) => change.split(' ') as [string, string]))
   assert.equal([...last].sort(), [
     ['a', 'gone'],
     ['b', 'gone'],

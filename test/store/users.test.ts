@@ -73,9 +73,9 @@ test('snapshots contain the users at their start, and snapshots without users ke
   const store = new KeyValueMachine()
   apply(store, putCommand('k', 'v'))
   const before = Buffer.concat([...store.snapshot()])
-  const image = store.capture()
+  const incremental = store.capture()
   apply(store, put('ann', 'read'))
-  assert.equal(Buffer.concat([...image.chunks]), before)
+  assert.equal(Buffer.concat([...incremental.chunks]), before)
   apply(store, put('bob', 'write:b/'))
   const hash = store.stateHash()
   const later = store.capture()
@@ -134,11 +134,11 @@ test('passwords in commands must have the standard iteration count; those in a s
     assert.is(apply(store, command)[0], ResultOutcome.invalid)
   }
   apply(store, put('ann', 'read'))
-  const image = Buffer.concat([...store.snapshot()])
+  const incremental = Buffer.concat([...store.snapshot()])
   const bytes = Buffer.alloc(4)
   bytes.writeUInt32LE(ITERATIONS)
-  image.writeUInt32LE(100_000, image.indexOf(bytes))
-  assert.is(restored([image]).users.find('ann')?.credentials.iterations, 100_000)
+  incremental.writeUInt32LE(100_000, incremental.indexOf(bytes))
+  assert.is(restored([incremental]).users.find('ann')?.credentials.iterations, 100_000)
 })
 
 test('the client proof and the server signature show knowledge of the password, for one exchange', async () => {
@@ -152,11 +152,11 @@ test('the client proof and the server signature show knowledge of the password, 
     salt: credentials.salt,
     iterations: credentials.iterations,
   }
-  const { proof, signature: answer } = await proveUser(
+  const { proof, signature } = await proveUser(
     await saltedPassword('correct horse', credentials.salt, 100_000),
     exchange,
   )
-  assert.equal(await verifyProof(credentials, exchange, proof), answer)
+  assert.equal(await verifyProof(credentials, exchange, proof), signature)
   const others = [
     { ...exchange, serverNonce: new Uint8Array(32).fill(3) },
     { ...exchange, clientNonce: new Uint8Array(32).fill(3) },

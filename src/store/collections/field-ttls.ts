@@ -37,11 +37,11 @@ export const FIELD_TTLS: CollectionOperations = {
   hexpireat: writes((context) => expire(context, 1000, true)),
   hpexpireat: writes((context) => expire(context, 1, true)),
   httl: reads((context) =>
-    tell(context, (expiresAt, stampMs) => Math.ceil(remainingMs(context, expiresAt, stampMs) / 1000)),
+    writeCodes(context, (expiresAt, stampMs) => Math.ceil(remainingMs(context, expiresAt, stampMs) / 1000)),
   ),
-  hpttl: reads((context) => tell(context, (expiresAt, stampMs) => remainingMs(context, expiresAt, stampMs))),
-  hexpiretime: reads((context) => tell(context, (expiresAt) => Math.ceil(expiresAt / 1000))),
-  hpexpiretime: reads((context) => tell(context, (expiresAt) => expiresAt)),
+  hpttl: reads((context) => writeCodes(context, (expiresAt, stampMs) => remainingMs(context, expiresAt, stampMs))),
+  hexpiretime: reads((context) => writeCodes(context, (expiresAt) => Math.ceil(expiresAt / 1000))),
+  hpexpiretime: reads((context) => writeCodes(context, (expiresAt) => expiresAt)),
   hpersist: writes((context) => {
     // A wrong type is said first.
     context.find(context.keys[0], 'hash')
@@ -230,7 +230,7 @@ export function fieldOptions(
 ): FieldOptions {
   let ttl: FieldTtl | null = null
   let stays = false
-  const lifetime = (word: string, at: number): number => {
+  const parseTtl = (word: string, at: number): number => {
     if (word !== stay && !/^(EX|PX)(AT)?$/.test(word)) return 0
     if (ttl !== null || stays) {
       throw new ReplyError(`ERR Only one of EX, PX, EXAT, PXAT or ${stay} arguments can be specified`)
@@ -249,7 +249,7 @@ export function fieldOptions(
     several: () => 'ERR Only one of FXX or FNX arguments can be specified',
     noFields: 'ERR wrong number of arguments',
     badCount: 'ERR invalid number of fields',
-    other: lifetime,
+    other: parseTtl,
   })
   return { ...found, ttl, stays }
 }
@@ -316,7 +316,7 @@ function each(
   if (hasChanged) hash?.save()
 }
 
-function tell(context: CommandContext, shown: (expiresAt: number, stampMs: number) => number): void {
+function writeCodes(context: CommandContext, shown: (expiresAt: number, stampMs: number) => number): void {
   const hash = context.find(context.keys[0], 'hash')
   const fields = fieldsOf(context, 0)
   context.out.array(fields.length)

@@ -46,7 +46,7 @@ class Hour {
   readonly #cutUntilMs: number[]
   #nowMs = 0
   /** How far apart two members ever were while both knew the time. */
-  mostApartMs = 0
+  maxApartMs = 0
   /** How often a member was asked, and how often it knew the time. */
   asked = 0
   known = 0
@@ -134,7 +134,7 @@ class Hour {
     const times = up.map(({ time }) => time.now()).filter((time) => time !== null)
     this.asked += up.length
     this.known += times.length
-    if (times.length > 1) this.mostApartMs = Math.max(this.mostApartMs, Math.max(...times) - Math.min(...times))
+    if (times.length > 1) this.maxApartMs = Math.max(this.maxApartMs, Math.max(...times) - Math.min(...times))
   }
 }
 
@@ -144,7 +144,7 @@ test('is never 200 ms apart while two know it', () => {
   for (let seed = first; seed < first + SEEDS; seed++) {
     const hour = new Hour(seed)
     hour.run()
-    assert.ok(hour.mostApartMs < APART_MS, `seed ${seed}: ${hour.mostApartMs} ms apart`)
+    assert.ok(hour.maxApartMs < APART_MS, `seed ${seed}: ${hour.maxApartMs} ms apart`)
     asked += hour.asked
     known += hour.known
   }

@@ -35,10 +35,10 @@ async function ask(
   let said: string | null = null
   const { member, process } = cluster.replicas[id] as (typeof cluster.replicas)[0]
   process.run(() =>
-    member.requests.read(encodeGroup([command]), how, (answer) => {
-      if (answer.outcome !== 'done') said = answer.code
+    member.requests.read(encodeGroup([command]), how, (response) => {
+      if (response.outcome !== 'done') said = response.code
       else {
-        const { outcome, value } = readResult(onlyResult(answer.results))
+        const { outcome, value } = readResult(onlyResult(response.results))
         said = `${Object.keys(ResultOutcome)[outcome]} ${Buffer.from(value)}`.trim()
       }
     }),
@@ -48,7 +48,7 @@ async function ask(
 }
 
 /** Sets a key at one replica, and returns how long it is there at another. */
-async function lifetime(cluster: VirtualCluster, at: number, seenAt: number, ttlMs: number): Promise<number> {
+async function ttl(cluster: VirtualCluster, at: number, seenAt: number, ttlMs: number): Promise<number> {
   const key = `k${cluster.time.now}`
   const sinceMs = cluster.time.now
   assert.is(await ask(cluster, at, setCommand(key, 'v', { ttl: { inMs: ttlMs } })), 'done')
@@ -68,7 +68,7 @@ test('a key exists until its expiry time on all replicas, whatever the clock of 
       // A replica whose clock was set waits until the others confirm the time.
       await cluster.time.run(cluster.time.now + 2000)
       for (const at of [0, 1, 2]) {
-        const ms = await lifetime(cluster, at, (at + 1) % 3, 1000)
+        const ms = await ttl(cluster, at, (at + 1) % 3, 1000)
         assert.ok(ms >= 990 && ms < 1300, `${ms} ms, set at ${at}, clock ${wrong} off by ${off}`)
         count++
       }
@@ -84,7 +84,7 @@ test('a replica that is down delays the expiries it is responsible for by half a
   const cluster = await started()
   cluster.replicas[2]?.kill()
   for (let i = 0; i < 6; i++) {
-    const ms = await lifetime(cluster, 0, 1, 600 + i)
+    const ms = await ttl(cluster, 0, 1, 600 + i)
     assert.ok(ms >= 590 && ms < 1600, `${ms} ms`)
   }
 })
@@ -169,8 +169,8 @@ test('a command that accesses an overdue key executes after its expiry', async (
     assert.is(await ask(cluster, id, setCommand(lock, 'two', { onlyIf: 'absent', ttl })), 'unmet')
     await cluster.time.run(passedMs)
     const before = cluster.time.now
-    const answers = await Promise.all([ask(cluster, id, setCommand(lock, 'two', { onlyIf: 'absent', ttl }))])
-    assert.equal(answers, ['done'])
+    const responses = await Promise.all([ask(cluster, id, setCommand(lock, 'two', { onlyIf: 'absent', ttl }))])
+    assert.equal(responses, ['done'])
     assert.is(await ask(cluster, id, incrementCommand(counter)), 'done 1')
     assert.ok(cluster.time.now - before < 100)
   }
@@ -184,22 +184,22 @@ test('a lock that expires never has two holders while the clock of a replica jum
   const driftMs = 0.01 * ttlMs + 2
   const endMs = time.now + 20_000
   const lock = encodeGroup([setCommand('lock', 'v', { onlyIf: 'absent', ttl: { inMs: ttlMs } })])
-  const holders: { sentMs: number; answeredMs: number }[] = []
+  const holders: { sentMs: number; respondedMs: number }[] = []
   const knowing = new Set<unknown>()
   const take = (replica: (typeof replicas)[0]) => {
     const sentMs = time.now
-    replica.submit(lock, (answer) => {
+    replica.submit(lock, (response) => {
       if (time.now < endMs) time.after(3, () => take(replica), true)
       // After a start a replica may hear the wrong clock first: then it knows no time yet, and refuses. So does the one
       // whose clock jumps, again and again.
-      if (answer.outcome !== 'done') {
-        assert.is(answer.code, 'clock')
+      if (response.outcome !== 'done') {
+        assert.is(response.code, 'clock')
         assert.ok(replica === replicas[2] || !knowing.has(replica), 'the time is known for good')
         return
       }
       knowing.add(replica)
-      if (readResult(onlyResult(answer.results)).outcome === ResultOutcome.done) {
-        holders.push({ sentMs, answeredMs: time.now })
+      if (readResult(onlyResult(response.results)).outcome === ResultOutcome.done) {
+        holders.push({ sentMs, respondedMs: time.now })
       }
     })
   }
@@ -213,13 +213,13 @@ test('a lock that expires never has two holders while the clock of a replica jum
   await time.run(endMs + 1000)
   assert.is(knowing.has(replicas[0]) && knowing.has(replicas[1]), true)
   assert.ok(holders.length > 0.7 * (20_000 / ttlMs), `${holders.length} locks taken`)
-  for (const [i, { answeredMs }] of holders.slice(1).entries()) {
+  for (const [i, { respondedMs }] of holders.slice(1).entries()) {
     const before = holders[i] as (typeof holders)[0]
     assert.ok(
-      answeredMs >= before.sentMs + ttlMs - driftMs,
-      `taken ${answeredMs - before.sentMs} ms after the last one`,
+      respondedMs >= before.sentMs + ttlMs - driftMs,
+      `taken ${respondedMs - before.sentMs} ms after the last one`,
     )
-    assert.ok(answeredMs < before.answeredMs + ttlMs + 100, `free ${answeredMs - before.answeredMs} ms after that`)
+    assert.ok(respondedMs < before.respondedMs + ttlMs + 100, `free ${respondedMs - before.respondedMs} ms after that`)
   }
   volume('locks taken', holders.length)
 })

@@ -22,7 +22,7 @@ const WINDOW = 16
 const TIMEOUT_MS = 1000
 
 class Client {
-  readonly answers: string[] = []
+  readonly responses: string[] = []
   slot = 0
   last: Batch | null = null
   /** Words of the footprints of what was proposed. */
@@ -67,7 +67,7 @@ class Client {
       keys.map((key) => putCommand(key, 'v')),
       session,
     )
-    this.proposals.submit(group, nowMs, (answer: GroupResponse) => this.answers.push(answer.outcome))
+    this.proposals.submit(group, nowMs, (response: GroupResponse) => this.responses.push(response.outcome))
   }
 
   /** Executes the instance, and responds to its clients. */
@@ -111,13 +111,13 @@ test('a retry after an unknown outcome also joins it, and gets a response when i
   client.submit(['a'], FIRST)
   client.propose()
   client.proposals.poll(1000)
-  assert.equal(client.answers, ['unknown'])
+  assert.equal(client.responses, ['unknown'])
   client.submit(['a'], FIRST, 2000)
   assert.equal(client.propose(), [])
   client.proposals.poll(2999)
-  assert.equal(client.answers, ['unknown'])
+  assert.equal(client.responses, ['unknown'])
   client.executed(1, resultsOf(1), 0)
-  assert.equal(client.answers, ['unknown', 'done'])
+  assert.equal(client.responses, ['unknown', 'done'])
   client.submit(['a'], FIRST, 2000)
   assert.is(client.propose(2000).length, 1)
 })
@@ -131,35 +131,35 @@ test('waiting requests are counted, and abandoned, once', () => {
   client.proposals.abandon('closed', 'closed')
   assert.is(client.proposals.waiting, 0)
   client.executed(1, resultsOf(2), 0)
-  assert.equal(client.answers, ['unknown', 'unknown'])
+  assert.equal(client.responses, ['unknown', 'unknown'])
 })
 
 /** Three groups have executed; the turn had time to respond to one. */
-function withUnanswered(): Client {
+function withPendingResponses(): Client {
   const client = new Client()
   for (const key of ['a', 'b', 'c']) client.submit([key])
   client.propose()
   client.proposals.executed(1, resultsOf(3), 0)
   client.proposals.run(new Budget({ work: 1, ms: Number.POSITIVE_INFINITY, now: () => 0 }))
-  assert.equal(client.answers, ['done'])
+  assert.equal(client.responses, ['done'])
   assert.is(client.proposals.waiting, 2)
   return client
 }
 
 test('an executed request has no deadline, and gets its response before the epoch ends', () => {
-  const client = withUnanswered()
+  const client = withPendingResponses()
   client.proposals.poll(2 * TIMEOUT_MS)
-  assert.equal(client.answers, ['done'])
+  assert.equal(client.responses, ['done'])
   assert.equal(client.proposals.handOver(true), [])
-  assert.equal(client.answers, ['done', 'done', 'done'])
+  assert.equal(client.responses, ['done', 'done', 'done'])
   assert.not.ok(client.proposals.pending)
 })
 
 test('an executed request without a response yet is unknown after a process pause', () => {
-  const client = withUnanswered()
+  const client = withPendingResponses()
   client.proposals.abandon('timeout', 'the process of the replica was paused during the request')
   client.proposals.run(UNLIMITED)
-  assert.equal(client.answers, ['done', 'unknown', 'unknown'])
+  assert.equal(client.responses, ['done', 'unknown', 'unknown'])
 })
 
 test('while only reads are accepted, a write is refused without side effects, unless it is already in flight', () => {
@@ -170,7 +170,7 @@ test('while only reads are accepted, a write is refused without side effects, un
   throws(() => client.submit(['a']), 'disk_full')
   client.submit(['running'], FIRST)
   client.executed(1, resultsOf(1), 0)
-  assert.equal(client.answers, ['done', 'done'])
+  assert.equal(client.responses, ['done', 'done'])
   client.limits.onlyReads = false
   client.submit(['b'])
   assert.equal(client.propose(), [1 + 2 * 1])
@@ -222,7 +222,7 @@ test('a long turn does not count as queueing time', () => {
   client.submit(['a'], undefined, 0)
   client.submit(['b'], undefined, 2 * TIMEOUT_MS)
   assert.equal(client.propose(4 * TIMEOUT_MS), [1 + 2 * 2])
-  assert.equal(client.answers, [])
+  assert.equal(client.responses, [])
 })
 
 test('batches that became no-ops are proposed again in order, here or in the next epoch', () => {
@@ -257,12 +257,12 @@ test('a batch queued for too long is refused and never proposed, unless it was p
   client.propose(TIMEOUT_MS / 4)
   client.proposals.rejected(1)
   client.proposals.poll(TIMEOUT_MS / 2 + 1)
-  assert.equal(client.answers, ['refused'])
+  assert.equal(client.responses, ['refused'])
   client.proposals.poll(TIMEOUT_MS)
-  assert.equal(client.answers.slice(0, 2), ['refused', 'refused'], 'b waited, too')
+  assert.equal(client.responses.slice(0, 2), ['refused', 'refused'], 'b waited, too')
   client.submit(['a'], FIRST, TIMEOUT_MS)
-  assert.equal(new Set(client.answers.slice(2)), new Set(['unknown']), 'the rest was proposed')
-  assert.is(client.answers.length, 2 + WINDOW)
+  assert.equal(new Set(client.responses.slice(2)), new Set(['unknown']), 'the rest was proposed')
+  assert.is(client.responses.length, 2 + WINDOW)
   for (let slot = 2; slot <= WINDOW; slot++) client.executed(slot, resultsOf(1), TIMEOUT_MS)
   assert.is(client.propose(TIMEOUT_MS).length, 2, 'what became a no-op, and the repetition of a')
 })
@@ -273,9 +273,9 @@ test('groups that wait for other replicas get their own instance after the other
   for (const keys of [['a'], ['b', 'hot'], ['c'], ['b'], ['d', 'e']]) client.submit(keys)
   assert.equal(client.propose(), [1 + 2 * 4, 1 + 2 * 3])
   client.executed(2, resultsOf(2), 0)
-  assert.equal(client.answers, ['done', 'done'])
+  assert.equal(client.responses, ['done', 'done'])
   client.executed(1, resultsOf(3), 0)
-  assert.is(client.answers.length, 5)
+  assert.is(client.responses.length, 5)
 })
 
 test('a group that waits for an own instance is blocked only if that instance waits for other replicas', () => {

@@ -62,16 +62,16 @@ async function withMembers(
 
 function read(member: EpochRunner, commands: readonly Uint8Array[], mode: ReadMode): Promise<GroupResponse> {
   return new Promise((resolve) => {
-    member.requests.read(encodeGroup(commands), mode, (answer) => {
-      resolve(answer.outcome === 'done' ? { ...answer, results: answer.results.slice() } : answer)
+    member.requests.read(encodeGroup(commands), mode, (response) => {
+      resolve(response.outcome === 'done' ? { ...response, results: response.results.slice() } : response)
     })
   })
 }
 
 /** The values of a group of gets; `crowded` for those that were not read. */
-function valuesOf(answer: GroupResponse): string[] {
-  assert.is(answer.outcome, 'done')
-  const reader = new ResultReader((answer as GroupResponse & { outcome: 'done' }).results)
+function valuesOf(response: GroupResponse): string[] {
+  assert.is(response.outcome, 'done')
+  const reader = new ResultReader((response as GroupResponse & { outcome: 'done' }).results)
   const values: string[] = []
   while (reader.next()) {
     const isRead = reader.status === Status.applied
@@ -97,12 +97,12 @@ test('journal nothing and create no instance on any replica, and see every ackno
     const instances = first.member.member.core.committed
     for (const { member } of opened) {
       for (let round = 0; round < 50; round++) {
-        const answers = await Promise.all([
+        const responses = await Promise.all([
           read(member, [getCommand('k0'), getCommand('k1')], 'linearizable'),
           read(member, [getCommand('k2'), getCommand('k3'), getCommand('k2')], 'linearizable'),
           read(member, [], 'linearizable'),
         ])
-        assert.equal(answers.map(valuesOf), [['16', '17'], ['18', '19', '18'], []])
+        assert.equal(responses.map(valuesOf), [['16', '17'], ['18', '19', '18'], []])
       }
       assert.is(member.member.reads.counts.complete, 150)
     }
@@ -131,11 +131,12 @@ test('of several keys, or with a write, or by name, go through the log', () =>
 test('are refused if they are malformed, too many at a time, or the replica is not ready', () =>
   withMembers(5000, async ([first]) => {
     const { member } = first as Opened
-    const codeOf = async (answer: Promise<GroupResponse>) => ((await answer) as GroupResponse & { code?: string }).code
+    const codeOf = async (response: Promise<GroupResponse>) =>
+      ((await response) as GroupResponse & { code?: string }).code
     assert.is(await codeOf(read(member, [Uint8Array.of(99)], 'linearizable')), 'bad_command')
     const many = new Array(MAX_OPEN_READS / 2 + 1).fill(getCommand('a'))
-    const answers = [read(member, many, 'linearizable'), read(member, many, 'linearizable')]
-    assert.equal(await Promise.all(answers.map(codeOf)), [undefined, 'busy'])
+    const responses = [read(member, many, 'linearizable'), read(member, many, 'linearizable')]
+    assert.equal(await Promise.all(responses.map(codeOf)), [undefined, 'busy'])
     assert.is(await codeOf(read(member, many, 'linearizable')), undefined, 'there is room again')
     member.close()
     assert.is(await codeOf(read(member, [getCommand('a')], 'linearizable')), 'not_ready')
@@ -184,25 +185,25 @@ test('many groups that wait for such a key get partial responses over several tu
     const [first, second] = opened as [Opened, Opened]
     await read(first.member, [putCommand('large', new Uint8Array(MAX_VALUE_BYTES))], 'log')
     beginSlowWrite(second)
-    let most = 0
+    let max = 0
     let bytes = 0
     second.member.onTurn(() => {
       bytes = 0
     })
     const gets = encodeGroup([getCommand('slow'), getCommand('large')])
     const groups = (4 * WORK_PER_TURN) / MAX_VALUE_BYTES
-    let answered = 0
+    let responded = 0
     for (let i = 0; i < groups; i++) {
-      second.member.requests.read(gets, 'linearizable', (answer) => {
-        assert.is(answer.outcome, 'done')
-        bytes += (answer as GroupResponse & { outcome: 'done' }).results.length
-        most = Math.max(most, bytes)
-        answered++
+      second.member.requests.read(gets, 'linearizable', (response) => {
+        assert.is(response.outcome, 'done')
+        bytes += (response as GroupResponse & { outcome: 'done' }).results.length
+        max = Math.max(max, bytes)
+        responded++
       })
     }
-    await until(() => answered === groups, 'all answers')
+    await until(() => responded === groups, 'all answers')
     assert.is(second.member.member.reads.counts.partial, groups)
-    assert.ok(most < WORK_PER_TURN + 2 * MAX_VALUE_BYTES, `${most} bytes in a turn`)
+    assert.ok(max < WORK_PER_TURN + 2 * MAX_VALUE_BYTES, `${max} bytes in a turn`)
   }))
 
 test.run()

@@ -45,19 +45,19 @@ function openReads() {
 test('a group is served when all of its keys may be read, in whichever order', () => {
   for (const first of [0, 1]) {
     const opened = openReads()
-    const answers: number[][] = []
-    opened.submit(['a', 'b'], (answer) => {
-      const reader = new ResultReader(answer.outcome === 'done' ? answer.results : new Uint8Array())
+    const responses: number[][] = []
+    opened.submit(['a', 'b'], (response) => {
+      const reader = new ResultReader(response.outcome === 'done' ? response.results : new Uint8Array())
       const statuses: number[] = []
       while (reader.next()) statuses.push(reader.status)
-      answers.push(statuses)
+      responses.push(statuses)
     })
     opened.reads.turn()
     for (const at of [first, 1 - first]) {
       opened.asked[at]?.finished()
       opened.reads.run(UNLIMITED)
     }
-    assert.equal(answers, [[Status.applied, Status.applied]])
+    assert.equal(responses, [[Status.applied, Status.applied]])
   }
 })
 

@@ -8,7 +8,7 @@ import { suite } from '../../support/suite.ts'
 const test = suite('sweeps of the sessions')
 
 test('a table that is full right after a sweep is swept again at once, and then after a pause', () => {
-  const answers: (() => void)[] = []
+  const responses: (() => void)[] = []
   const empty = { bytes: 0, numbers: 0, sessions: 0, tombstones: 0 }
   let kept = empty
   const keptBy = (kind: SessionKind) => (kind === 'chosen' ? kept : empty)
@@ -17,14 +17,14 @@ test('a table that is full right after a sweep is swept again at once, and then 
     ...{ sessions: sessions as unknown as SessionTable, ttlMs: 1e9, notReady: () => null },
     ...{ core: { id: 0 }, identity: { members: { epoch: 0, isReadOnly: false } } },
     limits: new WriteLimits(sessions as unknown as SessionTable, false),
-    proposals: { submitAlone: (_, respond) => void answers.push(respond as () => void) },
+    proposals: { submitAlone: (_, respond) => void responses.push(respond as () => void) },
   })
   const swept = (bytes: number, nowMs: number): number => {
-    for (const answer of answers.splice(0)) answer()
+    for (const response of responses.splice(0)) response()
     sessions.generation++
     kept = { ...empty, bytes }
     sweeper.poll(nowMs)
-    return answers.length
+    return responses.length
   }
   sweeper.poll(1)
   assert.is(swept(0, 10), 0)
@@ -32,7 +32,7 @@ test('a table that is full right after a sweep is swept again at once, and then 
   assert.is(swept(full, 20), 1, 'what executed in the same turn has filled it')
   assert.is(swept(full, 30), 0, 'sweeps make no room')
   sweeper.poll(6000)
-  assert.is(answers.length, 1)
+  assert.is(responses.length, 1)
 })
 
 test.run()

@@ -8,17 +8,17 @@ const LIMIT = 10_000
 
 /** Writes as much as is accepted, up to 1 byte per ms; returns the backlog size after each second. */
 function kept(limitBytes: number, seconds: number): number[] {
-  let [bytes, most] = [0, Number.POSITIVE_INFINITY]
-  const brake = new Throttle({
+  let [bytes, max] = [0, Number.POSITIVE_INFINITY]
+  const throttle = new Throttle({
     ...{ limitBytes, backlogBytes: () => bytes },
-    accept: (mostBytes) => {
-      most = mostBytes
+    accept: (maxBytes) => {
+      max = maxBytes
     },
   })
   const after: number[] = []
   for (let ms = 1; ms <= 1000 * seconds; ms++) {
-    brake.turned(ms)
-    if (1 <= most) bytes++
+    throttle.turned(ms)
+    if (1 <= max) bytes++
     if (ms % 1000 === 0) after.push(bytes)
   }
   return after
@@ -35,16 +35,16 @@ test('up to twice the limit, and for 5 s more, nothing is throttled; then each f
 
 test('small writes pass while large ones wait', () => {
   const MIB = 2 ** 20
-  let [bytes, most] = [0, Number.POSITIVE_INFINITY]
-  const accept = (mostBytes: number) => {
-    most = mostBytes
+  let [bytes, max] = [0, Number.POSITIVE_INFINITY]
+  const accept = (maxBytes: number) => {
+    max = maxBytes
   }
-  const brake = new Throttle({ limitBytes: 16 * MIB, backlogBytes: () => bytes, accept })
+  const throttle = new Throttle({ limitBytes: 16 * MIB, backlogBytes: () => bytes, accept })
   const refused = { small: 0, large: 0 }
   for (let ms = 1; ms <= 300_000; ms++) {
-    brake.turned(ms)
+    throttle.turned(ms)
     const attempt = (kind: 'small' | 'large', size: number) => {
-      if (size <= most) bytes += size
+      if (size <= max) bytes += size
       else refused[kind]++
     }
     attempt('large', 1600)
@@ -56,13 +56,17 @@ test('small writes pass while large ones wait', () => {
 })
 
 test('after a restart with a large backlog, writes are accepted as before', () => {
-  const most: number[] = []
-  const brake = new Throttle({ limitBytes: LIMIT, backlogBytes: () => 5 * LIMIT, accept: (bytes) => most.push(bytes) })
+  const max: number[] = []
+  const throttle = new Throttle({
+    limitBytes: LIMIT,
+    backlogBytes: () => 5 * LIMIT,
+    accept: (bytes) => max.push(bytes),
+  })
   // The replay has taken a minute.
-  for (let ms = 60_000; ms < 64_000; ms += 100) brake.turned(ms)
-  assert.ok(most.every((bytes) => bytes === Number.POSITIVE_INFINITY))
-  for (let ms = 64_000; ms < 70_000; ms += 100) brake.turned(ms)
-  assert.ok((most.at(-1) as number) > 50)
+  for (let ms = 60_000; ms < 64_000; ms += 100) throttle.turned(ms)
+  assert.ok(max.every((bytes) => bytes === Number.POSITIVE_INFINITY))
+  for (let ms = 64_000; ms < 70_000; ms += 100) throttle.turned(ms)
+  assert.ok((max.at(-1) as number) > 50)
 })
 
 test('without a limit nothing is throttled', () => {

@@ -157,9 +157,9 @@ class Client {
     this.#jumps = new Set(allKeys())
   }
 
-  take(answer: GroupResponse): void {
-    if (answer.outcome !== 'done') throw new Error(answer.message)
-    const { token, changes } = readChanges(onlyResult(answer.results))
+  take(response: GroupResponse): void {
+    if (response.outcome !== 'done') throw new Error(response.message)
+    const { token, changes } = readChanges(onlyResult(response.results))
     for (const { type, key, value } of changes) {
       if (type === ChangeType.compacted) {
         this.compactions++
@@ -194,7 +194,7 @@ const allKeys = () => Array.from({ length: KEYS }, (_, i) => `in:${i}`)
 test('a client that moves among replicas misses nothing, and no key goes back', () => {
   const seed = freshSeed()
   const random = new Random(seed)
-  let [moves, compactions, answers] = [0, 0, 0]
+  let [moves, compactions, responses] = [0, 0, 0]
   for (let round = 0; round < 300; round++) {
     const where = `seed ${seed}, round ${round}`
     const history = new History()
@@ -211,11 +211,11 @@ test('a client that moves among replicas misses nothing, and no key goes back', 
     const ask = () => {
       const asked = ++question
       waits = true
-      peer.watches.submit(encodeWatch(utf8('in:'), client.token), (answer) => {
+      peer.watches.submit(encodeWatch(utf8('in:'), client.token), (response) => {
         if (asked !== question) return
-        answers++
+        responses++
         waits = false
-        client.take(answer)
+        client.take(response)
       })
     }
     const isDone = () => peers.every(({ done }) => done.size === history.instances.length)
@@ -240,7 +240,7 @@ test('a client that moves among replicas misses nothing, and no key goes back', 
     assert.not(client.isReading, where)
     compactions += client.compactions
   }
-  volume('answers to a client that watches', answers)
+  volume('answers to a client that watches', responses)
   volume('moves of a client that watches', moves)
   volume('logs of changes that were too short', compactions)
   assert.ok(compactions > 10 && moves > 1000)
@@ -253,9 +253,9 @@ test('the log of a process that was paused has no gap: a watch continues in it',
   const peer = new Peer(history, random, 1 << 20)
   const client = new Client(history, '', 'stopped')
   const ask = () => {
-    const answers: GroupResponse[] = []
-    peer.watches.submit(encodeWatch(utf8('in:'), client.token), (answer) => answers.push(answer))
-    return answers
+    const responses: GroupResponse[] = []
+    peer.watches.submit(encodeWatch(utf8('in:'), client.token), (response) => responses.push(response))
+    return responses
   }
   const [first] = [ask(), peer.watches.turned(realClock.now())]
   client.take(first[0] as GroupResponse)
@@ -275,16 +275,16 @@ test('a token of a later epoch, or a malformed one, is refused; a token of anoth
   let token = ''
   let types: ChangeType[] = []
   const ask = (asked: string) => {
-    let answered: GroupResponse | null = null
-    peer.watches.submit(encodeWatch(utf8(''), asked), (answer) => {
-      answered = answer
-      if (answer.outcome !== 'done') return
-      const read = readChanges(onlyResult(answer.results))
+    let responded: GroupResponse | null = null
+    peer.watches.submit(encodeWatch(utf8(''), asked), (response) => {
+      responded = response
+      if (response.outcome !== 'done') return
+      const read = readChanges(onlyResult(response.results))
       token = read.token
       types = read.changes.map(({ type }) => type)
     })
     peer.watches.turned(realClock.now())
-    const { outcome, code, message } = answered as unknown as Exclude<GroupResponse, { outcome: 'done' }>
+    const { outcome, code, message } = responded as unknown as Exclude<GroupResponse, { outcome: 'done' }>
     if (outcome === 'refused') throw new EpaxosError(code, message)
   }
   ask('')

@@ -11,8 +11,8 @@ const reply = (program: string, input?: Input) => run(lua, program, input).reply
 /** Without the place where an error was raised. */
 const error = (program: string, input?: Input) => reply(program, input).replace(/ script: [0-9a-f]{40}, on/, ' at')
 /** A script whose commands all have one reply. */
-const given = (answer: string, program: string, version: 2 | 3 = 2) =>
-  reply(program, { version, call: () => Buffer.from(answer) })
+const given = (response: string, program: string, version: 2 | 3 = 2) =>
+  reply(program, { version, call: () => Buffer.from(response) })
 
 test('values of Lua become replies as Redis documents it', () => {
   assert.is(reply("return {1, 2.9, -2.9, 'a', nil, 5}"), '*4 :1 :2 :-2 $1 a')

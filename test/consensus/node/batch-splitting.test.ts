@@ -50,7 +50,7 @@ test('each group is in one part, with its keys, and no free group shares a key w
   const seed = freshSeed()
   const random = new Random(seed)
   for (let round = 0; round < 2000; round++) {
-    const list = (most: number) => Array.from({ length: random.below(most) }, () => random.below(30))
+    const list = (max: number) => Array.from({ length: random.below(max) }, () => random.below(30))
     const groups = Array.from({ length: 1 + random.below(8) }, (_, i) => ({ id: i, writes: list(4), reads: list(3) }))
     const held = new Set(list(3))
     const ends: GroupEnd[] = []
