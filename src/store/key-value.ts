@@ -189,13 +189,13 @@ export class KeyValueMachine implements StateMachine {
   }
 
   prefetch(bytes: Uint8Array, ranges: Int32Array, count: number): void {
-    const { prefetched: announced } = this.#table
-    announced.begin(bytes, count)
+    const { prefetched } = this.#table
+    prefetched.begin(bytes, count)
     for (let i = 0; i < count; i++) {
       const start = ranges[2 * i] as number
       const keyStart = start + ITEM_HEADER_BYTES
       const keyEnd = keyStart + readU16(bytes, start + 2)
-      if (!isList(bytes[start] as number) && keyEnd <= (ranges[2 * i + 1] as number)) announced.add(keyStart, keyEnd)
+      if (!isList(bytes[start] as number) && keyEnd <= (ranges[2 * i + 1] as number)) prefetched.add(keyStart, keyEnd)
     }
     this.#table.prefetch()
   }

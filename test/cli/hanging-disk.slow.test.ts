@@ -52,9 +52,9 @@ async function endOf(
     const strace = await hang(cli.pid)
     try {
       void fetch(`http://127.0.0.1:${port + 1}/kv/k`, { method: 'PUT', body: 'v' }).catch(() => {})
-      await until(() => /"not ready: the disk hangs"/.test(cli.stderr), 'the line about the disk')
+      await until(() => /"not ready: the disk is unresponsive"/.test(cli.stderr), 'the line about the disk')
       await stop(cli)
-      assert.is(cli.stderr.split('the disk hangs"').length, 2, 'one line for one reason')
+      assert.is(cli.stderr.split('the disk is unresponsive"').length, 2, 'one line for one reason')
       await until(() => !isRunning(cli.pid), 'the end')
     } finally {
       // Its parent and clients see the exit only after the tracer has detached.

@@ -60,7 +60,7 @@ export class Pages implements CollectionStorage {
     return this.table.size
   }
 
-  /** A command walks over so many bytes, or does what takes as long. Throws {@link LimitExceededError} beyond its limit. */
+  /** Charges a command for this many bytes of work. Throws {@link LimitExceededError} beyond its limit. */
   walk(bytes: number): void {
     this.walkedBytes += bytes
     if (this.walkedBytes > this.maxWalkedBytes) throw new LimitExceededError('the command is too much work')

@@ -136,7 +136,8 @@ function read(context: CommandContext): void {
     byKey.set(latin1(key), group)
     if (group === null) {
       throw new ReplyError(
-        `NOGROUP No such key '${nameOf(context, at)}' or consumer group '${latin1(name)}' in XREADGROUP with GROUP option`,
+        `NOGROUP No such key '${nameOf(context, at)}' or consumer group '${latin1(name)}' ` +
+          'in XREADGROUP with GROUP option',
       )
     }
     starts.push(startOf(ids[at] as string))

@@ -77,8 +77,8 @@ export function readId(text: string, missing = 0n): Id {
 }
 
 /**
- * The id for a new entry behind `last`: the given one, or what `*` stands for. Throws a {@link ReplyError} if it does not
- * come behind.
+ * The id for a new entry behind `last`: the given one, or what `*` stands for. Throws a {@link ReplyError} if it does
+ * not come behind.
  */
 export function newId(context: CommandContext, text: string, last: Id): Id {
   const smaller = 'ERR The ID specified in XADD is equal or smaller than the target stream top item'

@@ -267,7 +267,7 @@ test('a batch queued for too long is refused and never proposed, unless it was p
   assert.is(client.propose(TIMEOUT_MS).length, 2, 'what became a no-op, and the repetition of a')
 })
 
-test('groups that wait for other replicas get their own instance after the others, with the groups that follow them', () => {
+test('groups that wait for other replicas get their own, later instance, with the groups that follow them', () => {
   const client = new Client()
   client.unexecuted.set('hot', [0, 7])
   for (const keys of [['a'], ['b', 'hot'], ['c'], ['b'], ['d', 'e']]) client.submit(keys)

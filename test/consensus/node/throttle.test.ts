@@ -24,7 +24,7 @@ function kept(limitBytes: number, seconds: number): number[] {
   return after
 }
 
-test('up to twice the limit, and for 5 s more, nothing is throttled; then each further limit takes twice as long', () => {
+test('up to twice the limit, and for 5 s more, nothing is throttled; then each limit takes twice as long', () => {
   const after = kept(LIMIT, 3600)
   const secondsUntil = (limits: number) => after.findIndex((bytes) => bytes >= limits * LIMIT)
   assert.ok(secondsUntil(2.4) < 25)
