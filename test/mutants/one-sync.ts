@@ -87,7 +87,7 @@ export const ONE_SYNC: readonly Mutant[] = [
           '    if (instance.phase === Phase.preAccepted && instance.ballot === 0) {\n' +
           '      const union = instance.deps as Vector\n' +
           '      const self = 1 << context.id\n' +
-          '      const votes = { holders: self, answered: self, equal: self, refused: 0, agreed: null, union }\n' +
+          '      const votes = { holders: self, responded: self, equal: self, refused: 0, agreed: null, union }\n' +
           '      const rest = { ballot: 0, quorum: 0, isOpen: false, sentMs: 0, deadlineMs: 0, ...votes }\n' +
           "      instance.attempt = { kind: 'preAccepting', ...rest }\n" +
           '    }\n' +

@@ -171,7 +171,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
       {
         file: 'consensus/protocol/core.ts',
         from: 'settle(this, read, upTo)',
-        to: 'if (upTo.length > 0) this.answer(read)',
+        to: 'if (upTo.length > 0) this.markReadReady(read)',
       },
     ],
     hunter: { by: 'simulator' },

@@ -71,7 +71,7 @@ export const RECOVERY: readonly Mutant[] = [
       {
         file: 'consensus/protocol/recover.ts',
         from: 'attempt, context.id, recoverOkOf(context, instance))',
-        to: 'attempt, context.id, { ...answer(context, instance), phase: Phase.none })',
+        to: 'attempt, context.id, { ...recoverOkOf(context, instance), phase: Phase.none })',
       },
     ],
     hunter: { by: 'model-check', bounds: '--instances 1 --proposers 0 --recoveries 1' },
@@ -96,14 +96,14 @@ export const RECOVERY: readonly Mutant[] = [
         from: "import { assert } from './assert.ts'\n",
         to:
           "import { startAccept } from './accept.ts'\nimport { assert } from './assert.ts'\n" +
-          "import { learnBatch } from './commit.ts'\nimport { Command } from './messages.ts'\n",
+          "import { learnBatch } from './commit.ts'\nimport { CommandKind } from './messages.ts'\n",
       },
       {
         file: 'consensus/protocol/recover.ts',
         from: '  startValidate(context, instance, attempt, { count, mayHaveCommitted, mode, batch, deps, initDeps })\n',
         to:
           '  learnBatch(context, instance, first.batch as Batch)\n' +
-          '  startAccept(context, instance, attempt.ballot, Command.batch, first.deps as Vector, ' +
+          '  startAccept(context, instance, attempt.ballot, CommandKind.batch, first.deps as Vector, ' +
           'attempt.holders, true)\n',
       },
     ],
