@@ -10,17 +10,17 @@ export let blockerRow: u32 = 0
 export let blockerSlot: f64 = 0
 
 /**
- * Visits everything that the committed instance transitively depends on. Finds none if these instances and their keys
- * are more than `most`: that does not depend on the order of the visits.
+ * Visits all transitive dependencies of the committed instance. Finds no blocker if these instances and their keys
+ * number more than `maxWork`, which does not depend on the order of the visits.
  */
-export function findBlocker(start: Instance, most: u32): void {
+export function findBlocker(start: Instance, maxWork: u32): void {
   blockerSlot = 0
   let work: u32 = 0
   reach(start)
   for (let i: u32 = 0; i < reached.length; ++i) {
     const x = changetype<Instance>(reached.get(i))
     work += 1 + x.details.keyCount
-    if (work > most) {
+    if (work > maxWork) {
       blockerSlot = 0
       break
     }

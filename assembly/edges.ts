@@ -1,4 +1,4 @@
-import { loadKeysAt } from './ahead'
+import { loadKeysAt } from './prefetch'
 import {
   COMMITTED,
   COVERS,
@@ -18,14 +18,14 @@ import { Stack } from './memory'
 import { predecessorsOf } from './predecessors'
 import { rowAt } from './rows'
 
-// The edges of a committed instance: the unexecuted instances of its prefix that interfere with it, except those that
-// another edge stands for.
+// The edges of a committed instance lead to the unexecuted instances in its prefix that interfere with it, except those
+// that are implied by another edge.
 //
-// Take a committed instance z that writes key k and depends on exactly its own row below it (COVERS). z itself has an
-// edge or a path to every lower instance of its row that touches k. So for a row and a key only the highest such z is
-// needed, and the instances above it. The same holds for instances that interfere with everything, for all keys at
-// once. The path from z is found by the same rule at z, within z's row and with smaller slots, so this ends.
-// Components, their levels and their blockers are the same as with the full edges
+// Take a committed instance z that writes key k and depends on exactly the lower slots of its own row (COVERS). z has
+// an edge or a path to every lower instance of its row that accesses k. For a row and a key, only the highest such z
+// and the instances above it are therefore needed. The same holds for instances that interfere with everything, for all
+// keys at once. The path from z is found by applying the same rule at z, within z's row and with smaller slots, so the
+// recursion terminates. Components, levels and blockers are the same as with the full set of edges
 // (test/consensus/engine/differential.test.ts).
 
 /** Edges of the instances on the search's path, instance after instance. */
@@ -37,8 +37,8 @@ let thorough: bool = false
 let obstacle: usize = 0
 
 /**
- * Per row: the slot of the barrier that stands for everything up to it, and how far the instance depends on the row (0
- * if all of that has executed).
+ * Per row: the slot of the barrier that covers everything up to it, and how far the instance depends on the row (0 if
+ * all of that has executed).
  */
 const bottoms = memory.data(8 * 16, 8)
 const tops = memory.data(8 * 16, 8)
@@ -67,7 +67,7 @@ export function collectEdges(x: Instance, details: Details): usize {
   return 0
 }
 
-/** Like {@link collectEdges}, by the predecessors of `x`. Returns false if these do not tell. */
+/** Like {@link collectEdges}, using the predecessors of `x`. Returns false if they do not determine its edges. */
 function followPredecessors(x: Instance, details: Details, from: u32): bool {
   const vector = vectorOf(details)
   const first = predecessorsOf(details)
@@ -77,8 +77,8 @@ function followPredecessors(x: Instance, details: Details, from: u32): bool {
   for (let at = first + (<usize>details.cursor << 2); at < end; at += 4) {
     const y = changetype<Instance>(<usize>load<u32>(at))
     const flags = y.flags
-    // Forgotten: nothing may be known of what is here, or it may be another instance, which was entered later: `x` does
-    // not depend on it.
+    // The predecessor may be truncated. Its entry is then empty, or holds an instance that was added later, on which
+    // `x` does not depend.
     if (!flags) continue
     const row = y.row
     const top = load<f64>(vector + (<usize>row << 3))
@@ -130,7 +130,7 @@ function openRows(x: Instance): bool {
   return any
 }
 
-/** True if it stopped at an uncommitted instance. */
+/** Returns true if the walk stopped at an uncommitted instance. */
 function walk(x: Instance, details: Details): bool {
   obstacle = 0
   for (let row: u32 = 0; row < replicas; ++row) {
@@ -196,8 +196,8 @@ function pause(details: Details, step: u32, slot: f64): bool {
 }
 
 /**
- * Adds the edges of `x` to the list's instances with slots in (bottom, top], from the highest down. With `covering` it
- * stops at the first instance that stands for the lower ones and returns its slot; otherwise it returns `bottom`.
+ * Adds the edges of `x` to the list's instances with slots in (bottom, top], from the highest down. With `covering`, it
+ * stops at the first instance that covers the lower ones and returns its slot; otherwise it returns `bottom`.
  */
 function descend(list: usize, x: Instance, top: f64, bottom: f64, covering: bool): f64 {
   for (let i = countUpTo(list, top); i; --i) {

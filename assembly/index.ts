@@ -1,6 +1,6 @@
-// The exports of the wasm engine, one for each call of src/consensus/engine/engine.ts. Numbers that may exceed 32 bits
-// are f64. The caller writes larger input into areas whose addresses it gets from here. src/consensus/engine/wasm.ts
-// checks the ranges.
+// The exports of the WebAssembly engine, one for each method in src/consensus/engine/engine.ts. Numbers that may exceed
+// 32 bits are f64. The caller writes larger arguments into areas whose addresses it gets from here.
+// src/consensus/engine/wasm.ts checks the ranges.
 
 import { blockerRow, blockerSlot, findBlocker } from './blocker'
 import {
@@ -18,7 +18,7 @@ import {
 } from './instance'
 import { openKeys } from './keys'
 import { exchangeScratch, Stack } from './memory'
-import { copyFootprint, endEdges, enterPayload, forget, retire } from './payloads'
+import { copyFootprint, endEdges, enterPayload, truncateInstance, retire } from './payloads'
 import { setDependencies } from './predecessors'
 import { findConflicts, findWriters, findWritersBeyond, found } from './queries'
 import { advanceExecuted, advanceKnown, clearUnexecuted, rowAt, startRow } from './rows'
@@ -177,13 +177,13 @@ function putId(at: usize, row: u32, slot: f64): void {
 }
 
 /**
- * The slot of the smallest blocker; {@link blockedRow} returns its row. 0 if there is none, or if it takes more than
- * `most` to tell.
+ * Returns the slot of the smallest blocker; {@link blockedRow} returns its row. Returns 0 if there is none, or if
+ * finding it takes more than `maxWork`.
  */
-export function blockedSlot(row: u32, slot: f64, most: u32): f64 {
+export function blockedSlot(row: u32, slot: f64, maxWork: u32): f64 {
   const x = changetype<Instance>(findInstance(row, slot))
   if (!changetype<usize>(x) || (x.flags & (COMMITTED | NOOP | EXECUTED)) != COMMITTED) return 0
-  findBlocker(x, most)
+  findBlocker(x, maxWork)
   return blockerSlot
 }
 
@@ -205,20 +205,20 @@ export function truncate(): bool {
     const state = rowAt(row)
     while (state.floor < load<f64>(vector + (row << 3))) {
       state.floor += 1
-      forget(changetype<Instance>(findInstance(row, state.floor)))
+      truncateInstance(changetype<Instance>(findInstance(row, state.floor)))
     }
   }
   return true
 }
 
-/** Begins behind the vector in its area. Call this once, before anything is entered. */
+/** Starts the rows after the vector in the vector area. Call this once, before any instance is added. */
 export function begin(): void {
   for (let row: u32 = 0; row < replicas; ++row) startRow(row, load<f64>(vector + (row << 3)))
 }
 
 /**
- * Takes the footprint, if it has `words`, from its area. Returns false, without effect, if the instance is known or
- * forgotten.
+ * Reads the footprint from its area, unless `words` is 0. Returns false, without effect, if the instance is known or
+ * truncated.
  */
 export function enterExecuted(row: u32, slot: f64, words: u32): bool {
   if (slot <= rowAt(row).floor || findInstance(row, slot)) return false
@@ -239,7 +239,7 @@ export function footprint(row: u32, slot: f64): u32 {
   return words
 }
 
-/** The address of the numbers of the last execute or conflicts. */
+/** Returns the address of the output of the last call. */
 export function outputAddress(): usize {
   return output
 }

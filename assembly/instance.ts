@@ -1,11 +1,12 @@
 import { allocate, clear, countLive, release, reserveLines, Stack } from './memory'
 import { hash, Table, TABLE_BYTES } from './table'
 
-// The instances of a row lie in the order of their slots, a page of them together: what works through a row reads
-// memory in order, and needs no lookup for each instance.
+// The instances of a row are stored in slot order, in pages, so a scan of a row reads memory sequentially and needs no
+// lookup per instance.
 //
-// A search jumps from instance to instance, but reads little of most of them. So that lies apart from the details, as
-// close together as possible: eight neighbours share a cache line, and a million instances have 8 MB of such lines.
+// A search jumps from instance to instance, but reads only a few fields of most of them. These fields are stored
+// separately from the details, as densely as possible: eight neighbours share a cache line, and a million instances
+// take 8 MB of such lines.
 
 /** The payload was entered. */
 export const KNOWN: u16 = 1
@@ -13,19 +14,19 @@ export const EVERYTHING: u16 = 2
 export const COMMITTED: u16 = 4
 export const NOOP: u16 = 8
 export const EXECUTED: u16 = 16
-/** In its own row it depends on exactly the instances below it, like everything that a replica proposes. */
+/** In its own row, the instance depends on exactly the lower slots, as every proposal of a replica does. */
 export const COVERS: u16 = 32
 /** Reached by the current traversal. */
 export const REACHED: u16 = 64
-/** Its predecessors say what it depends on: see assembly/predecessors.ts. */
+/** The predecessors of the instance determine its edges: see assembly/predecessors.ts. */
 export const DIRECT: u16 = 128
-/** It reads keys that it does not write. */
+/** The instance reads keys that it does not write. */
 export const READS: u16 = 256
-/** Others may wait on it. */
+/** Other instances may be waiting for this one. */
 export const AWAITED: u16 = 512
 /** On Tarjan's stack. */
 export const OPEN: u16 = 1024
-/** The smallest of a component with more members. */
+/** The instance is the smallest member of a component with several members. */
 export const LEADS: u16 = 2048
 /** The two highest bits of the flags hold a {@link Wait}. */
 const WAIT_SHIFT: u16 = 14
@@ -33,7 +34,7 @@ const WAIT_MASK: u16 = 3 << WAIT_SHIFT
 
 export const enum Wait {
   nothing,
-  /** The payloads of a row being known up to a slot. */
+  /** Waits until the payloads of a row are known up to a slot. */
   payloads,
   /** The commit of the instance `waitsOn`. */
   commit,
@@ -49,7 +50,7 @@ const LINE: usize = 64
 const FLAGS: usize = 16
 const NEIGHBOURS: usize = 8
 
-/** Its address is that of its flags, which are 0 if nothing is known of the instance, or nothing any more. */
+/** The address of an instance is that of its flags, which are 0 if the instance is unknown or truncated. */
 @unmanaged
 export class Instance {
   flags: u16
@@ -66,17 +67,19 @@ export class Instance {
     return load<f64>(this.line) + <f64>(<i32>this.index)
   }
 
-  /** From 1 while the call that executed it goes on; 0 afterwards. Before, the search uses it. */
+  /**
+   * At least 1 during the call that executes the instance, and 0 afterwards. Before that, the search uses the field.
+   */
   // @ts-ignore: decorator
   @inline
   get level(): u32 {
-    return load<u32>(this.levelPlace)
+    return load<u32>(this.levelCell)
   }
 
   // @ts-ignore: decorator
   @inline
   set level(level: u32) {
-    store<u32>(this.levelPlace, level)
+    store<u32>(this.levelCell, level)
   }
 
   // @ts-ignore: decorator
@@ -103,7 +106,7 @@ export class Instance {
     return changetype<usize>(this) & ~(LINE - 1)
   }
 
-  /** Among its neighbours. */
+  /** The index of the instance within its cache line. */
   // @ts-ignore: decorator
   @inline
   private get index(): usize {
@@ -112,12 +115,12 @@ export class Instance {
 
   // @ts-ignore: decorator
   @inline
-  private get levelPlace(): usize {
+  private get levelCell(): usize {
     return this.line + FLAGS + 2 * NEIGHBOURS + (this.index << 2)
   }
 }
 
-/** What else is known of an instance; its dependency vector follows. */
+/** The remaining fields of an instance. Its dependency vector follows them. */
 @unmanaged
 export class Details {
   /** How far its direct dependencies are known to be committed: steps passed, and the slot within the next step. */
@@ -143,12 +146,12 @@ export let replicas: u32 = 0
 const PAGE_BITS: u32 = 6
 const PAGE: u32 = 1 << PAGE_BITS
 const LINES: usize = (<usize>PAGE / NEIGHBOURS) * LINE
-/** A line for itself, and those of its instances. */
+/** One cache line for the page header, and the lines of its instances. */
 const PAGE_BYTES: usize = LINE + LINES
-/** So many pages are reserved at once, so that they lie together. */
+/** The number of pages that are reserved at once, so that they are contiguous. */
 const PAGES_TOGETHER: usize = 32
 
-/** The lines of its instances follow on the next line. */
+/** The page header. The lines of the instances start at the next cache line. */
 @unmanaged
 class Page {
   /** The two lanes under which the table of pages finds it. */
@@ -159,9 +162,9 @@ class Page {
 }
 
 const pages = changetype<Table>(memory.data(TABLE_BYTES, 8))
-/** Pages become pages again and nothing else, so an address of an instance always leads to an instance. */
+/** A freed page is reused only as a page, so the address of an instance always points to an instance. */
 const freePages = changetype<Stack>(memory.data(12, 4))
-/** Reserved for pages to come. */
+/** The memory that is reserved for future pages. */
 let sparePages: usize = 0
 let sparePagesEnd: usize = 0
 /** Per row the number of the page that was used last, plus 1, and the address of its lines. */
@@ -183,7 +186,7 @@ export function openInstances(count: u32): void {
 export function findInstance(row: u32, slot: f64): usize {
   const lines = linesOf(row, numberOf(slot))
   if (!lines) return 0
-  const x = placeIn(lines, slot)
+  const x = cellIn(lines, slot)
   return changetype<Instance>(x).flags ? x : 0
 }
 
@@ -192,7 +195,7 @@ export function addInstance(row: u32, slot: f64): Instance {
   const number = numberOf(slot)
   let lines = linesOf(row, number)
   if (!lines) lines = addPage(row, number)
-  const x = changetype<Instance>(placeIn(lines, slot))
+  const x = changetype<Instance>(cellIn(lines, slot))
   x.details.cursorSlot = Infinity
   countLive(<f64>instanceBytes())
   return x
@@ -217,19 +220,19 @@ function instanceBytes(): usize {
 
 // @ts-ignore: decorator
 @inline
-function placeIn(lines: usize, slot: f64): usize {
+function cellIn(lines: usize, slot: f64): usize {
   const index = <usize>indexOf(slot)
   return lines + (index / NEIGHBOURS) * LINE + FLAGS + ((index % NEIGHBOURS) << 1)
 }
 
-/** Of the page that has the slot. */
+/** Returns the number of the page that contains the slot. */
 // @ts-ignore: decorator
 @inline
 function numberOf(slot: f64): u64 {
   return <u64>(<i64>slot >> PAGE_BITS)
 }
 
-/** Within the page. */
+/** Returns the index of the slot within its page. */
 // @ts-ignore: decorator
 @inline
 function indexOf(slot: f64): u32 {
@@ -311,7 +314,7 @@ export function vectorOf(details: Details): usize {
   return changetype<usize>(details) + VECTOR
 }
 
-/** Allocates the block for the addresses of `count` keys, with the predecessors behind them. */
+/** Allocates the block for the addresses of `count` keys, followed by the predecessors. */
 export function reserveKeys(details: Details, count: u32, predecessors: u32): void {
   details.keyCount = count
   details.predecessors = predecessors

@@ -4,22 +4,22 @@ import { allocate, clear, loadFree, release } from './memory'
 import { rowAt } from './rows'
 import { Table, TABLE_BYTES } from './table'
 
-// One record for each key that an indexed instance names. With three replicas a record is one cache line, as long as
-// nobody reads the key.
+// There is one record for each key in the footprint of an indexed instance. With three replicas, a record is one cache
+// line as long as no instance reads the key.
 
 /** Set in the address of a key: the instance writes it. */
 export const WRITES: usize = 1
 
 /**
- * Followed, per row, by the list of the unexecuted instances that write the key (4 bytes each) and the highest indexed
- * slot that writes it (8 bytes each). An instance that has executed may stay in the list of writers until the key is
- * used again: so the execution touches no key that is only written.
+ * The record is followed, per row, by the list of unexecuted instances that write the key (4 bytes each) and the
+ * highest indexed slot that writes it (8 bytes each). An executed instance may stay in the list of writers until the
+ * key is used again, so that execution need not access keys that are only written.
  */
 @unmanaged
 export class Key {
   lo: u32
   hi: u32
-  /** How often indexed instances name the key. */
+  /** The number of references to the key from indexed instances. */
   references: u32
   /**
    * 0, or the address of a block: per row the highest indexed slot that reads the key (8 bytes each), and the list of
@@ -42,7 +42,7 @@ export function openKeys(): void {
   readBytes = <usize>replicas * 12
 }
 
-/** 0 if no indexed instance names the key; `tag` is the hash of its lanes. */
+/** Returns the record of the key, or 0 if no indexed instance refers to it. `tag` is the hash of its lanes. */
 // @ts-ignore: decorator
 @inline
 export function findKey(tag: u32, lo: u32, hi: u32): usize {
@@ -71,14 +71,14 @@ export function loadSpareKeys(count: u32): u32 {
   return loadFree(keyBytes, count)
 }
 
-/** Where the highest slots that write the key are, 8 bytes per row. */
+/** Returns the address of the highest slots that write the key, 8 bytes per row. */
 // @ts-ignore: decorator
 @inline
 export function highestWrites(key: usize): usize {
   return key + highest
 }
 
-/** The same for those that read it; 0 if there are none. */
+/** Returns the address of the highest slots that read the key; 0 if there are none. */
 // @ts-ignore: decorator
 @inline
 export function highestReads(key: usize): usize {
@@ -108,16 +108,16 @@ export function highestRead(key: usize, row: u32): f64 {
 // @ts-ignore: decorator
 @inline
 export function writesOf(key: usize, row: u32): usize {
-  return load<u32>(writesPlace(key, row))
+  return load<u32>(writesCell(key, row))
 }
 
 // @ts-ignore: decorator
 @inline
 export function readsOf(key: usize, row: u32): usize {
-  return changetype<Key>(key).reads ? <usize>load<u32>(readsPlace(key, row)) : 0
+  return changetype<Key>(key).reads ? <usize>load<u32>(readsCell(key, row)) : 0
 }
 
-/** The instance names the key: adds it to the index and, unless it cannot have edges, to the lists. */
+/** Adds the instance to the key's index and, unless it cannot be the target of an edge, to the key's lists. */
 // @ts-ignore: decorator
 @inline
 export function refer(key: usize, x: Instance, row: u32, slot: f64, writes: bool, ordered: bool): void {
@@ -127,24 +127,24 @@ export function refer(key: usize, x: Instance, row: u32, slot: f64, writes: bool
   const before = load<f64>(high)
   if (before < slot) store<f64>(high, slot)
   if (!ordered) return
-  if (!writes) insert(readsPlace(key, row), x)
-  else if (before >= slot) insert(writesPlace(key, row), x)
-  else if (before > rowAt(row).executed) append(writesPlace(key, row), x)
-  else replaceAll(writesPlace(key, row), x)
+  if (!writes) insert(readsCell(key, row), x)
+  else if (before >= slot) insert(writesCell(key, row), x)
+  else if (before > rowAt(row).executed) append(writesCell(key, row), x)
+  else replaceAll(writesCell(key, row), x)
 }
 
-/** The instance gives no more edges. */
+/** Removes the instance from the key's list, so that no more edges lead to it. */
 // @ts-ignore: decorator
 @inline
 export function unlist(key: usize, x: Instance, writes: bool): void {
-  remove(writes ? writesPlace(key, x.row) : readsPlace(key, x.row), x)
+  remove(writes ? writesCell(key, x.row) : readsCell(key, x.row), x)
 }
 
 /** Removes the instance from the index. */
 export function unrefer(key: usize, x: Instance, writes: bool): void {
   const high = writes ? key + highest + (<usize>x.row << 3) : changetype<Key>(key).reads + (<usize>x.row << 3)
   if (load<f64>(high) == x.slot) store<f64>(high, 0)
-  if (writes) removeIfFirst(writesPlace(key, x.row), x)
+  if (writes) removeIfFirst(writesCell(key, x.row), x)
   const record = changetype<Key>(key)
   record.references -= 1
   if (record.references) return
@@ -161,12 +161,12 @@ function addReads(key: usize): void {
 
 // @ts-ignore: decorator
 @inline
-function writesPlace(key: usize, row: u32): usize {
+function writesCell(key: usize, row: u32): usize {
   return key + offsetof<Key>() + (<usize>row << 2)
 }
 
 // @ts-ignore: decorator
 @inline
-function readsPlace(key: usize, row: u32): usize {
+function readsCell(key: usize, row: u32): usize {
   return changetype<Key>(key).reads + (<usize>replicas << 3) + (<usize>row << 2)
 }

@@ -1,12 +1,12 @@
 import { EXECUTED, Instance } from './instance'
 import { allocate, copyWords, release } from './memory'
 
-// Lists of one row's instances by rising slot. A list is one word: 0 if it is empty; the address of its only instance
-// plus 1; or the address of a block of addresses with room at both ends, because instances mostly come at the end and
-// leave at the front.
+// Lists of one row's instances, in ascending slot order. A list is one word: 0 if it is empty; the address of its only
+// instance plus 1; or the address of a block of addresses with free space at both ends, because instances are mostly
+// added at the end and removed at the front. `cell` is the address of that word.
 
 const ONE: usize = 1
-const LEAST: u32 = 4
+const MIN_CAPACITY: u32 = 4
 
 @unmanaged
 class Block {
@@ -53,68 +53,68 @@ export function countUpTo(list: usize, slot: f64): u32 {
   return low
 }
 
-/** Adds the instance to the list at address `place`; no effect if it is there already. */
-export function insert(place: usize, x: Instance): void {
-  const list = <usize>load<u32>(place)
+/** Adds the instance to the list at address `cell`; no effect if it is there already. */
+export function insert(cell: usize, x: Instance): void {
+  const list = <usize>load<u32>(cell)
   if (!list) {
-    store<u32>(place, <u32>(changetype<usize>(x) + ONE))
+    store<u32>(cell, <u32>(changetype<usize>(x) + ONE))
     return
   }
   const index = countUpTo(list, x.slot)
   if (index && itemOf(list, index - 1) == x) return
-  if (list & ONE) makePair(place, index ? itemOf(list, 0) : x, index ? x : itemOf(list, 0))
-  else insertAt(place, list, index, x)
+  if (list & ONE) makePair(cell, index ? itemOf(list, 0) : x, index ? x : itemOf(list, 0))
+  else insertAt(cell, list, index, x)
 }
 
 /**
- * Adds the instance to the list at address `place`, which has lower slots only. This looks at no other instance as long
- * as there is room.
+ * Appends the instance to the list at address `cell`, which has only lower slots. It reads no other instance unless the
+ * block is full.
  */
 // @ts-ignore: decorator
 @inline
-export function append(place: usize, x: Instance): void {
-  const list = <usize>load<u32>(place)
+export function append(cell: usize, x: Instance): void {
+  const list = <usize>load<u32>(cell)
   const block = changetype<Block>(list)
-  if (!list) store<u32>(place, <u32>(changetype<usize>(x) + ONE))
-  else if (list & ONE) makePair(place, itemOf(list, 0), x)
-  else if (isFull(block)) appendToFull(place, x)
+  if (!list) store<u32>(cell, <u32>(changetype<usize>(x) + ONE))
+  else if (list & ONE) makePair(cell, itemOf(list, 0), x)
+  else if (isFull(block)) appendToFull(cell, x)
   else {
     store<u32>(slotOf(list, block.length), <u32>changetype<usize>(x))
     block.length += 1
   }
 }
 
-/** The first instances leave the list, as far as they have executed. */
-function appendToFull(place: usize, x: Instance): void {
-  removeFirstExecuted(place)
-  const list = <usize>load<u32>(place)
-  if (!list) store<u32>(place, <u32>(changetype<usize>(x) + ONE))
-  else if (list & ONE) makePair(place, itemOf(list, 0), x)
-  else insertAt(place, list, changetype<Block>(list).length, x)
+/** Removes the leading executed instances to free space, and then appends. */
+function appendToFull(cell: usize, x: Instance): void {
+  removeFirstExecuted(cell)
+  const list = <usize>load<u32>(cell)
+  if (!list) store<u32>(cell, <u32>(changetype<usize>(x) + ONE))
+  else if (list & ONE) makePair(cell, itemOf(list, 0), x)
+  else insertAt(cell, list, changetype<Block>(list).length, x)
 }
 
-function makePair(place: usize, one: Instance, other: Instance): void {
-  const block = allocateBlock(LEAST)
+function makePair(cell: usize, one: Instance, other: Instance): void {
+  const block = allocateBlock(MIN_CAPACITY)
   changetype<Block>(block).first = 1
   changetype<Block>(block).length = 2
   store<u32>(slotOf(block, 0), <u32>changetype<usize>(one))
   store<u32>(slotOf(block, 1), <u32>changetype<usize>(other))
-  store<u32>(place, <u32>block)
+  store<u32>(cell, <u32>block)
 }
 
-/** It has no room at its end. */
+/** Whether the block has no free space at its end. */
 // @ts-ignore: decorator
 @inline
 function isFull(block: Block): bool {
   return block.first + block.length == block.capacity
 }
 
-function insertAt(place: usize, list: usize, index: u32, x: Instance): void {
+function insertAt(cell: usize, list: usize, index: u32, x: Instance): void {
   let block = changetype<Block>(list)
   const late = index << 1 >= block.length
   if (late ? isFull(block) : !block.first) {
     list = recentred(list)
-    store<u32>(place, <u32>list)
+    store<u32>(cell, <u32>list)
     block = changetype<Block>(list)
   }
   if (late) {
@@ -129,7 +129,7 @@ function insertAt(place: usize, list: usize, index: u32, x: Instance): void {
   store<u32>(slotOf(list, index), <u32>changetype<usize>(x))
 }
 
-/** The same list with room at both ends, in a larger block if it fills more than half of its own. */
+/** Returns a copy of the list with free space at both ends, in a larger block if it is more than half full. */
 function recentred(list: usize): usize {
   const block = changetype<Block>(list)
   const length = block.length
@@ -142,33 +142,33 @@ function recentred(list: usize): usize {
   return other
 }
 
-/** Makes the instance the only one of the list at address `place`. */
+/** Makes the instance the only one of the list at address `cell`. */
 // @ts-ignore: decorator
 @inline
-export function replaceAll(place: usize, x: Instance): void {
-  clearList(place)
-  store<u32>(place, <u32>(changetype<usize>(x) + ONE))
+export function replaceAll(cell: usize, x: Instance): void {
+  clearList(cell)
+  store<u32>(cell, <u32>(changetype<usize>(x) + ONE))
 }
 
 // @ts-ignore: decorator
 @inline
-export function clearList(place: usize): void {
-  const list = <usize>load<u32>(place)
+export function clearList(cell: usize): void {
+  const list = <usize>load<u32>(cell)
   if (list && !(list & ONE)) releaseBlock(list)
-  store<u32>(place, 0)
+  store<u32>(cell, 0)
 }
 
-function removeFirstExecuted(place: usize): void {
-  let list = <usize>load<u32>(place)
+function removeFirstExecuted(cell: usize): void {
+  let list = <usize>load<u32>(cell)
   while (list && itemOf(list, 0).flags & EXECUTED) {
-    removeAt(place, list, 0)
-    list = <usize>load<u32>(place)
+    removeAt(cell, list, 0)
+    list = <usize>load<u32>(cell)
   }
 }
 
-/** Removes all executed instances from the list at address `place`. */
-export function removeExecuted(place: usize): void {
-  const list = <usize>load<u32>(place)
+/** Removes all executed instances from the list at address `cell`. */
+export function removeExecuted(cell: usize): void {
+  const list = <usize>load<u32>(cell)
   const length = lengthOf(list)
   let kept: u32 = 0
   for (let i: u32 = 0; i < length; ++i) {
@@ -179,28 +179,28 @@ export function removeExecuted(place: usize): void {
   }
   if (kept == length) return
   if (kept > 1) changetype<Block>(list).length = kept
-  else if (kept) replaceAll(place, itemOf(list, 0))
-  else clearList(place)
+  else if (kept) replaceAll(cell, itemOf(list, 0))
+  else clearList(cell)
 }
 
-/** Removes the instance from the list at address `place` if it is the first one there. */
+/** Removes the instance from the list at address `cell` if it is the first one there. */
 // @ts-ignore: decorator
 @inline
-export function removeIfFirst(place: usize, x: Instance): void {
-  const list = <usize>load<u32>(place)
-  if (list && itemOf(list, 0) == x) removeAt(place, list, 0)
+export function removeIfFirst(cell: usize, x: Instance): void {
+  const list = <usize>load<u32>(cell)
+  if (list && itemOf(list, 0) == x) removeAt(cell, list, 0)
 }
 
-/** Removes the instance from the list at address `place`; no effect if it is not there. */
-export function remove(place: usize, x: Instance): void {
-  const list = <usize>load<u32>(place)
+/** Removes the instance from the list at address `cell`; no effect if it is not there. */
+export function remove(cell: usize, x: Instance): void {
+  const list = <usize>load<u32>(cell)
   const count = countUpTo(list, x.slot)
-  if (count && itemOf(list, count - 1) == x) removeAt(place, list, count - 1)
+  if (count && itemOf(list, count - 1) == x) removeAt(cell, list, count - 1)
 }
 
-function removeAt(place: usize, list: usize, index: u32): void {
+function removeAt(cell: usize, list: usize, index: u32): void {
   if (list & ONE) {
-    store<u32>(place, 0)
+    store<u32>(cell, 0)
     return
   }
   const block = changetype<Block>(list)
@@ -214,7 +214,7 @@ function removeAt(place: usize, list: usize, index: u32): void {
     block.first += 1
   }
   if (block.length > 1) return
-  store<u32>(place, <u32>(changetype<usize>(itemOf(list, 0)) + ONE))
+  store<u32>(cell, <u32>(changetype<usize>(itemOf(list, 0)) + ONE))
   releaseBlock(list)
 }
 

@@ -1,8 +1,8 @@
-// The engine's memory: blocks of rounded sizes above the static data. A freed block serves the next request of its
-// size, so a moving window takes no new memory. The free blocks are on one stack per size, not in a linked list through
-// the blocks: walking such a list would wait for memory at every step.
+// The engine's allocator: blocks in size classes, above the static data. A freed block serves the next request of its
+// size, so a sliding window of instances takes no new memory. Free blocks are kept on one stack per size rather than in
+// a linked list through the blocks, because walking such a list would take a cache miss at every step.
 
-/** Throws in the host: nothing here goes on, and the engine is not used again. */
+/** Throws in the host. The call never returns, and the engine must not be used again. */
 @external('host', 'outOfMemory')
 declare function outOfMemory(): void
 
@@ -37,7 +37,7 @@ function grow(): void {
   limit = <usize>memory.size() << 16
 }
 
-/** Counts what lies in memory that {@link allocate} did not hand out; less if `bytes` is negative. */
+/** Adjusts {@link liveBytes} for memory that does not come from {@link allocate}. `bytes` may be negative. */
 export function countLive(bytes: f64): void {
   liveBytes += bytes
 }

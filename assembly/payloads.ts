@@ -1,4 +1,4 @@
-import { findGroup, GROUP, keyAt, loadKeysAt, loadLeavingAt } from './ahead'
+import { findGroup, GROUP, keyAt, loadKeysAt, loadForRemovalAt } from './prefetch'
 import {
   addInstance,
   dropInstance,
@@ -17,12 +17,12 @@ import { highestReads, highestWrites, Key, refer, unlist, unrefer, WRITES } from
 import { insert, remove, removeIfFirst } from './list'
 import { copyWords, Stack } from './memory'
 import { addPredecessors, countPredecessors, keepPredecessors, startPredecessors } from './predecessors'
-import { advanceKnown, barriersPlace, indexedPlace, rowAt, unexecutedPlace } from './rows'
+import { advanceKnown, barriersCell, indexedCell, rowAt, unexecutedCell } from './rows'
 
-// Payloads: the conflict index, and the lists of instances that can still give edges.
+// Payloads: the conflict index, and the lists of instances that can still be the target of an edge.
 
 const EVERYTHING_BIT: u32 = 0x8000_0000
-/** The addresses of the keys that the instance names. */
+/** The addresses of the keys in the instance's footprint. */
 const named = changetype<Stack>(memory.data(12, 4))
 
 /** Raises the vector at `result` to what interferes with the footprint at `words`; enters the instance if it is new. */
@@ -50,11 +50,11 @@ function enterRow(x: Instance, everything: bool): void {
   const row = rowAt(x.row)
   x.flags |= everything ? KNOWN | EVERYTHING : KNOWN
   row.highest = max(row.highest, x.slot)
-  insert(indexedPlace(x.row), x)
+  insert(indexedCell(x.row), x)
   if (everything) row.highestBarrier = max(row.highestBarrier, x.slot)
   if (x.flags & (NOOP | EXECUTED)) return
-  insert(unexecutedPlace(x.row), x)
-  if (everything) insert(barriersPlace(x.row), x)
+  insert(unexecutedCell(x.row), x)
+  if (everything) insert(barriersCell(x.row), x)
 }
 
 function enterKeys(x: Instance, fresh: bool, lanes: usize, writes: u32, keys: u32, result: usize): void {
@@ -79,7 +79,7 @@ function raiseAll(result: usize, written: u32, count: u32): void {
   }
 }
 
-/** Also enters the instance at these keys. All of them have records. */
+/** Like {@link raiseAll}, and also adds the instance to these keys, all of which have records. */
 function referAll(x: Instance, written: u32, count: u32, result: usize): void {
   const ordered = !(x.flags & (NOOP | EXECUTED))
   const row = x.row
@@ -133,10 +133,10 @@ export function copyFootprint(x: Instance, words: usize): void {
   store<u32>(words, x.flags & EVERYTHING ? EVERYTHING_BIT : writes)
 }
 
-/** The instance is a no-op: it gives no edges. */
+/** Removes an instance that became a no-op from the lists, so that no edges lead to it. */
 export function endEdges(x: Instance): void {
-  remove(unexecutedPlace(x.row), x)
-  if (x.flags & EVERYTHING) remove(barriersPlace(x.row), x)
+  remove(unexecutedCell(x.row), x)
+  if (x.flags & EVERYTHING) remove(barriersCell(x.row), x)
   const details = x.details
   for (let i: u32 = 0; i < details.keyCount; ++i) {
     loadKeysAt(x, i)
@@ -145,13 +145,13 @@ export function endEdges(x: Instance): void {
   }
 }
 
-/** The call that executed the instance ends. */
+/** Cleans up an instance at the end of the call that executed it. */
 export function retire(x: Instance): void {
   x.level = 0
   if (x.flags & NOOP) return
   rowAt(x.row).stale += 1
   if (!(x.flags & (EVERYTHING | READS))) return
-  if (x.flags & EVERYTHING) remove(barriersPlace(x.row), x)
+  if (x.flags & EVERYTHING) remove(barriersCell(x.row), x)
   const details = x.details
   for (let i: u32 = 0; i < details.keyCount; ++i) {
     loadKeysAt(x, i)
@@ -160,16 +160,16 @@ export function retire(x: Instance): void {
   }
 }
 
-/** Removes the executed instance from the index and forgets it. */
-export function forget(x: Instance): void {
+/** Removes the executed instance from the index and frees it. */
+export function truncateInstance(x: Instance): void {
   const row = rowAt(x.row)
-  if (x.flags & KNOWN) removeIfFirst(indexedPlace(x.row), x)
-  removeIfFirst(unexecutedPlace(x.row), x)
+  if (x.flags & KNOWN) removeIfFirst(indexedCell(x.row), x)
+  removeIfFirst(unexecutedCell(x.row), x)
   if (row.highest <= x.slot) row.highest = 0
   if (row.highestBarrier <= x.slot) row.highestBarrier = 0
   const details = x.details
   for (let i: u32 = 0; i < details.keyCount; ++i) {
-    loadLeavingAt(x, i)
+    loadForRemovalAt(x, i)
     const reference = <usize>load<u32>(details.keys + (<usize>i << 2))
     unrefer(reference & ~WRITES, x, (reference & WRITES) != 0)
   }

@@ -4,23 +4,23 @@ import { lastOf } from './list'
 import { copyWords, Stack } from './memory'
 import { rowAt } from './rows'
 
-// The short way to the edges of an instance. When its payload is entered, its keys are at hand, and so are the last
-// instances that wrote them: its predecessors, one per key and row. Its edges lead exactly to them if
+// A shortcut to the edges of an instance. When its payload is added, its key records are in the cache, and so are the
+// last instances that wrote them: its predecessors, one per key and row. Its edges lead exactly to them if:
 //
-// - nothing that it depends on was entered after it: per row, the payloads were known then as far as it depends on the
-//   row,
-// - it depends on all of them, they are no no-ops, and each stands for the lower ones of its row (see edges.ts),
-// - it only meets instances that write: none that interferes with everything, and none that reads what it writes.
+// - none of its dependencies was added after it: in each row, the payloads were already known as far as it depends on
+//   the row;
+// - it depends on all of them, none is a no-op, and each covers the lower instances of its row (see edges.ts);
+// - it interferes only with writers: not with a barrier, and not with a reader of a key that it writes.
 //
-// So an instance that commits as it was proposed executes without a look at its keys. In all other cases edges.ts
-// searches the lists of the keys, and also if there are many keys: it loads them together, and waits little for each.
+// An instance that commits with its proposed dependencies therefore executes without accessing its keys. In all other
+// cases edges.ts searches the lists of the keys. It also does so if there are many keys, which it prefetches together.
 
-/** With more keys, to look them up again when it executes costs less than to keep their predecessors. */
+/** With more keys than this, looking them up again at execution is cheaper than storing their predecessors. */
 const FEW: u32 = 64
 const found = changetype<Stack>(memory.data(12, 4))
 let complete: bool = false
 
-/** Begins with the predecessors of an instance whose payload is entered. */
+/** Starts collecting the predecessors of an instance whose payload is being added. */
 export function startPredecessors(keys: u32): void {
   found.length = 0
   complete = keys <= FEW
@@ -29,7 +29,7 @@ export function startPredecessors(keys: u32): void {
   }
 }
 
-/** Adds the predecessors of `x` that its key has. The key does not list `x` yet. */
+/** Adds the predecessors of `x` for one of its keys. The key does not list `x` yet. */
 export function addPredecessors(key: usize, x: Instance, writes: bool): void {
   if (!complete || !changetype<Key>(key).references) return
   for (let row: u32 = 0; row < replicas; ++row) {
@@ -50,8 +50,8 @@ export function countPredecessors(): u32 {
 }
 
 /**
- * Writes the predecessors behind the keys of `x`. Until it commits, its vector says how far the payloads of each row
- * are known.
+ * Stores the predecessors after the keys of `x`. Until `x` commits, its vector records how far the payloads of each row
+ * were known.
  */
 export function keepPredecessors(details: Details): void {
   if (!complete) return

@@ -1,4 +1,4 @@
-import { findGroup, GROUP, hi, keyAt, lo } from './ahead'
+import { findGroup, GROUP, hi, keyAt, lo } from './prefetch'
 import { EVERYTHING, Instance, replicas } from './instance'
 import { findKey, highestWrite, Key, WRITES } from './keys'
 import { countUpTo, itemOf, lengthOf } from './list'

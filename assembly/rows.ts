@@ -15,8 +15,8 @@ export class Row {
   highest: f64
   highestBarrier: f64
   /**
-   * Lists: all indexed instances; the unexecuted ones with a payload that can still give edges, among some that have
-   * executed meanwhile; those of the unexecuted ones that interfere with everything.
+   * Three lists: all indexed instances; the unexecuted ones that can still be the target of an edge, mixed with some
+   * that have executed since; and the unexecuted ones that interfere with everything.
    */
   indexed: u32
   unexecuted: u32
@@ -25,7 +25,7 @@ export class Row {
   items: usize
   length: u32
   capacity: u32
-  /** How many have executed since the list of the unexecuted ones was cleared of them. */
+  /** The number of executed instances that have not been removed from `unexecuted` yet. */
   stale: u32
 }
 
@@ -40,23 +40,23 @@ export function rowAt(row: u32): Row {
 
 // @ts-ignore: decorator
 @inline
-export function indexedPlace(row: u32): usize {
+export function indexedCell(row: u32): usize {
   return rows + <usize>row * ROW_BYTES + offsetof<Row>('indexed')
 }
 
 // @ts-ignore: decorator
 @inline
-export function unexecutedPlace(row: u32): usize {
+export function unexecutedCell(row: u32): usize {
   return rows + <usize>row * ROW_BYTES + offsetof<Row>('unexecuted')
 }
 
 // @ts-ignore: decorator
 @inline
-export function barriersPlace(row: u32): usize {
+export function barriersCell(row: u32): usize {
   return rows + <usize>row * ROW_BYTES + offsetof<Row>('barriers')
 }
 
-/** Everything in the row up to the slot has executed and is forgotten. */
+/** Starts the row after `slot`: everything up to there counts as executed and truncated. */
 export function startRow(row: u32, slot: f64): void {
   const state = rowAt(row)
   state.floor = slot
@@ -82,12 +82,12 @@ export function advanceExecuted(row: u32): void {
   }
 }
 
-/** Clears the list of the unexecuted instances of executed ones, as soon as these are the half of it. */
+/** Removes the executed instances from the `unexecuted` list once they make up half of it. */
 export function clearUnexecuted(row: u32): void {
   const state = rowAt(row)
-  if (state.highest <= state.executed) clearList(unexecutedPlace(row))
+  if (state.highest <= state.executed) clearList(unexecutedCell(row))
   else if (state.stale << 1 < lengthOf(state.unexecuted)) return
-  else removeExecuted(unexecutedPlace(row))
+  else removeExecuted(unexecutedCell(row))
   state.stale = 0
 }
 
@@ -119,13 +119,13 @@ export function withPayloads(row: u32): usize {
   heap.length -= 1
   let i: u32 = 0
   while (true) {
-    let least = i
+    let smallest = i
     const left = (i << 1) + 1
-    if (left < heap.length && need(heap, left, row) < need(heap, least, row)) least = left
-    if (left + 1 < heap.length && need(heap, left + 1, row) < need(heap, least, row)) least = left + 1
-    if (least == i) return first
-    swap(heap, i, least)
-    i = least
+    if (left < heap.length && need(heap, left, row) < need(heap, smallest, row)) smallest = left
+    if (left + 1 < heap.length && need(heap, left + 1, row) < need(heap, smallest, row)) smallest = left + 1
+    if (smallest == i) return first
+    swap(heap, i, smallest)
+    i = smallest
   }
 }
 

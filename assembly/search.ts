@@ -5,25 +5,25 @@ import { rowAt } from './rows'
 import { sort } from './sort'
 import { dequeue, isBlocked, stopWaiting, waitFor, waitForPayloads, wakeWaiters } from './waiting'
 
-// Tarjan's algorithm with an explicit stack. It gives up as soon as something blocks: each instance on its stack then
-// waits on its successor on the path to the blocker. Components that were complete by then stay complete.
+// Tarjan's algorithm with an explicit stack. It aborts as soon as it finds a blocker; each instance on its stack then
+// waits for its successor on the path to the blocker. Components that were complete by then stay complete.
 
 /** The smallest member of each component that the current call found; the members are linked. */
 export const components = changetype<Stack>(memory.data(12, 4))
-/** How many instances they hold. */
+/** The number of instances in those components. */
 export let executedCount: u32 = 0
 
 /** The path of the search: a frame of four words for each instance on it. */
 const path = changetype<Stack>(memory.data(12, 4))
 const FRAME: u32 = 4
-/** In a frame, after the address of the instance: where its edges begin, those not followed yet. */
+/** The words of a frame after the instance's address. The first is the index of its first edge in `edges`. */
 const FIRST_EDGE: u32 = 1
-/** The lowest of Tarjan's numbers that it reaches. */
+/** The instance's lowlink: the lowest Tarjan index that it reaches. */
 const LOW: u32 = 2
-/** Its level, as far as its edges were followed. */
+/** The instance's level, based on the edges followed so far. */
 const LEVEL: u32 = 3
 
-/** Tarjan's stack. As long as an instance is on it, its `level` is its number. */
+/** Tarjan's stack. While an instance is on it, its `level` field holds its Tarjan index. */
 const open = changetype<Stack>(memory.data(12, 4))
 let index: u32 = 0
 
@@ -45,11 +45,11 @@ function search(start: Instance): void {
       continue
     }
     const y = changetype<Instance>(edges.pop())
-    // It was completed meanwhile through another edge of the same instance, and its level counts through that edge.
+    // `y` was completed through another edge of the same instance, and its level is counted through that edge.
     if (y.flags & EXECUTED) continue
     if (y.flags & OPEN) lower(y.level)
     else if (!enter(y)) {
-      giveUp(y)
+      abortSearch(y)
       return
     }
   }
@@ -123,7 +123,7 @@ function leave(): void {
     close(x, level)
     raiseLevel(level + 1)
   } else {
-    // It is in one component with the instance before it on the path.
+    // `x` is in the same component as its predecessor on the path.
     lower(low)
     raiseLevel(level)
   }
@@ -133,8 +133,8 @@ function leave(): void {
 // @ts-ignore: decorator
 @inline
 function lower(low: u32): void {
-  const place = path.length - FRAME + LOW
-  path.set(place, min(<u32>path.get(place), low))
+  const cell = path.length - FRAME + LOW
+  path.set(cell, min(<u32>path.get(cell), low))
 }
 
 /** The level of the last instance on the path, if there is one, is at least `level`. */
@@ -142,8 +142,8 @@ function lower(low: u32): void {
 @inline
 function raiseLevel(level: u32): void {
   if (!path.length) return
-  const place = path.length - FRAME + LEVEL
-  path.set(place, max(<u32>path.get(place), level))
+  const cell = path.length - FRAME + LEVEL
+  path.set(cell, max(<u32>path.get(cell), level))
 }
 
 /** `x` and all above it on Tarjan's stack form a component. */
@@ -179,7 +179,7 @@ function emit(members: usize, count: u32, level: u32): void {
   executedCount += count
 }
 
-/** The instance is a component alone. */
+/** Emits the instance as a component of size one. */
 function emitAlone(x: Instance): void {
   x.flags |= EXECUTED
   wakeWaiters(x)
@@ -193,7 +193,7 @@ export function emitNoop(x: Instance): void {
 }
 
 /** `y` is blocked, and so is everything that the search has not completed. */
-function giveUp(y: Instance): void {
+function abortSearch(y: Instance): void {
   let successor = y
   while (path.length) {
     path.length -= FRAME
@@ -201,7 +201,7 @@ function giveUp(y: Instance): void {
     waitFor(x, successor, Wait.execution)
     successor = x
   }
-  // What is not on the path is in one component with the last instance below it that is, so they execute together.
+  // An instance that is not on the path is in the same component as the nearest one below it that is.
   let below = successor
   for (let i: u32 = 0; i < open.length; ++i) {
     const x = changetype<Instance>(open.get(i))

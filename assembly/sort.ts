@@ -1,18 +1,18 @@
 import { Instance } from './instance'
 import { exchangeScratch } from './memory'
 
-// Results are sorted by (level, slot, row). What is sorted are addresses of instances: what is compared lies close
-// together (see instance.ts).
+// Results are sorted by (level, slot, row). The sort moves addresses of instances, whose sort keys are stored densely
+// (see instance.ts).
 //
-// Most calls execute nearly everything between two slots. Then every instance has a place of its own by slot and row.
-// These are filled and read in order, and only the levels are left to sort.
+// Most calls execute nearly everything between two slots. Each instance then gets its own cell in an array indexed by
+// slot and row. Reading that array in order leaves only the levels to sort.
 
-/** From so many instances on it pays to clear the places, and the counts of the digits. */
+/** The minimum number of instances for which clearing the array and the digit counts pays off. */
 const MANY: u32 = 256
-/** The places are at most so many times as many as the instances. */
+/** The maximum number of array cells per instance. */
 const SPARSE: f64 = 4
 
-/** Bits. */
+/** The bits per digit of the radix sort. */
 const DIGIT: u32 = 11
 /** For each digit how often it occurs, then where its next instance goes. */
 const counts = memory.data(4 << 11, 4)
@@ -57,7 +57,7 @@ function reserveScratch(bytes: usize): void {
   scratchBytes = larger
 }
 
-/** Merge sort; what is in order is not copied. */
+/** Merge sort. Runs that are already in order are not copied. */
 function merge(from: usize, spare: usize, count: u32): void {
   if (count < 2) return
   const half = <usize>(count >> 1) << 2
@@ -94,15 +94,15 @@ function sortBySlot(items: usize, count: u32): bool {
     rows |= 1 << x.row
   }
   const width = popcnt(rows)
-  const places = (highest - lowest + 1) * <f64>width
-  if (places > SPARSE * <f64>count) return false
-  const size = <usize>places << 2
+  const cells = (highest - lowest + 1) * <f64>width
+  if (cells > SPARSE * <f64>count) return false
+  const size = <usize>cells << 2
   reserveScratch(size)
   memory.fill(scratch, 0, size)
   for (let at = items; at < end; at += 4) {
     const x = instanceAt(at)
-    const place = <u32>(x.slot - lowest) * width + popcnt(rows & ((1 << x.row) - 1))
-    store<u32>(scratch + (<usize>place << 2), <u32>changetype<usize>(x))
+    const cell = <u32>(x.slot - lowest) * width + popcnt(rows & ((1 << x.row) - 1))
+    store<u32>(scratch + (<usize>cell << 2), <u32>changetype<usize>(x))
   }
   let to = items
   for (let at = scratch; to < end; at += 4) {
@@ -113,7 +113,7 @@ function sortBySlot(items: usize, count: u32): bool {
   return true
 }
 
-/** Sorts by one digit of the level after the other, from the last one on. */
+/** Radix sort by level, least significant digit first. */
 function sortByLevel(items: usize, count: u32): void {
   const size = <usize>count << 2
   let highest: u32 = 0
@@ -136,19 +136,19 @@ function sortByDigit(from: usize, to: usize, size: usize, shift: u32): void {
   const end = from + size
   memory.fill(counts, 0, countsEnd - counts)
   for (let at = from; at < end; at += 4) {
-    const place = countOf(instanceAt(at), shift)
-    store<u32>(place, load<u32>(place) + 1)
+    const cell = countOf(instanceAt(at), shift)
+    store<u32>(cell, load<u32>(cell) + 1)
   }
   let next = to
-  for (let place = counts; place < countsEnd; place += 4) {
-    const bytes = <usize>load<u32>(place) << 2
-    store<u32>(place, <u32>next)
+  for (let cell = counts; cell < countsEnd; cell += 4) {
+    const bytes = <usize>load<u32>(cell) << 2
+    store<u32>(cell, <u32>next)
     next += bytes
   }
   for (let at = from; at < end; at += 4) {
-    const place = countOf(instanceAt(at), shift)
-    store<u32>(<usize>load<u32>(place), load<u32>(at))
-    store<u32>(place, load<u32>(place) + 4)
+    const cell = countOf(instanceAt(at), shift)
+    store<u32>(<usize>load<u32>(cell), load<u32>(at))
+    store<u32>(cell, load<u32>(cell) + 4)
   }
 }
 

@@ -16,7 +16,7 @@ export class Entry {
  * line.
  */
 const LINE: usize = 64
-const ROOM: u32 = 7
+const CAPACITY: u32 = 7
 const COUNT: usize = 28
 const RECORDS: usize = 32
 const MORE: usize = 60
@@ -60,16 +60,16 @@ export class Table {
     const entry = changetype<Entry>(record)
     const bucket = this.bucketOf(hash(entry.lo, entry.hi))
     let line = bucket
-    let place = placeIn(line, record)
-    while (!place) {
+    let cell = cellIn(line, record)
+    while (!cell) {
       line = load<u32>(line, MORE)
-      place = placeIn(line, record)
+      cell = cellIn(line, record)
     }
-    take(bucket, line, place)
+    take(bucket, line, cell)
     this.count -= 1
   }
 
-  /** Where the records of this hash are, until the next record is added. */
+  /** Returns the address of the bucket for this hash, which is valid until the next record is added. */
   // @ts-ignore: decorator
   @inline
   bucketOf(tag: u32): usize {
@@ -105,11 +105,11 @@ export class Table {
     for (let line = from; line; ) {
       const more = load<u32>(line, MORE)
       for (let i = load<u32>(line, COUNT); i; --i) {
-        const place = line + (<usize>(i - 1) << 2)
-        const tag = load<u32>(place)
+        const cell = line + (<usize>(i - 1) << 2)
+        const tag = load<u32>(cell)
         if ((tag & mask) != added) continue
-        append(to, tag, load<u32>(place, RECORDS))
-        take(from, line, place)
+        append(to, tag, load<u32>(cell, RECORDS))
+        take(from, line, cell)
       }
       line = more
     }
@@ -123,18 +123,15 @@ export function nextLine(line: usize): usize {
   return load<u32>(line, MORE)
 }
 
-/**
- * A record with this hash in the bucket, or 0; does not look at the record. There is hardly a branch that depends on
- * whether there is one.
- */
+/** Returns a record with this hash in the bucket, or 0, without reading the record. It is nearly branchless. */
 // @ts-ignore: decorator
 @inline
 export function likelyRecord(bucket: usize, tag: u32): usize {
   const record = firstRecord(bucket, tag)
-  return <u32>!record & <u32>(load<u32>(bucket, MORE) != 0) ? likelyBehind(bucket, tag) : record
+  return <u32>!record & <u32>(load<u32>(bucket, MORE) != 0) ? likelyInOverflow(bucket, tag) : record
 }
 
-function likelyBehind(bucket: usize, tag: u32): usize {
+function likelyInOverflow(bucket: usize, tag: u32): usize {
   let record: usize = 0
   for (let line = load<u32>(bucket, MORE); line && !record; line = load<u32>(line, MORE)) {
     record = firstRecord(line, tag)
@@ -147,7 +144,7 @@ function likelyBehind(bucket: usize, tag: u32): usize {
 @inline
 function firstRecord(line: usize, tag: u32): usize {
   const matches = matching(line, line, tag)
-  return load<u32>(line + ((<usize>ctz(matches) & ROOM) << 2), RECORDS) & -(<u32>(matches != 0))
+  return load<u32>(line + ((<usize>ctz(matches) & CAPACITY) << 2), RECORDS) & -(<u32>(matches != 0))
 }
 
 // @ts-ignore: decorator
@@ -161,7 +158,7 @@ function search(line: usize, tag: u32, lo: u32, hi: u32): usize {
   return 0
 }
 
-/** One bit for each place of the line that holds `wanted`, in its hashes or its addresses; they are at `words`. */
+/** Returns a bit for each entry of the line that equals `wanted`. `words` points to its hashes or its addresses. */
 // @ts-ignore: decorator
 @inline
 function matching(line: usize, words: usize, wanted: u32): u32 {
@@ -172,7 +169,7 @@ function matching(line: usize, words: usize, wanted: u32): u32 {
   return (low | (high << 4)) & ((1 << load<u32>(line, COUNT)) - 1)
 }
 
-/** Without vectors: in the JavaScript that the benchmark makes of the engine, to compare with. */
+/** The fallback without SIMD, for the JavaScript build of the engine that the benchmark compares with. */
 function matchingOneByOne(line: usize, words: usize, wanted: u32): u32 {
   let matches: u32 = 0
   for (let i = load<u32>(line, COUNT); i; --i) {
@@ -181,33 +178,33 @@ function matchingOneByOne(line: usize, words: usize, wanted: u32): u32 {
   return matches
 }
 
-function placeIn(line: usize, record: usize): usize {
+function cellIn(line: usize, record: usize): usize {
   const matches = matching(line, line + RECORDS, <u32>record)
   return matches ? line + (<usize>ctz(matches) << 2) : 0
 }
 
 function append(bucket: usize, tag: u32, record: usize): void {
   let line = bucket
-  while (load<u32>(line, COUNT) == ROOM) {
+  while (load<u32>(line, COUNT) == CAPACITY) {
     if (!load<u32>(line, MORE)) store<u32>(line, <u32>emptyLine(), MORE)
     line = load<u32>(line, MORE)
   }
   const count = load<u32>(line, COUNT)
-  const place = line + (<usize>count << 2)
-  store<u32>(place, tag)
-  store<u32>(place, <u32>record, RECORDS)
+  const cell = line + (<usize>count << 2)
+  store<u32>(cell, tag)
+  store<u32>(cell, <u32>record, RECORDS)
   store<u32>(line, count + 1, COUNT)
 }
 
 /**
- * Removes the record at `place` from `line`; the line's last record fills the gap. An emptied line is freed, unless it
+ * Removes the record at `cell` from `line`; the line's last record fills the gap. An emptied line is freed, unless it
  * is the bucket itself.
  */
-function take(bucket: usize, line: usize, place: usize): void {
+function take(bucket: usize, line: usize, cell: usize): void {
   const count = load<u32>(line, COUNT) - 1
   const last = line + (<usize>count << 2)
-  store<u32>(place, load<u32>(last))
-  store<u32>(place, load<u32>(last, RECORDS), RECORDS)
+  store<u32>(cell, load<u32>(last))
+  store<u32>(cell, load<u32>(last, RECORDS), RECORDS)
   store<u32>(line, count, COUNT)
   if (count || line == bucket) return
   let before = bucket

@@ -1,11 +1,11 @@
-import { loadEdgesAt } from './ahead'
+import { loadEdgesAt } from './prefetch'
 import { AWAITED, Instance, replicas, Wait } from './instance'
 import { Stack } from './memory'
 import { awaitPayloads, withPayloads } from './rows'
 
-// Who waits for what. An instance waits on one thing at a time, and is looked at again only when that happens. So a
-// long blocked backlog costs nothing while it stays blocked. "Waits on the execution of" forms trees: the root of each
-// tree either waits on a commit or on payloads, or is in the queue of the search.
+// The wait lists. An instance waits for one event at a time, and is visited again only when that event occurs, so a
+// long backlog costs nothing while it stays blocked. The relation "waits for the execution of" forms trees. The root of
+// each tree waits for a commit or for payloads, or is in the search queue.
 
 /** The instances to search, first come first served. */
 const queue = changetype<Stack>(memory.data(12, 4))
@@ -20,7 +20,7 @@ export function enqueue(x: Instance): void {
   queue.push(changetype<usize>(x))
 }
 
-/** 0 if all have been searched. */
+/** Returns the next instance to search, or 0 if the queue is empty. */
 export function dequeue(): usize {
   if (next < queue.length) {
     loadEdgesAt(queue, next)
@@ -48,7 +48,7 @@ export function waitFor(x: Instance, y: Instance, kind: Wait): void {
   y.flags |= AWAITED
 }
 
-/** `x` is searched although what it waits on has not happened. */
+/** Removes `x` from its wait list, because it is being searched before its event has occurred. */
 export function stopWaiting(x: Instance): void {
   const details = x.details
   const after = details.after
@@ -94,7 +94,7 @@ export function isBlocked(x: Instance): bool {
 
 /**
  * Attaches some of the instances between `x` and `root` directly to the root, so that the path is short the next time.
- * Not all of them, because each is looked at again when the root executes.
+ * It does not attach all of them, because each is visited again when the root executes.
  */
 function shorten(x: Instance, root: Instance): void {
   for (let steps: u32 = 0; x.wait == Wait.execution; ++steps) {

@@ -4,28 +4,28 @@ import { Stack } from './memory'
 import { predecessorsOf } from './predecessors'
 import { hash, likelyRecord, nextLine } from './table'
 
-// Loading ahead. Keys lie all over the memory. Looked up one after the other, each lookup waits for its bucket and then
-// for its record. So the keys are loaded in groups first, in passes: no load of a pass needs the result of another load
-// of the same pass, and the processor waits for all of them at once. The shorter a pass, the more of its loads are in
-// flight together, so everything that must be computed has passes of its own.
+// Prefetching. Key records are scattered over memory, so sequential lookups would each take a cache miss for the bucket
+// and another for the record. Keys are therefore loaded in groups first, in passes. No load depends on another load of
+// the same pass, so the CPU overlaps their cache misses. A shorter pass keeps more loads in flight, so computation gets
+// passes of its own.
 
 /** This many keys are looked up together: their buckets and records fit into the first-level cache. */
 export const GROUP: u32 = 128
-/** So many instances are looked at together. */
+/** The number of instances that are prefetched together. */
 const FEW: u32 = 16
 /** For each key of the group: its hash and its bucket, then its record, or 0. */
 const tags = memory.data(4 * 128, 8)
 const records = memory.data(4 * 128, 8)
-/** The positions of the keys whose records are not the likely ones. */
+/** The indexes of the keys whose likely record was missing or wrong. */
 const others = memory.data(4 * 128, 8)
-/** Zeros that stand for the record of a key that has none; as large as the largest record. */
-const nobody = memory.data(256, 8)
-/** Only there so that the loads are not optimized away. */
+/** Zeros that stand in for the record of an unknown key; as large as the largest record. */
+const emptyRecord = memory.data(256, 8)
+/** Receives the loaded values, so that the loads are not optimized away. */
 let sink: u32 = 0
 
 /**
- * Looks up the `count` keys, up to {@link GROUP}, with the lanes at `lanes`; {@link keyAt} returns them. If it `adds`,
- * each gets a record.
+ * Looks up the `count` keys, at most {@link GROUP}, whose hashes are at `lanes`; {@link keyAt} returns their records.
+ * If `adds` is true, missing records are created.
  */
 export function findGroup(lanes: usize, count: u32, adds: bool): void {
   if (count == 1) {
@@ -62,15 +62,15 @@ function loadAll(count: u32): void {
 }
 
 /**
- * Returns how many keys have no record with their hash, or one of another key. Also loads the ends of the records, and
- * what they point to. There is no branch: nobody can foretell which keys are known.
+ * Lists the keys whose likely record is missing or belongs to another key, and returns their number. Also prefetches
+ * the ends of the records and what they point to. It is branchless, because which keys are known is unpredictable.
  */
 function listOthers(lanes: usize, count: u32): u32 {
   let sum: u32 = 0
   let found: u32 = 0
   for (let i: u32 = 0; i < count; ++i) {
     const key = keyAt(i)
-    const record = changetype<Key>(select<usize>(key, nobody, key != 0))
+    const record = changetype<Key>(select<usize>(key, emptyRecord, key != 0))
     sum += load<u32>(record.reads) + lastWord(changetype<usize>(record))
     store<u32>(others + (<usize>found << 2), i)
     found += <u32>!key | <u32>(record.lo != lo(lanes, i)) | <u32>(record.hi != hi(lanes, i))
@@ -103,28 +103,28 @@ function setKey(index: u32, key: usize): void {
   store<u32>(records + (<usize>index << 2), <u32>key)
 }
 
-/** If `index` begins a group of the instance's keys, loads the records of that group. */
+/** If `index` starts a group of the instance's keys, prefetches the records of that group. */
 // @ts-ignore: decorator
 @inline
 export function loadKeysAt(x: Instance, index: u32): void {
   if (index % GROUP == 0) loadKeys(x, index)
 }
 
-/** Like {@link loadKeysAt}, and also loads the buckets of the keys that no other instance names. */
+/** Like {@link loadKeysAt}, and also prefetches the buckets of the keys that no other instance refers to. */
 // @ts-ignore: decorator
 @inline
-export function loadLeavingAt(x: Instance, index: u32): void {
-  if (index % GROUP == 0) loadLeaving(x, index)
+export function loadForRemovalAt(x: Instance, index: u32): void {
+  if (index % GROUP == 0) loadForRemoval(x, index)
 }
 
-/** If a group of instances begins at `index`, loads what leads to the edges of that group: see edges.ts. */
+/** If `index` starts a group of instances, prefetches the data needed to find their edges: see edges.ts. */
 // @ts-ignore: decorator
 @inline
 export function loadEdgesAt(instances: Stack, index: u32): void {
   if (index % FEW == 0 && index + 1 < instances.length) loadEdges(instances, index)
 }
 
-/** For each of them some predecessors or, if they do not tell its edges, some keys. */
+/** Prefetches some predecessors of each instance or, if those do not determine its edges, some of its keys. */
 function loadEdges(instances: Stack, from: u32): void {
   let sum: u32 = 0
   const end = min(instances.length, from + FEW)
@@ -146,7 +146,7 @@ function loadKeys(x: Instance, from: u32): void {
   sink = sum
 }
 
-function loadLeaving(x: Instance, from: u32): void {
+function loadForRemoval(x: Instance, from: u32): void {
   loadKeys(x, from)
   let sum: u32 = 0
   const end = endOfGroup(x, from)
