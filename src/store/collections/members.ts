@@ -70,7 +70,7 @@ export function scan(
   }
   const effort = pattern === null ? 0 : effortOf(pattern)
   if (effort > MAX_EFFORT) {
-    throw new ReplyError(`ERR a pattern has at most ${MAX_EFFORT} bytes from its first star to the last one`)
+    throw new ReplyError(`ERR pattern too complex: must have at most ${MAX_EFFORT} bytes from its first * to its last`)
   }
   const found: number[] = []
   let next = 0

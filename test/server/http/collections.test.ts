@@ -65,7 +65,7 @@ test('an invalid request gets its error code, and changes nothing', async () => 
   assert.is(await post('/list/kept/push?consistency=stale', 'a'), '400 malformed')
   assert.is(await post('/list/kept/push', {}), '400 bad_command')
   const refusal = await fetch(`${replicas.url(0)}/list/kept/push`, { method: 'POST', body: '[{}]' })
-  assert.match(await refusal.text(), 'is a string, not object')
+  assert.match(await refusal.text(), 'must be a string, got object')
   assert.is(await post('/hash/other/set', null), '400 malformed')
   assert.is(await responseTo('POST', '/list/kept/push', JSON.stringify(Array(1_000_000).fill(1))), '400 malformed')
   assert.equal(await get('/list/kept'), ['a'])

@@ -110,7 +110,7 @@ test('an invalid change gets 400 with the location of the error, and never reach
     [{ add: 'a:0' }, /"add": invalid replica address: the port must not be 0/],
     [{ add: '0.0.0.0:7105' }, /"add": invalid replica address: must not be a wildcard address/],
     [{ add: '[::]:7105' }, /must not be a wildcard address/],
-    [{ add: `${'a'.repeat(300)}:1` }, /longer than 262 bytes/],
+    [{ add: `${'a'.repeat(300)}:1` }, /must be at most 262 bytes long/],
   ]
   for (const [body, why] of cases) {
     const response = await change(body)

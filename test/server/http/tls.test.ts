@@ -144,10 +144,10 @@ test('a new certificate applies to new connections, and open ones continue; a ba
   const good = await authority.sign(['127.0.0.1'])
   const notAfter = new Date(Date.now() - 1000)
   const bad: readonly (readonly [TlsFiles, RegExp])[] = [
-    [{ ...good, cert: 'no certificate' }, /no certificate in PEM/],
+    [{ ...good, cert: 'no certificate' }, /invalid certificate: .* is not in PEM format/],
     [{ ...good, key: (await authority.sign(['127.0.0.1'])).key }, /failed to load the certificate and key/],
     [{ ...good, ca: (await TestAuthority.make()).ca }, /not signed by the given CA/],
-    [await authority.sign(['elsewhere']), /names DNS:elsewhere/],
+    [await authority.sign(['elsewhere']), /is valid for DNS:elsewhere/],
     [await authority.sign(['127.0.0.1'], { usages: ['server'] }), /not for clients/],
     [await authority.sign(['127.0.0.1'], { ...validFor(1), notAfter }), /expired/],
   ]
