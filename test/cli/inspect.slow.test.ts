@@ -161,7 +161,7 @@ test('corruption is reported with its location, and exit code 1', () =>
       [
         'a journal in files',
         (path) => flip(join(path, 'journal/1'), encodeRecords([start(4)], OWN_CLUSTER_VERSION), 30),
-        /journal\/1 is damaged: the write at \d+, which others follow, has changed/,
+        /journal\/1 is corrupt: invalid frame at offset \d+, followed by later frames/,
         'file',
       ],
       [
@@ -172,7 +172,7 @@ test('corruption is reported with its location, and exit code 1', () =>
       [
         'a chunk',
         (path) => flip(join(path, 'checkpoints/1/data.mdb'), new Uint8Array(1000).fill(0xab), 500),
-        /checkpoints\/1 is damaged: chunk \d+ \(machine\)/,
+        /checkpoints\/1 is corrupt: chunk \d+ \(machine\)/,
       ],
       ['an end', (path) => truncateSync(join(path, 'journal/data.mdb'), 8192), /it is truncated/],
       ['a whole file', (path) => truncateSync(join(path, 'checkpoints/1/data.mdb'), 0), /has no meta page/],

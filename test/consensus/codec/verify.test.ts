@@ -54,7 +54,7 @@ for (const { name, encoded, read, fields, required } of subjects) {
 
   test(`a valid ${name} passes, and one of another schema does not`, () => {
     changed(() => {})()
-    refused([[/another kind/, (view) => view.setUint8(7, 'J'.charCodeAt(0))]])
+    refused([[/wrong file identifier/, (view) => view.setUint8(7, 'J'.charCodeAt(0))]])
   })
 
   test(`tables and vtables of a ${name} lie within the message, and in their places`, () => {
@@ -121,7 +121,7 @@ test('vectors beyond their limit are refused, however much room the frame has', 
   const message: Message = { type: MessageType.preAccept, ...about, mode: 0, initDeps: [0], batch }
   const encoded = encodeMessage(message)
   const commands = longer(encoded, encoded.length - 4, MAX_BATCH_BYTES + 1, 1)
-  throws(() => decodeFrame(commands, members(1), () => {}), ['malformed', /commands: .* more than/])
+  throws(() => decodeFrame(commands, members(1), () => {}), ['malformed', /commands: .* exceed the limit/])
   const keys = { footprint: new Uint32Array(MAX_FOOTPRINT_WORDS), commands: new Uint8Array(0) }
   const many = encodeMessage({ ...message, batch: keys })
   const view = new DataView(many.buffer, many.byteOffset)

@@ -32,7 +32,7 @@ test('it is left at once if its link closes before it has given anything', async
   const { world, one, two } = await begun()
   one.stopped = true
   for (let step = 0; step < 2; step++) await world.step()
-  assert.match(String(world.fetcher.waitsFor), 'replica 101 is asked')
+  assert.match(String(world.fetcher.waitsFor), 'requesting a checkpoint from replica 101')
   world.close(1)
   const ms = await untilNext(world, two)
   assert.ok(ms <= 100, `${ms} ms`)

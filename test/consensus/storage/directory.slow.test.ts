@@ -120,11 +120,11 @@ directories('it keeps its owner, whoever opens it, until it is given to another 
       join(path, 'identity.json'),
       JSON.stringify({ ...owner, incarnation: 'a'.repeat(32), addresses: [1] }),
     )
-    assert.match((await refusal(path)).message, /damaged identity/)
+    assert.match((await refusal(path)).message, /corrupt identity/)
   }),
 )
 
-directories('a damaged identity is refused', () =>
+directories('a corrupt identity is refused', () =>
   withDirectory(async (directory) => {
     const path = await made(directory)
     const file = join(path, 'identity.json')
@@ -144,7 +144,7 @@ directories('a damaged identity is refused', () =>
       await writeFile(file, corruption)
       const error = await refusal(path)
       assert.is(error.code, 'foreign_directory', corruption)
-      assert.match(error.message, 'damaged identity.json')
+      assert.match(error.message, 'corrupt identity.json')
     }
     await writeFile(file, whole)
     await (await DataDirectory.open(path, owner)).close()

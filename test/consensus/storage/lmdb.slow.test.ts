@@ -91,9 +91,9 @@ lmdb('what a reader that was killed could still read does not keep its space', (
 lmdb('a damaged file is an error or does not matter: it never ends the process', () =>
   withDirectory(async (directory, start) => {
     const seed = freshSeed()
-    const child = start(['damage', directory, `${seed}`])
+    const child = start(['corruption', directory, `${seed}`])
     assert.is(await child.exited(), 0, `seed ${seed}: ${child.errors.join('\n')}`)
-    const { usable, damaged: corrupt, storage, ...others } = JSON.parse(child.lines.at(-1) ?? '')
+    const { usable, corrupt, storage, ...others } = JSON.parse(child.lines.at(-1) ?? '')
     assert.equal(others, {}, `seed ${seed}`)
     assert.ok(corrupt > 40 && usable > 20, `${corrupt} damaged, ${usable} usable, seed ${seed}`)
     volume('damaged journal files', usable + corrupt + (storage ?? 0))

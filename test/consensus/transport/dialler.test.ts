@@ -114,14 +114,14 @@ const impostors: readonly Misbehaviour[] = [
   ['challenges twice', (link) => [challenge, challenge].map((text) => link.send(text)), /unexpected challenge/],
   ['welcomes at once', (link) => link.send(welcomeText(peer, 0, nonces(), secret)), /unexpected welcome/],
   ['refuses at once', (link) => link.send(refusalText('amnesiac', null, nonces(), secret)), /unexpected refusal/],
-  ['has no secret', answering((link, n) => link.send(welcomeText(peer, 0, n, null))), /another secret/],
-  ['repeats an old proof', answering((link) => link.send(welcomeText(peer, 0, nonces(), secret))), /another secret/],
-  ['means another', answering((link, n) => link.send(welcomeText(peer, 1, n, secret))), /another secret/],
-  ['is another', answering((l, n) => l.send(welcomeText(claimOf(0, 2), 0, n, secret))), /another row/],
+  ['has no secret', answering((link, n) => link.send(welcomeText(peer, 0, n, null))), /secret mismatch/],
+  ['repeats an old proof', answering((link) => link.send(welcomeText(peer, 0, nonces(), secret))), /secret mismatch/],
+  ['means another', answering((link, n) => link.send(welcomeText(peer, 1, n, secret))), /secret mismatch/],
+  ['is another', answering((l, n) => l.send(welcomeText(claimOf(0, 2), 0, n, secret))), /row mismatch/],
   [
     'is of another cluster',
     answering((link, n) => link.send(welcomeText(claimOf(1, 2, { cluster: 'x' }), 0, n, secret))),
-    /another cluster/,
+    /cluster mismatch/,
   ],
   ...(['foreign', 'amnesiac', 'copy'] as const).map(
     (reason): Misbehaviour => [
@@ -467,7 +467,7 @@ test('a link behind by more than the limit is closed and dialled again, without 
     assert.is(transport.buffered(1), 0)
     assert.equal(seen.downs, [], 'reported later, not within send')
     await until(() => seen.ups.length === 2, 'the link again')
-    assert.equal([seen.downs, seen.drops], [[1], ['link to replica 1 closed: backlog']])
+    assert.equal([seen.downs, seen.drops], [[1], ['link to replica 1 closed: send buffer is full']])
     assert.ok(transport.send(1, frame))
   }))
 

@@ -151,11 +151,11 @@ test('an address is one that can be dialled, or empty, and not too long', () => 
 })
 
 test('who belongs to no cluster says nothing of one', () => {
-  const joiner = { epoch: 0, replicas: 0, clusterId: null, founded: false }
+  const joiner = { epoch: 0, replicas: 0, clusterId: null, bootstrapped: false }
   const said = (changes: Partial<Claim>) =>
     bytes(helloText(claimOf(1, 3, { ...joiner, ...changes }), 2, nonces, secret))
   assert.is((readHello(said({})) as Hello).replicas, 0)
-  for (const changes of [{ epoch: 1 }, { clusterId: CLUSTER_ID }, { founded: true }]) {
+  for (const changes of [{ epoch: 1 }, { clusterId: CLUSTER_ID }, { bootstrapped: true }]) {
     assert.ok(isMalformed(() => readHello(said(changes))))
   }
 })

@@ -205,7 +205,7 @@ export function probeTests(test: Test, newFabric: NewFabric): void {
       a.transport.become(identityOf(0, 2, { members: membersIn(1, 2) }), new Map())
       await fabric.until(() => codes.length === 1, 'its end')
       // Not because it took too long.
-      assert.match(whys[0] as string, 'another identity')
+      assert.match(whys[0] as string, 'changed during the probe')
       probe()
       await fabric.until(() => asked === 2, 'the question')
       await a.transport.close()

@@ -422,7 +422,7 @@ test('a second process on the port is refused with a clear error', () =>
     await once(child, 'close')
     assert.is(
       said.trim(),
-      `configuration cannot listen on 127.0.0.1:${port}: in use, not allowed, or not an address of this machine`,
+      `configuration cannot listen on 127.0.0.1:${port}: address in use, permission denied, or not a local address`,
     )
   }))
 
