@@ -111,7 +111,7 @@ backlog('wasm: an engine that gets no more memory throws an error with a code', 
   const module = await WebAssembly.compile(Uint8Array.from(atob(engineWasm), (character) => character.charCodeAt(0)))
   const wasm = new WebAssembly.Instance(module, engineImports).exports as unknown as EngineExports
   const engine = new WasmEngine(() => wasm, 3)
-  // All that it could grow by, which takes addresses and no memory.
+  // Grows the memory to its maximum, which takes address space but no physical memory.
   wasm.memory.grow(65_536 - wasm.memory.buffer.byteLength / 65_536)
   const fill = () => {
     for (let slot = 1; slot < 1_000_000; slot++) engine.enter(0, slot, write(slot, slot, 0))

@@ -26,7 +26,7 @@ import('/test/consensus/engine/fingerprint.ts')
 if (!existsSync(chromium)) {
   browser.skip(`no Chromium at ${chromium}: set CHROMIUM`, () => {})
 } else {
-  browser('in a page of headless Chromium the engine answers as it does here', async () => {
+  browser('the engine returns the same results in headless Chromium', async () => {
     const expected = await fingerprint()
     assert.is(await resultInChromium(), expected)
   })

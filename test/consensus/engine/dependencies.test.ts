@@ -9,7 +9,7 @@ for (const { name, open } of engines) {
   const test = (title: string, run: (engine: Awaited<ReturnType<typeof open>>) => void) =>
     dependencies(`${name}: ${title}`, async () => run(await open(3)))
 
-  test('the own row is all that came before, also slots never seen', (engine) => {
+  test('an instance depends on all lower slots of its own row, even unseen ones', (engine) => {
     assert.equal(engine.dependencies(1, 7, write(1)), [0, 6, 0])
   })
 
@@ -35,7 +35,7 @@ for (const { name, open } of engines) {
     assert.equal(engine.dependencies(2, 2, footprint([1], [2])), [2, 5, 1])
   })
 
-  test('"everything" meets all, keys or none, in both directions', (engine) => {
+  test('"everything" interferes with every footprint, even an empty one, in both directions', (engine) => {
     engine.enter(0, 1, read(1))
     engine.enter(1, 1, write())
     assert.equal(engine.dependencies(2, 1, barrier), [1, 1, 0])
@@ -51,7 +51,7 @@ for (const { name, open } of engines) {
     assert.equal(engine.dependencies(0, 1, both), [0, 1, 0])
   })
 
-  test('a key named twice is a key', (engine) => {
+  test('a duplicate key counts once', (engine) => {
     engine.enter(0, 1, footprint([1, 1, 2], [2, 2]))
     engine.commit(0, 1, [0, 0, 0])
     assert.equal([...engine.execute()], [1, 0, 1])
@@ -70,7 +70,7 @@ for (const { name, open } of engines) {
     assert.equal(engine.writers(1, 0), [1, 1, 2])
   })
 
-  test('the writers of a key are its own and those of everything, readers are not', (engine) => {
+  test('the writers of a key include "everything" footprints, but not readers', (engine) => {
     engine.enter(0, 2, write(1))
     engine.enter(0, 3, read(1))
     engine.enter(1, 1, barrier)
@@ -95,7 +95,7 @@ for (const { name, open } of engines) {
     assert.equal([...engine.writersBeyond(many, [2, 0, 5])], expected.flat())
   })
 
-  test('conflicts are all that interferes outside a prefix, executed and no-op alike, by slot', (engine) => {
+  test('conflicts lists all interfering instances outside a prefix by slot, even executed ones and no-ops', (engine) => {
     engine.enter(0, 1, write(1))
     engine.enter(0, 2, read(1))
     engine.enter(0, 3, write(2))
@@ -114,7 +114,7 @@ for (const { name, open } of engines) {
     assert.equal(engine.conflicts(0, 3, write(2), [2, 9, 9]), [])
   })
 
-  test('what is truncated leaves the index and stays out', (engine) => {
+  test('truncated instances leave the index and cannot be added again', (engine) => {
     for (let slot = 1; slot <= 3; slot++) engine.commit(0, slot, engine.dependencies(0, slot, write(1)))
     engine.enter(1, 1, barrier)
     engine.commit(1, 1, [0, 0, 0])
@@ -129,7 +129,7 @@ for (const { name, open } of engines) {
     assert.is(engine.pending, 0)
   })
 
-  test('many keys are distinguished while they come and go, also those whose hashes fall together', (engine) => {
+  test('many keys stay distinct while they are added and removed, even if their hashes collide', (engine) => {
     const lanes = (i: number): [number, number] =>
       i % 10 ? [Math.imul(i, 0x9e3779b1) >>> 0, i] : [((i << 15) | (i >>> 17)) >>> 0, i]
     const count = 6000

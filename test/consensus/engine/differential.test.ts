@@ -15,7 +15,7 @@ for (const [name, firstSeed] of [
   ['fixed', 20_251_121],
   ['fresh', freshSeed()],
 ] as const) {
-  differential(`wasm and reference answer alike, from the ${name} seed ${firstSeed} on`, async () => {
+  differential(`wasm and reference return the same results, from the ${name} seed ${firstSeed} on`, async () => {
     const reached = { inComponents: 0, executions: 0, blocked: 0 }
     let operations = 0
     for (let seed = firstSeed; operations < OPERATIONS; seed++) {
@@ -39,7 +39,9 @@ for (const [name, firstSeed] of [
   })
 }
 
-/** Each pairs an engine that goes on with one that starts anew, and with the other implementation. */
+/**
+ * Each pairs an engine that keeps running with one that restarts from its own state, and with the other implementation.
+ */
 const REBORN = [
   ['wasm', (replicas: number) => loadEngine({ replicas }), (replicas: number) => new ReferenceEngine(replicas)],
   [

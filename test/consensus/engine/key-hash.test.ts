@@ -5,7 +5,7 @@ import { suite } from '../../support/suite.ts'
 
 const test = suite('the hash of keys and values')
 
-test('it is part of the format: short and long bytes, at any place in their array, keep their hashes', () => {
+test('key hashes are part of the format, for short and long keys at any offset', () => {
   const bytes = Uint8Array.from({ length: 9000 }, (_, i) => Math.imul(i, 0x9e3779b1) >>> 24)
   const all = createHash('sha256')
   for (let end = 4; end <= bytes.length; end++) {

@@ -16,7 +16,7 @@ for (const { name, open } of engines) {
     for (const [id, deps] of Object.entries(outcomes)) engine.commit(...parse(id), deps)
   }
 
-  test('what nothing blocks executes at the next call, once', (engine) => {
+  test('an unblocked instance executes in the next call, once', (engine) => {
     enterAll(engine, { '0.1': write(1) })
     engine.commit(0, 1, [0, 0, 0])
     assert.is(engine.pending, 1)
@@ -77,7 +77,7 @@ for (const { name, open } of engines) {
     }
   })
 
-  test('a no-op executes without waiting, gives no edge, and execution goes on past it (scenario 10)', (engine) => {
+  test('a no-op executes without waiting, gives no edge, and execution continues past it (scenario 10)', (engine) => {
     enterAll(engine, { '0.1': write(1), '1.1': write(1), '0.2': write(1) })
     commitAll(engine, { '0.1': [0, 1, 0], '0.2': [1, 0, 0] })
     assert.equal(executed(engine), [])
@@ -86,7 +86,7 @@ for (const { name, open } of engines) {
     assert.equal(executed(engine), ['0.1', '1.1', '0.2'])
   })
 
-  test('a slot that nobody used becomes a no-op and blocks no longer', (engine) => {
+  test('an unused slot becomes a no-op and no longer blocks', (engine) => {
     enterAll(engine, { '0.1': write(1) })
     engine.commit(0, 1, [0, 0, 2])
     assert.equal(executed(engine), [])
@@ -122,7 +122,7 @@ for (const { name, open } of engines) {
     assert.equal(executed(engine), ['0.1', '1.1', '1.2'])
   })
 
-  test('a blocker is not looked for behind more than so many instances and keys', (engine) => {
+  test('the search for a blocker stops at its work limit', (engine) => {
     enterAll(engine, { '0.1': write(1), '1.1': write(1), '1.2': write(1, 2), '1.3': write(2) })
     commitAll(engine, { '1.1': [1, 0, 0], '1.2': [1, 1, 0], '1.3': [1, 2, 0] })
     // 1.3, 1.2 and 1.1, with four keys.
@@ -157,7 +157,7 @@ for (const { name, open } of engines) {
     assert.equal(executed(engine), ['0.1', '1.1', '2.1', '0.3'])
   })
 
-  test('what a late commit completes comes with the components that waited for it', (engine) => {
+  test('a late commit returns the components that waited for it', (engine) => {
     enterAll(engine, { '0.1': write(1), '1.1': write(1), '0.2': write(1), '1.2': write(1), '2.1': write(1) })
     commitAll(engine, { '0.2': [1, 2, 0], '1.2': [2, 1, 0], '1.1': [1, 0, 0], '2.1': [2, 2, 0] })
     assert.equal(executed(engine), [])
@@ -178,7 +178,7 @@ for (const { name, open } of engines) {
     assert.ok(engine.bytes < 50_000)
   })
 
-  test('all memory of what is truncated is used again', (engine) => {
+  test('the memory of truncated instances is reused', (engine) => {
     const before = engine.bytes
     for (let round = 1; round <= 3; round++) {
       for (let slot = 20 * round - 19; slot <= 20 * round; slot++) {

@@ -1,13 +1,13 @@
 import type { Engine, InstanceId, Vector } from '../../../src/consensus/engine/engine.ts'
 import type { Footprint } from '../../../src/consensus/engine/footprint.ts'
 
-/** Two engines as one: every call goes to both, and their answers and errors must be equal. */
+/** Two engines as one: every call goes to both, and their results and errors must be equal. */
 export class Pair implements Engine {
   readonly replicas: number
   readonly #one: Engine
   readonly #other: Engine
   calls = 0
-  /** A hash of all answers so far. */
+  /** A hash of all results so far. */
   fingerprint = 0
 
   constructor(one: Engine, other: Engine) {

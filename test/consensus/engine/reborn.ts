@@ -8,8 +8,8 @@ interface Known extends InstanceId {
 }
 
 /**
- * An engine that now and then, at a truncation, starts anew from what it holds, as a replica does from a checkpoint: it
- * must answer like an engine that goes on.
+ * An engine that sometimes, at a truncation, restarts from its own state, as a replica does from a checkpoint. It must
+ * return the same results as an engine that keeps running.
  */
 export class Reborn implements Engine {
   readonly replicas: number

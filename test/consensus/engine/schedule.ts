@@ -53,10 +53,7 @@ interface Planned extends InstanceId {
   deps: Vector | null
 }
 
-/**
- * Draws calls of an engine, one after the other: calls that replicas could make, and stranger ones. Records the
- * answers.
- */
+/** Generates random engine calls, both realistic and unusual ones, and records the results. */
 export class Schedule {
   readonly #random: Random
   readonly #shape: Shape
@@ -219,7 +216,7 @@ export class Schedule {
     this.#engine.writersBeyond(Uint32Array.from(keys.flat()), beyond)
   }
 
-  /** Repeats earlier calls, also about executed or forgotten instances: nothing changes. */
+  /** Repeats earlier calls, including calls about executed or truncated instances, which must change nothing. */
   #repeat(): void {
     const slots = this.#rows[this.#random.below(this.#shape.replicas)] as Planned[]
     const instance = slots[this.#random.below(slots.length)]
@@ -242,7 +239,7 @@ export class Schedule {
     const choice = this.#random.below(4)
     if (choice < 2) attempt(() => this.#engine.commit(row, next, new Array(replicas).fill(0)))
     else if (choice === 2) {
-      // Forgotten.
+      // A truncated slot.
       if ((this.#floor[row] as number) > 0)
         attempt(() => this.#engine.enterExecuted(row, this.#floor[row] as number, null))
     } else attempt(() => this.#engine.truncate(this.#executed.map((slot) => slot + 1)))

@@ -21,7 +21,7 @@ import { throws } from '../../support/throws.ts'
 
 const test = suite('the age of sessions')
 
-/** What becomes of request `number` of a session: executed here if it is applied. */
+/** Returns the status of request `number` of a session, and executes it if it is to be applied. */
 function request(table: SessionTable, id: string, number: number): Status {
   const session = table.open(id)
   const status = session?.classify(number, 0) ?? Status.expired
@@ -29,13 +29,13 @@ function request(table: SessionTable, id: string, number: number): Status {
   return status
 }
 
-/** Two of three members say that the present tick is over. */
+/** Two of three members claim that the current tick has ended. */
 function tick(table: SessionTable): ExpiredSessions {
   table.tick(table.ticks, 0, 0, 2)
   return table.tick(table.ticks, 1, 0, 2) as ExpiredSessions
 }
 
-test('a majority ends a tick; fewer members do not, however often they say so', () => {
+test('a majority ends a tick; a minority does not, however often it claims', () => {
   const clock = new AgeClock()
   for (let i = 0; i < 9; i++) assert.not.ok(clock.claim(0, 4, 0, 3, 1))
   assert.not.ok(clock.claim(0, 2, 0, 3, 1))
@@ -55,17 +55,17 @@ test('claims of an epoch do not count in the next one, where rows are other memb
   assert.ok(clock.claim(0, 0, 1, 2, 1))
 })
 
-test('a duplicate is never applied within the lifetime after the last use, and then everything is forgotten', () => {
+test('a duplicate is never applied within the TTL after the last use, and then the session is removed', () => {
   const table = new SessionTable()
   tick(table)
   assert.is(request(table, 'open', 1), Status.applied)
   assert.is(request(table, 'closed', 1), Status.applied)
   table.expire('closed')
   table.openNew(`${String.fromCharCode(OPENED_MARK)}opened`)
-  // The rest of the present tick does not count.
+  // The rest of the current tick does not count.
   for (let i = 0; i < TTL_TICKS; i++) {
     assert.equal(tick(table), { sessions: [], tombstones: [] }, `tick ${i}`)
-    // Judging is no use: only `open` is.
+    // Classifying a request does not count as a use of the session; only `open` does.
     assert.ok(table.has('open') && table.has('closed'))
   }
   const copy = new SessionTable()
@@ -81,7 +81,7 @@ test('a duplicate is never applied within the lifetime after the last use, and t
   assert.equal(tick(copy), { sessions: [...aged.sessions].slice(1), tombstones: ['closed'] }, 'the copy has used one')
 })
 
-test('a session that is used goes on for ever', () => {
+test('a session that is in use never expires', () => {
   const table = new SessionTable()
   for (let number = 1; number <= 3 * TTL_TICKS; number++) {
     assert.is(request(table, 's', number), Status.applied)
@@ -90,7 +90,7 @@ test('a session that is used goes on for ever', () => {
   assert.is(request(table, 's', 1), Status.kept)
 })
 
-test('tables that executed the same have the same hash, images included, through ticks, sweeps and restarts', () => {
+test('equal histories give equal hashes, through snapshots, ticks, sweeps and restarts', () => {
   const seed = freshSeed()
   const random = new Random(seed)
   let forgotten = 0
@@ -121,7 +121,7 @@ test('tables that executed the same have the same hash, images included, through
   assert.ok(forgotten > 100, `seed ${seed}: ${forgotten}`)
 })
 
-test('a client cannot send a tick, and a damaged one is no group', () => {
+test('a client cannot send a tick, and a corrupt one is malformed', () => {
   const keys = new FootprintBuilder()
   throws(() => prepareGroup(encodeTick(0, 0), new KeyValueMachine(), keys), /malformed command group: invalid kind/)
   const whole = encodeTick(7, 3)
@@ -132,7 +132,7 @@ test('a client cannot send a tick, and a damaged one is no group', () => {
   throws(() => new GroupReader().open(whole, 0), /invalid tick/)
 })
 
-test('with as many tombstones as allowed no session with a chosen name is closed, and there are too many names', () => {
+test('at the tombstone limit no session with a chosen name is closed, and new names are refused', () => {
   const limits = { ...SESSION_LIMITS, sessions: 8, tombstones: 3 }
   const table = new SessionTable(limits)
   for (let i = 0; i < 9; i++) request(table, `chosen ${i}`, 1)
@@ -165,8 +165,11 @@ class Members {
 
   #member(row: number, lifetimeMs: number): Sweeper {
     return new Sweeper({
-      ...{ sessions: this.tables[row] as SessionTable, ttlMs: lifetimeMs, notReady: () => null },
-      ...{ core: { id: row }, identity: { members: { epoch: 0, isReadOnly: false } } },
+      sessions: this.tables[row] as SessionTable,
+      ttlMs: lifetimeMs,
+      notReady: () => null,
+      core: { id: row },
+      identity: { members: { epoch: 0, isReadOnly: false } },
       proposals: {
         submitAlone: (command, respond) => {
           this.proposed++

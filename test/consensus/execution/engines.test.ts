@@ -28,9 +28,9 @@ interface Instance {
 }
 
 /**
- * A log as the protocol leaves it: of two interfering instances, at least one names the other (Visibility), often both
- * do, and some are no-ops. Sessions increment counters. What became a no-op is proposed again after its successors, and
- * some requests are proposed twice.
+ * A log as the protocol produces it: of two interfering instances, at least one depends on the other (Visibility),
+ * often both do, and some are no-ops. Sessions increment counters. A batch that became a no-op is proposed again after
+ * its successors, and some requests are proposed twice.
  */
 function randomLog(random: Random, machine: StateMachine): { log: Instance[]; requests: number } {
   const { groups, requests } = randomGroups(random)
@@ -64,8 +64,7 @@ function randomGroups(random: Random): { groups: Group[]; requests: number } {
 }
 
 /**
- * Everything that interferes and was proposed before, and some instances proposed at the same time, which also name
- * this one: cycles.
+ * Returns all earlier interfering instances, and some concurrent ones that also depend on this one, which forms cycles.
  */
 function randomDeps(random: Random, proposals: readonly Omit<Instance, 'deps'>[], own: number): number[] {
   const { row, slot, batch, noop } = proposals[own] as Omit<Instance, 'deps'>

@@ -42,7 +42,7 @@ test('a read that throws or halts its group fails alone, because other replicas 
   assert.equal(answering.run({ commands: [write] }), [['applied 5']])
 })
 
-test('a no-op gives no results, and execution goes on past it (scenario 10)', () => {
+test('a no-op gives no results, and execution continues past it (scenario 10)', () => {
   const replica = new Replica()
   replica.run({ commands: [increment] })
   assert.is(replica.execute(null), null)
@@ -51,7 +51,7 @@ test('a no-op gives no results, and execution goes on past it (scenario 10)', ()
   assert.is(replica.executor.counts.noops, 1)
 })
 
-test('a commit that comes again after execution never executes again (scenario 9)', () => {
+test('a duplicate commit after execution does not execute again (scenario 9)', () => {
   const replica = new Replica()
   replica.run({ commands: [increment] })
   replica.executor.commit(0, 1, [0, 0])
@@ -60,7 +60,7 @@ test('a commit that comes again after execution never executes again (scenario 9
   assert.equal(replica.run({ commands: [get] }), [['applied 01']])
 })
 
-test('an engine that gives an instance twice is caught', () => {
+test('an engine that returns an instance twice is detected', () => {
   const engine = orderOfCommits(2)
   const set = new ExecutedSet(2)
   const executor = new Executor({
@@ -77,7 +77,7 @@ test('an engine that gives an instance twice is caught', () => {
   throws(() => executor.run(), /after the state machine threw/)
 })
 
-test('slots behind a gap are executed beyond the prefix, until the gap closes', () => {
+test('slots after a gap are executed beyond the prefix, until the gap closes', () => {
   const executed: string[] = []
   const engine = orderOfCommits(3)
   const set = new ExecutedSet(3)
@@ -106,7 +106,7 @@ test('slots behind a gap are executed beyond the prefix, until the gap closes', 
   assert.equal(executed, ['2.3', '2.5', '2.2', '2.1', '2.4'])
 })
 
-test('commits may come while instances are executed, running again may not', () => {
+test('commit may be called during execution, but run may not', () => {
   const seen: number[] = []
   let nested: unknown
   const engine = orderOfCommits(1)
@@ -173,7 +173,7 @@ test('a request up to the acknowledged one is expired and not applied', () => {
   ])
 })
 
-test('acknowledging counts only with an update that is applied', () => {
+test('an acknowledgement takes effect only with a write that is applied', () => {
   const replica = new Replica()
   replica.run(inSession('s', 1, [increment]))
   replica.run(inSession('s', 2, [increment]))
@@ -194,14 +194,14 @@ test('reads neither test nor change the session, whatever their numbers', () => 
   assert.equal(replica.run(inSession('s', 6, [increment])), [['applied 02']])
 })
 
-test('a session whose first update comes after a million reads opens', () => {
+test('a session opens even if its first write follows a million reads', () => {
   const replica = new Replica()
   const first = 2_000_000
   assert.equal(replica.run(inSession('s', first, [increment])), [['refused']])
   assert.equal(replica.run(inSession('s', first, [increment], first - 1)), [['applied 01']])
 })
 
-test('what only reads is applied where it is answered alone', () => {
+test('a read is applied only on the replica that responds to it', () => {
   const machine = checkedKeyValueStore()
   const applied: number[] = []
   const apply = machine.apply.bind(machine)
@@ -230,7 +230,7 @@ test('without a session a repeat applies again', () => {
   assert.equal(replica.run({ commands: [increment] }), [['applied 02']])
 })
 
-test('an expired session applies no late duplicate, and its reads go on', () => {
+test('an expired session applies no late duplicate, and its reads still work', () => {
   const replica = new Replica()
   replica.run(inSession('s', 1, [increment]))
   assert.equal(replica.run({ expire: 's' }), [[]])
@@ -239,7 +239,7 @@ test('an expired session applies no late duplicate, and its reads go on', () => 
   assert.equal(replica.run(inSession('never opened', 1, [increment])), [['expired']])
 })
 
-test('a batch of bytes that are no groups is skipped as a whole', () => {
+test('a malformed batch is skipped as a whole', () => {
   const replica = new Replica()
   const good = batchOf(replica.machine, [{ commands: [putCommand('k', 'v')] }])
   const hash = replica.machine.stateHash?.()
@@ -297,7 +297,7 @@ test('an empty batch gives no groups of results', () => {
   assert.is(encodeGroup([]).length, 28)
 })
 
-test('a machine learns each command ahead, once and in order, whether it is then applied or not', () => {
+test('prefetch announces each command once and in order, whether it is then applied or not', () => {
   const lines = (from: number, count: number) =>
     Array.from({ length: count }, (_, i) => Buffer.from(`line ${from + i}`))
   const told: string[] = []

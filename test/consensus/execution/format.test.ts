@@ -23,7 +23,7 @@ import { Replica } from './support.ts'
 
 const test = suite('what commands do')
 
-/** By the format version: a digest of all that some thousand commands did. */
+/** For each format version, a digest of the effects of a few thousand commands. */
 const KNOWN: Readonly<Record<number, string>> = { 11: 'adf46b48ac7973d5673da89e58281e43' }
 
 const CHANGED =
@@ -35,8 +35,10 @@ const LIMITS = { bytes: 4000, numbers: 60, sessions: 12, tombstones: 40 }
 const KEYS = ['a', 'b', 'c', 'ab', 'lease/1', 'lease/2', '\u00ff']
 const VALUES = ['', '0', '1', '-7', '1.5', '9223372036854775807', 'hello', 'x'.repeat(300)]
 const CREDENTIALS = {
-  ...{ salt: new Uint8Array(16).fill(1), iterations: 600_000 },
-  ...{ storedKey: new Uint8Array(32).fill(2), serverKey: new Uint8Array(32).fill(3) },
+  salt: new Uint8Array(16).fill(1),
+  iterations: 600_000,
+  storedKey: new Uint8Array(32).fill(2),
+  serverKey: new Uint8Array(32).fill(3),
 }
 
 /** Draws commands of all kinds but scripts, which have a test of their own. */
@@ -133,7 +135,7 @@ class Commands {
   }
 }
 
-test('is the same in all programs with this format version', () => assertSameInFormat(digestAt, KNOWN, CHANGED))
+test('is the same in all binaries with this format version', () => assertSameInFormat(digestAt, KNOWN, CHANGED))
 
 function digestAt(level: ClusterVersion): string {
   const random = new Random(1)
@@ -160,7 +162,7 @@ function digestAt(level: ClusterVersion): string {
     const made = Array.from({ length: 1 + random.below(3) }, () => drawn.next())
     const session = `s${random.below(30)}`
     const first = (requests.get(session) ?? 0) + 1
-    // Some requests come again.
+    // Some requests are retried.
     if (random.chance(0.9)) requests.set(session, first + made.length - 1)
     const acknowledged = Math.max(0, first - 1 - random.below(9))
     propose(encodeGroup(made, random.chance(0.5) ? { session, first, acknowledged } : undefined))

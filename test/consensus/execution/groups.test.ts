@@ -91,7 +91,7 @@ test('groups that replicas refuse are not encoded', () => {
   )
 })
 
-test('preparing marks what only reads, whatever the client marked', () => {
+test('prepareGroup marks read-only commands, whatever the client marked', () => {
   const group = encodeGroup([put, get, increment])
   const honest = marks(group)
   assert.equal(honest.prepared, [false, true, false])
@@ -120,7 +120,7 @@ test('a command that interferes with everything writes, also behind another such
   assert.is(prepareGroup(encodeGroup([put, put, put]), barrier, new FootprintBuilder()).writeCommands, 3)
 })
 
-test('updates of one session interfere with each other and with its expiry, reads and other sessions do not', () => {
+test('writes of one session interfere with each other and its expiry; reads and other sessions do not', () => {
   const footprint = (group: Uint8Array) => {
     const keys = new FootprintBuilder()
     prepareGroup(group, machine, keys)
@@ -149,7 +149,7 @@ test('one bad command refuses its whole group and leaves the footprint as it was
   assert.equal([keys.writes, keys.keys], before)
 })
 
-test('bytes of a group behind its last command are refused', () => {
+test('trailing bytes after the last command of a group are refused', () => {
   const group = Buffer.concat([encodeGroup([put]), Uint8Array.of(0)])
   assert.is(
     codeOf(() => prepareGroup(group, machine, new FootprintBuilder())),

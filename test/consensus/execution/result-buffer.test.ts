@@ -17,7 +17,7 @@ function write(buffer: ResultBuffer, bytes: Uint8Array, random: Random): void {
   }
 }
 
-test('results stand one behind the other as they were written, or not at all where there is no room', () => {
+test('results are stored in order as written, or dropped if they exceed the budget', () => {
   const seed = freshSeed()
   const random = new Random(seed)
   const buffer = new ResultBuffer()
@@ -45,7 +45,7 @@ test('results stand one behind the other as they were written, or not at all whe
   volume('results written piece by piece', 300)
 })
 
-test('after a piece that does not fit nothing is taken, however small', () => {
+test('after a piece that does not fit, even small pieces are dropped', () => {
   const buffer = new ResultBuffer()
   buffer.begin(5)
   buffer.u8(1)

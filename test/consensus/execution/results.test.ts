@@ -48,7 +48,7 @@ test('the reasons of failed reads are results: so many that they do not fit are 
   assert.is(own.at(-1), 'omitted')
 })
 
-test('what does not fit beside the other results of its group is omitted, the next group has room again', () => {
+test('a result that exceeds the budget of its group is omitted, and the next group has a new budget', () => {
   const writer = new ResultWriter()
   const large = new Uint8Array(3 << 20)
   for (let group = 0; group < 2; group++) {
@@ -67,7 +67,7 @@ test('what does not fit beside the other results of its group is omitted, the ne
   }
 })
 
-test('large results are given away, not copied, and stay as they are', () => {
+test('large results are handed over without a copy, and are not overwritten', () => {
   const writer = new ResultWriter()
   const write = (byte: number): Uint8Array => {
     for (let group = 0; group < 3; group++) {

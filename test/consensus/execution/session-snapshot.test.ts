@@ -8,15 +8,15 @@ import { imageOf, partsOf, restore } from '../../support/sessions.ts'
 import { throws } from '../../support/throws.ts'
 import { volume } from '../../support/volumes.ts'
 
-const test = suite('image of the sessions')
+const test = suite('snapshot of the sessions')
 
-/** A name that clients chose, or one that a replica gave at the opening. */
+/** Returns a client-chosen session name, or one that a replica assigned. */
 function name(random: Random, sessions: number): string {
   const number = random.below(sessions)
   return random.chance(0.5) ? `s${number}` : `${String.fromCharCode(OPENED_MARK)}${number}`
 }
 
-/** What an execution may do to the table. */
+/** Applies a random change of the kind that execution makes to the table. */
 function change(table: SessionTable, random: Random, sessions: number): void {
   const id = name(random, sessions)
   const choice = random.next()
@@ -35,7 +35,7 @@ function change(table: SessionTable, random: Random, sessions: number): void {
   }
 }
 
-test('is what the table held when it was begun, whatever changes while it is read', () => {
+test('holds the table as of its start, whatever changes while it is read', () => {
   const seed = freshSeed()
   const random = new Random(seed)
   let steps = 0
@@ -76,10 +76,10 @@ test('is what the table held when it was begun, whatever changes while it is rea
     assert.is(restored.hash(), table.hash())
     assert.equal(restored.kept, table.kept)
   }
-  volume('steps of images of sessions', steps)
+  volume('steps of snapshots of sessions', steps)
 })
 
-test('goes on as it was when the table is replaced meanwhile', () => {
+test('is unaffected when the table is replaced meanwhile', () => {
   const table = new SessionTable()
   for (let i = 0; i < 1000; i++) table.open(`s${i}`)?.enter(1, Uint8Array.of(i))
   const expected = partsOf(imageOf(table))

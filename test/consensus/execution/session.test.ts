@@ -13,7 +13,7 @@ const test = suite('sessions')
 
 const result = (number: number) => Uint8Array.of(0, ...String(number).split('').map(Number))
 
-/** Protocol.md §8 with a Map. */
+/** A model of protocol.md §8, built on a Map. */
 class Model {
   acknowledged = 0
   readonly executed = new Map<number, Uint8Array>()
@@ -98,7 +98,7 @@ test('numbers near 2⁵³ are distinguished', () => {
   assert.is(session.classify(last - 2, 0), Status.expired)
 })
 
-test('a large window is given back when it was acknowledged', () => {
+test('a large window is freed once it is acknowledged', () => {
   const session = new Session()
   for (let number = 1; number <= 50_000; number++) execute(session, number, 0)
   assert.is(session.size, 50_000)
@@ -157,7 +157,7 @@ test('the hash after any changes is that of a table restored from the snapshot',
   }
 })
 
-test('hashing reads no session: it is asked for in the middle of the load', () => {
+test('hashing reads no session, because it is called under load', () => {
   const table = new SessionTable()
   const sessions = Array.from({ length: 100 }, (_, i) => table.open(`session ${i}`) as Session)
   for (const session of sessions) {
@@ -188,7 +188,7 @@ test('a session that was opened by a command leaves nothing behind, and its name
   assert.equal([table.size, table.open('chosen')], [1, null])
 })
 
-test('a damaged snapshot is refused and changes nothing', () => {
+test('a corrupt snapshot is refused and changes nothing', () => {
   const table = new SessionTable()
   execute(table.open('a') as Session, 1, 0)
   const hash = table.hash()
@@ -210,7 +210,7 @@ test('a client that acknowledges nothing is refused when its kept results have f
   }
   assert.is(session.classify(5, 0), Status.refused)
   assert.is(session.classify(4, 0), Status.kept)
-  // A request makes room for itself by what it acknowledges.
+  // A request frees space for itself through what it acknowledges.
   assert.is(session.classify(5, 2), Status.applied)
   session.trim(2)
   session.enter(5, large)

@@ -22,12 +22,12 @@ const test = suite('execution in slices')
 
 const increment = incrementCommand('n')
 
-/** A turn of so many commands; to begin an instance counts as one. */
+/** Returns a budget for this many commands. Starting an instance counts as one. */
 function turn(commands: number): Budget {
   return new Budget({ work: commands * COMMAND_WORK, ms: Number.POSITIVE_INFINITY, now: () => 0 })
 }
 
-/** Counts what it is asked for in one slice, and the bytes of all results that it builds. */
+/** Counts the commands that it applies in one slice, and the bytes of all results that it builds. */
 class CountingStore extends KeyValueMachine {
   applied = 0
   builtBytes = 0
@@ -90,7 +90,7 @@ function randomGroup(random: Random): Group {
   return { commands, options: { session, first, acknowledged: random.below(first) } }
 }
 
-test('whatever is executed in a slice, results, order and state are those of one run', () => {
+test('results, order and state do not depend on the slice size', () => {
   const seed = freshSeed()
   const random = new Random(seed)
   const machine = new KeyValueMachine()
@@ -112,7 +112,7 @@ test('whatever is executed in a slice, results, order and state are those of one
   volume('batches executed in slices', 4 * rounds)
 })
 
-test('what is committed between two slices comes after what was to be executed before', () => {
+test('an instance committed between two slices executes after those already ordered', () => {
   const batch = batchOf(new KeyValueMachine(), [{ commands: [increment, increment] }])
   const sliced = new Sliced([batch, batch])
   const { executor } = sliced
@@ -146,7 +146,7 @@ test('a slice of commands that take long ends by the clock', () => {
   assert.not.ok(budget.spent)
 })
 
-test('the clock is looked at after each command with a large result', () => {
+test('the clock is checked after each command with a large result', () => {
   let nowMs = 0
   const budget = new Budget({ work: Number.POSITIVE_INFINITY, ms: 20, now: () => nowMs })
   for (let command = 0; command < 4; command++) {
@@ -168,7 +168,7 @@ function withLargeValue(ownRow: number): { replica: Replica; machine: CountingSt
   return { replica, machine }
 }
 
-test('results that nobody is answered with are not built', () => {
+test('results that no client receives are not built', () => {
   const { replica, machine } = withLargeValue(1)
   replica.run({
     commands: [...new Array<Uint8Array>(200).fill(poison), ...new Array<Uint8Array>(200).fill(getCommand('large'))],
@@ -188,7 +188,7 @@ test('results that do not fit beside the others of their group are not built', (
   }
 })
 
-test('one batch makes sessions keep no more than an instance may answer, at every replica alike', () => {
+test('one batch adds at most the result limit of an instance to the sessions, on every replica alike', () => {
   const bytes = 3 * MAX_VALUE_BYTES
   const groups = Array.from({ length: 40 }, (_, i) => ({
     commands: [poison],

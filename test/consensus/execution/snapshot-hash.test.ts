@@ -5,7 +5,7 @@ import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
 
 const test = suite('the hash of a snapshot')
 
-test('of a large state no more is made than shows that it is large, and that only once', () => {
+test('a large state is read only until it exceeds the limit, and only once', () => {
   let made = 0
   const machine: StateMachine = {
     footprint: () => {},

@@ -13,9 +13,9 @@ import { freshSeed, Random } from '../../support/random.ts'
 import { throws } from '../../support/throws.ts'
 import { batchOf, type Group, orderOfCommits, Replica } from './support.ts'
 
-const test = suite('image of an execution')
+const test = suite('snapshot of an execution')
 
-/** What one of these machines executes. */
+/** Generates a command for one of these machines. */
 type Make = (random: Random) => Uint8Array
 
 const MACHINES: readonly { readonly make: () => StateMachine; readonly command: Make; readonly stopped: boolean }[] = [
@@ -45,7 +45,7 @@ function groupsOf(command: Make, random: Random): Group[] {
 }
 
 for (const { make, command, stopped } of MACHINES) {
-  test(`is what was executed when it was begun: ${make().constructor.name}`, () => {
+  test(`holds the state as of its start: ${make().constructor.name}`, () => {
     const seed = freshSeed()
     const random = new Random(seed)
     for (let round = 0; round < 30; round++) {
@@ -76,7 +76,7 @@ for (const { make, command, stopped } of MACHINES) {
   })
 }
 
-test('is not begun in the middle of a component', () => {
+test('cannot start in the middle of a component', () => {
   const machine = new KeyValueMachine()
   const batch = batchOf(machine, [{ commands: [putCommand('a', '1'), putCommand('b', '2')] }])
   const executed = new ExecutedSet(2)
@@ -97,7 +97,7 @@ test('is not begun in the middle of a component', () => {
   executor.capture().release()
 })
 
-test('a machine without an image is copied at once, in chunks that are not small', () => {
+test('a machine without capture is copied at once, in full-sized chunks', () => {
   const machine: StateMachine = {
     footprint: () => {},
     apply: () => {},

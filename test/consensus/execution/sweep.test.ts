@@ -25,7 +25,7 @@ const test = suite('sweeps of sessions')
 
 const LIMITS: SessionLimits = { bytes: 1 << 20, numbers: 1 << 20, sessions: 1 << 20, tombstones: 1 << 20 }
 
-/** Executes request `number` of a session, whose result has so many bytes. */
+/** Executes request `number` of a session, with a result of `size` bytes. */
 function execute(table: SessionTable, id: string, number: number, size: number): Status {
   const session = table.open(id)
   if (session === null) return Status.expired
@@ -38,7 +38,7 @@ function judge(table: SessionTable, id: string, number: number): Status {
   return table.open(id)?.classify(number, 0) ?? Status.expired
 }
 
-test('what is swept does not depend on the order in which sessions came, and the tables stay equal', () => {
+test('a sweep does not depend on the order in which sessions were added, and the tables stay equal', () => {
   const seed = freshSeed()
   const random = new Random(seed)
   let swept = 0
@@ -128,7 +128,7 @@ test('numbers are cut up to the highest one: none of these is applied, the next 
   assert.is(judge(table, 'other', 7), Status.kept)
 })
 
-test('too many sessions: the oldest ones are closed for good', () => {
+test('too many sessions: the oldest ones are closed permanently', () => {
   const table = new SessionTable({ ...LIMITS, sessions: 8 })
   for (let i = 0; i < 3; i++) execute(table, `idle ${i}`, 1, 1)
   table.sweep(0)
@@ -180,14 +180,18 @@ test('a client cannot ask for a sweep', () => {
   throws(() => prepareGroup(encodeSweep(0), new KeyValueMachine(), keys), /malformed command group: invalid kind/)
 })
 
-test('a replica proposes a sweep when a table is full, one at a time, and now and then when much has come', () => {
+test('a replica proposes one sweep at a time, when a table is full or has grown enough', () => {
   const table = new SessionTable({ ...LIMITS, sessions: 16 })
   const proposed: number[] = []
   let answer = (): void => {}
   const limits = new WriteLimits(table, false)
   const sweeper = new Sweeper({
-    ...{ sessions: table, limits, ttlMs: 1e9, notReady: () => null },
-    ...{ core: { id: 0 }, identity: { members: { epoch: 0, isReadOnly: false } } },
+    sessions: table,
+    limits,
+    ttlMs: 1e9,
+    notReady: () => null,
+    core: { id: 0 },
+    identity: { members: { epoch: 0, isReadOnly: false } },
     proposals: {
       submitAlone: (command, respond) => {
         const reader = new GroupReader()

@@ -9,7 +9,7 @@ const test = suite('what a replica announces as executed (protocol.md §10)')
 
 const { accept, acceptOk, commit, heartbeat, preAccept, preAcceptOk, recover, recoverOk } = MessageType
 
-/** Nothing happens by itself. */
+/** No timer fires. */
 const TIMING = { suspectMs: 1e9, retryMs: 1e9, recoverMs: 1e9, maxRetryMs: 1e9, askMs: 1e9, lazyMs: 50 }
 
 /** A cluster whose messages are delivered one by one. */
@@ -36,9 +36,9 @@ class Steps extends Cluster {
 }
 
 /**
- * x = 1.1 depends on w = 2.1. Replica 4 executes x as soon as it learns that w is a no-op, and its disk is still
- * writing that. If it announced x now and crashed, the others would forget x and decide y = 0.1 without it; replica 4
- * would know of no order of the two, and would execute y first.
+ * x = 1.1 depends on w = 2.1. Replica 4 executes x as soon as it learns that w is a no-op, while its disk is still
+ * writing that. If it announced x now and crashed, the others would truncate x and decide y = 0.1 without it; replica 4
+ * would know of no order between the two, and would execute y first.
  */
 for (const { kind, make } of engineMakers) {
   test(`has executed after a restart, too, in the same order (${kind})`, () => {

@@ -8,14 +8,14 @@ import { STATES } from './states.ts'
 import { VARIANTS } from './variants.ts'
 
 /**
- * Every message in every state. `cells/*.txt` say what the result of each must be, in blocks:
+ * Every message in every state. `cells/*.txt` hold the expected results, in blocks:
  *
  *     when MESSAGE
  *       given STATE, STATE, …
  *         then OUTCOME
  *
- * `any other` stands for all states that the block does not name. The files were checked against protocol.md line by
- * line. `EPAXOS_WRITE_CELLS=1` writes them anew: check the difference in the same way.
+ * `any other` stands for all states that the block does not list. The files were checked against protocol.md line by
+ * line. `EPAXOS_WRITE_CELLS=1` regenerates them: check the diff in the same way.
  */
 const test = suite('cells of state and message')
 

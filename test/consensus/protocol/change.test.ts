@@ -17,16 +17,16 @@ import { members } from '../../support/members.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { throws } from '../../support/throws.ts'
 
-const test = suite('change of the members')
+const test = suite('membership changes')
 
 function directory(of: number): Uint8Array {
   return new Uint8Array(INCARNATION_BYTES).fill(of)
 }
 
-/** The directory of a founding member. */
+/** The incarnation of an initial member. */
 const ofFounder = ({ id }: MemberInfo) => directory(id + 1)
 
-/** The epoch after the founding, with the same members. */
+/** The epoch after bootstrap, with the same members. */
 function later(count: number): Membership {
   const founders = members(count).members.map((member) => ({ ...member, incarnation: ofFounder(member) }))
   return membership(1, founders)
@@ -44,13 +44,13 @@ function refused(current: Membership, change: MembershipChange, why: RegExp): vo
   throws(() => applyChange(current, change, ofFounder), ['bad_change', why], String(why))
 }
 
-test('a replica that is added comes last, with an id that nobody had', () => {
+test('an added replica comes last, with an unused id', () => {
   const next = applyChange(later(3), { kind: 'add', learner: learner(50) })
   assert.equal([next.epoch, ids(next), next.nextId, next.quorums.replicas], [2, [0, 1, 2, 3], 4, 4])
   assert.equal(next.members[3], { id: 3, ...learner(50) })
 })
 
-test('the first change names the directories of the founders', () => {
+test('the first change records the incarnations of the initial members', () => {
   const next = applyChange(members(3), { kind: 'add', learner: learner(50) }, ofFounder)
   assert.is(next.epoch, 1)
   assert.equal(
@@ -71,7 +71,7 @@ test('the id of a removed member is not used again', () => {
   assert.equal([ids(three), three.nextId], [[0, 1, 3], 4])
 })
 
-test('a renewal has the same members in the same rows, and names their directories', () => {
+test('a rollover keeps the members in their rows, and records their incarnations', () => {
   const founders = members(3)
   const next = rolledOver(founders, ofFounder)
   assert.equal([next.epoch, ids(next), next.nextId], [1, [0, 1, 2], 3])
@@ -82,7 +82,7 @@ test('a renewal has the same members in the same rows, and names their directori
   assert.not.ok(mayFollow(founders, again))
 })
 
-test('a replacement takes the row of whom it replaces, in one step, also at the same address', () => {
+test('a replacement takes the row of the replaced member, in one step, even at the same address', () => {
   const next = applyChange(later(3), { kind: 'replace', id: 1, learner: learner(50) })
   assert.equal([ids(next), next.nextId, next.quorums.replicas], [[0, 3, 2], 4, 3])
   const address = later(3).members[1]!.address
@@ -94,7 +94,7 @@ test('a replacement takes the row of whom it replaces, in one step, also at the 
   assert.equal(sameMachine.members[1], { id: 3, address, incarnation: directory(50) })
 })
 
-test('the last member stays', () => {
+test('the last member cannot be removed', () => {
   refused(later(1), { kind: 'remove', id: 0 }, /last member/)
   assert.equal(ids(applyChange(later(1), { kind: 'replace', id: 0, learner: learner(50) })), [1])
 })
@@ -119,13 +119,13 @@ test('the address of a member that stays is taken', () => {
   refused(later(3), { kind: 'replace', id: 0, learner: taken }, /is in use by replica 1/)
 })
 
-test('a full cluster takes nobody, but replaces', () => {
+test('a full cluster refuses an addition, but allows a replacement', () => {
   refused(later(MAX_REPLICAS), { kind: 'add', learner: learner(50) }, /at most 16/)
   const next = applyChange(later(MAX_REPLICAS), { kind: 'replace', id: 15, learner: learner(50) })
   assert.is(next.quorums.replicas, MAX_REPLICAS)
 })
 
-test('an epoch without writes goes on through other changes, until writes are taken again', () => {
+test('the cluster stays read-only through other changes, until writes are enabled again', () => {
   const ended = applyChange(later(3), { kind: 'writes', isReadOnly: true })
   assert.equal([ended.epoch, ids(ended), ended.isReadOnly], [2, [0, 1, 2], true])
   assert.not(isSameMembership(ended, rolledOver(later(3), ofFounder)), 'an epoch of its own')
@@ -187,7 +187,7 @@ test('of two changes at once the second one does not follow any more', () => {
   assert.not(mayFollow(second, first))
 })
 
-test('nobody comes back under an old id, with another directory, or as somebody else', () => {
+test('no member returns under an old id, with another directory, or under a new id', () => {
   const current = later(3)
   const [a, b, c] = current.members as [MemberInfo, MemberInfo, MemberInfo]
   const impossible: [string, readonly MemberInfo[], number][] = [

@@ -27,7 +27,7 @@ interface Odds {
    * there in a no-op (case c).
    */
   readonly deaf: number
-  /** Of a crash, per step. */
+  /** The probability of a crash, per step. */
   readonly crash: number
   /** The probability that a restart follows a crash at once. */
   readonly restart: number
@@ -37,9 +37,9 @@ interface Odds {
 }
 
 /**
- * A few interfering instances, and many replicas that recover them at once, in ballots that end each other: what is
- * rare in {@link explore} is the rule here. Messages arrive in any order. Then those that are up must decide
- * everything, then all.
+ * A few interfering instances, and many replicas that recover them concurrently, in ballots that preempt each other.
+ * What is rare in {@link explore} is common here. Messages arrive in any order. At the end the replicas that are up
+ * must decide everything, and then all replicas must.
  */
 export function duel(seed: number, makeEngine: (replicas: number) => Engine): Duelled {
   const random = new Random(seed)
@@ -93,11 +93,9 @@ interface Run {
   readonly cluster: Cluster
   readonly random: Random
   readonly odds: Odds
-  /** Considers no link up: every decision uses the first quorum of answers. */
+  /** Considers no link up, so that every decision uses the first quorum of responses. */
   readonly eager: boolean
-  /**
-   * At most f replicas that nobody hears any more from some step on: coordinators, so that the others have to recover.
-   */
+  /** At most f coordinators whose messages are all lost from some step on, so that the others have to recover. */
   muted: readonly number[]
   restarts: number
   messages: number
@@ -131,8 +129,7 @@ function play(run: Run, steps: number): void {
 }
 
 /**
- * Nobody knew of the others when they proposed; each replica hears of them in its own order, and coordinators hear some
- * of the answers.
+ * The proposals are concurrent. Each replica receives them in its own order, and coordinators receive some responses.
  */
 function preAcceptSome({ cluster, random }: Run): void {
   for (const replica of cluster.replicas) if (replica.unsynced > 0) replica.sync()
@@ -183,7 +180,7 @@ function oddsOfLoss({ to, message }: Sent, odds: Odds): number {
   return message.type === MessageType.recover && message.row === to ? odds.deaf : odds.lost
 }
 
-/** Up to f are down at a time; a restart forgets what was not synced. */
+/** Up to f replicas are down at a time. A restart loses what was not synced. */
 function crashOrRestart(run: Run, replica: TestReplica): void {
   const { cluster, random, odds } = run
   if (!replica.up) return restart(run, replica)

@@ -9,9 +9,9 @@ import { Observer } from './observer.ts'
 import { Story } from './story.ts'
 
 /**
- * What is durable before what (protocol.md §9), as the shortest runs of §14 in which it matters. Each run is played on
- * a disk that keeps what was synced, and then on a disk that forgets a type of record in a crash. The second must show
- * the violation, otherwise the run proves nothing.
+ * The write ordering of protocol.md §9, as the shortest runs in which each rule matters. Each run is played on a disk
+ * that keeps what was synced, and then on a disk that loses one type of record in a crash. The second must show the
+ * violation, or the run proves nothing.
  */
 const test = suite('durability')
 
@@ -60,7 +60,7 @@ const RUNS: readonly Run[] = [
     outcomes: { '0.1': '[0,0,0]' },
   },
   {
-    title: 'PRE before PreAcceptOk: whom a fast commit counted says so after a restart',
+    title: 'PRE before PreAcceptOk: a replica that a fast commit counted still agrees after a restart',
     record: 'pre',
     violation: /Agreement/,
     replicas: 3,
@@ -125,7 +125,7 @@ const RUNS: readonly Run[] = [
     outcomes: { '0.1': 'noop' },
   },
   {
-    title: 'VAL before ValidateOk: what was validated is pre-accepted around, over two restarts',
+    title: 'VAL before ValidateOk: later pre-accepts depend on a validated instance, over two restarts',
     record: 'val',
     violation: /Visibility/,
     replicas: 5,
@@ -160,14 +160,14 @@ for (const { title, record, lazy, violation, replicas, play, outcomes } of RUNS)
       for (const [id, outcome] of Object.entries(outcomes)) assert.is(story.outcome(id), outcome)
     })
 
-    test(`… and a disk that forgets ${record.toUpperCase()} shows it (${maker.kind})`, () => {
+    test(`… and a disk that loses ${record.toUpperCase()} shows it (${maker.kind})`, () => {
       throws(() => playOn(maker, replicas, () => {}, play, forgets(lazy, record)), violation)
     })
   }
 }
 
 for (const maker of engineMakers) {
-  test(`what a replica has validated and not written yet counts for nobody (${maker.kind})`, () => {
+  test(`a validation does not count before it is durable (${maker.kind})`, () => {
     const story = new Story(5, maker)
     story.propose(0, 'a')
     story.preAccept(0, [1])

@@ -124,7 +124,7 @@ test('a member never leaves, however many hold the checkpoint', () => {
   assert.equal([epochs.membersWithoutCheckpoint, epochs.mayLeave], [[], false])
 })
 
-test('who holds a checkpoint is counted anew in each epoch', () => {
+test('the holders of a checkpoint are counted separately in each epoch', () => {
   const epochs = new Epochs(FOUNDERS, 2)
   epochs.holds(with3)
   for (const id of [0, 1, 3]) epochs.heard(id, 1)
@@ -147,7 +147,7 @@ test('a replica that comes back begins in the epoch of its durable checkpoint', 
   assert.equal([epochs.members.epoch, epochs.row], [4, 1])
 })
 
-test('what a peer says counts in the same epoch only', () => {
+test('the messages of a peer count only in the same epoch', () => {
   assert.equal(
     [3, 4, 5].map((epoch) => epochRelation(4, epoch)),
     ['past', 'present', 'future'],

@@ -38,7 +38,7 @@ for (const { kind, make } of engineMakers) {
   })
 }
 
-test('what is announced contains what it depends on: it rises in the order of execution', () => {
+test('the announced set is closed under dependencies: it grows in execution order', () => {
   const durably = new DurablyExecuted(2)
   durably.executed(0, 1, 3)
   durably.executed(1, 1, 1)

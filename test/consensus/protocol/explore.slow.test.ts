@@ -17,7 +17,7 @@ function reach(what: string, count: number): void {
   reached.set(what, (reached.get(what) ?? 0) + count)
 }
 
-/** Runs the seeds; names all seeds that fail, with what each violated. */
+/** Runs the seeds, and reports every failing seed with its violation. */
 function campaign(first: number, count: number, run: (seed: number) => void): void {
   const failures: string[] = []
   for (let seed = first; seed < first + count; seed++) {
@@ -69,7 +69,7 @@ test('many recoverers decide one outcome, from a fresh seed (scenario 22, wasm)'
   campaign(fresh, rounds(125), duelWith(wasmEngine))
 })
 
-test('what replicas forget in a restart changes no outcome, from a fresh seed (reference)', () => {
+test('records lost in a restart change no outcome, from a fresh seed (reference)', () => {
   campaign(fresh, rounds(125), (seed) => lapse(seed, referenceEngine.make))
 })
 
@@ -82,7 +82,7 @@ test('both engines lead to the same run', () => {
 test('the runs have reached every case of a recovery, and every counter', () => {
   for (const end of ENDS) assert.ok((reached.get(end) ?? 0) > 0, `never reached: ${end}`)
   const { heartbeat, truncated, probe, probeOk, ...others } = MessageType
-  // The core has no part in the last ones.
+  // The core does not handle the last message types.
   const protocol = Object.entries(others).filter(([, type]) => type < MessageType.checkpointAsk)
   for (const [name, type] of protocol) assert.ok(reached.has(`message ${type}`), `never sent: ${name}`)
   for (const [what, count] of reached) assert.ok(count > 0, `never reached: ${what}`)

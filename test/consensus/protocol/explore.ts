@@ -34,7 +34,11 @@ export function explore(seed: number, makeEngine: (replicas: number) => Engine):
   const timing = { lazyMs: random.chance(0.5) ? 0 : 50 }
   const thrifty = random.pick([0, 0.5, 1])
   const cluster = new Cluster({
-    ...{ replicas, makeEngine, random: random.next, autoSync: random.chance(0.3), timing },
+    replicas,
+    makeEngine,
+    random: random.next,
+    autoSync: random.chance(0.3),
+    timing,
     isThrifty: () => random.chance(thrifty),
   })
   const observer = new Observer(cluster)

@@ -2,7 +2,7 @@ import type { Cluster } from '../../support/cluster.ts'
 import type { Random } from '../../support/random.ts'
 import type { TestReplica } from '../../support/test-replica.ts'
 
-/** Those that are up must decide what they know; they are always a quorum. Then all replicas. */
+/** The replicas that are up, always a quorum, must decide every instance that they know. Then all replicas must. */
 export function finish(cluster: Cluster, random: Random): void {
   cluster.linkAll()
   for (const replica of cluster.replicas) {

@@ -6,7 +6,7 @@ import { Cluster, type ClusterOptions } from '../../support/cluster.ts'
 import { type EngineMaker, engineMakers } from '../../support/engine-makers.ts'
 import { Story } from './story.ts'
 
-/** Forgetting (protocol.md §10): what every member has executed durably, with the floor rule, lagged. */
+/** Truncation (protocol.md §10): the floor, the floor rule and the delay. */
 const test = suite('floor')
 
 const { preAccept, preAcceptOk, accept, commit, recover, validate, validateOk, tryRecover, ask, truncated, waiting } =
@@ -26,7 +26,7 @@ function pass(cluster: Cluster, ms = 1000): void {
   cluster.run(() => cluster.nowMs >= end, ms + 100)
 }
 
-/** 0.1 to 0.`count` write the key, are executed everywhere, and forgotten. */
+/** 0.1 to 0.`count` write the key, are executed everywhere, and are truncated. */
 function forgotten(cluster: Cluster, key: string, count = 1): void {
   for (let i = 0; i < count; i++) {
     cluster.replica(0).propose(batch(`old ${i}`, key))
@@ -36,7 +36,7 @@ function forgotten(cluster: Cluster, key: string, count = 1): void {
   for (const { core } of cluster.replicas) assert.is(core.dropped[0], core.executed.vector[0])
 }
 
-/** Everybody forgets 0.1, and hears nothing of 1.1. */
+/** All replicas truncate 0.1, and receive nothing about 1.1. */
 function forgetAround(cluster: Cluster): void {
   for (let round = 0; round < 8; round++) {
     cluster.nowMs += 100
@@ -58,7 +58,7 @@ function sentBy(cluster: Cluster, from: number, type: number): Message[] {
 
 const GONE = { epoch: 0, row: 0, slot: 1 } as const
 
-each('what every member has executed is forgotten: engine, instances and index', (maker) => {
+each('instances that every member has executed are truncated from engine, rows and index', (maker) => {
   const cluster = clusterOf(3, maker)
   forgotten(cluster, 'a', 20)
   for (const { core, engine } of cluster.replicas) {
@@ -68,19 +68,19 @@ each('what every member has executed is forgotten: engine, instances and index',
   }
 })
 
-each('3: a PreAccept from before, of a coordinator that did not know, gets what was forgotten since', (maker) => {
+each('3: a late PreAccept gets dependencies on the instances that were truncated since', (maker) => {
   const cluster = clusterOf(3, maker)
   cluster.replica(1).propose(batch('δ', 'a'))
   const [late] = cluster.find({ from: 1, to: 2, type: preAccept })
   assert.ok(late !== undefined)
   for (const sent of cluster.find({ from: 1 })) cluster.drop(sent)
-  // 0 and 2 commit γ, which does not know of δ, and everybody executes it.
+  // 0 and 2 commit γ, which does not depend on δ, and all replicas execute it.
   cluster.replica(0).propose(batch('γ', 'a'))
   cluster.deliverAll(({ message }) => message.type !== preAccept || message.row === 0)
   forgetAround(cluster)
   cluster.deliver(late)
   cluster.deliverAll(({ to, message }) => to === 1 && message.type === preAcceptOk)
-  // If 1 has committed δ without γ, nobody else hears of that. 0 knows γ again after a restart, and recovers δ.
+  // If 1 has committed δ without γ, no peer learns that. 0 knows γ again after a restart, and recovers δ.
   cluster.crash(1)
   cluster.crash(0)
   cluster.restart(0)
@@ -93,7 +93,7 @@ each('3: a PreAccept from before, of a coordinator that did not know, gets what 
   assert.is(cluster.decisions.get('1.1')?.command, CommandKind.noop)
 })
 
-each('a proposal names everything that others may have forgotten, and stays on the fast path', (maker) => {
+each('a proposal depends on everything that peers may have truncated, and stays on the fast path', (maker) => {
   const cluster = clusterOf(3, maker)
   forgotten(cluster, 'a', 3)
   const before = cluster.replica(1).core.counts.fast
@@ -139,9 +139,9 @@ each('vectors that are adopted are never raised', (maker) => {
   assert.equal(cluster.decisions.get('2.1')?.deps, [0, 0, 0])
 })
 
-each('what is validated after others were forgotten keeps its dependencies, and its outcome', (maker) => {
+each('an instance validated after a truncation keeps its dependencies and its outcome', (maker) => {
   const cluster = clusterOf(3, maker)
-  // 1 commits 1.1 with the vote of 2, and nobody hears of it.
+  // 1 commits 1.1 with the vote of 2, and no peer learns of the commit.
   cluster.replica(1).propose(batch('γ', 'a'))
   cluster.deliverAll(({ from, to, message }) => from + to === 3 && message.type !== commit)
   assert.ok(cluster.decisions.has('1.1'))
@@ -162,7 +162,7 @@ each('what is validated after others were forgotten keeps its dependencies, and 
   assert.equal(cluster.decisions.get('1.1')?.deps, [0, 0, 0])
 })
 
-each('a request about what is forgotten is answered with Truncated, never with a vote', (maker) => {
+each('a request about a truncated instance gets Truncated, never a vote', (maker) => {
   const cluster = clusterOf(3, maker)
   forgotten(cluster, 'a')
   const requests: Message[] = [
@@ -185,7 +185,7 @@ each('a request about what is forgotten is answered with Truncated, never with a
   assert.is(replica.journal.length, journal)
 })
 
-each('Commits and answers about what is forgotten are ignored', (maker) => {
+each('Commits and responses about truncated instances are ignored', (maker) => {
   const cluster = clusterOf(3, maker)
   forgotten(cluster, 'a')
   const replies: Message[] = [
@@ -217,7 +217,7 @@ each('a range that is asked for gets one Truncated, and the Commits that are lef
   )
 })
 
-each('a member that is down holds everything back; what is kept is forgotten when it has caught up', (maker) => {
+each('a member that is down blocks truncation until it has caught up', (maker) => {
   const cluster = clusterOf(3, maker)
   cluster.crash(2)
   for (let i = 0; i < 50; i++) cluster.replica(i % 2).propose(batch(`${i}`, 'a'))
@@ -234,7 +234,7 @@ each('a member that is down holds everything back; what is kept is forgotten whe
   cluster.check()
 })
 
-each('what a peer that is up has not announced is not forgotten: its proposals would lose the fast path', (maker) => {
+each('truncation waits for the announcements of live peers, whose proposals would lose the fast path', (maker) => {
   const cluster = clusterOf(3, maker, { timing: { suspectMs: 1e9 } })
   cluster.replica(0).propose(batch('γ', 'a'))
   cluster.deliverAll()
@@ -242,7 +242,7 @@ each('what a peer that is up has not announced is not forgotten: its proposals w
   for (let round = 0; round < 10; round++) {
     cluster.nowMs += 100
     for (const replica of cluster.replicas) replica.tick()
-    // 2 announces what it has executed, and that others have executed it reaches nobody.
+    // 2 announces what it has executed, but the announcements of the others are lost.
     const heard = cluster.find({ type: MessageType.heartbeat })
     for (const sent of heard) {
       const { message } = sent
@@ -259,7 +259,7 @@ each('what a peer that is up has not announced is not forgotten: its proposals w
   assert.equal(cluster.replica(2).core.dropped, [1, 0, 0])
 })
 
-each('nothing is forgotten while an image is read', (maker) => {
+each('nothing is truncated while a snapshot is read', (maker) => {
   const cluster = clusterOf(3, maker)
   cluster.replica(0).propose(batch('γ', 'a'))
   cluster.deliverAll()
@@ -273,7 +273,7 @@ each('nothing is forgotten while an image is read', (maker) => {
   assert.equal(cluster.replica(1).core.dropped, [1, 0, 0])
 })
 
-each('a restart forgets nothing of what it needs, and again what every member has executed', (maker) => {
+each('a restart loses nothing that is needed, and truncates again what every member has executed', (maker) => {
   const cluster = clusterOf(3, maker)
   forgotten(cluster, 'a', 5)
   for (const id of [0, 1, 2]) {
@@ -284,14 +284,14 @@ each('a restart forgets nothing of what it needs, and again what every member ha
   cluster.replica(1).propose(batch('new', 'a'))
   pass(cluster)
   for (const { core } of cluster.replicas) {
-    // Also the slots that were closed in the restarts.
+    // This includes the slots that were closed by the restarts.
     const [first = 0, second = 0] = core.dropped
     assert.ok(first >= 5 && second >= 1)
   }
   cluster.check()
 })
 
-each('Validate reports what has executed as committed, if it is no no-op and not forgotten', (maker) => {
+each('Validate reports an executed instance as committed, unless it is a no-op or truncated', (maker) => {
   const story = new Story(5, maker)
   const { cluster } = story
   const replica = cluster.replica(1)
@@ -320,7 +320,7 @@ each('Validate reports what has executed as committed, if it is no no-op and not
   assert.equal(answer(), [{ row: 4, slot: 1, phase: Phase.committed }])
 })
 
-each('whose back-off grew in a long cut tries again soon after the link is back', (maker) => {
+each('a replica whose backoff grew in a long partition retries soon after the link is back', (maker) => {
   const cluster = clusterOf(3, maker, { random: () => 1 })
   for (const peer of [1, 2]) cluster.replica(0).core.linkDown(peer)
   cluster.replica(0).propose(batch('γ', 'a'))
@@ -335,7 +335,7 @@ each('whose back-off grew in a long cut tries again soon after the link is back'
   cluster.run(() => cluster.replica(0).executed.length === 1, 700)
 })
 
-each('25: slots beyond 65,536 and around 2³² are forgotten as any', (maker) => {
+each('25: slots beyond 65,536 and around 2³² are truncated like any others', (maker) => {
   for (const before of [65_530, 2 ** 32 - 6]) {
     const cluster = clusterOf(3, maker)
     for (const replica of cluster.replicas) replica.beginAfter([before, 0, before])
@@ -357,7 +357,7 @@ each('25: slots beyond 65,536 and around 2³² are forgotten as any', (maker) =>
   }
 })
 
-each('a peer that has forgotten what is open here is one to take a checkpoint from', (maker) => {
+each('a peer that has truncated an open instance is a source for a checkpoint', (maker) => {
   const cluster = clusterOf(3, maker)
   const replica = cluster.replica(2)
   replica.receive(1, { type: tryRecover, ...GONE })

@@ -6,8 +6,8 @@ import { Cluster } from '../../support/cluster.ts'
 import { type EngineMaker, engineMakers } from '../../support/engine-makers.ts'
 import { Story } from './story.ts'
 
-/** Runs, found by hand, in which forgetting or an install once lost something. */
-const test = suite('stories of forgetting and installs')
+/** Hand-written regression runs in which truncation or an install lost data. */
+const test = suite('scenarios of truncation and installs')
 
 const { commit, preAccept, preAcceptOk } = MessageType
 
@@ -63,7 +63,7 @@ each('and also if it comes by the checkpoint of a replica that has never seen th
   assert.is(story.at(0).core.counts.fast, 0)
 })
 
-each('a replica that installs a checkpoint goes on knowing what it has pre-accepted', (maker) => {
+each('a replica that installs a checkpoint keeps what it has pre-accepted', (maker) => {
   const story = new Story(3, maker)
   story.propose(1, 'a')
   story.preAccept(1, [2])
@@ -77,7 +77,7 @@ each('a replica that installs a checkpoint goes on knowing what it has pre-accep
   assert.is(story.outcome('1.1'), '[0,0,0]')
 })
 
-/** 0 and 1 go on without 2, and keep checkpoints instead of their journals. */
+/** 0 and 1 continue without 2, and replace their journals with checkpoints. */
 function without2(cluster: Cluster, names: readonly string[]): void {
   for (const id of [0, 1]) {
     cluster.replica(id).core.linkDown(2)
@@ -113,7 +113,7 @@ each('a checkpoint that was begun before a second install does not make that dur
   assert.ok(replica.core.durably.isBlocked)
   cluster.replica(1).propose(batch('z', 'a'))
   pass(cluster, 2000)
-  // What it announced it has again after a crash, and installs what it had not.
+  // After a crash it still has what it announced, and installs the rest again.
   cluster.crash(2)
   cluster.restart(2)
   pass(cluster, 2000)
@@ -122,7 +122,7 @@ each('a checkpoint that was begun before a second install does not make that dur
   assert.equal(replica.executed.at(-1), 'z')
 })
 
-each('two replicas whose journals are gone tell each other what they both have the batch of', (maker) => {
+each('two replicas without journals exchange the commits of batches that both have', (maker) => {
   const cluster = new Cluster({ replicas: 3, makeEngine: maker.make })
   const [a, b] = cluster.replicas
   if (a === undefined || b === undefined) throw new Error('there are three')
@@ -143,7 +143,7 @@ each('two replicas whose journals are gone tell each other what they both have t
   assert.equal([a.core.peersWithCheckpoint, b.core.peersWithCheckpoint], [[], []])
 })
 
-each('what is open when a checkpoint takes the place of the journal is told as long as its batch is known', (maker) => {
+each('an instance that was open at a checkpoint is sent to peers as long as its batch is known', (maker) => {
   const cluster = new Cluster({ replicas: 3, makeEngine: maker.make })
   const [a, b] = cluster.replicas
   if (a === undefined || b === undefined) throw new Error('there are three')

@@ -35,7 +35,7 @@ function pass(cluster: Cluster, ms = 500): void {
   cluster.run(() => cluster.nowMs >= end, ms + 100)
 }
 
-/** 0 and 1 execute the batches while 2 is down, and keep checkpoints instead of their journals. */
+/** 0 and 1 execute the batches while 2 is down, and replace their journals with checkpoints. */
 function goOnWithout2(cluster: Cluster, names: readonly string[], key = 'a'): void {
   cluster.crash(2)
   for (const name of names) {
@@ -53,7 +53,7 @@ function goOnWithout2(cluster: Cluster, names: readonly string[], key = 'a'): vo
 
 const NAMES = ['γ', 'δ', 'ε', 'ζ']
 
-/** 2 was down, and what it missed is gone. */
+/** 2 was down, and its peers no longer have what it missed. */
 function behind(maker: EngineMaker): Cluster {
   const cluster = clusterOf(maker)
   cluster.replica(2).propose(batch('before', 'a'))
@@ -71,7 +71,7 @@ function sentBy(cluster: Cluster, from: number, type: number): Message[] {
   return cluster.find({ from, type }).map(({ message }) => message)
 }
 
-each('a replica whose peers have forgotten what it lacks goes on from a checkpoint', (maker) => {
+each('a replica whose peers have truncated what it lacks catches up from a checkpoint', (maker) => {
   const cluster = behind(maker)
   const replica = cluster.replica(2)
   replica.install(cluster.replica(0))
@@ -84,7 +84,7 @@ each('a replica whose peers have forgotten what it lacks goes on from a checkpoi
   cluster.check()
 })
 
-each('it announces what it has installed when its own checkpoint of that is whole, and not before', (maker) => {
+each('a replica announces an install only once its own checkpoint of it is complete', (maker) => {
   const cluster = behind(maker)
   const replica = cluster.replica(2)
   const announced = () => {
@@ -149,7 +149,7 @@ each('a checkpoint with another outcome than the one known here stops the replic
   throws(() => replica.installImage(image), /a different outcome/)
 })
 
-each('killed before its own checkpoint is whole, it is where it was, and installs again', (maker) => {
+each('a replica killed before its own checkpoint is complete rolls back, and installs again', (maker) => {
   const cluster = behind(maker)
   cluster.replica(2).install(cluster.replica(0))
   cluster.replica(2).propose(batch('of 2', 'a'))
@@ -164,7 +164,7 @@ each('killed before its own checkpoint is whole, it is where it was, and install
   cluster.check()
 })
 
-each('at a replica that had executed what the giver had not, its checkpoint is never installed', (maker) => {
+each('a checkpoint that lacks locally executed instances is never installed', (maker) => {
   const cluster = behind(maker)
   const old = cluster.replica(1).image()
   cluster.replica(2).install(cluster.replica(0))
@@ -173,10 +173,10 @@ each('at a replica that had executed what the giver had not, its checkpoint is n
   throws(() => cluster.replica(2).installImage(old), /contains what has executed here/)
 })
 
-each('promises and votes stay its own, and those of the giver are not taken', (maker) => {
+each('a replica keeps its own promises and votes, and ignores those of the sender', (maker) => {
   const cluster = behind(maker)
   const [giver, replica] = [cluster.replica(0), cluster.replica(2)]
-  // 2 has voted for 1.1 in ballot 3, the giver in ballot 5; 0.9 is promised here only, 0.8 there only.
+  // 2 has voted for 1.1 in ballot 3, the sender in ballot 5; 0.9 is promised only here, 0.8 only there.
   const about = { epoch: 0, row: 1, slot: 1, command: CommandKind.batch, deps: [5, 0, 1], batch: batch('η', 'a') }
   replica.receive(2, { type: accept, ...about, ballot: 3 })
   giver.receive(1, { type: accept, ...about, ballot: 5 })
@@ -196,7 +196,7 @@ each('what is committed here and not in the checkpoint executes again, in order'
   const cluster = behind(maker)
   const replica = cluster.replica(2)
   const image = cluster.replica(0).image()
-  // Behind the missing ones, so it cannot execute here before.
+  // This instance depends on the missing ones, so it cannot execute here before the install.
   cluster.replica(1).propose(batch('after', 'a'))
   cluster.deliverAll()
   assert.ok(replica.core.instance(1, 1)?.committed)
@@ -206,7 +206,7 @@ each('what is committed here and not in the checkpoint executes again, in order'
   cluster.check()
 })
 
-each('own instances that executed elsewhere are told, and no-ops are proposed again', (maker) => {
+each('own instances that executed elsewhere are reported, and no-ops are proposed again', (maker) => {
   const cluster = clusterOf(maker)
   const replica = cluster.replica(2)
   const rejected: string[] = []
@@ -241,7 +241,7 @@ each('own instances that executed elsewhere are told, and no-ops are proposed ag
   assert.is(replica.propose(batch('next', 'a')).slot, 4)
 })
 
-each('a read that waits for what is in the checkpoint is answered after it', (maker) => {
+each('a read that waits for an instance in the checkpoint completes after the install', (maker) => {
   const cluster = behind(maker)
   const replica = cluster.replica(2)
   const [read] = replica.read('a')
@@ -251,7 +251,7 @@ each('a read that waits for what is in the checkpoint is answered after it', (ma
   assert.is(read?.done, true)
 })
 
-each('what a peer asks about an installed instance is answered as by any who executed it', (maker) => {
+each('a request about an installed instance gets the same response as if it had executed here', (maker) => {
   const cluster = behind(maker)
   const replica = cluster.replica(2)
   replica.install(cluster.replica(0))
@@ -259,11 +259,11 @@ each('what a peer asks about an installed instance is answered as by any who exe
   replica.receive(1, { type: recover, epoch: 0, row: 0, slot: 1, ballot: 2 })
   assert.equal(sentBy(cluster, 2, recoverOk), [])
   assert.is(sentBy(cluster, 2, truncated).length, 1)
-  // It is in the index: whoever proposes depends on it.
+  // The instance is in the index, so every proposal depends on it.
   assert.equal(replica.propose(batch('new', 'a')).initDeps?.[0], NAMES.length)
 })
 
-/** Random runs in which replicas miss things, forget, and install; images are as old as a transfer makes them. */
+/** Random runs in which replicas miss messages, truncate and install. Snapshots are as stale as after a transfer. */
 function someRun(random: Random, maker: EngineMaker): number {
   const replicas = random.pick([3, 5])
   const timing = { retryMs: 20, recoverMs: 30, lazyMs: random.pick([0, 30]) }

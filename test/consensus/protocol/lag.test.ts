@@ -7,7 +7,7 @@ import { Cluster, type Sent } from '../../support/cluster.ts'
 import { engineMakers, wasmEngine } from '../../support/engine-makers.ts'
 import { Story } from './story.ts'
 
-/** Members that lack more slots of a row than a message may be ahead of it. */
+/** Members that lag by more slots than the reach of a row allows a message to be ahead. */
 const test = suite('members that lag by more than the reach of a row')
 
 const SLOTS_AHEAD = 10
@@ -34,7 +34,7 @@ for (const { kind, make } of engineMakers) {
     // They learn nothing of what they missed.
     for (let i = 0; !proposer.executed.includes('now') && i < 100; i++) {
       const isVote = ({ message }: Sent) => VOTES.includes(message.type)
-      // Those that come back close the slots that they may have used before.
+      // The restarted replicas close the slots that they may have used.
       cluster.deliverAll((sent) => isVote(sent) || ('row' in sent.message && sent.message.row >= 3))
       cluster.messages = []
       cluster.nowMs += 10

@@ -8,34 +8,44 @@ import { finish } from './finish.ts'
 
 const { commit, heartbeat, preAccept, recover, tryRecover, validate } = MessageType
 
-/** Nothing happens by itself before the end of a run. */
+/** No timer fires before the end of a run. */
 const TIMING = {
-  ...{ heartbeatMs: 1e9, idleHeartbeatMs: 1e9, suspectMs: 1e9 },
-  ...{ checkIntervalMs: 1, retryMs: 1, recoverMs: 1, maxRetryMs: 4, quorumTimeoutMs: 1 },
+  heartbeatMs: 1e9,
+  idleHeartbeatMs: 1e9,
+  suspectMs: 1e9,
+  checkIntervalMs: 1,
+  retryMs: 1,
+  recoverMs: 1,
+  maxRetryMs: 4,
+  quorumTimeoutMs: 1,
 }
 
 /**
- * A random run that aims at what a restart forgets (protocol.md §4 and §9). Two or three replicas propose interfering
- * commands. The disks of some fail unnoticed, and these replicas go on until they are restarted. Hardly any Commit
- * arrives, so others recover the commands, each time with a quorum that is chosen before. Some runs mix thrifty
- * instances with others. In the end everything must be decided, in one way.
+ * A random run that targets the records lost in a restart (protocol.md §4 and §9). Two or three replicas propose
+ * interfering commands. The disks of some fail unnoticed, and these replicas keep running until they are restarted.
+ * Hardly any Commit arrives, so others recover the commands, each time with a quorum that is chosen in advance. Some
+ * runs mix thrifty and normal instances. In the end, every instance must be decided with one outcome.
  */
 export function lapse(seed: number, makeEngine: (replicas: number) => Engine): void {
   const random = new Random(seed)
   const replicas = random.pick([3, 4, 5, 5, 5, 5, 5, 5, 6, 7])
   const thrifty = random.pick([0, 0, 0.7])
   const cluster = new Cluster({
-    ...{ replicas, makeEngine, random: random.next, slotsReserved: 1, timing: TIMING },
+    replicas,
+    makeEngine,
+    random: random.next,
+    slotsReserved: 1,
+    timing: TIMING,
     isThrifty: () => random.chance(thrifty),
   })
-  // Every decision uses the first quorum of answers.
+  // Every decision uses the first quorum of responses.
   cluster.cutAll()
   const run = new Lapse(cluster, random)
   const steps = 30 + random.below(50)
   for (let step = 0; step < steps && run.step(); step++);
   const [first] = run.proposers
   for (const { id, doomed } of cluster.replicas) {
-    // One of the others may be away for long.
+    // One of the others may be down for a long time.
     if (id === first && random.chance(0.6)) cluster.crash(id)
     else if (doomed) run.restart(id)
   }
@@ -54,9 +64,9 @@ class Lapse {
   #recoveries: number
   /** The probability that a PreAccept arrives. */
   readonly #heard: number
-  /** By attempt: whom its questions reach. */
+  /** For each attempt, the replicas that its requests reach. */
   readonly #quorums = new Map<string, readonly number[]>()
-  /** What did not arrive, and still may. */
+  /** The messages that are delayed and may still arrive. */
   readonly #late: Sent[] = []
 
   constructor(cluster: Cluster, random: Random) {

@@ -6,8 +6,8 @@ import { Cluster } from '../../support/cluster.ts'
 import { type EngineMaker, engineMakers } from '../../support/engine-makers.ts'
 import type { TestReplica } from '../../support/test-replica.ts'
 
-/** Members that were away take checkpoints of their peers instead of what they missed, and then those peers crash. */
-const test = suite('payloads that only a member has that was away')
+/** Members that were down install checkpoints of their peers, and then those peers crash. */
+const test = suite('payloads that only a member that was down has')
 
 const { preAccept, preAcceptOk } = MessageType
 
@@ -15,7 +15,7 @@ function each(title: string, body: (maker: EngineMaker) => void): void {
   for (const maker of engineMakers) test(`${title} (${maker.kind})`, () => body(maker))
 }
 
-/** The proposal is committed at its proposer with these, and nobody hears of the commit. */
+/** The proposer commits with the votes of `others`, and no peer learns of the commit. */
 function commitAlone(cluster: Cluster, from: number, name: string, others: readonly number[]): void {
   cluster.replica(from).propose(batch(name, name))
   const isAmong = (id: number) => id === from || others.includes(id)
@@ -26,14 +26,16 @@ function commitAlone(cluster: Cluster, from: number, name: string, others: reado
   assert.ok(cluster.replica(from).executed.includes(name))
 }
 
-/** As the node does it: a checkpoint of its own takes the place of the journal. */
+/** Replaces the journal with a local checkpoint, as the node does. */
 function keepCheckpoint(replica: TestReplica): void {
   replica.checkpoint().write()
   replica.settle()
   replica.trim()
 }
 
-/** Who needs a checkpoint asks those that may have one, and installs it if it contains what has executed here. */
+/**
+ * Each replica that needs a checkpoint requests one from its peers, and installs it if it contains its executed set.
+ */
 function giveCheckpoints(cluster: Cluster): void {
   for (const asker of cluster.replicas.filter(({ up }) => up)) {
     for (const giver of asker.core.peersWithCheckpoint.map((id) => cluster.replica(id))) {
@@ -51,7 +53,7 @@ function giveCheckpoints(cluster: Cluster): void {
 each('two take the checkpoints of two others, which crash: what each has voted for is still there', (maker) => {
   const cluster = new Cluster({ replicas: 5, makeEngine: maker.make })
   const [a, b, c, d, e] = cluster.replicas as [TestReplica, TestReplica, TestReplica, TestReplica, TestReplica]
-  // 2 and 3 are away; the others commit, and keep checkpoints instead of their journals.
+  // 2 and 3 are down; the others commit, and replace their journals with checkpoints.
   a.propose(batch('w', 'w'))
   cluster.deliverAll(({ from, to }) => ![from, to].some((id) => id === 2 || id === 3))
   cluster.messages = []

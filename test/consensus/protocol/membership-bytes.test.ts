@@ -63,7 +63,7 @@ test('keeps nothing of the bytes that it was read from', () => {
   assert.equal(read, value)
 })
 
-test('bytes that are cut off, or too many, are malformed', () => {
+test('truncated or trailing bytes are malformed', () => {
   const bytes = encodeMembership(drawn(new Random(2)))
   for (let length = 0; length < bytes.length; length++) {
     throws(() => decodeMembership(bytes.subarray(0, length)), 'malformed', `${length} bytes`)
@@ -86,7 +86,7 @@ test('a flipped bit gives another membership or an error, never anything else', 
   }
 })
 
-test('the ids that earlier versions wrote behind the members are read, and mean nothing', () => {
+test('the ids that earlier versions wrote after the members are read and ignored', () => {
   const value = { ...drawn(new Random(3)), isReadOnly: false, clusterVersion: { format: 0, machine: 0 } }
   const bytes = encodeMembership(value)
   const earlier = Uint8Array.of(...bytes.subarray(0, bytes.length - 4), 7, 0, 0, 0, 9, 0, 0, 0)
@@ -111,7 +111,7 @@ test('an address has a limit', () => {
 
 test('an address that is not UTF-8 is malformed', () => {
   const bytes = encodeMembership(members(1))
-  // Behind the address is the version of the machine.
+  // The machine version follows the address.
   bytes[bytes.length - 5] = 0xff
   throws(() => decodeMembership(bytes), 'malformed')
 })

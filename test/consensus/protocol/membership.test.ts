@@ -24,7 +24,7 @@ function member(id: number, changes: Partial<MemberInfo> = {}): MemberInfo {
   return { id, address: `replica-${id}:7100`, incarnation: directory(id + 1), ...changes }
 }
 
-test('at the founding ids are rows, and nobody has an incarnation', () => {
+test('at bootstrap ids equal rows, and no member has an incarnation', () => {
   const founders = initialMembership(ADDRESSES)
   assert.is(founders.epoch, 0)
   assert.equal(

@@ -7,9 +7,9 @@ import { engineMakers, wasmEngine } from '../../support/engine-makers.ts'
 import { Story } from './story.ts'
 
 /**
- * A write waits for the disk once, so a replica may forget in a restart what others have heard of it (protocol.md §4
- * and §9). The shortest known runs in which each of the rules for that matters. All commands interfere. Each run ends
- * with Agreement, Visibility and one order of execution among all replicas.
+ * A write waits for the disk only once, so a restart may lose state that peers have already received (protocol.md §4
+ * and §9). These are the shortest known runs in which each of the resulting rules matters. All commands interfere. Each
+ * run ends by checking Agreement, Visibility and a single execution order on all replicas.
  */
 const test = suite('one sync')
 
@@ -22,7 +22,7 @@ interface Run {
 
 const { recover, recoverOk, waiting } = MessageType
 
-/** 0 proposes 0.1, only 2 hears of it, and 0 forgets it in a restart. */
+/** 0 proposes 0.1, only 2 receives it, and 0 loses it in a restart. */
 function forget(story: Story): void {
   story.at(0).doomed = true
   story.propose(0, 'a')
@@ -33,8 +33,8 @@ function forget(story: Story): void {
 }
 
 /**
- * 0 and 3 pre-accept 1.1, and 1 hears of it. 2 recovers it without 0 and 1. It knows 0.1, which does not name 1.1; so
- * if 0 agreed with 1, it would have named 0.1.
+ * 0 and 3 pre-accept 1.1, and 1 receives their responses. 2 recovers it without 0 and 1. 2 knows 0.1, which does not
+ * depend on 1.1; so if 0 agreed with 1, it would have added 0.1 as a dependency.
  */
 function besideForgotten(story: Story): void {
   story.propose(1, 'a')
@@ -48,7 +48,7 @@ function besideForgotten(story: Story): void {
 
 const RUNS: readonly Run[] = [
   {
-    title: 'a replica names its own slots that it may have forgotten',
+    title: 'a replica depends on the own slots that it may have lost',
     replicas: 5,
     play: (story) => {
       forget(story)
@@ -111,7 +111,7 @@ const RUNS: readonly Run[] = [
     outcomes: { '0.1': '[0,0,0,0,0]' },
   },
   {
-    title: 'a fast commit without a wide quorum is none before it is durable',
+    title: 'a fast commit without a wide quorum is not final before it is durable',
     replicas: 5,
     play: (story) => {
       story.propose(0, 'a')
@@ -126,7 +126,7 @@ const RUNS: readonly Run[] = [
     outcomes: { '0.1': 'noop' },
   },
   {
-    title: 'the Accept of a recovery leaves when its coordinator cannot forget the command any more',
+    title: 'the Accept of a recovery is sent only once the command is durable on its coordinator',
     replicas: 5,
     play: (story) => {
       story.propose(0, 'a')
@@ -163,7 +163,7 @@ for (const maker of engineMakers) {
     })
   }
 
-  test(`a slot is used once: what was not reserved durably is known to nobody (${maker.kind})`, () => {
+  test(`a slot is used once: no peer learns of a slot before it is durably reserved (${maker.kind})`, () => {
     const story = new Story(3, maker, { autoSync: false })
     story.at(0).propose(batch('first', 'a'))
     story.deliverAmong(0, 1)
@@ -175,7 +175,7 @@ for (const maker of engineMakers) {
     for (const { executed } of story.cluster.replicas) assert.equal(executed, ['second'])
   })
 
-  test(`a slot is used once: a checkpoint takes the place of what reserved it (${maker.kind})`, () => {
+  test(`a slot is used once: a checkpoint replaces the record that reserved it (${maker.kind})`, () => {
     const story = new Story(3, maker)
     story.propose(0, 'a')
     story.settle()

@@ -43,7 +43,7 @@ each('23: a replica whose disk hangs falls silent, and what it left open does no
   }
 })
 
-each('23: a replica whose disk hangs says nothing, whatever it lacks, until the disk is back', (maker) => {
+each('23: a replica whose disk hangs sends nothing, whatever it lacks, until the disk recovers', (maker) => {
   const cluster = new Cluster({ replicas: 3, makeEngine: maker.make, autoSync: false })
   let hung = false
   let said = 0
@@ -52,7 +52,7 @@ each('23: a replica whose disk hangs says nothing, whatever it lacks, until the 
     for (const replica of cluster.replicas) replica.tick()
     for (const replica of cluster.replicas) if (replica.id !== 0 || !hung) replica.sync()
     said += cluster.find({ from: 0 }).length
-    // Nothing comes to it but heartbeats, so it lacks what the others commit, and what it would ask for.
+    // The replica receives only heartbeats, so it lacks the commits of the others and would request them.
     for (const sent of cluster.find({ to: 0 })) if (sent.message.type !== heartbeat) cluster.drop(sent)
     cluster.deliverAll()
   }
@@ -64,7 +64,7 @@ each('23: a replica whose disk hangs says nothing, whatever it lacks, until the 
     hung = true
     cluster.replica(0).propose(batch(`mine ${round}`, 'a'))
     cluster.replica(1).propose(batch(`other ${round}`, 'b'))
-    // A hang that was called one makes the next one hardly harder to tell.
+    // A detected hang barely raises the threshold for the next one.
     wait(round === 0 ? 500 : 2500)
     assert.ok(cluster.replica(0).core.isDiskHung, `round ${round}`)
     said = 0
@@ -99,7 +99,7 @@ each('23: a replica with long turns is not recovered in each of them', (maker) =
   assert.is(noops.at(-1), noops[3], `${noops} no-ops`)
   for (const replica of cluster.replicas) replica.tick()
   cluster.deliverAll()
-  // One that has no such history is suspected as fast as ever, and a closed link at once.
+  // A peer without false suspicions is suspected after the usual timeout, and one with a closed link immediately.
   for (let ms = 0; ms < 460; ms += 10) {
     cluster.nowMs += 10
     cluster.replica(0).tick()
@@ -125,7 +125,7 @@ each('23: a replica whose disk is only slow is waited for', (maker) => {
   assert.ok(cluster.replica(0).executed.length > 20)
 })
 
-each('nothing is sent again to a peer to whom it is still on its way', (maker) => {
+each('a message that is still in flight to a peer is not resent', (maker) => {
   const cluster = new Cluster({ replicas: 3, makeEngine: maker.make })
   cluster.replica(0).propose(batch('0.1', 'a'))
   const wait = (ms: number): void => {
@@ -145,7 +145,7 @@ each('nothing is sent again to a peer to whom it is still on its way', (maker) =
   assert.ok(cluster.find({ type: preAccept, to: 1 }).length > 1)
 })
 
-each('what a replica that is down has left open is decided while the links of the others are full', (maker) => {
+each('the open instances of a replica that is down are decided while the other links are congested', (maker) => {
   const cluster = new Cluster({ replicas: 3, makeEngine: maker.make })
   cluster.replica(2).propose(batch('2.1', 'a'))
   for (const sent of cluster.find({ type: preAccept })) cluster.deliver(sent)
@@ -156,7 +156,7 @@ each('what a replica that is down has left open is decided while the links of th
   cluster.check()
 })
 
-each('what was lost with a link is sent again, although the new link is full at once', (maker) => {
+each('messages lost with a link are resent, although the new link is congested at once', (maker) => {
   const cluster = new Cluster({ replicas: 3, makeEngine: maker.make })
   const { core } = cluster.replica(0)
   cluster.replica(0).propose(batch('0.1', 'a'))
@@ -193,7 +193,7 @@ function commitsAfterCut(cluster: Cluster, heal: () => void): number {
   return cluster.nowMs - healedMs
 }
 
-each('22: what could not be decided during a long cut is tried at once when a link comes back', (maker) => {
+each('22: instances that stalled in a long partition are retried at once when a link comes back', (maker) => {
   for (let seed = 1; seed <= 20; seed++) {
     const cluster = new Cluster({ replicas: 3, makeEngine: maker.make, random: new Random(seed).next })
     for (const peer of [1, 2]) cluster.replica(0).core.linkDown(peer)
@@ -202,7 +202,7 @@ each('22: what could not be decided during a long cut is tried at once when a li
   }
 })
 
-each('22: the same where the links stood and nothing arrived', (maker) => {
+each('22: stalled instances are also retried at once if the links stayed up but delivered nothing', (maker) => {
   for (let seed = 1; seed <= 20; seed++) {
     const cluster = new Cluster({ replicas: 3, makeEngine: maker.make, random: new Random(seed).next })
     const waited = commitsAfterCut(cluster, () => assert.not(cluster.replica(0).core.hasQuorum))

@@ -3,10 +3,10 @@ import * as assert from 'uvu/assert'
 import { engineMakers } from '../../support/engine-makers.ts'
 import { Story } from './story.ts'
 
-/** What the core tells those who watch it (`CoreOptions.progress`). */
+/** The progress events that the core reports to observers (`CoreOptions.progress`). */
 const test = suite('progress')
 
-/** Three replicas, and what each has told of 0.1: `step`, and how it was decided. */
+/** Three replicas, and the events that each has reported for 0.1: the step, and how it was decided. */
 function watched(): { readonly story: Story; readonly told: string[][] } {
   const told: string[][] = [[], [], []]
   const story = new Story(3, engineMakers[0]!, {
@@ -17,7 +17,7 @@ function watched(): { readonly story: Story; readonly told: string[][] } {
   return { story, told }
 }
 
-test('each replica tells each step, and only who decides says how', () => {
+test('each replica reports each step, and only the deciding one reports the path', () => {
   const { story, told } = watched()
   story.propose(0, 'a')
   assert.equal(told, [['preaccepted'], [], []])
@@ -52,7 +52,7 @@ test('a recovery shows where it is promised, and in the path', () => {
   assert.is(told.flat().filter((one) => one === 'committed recovered').length, 1)
 })
 
-test('after a restart, what the journal holds says only that it executes again', () => {
+test('after a restart, instances from the journal report only their re-execution', () => {
   const { story, told } = watched()
   story.propose(0, 'a')
   story.settle()

@@ -8,7 +8,7 @@ import { addVote, countVotes } from '../../../src/consensus/protocol/quorums.ts'
 import type { Sent } from '../../support/cluster.ts'
 import { interferes } from '../../support/interference.ts'
 
-/** What one replica has said about one instance, over all its lives. */
+/** What one replica has sent about one instance, across all its restarts. */
 interface Said {
   /** The dependencies of its pre-acceptance. */
   deps: Vector | null
@@ -34,15 +34,15 @@ interface Value {
   readonly deps: Vector
 }
 
-/** The replicas that speak, each with the core of its current life. */
+/** The sending replicas, each with the core of its current run. */
 export interface Speakers {
   readonly replicas: readonly unknown[]
   replica(id: number): { readonly core: Core }
 }
 
 /**
- * What was said stays said, over crashes and restarts: a pre-acceptance, a promise, a vote, a validation. A coordinator
- * may forget what it said in ballot 0, but not that it may have committed. No ballot begins twice, one ballot has one
+ * Checks that a pre-accept, promise, vote or validation is never retracted, across crashes and restarts. A coordinator
+ * may lose what it sent in ballot 0, but not that it may have committed. No ballot starts twice, each ballot has one
  * value, and once a value is chosen no higher ballot has another.
  */
 export class Promises {
@@ -83,7 +83,7 @@ export class Promises {
         if (said.voted >= 0 && (message.phase !== Phase.accepted || message.voteBallot < said.voted)) {
           throw new Error(`${from} has forgotten its vote for ${idOf(message)}`)
         }
-        // Its PreAccept may have left before its record was durable; then it has committed nothing.
+        // Its PreAccept may have been sent before its record was durable; then it has committed nothing.
         const mayForget = from === message.row && !said.committed
         if (said.deps !== null && message.phase === Phase.none && !mayForget) {
           throw new Error(`${from} has forgotten that it pre-accepted ${idOf(message)}`)
@@ -97,7 +97,7 @@ export class Promises {
       case MessageType.accept:
         this.#promised(from, idOf(message), message.ballot)
         this.#proposed(idOf(message), message.ballot, message)
-        // In ballot 0 it leaves before the vote is durable.
+        // In ballot 0, Accept is sent before the vote is durable.
         return message.ballot === 0 ? undefined : this.#voted(from, idOf(message), message.ballot)
       case MessageType.acceptOk:
         this.#promised(from, idOf(message), message.ballot)
@@ -115,7 +115,7 @@ export class Promises {
     }
   }
 
-  /** What a replica has taken over from a message is what the message said: the vote, and the initial dependencies. */
+  /** Checks that the vote and the initial dependencies that a replica stored are those of the message. */
   holds(instance: Instance): void {
     const { phase, voteBallot, command, deps, initDeps } = instance
     if (phase !== Phase.accepted && initDeps === null) return

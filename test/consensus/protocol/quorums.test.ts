@@ -37,7 +37,7 @@ test('every smaller fast path is legal, and every larger one refused', () => {
   throws(() => quorums(7, 3), /n ≥ max/)
 })
 
-test('sizes that are no sizes are refused', () => {
+test('invalid sizes are refused', () => {
   for (const n of [0, -1, 1.5, Number.NaN, MAX_REPLICAS + 1]) throws(() => quorums(n), RangeError)
   for (const e of [-1, 0.5, Number.NaN]) throws(() => quorums(5, e), RangeError)
 })
@@ -48,7 +48,7 @@ for (const [n, , , slow, fast] of TABLE) {
   for (const maker of engineMakers) {
     const others = Array.from({ length: n - 1 }, (_, i) => i + 1)
 
-    test(`n = ${n}: the ${fast - 1}th equal answer commits, not one before (scenario 24, ${maker.kind})`, () => {
+    test(`n = ${n}: the ${fast - 1}th matching response commits, not one before (scenario 24, ${maker.kind})`, () => {
       const story = new Story(n, maker)
       story.propose(0, 'a')
       if (n > 1) story.preAccept(0, others)
@@ -80,7 +80,7 @@ for (const [n, , , slow, fast] of TABLE) {
       assert.is(story.outcome('0.1'), `[${[...Array(n - 1).fill(0), 1]}]`)
     })
 
-    test(`n = ${n}: the ${slow - 1}th answer decides a recovery, not one before (scenario 24, ${maker.kind})`, () => {
+    test(`n = ${n}: the ${slow - 1}th response decides a recovery, not one before (scenario 24, ${maker.kind})`, () => {
       const story = new Story(n, maker)
       story.begin(0, 1)
       for (const id of others.slice(1)) story.deliver({ type: MessageType.recover, to: id })

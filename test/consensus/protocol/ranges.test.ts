@@ -151,7 +151,7 @@ test('a message with any field out of its range is dropped, counted, and changes
   assert.ok(count > 300, `${count} messages`)
 })
 
-test('what is in range is taken', () => {
+test('a message that is in range is accepted', () => {
   for (const name of Object.keys(VALID)) {
     const replica = receiver()
     replica.receive(2, messageOf(name))
@@ -162,7 +162,7 @@ test('what is in range is taken', () => {
 const heartbeat = (committed: readonly number[]): Message => messageOf('heartbeat', { committed, executed: committed })
 const far = (slot: number): Message => messageOf('preAccept', { slot, initDeps: [0, 0, slot - 1] })
 
-test('a replica that was away believes the claims of two members, and of one alone only if no other is up', () => {
+test('a lagging replica trusts the claims of two members, and of one only if no other is up', () => {
   const replica = receiver()
   const there = 5_000_000
   replica.receive(2, heartbeat([0, 0, there]))
@@ -195,13 +195,13 @@ test('a row may grow without an end, by no more than its reach in a second', () 
   }
 })
 
-test('one broken heartbeat makes nobody ask it for ever, nor recover what nobody proposed', () => {
+test('one bogus heartbeat causes no endless Asks, and no recovery of slots that were never proposed', () => {
   const cluster = new Cluster({ replicas: 3, makeEngine: wasmEngine.make })
   cluster.replica(2).propose(batch('a', 'k'))
   cluster.deliverAll()
   const { core } = cluster.replica(1)
   const broken = () => cluster.replica(1).receive(0, heartbeat(HUGE.slice(-3)))
-  // Replica 1 lacks what 2 has: the claim of 0 is the highest, and it has nothing to give.
+  // Replica 1 lacks what 2 has. The claim of 0 is the highest, but 0 has nothing to send.
   cluster.messages = []
   for (let i = 0; i < 20; i++) cluster.replica(2).propose(batch(`b${i}`, 'k'))
   cluster.deliverAll(({ from, to }) => from !== 1 && to !== 1)
@@ -222,7 +222,7 @@ test('one broken heartbeat makes nobody ask it for ever, nor recover what nobody
   assert.equal(core.committed, [0, 0, 21])
 })
 
-test('a ballot from far above is come up to in steps, and heard in the end', () => {
+test('a very high ballot is approached in steps, and eventually accepted', () => {
   const replica = receiver()
   const ballot = 3 * Math.ceil((2.5 * MAX_BALLOT_JUMP) / 3)
   const recover = messageOf('recover', { ballot })
@@ -267,7 +267,7 @@ test('slots and ballots near their limits do not stop a replica from deciding it
   cluster.run(() => victim.executed.includes('again'), 2000)
 })
 
-test('a flood of requests is answered up to the allowance of the peer, and goes on with the next look', () => {
+test('a flood of requests is served up to the allowance of the peer, and resumes at the next check', () => {
   const cluster = new Cluster({ replicas: 3, makeEngine: wasmEngine.make })
   for (let i = 0; i < 2000; i++) cluster.replica(1).propose(batch(`${i}`, `k${i}`))
   cluster.deliverAll()

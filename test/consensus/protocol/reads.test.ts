@@ -24,7 +24,7 @@ function each(title: string, body: (maker: EngineMaker) => void): void {
   for (const maker of engineMakers) test(`${title} (${maker.kind})`, () => body(maker))
 }
 
-/** The answers of these replicas to the reader's probes. */
+/** Delivers the responses of these replicas to the reader's probes. */
 function answer(story: Story, reader: number, ...from: number[]): void {
   for (const id of from) {
     story.deliver({ type: probe, from: reader, to: id })
@@ -39,7 +39,7 @@ function messageTo<M extends Message>(story: Story, filter: Parameters<Story['de
   return (sent as Sent).message as M
 }
 
-each('a read of a key that nobody writes takes one round trip; nothing is journaled, no instance is made', (maker) => {
+each('a read of a key without writers takes one round trip, with no journal write and no instance', (maker) => {
   for (let replicas = 1; replicas <= 9; replicas++) {
     const story = new Story(replicas, maker)
     const [read] = story.at(0).read('a')
@@ -73,7 +73,7 @@ each('a read waits for a write that only another replica knows, and asks for it'
   assert.equal(story.at(0).executed, ['1.1'])
 })
 
-each('one slow answer is enough to see what was answered, whoever answers', (maker) => {
+each('one slow response from any peer is enough to see an acknowledged write', (maker) => {
   for (const other of [1, 2]) {
     const story = new Story(3, maker)
     story.propose(1, 'a')
@@ -96,7 +96,7 @@ each('an unknown payload is waited for, although the highest slot became a no-op
   story.preAcceptOk(1, [2])
   assert.equal(story.at(1).executed, ['1.1'])
   story.lose()
-  // Nobody but replica 1 and 2 hears of 1.2, and replica 0 learns of it as a no-op only.
+  // Only replicas 1 and 2 receive 1.2, and replica 0 learns of it only as a no-op.
   story.propose(1, 'a')
   story.preAccept(1, [2])
   story.lose()
@@ -129,7 +129,7 @@ each('what does not write the key is not waited for: other keys, reads, and what
   assert.is(ofB?.done, false, 'each read waits for its own key only')
 })
 
-each('a PreAccept that brings another key lets a read go on that waited for the unknown slot', (maker) => {
+each('a PreAccept for another key resumes a read that waited for the unknown slot', (maker) => {
   const story = new Story(3, maker)
   story.propose(1, 'b')
   story.propose(1, 'a')
@@ -150,8 +150,13 @@ each('an instance counts in every phase: validated only, a no-op that was a writ
   const found = { deps: [0, 0, 0], initDeps: [0, 0, 0], batch: batch('w', 'a') }
   story.at(2).receive(0, { type: MessageType.validate, ...about, ballot: 4, ...found })
   story.at(2).receive(1, {
-    ...{ type: MessageType.preAccept, epoch: 0, row: 1, slot: 2, mode: 0 },
-    ...{ initDeps: [0, 1, 0], batch: batch('x', '*') },
+    type: MessageType.preAccept,
+    epoch: 0,
+    row: 1,
+    slot: 2,
+    mode: 0,
+    initDeps: [0, 1, 0],
+    batch: batch('x', '*'),
   })
   story.lose()
   const writersOf = (key: string): unknown => {
@@ -175,7 +180,7 @@ each('an instance counts in every phase: validated only, a no-op that was a writ
   assert.is(read?.done, false, 'a no-op of which the reader has not heard')
 })
 
-each('answers to an earlier probe are not used for a later read', (maker) => {
+each('responses to an earlier probe are not used for a later read', (maker) => {
   const story = new Story(3, maker)
   const [early] = story.at(0).read('a')
   story.deliver({ type: probe, from: 0 })
@@ -186,7 +191,7 @@ each('answers to an earlier probe are not used for a later read', (maker) => {
   story.preAcceptOk(1, [2])
   assert.equal(story.at(1).executed, ['1.1'])
   const [late] = story.at(0).read('a')
-  // Both answers to the first probe arrive now, one for the second time.
+  // Both responses to the first probe arrive now, one of them as a duplicate.
   story.deliver({ type: probeOk, to: 0 })
   assert.is(late?.done, false)
   answer(story, 0, 1)
@@ -195,7 +200,7 @@ each('answers to an earlier probe are not used for a later read', (maker) => {
   assert.is(late?.done, true)
 })
 
-each('nor are answers to a probe of before a restart', (maker) => {
+each('responses to a probe from before a restart are not used', (maker) => {
   const story = new Story(3, maker)
   story.at(0).read('a')
   story.deliver({ type: probe, from: 0 })
@@ -212,7 +217,7 @@ each('nor are answers to a probe of before a restart', (maker) => {
   assert.is(read?.done, true)
 })
 
-each('one replica that answers twice is one answer', (maker) => {
+each('a duplicate response counts once', (maker) => {
   const story = new Story(5, maker)
   const [read] = story.at(0).read('a')
   story.deliver({ type: probe, from: 0, to: 1 }, true)
@@ -223,7 +228,7 @@ each('one replica that answers twice is one answer', (maker) => {
   assert.is(read?.done, true)
 })
 
-test('a read of everything waits for all that anybody knows', () => {
+test('a read of everything waits for every instance that a peer knows', () => {
   const story = new Story(3, wasmEngine)
   story.propose(1, 'a')
   story.propose(1, '?b')
@@ -237,7 +242,7 @@ test('a read of everything waits for all that anybody knows', () => {
   assert.equal(story.at(0).executed, ['1.1', '1.2'])
 })
 
-test('a read up to a vector asks nobody and waits for the writes up to there', () => {
+test('a read up to a vector sends no probe, and waits for the writes up to there', () => {
   const story = new Story(3, wasmEngine)
   story.propose(1, 'a')
   story.propose(1, 'b')
@@ -257,7 +262,7 @@ test('a read up to a vector asks nobody and waits for the writes up to there', (
   assert.is(ofA.done && ofC.done, true)
 })
 
-test('what a member has dropped counts as written: the reader waits for it', () => {
+test('instances that a member has truncated count as writes, and the reader waits for them', () => {
   const story = new Story(3, wasmEngine)
   const [read] = story.at(0).read('a')
   const sent = messageTo<Probe>(story, { type: probe, from: 0, to: 2 })
@@ -269,7 +274,7 @@ test('what a member has dropped counts as written: the reader waits for it', () 
   assert.is(read?.done, true)
 })
 
-test('a probe that is lost is sent again to those that have not answered, at an interval or with a new link', () => {
+test('a lost probe is resent to the peers that have not responded, periodically or on a new link', () => {
   const story = new Story(5, wasmEngine)
   const { cluster } = story
   const [read] = story.at(0).read('a')
@@ -293,7 +298,7 @@ test('a probe that is lost is sent again to those that have not answered, at an 
   assert.equal(resent(), [])
 })
 
-test('a read that nobody wants any more is forgotten', () => {
+test('a read that is no longer wanted is discarded', () => {
   const story = new Story(3, wasmEngine)
   const [alone] = story.at(0).read('a')
   const [waits] = story.at(0).read('b')
@@ -323,7 +328,7 @@ test('more keys than a probe holds go in several', () => {
   assert.ok(reads.every(({ done }) => done))
 })
 
-test('a flood of probes is not answered beyond an allowance', () => {
+test('a flood of probes gets no responses beyond the allowance', () => {
   const story = new Story(3, wasmEngine)
   const { core } = story.at(1)
   const keys = new Uint32Array(2 * MAX_PROBE_KEYS)
@@ -335,10 +340,15 @@ test('a flood of probes is not answered beyond an allowance', () => {
   assert.is(core.counts.deferred, 100 - length)
 })
 
-test('a replica answers no probe before the founding, and begins no read', () => {
+test('before bootstrap a replica responds to no probe, and starts no read', () => {
   const core = new Core({
-    ...{ id: 1, members: members(3), engine: wasmEngine.make(3), timing: DEFAULT_TIMING },
-    ...{ random: () => 0.5, start: 1, readBatch: null },
+    id: 1,
+    members: members(3),
+    engine: wasmEngine.make(3),
+    timing: DEFAULT_TIMING,
+    random: () => 0.5,
+    start: 1,
+    readBatch: null,
   })
   const message: Probe = { type: probe, epoch: 0, start: 1, number: 1, keys: Uint32Array.of(1, 2), executed: [0, 0, 0] }
   throws(() => core.receive(0, message), /before the journal is replayed/)
@@ -352,7 +362,7 @@ test('a replica answers no probe before the founding, and begins no read', () =>
   assert.is(core.take().messages.filter(({ message }) => message.type === probeOk).length, 1)
 })
 
-test('a replica whose disk hangs is silent, and its reads are answered later', () => {
+test('a replica whose disk hangs is silent, and its reads complete later', () => {
   const story = new Story(3, wasmEngine, { autoSync: false })
   const { cluster } = story
   story.propose(0, 'x')
@@ -376,7 +386,7 @@ test('a replica whose disk hangs is silent, and its reads are answered later', (
   assert.is(read?.done, true)
 })
 
-test('an answer out of its range is dropped, counted, and changes nothing', () => {
+test('a response that is out of range is dropped and counted, and changes nothing', () => {
   const story = new Story(3, wasmEngine)
   const [read] = story.at(0).read('a')
   const sent = messageTo<Probe>(story, { type: probe, from: 0, to: 2 })

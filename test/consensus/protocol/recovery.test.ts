@@ -13,7 +13,7 @@ function each(title: string, run: (maker: EngineMaker) => void): void {
   for (const maker of engineMakers) test(`${title} (${maker.kind})`, () => run(maker))
 }
 
-/** 0.1 commits on the fast path with these answers; nobody hears of it. */
+/** 0.1 commits on the fast path with the responses of `others`; no peer learns of the commit. */
 function fastCommit(story: Story, others: readonly number[]): void {
   story.propose(0, 'a')
   story.preAccept(0, others)
@@ -36,7 +36,7 @@ each('1: a recovery that is tried twice finds the dependencies of a fast commit'
   assert.is(story.outcome('2.1'), '[1,0,0]')
 })
 
-each('1: two ballots of one recoverer, answered late and mixed, give one outcome', (maker) => {
+each('1: two ballots of one recoverer, with late and mixed responses, give one outcome', (maker) => {
   const story = new Story(3, maker)
   fastCommit(story, [1])
   story.cluster.crash(0)
@@ -83,7 +83,7 @@ for (const replicas of [5, 7]) {
     const slow = story.at(0).core.quorums.slow
     const early = Array.from({ length: slow - 1 }, (_, i) => i + 2)
     const last = replicas - 1
-    // 0 accepts its own command in ballot 0; nobody hears of it.
+    // 0 accepts its own command in ballot 0; no peer receives the Accept.
     story.propose(last, 'a')
     story.preAccept(last, [...early.filter((id) => id !== last), 1])
     story.lose()
@@ -103,7 +103,7 @@ for (const replicas of [5, 7]) {
       if (id > 2 || id === 0) story.deliver({ type: MessageType.recover, to: id })
     story.cluster.crash(2)
     story.lose()
-    // 3 hears of both values.
+    // 3 receives both values.
     const others = [0, ...Array.from({ length: slow - 2 }, (_, i) => i + 4)].slice(0, slow - 1)
     story.recover(0, 3, others)
     assert.is(story.at(3).core.instance(0, 1)?.command, CommandKind.noop)
@@ -112,7 +112,7 @@ for (const replicas of [5, 7]) {
   })
 }
 
-each('11: two dependency vectors among the answers of a recovery', (maker) => {
+each('11: two dependency vectors among the responses of a recovery', (maker) => {
   for (const replicas of [3, 5]) {
     const story = new Story(replicas, maker)
     story.propose(2, 'a')
@@ -130,7 +130,7 @@ each('11: two dependency vectors among the answers of a recovery', (maker) => {
 
 for (const replicas of [3, 5, 7]) {
   each(
-    `17: the fast commit is inferred when its side dies and the dissenters never answered, n = ${replicas}`,
+    `17: the fast commit is inferred when its side dies and the dissenters never responded, n = ${replicas}`,
     (maker) => {
       const story = new Story(replicas, maker)
       const { fast, crashes } = story.at(0).core.quorums
@@ -150,7 +150,7 @@ for (const replicas of [3, 5, 7]) {
   )
 }
 
-each('a wait goes on while the awaited recovery counts no more than n − f − e', (maker) => {
+each('a wait continues while the awaited recovery counts no more than n − f − e', (maker) => {
   const story = new Story(5, maker)
   story.propose(3, 'a')
   story.preAccept(3, [4])
@@ -239,7 +239,7 @@ each('what the recoverer knows as harmless does not end a recovery, although its
   assert.equal([attempt?.kind, command], ['accepting', CommandKind.batch])
 })
 
-each('an answer of the initial coordinator ends a recovery in a no-op, although the others agree', (maker) => {
+each('a response from the initial coordinator ends a recovery in a no-op, although the others agree', (maker) => {
   const story = new Story(3, maker)
   story.propose(0, 'a')
   story.preAccept(0, [1])
@@ -250,7 +250,7 @@ each('an answer of the initial coordinator ends a recovery in a no-op, although 
   assert.is(story.outcome('0.1'), 'noop')
 })
 
-each('fewer that agree than a fast commit would leave end in a no-op', (maker) => {
+each('fewer agreeing replicas than a fast commit would leave lead to a no-op', (maker) => {
   const story = new Story(4, maker)
   story.propose(0, 'a')
   story.preAccept(0, [1])
@@ -279,7 +279,7 @@ each(
   },
 )
 
-each('10: execution goes on past a recovered no-op', (maker) => {
+each('10: execution continues past a recovered no-op', (maker) => {
   const story = new Story(3, maker)
   story.propose(0, 'a')
   story.lose()

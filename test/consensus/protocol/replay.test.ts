@@ -157,7 +157,7 @@ for (const maker of engineMakers) {
   })
 }
 
-test('records are replayed before the start, and nothing is answered or proposed before it', () => {
+test('records are replayed before the start, and no message is handled or proposed before it', () => {
   const [maker] = engineMakers
   if (maker === undefined) throw new Error('no engine')
   const options = { id: 0, members: members(3), timing: DEFAULT_TIMING, random: () => 0.5, start: 1, readBatch: null }

@@ -55,7 +55,7 @@ test('runs hold just the slots that they were made of', () => {
   }
 })
 
-test('too many runs are told as more than has executed: what contains that contains the rest', () => {
+test('too many ranges are encoded as a superset of the executed set', () => {
   const seed = freshSeed()
   const random = new Random(seed)
   let coarser = 0

@@ -49,7 +49,7 @@ each('5: mixed replies never merge into a fast commit, in any order', (maker) =>
   }
 })
 
-each('5: a fast commit ignores the dissenter, whether it answers first or last', (maker) => {
+each('5: a fast commit ignores the dissenter, whether it responds first or last', (maker) => {
   for (const order of [
     [1, 2],
     [2, 1],
@@ -111,7 +111,7 @@ each('6: messages of every type twice and in reverse order change nothing', (mak
       for (const replica of cluster.replicas) assert.is(new Set(replica.executed).size, replica.executed.length)
     }
   }
-  // No replica sends Truncated yet, no heartbeat is due, and the core has no part in the rest.
+  // No replica sends Truncated yet, no heartbeat is due, and the core does not handle the other types.
   const missing = Object.entries(MessageType).filter(
     ([name, type]) => !seen.has(type) && type < MessageType.checkpointAsk && !/truncated|heartbeat/.test(name),
   )
@@ -145,7 +145,7 @@ each('8: a component executes in one order, whichever member commits first', (ma
   }
 })
 
-each('9: a Commit that comes again after execution does not execute again', (maker) => {
+each('9: a duplicate Commit after execution does not execute again', (maker) => {
   const story = new Story(3, maker)
   story.propose(0, 'a')
   story.preAccept(0, [1, 2])
@@ -255,7 +255,7 @@ each(
   },
 )
 
-each('21: an uncommitted dependency is named as the blocker, and what does not need it goes on', (maker) => {
+each('21: an uncommitted dependency is named as the blocker, and what does not need it executes', (maker) => {
   const story = new Story(3, maker)
   story.propose(0, 'a')
   story.preAccept(0, [1])
@@ -281,7 +281,7 @@ each('25: more than 65,536 instances in a row', (maker) => {
 each('25: slots around 2³²', (maker) => {
   const story = new Story(3, maker)
   const { cluster } = story
-  // The others are there already, and say so.
+  // The peers have already reached these slots, and announce that.
   const committed = [2 ** 32 - 2, 0, 0]
   for (const peer of [0, 2]) {
     const said = {

@@ -16,17 +16,22 @@ import type { TestReplica } from '../../support/test-replica.ts'
 import { throws } from '../../support/throws.ts'
 import { volume } from '../../support/volumes.ts'
 
-const test = suite('image of the core')
+const test = suite('snapshot of the core')
 
 type Journal = readonly (readonly JournalRecord[])[]
 
 const SLOTS = 40
 
-/** A core of that replica on what is left of it: an image, and the journal behind it. */
+/** Restarts the core of a replica from a snapshot and the journal that follows it. */
 function comeBack(id: number, replicas: number, image: Uint8Array[] | null, journal: Journal, { make }: EngineMaker) {
   const engine = make(replicas)
   const core = new Core({
-    ...{ id, members: members(replicas), engine, timing: DEFAULT_TIMING, random: () => 0.5, start: 1 },
+    id,
+    members: members(replicas),
+    engine,
+    timing: DEFAULT_TIMING,
+    random: () => 0.5,
+    start: 1,
     readBatch: () => null,
   })
   if (image !== null) for (const part of decodeCoreSnapshot(image, members(replicas))) core.restore(part)
@@ -39,7 +44,7 @@ function comeBack(id: number, replicas: number, image: Uint8Array[] | null, jour
   return { core, engine, commits: commits.map(String) }
 }
 
-/** What must be the same wherever it came from. */
+/** Describes the state that must be the same whether it came from a snapshot or from the journal. */
 function describe(core: Core, row: number, slot: number): string {
   const x = core.instance(row, slot) ?? new Instance(row, slot)
   if (core.executed.has(row, slot)) return `${x} executed ${x.command} [${x.deps}]`
@@ -52,7 +57,7 @@ interface Taken {
   readonly chunks: Uint8Array[]
 }
 
-/** A random run with recoveries; images are taken of the replicas on the way, and read some steps later. */
+/** A random run with recoveries. Snapshots of the replicas are taken along the way, and read some steps later. */
 function someRun(seed: number, { make }: EngineMaker): { cluster: Cluster; taken: Taken[] } {
   const random = new Random(seed)
   const replicas = random.pick([1, 3, 5])
@@ -96,7 +101,7 @@ function nudge(random: Random, cluster: Cluster, replica: TestReplica): void {
 }
 
 for (const maker of engineMakers) {
-  test(`an image and the journal behind it are worth the whole journal (${maker.kind})`, () => {
+  test(`a snapshot and the journal after it are equivalent to the whole journal (${maker.kind})`, () => {
     const fresh = freshSeed()
     let executed = 0
     for (const seed of [1, 2, 3, 4, 5, 6, 7, 8, fresh, fresh + 1]) {
@@ -119,7 +124,8 @@ for (const maker of engineMakers) {
                 executed++
                 continue
               }
-              // Records that were not written yet when the image was made are in it, and in the journal behind it.
+              // Records that were still unwritten when the snapshot was taken are both in it and in the journal after
+              // it.
               if (length > number) {
                 assert.is(describe(restored.core, row, slot), describe(whole.core, row, slot), where)
               }
@@ -140,14 +146,14 @@ for (const maker of engineMakers) {
             const isIndexed = index.some((x) => x.row === row && x.slot === slot)
             assert.ok(isIndexed || slot <= (dropped[row] as number), where)
           }
-          volume('images restored', 1)
+          volume('snapshots restored', 1)
         }
       }
     }
     assert.ok(executed > 300, `${executed} instances came back executed`)
   })
 
-  test(`replicas that restart from checkpoints, with the journal before them gone, go on (${maker.kind})`, () => {
+  test(`replicas that restart from checkpoints, with the journal before them deleted, continue (${maker.kind})`, () => {
     const random = new Random(5)
     const cluster = new Cluster({ replicas: 3, makeEngine: maker.make, random: random.next })
     for (let round = 0; round < 20; round++) {
@@ -209,7 +215,7 @@ test('a batch that was accepted once, and then as a no-op, stays in the index', 
   assert.equal(engine.conflicts(1, 1, batch('δ', 'a').footprint, none), [{ row: 0, slot: 1 }])
 })
 
-test('an image that is cut off, or not of this number of replicas, is damaged', () => {
+test('a snapshot that is truncated, or is for another number of replicas, is corrupt', () => {
   const [maker] = engineMakers
   const { taken } = someRun(3, maker as EngineMaker)
   const [{ chunks } = { chunks: [] }] = taken

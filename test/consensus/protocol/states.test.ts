@@ -13,14 +13,21 @@ import { members } from '../../support/members.ts'
 
 const test = suite('states that differ')
 
-/** Replica 0, which has executed nothing, and says state 7 of that. */
+/** Replica 0, which has executed nothing and reports the state hash 7. */
 function coreOf(
   replicas: number,
   differs?: (why: string) => void,
 ): { core: Core; hear: (from: number, state: number, afterMs: number) => void } {
   const core = new Core({
-    ...{ id: 0, members: members(replicas), engine: referenceEngine.make(replicas), timing: DEFAULT_TIMING },
-    ...{ random: () => 0.5, start: 1, readBatch: null, stateHash: () => 7, differs },
+    id: 0,
+    members: members(replicas),
+    engine: referenceEngine.make(replicas),
+    timing: DEFAULT_TIMING,
+    random: () => 0.5,
+    start: 1,
+    readBatch: null,
+    stateHash: () => 7,
+    differs,
   })
   core.markBootstrapped()
   core.start(0, 1000)
@@ -54,7 +61,7 @@ function codeOf(action: () => void): string {
   return 'none'
 }
 
-test('the one that differs from the others stops, after a second', () => {
+test('the replica that differs from the others stops after a second', () => {
   const { hear } = coreOf(3)
   hear(1, 8, 0)
   hear(2, 8, 10)
@@ -82,14 +89,14 @@ test('of two that differ both stop', () => {
   )
 })
 
-test('whoever wants to hear that the states differ hears it, and the replica goes on', () => {
+test('with a callback, a divergence is reported and the replica keeps running', () => {
   const heard: string[] = []
   const { hear } = coreOf(2, (why) => heard.push(why))
   for (const afterMs of [0, 900, 200]) hear(1, 8, afterMs)
   assert.equal(heard, ['state divergence: 1 peer(s) differ after executing the same instances [0,0]'])
 })
 
-test('a state that is not said, or that agrees again, stops nobody', () => {
+test('a state that is not reported, or that agrees again, stops no replica', () => {
   const { hear } = coreOf(2)
   hear(1, 8, 0)
   hear(1, 7, 600)
@@ -155,7 +162,7 @@ test('a replica that always lags compares the sums when it gets there', () => {
   )
 })
 
-test('a checkpoint holds the sums, and the changes of slots behind a gap', () => {
+test('a checkpoint holds the sums, and the changes of slots after a gap', () => {
   const execute = (core: Core, slot: number) => {
     const about = { epoch: 0, row: 1, slot, ballot: 0, command: CommandKind.batch }
     core.receive(1, { type: MessageType.commit, ...about, deps: [0, slot - 1], batch: batch('one', `key ${slot}`) })

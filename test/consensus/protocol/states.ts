@@ -142,7 +142,7 @@ function preAcceptedWithMore(subject: Subject): void {
   subject.hear(0, preAccept)
 }
 
-/** A recovery by the receiver, in ballot 2, on answers of 1, 2 and 3: two of them agree on no dependencies. */
+/** A recovery by the receiver in ballot 2, with responses from 1, 2 and 3, two of which agree on no dependencies. */
 function validating(subject: Subject): void {
   subject.hear(3, tryRecover(about))
   for (const peer of [0, 2, 3, 4]) subject.core.linkDown(peer)
@@ -208,7 +208,7 @@ function propose(subject: Subject): void {
   subject.sync()
 }
 
-/** Three others answer with more dependencies: no fast path any more. */
+/** Three peers respond with more dependencies, which rules out the fast path. */
 function ownAccepting(subject: Subject): void {
   propose(subject)
   for (const peer of [0, 2, 3]) {
@@ -216,7 +216,7 @@ function ownAccepting(subject: Subject): void {
   }
 }
 
-/** Two answers to the receiver's recovery say that the batch was accepted in ballot 0. */
+/** Two responses to the receiver's recovery report that the batch was accepted in ballot 0. */
 function accepting(subject: Subject): void {
   subject.hear(3, tryRecover(about))
   subject.hear(2, recoverOk(2, Phase.accepted))

@@ -13,7 +13,7 @@ type Filter = Parameters<Cluster['find']>[0]
  */
 export class Story {
   readonly cluster: Cluster
-  /** Whether the next proposals are thrifty: each asks the two replicas behind its own, if there are five. */
+  /** Whether the next proposals are thrifty. With five replicas, each goes to the two rows after the proposer's. */
   thrifty = false
 
   constructor(
@@ -42,7 +42,7 @@ export class Story {
     for (const sent of found) this.cluster.deliver(sent, keep)
   }
 
-  /** Delivers PreAccept of the instance to the replicas, without their answers. */
+  /** Delivers the PreAccept of the instance to the replicas, but not their responses. */
   preAccept(row: number, to: readonly number[]): void {
     for (const id of to) this.deliver({ type: MessageType.preAccept, row, to: id })
   }
@@ -51,7 +51,7 @@ export class Story {
     for (const id of from) this.deliver({ type: MessageType.preAcceptOk, row, from: id, to: row })
   }
 
-  /** Delivers the questions to the replicas, and their answers. */
+  /** Delivers the requests to the replicas, and their responses. */
   ask(type: number, answer: number, row: number, from: number, of: readonly number[]): void {
     for (const id of of) {
       this.deliver({ type, row, from, to: id })
@@ -64,7 +64,7 @@ export class Story {
     this.ask(MessageType.recover, MessageType.recoverOk, row, from, of)
   }
 
-  /** The replica begins a recovery of slot 1 of the row. It will decide the recovery on the first quorum of answers. */
+  /** The replica starts a recovery of slot 1 of the row, and will decide it on the first quorum of responses. */
   begin(row: number, from: number): void {
     for (const { id } of this.cluster.replicas) if (id !== from) this.at(from).core.linkDown(id)
     const nudger = (from + 1) % this.cluster.replicas.length
@@ -89,12 +89,23 @@ export class Story {
     this.cluster.restart(id)
   }
 
-  /** After a restart: another replica hears which own slots the replica names from now on. */
+  /** After a restart, delivers the replica's row floor to a peer. */
   announce(id: number, to: number): void {
     const none = new Array<number>(this.cluster.replicas.length).fill(0)
     this.at(to).receive(id, {
-      ...{ type: MessageType.heartbeat, epoch: 0, sentMs: 1, echoMs: 0, journal: 0, state: 0, sums: none },
-      ...{ committed: none, executed: none, floor: none, rowFloor: this.at(id).core.slot, wallMs: 0, refuses: 0 },
+      type: MessageType.heartbeat,
+      epoch: 0,
+      sentMs: 1,
+      echoMs: 0,
+      journal: 0,
+      state: 0,
+      sums: none,
+      committed: none,
+      executed: none,
+      floor: none,
+      rowFloor: this.at(id).core.slot,
+      wallMs: 0,
+      refuses: 0,
     })
   }
 
@@ -103,10 +114,7 @@ export class Story {
     this.cluster.deliverAll(({ from, to }) => ids.includes(from) && ids.includes(to))
   }
 
-  /**
-   * All links among the replicas that are up work, and nothing is lost any more: everything that anybody knows is
-   * decided.
-   */
+  /** Heals all links among the replicas that are up, and runs until every known instance is decided. */
   settle(): void {
     const { cluster } = this
     const up = cluster.replicas.filter((replica) => replica.up)

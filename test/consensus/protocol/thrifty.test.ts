@@ -6,7 +6,7 @@ import { Story } from './story.ts'
 
 /**
  * The shortest known runs in which a thrifty instance was committed with more than its initial dependencies, and a
- * recovery of it, or of what it names, could miss that (protocol.md §12). All commands interfere.
+ * recovery of it, or of a dependency, could miss that (protocol.md §12). All commands interfere.
  */
 const test = suite('thrifty instances')
 
@@ -14,10 +14,10 @@ const { recover, recoverOk, waiting } = MessageType
 
 for (const maker of engineMakers) {
   /**
-   * 0.1 is committed, and only 0 knows. 2 and 3 name it in the thrifty 1.1, whose recovery waits for 4.1. Two of three
-   * agree on 1.1, which would prove that 0.1 was not committed if they did not name it.
+   * 0.1 is committed, and only 0 knows. 2 and 3 add it to the dependencies of the thrifty 1.1, whose recovery waits for
+   * 4.1. Two of three agree on 1.1, which would prove that 0.1 was not committed if 1.1 did not depend on it.
    */
-  test(`what a thrifty instance names goes on waiting for it (${maker.kind})`, () => {
+  test(`a dependency of a thrifty instance keeps waiting for it (${maker.kind})`, () => {
     const story = new Story(5, maker)
     story.propose(4, 'a')
     story.lose()
@@ -41,10 +41,10 @@ for (const maker of engineMakers) {
   })
 
   /**
-   * 1 and 2 are slow to answer, so 0 also asks 3, which names its own 3.1; then they answer, and 0.1 is committed
-   * without 3.1. Its recovery waits for 4.1 when 3 says what it knows.
+   * 1 and 2 are slow, so 0 also asks 3, which adds its own 3.1. Then they respond, and 0.1 is committed without 3.1.
+   * Its recovery is waiting for 4.1 when the RecoverOk of 3 arrives.
    */
-  test(`a replica that was asked later says nothing against a thrifty instance (${maker.kind})`, () => {
+  test(`a late response from outside the quorum does not end a thrifty instance (${maker.kind})`, () => {
     const story = new Story(5, maker)
     story.propose(3, 'a')
     story.propose(4, 'a')
