@@ -148,7 +148,7 @@ test('a new certificate applies to new connections, and open ones continue; a ba
     [{ ...good, key: (await authority.sign(['127.0.0.1'])).key }, /failed to load the certificate and key/],
     [{ ...good, ca: (await TestAuthority.make()).ca }, /not signed by the given CA/],
     [await authority.sign(['elsewhere']), /is valid for DNS:elsewhere/],
-    [await authority.sign(['127.0.0.1'], { usages: ['server'] }), /not for clients/],
+    [await authority.sign(['127.0.0.1'], { usages: ['server'] }), /does not allow client authentication/],
     [await authority.sign(['127.0.0.1'], { ...validFor(1), notAfter }), /expired/],
   ]
   for (const [files, why] of bad) {
