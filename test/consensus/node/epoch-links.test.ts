@@ -9,7 +9,7 @@ const test = suite('the links of a replica over its epochs')
 
 /** Returns the links of replica 1 of epoch 0, which is adding a learner as replica 2. */
 function links(): EpochLinks {
-  const present = {
+  const current = {
     identity: { members: members(2), id: 1 },
     member: { handshakes: { admit: async () => 'yes', handshakeState: { bootstrapped: true, clusterId: 'c' } } },
     leaving: null,
@@ -17,7 +17,7 @@ function links(): EpochLinks {
     beginning: Promise.resolve(),
   }
   return new EpochLinks({
-    ...{ present, startNonce: new Uint8Array(16), transport: { dial: () => {} }, logger: SILENT },
+    ...{ current, startNonce: new Uint8Array(16), transport: { dial: () => {} }, logger: SILENT },
     ...{ linked: () => {}, known: () => {} },
   } as unknown as EpochLinksOptions)
 }
