@@ -44,7 +44,7 @@ test('the service starts again after what may pass, such as a port that is taken
   assert.is(replicaExit(cannotListen({ host: '10.0.0.1', port: 7100 })), ReplicaExit.configuration)
 })
 
-test('Prometheus gets no secret: who has that may do everything', async () => {
+test('Prometheus gets no secret: it would grant full access', async () => {
   assert.not.match(textOf('prometheus.yaml'), /credentials|password_file/)
   const [, setting = ''] = /(EPAXOS_OPEN_PATHS=\S+)/.exec(textOf('replica.env')) ?? []
   assert.match(textOf('prometheus.yaml'), setting)
@@ -124,7 +124,7 @@ test('docs/monitoring.md explains every metric that has an alert', () => {
   )
 })
 
-test('with TLS, the replicas of Kubernetes get three files, and tell others a URL that fits', async () => {
+test('with TLS, the replicas of Kubernetes get three files, and advertise a matching URL', async () => {
   const patch = parseYaml(textOf('kubernetes-tls.yaml'))[0]
   const env = { ...container().env, ...variablesIn(at(patch, 'spec', 'template', 'spec', 'containers', 0)) }
   const settings = await settingsOf(container().command.at(-1) as string, { ...env, HOSTNAME: 'epaxos-2' })

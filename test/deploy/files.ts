@@ -39,7 +39,7 @@ export function image(): { entryPoint: string[]; healthCheck: string[]; env: Rec
   }
 }
 
-/** The steps of the Dockerfile that install the package, with another folder instead of `/opt/epaxos`. */
+/** The steps of the Dockerfile that install the package, with another directory instead of `/opt/epaxos`. */
 export function installSteps(folder: string): string[] {
   const steps = textOf('Dockerfile')
     .replaceAll('\\\n', '')

@@ -25,7 +25,7 @@ export class Pods {
     this.#clients = clients
   }
 
-  /** For up to `count` pods; they use the folder. */
+  /** For up to `count` pods; they use the directory. */
   static async in(folder: string, count: number): Promise<Pods> {
     const ports = await freePorts(2 * count)
     const clients = ports.slice(0, count)

@@ -22,7 +22,7 @@ interface Proxy {
   readonly program: string
   readonly version: string
   readonly file: string
-  /** What the program is started with, if its folder has the file. */
+  /** What the program is started with, if its directory has the file. */
   readonly args: (folder: string, file: string) => string[]
 }
 
@@ -125,7 +125,7 @@ for (const { program, version, file, args } of PROXIES) {
           9,
         )
 
-        // As all replicas answer a write when their disks are full, and in a read-only cluster.
+        // The response of all replicas to a write when their disks are full, and in a read-only cluster.
         for (const [code, status] of [
           [ErrorCode.diskFull, 503],
           [ErrorCode.readOnly, 403],

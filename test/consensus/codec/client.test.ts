@@ -90,7 +90,7 @@ test('a long explanation is cut between two characters', () => {
   assert.is(read.message, `x${'ö'.repeat((MAX_MESSAGE_BYTES - 2) / 2)}`)
 })
 
-test('what is beyond a limit is not encoded, and what is at it is', () => {
+test('data at a limit is encoded, and data beyond it is not', () => {
   const nothing = new Uint8Array(0)
   throws(() => encodeRequest(1, new Uint8Array(MAX_GROUP_BYTES + 1)), 'too_large')
   throws(() => encodeDone(1, new Uint8Array(MAX_RESULTS_BYTES + 1)), 'too_large')

@@ -95,7 +95,7 @@ test('each changed byte is noticed, and the record named', () => {
   assert.equal(decodeRecord(last, 0, members(3)), records[0])
 })
 
-test('a value that was cut anywhere is damaged', () => {
+test('a value that was cut anywhere is corrupt', () => {
   const random = new Random(seed)
   const value = encodeRecords(
     recordTypes.map(([, type]) => record(random, type, 3)),
@@ -119,7 +119,7 @@ test('a record that was not asked for, another version and another file are refu
   throws(() => decoded(new TextEncoder().encode('something else'), 3), damagedAt(0))
 })
 
-test('a well-formed record that breaks a rule is damaged, in either layout', () => {
+test('a well-formed record that breaks a rule is corrupt, in either layout', () => {
   const random = new Random(seed)
   const bad: JournalRecord[] = [
     { ...record(random, RecordType.pre, 3), row: 3 } as JournalRecord,

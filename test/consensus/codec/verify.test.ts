@@ -106,7 +106,7 @@ function longer(encoded: Uint8Array, counter: number, length: number, size: numb
   return bytes
 }
 
-test('vectors beyond their limit are refused, however much room the frame has', () => {
+test('vectors beyond their limit are refused, however large the frame is', () => {
   const request = encodeRequest(1, new Uint8Array(0))
   const groups: number[] = []
   const read = (length: number) => () =>

@@ -83,7 +83,7 @@ export function lint(families: readonly Family[]): string[] {
   return found
 }
 
-/** All series of a histogram: buckets that rise, up to +Inf, which is the count. */
+/** All series of a histogram: cumulative buckets, up to +Inf, which is the count. */
 function lintHistogram(name: string, samples: readonly Sample[]): string[] {
   const buckets = samples.filter((one) => one.name === `${name}_bucket`)
   const groups = new Map<string, Sample[]>()

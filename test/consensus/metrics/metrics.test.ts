@@ -18,7 +18,7 @@ test.before(async () => {
 })
 test.after(() => replicas.close())
 
-/** The names are a promise: dashboards and alerts use them. */
+/** The names are a stable interface: dashboards and alerts use them. */
 const PROMISED = `
 counter epaxos_checkpoint_failures_total
 counter epaxos_checkpoint_requests_deferred_total
@@ -87,7 +87,7 @@ gauge epaxos_sessions
 histogram epaxos_response_seconds le
 `
 
-/** Of the process, by prom-client. */
+/** The process metrics from prom-client. */
 const OF_PROCESS = [
   'process_cpu_seconds_total',
   'process_resident_memory_bytes',
@@ -129,7 +129,7 @@ test('the format is right, and the names are the promised ones', async () => {
   for (const { help } of own) assert.match(help, /^[A-Z].*\.$/)
 })
 
-test('its numbers are those of GET /status', async () => {
+test('the metrics match GET /status', async () => {
   for (let i = 0; i < 20; i++)
     await ask(replicas.url(0), 'PUT', `/kv/${i}`, 'x', { 'Epaxos-Session': 's', 'Epaxos-Request': `${i + 1}` })
   await until(() => {
@@ -155,7 +155,7 @@ test('its numbers are those of GET /status', async () => {
   assert.is(valueIn(families, 'epaxos_peer_up', { peer: '0' }), undefined)
 })
 
-test('what there is not has no number, as 0 would raise an alert: a certificate, the disk of a joiner', async () => {
+test('an absent value has no sample, because 0 would trigger an alert: a certificate, the disk of a learner', async () => {
   assert.is(valueIn(await scrape(), 'epaxos_certificate_expiry_timestamp_seconds'), undefined)
   const info = { id: '', cluster: '', version: '', format: '', durability: '', engine: '', server: '' }
   const numbers = { ...replicas.replica(0).metrics(), connections: 0, clientLinks: 0, clientsDropped: 0 }
@@ -179,7 +179,7 @@ test('the status keeps its fields', async () => {
   for (const count of [...Object.values(counts), ...Object.values(sessions)]) assert.type(count, 'number')
 })
 
-test('answers are counted by their outcome, and those that are done by their duration', async () => {
+test('responses are counted by outcome, and successful ones by latency', async () => {
   const before = await scrape()
   for (let i = 0; i < 5; i++) await ask(replicas.url(0), 'GET', '/kv/a')
   const after = await scrape()
@@ -203,7 +203,7 @@ test('the dashboard shows a single pause of the process', async () => {
   assert.ok((valueIn(await scrape(), lag as string) as number) > 0.9 * PAUSE_S, lag)
 })
 
-test('what is dropped is counted by its reason', async () => {
+test('drops are counted by reason', async () => {
   const dropped = () => replicas.replica(0).metrics().dropped
   const families = await scrape()
   const reasons = families
@@ -217,7 +217,7 @@ test('what is dropped is counted by its reason', async () => {
   assert.equal({ ...dropped(), connection: 0 }, Object.fromEntries(all.split(' ').map((reason) => [reason, 0])))
 })
 
-test('with a secret, /metrics is for those who know it; it is there before the replica is ready', async () => {
+test('with a secret, /metrics requires authentication; it is available before the replica is ready', async () => {
   const guarded = await Replicas.open({ count: 1, secret: 'open sesame' })
   try {
     const url = guarded.url(0)

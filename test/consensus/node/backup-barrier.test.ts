@@ -39,7 +39,7 @@ test('they begin when their barrier executes, and the executor stands still', as
   assert.equal(await Promise.all(asked), ['done', 'done'])
 })
 
-test('who asks when a barrier is on its way waits for another one, and until the checkpoint has begun', async () => {
+test('a request during a barrier waits for the next barrier, and until the checkpoint has started', async () => {
   const { cuts, executor, barriers, taken } = made()
   const first = codeOf(cuts.want())
   cuts.turn()

@@ -52,11 +52,18 @@ class Trio {
     }
     const member = new EpochRunner({
       startNonce: randomBytes(START_NONCE_BYTES),
-      ...{ identity, engine: wasmEngine.make(REPLICAS), machine },
+      identity,
+      engine: wasmEngine.make(REPLICAS),
+      machine,
       journal: await directory.openJournal(),
-      ...{ checkpoints: await openCheckpoints(directory.checkpointsPath), checkpointLimits: limitsOf(id) },
-      ...{ transport: new MemoryTransport(this.#network, { identity }), clock: realClock, random: Math.random },
-      ...{ logger: SILENT, requestTimeoutMs: 5000, failed: (error) => this.failures.push(error) },
+      checkpoints: await openCheckpoints(directory.checkpointsPath),
+      checkpointLimits: limitsOf(id),
+      transport: new MemoryTransport(this.#network, { identity }),
+      clock: realClock,
+      random: Math.random,
+      logger: SILENT,
+      requestTimeoutMs: 5000,
+      failed: (error) => this.failures.push(error),
     })
     this.#running.set(id, { member, directory })
     await member.start()
@@ -98,7 +105,7 @@ async function leaveBehind(trio: Trio, checkpoints: number): Promise<void> {
 /** The journal of so many is beyond what is kept for a member that is away. */
 const LONG = 8
 
-test('a member that was away for a short time goes on from the journals of its peers', async () => {
+test('a member that was down briefly catches up from the journals of its peers', async () => {
   const trio = new Trio()
   try {
     await leaveBehind(trio, 1)
@@ -110,7 +117,7 @@ test('a member that was away for a short time goes on from the journals of its p
   }
 })
 
-test('a member that was away for long takes a checkpoint of a peer, goes on, and everybody forgets', async () => {
+test('a member that was down for long installs a checkpoint from a peer, catches up, and all members truncate', async () => {
   const trio = new Trio()
   try {
     await leaveBehind(trio, LONG)

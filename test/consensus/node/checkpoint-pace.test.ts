@@ -28,8 +28,12 @@ async function opened(minBytes: number, minInstances: number) {
     if (message === 'checkpoint taken') rates.push((bytes as number) / (ms as number))
   }
   const member = new EpochRunner({
-    ...{ identity, startNonce: new Uint8Array(16), engine: new ReferenceEngine(1), machine: new KeyValueMachine() },
-    ...{ journal: new MemoryDisk({ schedule }).open(), checkpoints: checkpoints.open() },
+    identity,
+    startNonce: new Uint8Array(16),
+    engine: new ReferenceEngine(1),
+    machine: new KeyValueMachine(),
+    journal: new MemoryDisk({ schedule }).open(),
+    checkpoints: checkpoints.open(),
     checkpointLimits: {
       minBytes: minBytes,
       minInstances: minInstances,
@@ -40,7 +44,10 @@ async function opened(minBytes: number, minInstances: number) {
     },
     transport: new MemoryTransport(new MemoryNetwork({ schedule: time.after.bind(time) }), { identity }),
     clock: new SimulatedProcess(time, { rate: 1, turnMs: 0.1 }),
-    ...{ random: () => 0.5, logger: { ...SILENT, info }, requestTimeoutMs: 60_000, failed: assert.unreachable },
+    random: () => 0.5,
+    logger: { ...SILENT, info },
+    requestTimeoutMs: 60_000,
+    failed: assert.unreachable,
   })
   const until = async (condition: () => boolean) => {
     for (const end = time.now + 60_000; !condition(); await time.run(time.now + 1)) {
@@ -61,7 +68,7 @@ async function opened(minBytes: number, minInstances: number) {
   return { member, time, checkpoints, rates, until, put }
 }
 
-test('it leaves the disk to the journal, and is four times as fast if somebody waits for it', async () => {
+test('it leaves the disk to the journal, and is four times as fast if it is awaited', async () => {
   const { member, rates, until, put } = await opened(1_000_000, Number.POSITIVE_INFINITY)
   await put(200, 'x'.repeat(10_000))
   await until(() => rates.length === 1)
@@ -75,7 +82,7 @@ test('it leaves the disk to the journal, and is four times as fast if somebody w
   await member.close()
 })
 
-test('who begins to wait in the middle hastens what is left, and no more', async () => {
+test('a request in the middle speeds up only the remainder', async () => {
   const { member, time, rates, until, put } = await opened(1 << 30, 50)
   await put(200, 'x'.repeat(10_000))
   for (let i = 0; i < 49; i++) await put(1, 'v')

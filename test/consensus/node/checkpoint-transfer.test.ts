@@ -10,7 +10,7 @@ import { executedAt, expectInstalled, type Giver, imageAt, World } from './trans
 
 const test = suite('a checkpoint from one replica to another')
 
-test('it arrives whole, with progress, and nothing of it stays on the disk', async () => {
+test('it arrives intact, with progress, and nothing of it stays on the disk', async () => {
   const world = new World()
   await world.senders[0]?.take()
   assert.is(world.fetcher.progress, null)
@@ -27,7 +27,7 @@ test('it arrives whole, with progress, and nothing of it stays on the disk', asy
   assert.ok((world.senders[0]?.sender.sentBytes ?? 0) > 900_000)
 })
 
-test('a slow link keeps a chunk or two at the giver, whatever was asked for', async () => {
+test('a slow link keeps a chunk or two at the sender, whatever was asked for', async () => {
   const world = new World()
   await world.senders[0]?.take()
   world.linkBytes = 10_000
@@ -36,7 +36,7 @@ test('a slow link keeps a chunk or two at the giver, whatever was asked for', as
   assert.ok(world.mostUnsent < 300_000, `${world.mostUnsent} bytes`)
 })
 
-test('a checkpoint that lacks what the asker has executed is not given, and a newer one is wanted', async () => {
+test('a checkpoint that lacks what the receiver has executed is not sent, and a newer one is wanted', async () => {
   const world = new World()
   world.executed = { prefix: [12, 5, 1], runs: [{ row: 0, first: 20, count: 4 }] }
   for (const sender of world.senders) await sender.take()
@@ -52,7 +52,7 @@ test('a checkpoint that lacks what the asker has executed is not given, and a ne
   assert.is(world.installed?.machine?.[0], 3)
 })
 
-test('a checkpoint without what the asker lacks is not given either', async () => {
+test('a checkpoint without what the receiver lacks is not sent either', async () => {
   const world = new World()
   world.lacking = { row: 0, slot: 15 }
   for (const sender of world.senders) await sender.take()
@@ -64,7 +64,7 @@ test('a checkpoint without what the asker lacks is not given either', async () =
   assert.is(world.installed?.machine?.[0], 2)
 })
 
-test('what has arrived is used after a kill, also when the giver has a newer one by then', async () => {
+test('what has arrived is used after a kill, also when the sender has a newer one by then', async () => {
   const world = new World()
   const size = 8_000_000
   for (const sender of world.senders) await sender.take(size)
@@ -79,7 +79,7 @@ test('what has arrived is used after a kill, also when the giver has a newer one
   assert.ok(given() - before < 0.6 * size, `${given() - before} bytes were given again`)
 })
 
-test('a giver that cannot read its checkpoint is passed over, and damage here is fetched again', async () => {
+test('a sender that cannot read its checkpoint is passed over, and corruption here is fetched again', async () => {
   const world = new World()
   const random = new Random(3)
   for (const sender of world.senders) await sender.take()
@@ -136,7 +136,7 @@ test('a chunk of another checkpoint is none of this one', async () => {
   expectInstalled(world)
 })
 
-test('a seal that comes twice, or late, does not begin anew', async () => {
+test('a seal that comes twice, or late, does not restart the transfer', async () => {
   const world = new World()
   const [sender] = world.senders as [Giver, Giver]
   await sender.take()
@@ -169,7 +169,7 @@ test('one that arrived before a restart is not installed if more has executed he
   assert.is(world.installed?.machine?.[0], 2)
 })
 
-test('a giver keeps two checkpoints for their askers at most, and for a time only', async () => {
+test('a sender keeps two checkpoints for their receivers at most, and for a time only', async () => {
   const world = new World()
   const [sender] = world.senders as [Giver, Giver]
   const needed = { lacking: world.lacking, executed: world.executed }
@@ -199,7 +199,7 @@ test('it ends without one when the replica is not behind any more', async () => 
   assert.is(world.installed, null)
 })
 
-test('what has arrived is used, although its giver is gone when the last chunk comes', async () => {
+test('what has arrived is used, although its sender is gone when the last chunk comes', async () => {
   const world = new World()
   await world.senders[0]?.take(8_000_000)
   world.linkBytes = 400_000

@@ -57,11 +57,19 @@ class Subject {
     const log = (_: object, message: string) => void this.logged.push(message)
     return new EpochRunner({
       startNonce: new Uint8Array(START_NONCE_BYTES),
-      ...{ identity, engine: wasmEngine.make(1), machine: this.makeMachine(), journal: this.disk.open() },
-      ...{ checkpoints: this.checkpoints.open(), checkpointLimits: LIMITS },
+      identity,
+      engine: wasmEngine.make(1),
+      machine: this.makeMachine(),
+      journal: this.disk.open(),
+      checkpoints: this.checkpoints.open(),
+      checkpointLimits: LIMITS,
       ...(this.space !== null && { space: this.space }),
-      ...{ transport: new MemoryTransport(network, { identity }), clock: realClock, random: Math.random },
-      ...{ logger: { ...SILENT, info: log, error: log }, requestTimeoutMs: 5000, failed: () => {} },
+      transport: new MemoryTransport(network, { identity }),
+      clock: realClock,
+      random: Math.random,
+      logger: { ...SILENT, info: log, error: log },
+      requestTimeoutMs: 5000,
+      failed: () => {},
     })
   }
 
@@ -119,7 +127,7 @@ test('a restart needs the last checkpoint and the journal behind it; the journal
   await subject.member.close()
 })
 
-test('a damaged checkpoint is not used: the replica stops with code corrupt and says what to do', async () => {
+test('a corrupt checkpoint is not used: the replica stops with code corrupt and suggests a remedy', async () => {
   for (let round = 0; round < 10; round++) {
     const subject = new Subject()
     await subject.start()
@@ -133,7 +141,7 @@ test('a damaged checkpoint is not used: the replica stops with code corrupt and 
   }
 })
 
-test('a checkpoint that is gone is damage, where the journal was trimmed', async () => {
+test('a checkpoint that is gone is corruption, where the journal was trimmed', async () => {
   const subject = new Subject()
   await subject.start()
   await subject.take(1)
@@ -144,7 +152,7 @@ test('a checkpoint that is gone is damage, where the journal was trimmed', async
   assert.match(error.message, /the journal begins with value \d+, and there is no checkpoint/)
 })
 
-test('a journal that ends before the checkpoint was taken is damage, an empty one, too', async () => {
+test('a journal that ends before the checkpoint was taken is corruption, an empty one, too', async () => {
   const subject = new Subject()
   await subject.start()
   await subject.take(1)
@@ -169,7 +177,7 @@ function restoredAtOnce(): StateMachine {
 
 for (const makeMachine of [() => new KeyValueMachine(), restoredAtOnce]) {
   const kind = makeMachine === restoredAtOnce ? 'at once' : 'in steps'
-  test(`a damaged checkpoint is left out where the journal still reaches back to its beginning (${kind})`, async () => {
+  test(`a corrupt checkpoint is left out where the journal still reaches back to its beginning (${kind})`, async () => {
     for (let round = 0; round < 10; round++) {
       const subject = new Subject(null, makeMachine)
       await subject.start()
@@ -193,7 +201,7 @@ for (const makeMachine of [() => new KeyValueMachine(), restoredAtOnce]) {
   })
 }
 
-test('a machine that refuses an undamaged checkpoint ends the replica, though the journal reaches back', async () => {
+test('a machine that refuses an intact checkpoint ends the replica, though the journal reaches back', async () => {
   const subject = new Subject()
   await subject.start()
   await subject.submit(putCommand('k', 'v'))

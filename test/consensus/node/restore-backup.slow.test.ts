@@ -162,7 +162,7 @@ test('a restore that ended early is refused by a replica, and is done again', ()
     assert.is(await codeOf(restore(file, data)), 'exists')
   }))
 
-test('a restored member that is started by the command line of a joiner hears which one it needs', () =>
+test('a restored member that is started with the command line of a learner reports which one it needs', () =>
   withFolder(async (folder) => {
     const data = join(folder, 'data')
     await restoreBackup({ file: FORMAT_8, data, id: 2, replicas: 3, machine: new KeyValueMachine() })
@@ -176,7 +176,7 @@ test('a restored member that is started by the command line of a joiner hears wh
     assert.match(message, 'start it with --id 2 and all addresses in --peers')
   }))
 
-test('a member whose restored checkpoint is damaged or gone does not begin empty', () =>
+test('a member whose restored checkpoint is corrupt or gone does not begin empty', () =>
   withFolder(async (folder) => {
     const [file, data] = [join(folder, 'backup'), join(folder, 'data')]
     await withReplica(join(folder, 'old'), async (replica) => {
@@ -261,7 +261,7 @@ function batchOf(key: string, value: string): Batch {
   return { footprint: keys.take(), commands }
 }
 
-test('what a survivor knows without knowing that it is committed, and what waits for it, is told and not applied', () =>
+test('what a survivor knows without knowing that it is committed, and what waits for it, is reported and not applied', () =>
   withFolder(async (folder) => {
     const [path, file] = [join(folder, 'data'), join(folder, 'backup')]
     const owner = { cluster: 'local', id: 0, replicas: 3, formatVersion: FORMAT_VERSION }

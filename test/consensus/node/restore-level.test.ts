@@ -10,9 +10,9 @@ import { ListMachine } from '../../simulator/list-machine.ts'
 import { MemoryCheckpoints } from '../../support/memory-checkpoints.ts'
 import { MemoryDisk } from '../../support/memory-disk.ts'
 
-const test = suite('the level of a state that is restored')
+const test = suite('the cluster version of a state that is restored')
 
-test('is one that the program serves, also where the state is that of the epoch before', async () => {
+test('is one that the binary supports, also where the state is that of the epoch before', async () => {
   const incarnation = new Uint8Array(16).fill(1)
   const founders = initialMembership(['a:1'])
   const members = rolledOver(founders, () => incarnation)
@@ -21,8 +21,14 @@ test('is one that the program serves, also where the state is that of the epoch 
   const store = new MemoryCheckpoints().open()
   const journal = new MemoryDisk().open()
   await writeFirstCheckpoint({
-    ...{ start: { clusterId: '0'.repeat(32), members, previous }, execution: null, store, cluster: 'lists', id: 0 },
-    ...{ clock: realClock, throwIfAborted: () => {}, seal: async () => ({ members: [], journal: 0 }) },
+    start: { clusterId: '0'.repeat(32), members, previous },
+    execution: null,
+    store,
+    cluster: 'lists',
+    id: 0,
+    clock: realClock,
+    throwIfAborted: () => {},
+    seal: async () => ({ members: [], journal: 0 }),
   })
   const machine = new ListMachine()
   const makeEngine = async () => new ReferenceEngine(1)
@@ -34,7 +40,15 @@ test('is one that the program serves, also where the state is that of the epoch 
     readBatch: null,
   })
   const restored = restoreCheckpoint({
-    ...{ core, executor, machine, store, journal, makeEngine, clock: realClock, logger: SILENT, hasState: false },
+    core,
+    executor,
+    machine,
+    store,
+    journal,
+    makeEngine,
+    clock: realClock,
+    logger: SILENT,
+    hasState: false,
     identity: { cluster: 'lists', members, id: 0, incarnation, address: '', clientUrl: '' },
     incarnations: { restore: () => {} },
   })

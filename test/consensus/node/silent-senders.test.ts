@@ -4,7 +4,7 @@ import { MessageType } from '../../../src/consensus/protocol/messages.ts'
 import { expectInstalled, type Giver, World } from './transfer.ts'
 
 /** Two peers have a checkpoint, and something happens to the first one while it gives. */
-const test = suite('a giver that falls silent')
+const test = suite('a sender that falls silent')
 
 const SIZE = 4_000_000
 
@@ -28,7 +28,7 @@ async function untilNext(world: World, two: Giver): Promise<number> {
   return world.nowMs - sinceMs
 }
 
-test('it is left at once if its link closes before it has given anything', async () => {
+test('it is left at once if its link closes before it has sent anything', async () => {
   const { world, one, two } = await begun()
   one.stopped = true
   for (let step = 0; step < 2; step++) await world.step()
@@ -40,7 +40,7 @@ test('it is left at once if its link closes before it has given anything', async
   expectInstalled(world, SIZE)
 })
 
-test('it is left after half a second if it does not begin to answer', async () => {
+test('it is left after half a second if it does not start to respond', async () => {
   const { world, one, two } = await begun()
   one.stopped = true
   const ms = await untilNext(world, two)
@@ -57,7 +57,7 @@ test('it is left after some seconds if it has begun', async () => {
   expectInstalled(world, SIZE)
 })
 
-test('it goes on where it was if its link is back soon; otherwise the next one gives', async () => {
+test('the transfer resumes if its link is back soon; otherwise the next peer sends', async () => {
   for (const awayMs of [200, 1000]) {
     const { world, two } = await begun()
     await half(world)
@@ -89,7 +89,7 @@ test('where every link is so slow that both seem silent, one of them gives all t
   expectInstalled(world, 600_000)
 })
 
-test('peers that take longer than half a second to answer are asked in turn, and whoever answers gives', async () => {
+test('peers that take longer than half a second to respond are asked in turn, and the first to respond sends', async () => {
   const { world } = await begun(600_000)
   world.delayMs = 700
   await world.until(() => world.installed !== null, 2000)
@@ -130,7 +130,7 @@ test('one silence doubles the timeout once, however many chunks arrive twice aft
   assert.ok(ms <= 7000, `the next sender was asked after ${ms} ms`)
 })
 
-test('it says who writes the checkpoint that it waits for, and how far that is', async () => {
+test('the fetcher reports which peer writes the awaited checkpoint, and its progress', async () => {
   const world = new World()
   const [one, two] = world.senders as [Giver, Giver]
   world.up = [2]

@@ -59,13 +59,21 @@ function makeMember(machine: CountingStore, disk: MemoryDisk, clock: Clock): Epo
   const network = new MemoryNetwork({ schedule: (ms, action) => setTimeout(action, ms) })
   return new EpochRunner({
     startNonce: new Uint8Array(START_NONCE_BYTES),
-    ...{ identity, engine: wasmEngine.make(1), machine, journal: disk.open(), workPerTurn: PER_TURN * COMMAND_WORK },
-    ...{ transport: new MemoryTransport(network, { identity }), clock, random: Math.random },
-    ...{ logger: SILENT, requestTimeoutMs: 5000, failed: () => {} },
+    identity,
+    engine: wasmEngine.make(1),
+    machine,
+    journal: disk.open(),
+    workPerTurn: PER_TURN * COMMAND_WORK,
+    transport: new MemoryTransport(network, { identity }),
+    clock,
+    random: Math.random,
+    logger: SILENT,
+    requestTimeoutMs: 5000,
+    failed: () => {},
   })
 }
 
-test('executes a bounded part of a batch, in a replay as well, and answers when it is whole', async () => {
+test('executes a bounded part of a batch, in a replay as well, and responds when it is complete', async () => {
   const disk = new MemoryDisk({ schedule: (written) => setTimeout(written, 1) })
   const machine = new CountingStore()
   const member = makeMember(machine, disk, realClock)
@@ -110,7 +118,7 @@ const LARGE_READS: Readonly<Record<Consistency, Uint8Array>> = {
 }
 
 for (const [consistency, command] of Object.entries(LARGE_READS) as [Consistency, Uint8Array][]) {
-  test(`answers few large results in a turn, and all of them in order: ${consistency}`, async () => {
+  test(`returns few large results in a turn, and all of them in order: ${consistency}`, async () => {
     const disk = new MemoryDisk({ schedule: (written) => setTimeout(written, 1) })
     const member = makeMember(new CountingStore(), disk, realClock)
     await member.start()
@@ -139,7 +147,7 @@ for (const [consistency, command] of Object.entries(LARGE_READS) as [Consistency
     }
     await until(() => answered.length === READS, 'all answers')
     assert.equal(answered, [...new Array(READS).keys()])
-    // A stale read may be answered before the turn, and the next one in it.
+    // A stale read may be served before the turn, and the next one in it.
     assert.ok(most < 3 * LARGE, `${most} bytes in a turn`)
     await member.close()
   })
@@ -169,7 +177,7 @@ test('rewrites few large values in a turn, however small the commands are', asyn
   }
 })
 
-test('a group of reads without the log is answered in part if it would take too long', async () => {
+test('a group of reads without the log is served in part if it would take too long', async () => {
   const machine = new CountingStore()
   const member = makeMember(machine, new MemoryDisk({ schedule: (written) => setTimeout(written, 1) }), realClock)
   await member.start()

@@ -12,7 +12,7 @@ import { nextTurn, text } from '../storage/compliance.ts'
 
 const POLL_MS = 25
 
-/** What has executed at a giver when it takes its n-th checkpoint. */
+/** What has executed at a sender when it takes its n-th checkpoint. */
 export const executedAt = (n: number) => ({ executed: [10 * n, 5 * n, n], beyond: [[10 * n + 3], [], []] })
 
 export function imageAt(n: number, size = 900_000): Image {
@@ -25,7 +25,7 @@ export class Giver {
   sender: CheckpointSender
   taken = 0
   wanted = 0
-  /** How much it says is written of the checkpoint that an asker waits for. */
+  /** The reported write progress of the checkpoint that a receiver waits for. */
   percent = 0
   /** As by SIGSTOP. */
   stopped = false
@@ -74,18 +74,18 @@ export class World {
   fetcher: CheckpointFetcher
   nowMs = 0
   behind = true
-  /** The givers that are up. */
+  /** The senders that are up. */
   up: readonly number[] = [1, 2]
   lacking = { row: 0, slot: 1 }
   executed: Executed = { prefix: [0, 0, 0], runs: [] }
   installed: Image | null = null
   installs = 0
   mostUnsent = 0
-  /** Of chunks. */
+  /** The number of chunks. */
   arrivedBytes = 0
   /** The probability that a message is lost. */
   loss = 0
-  /** Bytes that the links of the givers take in a step. */
+  /** Bytes that the links of the senders take in a step. */
   linkBytes = Number.POSITIVE_INFINITY
   /** Before a message arrives. */
   delayMs = 0
@@ -154,7 +154,7 @@ export class World {
     }
   }
 
-  /** The link to a giver closes: what is on its way is lost. */
+  /** The link to a sender closes: what is on its way is lost. */
   close(row: number): void {
     this.up = this.up.filter((other) => other !== row)
     this.#inFlight = this.#inFlight.filter(({ from, to }) => from !== row && to !== row)

@@ -39,7 +39,7 @@ function encoded(about: BackupInfo = ABOUT): Buffer {
   return Buffer.concat([encoder.begin(about), ...chunks.map((chunk) => chunk()), encoder.end(HEADER)])
 }
 
-/** The code of the error, or `undamaged`. */
+/** The code of the error, or `intact`. */
 async function verdict(path: string, content: Uint8Array): Promise<string> {
   writeFileSync(path, content)
   try {
@@ -86,7 +86,7 @@ test('each flipped bit is found', () =>
     assert.equal(Object.fromEntries(codes), { not_a_backup: 7, wrong_format: 1, corrupt: content.length - 8 })
   }))
 
-test('a file that is cut short at any place, or goes on after its end, is damaged', () =>
+test('a file that is truncated anywhere, or has trailing bytes, is corrupt', () =>
   withFolder(async (folder) => {
     const path = join(folder, 'backup')
     const content = encoded()
@@ -97,7 +97,7 @@ test('a file that is cut short at any place, or goes on after its end, is damage
     assert.is(await verdict(path, Buffer.concat([content, content])), 'corrupt')
   }))
 
-test('what is no backup, and what another version wrote, is told apart from damage', () =>
+test('other file types and other versions are distinguished from corruption', () =>
   withFolder(async (folder) => {
     const path = join(folder, 'backup')
     assert.is(await verdict(path, new Uint8Array(0)), 'not_a_backup')

@@ -234,7 +234,7 @@ export function checkpointCompliance(name: string, create: () => Promise<Subject
     reader.close()
   })
 
-  test('whatever is damaged is found, and named, and never given out', async (subject) => {
+  test('whatever is corrupt is found, and named, and never given out', async (subject) => {
     const seed = freshSeed()
     const random = new Random(seed)
     const outcomes = { found: 0, harmless: 0 }

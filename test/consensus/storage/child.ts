@@ -27,7 +27,7 @@ function say(line: string): void {
 }
 
 const verbs: Record<string, (directory: string, argument: string) => Promise<void>> = {
-  /** Appends for ever, a few values per turn, and reports up to which number they are durable. */
+  /** Appends forever, a few values per turn, and reports up to which number they are durable. */
   async append(directory) {
     const journal = await openJournal(directory)
     let durable = journal.last
@@ -106,7 +106,7 @@ const verbs: Record<string, (directory: string, argument: string) => Promise<voi
     say(`failed after ${durable}`)
   },
 
-  /** Fills the disk below a journal that is written to, and makes room again, several times. */
+  /** Fills the disk below a journal that is written to, and frees space again, several times. */
   async full(directory, kind) {
     const [path, ballast] = [join(directory, 'journal'), join(directory, 'ballast')]
     await createJournal(path, kind as JournalKind)
@@ -141,7 +141,7 @@ const verbs: Record<string, (directory: string, argument: string) => Promise<voi
     await again.close()
   },
 
-  /** Opens copies of a journal, each damaged in another way, uses them, and reports how often each outcome came. */
+  /** Opens copies of a journal, each corrupt in another way, uses them, and reports how often each outcome came. */
   async corruption(directory, seed) {
     const original = join(directory, 'original')
     await fillJournal(original)
@@ -158,7 +158,7 @@ const verbs: Record<string, (directory: string, argument: string) => Promise<voi
     say(JSON.stringify(outcomes))
   },
 
-  /** Takes checkpoints for ever, and reports each that is finished. */
+  /** Takes checkpoints forever, and reports each that is finished. */
   async checkpoints(directory) {
     const store = await openCheckpoints(directory)
     const reader = store.latest()
@@ -191,7 +191,7 @@ const verbs: Record<string, (directory: string, argument: string) => Promise<voi
     await store.close()
   },
 
-  /** Begins a checkpoint where its files cannot be made, and says how that ended. */
+  /** Begins a checkpoint where its files cannot be made, and reports the outcome. */
   async 'first-checkpoint'(directory) {
     process.on('SIGXFSZ', () => {})
     const store = await openCheckpoints(directory)
@@ -203,7 +203,7 @@ const verbs: Record<string, (directory: string, argument: string) => Promise<voi
     await store.close()
   },
 
-  /** Reads copies of a checkpoint, each damaged in another way, and reports how often each outcome came. */
+  /** Reads copies of a checkpoint, each corrupt in another way, and reports how often each outcome came. */
   async 'damaged-checkpoints'(directory, seed) {
     const random = new Random(Number(seed))
     const image = Object.fromEntries(['machine', 'core'].map((name) => [name, randomBytes(random, 150_000)]))
@@ -224,7 +224,7 @@ const verbs: Record<string, (directory: string, argument: string) => Promise<voi
     say(JSON.stringify(outcomes))
   },
 
-  /** Reads the journal of a data directory from its first to its last value, for ever, and reports each such visit. */
+  /** Reads the journal of a data directory from its first to its last value, forever, and reports each such visit. */
   async visit(directory) {
     for (;;) {
       const inspected = await InspectedDirectory.open(directory)
@@ -246,7 +246,7 @@ const verbs: Record<string, (directory: string, argument: string) => Promise<voi
     setInterval(() => {}, 1000)
   },
 
-  /** A replica that writes for ever, with many checkpoints. */
+  /** A replica that writes forever, with many checkpoints. */
   async replica(directory, journal) {
     const { fill, openMember } = await import('../node/on-disk.ts')
     const { member } = await openMember(directory, journal as JournalKind)

@@ -60,7 +60,7 @@ export function journalCompliance(name: string, create: () => Promise<Subject>, 
     await journal.close()
   })
 
-  test('what is durable only rises, up to the last value', async (subject) => {
+  test('the durable number only increases, up to the last value', async (subject) => {
     const journal = await subject.open()
     const watch = watchDurable(journal)
     for (let turn = 0; turn < 20; turn++) {
@@ -262,7 +262,7 @@ function keepingTests(test: Test): void {
     await journal.close()
   })
 
-  test('numbers and bytes go on after opening again, also when everything was trimmed', async (subject) => {
+  test('numbers and bytes continue after opening again, also when everything was trimmed', async (subject) => {
     let journal = await subject.open()
     for (let number = 1; number <= 700; number++) journal.append(text(`value ${number}`))
     journal = await reopened(journal, subject)

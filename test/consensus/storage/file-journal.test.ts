@@ -103,7 +103,7 @@ file('the files of trimmed values are removed, also after a scan that still read
   }),
 )
 
-file('one that is read from outside may lose files meanwhile: then the reader goes on with the next ones', () =>
+file('one that is read from outside may lose files meanwhile: then the reader continues with the next ones', () =>
   withDirectory(async (directory) => {
     const journal = await FileJournal.open(directory, { segmentBytes: 16_384 })
     const watch = watchDurable(journal)

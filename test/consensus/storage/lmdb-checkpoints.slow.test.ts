@@ -76,7 +76,7 @@ lmdb('after kill -9 at whatever moment the last finished checkpoint is there, or
   }),
 )
 
-lmdb('a file that can grow no more fails the checkpoint only: the one before stays, and the process goes on', () =>
+lmdb('a file that can grow no more fails the checkpoint only: the one before stays, and the process continues', () =>
   withDirectory(async (directory, start) => {
     const child = start(['full-checkpoints', directory], ['bash', '-c', 'ulimit -f 2000; exec "$@"', 'bash'])
     assert.is(await child.exited(), 0, child.errors.join('\n'))
@@ -84,7 +84,7 @@ lmdb('a file that can grow no more fails the checkpoint only: the one before sta
   }),
 )
 
-lmdb('where a checkpoint finds no space for its first bytes, it fails, and the process goes on', () =>
+lmdb('where a checkpoint finds no space for its first bytes, it fails, and the process continues', () =>
   withDirectory(async (directory, start) => {
     const child = start(['first-checkpoint', directory], ['bash', '-c', 'ulimit -f 8; exec "$@"', 'bash'])
     assert.is(await child.exited(), 0, child.errors.join('\n'))
@@ -92,7 +92,7 @@ lmdb('where a checkpoint finds no space for its first bytes, it fails, and the p
   }),
 )
 
-lmdb('a damaged file is found or does not matter: it never ends the process', () =>
+lmdb('a corrupt file is found or does not matter: it never ends the process', () =>
   withDirectory(async (directory, start) => {
     const seed = freshSeed()
     const child = start(['damaged-checkpoints', directory, `${seed}`])
@@ -104,7 +104,7 @@ lmdb('a damaged file is found or does not matter: it never ends the process', ()
   }),
 )
 
-lmdb('a last page beyond everything that LMDB maps is damage, and the file is not extended to it', () =>
+lmdb('a last page beyond everything that LMDB maps is corruption, and the file is not extended to it', () =>
   withDirectory(async (directory) => {
     let store = await openCheckpoints(directory)
     await take(store, { machine: text('x') }, header(1))
@@ -121,7 +121,7 @@ lmdb('a last page beyond everything that LMDB maps is damage, and the file is no
   }),
 )
 
-lmdb('a folder without its data is damage, and other names are left alone', () =>
+lmdb('a directory without its data is corruption, and other names are left alone', () =>
   withDirectory(async (directory) => {
     const path = join(directory, 'checkpoints')
     let store = await openCheckpoints(path)

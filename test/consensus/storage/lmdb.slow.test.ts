@@ -26,7 +26,7 @@ journalCompliance(
 
 const lmdb = suite('lmdb journal')
 
-lmdb('a journal whose name was overwritten in its file is damaged, not new and empty', () =>
+lmdb('a journal whose name was overwritten in its file is corrupt, not new and empty', () =>
   withDirectory(async (directory) => {
     const journal = await LmdbJournal.open(directory)
     journal.onDurable(() => {}, assert.unreachable)
@@ -88,7 +88,7 @@ lmdb('what a reader that was killed could still read does not keep its space', (
   }),
 )
 
-lmdb('a damaged file is an error or does not matter: it never ends the process', () =>
+lmdb('a corrupt file is an error or does not matter: it never ends the process', () =>
   withDirectory(async (directory, start) => {
     const seed = freshSeed()
     const child = start(['corruption', directory, `${seed}`])

@@ -52,7 +52,7 @@ lock('a directory locked by another process is refused, even a stopped one, and 
 lock('on Bun, which cannot tell a dead lock from a missing one, no directory is locked', () =>
   withDirectory(async (directory) => {
     await mkdir(join(directory, 'lock'))
-    // In Bun, a connection to any dead socket fails like one to this: ENOENT, though the folder lists the file.
+    // In Bun, a connection to any dead socket fails like one to this: ENOENT, though the directory lists the file.
     await symlink('nothing', join(directory, 'lock', '1'))
     const versions = Object.getOwnPropertyDescriptor(process, 'versions') as PropertyDescriptor
     Object.defineProperty(process, 'versions', { ...versions, value: { ...process.versions, bun: '1.3.11' } })

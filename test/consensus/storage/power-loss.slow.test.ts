@@ -12,7 +12,7 @@ import { type Frame, HEADER_BYTES } from '../../../src/consensus/storage/segment
 import { some, volume } from '../../support/volumes.ts'
 import { text, watchDurable } from './compliance.ts'
 
-const test = suite('the files of a journal after power loss and damage')
+const test = suite('the files of a journal after power loss and corruption')
 
 const SECTOR = 512
 
@@ -152,7 +152,7 @@ test('every flipped bit is found, also in the last write; in free space it does 
     }
   }))
 
-test('a sector of zeros, a file that is cut off, and one that is missing are damage', () =>
+test('a sector of zeros, a file that is cut off, and one that is missing are corruption', () =>
   withPlace(async (directory) => {
     const files = await makeSmall(directory)
     for (const [i, [path, usedBytes]] of files.entries()) {

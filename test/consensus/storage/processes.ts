@@ -10,7 +10,7 @@ import { programLine } from '../../support/program.ts'
 
 const CHILD = await programLine(fileURLToPath(new URL('child.ts', import.meta.url)))
 
-/** Who owns the data directories of the tests. */
+/** The owner of the data directories of the tests. */
 export const owner = { cluster: 'test', id: 1, replicas: 3, formatVersion: FORMAT_VERSION }
 
 /** The value that a child appends under a number: the number determines its size and its bytes. */

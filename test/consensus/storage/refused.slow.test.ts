@@ -13,7 +13,7 @@ import { type Child, testValue, withDirectory } from './processes.ts'
 
 /**
  * A disk refuses a write, or the process is killed before it is told so. The system keeps the bytes in its memory, with
- * nothing left to flush: who reads them finds them, until the power fails.
+ * nothing left to flush: they are readable, until the power fails.
  */
 const test = suite('what the disk has refused')
 
@@ -22,7 +22,7 @@ const withStrace = requiring(test, 'strace')
 /** Its value has 6017 bytes, so no later write makes its sectors durable by accident. */
 const LAST = 17
 
-/** Of LMDB, which has its two meta pages first. */
+/** The data file of LMDB, which has its two meta pages first. */
 const PAGE_BYTES = 4096
 
 type Files = Map<string, Buffer>
@@ -169,7 +169,7 @@ withStrace('a meta page that the disk has refused to LMDB does not look like dam
   withDirectory(async (directory, start) => {
     const path = join(directory, 'journal')
     await write(path, 'lmdb')
-    // Of the thread that commits: a page and two meta pages. No other thread writes so often.
+    // The writes of the committing thread: a page and two meta pages. No other thread writes so often.
     const broken = start(['groups', path, '3'], refusing('pwrite64', join(path, 'data.mdb'), 'EIO', '3'))
     assert.is.not(await broken.exited(), 0)
     assert.is(await lastOf(path), LAST + 1)

@@ -5,10 +5,10 @@ import { JOURNAL_KINDS } from '../../../src/consensus/storage/journal.ts'
 import { requiring } from '../../support/requirements.ts'
 import { withDirectory } from './processes.ts'
 
-/** File systems on a network, and those of programs, do not know every call, or answer it with nonsense. */
+/** Network and FUSE file systems do not support every call, or return nonsense. */
 const test = suite('what a file system does not know')
 
-/** All fields of the answer are zero but the type. */
+/** All fields of the result are zero but the type. */
 const ZEROS = `poke_exit=@arg2=00000000${'00'.repeat(108)}`
 
 const ANSWERS: readonly [what: string, call: string, answer: string][] = [

@@ -26,7 +26,7 @@ test('the keys of a transaction are among them', () => {
   assert.equal(text([swap]), { commands: 1, keys: ['x', 'y'] })
 })
 
-test('a batch that is none has no text, and harms nobody', () => {
+test('a malformed batch has no text, and does no harm', () => {
   assert.equal(batchText(new KeyValueMachine(), new Uint8Array(99).fill(7)), { commands: 0, keys: [] })
 })
 

@@ -35,9 +35,9 @@ function holdAdmits({ seen }: Node): { readonly waiting: number; give(verdict: V
   }
 }
 
-/** What a replica hears of its links when it takes another identity. */
+/** The link events that a replica sees when it takes another identity. */
 export function becomeTests(test: Test, newFabric: NewFabric): void {
-  test('who takes another identity ends its links at once in both directions, and links anew under it', () =>
+  test('a replica that changes identity closes its links at once in both directions, and reconnects', () =>
     withPair(newFabric, async (fabric, [a, b]) => {
       a.transport.become(memberIn(1, 0, 2), at(fabric, 0, 1))
       assert.equal([a.seen.downs, a.transport.send(1, numbered(1, 0)), a.transport.buffered(1)], [[1], false, 0])
@@ -111,7 +111,7 @@ export function becomeTests(test: Test, newFabric: NewFabric): void {
       assert.equal([a.seen.downs, a.seen.drops], [[], []])
     }))
 
-  test('exactly the given peers are dialled: nobody who was linked, dialled, or waited for before', () =>
+  test('exactly the given peers are dialled: no peer that was linked, dialled, or waited for before', () =>
     withFabric(newFabric, async (fabric, open) => {
       const a = await open({ identity: identityOf(0, 4) })
       const linked = await open({ identity: identityOf(2, 4), peers: new Map() })
@@ -163,7 +163,7 @@ export function becomeTests(test: Test, newFabric: NewFabric): void {
       volume('frames between changes of the identity', before)
     }))
 
-  test('a handler that hears of the end of a link may take yet another identity', () =>
+  test('a handler of a closed link may take yet another identity', () =>
     withThree(newFabric, async (fabric, [a, one, two]) => {
       const askers: number[] = []
       for (const { seen } of [one, two]) {
@@ -180,7 +180,7 @@ export function becomeTests(test: Test, newFabric: NewFabric): void {
       assert.equal([[...a.seen.linked], a.seen.ups.length, askers], [[2], 3, [2]])
     }))
 
-  test('a handler that hears of the end of a link may dial', () =>
+  test('a handler of a closed link may dial', () =>
     withThree(newFabric, async (fabric, [a, ,], open) => {
       const three = await open({ identity: identityOf(3, 4), peers: new Map() })
       let dials = 0
@@ -198,7 +198,7 @@ export function becomeTests(test: Test, newFabric: NewFabric): void {
       assert.equal([a.seen.ups.length, a.seen.downs.length, dials], [5, 2, 1])
     }))
 
-  test('a handler that hears of the end of a link may close', () =>
+  test('a handler of a closed link may close', () =>
     withThree(newFabric, async (fabric, [a], open) => {
       let closed = false
       onFirstDown(a, () => void a.transport.close().then(() => (closed = true)))
@@ -296,7 +296,7 @@ export function dialTests(test: Test, newFabric: NewFabric): void {
       assert.equal([moved.seen.from(0), a.seen.ups, b.seen.downs], [[numbered(3, 0)], [1, 1], []])
     }))
 
-  test('an address where nobody listened yet is left for another one, and never dialled again', () =>
+  test('an address without a listener is left for another one, and never dialled again', () =>
     withFabric(newFabric, async (fabric, open) => {
       const a = await open({ identity: identityOf(0, 2) })
       await fabric.pass(60)
@@ -342,7 +342,7 @@ function onFirstDown({ seen }: Node, action: () => void): void {
   }
 }
 
-/** Whole numbers below a limit, from a seed. */
+/** Integers below a limit, from a seed. */
 function lottery(seed: number): (limit: number) => number {
   let state = seed
   return (limit) => {

@@ -71,7 +71,7 @@ function linkTests(test: Test, newFabric: () => Promise<Fabric>): void {
       assert.equal([a.seen.ups, a.seen.downs], [[1, 1], [1]])
     }))
 
-  test('frames before a link is up, to oneself and to nobody are refused', () =>
+  test('frames before a link is up, to oneself and to an unknown peer are refused', () =>
     withFabric(newFabric, async (fabric, open) => {
       const { transport } = await open({ identity: identityOf(0, 2) })
       for (const peer of [1, 0, 2, -1, 0.5]) {
@@ -125,7 +125,7 @@ function frameTests(test: Test, newFabric: () => Promise<Fabric>): void {
       assert.equal(b.seen.from(0), [Uint8Array.of(2)])
     }))
 
-  test('a link that brought a damaged frame is closed, and comes back', () =>
+  test('a link that brought a corrupt frame is closed, and comes back', () =>
     withPair(newFabric, async (fabric, [a, b]) => {
       b.seen.onFrame = (_, bytes) => bytes[0] !== 7
       a.transport.send(1, Uint8Array.of(7))
@@ -153,7 +153,7 @@ function frameTests(test: Test, newFabric: () => Promise<Fabric>): void {
       assert.equal(sent, Uint8Array.of(1, 2, 3, 4), 'the sender keeps its own')
     }))
 
-  test('a handler may send: an answer to each frame comes back', () =>
+  test('a handler may send: a response to each frame comes back', () =>
     withPair(newFabric, async (fabric, [a, b]) => {
       b.seen.onFrame = (from, bytes) => b.transport.send(from, bytes.slice().reverse())
       for (let i = 0; i < 100; i++) a.transport.send(1, numbered(i, 0))
@@ -257,7 +257,7 @@ function directoryTests(test: Test, newFabric: () => Promise<Fabric>): void {
   const clusterId = 'c'.repeat(32)
 
   for (const reason of ['foreign', 'amnesiac', 'copy'] as const) {
-    test(`what is refused as ${reason} hears so, with the id of the cluster that refuses it`, () =>
+    test(`a replica refused as ${reason} is notified, with the id of the cluster that refuses it`, () =>
       withFabric(newFabric, async (fabric, open) => {
         const [own, secret] = [identityOf(0, 2), Uint8Array.of(1, 2)]
         const a = await open({ identity: own, secret })
@@ -270,7 +270,7 @@ function directoryTests(test: Test, newFabric: () => Promise<Fabric>): void {
       }))
   }
 
-  test('each handshake says what holds at its time', () =>
+  test('each handshake announces the current state', () =>
     withFabric(newFabric, async (fabric, open) => {
       const heard: (readonly [Claim, boolean])[] = []
       const a = await open({ identity: identityOf(0, 2) })
@@ -314,7 +314,7 @@ function directoryTests(test: Test, newFabric: () => Promise<Fabric>): void {
       assert.is(asked, 4)
     }))
 
-  test('what is dropped is not heard any more, in either direction, and links again', () =>
+  test('a dropped peer is disconnected in both directions, and reconnects', () =>
     withPair(newFabric, async (fabric, [a, b]) => {
       a.seen.onFrame = () => {
         a.transport.drop(1)

@@ -92,7 +92,7 @@ class Impostor {
   }
 }
 
-/** Sends the challenge, and answers the hello. */
+/** Sends the challenge, and responds to the hello. */
 function answering(answer: (link: WebSocket, nonces: Nonces) => void): (link: WebSocket) => void {
   return (link) => {
     const challenge = newNonce()
@@ -163,7 +163,7 @@ for (const [title, onLink, expected] of impostors) {
     ))
 }
 
-/** The code of a probe that such a replica answers, where it is not that nobody is there. */
+/** The error code of a probe of such a replica, unless it is `unreachable`. */
 const CODES: Readonly<Record<string, string>> = {
   'has no secret': 'unauthorized',
   'repeats an old proof': 'unauthorized',
@@ -175,7 +175,7 @@ const CODES: Readonly<Record<string, string>> = {
   'refuses as copy without the secret': 'unauthorized',
 }
 
-test('a probe believes nobody who breaks the rules or has no proof', async () => {
+test('a probe trusts no replica that breaks the rules or has no proof', async () => {
   for (const [title, onLink] of impostors) {
     await withDialling(async ({ impostor, transport, port }) => {
       impostor(onLink)
@@ -189,7 +189,7 @@ test('a probe believes nobody who breaks the rules or has no proof', async () =>
   }
 })
 
-test('a probe reports a refusal by who knows the secret', () =>
+test('a probe reports a refusal by a peer that knows the secret', () =>
   withDialling(async ({ impostor, transport, port }) => {
     impostor(answering((link, n) => link.send(refusalText('amnesiac', null, n, secret))))
     const error = await transport.probe(`127.0.0.1:${port}`, 1).catch((reason) => reason)
@@ -223,7 +223,7 @@ test('a frame after the welcome ends the link', () =>
     assert.is(seen.frames.size, 0)
   }))
 
-test('a refusal by who knows the secret is reported', () =>
+test('a refusal by a peer that knows the secret is reported', () =>
   withDialling(async ({ impostor, seen }) => {
     const refuse = answering((link, n) => link.send(refusalText('amnesiac', null, n, secret)))
     impostor(refuse)
@@ -231,7 +231,7 @@ test('a refusal by who knows the secret is reported', () =>
     assert.equal([seen.refusals[0], seen.drops], [{ peer: 1, reason: 'amnesiac', clusterId: null }, []])
   }))
 
-test('a port that accepts and says nothing is given up in time, and does not hold up closing', () =>
+test('a port that accepts and sends nothing is given up in time, and does not hold up closing', () =>
   withDialling(
     async ({ port }) => {
       const sockets: Socket[] = []
@@ -250,7 +250,7 @@ test('a port that accepts and says nothing is given up in time, and does not hol
     { schedule: hasty },
   ))
 
-test('closing does not wait for a peer that does not answer', () =>
+test('closing does not wait for a peer that does not respond', () =>
   withDialling(async ({ transport, port }) => {
     const sockets: Socket[] = []
     const server = await listening(
@@ -389,7 +389,7 @@ test('a dial whose request arrives in two packets comes up, at the second try at
     await until(() => seen.linked.size === 0, 'the end of the link')
   }))
 
-test('a peer that falls silent is noticed after some pings, whatever else it says', async () => {
+test('a peer that falls silent is noticed after some pings, whatever else it sends', async () => {
   const time = new SimulatedTime()
   await withDialling(
     async ({ impostor, seen }) => {
@@ -436,7 +436,7 @@ test('a peer with a backlog to read is given time while it pings, and no longer'
   )
 })
 
-test('what the system has taken, and a slow line has not delivered yet, counts as on its way', () =>
+test('bytes that the kernel has accepted but a slow network has not delivered count as in flight', () =>
   withDialling(async ({ impostor, seen, transport }) => {
     const one = impostor(welcoming)
     await until(() => seen.linked.has(1), 'the link')

@@ -7,7 +7,7 @@ export interface Member {
   readonly secret?: Uint8Array
   /** The place where it listens; that of its own id if absent. */
   readonly address?: number
-  /** Whom it dials at first; all members if absent. */
+  /** The peers to dial initially; all members if absent. */
   readonly peers?: ReadonlyMap<number, string>
 }
 

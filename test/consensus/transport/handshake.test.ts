@@ -114,7 +114,7 @@ test('the commands of a machine are versions by name, and a refusal says in a fe
   assert.is((readResponse(bytes(refusal)) as Refused).details.length, 500)
 })
 
-test('a client URL has at most as many bytes as a welcome to clients has room for', () => {
+test('a client URL has at most as many bytes as a welcome to clients allows', () => {
   const said = (clientUrl: string) => bytes(helloText(claimOf(1, 3, { clientUrl }), 2, nonces, secret))
   readHello(said('x'.repeat(MAX_URL_BYTES)))
   assert.ok(isMalformed(() => readHello(said('x'.repeat(MAX_URL_BYTES + 1)))))
@@ -150,7 +150,7 @@ test('an address is one that can be dialled, or empty, and not too long', () => 
   }
 })
 
-test('who belongs to no cluster says nothing of one', () => {
+test('a learner claims no cluster', () => {
   const joiner = { epoch: 0, replicas: 0, clusterId: null, bootstrapped: false }
   const said = (changes: Partial<Claim>) =>
     bytes(helloText(claimOf(1, 3, { ...joiner, ...changes }), 2, nonces, secret))
@@ -160,7 +160,7 @@ test('who belongs to no cluster says nothing of one', () => {
   }
 })
 
-test('a hello of another version is told from a damaged one, whatever else it holds', () => {
+test('a hello of another version is distinguished from a corrupt one, whatever else it holds', () => {
   assert.equal(readHello(bytes('{"type":"hello","version":99,"new":[]}')), { type: 'foreign', version: 99 })
   assert.ok(isMalformed(() => readHello(bytes('{"type":"hello","version":"99"}'))))
   assert.ok(isMalformed(() => readHello(bytes(`{"type":"hello","version":${FORMAT_VERSION}}`))))
@@ -271,7 +271,7 @@ test('an identity, peers or an address that cannot be is a wrong configuration',
 })
 
 /**
- * A member, one whose directory was made from a backup, and a joiner; each field has a value of its own. Whoever
+ * A member, one whose directory was made from a backup, and a learner; each field has a value of its own. Whoever
  * changes only these writes the new digest below.
  */
 const CLAIMS: readonly Claim[] = [
@@ -337,14 +337,14 @@ const REASONS: readonly Refusal[] = [
 /** By the format version. */
 const KNOWN_HANDSHAKES: Readonly<Record<number, string>> = { 11: '58d372d433d37cf5f00ec20b497b366b' }
 
-test('the texts are the same in all programs with this format version', () => {
+test('the texts are the same in all binaries with this format version', () => {
   const digest = createHash('sha256')
   const nonces = { challenge: '12'.repeat(32), hello: '34'.repeat(32) }
   digest.update(challengeText(nonces.challenge))
   for (const key of [null, secret]) {
     for (const claim of CLAIMS) {
       const [hello, welcome] = [helloText(claim, 2, nonces, key), welcomeText(claim, 2, nonces, key)]
-      // They are read as well: a program that writes what it does not read talks to nobody.
+      // They are read as well: a binary that cannot read what it writes cannot connect to any peer.
       assert.is((readHello(bytes(hello)) as Hello).id, claim.id)
       assert.is((readResponse(bytes(welcome)) as Welcome).id, claim.id)
       digest.update(hello).update(welcome)

@@ -10,7 +10,7 @@ import { identityOf, joinerAt, membersIn, standingOf } from './observer.ts'
 
 type NewFabric = () => Promise<Fabric>
 
-/** Records what a node hears in handshakes, and admits everybody. */
+/** Records what a node receives in handshakes, and admits every peer. */
 function hears({ seen }: Node): { readonly claim: Claim; readonly dialled: boolean; readonly as: number }[] {
   const heard: { readonly claim: Claim; readonly dialled: boolean; readonly as: number }[] = []
   seen.admit = async (_, claim, dialled, as) => {
@@ -22,7 +22,7 @@ function hears({ seen }: Node): { readonly claim: Claim; readonly dialled: boole
 
 /** Replicas that belong to no cluster. */
 export function joinerTests(test: Test, newFabric: NewFabric): void {
-  test('a joiner is known under each id under which it is dialled at once, and dials back with it', () =>
+  test('a learner is known under each id under which it is dialled at once, and dials back with it', () =>
     withFabric(newFabric, async (fabric, open) => {
       const members = membersIn(1, 2)
       const joiner = await open({ identity: joinerAt(fabric.address(4)), address: 4 })
@@ -54,7 +54,7 @@ export function joinerTests(test: Test, newFabric: NewFabric): void {
       }
     }))
 
-  test('a joiner that becomes a member links under its id', () =>
+  test('a learner that becomes a member links under its id', () =>
     withFabric(newFabric, async (fabric, open) => {
       const joiner = await open({ identity: joinerAt(fabric.address(1)), address: 1 })
       const a = await open({ identity: identityOf(0, 2, { members: membersIn(1, 2) }), peers: new Map() })
@@ -67,7 +67,7 @@ export function joinerTests(test: Test, newFabric: NewFabric): void {
       assert.equal([a.seen.identities.get(1)?.epoch, a.seen.linked.size], [2, 1])
     }))
 
-  test('a joiner that dials under another id makes another link', () =>
+  test('a learner that dials under another id makes another link', () =>
     withFabric(newFabric, async (fabric, open) => {
       const a = await open({ identity: identityOf(0, 2), peers: new Map() })
       const joiner = await open({ identity: joinerAt(fabric.address(4)), address: 4 })
@@ -82,7 +82,7 @@ export function joinerTests(test: Test, newFabric: NewFabric): void {
       await fabric.until(() => a.seen.from(8).length === 1, 'a frame')
     }))
 
-  test('a joiner without an id to say, or with that of the peer, does not dial', () =>
+  test('a learner without an id to announce, or with that of the peer, does not dial', () =>
     withFabric(newFabric, async (fabric, open) => {
       const { transport } = await open({ identity: joinerAt(fabric.address(4)), address: 4 })
       for (const as of [undefined, -1, 0.5, 0]) {
@@ -90,7 +90,7 @@ export function joinerTests(test: Test, newFabric: NewFabric): void {
       }
     }))
 
-  test('who is no member of an epoch is refused by its members, and judged by those of another one', () =>
+  test('a non-member of an epoch is refused by its members, and judged by those of another one', () =>
     withFabric(newFabric, async (fabric, open) => {
       const a = await open({ identity: identityOf(0, 2), peers: new Map() })
       const heard = hears(a)
@@ -99,7 +99,7 @@ export function joinerTests(test: Test, newFabric: NewFabric): void {
       const b = await open({ identity: { ...removed, members }, peers: new Map([[0, fabric.address(0)]]) })
       await fabric.until(() => b.seen.refusals.length > 0, 'the refusal')
       assert.equal([b.seen.refusals[0]?.reason, heard.length], ['row', 0])
-      // With TLS, only the host of a member may tell of a later epoch: it has taken the place of replica 1.
+      // With TLS, only the host of a member may announce a later epoch: it has taken the place of replica 1.
       const later = identityOf(2, 3, { members: membersIn(1, 3), address: memberAddress(1) })
       b.transport.become(later, new Map([[0, fabric.address(0)]]))
       await fabric.until(() => b.seen.linked.has(0), 'the link')
@@ -120,7 +120,7 @@ async function failure(probe: Promise<Claim>): Promise<{ code: string; message: 
 
 /** Handshakes without a link. */
 export function probeTests(test: Test, newFabric: NewFabric): void {
-  test('a probe hears what a member and a joiner say about themselves, and makes no link', () =>
+  test('a probe returns the claims of a member and a learner, and makes no link', () =>
     withFabric(newFabric, async (fabric, open) => {
       const secret = Uint8Array.of(1, 2, 3)
       const a = await open({ identity: identityOf(0, 2), peers: new Map(), secret })
@@ -139,7 +139,7 @@ export function probeTests(test: Test, newFabric: NewFabric): void {
       assert.equal([[...b.seen.known.keys()], b.seen.ups, a.seen.drops, b.seen.drops], [[0], [], [], []])
     }))
 
-  test('a probe says why there is no answer, or none that fits', () =>
+  test('a probe reports why there is no response, or no compatible one', () =>
     withFabric(newFabric, async (fabric, open) => {
       const secret = Uint8Array.of(1, 2)
       const a = await open({ identity: identityOf(0, 2), secret, peers: new Map() })
@@ -165,7 +165,7 @@ export function probeTests(test: Test, newFabric: NewFabric): void {
       assert.equal([a.seen.ups, a.seen.refusals], [[], []])
     }))
 
-  test('a probe of an address where nobody answers ends in time', () =>
+  test('a probe of an address that does not respond times out', () =>
     withFabric(newFabric, async (fabric, open) => {
       const a = await open({ identity: identityOf(0, 2), peers: new Map() })
       const [nobody] = await settled(fabric, [failure(a.transport.probe(fabric.address(4), 1))])
@@ -214,7 +214,7 @@ export function probeTests(test: Test, newFabric: NewFabric): void {
       assert.equal([...codes, late.code, (await early[0])?.code], ['unreachable', 'closed', 'closed', 'closed'])
     }))
 
-  test('a joiner, and a replica that asks for itself, have no id to say in a probe', () =>
+  test('a learner, and a replica that asks for itself, have no id to announce in a probe', () =>
     withPair(newFabric, async (fabric, [a], open) => {
       const joiner = await open({ identity: joinerAt(fabric.address(4)), address: 4 })
       const codes = [failure(joiner.transport.probe(fabric.address(0), 0)), failure(a.transport.probe('x:1', 0))]

@@ -83,7 +83,7 @@ const rawBytes: readonly (readonly [string, Uint8Array, RegExp])[] = [
 ]
 
 for (const [title, bytes, expected] of rawBytes) {
-  test(`${title} on the port is dropped and harms nobody (scenario 18)`, () =>
+  test(`${title} on the port is dropped and does no harm (scenario 18)`, () =>
     withVictim(async ({ port, seen }) => {
       const socket = connect(port, '127.0.0.1')
       socket.on('error', () => {})
@@ -127,7 +127,7 @@ const lawless: readonly (readonly [string, Step, RegExp])[] = [
 ]
 
 for (const [title, step, expected] of lawless) {
-  test(`a link that says ${title} is closed (scenario 18)`, () =>
+  test(`a link that sends ${title} is closed (scenario 18)`, () =>
     withVictim(async ({ port, seen }) => {
       const stranger = new Stranger(port)
       await stranger.challenged()
@@ -140,7 +140,7 @@ for (const [title, step, expected] of lawless) {
     }))
 }
 
-test('a link that never says hello is closed in time', () =>
+test('a link that never sends a hello is closed in time', () =>
   withVictim(
     async ({ port, seen }) => {
       const stranger = new Stranger(port)
@@ -233,7 +233,7 @@ test('the opening of a link that comes in two packets opens it, or is refused at
     volume('hostile links', cuts.length)
   }))
 
-/** What is answered first to bytes of which those behind `cut` come in a packet of their own. */
+/** The first response to bytes of which those behind `cut` come in a packet of their own. */
 function inTwoPackets(port: number, bytes: Buffer, cut: number): Promise<string> {
   return new Promise((resolve) => {
     const socket = connect(port, '127.0.0.1').setNoDelay(true)
@@ -248,7 +248,7 @@ function inTwoPackets(port: number, bytes: Buffer, cut: number): Promise<string>
   })
 }
 
-test('of strangers beyond the limit the oldest goes, and a member comes in at once', () =>
+test('the oldest unauthenticated link beyond the limit is evicted, and a member gets in at once', () =>
   withVictim(async ({ port, seen }) => {
     const strangers: Stranger[] = []
     for (let n = 0; n < MAX_UNAUTHENTICATED + 6; n++) {
@@ -299,7 +299,7 @@ const flooding: readonly Flooding[] = [
 ]
 
 for (const [who, begin] of flooding) {
-  test(`answers that ${who} does not take are not kept`, () =>
+  test(`responses that ${who} does not read are not buffered`, () =>
     withVictim(
       async ({ port }) => {
         const flood = new Stranger(port)

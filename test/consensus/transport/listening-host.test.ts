@@ -24,7 +24,7 @@ test('any other address is the only one that is open', async () => {
   for (const host of ['127.0.1.1', '::1', 'localhost']) assert.is(await listeningHost(host, never), host)
 })
 
-test('a name that is not found stays: who listens there says what is wrong', async () => {
+test('a name that is not found stays: listening reports the error', async () => {
   assert.is(await listeningHost('db-1', () => Promise.reject(new Error('not found'))), 'db-1')
 })
 

@@ -24,7 +24,7 @@ export class Observer implements TransportHandlers {
   readonly identities = new Map<number, Announcement>()
   /** Incarnations at first contact. */
   readonly known = new Map<number, string>()
-  /** What it says of itself. */
+  /** The state that the replica announces. */
   says: HandshakeState = standingOf()
   /** Called with each frame after it was recorded; returns whether it is whole. */
   onFrame: (from: number, bytes: Uint8Array) => boolean = () => true
@@ -89,7 +89,7 @@ export function joinerAt(address: string): Identity {
   return { cluster: 'local', members: null, id: -1, incarnation: new Uint8Array(16).fill(99), address, clientUrl: '' }
 }
 
-/** The same members as at the founding, in a later epoch. */
+/** The same members as at the bootstrap, in a later epoch. */
 export function membersIn(epoch: number, replicas: number): Membership {
   const incarnation = (id: number) => new Uint8Array(INCARNATION_BYTES).fill(id + 1)
   return membership(

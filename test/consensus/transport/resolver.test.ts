@@ -17,9 +17,9 @@ import { SimulatedTime } from './simulated-time.ts'
 
 const test = suite('names of peers')
 
-/** Name servers that a test answers for. */
+/** Name servers that a test controls. */
 class NameServers {
-  /** Look-ups that are not answered, in the order in which they came. */
+  /** Look-ups that are pending, in the order in which they came. */
   readonly open: { host: string; answer: (address: string) => void; fail: (error: Error) => void }[] = []
   readonly asked: string[] = []
   most = 0

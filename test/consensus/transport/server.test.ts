@@ -8,13 +8,13 @@ const test = suite('choice of the server')
 
 const noBinary = () => loadUWebSockets(() => Promise.reject(new Error('no such binary')))
 
-test('without a binary of uWebSockets.js the server is node, and says why', async () => {
+test('without a binary of uWebSockets.js the server is node, and reports why', async () => {
   const { kind, reason } = await chooseServer(null, noBinary)
   assert.is(kind, 'node')
   assert.match(reason, /uWebSockets\.js has no working binary for this platform/)
 })
 
-test('without uWebSockets.js, which is optional, the server is node, and says why', async () => {
+test('without uWebSockets.js, which is optional, the server is node, and reports why', async () => {
   const missing: string = 'a-package-that-is-not-installed'
   const { kind, reason } = await chooseServer(null, () => loadUWebSockets(() => import(missing)))
   assert.equal([kind, reason], ['node', 'uWebSockets.js, which is optional, is not installed'])

@@ -19,7 +19,7 @@ const secret = new TextEncoder().encode('known to replicas, and to clients')
 const authority = await TestAuthority.make()
 const other = await TestAuthority.make()
 
-/** Of replica 0; and of replica 2, at the host by which the members know it. */
+/** The credentials of replica 0, and of replica 2, at the host by which the members know it. */
 const own = await authority.sign(['127.0.0.1', 'replica-0'])
 const friendly = await authority.sign(['replica-2'])
 
@@ -66,7 +66,7 @@ const strangers: readonly (readonly [string, Partial<TlsFiles>, RegExp])[] = [
 ]
 
 for (const [title, files, expected] of strangers) {
-  test(`whoever shows ${title} is cut off before it can say anything`, () =>
+  test(`a client that presents ${title} is disconnected before it can send anything`, () =>
     withVictim(async ({ port, seen }) => {
       const stranger = new Stranger(port, { ...files, ca: authority.ca })
       await stranger.hungUp()
@@ -88,7 +88,7 @@ test('a certificate that names another host serves for no replica, although its 
     }
   }))
 
-test('only the host of a member, or one that the operator has named, may tell of a later epoch', () =>
+test('only the host of a member, or one that the operator has named, may announce a later epoch', () =>
   withVictim(async ({ port, seen }) => {
     const later = { epoch: 5, clusterId: '0'.repeat(32), bootstrapped: true }
     const ask = async (host: string) => {
@@ -142,7 +142,7 @@ for (const version of ['TLSv1.2', 'TLSv1.3'] as const) {
       const first = connectTls(options)
       const sessions: Buffer[] = []
       first.on('session', (session) => sessions.push(session))
-      // What the server gives for later connections comes before its first answer.
+      // What the server gives for later connections comes before its first response.
       first.write('GET / HTTP/1.1\r\nHost: replica-0\r\n\r\n')
       await once(first, 'data')
       sessions.push(first.getSession() as Buffer)
@@ -168,7 +168,7 @@ test('handshakes that do not end keep no replica out, and are cut off', () =>
     await until(() => seen.drops.length >= limit, 'the time limit')
   }))
 
-test('a replica links to nobody whose certificate does not name the host that it dials, and says so', async () => {
+test('a replica rejects and reports a peer whose certificate does not cover the dialled host', async () => {
   const ports = await freePorts(2)
   const open = async (id: number, files: TlsFiles, host: string) => {
     const listen = { host: '127.0.0.1', port: ports[id] as number }

@@ -18,7 +18,7 @@ test('beyond the limit the oldest goes', () => {
   assert.ok(['c', 'd', 'e'].every((name) => strangers.has(name)))
 })
 
-test('an address with many strangers loses them before others lose one', () => {
+test('an address with many unauthenticated connections loses them before others lose one', () => {
   const { strangers, evicted } = open(4)
   strangers.add('victim', '10.0.0.1')
   for (let n = 0; n < 10; n++) strangers.add(`flood ${n}`, '10.0.0.2')
@@ -28,7 +28,7 @@ test('an address with many strangers loses them before others lose one', () => {
   assert.is(evicted.length, 8)
 })
 
-test('who has shown who it is is not evicted', () => {
+test('an authenticated connection is not evicted', () => {
   const { strangers, evicted } = open(2)
   strangers.add('friend', '10.0.0.1')
   assert.ok(strangers.delete('friend'))
@@ -37,7 +37,7 @@ test('who has shown who it is is not evicted', () => {
   assert.equal(evicted, ['a'])
 })
 
-test('within the grace nobody is evicted, after it all beyond the limit', async () => {
+test('within the grace period no connection is evicted, after it all beyond the limit', async () => {
   const { strangers, evicted } = open(2, 40)
   for (const name of ['a', 'b', 'c', 'd']) strangers.add(name, '10.0.0.1')
   assert.equal(evicted, [])
@@ -47,7 +47,7 @@ test('within the grace nobody is evicted, after it all beyond the limit', async 
   strangers.close()
 })
 
-test('one can be asked to make room, whatever the limit', () => {
+test('one connection can be evicted on demand, regardless of the limit', () => {
   const { strangers, evicted } = open(10)
   assert.not.ok(strangers.evictOne())
   strangers.add('a', '10.0.0.1')
