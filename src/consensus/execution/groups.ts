@@ -60,7 +60,7 @@ export function encodeGroup(commands: readonly Uint8Array[], options?: GroupOpti
   const group = encodeHeader(GroupKind.commands, size, commands.length, options)
   const count = commands.length
   if (count > MAX_GROUP_COMMANDS) throw tooManyCommands()
-  if (options !== undefined && !areNumbers(options.first, options.acknowledged, count)) {
+  if (options !== undefined && !areValidRequestNumbers(options.first, options.acknowledged, count)) {
     throw malformed('invalid request numbers')
   }
   let at = group.length - size
@@ -277,7 +277,7 @@ export class GroupReader {
   #checkNumbers(): void {
     const { first, acknowledged, count } = this
     if (this.kind === GroupKind.commands && this.hasSession) {
-      if (!areNumbers(first, acknowledged, count)) throw malformed('invalid request numbers')
+      if (!areValidRequestNumbers(first, acknowledged, count)) throw malformed('invalid request numbers')
     } else if (this.kind === GroupKind.sweep) {
       if (this.hasSession || count !== 0 || acknowledged !== 0 || !Number.isSafeInteger(first))
         throw malformed('invalid sweep')
@@ -310,7 +310,7 @@ export class GroupReader {
 }
 
 /** Whether `count` commands of a session may have these request numbers, which start at 1 and are below 2⁵³. */
-function areNumbers(first: number, acknowledged: number, count: number): boolean {
+function areValidRequestNumbers(first: number, acknowledged: number, count: number): boolean {
   return first >= 1 && acknowledged < first && Number.isSafeInteger(first + count)
 }
 

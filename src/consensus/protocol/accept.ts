@@ -47,10 +47,10 @@ export function resendAccept(context: Context, instance: Instance, attempt: Acce
   const { ballot, votes, holders } = attempt
   const deps = instance.deps as Vector
   const bare: Accept = { type: MessageType.accept, epoch: context.epoch, row, slot, ballot, command, deps, batch: null }
-  const whole = command === CommandKind.batch ? { ...bare, batch: instance.batch } : bare
+  const withBatch = command === CommandKind.batch ? { ...bare, batch: instance.batch } : bare
   for (const { id } of context.peers.others) {
     if (!hasVote(to & ~votes, id)) continue
-    const message = hasVote(holders, id) ? bare : whole
+    const message = hasVote(holders, id) ? bare : withBatch
     if (ballot === 0) context.sendNow(id, message)
     else context.send(id, instance, message)
   }

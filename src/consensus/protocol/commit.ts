@@ -64,14 +64,15 @@ const LEARNED = { unproved: null, path: null }
 function broadcastCommit(context: Context, instance: Instance, holders: Votes): void {
   const bare = commitMessage(context, instance, false)
   // In ballot 0 the batch was already sent with the PreAccept; a replica that missed it requests it.
-  const whole = instance.voteBallot === 0 && instance.mode === Mode.all ? bare : commitMessage(context, instance, true)
-  for (const { id } of context.peers.others) context.send(id, instance, hasVote(holders, id) ? bare : whole)
+  const withBatch =
+    instance.voteBallot === 0 && instance.mode === Mode.all ? bare : commitMessage(context, instance, true)
+  for (const { id } of context.peers.others) context.send(id, instance, hasVote(holders, id) ? bare : withBatch)
 }
 
-function commitMessage(context: Context, instance: Instance, whole: boolean): Commit {
+function commitMessage(context: Context, instance: Instance, withBatch: boolean): Commit {
   const { row, slot, voteBallot: ballot, command } = instance
   const deps = instance.deps as Vector
-  const batch = whole && command === CommandKind.batch ? batchOf(context, instance) : null
+  const batch = withBatch && command === CommandKind.batch ? batchOf(context, instance) : null
   return { type: MessageType.commit, epoch: context.epoch, row, slot, ballot, command, deps, batch }
 }
 

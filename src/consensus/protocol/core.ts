@@ -334,8 +334,8 @@ export class Core extends Context {
   get dueMs(): number {
     if (!this.bootstrapped || !isIdle(this)) return 0
     let earliest = Math.min(this.heartbeatMs, this.lazyFlushMs)
-    for (const { alive, lastReceivedMs, suspicionTimeout: patience } of this.peers.others) {
-      if (alive) earliest = Math.min(earliest, lastReceivedMs + patience.ms)
+    for (const { alive, lastReceivedMs, suspicionTimeout } of this.peers.others) {
+      if (alive) earliest = Math.min(earliest, lastReceivedMs + suspicionTimeout.ms)
     }
     return earliest
   }

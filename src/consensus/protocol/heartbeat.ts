@@ -115,7 +115,7 @@ function alignHeartbeat(context: Context): void {
 /** Marks the peers that have been silent for too long as down, and returns them. */
 export function suspect(context: Context): Peer[] {
   const silent = context.peers.others.filter(
-    ({ alive, lastReceivedMs, suspicionTimeout: patience }) => alive && context.nowMs - lastReceivedMs > patience.ms,
+    ({ alive, lastReceivedMs, suspicionTimeout }) => alive && context.nowMs - lastReceivedMs > suspicionTimeout.ms,
   )
   for (const peer of silent) peer.alive = false
   return silent

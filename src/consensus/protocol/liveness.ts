@@ -112,8 +112,8 @@ function expireTimeouts(context: Context): void {
   let briefMs = Number.POSITIVE_INFINITY
   for (const instance of [...context.timedAttempts]) {
     const { attempt } = instance
-    const patient = attempt?.kind === 'preAccepting' || attempt?.kind === 'recovering'
-    if (!patient || nowMs >= attempt.deadlineMs) reconsider(context, instance)
+    const hasDeadline = attempt?.kind === 'preAccepting' || attempt?.kind === 'recovering'
+    if (!hasDeadline || nowMs >= attempt.deadlineMs) reconsider(context, instance)
     else if (attempt.deadlineMs <= nowMs + timing.recordMs) briefMs = Math.min(briefMs, attempt.deadlineMs)
   }
   // The earliest brief deadline has passed, so the next one takes its place.

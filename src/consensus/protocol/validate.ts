@@ -186,7 +186,7 @@ export function onWaiting(context: Context, from: number, message: WaitingMessag
 /** Stores a Waiting message. Returns whether it adds information to those received earlier. */
 function recordWaiting(instance: Instance, { count, deps }: ReceivedWaiting): boolean {
   const { waitings } = instance
-  if (waitings.some((heard) => heard.count >= count && equal(heard.deps, deps))) return false
+  if (waitings.some((received) => received.count >= count && equal(received.deps, deps))) return false
   instance.waitings = [...waitings, { count, deps }]
   return true
 }

@@ -47,8 +47,8 @@ export class Pair implements Engine {
     return this.#both('execute()', (engine) => engine.execute())
   }
 
-  blocker(row: number, slot: number, most?: number): InstanceId | null {
-    return this.#both(`blocker(${row}, ${slot}, ${most})`, (engine) => engine.blocker(row, slot, most))
+  blocker(row: number, slot: number, max?: number): InstanceId | null {
+    return this.#both(`blocker(${row}, ${slot}, ${max})`, (engine) => engine.blocker(row, slot, max))
   }
 
   get pending(): number {
@@ -78,10 +78,10 @@ export class Pair implements Engine {
   #both<T>(call: string, ask: (engine: Engine) => T): T {
     this.calls++
     const one = outcome(this.#one, ask)
-    const answer = show(one)
+    const result = show(one)
     const other = show(outcome(this.#other, ask))
-    if (answer !== other) throw new Error(`call ${this.calls}, ${call}: ${answer} and ${other}`)
-    this.fingerprint = hash(this.fingerprint, answer)
+    if (result !== other) throw new Error(`call ${this.calls}, ${call}: ${result} and ${other}`)
+    this.fingerprint = hash(this.fingerprint, result)
     if (one.error !== undefined) throw one.error
     return one.value as T
   }

@@ -63,8 +63,8 @@ export class Reborn implements Engine {
     return order
   }
 
-  blocker(row: number, slot: number, most?: number): InstanceId | null {
-    return this.#engine.blocker(row, slot, most)
+  blocker(row: number, slot: number, max?: number): InstanceId | null {
+    return this.#engine.blocker(row, slot, max)
   }
 
   get pending(): number {

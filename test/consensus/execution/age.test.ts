@@ -156,17 +156,17 @@ class Members {
   readonly #sweepers: readonly Sweeper[]
   readonly #rates: readonly number[]
 
-  constructor(rates: readonly number[], lifetimeMs: number) {
+  constructor(rates: readonly number[], ttlMs: number) {
     this.#rates = rates
     this.tables = rates.map(() => new SessionTable())
-    this.#sweepers = rates.map((_, row) => this.#member(row, lifetimeMs))
+    this.#sweepers = rates.map((_, row) => this.#member(row, ttlMs))
     for (const table of this.tables) request(table, 's', 1)
   }
 
-  #member(row: number, lifetimeMs: number): Sweeper {
+  #member(row: number, ttlMs: number): Sweeper {
     return new Sweeper({
       sessions: this.tables[row] as SessionTable,
-      ttlMs: lifetimeMs,
+      ttlMs,
       notReady: () => null,
       core: { id: row },
       identity: { members: { epoch: 0, isReadOnly: false } },

@@ -31,15 +31,15 @@ test('an instance of the own row gives the results of its groups in order, one o
 })
 
 test('a read that throws or halts its group fails alone, because other replicas leave it out', () => {
-  const [answering, other] = [new Replica(faultyReads(), 0), new Replica(faultyReads(), 1)]
+  const [responding, other] = [new Replica(faultyReads(), 0), new Replica(faultyReads(), 1)]
   const [halts, throws, write] = [Buffer.from('h'), Buffer.from('t'), Buffer.from('w')]
   for (const group of [{ commands: [halts, throws, write, write] }, inSession('s', 1, [write, halts, throws, write])]) {
-    const results = answering.run(group)
+    const results = responding.run(group)
     other.run(group)
     assert.is(results?.flat().filter((result) => result.startsWith('failed')).length, 2)
-    assert.is(answering.executor.stateHash(), other.executor.stateHash())
+    assert.is(responding.executor.stateHash(), other.executor.stateHash())
   }
-  assert.equal(answering.run({ commands: [write] }), [['applied 5']])
+  assert.equal(responding.run({ commands: [write] }), [['applied 5']])
 })
 
 test('a no-op gives no results, and execution continues past it (scenario 10)', () => {
@@ -300,18 +300,18 @@ test('an empty batch gives no groups of results', () => {
 test('prefetch announces each command once and in order, whether it is then applied or not', () => {
   const lines = (from: number, count: number) =>
     Array.from({ length: count }, (_, i) => Buffer.from(`line ${from + i}`))
-  const told: string[] = []
+  const reported: string[] = []
   const applied: string[] = []
   class LoadingMachine extends PrintingMachine {
     prefetch(bytes: Uint8Array, ranges: Int32Array, count: number): void {
       assert.ok(count > 1, 'one alone has nothing to wait together with')
       for (let i = 0; i < count; i++)
-        told.push(Buffer.from(bytes.subarray(ranges[2 * i], ranges[2 * i + 1])).toString())
+        reported.push(Buffer.from(bytes.subarray(ranges[2 * i], ranges[2 * i + 1])).toString())
     }
 
     override apply(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
       applied.push(Buffer.from(bytes.subarray(start, end)).toString())
-      assert.is(told[applied.length - 1], applied.at(-1))
+      assert.is(reported[applied.length - 1], applied.at(-1))
       super.apply(bytes, start, end, result)
     }
   }
@@ -319,13 +319,13 @@ test('prefetch announces each command once and in order, whether it is then appl
   replica.run({ commands: lines(0, 3) }, { commands: [] }, { expire: 'x' }, inSession('s', 1, lines(3, 700)))
   replica.run({ commands: [] }, { commands: lines(703, 1) }, { commands: lines(704, 2) }, { commands: [] })
   assert.is(applied.length, 706)
-  assert.equal(told, applied)
+  assert.equal(reported, applied)
   replica.run(inSession('s', 1, lines(3, 2)))
   assert.is(applied.length, 706, 'these were applied before')
-  assert.equal(told.slice(706), ['line 3', 'line 4'])
+  assert.equal(reported.slice(706), ['line 3', 'line 4'])
   replica.run({ expire: 't' })
   replica.run(inSession('s', 1, lines(3, 1)))
-  assert.is(told.length, 708)
+  assert.is(reported.length, 708)
 })
 
 test.run()

@@ -29,7 +29,7 @@ const KNOWN: Readonly<Record<number, string>> = { 11: 'adf46b48ac7973d5673da89e5
 const CHANGED =
   'Commands do something else than before (a result, a state, a footprint, a sweep of sessions), or one is new'
 
-const DEADLINES = ['always', 'none', 'some', 'later', 'earlier', 'someEarlier'] as const
+const EXPIRE_CONDITIONS = ['always', 'none', 'some', 'later', 'earlier', 'someEarlier'] as const
 /** So small that sweeps have something to do. */
 const LIMITS = { bytes: 4000, numbers: 60, sessions: 12, tombstones: 40 }
 const KEYS = ['a', 'b', 'c', 'ab', 'lease/1', 'lease/2', '\u00ff']
@@ -70,7 +70,7 @@ class Commands {
   readonly #key = () => this.#random.pick(KEYS)
   readonly #value = () => this.#random.pick(VALUES)
 
-  #lifetime(): strings.Ttl {
+  #randomTtl(): strings.Ttl {
     const ms = 1 + this.#random.below(300)
     return this.#random.chance(0.5) ? { inMs: ms } : { atMs: this.nowMs + ms - 20 }
   }
@@ -101,7 +101,7 @@ class Commands {
   #operation(): Uint8Array {
     const [random, key, value] = [this.#random, this.#key(), this.#value()]
     const onlyIf = random.pick(['absent', 'present'] as const)
-    const ttl = this.#lifetime()
+    const ttl = this.#randomTtl()
     const makers = [
       () => commands.putCommand(key, value),
       () => commands.getCommand(key),
@@ -111,7 +111,7 @@ class Commands {
       () => commands.incrementCommand(key, random.pick([1n, -1n, 2n ** 63n - 1n])),
       () => strings.setCommand(key, value, { ttl, returnOld: random.chance(0.5) }),
       () => strings.setCommand(key, value, { ttl: random.pick([ttl, 'keep' as const]), onlyIf }),
-      () => strings.expireCommand(key, random.pick([ttl, 'persist' as const]), random.pick(DEADLINES)),
+      () => strings.expireCommand(key, random.pick([ttl, 'persist' as const]), random.pick(EXPIRE_CONDITIONS)),
       () => strings.getAndExpireCommand(key, random.pick([ttl, 'persist' as const])),
       () => strings.getAndDeleteCommand(key),
       () => strings.existsCommand(key),
@@ -137,11 +137,11 @@ class Commands {
 
 test('is the same in all binaries with this format version', () => assertSameInFormat(digestAt, KNOWN, CHANGED))
 
-function digestAt(level: ClusterVersion): string {
+function digestAt(clusterVersion: ClusterVersion): string {
   const random = new Random(1)
   const drawn = new Commands(random)
   const machine: StateMachine & KeyValueMachine = new KeyValueMachine()
-  machine.useVersion?.(level)
+  machine.useVersion?.(clusterVersion)
   const replica = new Replica(machine, 0, LIMITS)
   const digest = createHash('sha256').update(JSON.stringify(Code))
   const keys = new FootprintBuilder()

@@ -27,14 +27,14 @@ test('results are stored in order as written, or dropped if they exceed the budg
     const expected: number[] = []
     for (let result = random.below(8); result > 0; result--) {
       const bytes = Uint8Array.from({ length: random.below(random.chance(0.1) ? 900 : 20) }, () => random.below(256))
-      const room = random.chance(0.5) ? Number.POSITIVE_INFINITY : random.below(24) - 1
-      buffer.begin(room)
-      assert.is(buffer.budget, room)
+      const budget = random.chance(0.5) ? Number.POSITIVE_INFINITY : random.below(24) - 1
+      buffer.begin(budget)
+      assert.is(buffer.budget, budget)
       write(buffer, bytes, random)
-      const fits = room >= 0 && bytes.length <= room
+      const fits = budget >= 0 && bytes.length <= budget
       assert.is(buffer.fits, fits, `seed ${seed}, round ${round}`)
       assert.is(buffer.length, fits ? bytes.length : 0)
-      assert.is(buffer.budget, fits ? room - bytes.length : NOT_WANTED)
+      assert.is(buffer.budget, fits ? budget - bytes.length : NOT_WANTED)
       assert.equal(buffer.copy(), fits ? bytes : NOTHING)
       if (fits) expected.push(...bytes)
       else dropped++

@@ -49,21 +49,21 @@ test('holds the table as of its start, whatever changes while it is read', () =>
     const table = new SessionTable(limits)
     const sessions = random.pick([3, 30, 1500])
     for (let i = random.below(4000); i > 0; i--) change(table, random, sessions)
-    for (let images = 1 + random.below(3); images > 0; images--) {
+    for (let snapshots = 1 + random.below(3); snapshots > 0; snapshots--) {
       const expected = partsOf(imageOf(table))
       const hash = table.hash()
-      const image = table.capture()
+      const snapshot = table.capture()
       const end = random.chance(0.2) ? random.below(3) : Number.POSITIVE_INFINITY
       const pace = random.pick([0, 3, 200])
       const chunks: Uint8Array[] = []
       for (let left = random.below(pace + 1); left > 0; left--) change(table, random, sessions)
-      for (const chunk of image.chunks) {
+      for (const chunk of snapshot.chunks) {
         chunks.push(chunk)
         if (chunks.length > end) break
         for (let left = random.below(pace + 1); left > 0; left--) change(table, random, sessions)
         steps++
       }
-      image.release()
+      snapshot.release()
       if (chunks.length > end) continue
       const message = `seed ${seed}, round ${round}`
       const restored = new SessionTable(limits)
@@ -88,23 +88,23 @@ test('is unaffected when the table is replaced meanwhile', () => {
   const other = new SessionTable()
   other.open('s1')?.enter(5, Uint8Array.of(5))
   restore(table, other.capture().chunks)
-  const image = table.capture()
+  const snapshot = table.capture()
   table.open('s1')?.enter(6, Uint8Array.of(6))
   const restored = new SessionTable()
   restore(restored, [first, ...{ [Symbol.iterator]: () => chunks }])
   assert.equal(partsOf(imageOf(restored)), expected)
-  restore(restored, image.chunks)
+  restore(restored, snapshot.chunks)
   assert.is(restored.hash(), other.hash())
 })
 
 test('one that lacks a session, or has another result, is refused', () => {
   const table = new SessionTable()
   for (const id of ['a', 'b']) table.open(id)?.enter(1, Uint8Array.of(1, 2, 3))
-  const image = imageOf(table)
-  const changed = Buffer.from(image)
-  changed[image.length - 1] = 9
-  for (const damaged of [changed, image.subarray(0, -1), Buffer.concat([image, Buffer.from([0])])]) {
-    throws(() => restore(table, [damaged]), 'corrupt')
+  const snapshot = imageOf(table)
+  const changed = Buffer.from(snapshot)
+  changed[snapshot.length - 1] = 9
+  for (const corrupt of [changed, snapshot.subarray(0, -1), Buffer.concat([snapshot, Buffer.from([0])])]) {
+    throws(() => restore(table, [corrupt]), 'corrupt')
   }
   assert.is(table.size, 2)
 })

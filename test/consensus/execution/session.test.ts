@@ -195,8 +195,8 @@ test('a corrupt snapshot is refused and changes nothing', () => {
   const bytes = imageOf(table)
   const twice = Buffer.concat([bytes, bytes.subarray(-14)])
   twice[8 + 4 + 2 + 1 + 8 + 8] = 2
-  for (const damaged of [bytes.subarray(0, -1), Buffer.concat([bytes, bytes]), twice]) {
-    throws(() => restore(table, [damaged]), EpaxosError)
+  for (const corrupt of [bytes.subarray(0, -1), Buffer.concat([bytes, bytes]), twice]) {
+    throws(() => restore(table, [corrupt]), EpaxosError)
     assert.is(table.hash(), hash)
   }
 })

@@ -65,16 +65,16 @@ class Sliced {
 
   /** Runs to the end, with a new budget for each slice; returns the most commands that one slice applied. */
   run(commands: number, between: () => void = () => {}): number {
-    let most = 0
+    let max = 0
     const budget = turn(commands)
     while (this.executor.pending) {
       const before = this.machine.applied
       budget.renew()
       this.executor.run(budget)
-      most = Math.max(most, this.machine.applied - before)
+      max = Math.max(max, this.machine.applied - before)
       between()
     }
-    return most
+    return max
   }
 }
 
@@ -102,8 +102,8 @@ test('results, order and state do not depend on the slice size', () => {
     whole.executor.run()
     const sliced = new Sliced(batches)
     const commands = 1 + random.below(3)
-    const most = sliced.run(commands, () => random.chance(0.5) && sliced.executor.stateHash())
-    assert.ok(most <= commands, `seed ${seed}: ${most} commands in a slice of ${commands}`)
+    const max = sliced.run(commands, () => random.chance(0.5) && sliced.executor.stateHash())
+    assert.ok(max <= commands, `seed ${seed}: ${max} commands in a slice of ${commands}`)
     assert.equal(sliced.results, whole.results, `seed ${seed}`)
     assert.equal(sliced.log, whole.log, `seed ${seed}`)
     assert.is(sliced.executor.stateHash(), whole.executor.stateHash(), `seed ${seed}`)

@@ -50,15 +50,15 @@ for (const { make, command, stopped } of MACHINES) {
     const random = new Random(seed)
     for (let round = 0; round < 30; round++) {
       const replica = new Replica(make())
-      const run = (most: number) => {
-        for (let i = random.below(most + 1); i > 0; i--) replica.run(...groupsOf(command, random))
+      const run = (max: number) => {
+        for (let i = random.below(max + 1); i > 0; i--) replica.run(...groupsOf(command, random))
       }
       run(100)
       const hash = replica.executor.stateHash()
-      const image = replica.executor.capture()
-      assert.is(image.stopped, stopped)
+      const snapshot = replica.executor.capture()
+      assert.is(snapshot.stopped, stopped)
       const read = new Map<string, Uint8Array[]>()
-      for (const { name, chunks } of image.sections) {
+      for (const { name, chunks } of snapshot.sections) {
         run(20)
         read.set(name, [])
         for (const chunk of chunks) {
@@ -66,8 +66,8 @@ for (const { make, command, stopped } of MACHINES) {
           run(10)
         }
       }
-      image.release()
-      assert.is(image.waitingBytes, 0)
+      snapshot.release()
+      assert.is(snapshot.waitingBytes, 0)
       const copy = new Replica(make())
       copy.executor.restore((name) => read.get(name) as Uint8Array[])
       assert.is(copy.executor.stateHash(), hash, `seed ${seed}, round ${round}`)
@@ -106,12 +106,12 @@ test('a machine without capture is copied at once, in full-sized chunks', () => 
     },
     restore: () => {},
   }
-  const image: ExecutionSnapshot = new Replica(machine).executor.capture()
-  assert.ok(image.stopped)
-  assert.is(image.waitingBytes, 200_000)
-  const sizes = [...(image.sections[0]?.chunks ?? [])].map(({ length }) => length)
+  const snapshot: ExecutionSnapshot = new Replica(machine).executor.capture()
+  assert.ok(snapshot.stopped)
+  assert.is(snapshot.waitingBytes, 200_000)
+  const sizes = [...(snapshot.sections[0]?.chunks ?? [])].map(({ length }) => length)
   assert.equal(sizes, [65_536, 65_536, 65_536, 200_000 - 3 * 65_536])
-  assert.is(image.waitingBytes, 0)
+  assert.is(snapshot.waitingBytes, 0)
 })
 
 test.run()

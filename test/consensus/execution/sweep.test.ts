@@ -183,7 +183,7 @@ test('a client cannot ask for a sweep', () => {
 test('a replica proposes one sweep at a time, when a table is full or has grown enough', () => {
   const table = new SessionTable({ ...LIMITS, sessions: 16 })
   const proposed: number[] = []
-  let answer = (): void => {}
+  let response = (): void => {}
   const limits = new WriteLimits(table, false)
   const sweeper = new Sweeper({
     sessions: table,
@@ -197,7 +197,7 @@ test('a replica proposes one sweep at a time, when a table is full or has grown 
         const reader = new GroupReader()
         reader.open(command, 0)
         proposed.push(reader.first)
-        answer = () => respond({ outcome: 'unknown', code: 'timeout', message: '' })
+        response = () => respond({ outcome: 'unknown', code: 'timeout', message: '' })
       },
     },
   })
@@ -206,7 +206,7 @@ test('a replica proposes one sweep at a time, when a table is full or has grown 
   sweeper.poll(1)
   sweeper.poll(2)
   assert.equal(proposed, [0], 'an eighth has come')
-  answer()
+  response()
   table.sweep(0)
   sweeper.poll(2)
   for (let i = 0; i < 3; i++) table.open(`b${i}`)
@@ -214,7 +214,7 @@ test('a replica proposes one sweep at a time, when a table is full or has grown 
   assert.equal(proposed, [0], 'not so soon again')
   sweeper.poll(6000)
   assert.equal(proposed, [0, 1])
-  answer()
+  response()
   table.sweep(1)
   sweeper.poll(6000)
   for (let i = 0; i < 11; i++) table.open(`c${i}`)

@@ -84,9 +84,9 @@ function render(variants: (typeof VARIANTS)[string]): string {
       const then = outcome(state, variant, wasmEngine)
       groups.set(then, [...(groups.get(then) ?? []), state.name])
     }
-    const most = Math.max(...[...groups.values()].map((states) => states.length))
+    const max = Math.max(...[...groups.values()].map((states) => states.length))
     const given = (states: string[]): string =>
-      states.length === most && most > STATES.length / 2 ? ANY_OTHER : states.join(', ')
+      states.length === max && max > STATES.length / 2 ? ANY_OTHER : states.join(', ')
     const cells = [...groups].map(([then, states]) => `  given ${given(states)}\n    then ${then}\n`)
     return `when ${variant.when}\n${cells.join('')}`
   })

@@ -24,12 +24,15 @@ function directory(of: number): Uint8Array {
 }
 
 /** The incarnation of an initial member. */
-const ofFounder = ({ id }: MemberInfo) => directory(id + 1)
+const initialIncarnation = ({ id }: MemberInfo) => directory(id + 1)
 
 /** The epoch after bootstrap, with the same members. */
 function later(count: number): Membership {
-  const founders = members(count).members.map((member) => ({ ...member, incarnation: ofFounder(member) }))
-  return membership(1, founders)
+  const initialMembers = members(count).members.map((member) => ({
+    ...member,
+    incarnation: initialIncarnation(member),
+  }))
+  return membership(1, initialMembers)
 }
 
 function learner(of: number) {
@@ -41,7 +44,7 @@ function ids({ members }: Membership): number[] {
 }
 
 function refused(current: Membership, change: MembershipChange, why: RegExp): void {
-  throws(() => applyChange(current, change, ofFounder), ['bad_change', why], String(why))
+  throws(() => applyChange(current, change, initialIncarnation), ['bad_change', why], String(why))
 }
 
 test('an added replica comes last, with an unused id', () => {
@@ -51,7 +54,7 @@ test('an added replica comes last, with an unused id', () => {
 })
 
 test('the first change records the incarnations of the initial members', () => {
-  const next = applyChange(members(3), { kind: 'add', learner: learner(50) }, ofFounder)
+  const next = applyChange(members(3), { kind: 'add', learner: learner(50) }, initialIncarnation)
   assert.is(next.epoch, 1)
   assert.equal(
     next.members.map(({ incarnation }) => incarnation),
@@ -72,14 +75,14 @@ test('the id of a removed member is not used again', () => {
 })
 
 test('a rollover keeps the members in their rows, and records their incarnations', () => {
-  const founders = members(3)
-  const next = rolledOver(founders, ofFounder)
+  const initialMembers = members(3)
+  const next = rolledOver(initialMembers, initialIncarnation)
   assert.equal([next.epoch, ids(next), next.nextId], [1, [0, 1, 2], 3])
-  assert.ok(mayFollow(founders, next))
+  assert.ok(mayFollow(initialMembers, next))
   const again = rolledOver(next, ({ incarnation }) => incarnation as Uint8Array)
   assert.equal(again.members, next.members)
   assert.ok(mayFollow(next, again))
-  assert.not.ok(mayFollow(founders, again))
+  assert.not.ok(mayFollow(initialMembers, again))
 })
 
 test('a replacement takes the row of the replaced member, in one step, even at the same address', () => {
@@ -128,9 +131,9 @@ test('a full cluster refuses an addition, but allows a replacement', () => {
 test('the cluster stays read-only through other changes, until writes are enabled again', () => {
   const ended = applyChange(later(3), { kind: 'writes', isReadOnly: true })
   assert.equal([ended.epoch, ids(ended), ended.isReadOnly], [2, [0, 1, 2], true])
-  assert.not(isSameMembership(ended, rolledOver(later(3), ofFounder)), 'an epoch of its own')
+  assert.not(isSameMembership(ended, rolledOver(later(3), initialIncarnation)), 'an epoch of its own')
   const others = [
-    rolledOver(ended, ofFounder),
+    rolledOver(ended, initialIncarnation),
     ...(
       [
         { kind: 'add', learner: learner(50) },

@@ -133,7 +133,7 @@ function play(run: Run, steps: number): void {
  */
 function preAcceptSome({ cluster, random }: Run): void {
   for (const replica of cluster.replicas) if (replica.unsynced > 0) replica.sync()
-  const [heard, answered] = [random.pick([0.5, 0.8, 1]), random.pick([0, 0.5, 1])]
+  const [heard, responded] = [random.pick([0.5, 0.8, 1]), random.pick([0, 0.5, 1])]
   const deliver = (type: number, chance: number): void => {
     const sent = cluster.find({ type })
     while (sent.length > 0) {
@@ -143,7 +143,7 @@ function preAcceptSome({ cluster, random }: Run): void {
     for (const replica of cluster.replicas) if (replica.unsynced > 0) replica.sync()
   }
   deliver(MessageType.preAccept, heard)
-  deliver(MessageType.preAcceptOk, answered)
+  deliver(MessageType.preAcceptOk, responded)
 }
 
 /** One to four instances, mostly of different rows. */

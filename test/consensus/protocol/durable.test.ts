@@ -15,7 +15,7 @@ import { Story } from './story.ts'
  */
 const test = suite('durability')
 
-type Forgets = (record: JournalRecord) => boolean
+type Loses = (record: JournalRecord) => boolean
 
 interface Run {
   readonly title: string
@@ -24,7 +24,7 @@ interface Run {
   readonly replicas: number
   /** Nothing waits for these records, so a crash may lose them on the good disk, too. */
   readonly lazy?: keyof typeof RecordType
-  readonly play: (story: Story, forgets: Forgets) => void
+  readonly play: (story: Story, loses: Loses) => void
   readonly outcomes: Readonly<Record<string, string>>
 }
 
@@ -48,12 +48,12 @@ const RUNS: readonly Run[] = [
     record: 'com',
     violation: /Agreement/,
     replicas: 3,
-    play: (story, forgets) => {
+    play: (story, loses) => {
       story.propose(0, 'a')
       story.preAccept(0, [1])
       story.preAcceptOk(0, [1])
       story.lose()
-      story.restart(0, forgets)
+      story.restart(0, loses)
       story.begin(0, 2)
       story.deliverAmong(0, 2)
     },
@@ -64,12 +64,12 @@ const RUNS: readonly Run[] = [
     record: 'pre',
     violation: /Agreement/,
     replicas: 3,
-    play: (story, forgets) => {
+    play: (story, loses) => {
       story.propose(0, 'a')
       story.preAccept(0, [1])
       story.preAcceptOk(0, [1])
       story.lose()
-      story.restart(1, forgets)
+      story.restart(1, loses)
       story.begin(0, 2)
       story.deliverAmong(1, 2)
     },
@@ -81,11 +81,11 @@ const RUNS: readonly Run[] = [
     lazy: 'com',
     violation: /Agreement/,
     replicas: 3,
-    play: (story, forgets) => {
+    play: (story, loses) => {
       slow(story)
       story.accept(0, 0, [1])
       story.lose()
-      story.restart(0, forgets)
+      story.restart(0, loses)
       story.begin(0, 2)
       story.deliverAmong(0, 2)
     },
@@ -96,11 +96,11 @@ const RUNS: readonly Run[] = [
     record: 'acc',
     violation: /Agreement/,
     replicas: 3,
-    play: (story, forgets) => {
+    play: (story, loses) => {
       slow(story)
       story.accept(0, 0, [1])
       story.lose()
-      story.restart(1, forgets)
+      story.restart(1, loses)
       story.begin(0, 2)
       story.deliverAmong(1, 2)
     },
@@ -111,12 +111,12 @@ const RUNS: readonly Run[] = [
     record: 'bal',
     violation: /Agreement/,
     replicas: 3,
-    play: (story, forgets) => {
+    play: (story, loses) => {
       slow(story)
       story.begin(0, 2)
       story.deliver({ type: recover, to: 1 })
       story.deliver({ type: MessageType.recoverOk, to: 2 })
-      story.restart(1, forgets)
+      story.restart(1, loses)
       story.deliver({ type: accept, from: 0, to: 1 })
       for (const sent of story.cluster.find({ type: acceptOk, to: 0 })) story.cluster.deliver(sent)
       story.lose({ from: 0 })
@@ -129,14 +129,14 @@ const RUNS: readonly Run[] = [
     record: 'val',
     violation: /Visibility/,
     replicas: 5,
-    play: (story, forgets) => {
+    play: (story, loses) => {
       story.propose(0, 'a')
       story.preAccept(0, [1])
       story.lose()
       story.recover(0, 1, [2, 3])
       story.validate(0, 1, [2, 3])
-      story.restart(2, forgets)
-      story.restart(3, forgets)
+      story.restart(2, loses)
+      story.restart(3, loses)
       for (const id of [2, 3]) story.announce(id, 4)
       story.propose(4, 'a')
       story.preAccept(4, [2, 3])
@@ -150,18 +150,18 @@ const RUNS: readonly Run[] = [
 
 for (const { title, record, lazy, violation, replicas, play, outcomes } of RUNS) {
   for (const maker of engineMakers) {
-    const forgets =
-      (...types: (keyof typeof RecordType | undefined)[]): Forgets =>
+    const loses =
+      (...types: (keyof typeof RecordType | undefined)[]): Loses =>
       ({ type }) =>
         types.some((name) => name !== undefined && RecordType[name] === type)
 
     test(`${title} (${maker.kind})`, () => {
-      const story = playOn(maker, replicas, (s) => new Observer(s.cluster), play, forgets(lazy))
+      const story = playOn(maker, replicas, (s) => new Observer(s.cluster), play, loses(lazy))
       for (const [id, outcome] of Object.entries(outcomes)) assert.is(story.outcome(id), outcome)
     })
 
     test(`… and a disk that loses ${record.toUpperCase()} shows it (${maker.kind})`, () => {
-      throws(() => playOn(maker, replicas, () => {}, play, forgets(lazy, record)), violation)
+      throws(() => playOn(maker, replicas, () => {}, play, loses(lazy, record)), violation)
     })
   }
 }
@@ -193,11 +193,11 @@ function playOn(
   replicas: number,
   watch: (story: Story) => void,
   play: Run['play'],
-  forgets: Forgets,
+  loses: Loses,
 ): Story {
   const story = new Story(replicas, maker)
   watch(story)
-  play(story, forgets)
+  play(story, loses)
   story.settle()
   return story
 }

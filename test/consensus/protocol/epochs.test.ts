@@ -15,7 +15,7 @@ import { throws } from '../../support/throws.ts'
 
 const test = suite('epochs')
 
-const FOUNDERS = members(3)
+const INITIAL_MEMBERS = members(3)
 
 function directory(of: number): Uint8Array {
   return new Uint8Array(INCARNATION_BYTES).fill(of)
@@ -25,26 +25,26 @@ function after(current: Membership, change: MembershipChange): Membership {
   return applyChange(current, change, ({ id }: MemberInfo) => directory(id + 1))
 }
 
-const joiner = { address: 'joiner:7100', incarnation: directory(50) }
-const without2 = after(FOUNDERS, { kind: 'remove', id: 2 })
-const with3 = after(FOUNDERS, { kind: 'add', learner: joiner })
+const learner = { address: 'joiner:7100', incarnation: directory(50) }
+const without2 = after(INITIAL_MEMBERS, { kind: 'remove', id: 2 })
+const with3 = after(INITIAL_MEMBERS, { kind: 'add', learner })
 
 test('the first Reconfigure closes the epoch, and nothing of it executes afterwards', () => {
-  const epochs = new Epochs(FOUNDERS, 0)
+  const epochs = new Epochs(INITIAL_MEMBERS, 0)
   assert.equal([epochs.isOpen, epochs.next, epochs.row], [true, null, 0])
   assert.ok(epochs.executed(without2))
   assert.equal([epochs.isOpen, epochs.next], [false, without2])
 })
 
 test('a second Reconfigure in an epoch is void, whatever it says', () => {
-  const epochs = new Epochs(FOUNDERS, 0)
+  const epochs = new Epochs(INITIAL_MEMBERS, 0)
   epochs.executed(without2)
   for (const second of [with3, without2]) assert.not(epochs.executed(second))
   assert.is(epochs.next, without2)
 })
 
 test('a Reconfigure of another epoch is void, and closes nothing', () => {
-  const epochs = new Epochs(FOUNDERS, 0)
+  const epochs = new Epochs(INITIAL_MEMBERS, 0)
   const ofLater = applyChange(without2, { kind: 'remove', id: 1 })
   assert.not(epochs.executed(ofLater))
   assert.ok(epochs.isOpen)
@@ -56,7 +56,7 @@ test('a Reconfigure of another epoch is void, and closes nothing', () => {
 })
 
 test('the epoch changes when its closing checkpoint is durable, not before', () => {
-  const epochs = new Epochs(FOUNDERS, 1)
+  const epochs = new Epochs(INITIAL_MEMBERS, 1)
   epochs.executed(without2)
   assert.is(epochs.members.epoch, 0)
   assert.ok(epochs.holds(without2))
@@ -64,26 +64,26 @@ test('the epoch changes when its closing checkpoint is durable, not before', () 
 })
 
 test('a checkpoint of the present epoch, or of an earlier one, begins no epoch', () => {
-  const epochs = new Epochs(FOUNDERS, 1)
-  assert.not(epochs.holds(FOUNDERS))
+  const epochs = new Epochs(INITIAL_MEMBERS, 1)
+  assert.not(epochs.holds(INITIAL_MEMBERS))
   epochs.executed(without2)
-  assert.not(epochs.holds(FOUNDERS))
+  assert.not(epochs.holds(INITIAL_MEMBERS))
   assert.not(epochs.isOpen, 'the Reconfigure that executed still counts')
   epochs.holds(without2)
-  for (const earlier of [FOUNDERS, without2]) assert.not(epochs.holds(earlier))
+  for (const earlier of [INITIAL_MEMBERS, without2]) assert.not(epochs.holds(earlier))
 })
 
 test('a replica that is behind enters a later epoch with the checkpoint of a peer, over several epochs at once', () => {
-  const epochs = new Epochs(FOUNDERS, 1)
-  const later = applyChange(applyChange(without2, { kind: 'add', learner: joiner }), { kind: 'remove', id: 0 })
+  const epochs = new Epochs(INITIAL_MEMBERS, 1)
+  const later = applyChange(applyChange(without2, { kind: 'add', learner }), { kind: 'remove', id: 0 })
   assert.ok(epochs.holds(later))
   assert.equal([epochs.members, epochs.row, epochs.isOpen], [later, 0, true])
 })
 
 test('rows follow the positions in each epoch', () => {
-  const without0 = after(FOUNDERS, { kind: 'remove', id: 0 })
+  const without0 = after(INITIAL_MEMBERS, { kind: 'remove', id: 0 })
   const rows = [0, 1, 2].map((id) => {
-    const epochs = new Epochs(FOUNDERS, id)
+    const epochs = new Epochs(INITIAL_MEMBERS, id)
     epochs.holds(without0)
     return epochs.row
   })
@@ -91,14 +91,14 @@ test('rows follow the positions in each epoch', () => {
 })
 
 test('another membership for the same epoch is a contradiction', () => {
-  const epochs = new Epochs(FOUNDERS, 0)
+  const epochs = new Epochs(INITIAL_MEMBERS, 0)
   epochs.executed(without2)
   throws(() => epochs.holds(with3), /same members everywhere/)
 })
 
 test('a removed replica stays until a quorum of the next epoch holds the checkpoint durably', () => {
-  const epochs = new Epochs(FOUNDERS, 2)
-  const replaced = after(FOUNDERS, { kind: 'replace', id: 2, learner: joiner })
+  const epochs = new Epochs(INITIAL_MEMBERS, 2)
+  const replaced = after(INITIAL_MEMBERS, { kind: 'replace', id: 2, learner })
   epochs.executed(replaced)
   for (const id of [0, 1, 3]) epochs.heard(id, 1)
   assert.not(epochs.mayLeave, 'it is still a member')
@@ -118,14 +118,14 @@ test('a removed replica stays until a quorum of the next epoch holds the checkpo
 })
 
 test('a member never leaves, however many hold the checkpoint', () => {
-  const epochs = new Epochs(FOUNDERS, 0)
+  const epochs = new Epochs(INITIAL_MEMBERS, 0)
   epochs.holds(without2)
   epochs.heard(1, 1)
   assert.equal([epochs.membersWithoutCheckpoint, epochs.mayLeave], [[], false])
 })
 
 test('the holders of a checkpoint are counted separately in each epoch', () => {
-  const epochs = new Epochs(FOUNDERS, 2)
+  const epochs = new Epochs(INITIAL_MEMBERS, 2)
   epochs.holds(with3)
   for (const id of [0, 1, 3]) epochs.heard(id, 1)
   const removed = applyChange(with3, { kind: 'remove', id: 2 })
@@ -134,7 +134,7 @@ test('the holders of a checkpoint are counted separately in each epoch', () => {
 })
 
 test('two members of a pair both hold it before the third may go', () => {
-  const epochs = new Epochs(FOUNDERS, 2)
+  const epochs = new Epochs(INITIAL_MEMBERS, 2)
   epochs.holds(without2)
   epochs.heard(0, 1)
   assert.not(epochs.mayLeave)

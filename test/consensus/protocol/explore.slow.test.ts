@@ -6,7 +6,7 @@ import { freshSeed } from '../../support/random.ts'
 import { rounds, volume } from '../../support/volumes.ts'
 import { duel } from './duel.ts'
 import { explore } from './explore.ts'
-import { lapse } from './lapse.ts'
+import { runWithLostWrites } from './lost-writes.ts'
 import { ENDS } from './observer.ts'
 
 const test = suite('random runs')
@@ -70,7 +70,7 @@ test('many recoverers decide one outcome, from a fresh seed (scenario 22, wasm)'
 })
 
 test('records lost in a restart change no outcome, from a fresh seed (reference)', () => {
-  campaign(fresh, rounds(125), (seed) => lapse(seed, referenceEngine.make))
+  campaign(fresh, rounds(125), (seed) => runWithLostWrites(seed, referenceEngine.make))
 })
 
 test('both engines lead to the same run', () => {

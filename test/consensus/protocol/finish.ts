@@ -16,11 +16,11 @@ export function finish(cluster: Cluster, random: Random): void {
 }
 
 /** Far longer than any pause between two tries. */
-const PATIENCE_MS = 1000
+const TIMEOUT_MS = 1000
 
 function settle(cluster: Cluster): void {
   const live = cluster.replicas.filter((replica) => replica.up)
-  const end = cluster.nowMs + PATIENCE_MS
+  const end = cluster.nowMs + TIMEOUT_MS
   deliverAndSync(cluster, live)
   while (!live.every((replica) => isDecided(cluster, replica))) {
     if (cluster.nowMs > end) throw new Error(`undecided: ${undecided(cluster, live)}`)

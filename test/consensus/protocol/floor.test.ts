@@ -27,7 +27,7 @@ function pass(cluster: Cluster, ms = 1000): void {
 }
 
 /** 0.1 to 0.`count` write the key, are executed everywhere, and are truncated. */
-function forgotten(cluster: Cluster, key: string, count = 1): void {
+function executeAndTruncate(cluster: Cluster, key: string, count = 1): void {
   for (let i = 0; i < count; i++) {
     cluster.replica(0).propose(batch(`old ${i}`, key))
     cluster.deliverAll()
@@ -37,7 +37,7 @@ function forgotten(cluster: Cluster, key: string, count = 1): void {
 }
 
 /** All replicas truncate 0.1, and receive nothing about 1.1. */
-function forgetAround(cluster: Cluster): void {
+function truncateAround(cluster: Cluster): void {
   for (let round = 0; round < 8; round++) {
     cluster.nowMs += 100
     for (const replica of cluster.replicas) {
@@ -60,7 +60,7 @@ const GONE = { epoch: 0, row: 0, slot: 1 } as const
 
 each('instances that every member has executed are truncated from engine, rows and index', (maker) => {
   const cluster = clusterOf(3, maker)
-  forgotten(cluster, 'a', 20)
+  executeAndTruncate(cluster, 'a', 20)
   for (const { core, engine } of cluster.replicas) {
     assert.is(core.instance(0, 20), undefined)
     assert.equal(engine.conflicts(1, 1, batch('c', 'a').footprint, [0, 0, 0]), [])
@@ -77,7 +77,7 @@ each('3: a late PreAccept gets dependencies on the instances that were truncated
   // 0 and 2 commit γ, which does not depend on δ, and all replicas execute it.
   cluster.replica(0).propose(batch('γ', 'a'))
   cluster.deliverAll(({ message }) => message.type !== preAccept || message.row === 0)
-  forgetAround(cluster)
+  truncateAround(cluster)
   cluster.deliver(late)
   cluster.deliverAll(({ to, message }) => to === 1 && message.type === preAcceptOk)
   // If 1 has committed δ without γ, no peer learns that. 0 knows γ again after a restart, and recovers δ.
@@ -95,7 +95,7 @@ each('3: a late PreAccept gets dependencies on the instances that were truncated
 
 each('a proposal depends on everything that peers may have truncated, and stays on the fast path', (maker) => {
   const cluster = clusterOf(3, maker)
-  forgotten(cluster, 'a', 3)
+  executeAndTruncate(cluster, 'a', 3)
   const before = cluster.replica(1).core.counts.fast
   const instance = cluster.replica(1).propose(batch('new', 'a'))
   assert.equal(instance.initDeps, [3, 0, 0])
@@ -127,7 +127,7 @@ each('a proposal that waits for a slow disk stays on the fast path', (maker) => 
 
 each('vectors that are adopted are never raised', (maker) => {
   const cluster = clusterOf(3, maker)
-  forgotten(cluster, 'a', 3)
+  executeAndTruncate(cluster, 'a', 3)
   const about = { epoch: 0, row: 2, slot: 1, ballot: 3, deps: [0, 0, 0], batch: batch('δ', 'a') }
   const { core } = cluster.replica(1)
   cluster.replica(1).receive(2, { type: accept, ...about, command: CommandKind.batch })
@@ -148,7 +148,7 @@ each('an instance validated after a truncation keeps its dependencies and its ou
   cluster.messages = []
   cluster.replica(0).propose(batch('old', 'b'))
   cluster.deliverAll()
-  forgetAround(cluster)
+  truncateAround(cluster)
   cluster.crash(1)
   cluster.messages = []
   for (const isHeard of [false, true]) {
@@ -164,7 +164,7 @@ each('an instance validated after a truncation keeps its dependencies and its ou
 
 each('a request about a truncated instance gets Truncated, never a vote', (maker) => {
   const cluster = clusterOf(3, maker)
-  forgotten(cluster, 'a')
+  executeAndTruncate(cluster, 'a')
   const requests: Message[] = [
     { type: preAccept, ...GONE, mode: 0, initDeps: [0, 0, 0], batch: batch('γ', 'a') },
     { type: accept, ...GONE, ballot: 0, command: CommandKind.batch, deps: [0, 0, 0], batch: null },
@@ -187,7 +187,7 @@ each('a request about a truncated instance gets Truncated, never a vote', (maker
 
 each('Commits and responses about truncated instances are ignored', (maker) => {
   const cluster = clusterOf(3, maker)
-  forgotten(cluster, 'a')
+  executeAndTruncate(cluster, 'a')
   const replies: Message[] = [
     { type: commit, ...GONE, ballot: 0, command: CommandKind.batch, deps: [0, 0, 0], batch: batch('γ', 'a') },
     { type: preAcceptOk, ...GONE, ok: true, deps: [0, 0, 0] },
@@ -206,7 +206,7 @@ each('Commits and responses about truncated instances are ignored', (maker) => {
 
 each('a range that is asked for gets one Truncated, and the Commits that are left', (maker) => {
   const cluster = clusterOf(3, maker)
-  forgotten(cluster, 'a', 5)
+  executeAndTruncate(cluster, 'a', 5)
   cluster.replica(0).propose(batch('new', 'a'))
   cluster.deliverAll()
   cluster.replica(1).receive(2, { type: ask, ...GONE, count: 10 })
@@ -248,8 +248,8 @@ each('truncation waits for the announcements of live peers, whose proposals woul
       const { message } = sent
       if (message.type !== MessageType.heartbeat) continue
       cluster.drop(sent)
-      const told = isOf2(sent.from, message.type) ? { ...message, floor: [0, 0, 0] } : message
-      cluster.replica(sent.to).receive(sent.from, told)
+      const reported = isOf2(sent.from, message.type) ? { ...message, floor: [0, 0, 0] } : message
+      cluster.replica(sent.to).receive(sent.from, reported)
     }
   }
   for (const id of [0, 1]) {
@@ -263,19 +263,19 @@ each('nothing is truncated while a snapshot is read', (maker) => {
   const cluster = clusterOf(3, maker)
   cluster.replica(0).propose(batch('γ', 'a'))
   cluster.deliverAll()
-  const image = cluster.replica(1).core.snapshot()
+  const snapshot = cluster.replica(1).core.snapshot()
   pass(cluster)
   assert.equal(cluster.replica(0).core.dropped, [1, 0, 0])
   assert.equal(cluster.replica(1).core.dropped, [0, 0, 0])
-  assert.is([...image.parts()].length, 2)
-  image.release()
+  assert.is([...snapshot.parts()].length, 2)
+  snapshot.release()
   pass(cluster)
   assert.equal(cluster.replica(1).core.dropped, [1, 0, 0])
 })
 
 each('a restart loses nothing that is needed, and truncates again what every member has executed', (maker) => {
   const cluster = clusterOf(3, maker)
-  forgotten(cluster, 'a', 5)
+  executeAndTruncate(cluster, 'a', 5)
   for (const id of [0, 1, 2]) {
     cluster.crash(id)
     cluster.restart(id)
@@ -307,17 +307,17 @@ each('Validate reports an executed instance as committed, unless it is a no-op o
     ballot: 3,
     batch: batch('0.1', 'a'),
   } as const
-  const answer = () => {
+  const response = () => {
     cluster.messages = []
     replica.receive(2, validation)
     const [message] = sentBy(cluster, 1, validateOk)
     return message?.type === validateOk ? message.conflicts : null
   }
   replica.receive(2, { type: recover, epoch: 0, row: 0, slot: 1, ballot: 3 })
-  assert.equal(answer(), [])
+  assert.equal(response(), [])
   replica.receive(4, { type: commit, ...decided, row: 4, command: CommandKind.batch, batch: batch('4.1', 'a') })
   assert.ok(replica.core.executed.has(3, 1) && replica.core.executed.has(4, 1))
-  assert.equal(answer(), [{ row: 4, slot: 1, phase: Phase.committed }])
+  assert.equal(response(), [{ row: 4, slot: 1, phase: Phase.committed }])
 })
 
 each('a replica whose backoff grew in a long partition retries soon after the link is back', (maker) => {

@@ -99,17 +99,17 @@ function without2(cluster: Cluster, names: readonly string[]): void {
 
 each('a checkpoint that was begun before a second install does not make that durable', (maker) => {
   const cluster = new Cluster({ replicas: 3, makeEngine: maker.make })
-  const [giver, , replica] = cluster.replicas
-  if (giver === undefined || replica === undefined) throw new Error('there are three')
+  const [sender, , replica] = cluster.replicas
+  if (sender === undefined || replica === undefined) throw new Error('there are three')
   without2(cluster, ['p', 'q'])
-  replica.install(giver)
+  replica.install(sender)
   const first = replica.checkpoint()
-  const image = replica.core.snapshot()
-  image.release()
+  const snapshot = replica.core.snapshot()
+  snapshot.release()
   first.write()
   without2(cluster, ['r', 's'])
-  replica.install(giver)
-  replica.core.settled(image.head)
+  replica.install(sender)
+  replica.core.settled(snapshot.head)
   assert.ok(replica.core.durably.isBlocked)
   cluster.replica(1).propose(batch('z', 'a'))
   pass(cluster, 2000)
@@ -117,7 +117,7 @@ each('a checkpoint that was begun before a second install does not make that dur
   cluster.crash(2)
   cluster.restart(2)
   pass(cluster, 2000)
-  replica.install(giver)
+  replica.install(sender)
   pass(cluster, 2000)
   assert.equal(replica.executed.at(-1), 'z')
 })

@@ -36,7 +36,7 @@ function pass(cluster: Cluster, ms = 500): void {
 }
 
 /** 0 and 1 execute the batches while 2 is down, and replace their journals with checkpoints. */
-function goOnWithout2(cluster: Cluster, names: readonly string[], key = 'a'): void {
+function continueWithout2(cluster: Cluster, names: readonly string[], key = 'a'): void {
   cluster.crash(2)
   for (const name of names) {
     cluster.replica(0).propose(batch(name, key))
@@ -59,7 +59,7 @@ function behind(maker: EngineMaker): Cluster {
   cluster.replica(2).propose(batch('before', 'a'))
   cluster.deliverAll()
   pass(cluster, 200)
-  goOnWithout2(cluster, NAMES)
+  continueWithout2(cluster, NAMES)
   cluster.restart(2)
   pass(cluster)
   assert.equal(cluster.replica(2).executed, ['before'])
@@ -133,7 +133,7 @@ each('a second install waits for a checkpoint as well', (maker) => {
 
 each('a checkpoint with another outcome than the one known here stops the replica', (maker) => {
   const cluster = behind(maker)
-  const image = cluster.replica(0).image()
+  const snapshot = cluster.replica(0).image()
   const replica = cluster.replica(2)
   const wrong = {
     type: commit,
@@ -146,7 +146,7 @@ each('a checkpoint with another outcome than the one known here stops the replic
     batch: null,
   }
   replica.core.receive(1, wrong)
-  throws(() => replica.installImage(image), /a different outcome/)
+  throws(() => replica.installImage(snapshot), /a different outcome/)
 })
 
 each('a replica killed before its own checkpoint is complete rolls back, and installs again', (maker) => {
@@ -175,33 +175,33 @@ each('a checkpoint that lacks locally executed instances is never installed', (m
 
 each('a replica keeps its own promises and votes, and ignores those of the sender', (maker) => {
   const cluster = behind(maker)
-  const [giver, replica] = [cluster.replica(0), cluster.replica(2)]
+  const [sender, replica] = [cluster.replica(0), cluster.replica(2)]
   // 2 has voted for 1.1 in ballot 3, the sender in ballot 5; 0.9 is promised only here, 0.8 only there.
   const about = { epoch: 0, row: 1, slot: 1, command: CommandKind.batch, deps: [5, 0, 1], batch: batch('η', 'a') }
   replica.receive(2, { type: accept, ...about, ballot: 3 })
-  giver.receive(1, { type: accept, ...about, ballot: 5 })
+  sender.receive(1, { type: accept, ...about, ballot: 5 })
   replica.receive(1, { type: recover, epoch: 0, row: 0, slot: 6, ballot: 5 })
-  giver.receive(1, { type: recover, epoch: 0, row: 0, slot: 7, ballot: 8 })
-  replica.install(giver)
+  sender.receive(1, { type: recover, epoch: 0, row: 0, slot: 7, ballot: 8 })
+  replica.install(sender)
   assert.equal([replica.core.instance(1, 1)?.voteBallot, replica.core.instance(1, 1)?.phase], [3, Phase.accepted])
   assert.is(replica.core.instance(0, 6)?.ballot, 5)
   assert.is(replica.core.instance(0, 7), undefined)
   cluster.messages = []
   replica.receive(0, { type: recover, epoch: 0, row: 1, slot: 1, ballot: 7 })
-  const [answer] = sentBy(cluster, 2, recoverOk) as RecoverOk[]
-  assert.equal([answer?.voteBallot, answer?.phase], [3, Phase.accepted])
+  const [response] = sentBy(cluster, 2, recoverOk) as RecoverOk[]
+  assert.equal([response?.voteBallot, response?.phase], [3, Phase.accepted])
 })
 
 each('what is committed here and not in the checkpoint executes again, in order', (maker) => {
   const cluster = behind(maker)
   const replica = cluster.replica(2)
-  const image = cluster.replica(0).image()
+  const snapshot = cluster.replica(0).image()
   // This instance depends on the missing ones, so it cannot execute here before the install.
   cluster.replica(1).propose(batch('after', 'a'))
   cluster.deliverAll()
   assert.ok(replica.core.instance(1, 1)?.committed)
   assert.equal(replica.executed, ['before'])
-  replica.installImage(image)
+  replica.installImage(snapshot)
   assert.equal(replica.executed, ['before', ...NAMES, 'after'])
   cluster.check()
 })
@@ -268,7 +268,7 @@ function someRun(random: Random, maker: EngineMaker): number {
   const replicas = random.pick([3, 5])
   const timing = { retryMs: 20, recoverMs: 30, lazyMs: random.pick([0, 30]) }
   const cluster = new Cluster({ replicas, makeEngine: maker.make, random: random.next, timing })
-  const images: { from: number; image: ReturnType<TestReplica['image']> }[] = []
+  const snapshots: { from: number; snapshot: ReturnType<TestReplica['image']> }[] = []
   let installs = 0
   let [down, downSteps] = [-1, 0]
   for (let step = 0; step < 400; step++) {
@@ -282,11 +282,11 @@ function someRun(random: Random, maker: EngineMaker): number {
     } else if (choice < 0.34) {
       replica.checkpoint().write()
       replica.trim()
-    } else if (choice < 0.4) images.push({ from: replica.id, image: replica.image() })
-    else if (choice < 0.46 && images.length > 0) {
-      const { from, image } = random.pick(images)
-      if (from === replica.id || !replica.mayInstall(image)) continue
-      replica.installImage(image)
+    } else if (choice < 0.4) snapshots.push({ from: replica.id, snapshot: replica.image() })
+    else if (choice < 0.46 && snapshots.length > 0) {
+      const { from, snapshot } = random.pick(snapshots)
+      if (from === replica.id || !replica.mayInstall(snapshot)) continue
+      replica.installImage(snapshot)
       installs++
     } else if (choice < 0.48 && replica.core.durably.isBlocked) {
       replica.checkpoint().write()
@@ -312,9 +312,9 @@ function someRun(random: Random, maker: EngineMaker): number {
     pass(cluster, 300)
     for (const replica of cluster.replicas) {
       const given = replica.core.peersWithCheckpoint.map((row) => cluster.replica(row).image())
-      const image = given.find((image) => replica.mayInstall(image))
-      if (image === undefined) continue
-      replica.installImage(image)
+      const snapshot = given.find((snapshot) => replica.mayInstall(snapshot))
+      if (snapshot === undefined) continue
+      replica.installImage(snapshot)
       replica.checkpoint().write()
       replica.settle()
       installs++

@@ -36,15 +36,15 @@ function keepCheckpoint(replica: TestReplica): void {
 /**
  * Each replica that needs a checkpoint requests one from its peers, and installs it if it contains its executed set.
  */
-function giveCheckpoints(cluster: Cluster): void {
-  for (const asker of cluster.replicas.filter(({ up }) => up)) {
-    for (const giver of asker.core.peersWithCheckpoint.map((id) => cluster.replica(id))) {
-      if (!giver.up || asker.core.lackingFrom(giver.id) === null) continue
-      const image = giver.image()
-      if (!asker.mayInstall(image)) giver.core.refusedCheckpoint(asker.id, true)
+function transferCheckpoints(cluster: Cluster): void {
+  for (const receiver of cluster.replicas.filter(({ up }) => up)) {
+    for (const sender of receiver.core.peersWithCheckpoint.map((id) => cluster.replica(id))) {
+      if (!sender.up || receiver.core.lackingFrom(sender.id) === null) continue
+      const snapshot = sender.image()
+      if (!receiver.mayInstall(snapshot)) sender.core.refusedCheckpoint(receiver.id, true)
       else {
-        asker.installImage(image)
-        keepCheckpoint(asker)
+        receiver.installImage(snapshot)
+        keepCheckpoint(receiver)
       }
     }
   }
@@ -60,12 +60,12 @@ each('two take the checkpoints of two others, which crash: what each has voted f
   for (const replica of [a, b, e]) keepCheckpoint(replica)
   commitAlone(cluster, 0, 'z', [1, 2])
   commitAlone(cluster, 1, 'y', [0, 3])
-  for (const [asker, giver] of [
+  for (const [receiver, sender] of [
     [c, a],
     [d, b],
   ] as const) {
-    asker.install(giver)
-    keepCheckpoint(asker)
+    receiver.install(sender)
+    keepCheckpoint(receiver)
   }
   assert.equal(
     [c.executed, d.executed],
@@ -82,7 +82,7 @@ each('two take the checkpoints of two others, which crash: what each has voted f
   while (!isDone() && cluster.nowMs < end) {
     const until = cluster.nowMs + 500
     cluster.run(() => cluster.nowMs >= until, 1000)
-    giveCheckpoints(cluster)
+    transferCheckpoints(cluster)
   }
   assert.equal(
     [c, d, e].map(({ executed }) => [...executed].sort().join()),

@@ -25,25 +25,25 @@ function member(id: number, changes: Partial<MemberInfo> = {}): MemberInfo {
 }
 
 test('at bootstrap ids equal rows, and no member has an incarnation', () => {
-  const founders = initialMembership(ADDRESSES)
-  assert.is(founders.epoch, 0)
+  const initialMembers = initialMembership(ADDRESSES)
+  assert.is(initialMembers.epoch, 0)
   assert.equal(
-    founders.members,
+    initialMembers.members,
     ADDRESSES.map((address, id) => ({ id, address, incarnation: null })),
   )
-  assert.equal(founders.quorums, quorums(3))
-  for (const row of [0, 1, 2]) assert.is(rowOf(founders, row), row)
+  assert.equal(initialMembers.quorums, quorums(3))
+  for (const row of [0, 1, 2]) assert.is(rowOf(initialMembers, row), row)
 })
 
 test('sizes up to the limit are allowed, in epoch 0 and later', () => {
   for (let count = 1; count <= MAX_REPLICAS; count++) {
-    const founders = members(count)
-    assert.is(founders.quorums.replicas, count)
+    const initialMembers = members(count)
+    assert.is(initialMembers.quorums.replicas, count)
     const later = membership(
       1,
-      founders.members.map(({ id }) => member(id)),
+      initialMembers.members.map(({ id }) => member(id)),
     )
-    assert.equal(later.quorums, founders.quorums)
+    assert.equal(later.quorums, initialMembers.quorums)
   }
   throws(() => initialMembership([]), RangeError)
   throws(() => members(MAX_REPLICAS + 1), RangeError)
@@ -62,7 +62,7 @@ test('in later epochs the row of a member is its position, whatever its id', () 
     [4, 0, 17].map((id) => rowOf(later, id)),
     [0, 1, 2],
   )
-  for (const stranger of [1, 2, 3, 5, -1]) assert.is(rowOf(later, stranger), -1)
+  for (const outsider of [1, 2, 3, 5, -1]) assert.is(rowOf(later, outsider), -1)
 })
 
 test('an id, an address and an incarnation occur once', () => {

@@ -23,7 +23,7 @@ interface Run {
 const { recover, recoverOk, waiting } = MessageType
 
 /** 0 proposes 0.1, only 2 receives it, and 0 loses it in a restart. */
-function forget(story: Story): void {
+function loseProposal(story: Story): void {
   story.at(0).doomed = true
   story.propose(0, 'a')
   story.preAccept(0, [2])
@@ -36,7 +36,7 @@ function forget(story: Story): void {
  * 0 and 3 pre-accept 1.1, and 1 receives their responses. 2 recovers it without 0 and 1. 2 knows 0.1, which does not
  * depend on 1.1; so if 0 agreed with 1, it would have added 0.1 as a dependency.
  */
-function besideForgotten(story: Story): void {
+function besideLostProposal(story: Story): void {
   story.propose(1, 'a')
   story.preAccept(1, [0, 3])
   story.preAcceptOk(1, [0, 3])
@@ -51,8 +51,8 @@ const RUNS: readonly Run[] = [
     title: 'a replica depends on the own slots that it may have lost',
     replicas: 5,
     play: (story) => {
-      forget(story)
-      besideForgotten(story)
+      loseProposal(story)
+      besideLostProposal(story)
     },
     outcomes: { '1.1': 'noop' },
   },
@@ -60,12 +60,12 @@ const RUNS: readonly Run[] = [
     title: '… also when they are decided',
     replicas: 5,
     play: (story) => {
-      forget(story)
+      loseProposal(story)
       story.recover(0, 0, [1, 3])
       story.accept(0, 0, [1, 3])
       assert.is(story.outcome('0.1'), 'noop')
       story.lose()
-      besideForgotten(story)
+      besideLostProposal(story)
     },
     outcomes: { '0.1': 'noop', '1.1': 'noop' },
   },

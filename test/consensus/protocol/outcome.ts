@@ -17,12 +17,12 @@ export function outcome(state: State, variant: Variant, engine: EngineMaker): st
   let subject = new Subject(engine)
   state.enter(subject)
   if (state.restarted) subject = new Subject(engine, subject.journal)
-  const first = hear(subject, state, variant)
-  const again = hear(subject, state, variant)
+  const first = receive(subject, state, variant)
+  const again = receive(subject, state, variant)
   return again === 'nothing' ? first : `${first}; again: ${again}`
 }
 
-function hear(subject: Subject, state: State, variant: Variant): string {
+function receive(subject: Subject, state: State, variant: Variant): string {
   const { core } = subject
   const before = fieldsOf(core.instance(state.row, state.slot))
   const dropped = core.counts.dropped

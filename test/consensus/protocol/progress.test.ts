@@ -7,27 +7,27 @@ import { Story } from './story.ts'
 const test = suite('progress')
 
 /** Three replicas, and the events that each has reported for 0.1: the step, and how it was decided. */
-function watched(): { readonly story: Story; readonly told: string[][] } {
-  const told: string[][] = [[], [], []]
+function watched(): { readonly story: Story; readonly reported: string[][] } {
+  const reported: string[][] = [[], [], []]
   const story = new Story(3, engineMakers[0]!, {
     progress: (replica) => (instance, step, path) => {
-      if (`${instance}` === '0.1') told[replica]!.push(path === null ? step : `${step} ${path}`)
+      if (`${instance}` === '0.1') reported[replica]!.push(path === null ? step : `${step} ${path}`)
     },
   })
-  return { story, told }
+  return { story, reported }
 }
 
 test('each replica reports each step, and only the deciding one reports the path', () => {
-  const { story, told } = watched()
+  const { story, reported } = watched()
   story.propose(0, 'a')
-  assert.equal(told, [['preaccepted'], [], []])
+  assert.equal(reported, [['preaccepted'], [], []])
   story.settle()
   const other = ['preaccepted', 'committed', 'executed']
-  assert.equal(told, [['preaccepted', 'committed fast', 'executed'], other, other])
+  assert.equal(reported, [['preaccepted', 'committed fast', 'executed'], other, other])
 })
 
 test('the slow path goes over accepted', () => {
-  const { story, told } = watched()
+  const { story, reported } = watched()
   story.propose(1, 'a')
   story.propose(2, 'a')
   story.preAccept(1, [2])
@@ -35,30 +35,30 @@ test('the slow path goes over accepted', () => {
   story.lose()
   story.propose(0, 'a')
   story.settle()
-  assert.equal(told[0], ['preaccepted', 'accepted', 'committed slow', 'executed'])
-  assert.equal(told[1], ['preaccepted', 'accepted', 'committed', 'executed'])
+  assert.equal(reported[0], ['preaccepted', 'accepted', 'committed slow', 'executed'])
+  assert.equal(reported[1], ['preaccepted', 'accepted', 'committed', 'executed'])
 })
 
 test('a recovery shows where it is promised, and in the path', () => {
-  const { story, told } = watched()
+  const { story, reported } = watched()
   story.propose(0, 'a')
   story.preAccept(0, [1])
   story.lose()
   story.cluster.crash(0)
   story.recover(0, 2, [1])
   story.settle()
-  assert.equal(told[1]!.slice(0, 2), ['preaccepted', 'recovering'])
-  assert.equal(told[2]!.slice(0, 1), ['recovering'])
-  assert.is(told.flat().filter((one) => one === 'committed recovered').length, 1)
+  assert.equal(reported[1]!.slice(0, 2), ['preaccepted', 'recovering'])
+  assert.equal(reported[2]!.slice(0, 1), ['recovering'])
+  assert.is(reported.flat().filter((one) => one === 'committed recovered').length, 1)
 })
 
 test('after a restart, instances from the journal report only their re-execution', () => {
-  const { story, told } = watched()
+  const { story, reported } = watched()
   story.propose(0, 'a')
   story.settle()
-  told[0]!.length = 0
+  reported[0]!.length = 0
   story.restart(0)
-  assert.equal(told[0], ['executed'])
+  assert.equal(reported[0], ['executed'])
 })
 
 test.run()

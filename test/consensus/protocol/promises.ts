@@ -9,7 +9,7 @@ import type { Sent } from '../../support/cluster.ts'
 import { interferes } from '../../support/interference.ts'
 
 /** What one replica has sent about one instance, across all its restarts. */
-interface Said {
+interface SentState {
   /** The dependencies of its pre-acceptance. */
   deps: Vector | null
   /** The highest ballot that it promised or voted in. */
@@ -47,7 +47,7 @@ export interface Speakers {
  */
 export class Promises {
   readonly #cluster: Speakers
-  readonly #said: Map<string, Said>[]
+  readonly #said: Map<string, SentState>[]
   /** By replica. */
   readonly #preAcceptances: PreAcceptance[][]
   readonly #footprints = new Map<string, Footprint>()
@@ -84,8 +84,8 @@ export class Promises {
           throw new Error(`${from} has forgotten its vote for ${idOf(message)}`)
         }
         // Its PreAccept may have been sent before its record was durable; then it has committed nothing.
-        const mayForget = from === message.row && !said.committed
-        if (said.deps !== null && message.phase === Phase.none && !mayForget) {
+        const mayLose = from === message.row && !said.committed
+        if (said.deps !== null && message.phase === Phase.none && !mayLose) {
           throw new Error(`${from} has forgotten that it pre-accepted ${idOf(message)}`)
         }
         if (said.committed && message.phase === Phase.preAccepted && !message.maybeCommitted) {
@@ -214,8 +214,8 @@ export class Promises {
     return this.#values.get(id)?.get(ballot)
   }
 
-  #of(replica: number, id: string): Said {
-    const said = this.#said[replica] as Map<string, Said>
+  #of(replica: number, id: string): SentState {
+    const said = this.#said[replica] as Map<string, SentState>
     let found = said.get(id)
     if (found === undefined) {
       found = { deps: null, promised: 0, voted: -1, validated: false, committed: false }

@@ -274,9 +274,9 @@ test('a flood of requests is served up to the allowance of the peer, and resumes
   const victim = cluster.replica(1)
   const flood = (changes: (i: number) => Message): number => {
     for (let i = 0; i < 20_000; i++) victim.receive(2, changes(i))
-    const answers = cluster.find({ from: 1, to: 2 }).length
+    const responses = cluster.find({ from: 1, to: 2 }).length
     cluster.messages = []
-    return answers
+    return responses
   }
   const look = () => {
     cluster.nowMs += 10

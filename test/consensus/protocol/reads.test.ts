@@ -25,7 +25,7 @@ function each(title: string, body: (maker: EngineMaker) => void): void {
 }
 
 /** Delivers the responses of these replicas to the reader's probes. */
-function answer(story: Story, reader: number, ...from: number[]): void {
+function deliverResponses(story: Story, reader: number, ...from: number[]): void {
   for (const id of from) {
     story.deliver({ type: probe, from: reader, to: id })
     story.deliver({ type: probeOk, from: id, to: reader })
@@ -46,7 +46,7 @@ each('a read of a key without writers takes one round trip, with no journal writ
     const needed = quorums(replicas).slow - 1
     for (let id = 1; id <= needed; id++) {
       assert.is(read?.done, false, `${id - 1} answers of ${replicas}`)
-      answer(story, 0, id)
+      deliverResponses(story, 0, id)
     }
     assert.is(read?.done, true)
     for (const { journal, core } of story.cluster.replicas) {
@@ -65,7 +65,7 @@ each('a read waits for a write that only another replica knows, and asks for it'
   story.preAccept(1, [2])
   story.lose()
   const [read] = story.at(0).read('a')
-  answer(story, 0, 2)
+  deliverResponses(story, 0, 2)
   assert.is(read?.done, false)
   assert.is(story.at(0).core.counts.readsBlocked, 1)
   story.settle()
@@ -82,7 +82,7 @@ each('one slow response from any peer is enough to see an acknowledged write', (
     assert.equal(story.at(1).executed, ['1.1'], 'the write is answered')
     story.lose()
     const [read] = story.at(0).read('a')
-    answer(story, 0, other)
+    deliverResponses(story, 0, other)
     assert.is(read?.done, false, `answered by ${other}`)
     story.settle()
     assert.is(read?.done, true)
@@ -103,7 +103,7 @@ each('an unknown payload is waited for, although the highest slot became a no-op
   const noop = { type: MessageType.commit, epoch: 0, row: 1, slot: 2, ballot: 0, command: 2, batch: null } as const
   story.at(0).core.receive(2, { ...noop, deps: [0, 0, 0] })
   const [read] = story.at(0).read('a')
-  answer(story, 0, 2)
+  deliverResponses(story, 0, 2)
   assert.is(read?.done, false, '1.1 is the write that the read must see')
   const commit = { type: MessageType.commit, epoch: 0, row: 1, slot: 1, ballot: 0, command: 1 } as const
   story.at(0).receive(1, { ...commit, deps: [0, 0, 0], batch: batch('1.1', 'a') })
@@ -119,7 +119,7 @@ each('what does not write the key is not waited for: other keys, reads, and what
   story.lose()
   const [ofA, ofB] = story.at(0).read('a', 'b')
   const [ofC] = story.at(0).read('c')
-  answer(story, 0, 2)
+  deliverResponses(story, 0, 2)
   assert.is(ofA?.done, false)
   assert.is(ofB?.done, false)
   assert.is(ofC?.done, true)
@@ -135,7 +135,7 @@ each('a PreAccept for another key resumes a read that waited for the unknown slo
   story.propose(1, 'a')
   story.deliver({ type: preAccept, to: 2 })
   const [read] = story.at(0).read('a')
-  answer(story, 0, 2)
+  deliverResponses(story, 0, 2)
   const noop = { type: MessageType.commit, epoch: 0, row: 1, slot: 2, ballot: 4, command: 2, batch: null } as const
   story.at(0).receive(2, { ...noop, deps: [0, 0, 0] })
   assert.is(read?.done, false, '1.1 may write the key')
@@ -176,7 +176,7 @@ each('an instance counts in every phase: validated only, a no-op that was a writ
   other.at(2).receive(0, noop)
   other.lose()
   const [read] = other.at(0).read('a')
-  answer(other, 0, 2)
+  deliverResponses(other, 0, 2)
   assert.is(read?.done, false, 'a no-op of which the reader has not heard')
 })
 
@@ -194,7 +194,7 @@ each('responses to an earlier probe are not used for a later read', (maker) => {
   // Both responses to the first probe arrive now, one of them as a duplicate.
   story.deliver({ type: probeOk, to: 0 })
   assert.is(late?.done, false)
-  answer(story, 0, 1)
+  deliverResponses(story, 0, 1)
   assert.is(late?.done, false, 'it has not executed 1.1')
   story.settle()
   assert.is(late?.done, true)
@@ -224,7 +224,7 @@ each('a duplicate response counts once', (maker) => {
   story.deliver({ type: probe, from: 0, to: 1 })
   story.deliver({ type: probeOk, to: 0 })
   assert.is(read?.done, false)
-  answer(story, 0, 2)
+  deliverResponses(story, 0, 2)
   assert.is(read?.done, true)
 })
 
@@ -235,7 +235,7 @@ test('a read of everything waits for every instance that a peer knows', () => {
   story.deliver({ type: preAccept, to: 2 })
   story.lose()
   const read = story.at(0).readAll()
-  answer(story, 0, 2)
+  deliverResponses(story, 0, 2)
   assert.is(read.done, false)
   story.settle()
   assert.is(read.done, true)
@@ -278,7 +278,7 @@ test('a lost probe is resent to the peers that have not responded, periodically 
   const story = new Story(5, wasmEngine)
   const { cluster } = story
   const [read] = story.at(0).read('a')
-  answer(story, 0, 1)
+  deliverResponses(story, 0, 1)
   story.lose()
   const resent = (): number[] => cluster.find({ type: probe, from: 0 }).map(({ to }) => to)
   cluster.nowMs += DEFAULT_TIMING.checkIntervalMs
@@ -290,7 +290,7 @@ test('a lost probe is resent to the peers that have not responded, periodically 
   cluster.nowMs += DEFAULT_TIMING.checkIntervalMs
   story.at(0).tick()
   assert.equal(resent(), [2, 3])
-  answer(story, 0, 2)
+  deliverResponses(story, 0, 2)
   assert.is(read?.done, true)
   story.lose()
   cluster.nowMs += DEFAULT_TIMING.checkIntervalMs
@@ -324,7 +324,7 @@ test('more keys than a probe holds go in several', () => {
   const reads = story.at(0).read(...keys)
   const sent = story.cluster.find({ type: probe, to: 1 }).map(({ message }) => (message as Probe).keys.length)
   assert.equal(sent, [2 * MAX_PROBE_KEYS, 2])
-  answer(story, 0, 1)
+  deliverResponses(story, 0, 1)
   assert.ok(reads.every(({ done }) => done))
 })
 
@@ -382,7 +382,7 @@ test('a replica whose disk hangs is silent, and its reads complete later', () =>
   replica.sync()
   cluster.nowMs += 1
   replica.tick()
-  answer(story, 0, 1)
+  deliverResponses(story, 0, 1)
   assert.is(read?.done, true)
 })
 

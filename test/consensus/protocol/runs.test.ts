@@ -61,11 +61,11 @@ test('too many ranges are encoded as a superset of the executed set', () => {
   let coarser = 0
   for (let round = 0; round < 5000; round++) {
     const [executed, whole] = [executedOf(randomSlots(random)), executedOf(randomSlots(random))]
-    const told = coarse(executed, ROWS)
-    assert.ok(told.runs.length <= ROWS, `seed ${seed}`)
-    assert.ok(contains(told, executed), `seed ${seed}`)
-    if (contains(whole, told)) assert.ok(contains(whole, executed), `seed ${seed}`)
-    if (executed.runs.length <= ROWS) assert.equal(told, executed)
+    const reported = coarse(executed, ROWS)
+    assert.ok(reported.runs.length <= ROWS, `seed ${seed}`)
+    assert.ok(contains(reported, executed), `seed ${seed}`)
+    if (contains(whole, reported)) assert.ok(contains(whole, executed), `seed ${seed}`)
+    if (executed.runs.length <= ROWS) assert.equal(reported, executed)
     else coarser++
   }
   assert.ok(coarser > 100, `${coarser} rounds`)

@@ -23,7 +23,13 @@ type Journal = readonly (readonly JournalRecord[])[]
 const SLOTS = 40
 
 /** Restarts the core of a replica from a snapshot and the journal that follows it. */
-function comeBack(id: number, replicas: number, image: Uint8Array[] | null, journal: Journal, { make }: EngineMaker) {
+function comeBack(
+  id: number,
+  replicas: number,
+  snapshot: Uint8Array[] | null,
+  journal: Journal,
+  { make }: EngineMaker,
+) {
   const engine = make(replicas)
   const core = new Core({
     id,
@@ -34,7 +40,7 @@ function comeBack(id: number, replicas: number, image: Uint8Array[] | null, jour
     start: 1,
     readBatch: () => null,
   })
-  if (image !== null) for (const part of decodeCoreSnapshot(image, members(replicas))) core.restore(part)
+  if (snapshot !== null) for (const part of decodeCoreSnapshot(snapshot, members(replicas))) core.restore(part)
   journal.forEach((records, i) => {
     for (const [index, record] of records.entries()) core.replay(record as InstanceRecord, i + 1, index)
   })
@@ -74,10 +80,10 @@ function someRun(seed: number, { make }: EngineMaker): { cluster: Cluster; taken
       replica.tick()
     } else if (choice < 0.25) replica.sync()
     else if (choice < 0.3) {
-      const image = replica.core.snapshot()
+      const snapshot = replica.core.snapshot()
       const number = replica.journal.length
       reading.push(() =>
-        taken.push({ id: replica.id, number, chunks: [...encodeCoreSnapshot(image, OWN_CLUSTER_VERSION)] }),
+        taken.push({ id: replica.id, number, chunks: [...encodeCoreSnapshot(snapshot, OWN_CLUSTER_VERSION)] }),
       )
     } else if (choice < 0.35) reading.shift()?.()
     else if (choice < 0.45) nudge(random, cluster, replica)
@@ -194,9 +200,9 @@ for (const maker of engineMakers) {
       restart()
       cluster.messages = []
       replica.receive(2, { type: MessageType.ask, epoch: 0, row: 0, slot: 2, count: 1 })
-      const [answer] = cluster.find({ from: 1, to: 2, type: MessageType.commit })
-      assert.ok(answer?.message.type === MessageType.commit)
-      assert.equal(answer.message.batch, batch('γ', 'a'))
+      const [response] = cluster.find({ from: 1, to: 2, type: MessageType.commit })
+      assert.ok(response?.message.type === MessageType.commit)
+      assert.equal(response.message.batch, batch('γ', 'a'))
     }
   })
 }
@@ -220,7 +226,7 @@ test('a snapshot that is truncated, or is for another number of replicas, is cor
   const { taken } = someRun(3, maker as EngineMaker)
   const [{ chunks } = { chunks: [] }] = taken
   const bytes = Buffer.concat(chunks)
-  const read = (image: Uint8Array, replicas: number) => () => [...decodeCoreSnapshot([image], members(replicas))]
+  const read = (snapshot: Uint8Array, replicas: number) => () => [...decodeCoreSnapshot([snapshot], members(replicas))]
   const replicas = bytes.readUInt32LE(8)
   read(bytes, replicas)()
   throws(read(bytes, replicas + 1), 'corrupt')

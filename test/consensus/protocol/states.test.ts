@@ -17,7 +17,7 @@ const test = suite('states that differ')
 function coreOf(
   replicas: number,
   differs?: (why: string) => void,
-): { core: Core; hear: (from: number, state: number, afterMs: number) => void } {
+): { core: Core; receive: (from: number, state: number, afterMs: number) => void } {
   const core = new Core({
     id: 0,
     members: members(replicas),
@@ -36,7 +36,7 @@ function coreOf(
   const said = { committed: executed, executed, floor: executed, journal: 1, rowFloor: 0, wallMs: 0, refuses: 0 }
   return {
     core,
-    hear: (from, state, afterMs) => {
+    receive: (from, state, afterMs) => {
       nowMs += afterMs
       core.tick(nowMs)
       core.receive(from, {
@@ -62,66 +62,66 @@ function codeOf(action: () => void): string {
 }
 
 test('the replica that differs from the others stops after a second', () => {
-  const { hear } = coreOf(3)
-  hear(1, 8, 0)
-  hear(2, 8, 10)
-  hear(1, 8, 900)
+  const { receive } = coreOf(3)
+  receive(1, 8, 0)
+  receive(2, 8, 10)
+  receive(1, 8, 900)
   assert.is(
-    codeOf(() => hear(2, 8, 200)),
+    codeOf(() => receive(2, 8, 200)),
     'contradiction',
   )
 })
 
 test('one broken member does not stop the others', () => {
-  const { hear } = coreOf(3)
+  const { receive } = coreOf(3)
   for (let i = 0; i < 50; i++) {
-    hear(1, 8, 100)
-    hear(2, 7, 0)
+    receive(1, 8, 100)
+    receive(2, 7, 0)
   }
 })
 
 test('of two that differ both stop', () => {
-  const { hear } = coreOf(2)
-  hear(1, 8, 0)
+  const { receive } = coreOf(2)
+  receive(1, 8, 0)
   assert.is(
-    codeOf(() => hear(1, 8, 1100)),
+    codeOf(() => receive(1, 8, 1100)),
     'contradiction',
   )
 })
 
 test('with a callback, a divergence is reported and the replica keeps running', () => {
   const heard: string[] = []
-  const { hear } = coreOf(2, (why) => heard.push(why))
-  for (const afterMs of [0, 900, 200]) hear(1, 8, afterMs)
+  const { receive } = coreOf(2, (why) => heard.push(why))
+  for (const afterMs of [0, 900, 200]) receive(1, 8, afterMs)
   assert.equal(heard, ['state divergence: 1 peer(s) differ after executing the same instances [0,0]'])
 })
 
 test('a state that is not reported, or that agrees again, stops no replica', () => {
-  const { hear } = coreOf(2)
-  hear(1, 8, 0)
-  hear(1, 7, 600)
-  hear(1, 8, 600)
-  hear(1, 0, 600)
-  hear(1, 7, 600)
+  const { receive } = coreOf(2)
+  receive(1, 8, 0)
+  receive(1, 7, 600)
+  receive(1, 8, 600)
+  receive(1, 0, 600)
+  receive(1, 7, 600)
 })
 
 test('a peer that has been down since before a difference counts for neither side', () => {
-  const { core, hear } = coreOf(3)
-  hear(2, 7, 0)
+  const { core, receive } = coreOf(3)
+  receive(2, 7, 0)
   core.linkDown(2)
-  hear(1, 8, 100)
+  receive(1, 8, 100)
   assert.is(
-    codeOf(() => hear(1, 8, 1100)),
+    codeOf(() => receive(1, 8, 1100)),
     'contradiction',
   )
 })
 
 test('a peer that is up, and could not be compared yet, keeps this replica running', () => {
-  const { core, hear } = coreOf(3)
+  const { core, receive } = coreOf(3)
   core.linkUp(2)
   for (let i = 0; i < 50; i++) {
-    hear(1, 8, 100)
-    hear(2, 0, 0)
+    receive(1, 8, 100)
+    receive(2, 0, 0)
   }
 })
 
@@ -184,8 +184,8 @@ test('a Commit with another outcome, or another payload, than what is committed 
     { ...commit, deps: [1, 0, 0], batch: batch('one', 'a') },
     { type: MessageType.commit, ...about, ballot: 2, command: CommandKind.noop, deps: [0, 0, 0], batch: null } as const,
   ]) {
-    const { core, hear } = coreOf(3)
-    hear(1, 0, 0)
+    const { core, receive } = coreOf(3)
+    receive(1, 0, 0)
     core.receive(1, { ...commit, batch: batch('one', 'a') })
     core.receive(2, { ...commit, batch: batch('one', 'a') })
     core.receive(2, { ...commit, batch: null })

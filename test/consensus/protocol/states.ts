@@ -78,7 +78,7 @@ export class Subject {
   }
 
   /** Handles the message and makes everything durable. */
-  hear(from: number, message: Message): void {
+  receive(from: number, message: Message): void {
     this.core.receive(from, message)
     this.take()
     this.sync()
@@ -126,7 +126,7 @@ const recoverOk = (ballot: number, phase: Phase): Message => ({
 
 /** 4.1 interferes with 0.1 and does not depend on it. */
 function knowOther(subject: Subject): void {
-  subject.hear(4, {
+  subject.receive(4, {
     type: MessageType.preAccept,
     epoch: 0,
     row: 4,
@@ -139,28 +139,28 @@ function knowOther(subject: Subject): void {
 
 function preAcceptedWithMore(subject: Subject): void {
   knowOther(subject)
-  subject.hear(0, preAccept)
+  subject.receive(0, preAccept)
 }
 
 /** A recovery by the receiver in ballot 2, with responses from 1, 2 and 3, two of which agree on no dependencies. */
 function validating(subject: Subject): void {
-  subject.hear(3, tryRecover(about))
+  subject.receive(3, tryRecover(about))
   for (const peer of [0, 2, 3, 4]) subject.core.linkDown(peer)
-  subject.hear(2, recoverOk(2, Phase.preAccepted))
-  subject.hear(3, recoverOk(2, Phase.preAccepted))
+  subject.receive(2, recoverOk(2, Phase.preAccepted))
+  subject.receive(3, recoverOk(2, Phase.preAccepted))
 }
 
 function waiting(subject: Subject): void {
   knowOther(subject)
   validating(subject)
   const validateOk = { type: MessageType.validateOk, ...about, ballot: 2, conflicts: [] }
-  subject.hear(2, validateOk)
-  subject.hear(3, validateOk)
+  subject.receive(2, validateOk)
+  subject.receive(3, validateOk)
 }
 
 function executed(subject: Subject): void {
-  subject.hear(0, preAccept)
-  subject.hear(0, commit(CommandKind.batch))
+  subject.receive(0, preAccept)
+  subject.receive(0, commit(CommandKind.batch))
   subject.core.markExecuted(0, 1)
 }
 
@@ -169,7 +169,7 @@ function on(name: string, ...heard: readonly [number, Message][]): State {
     name,
     ...about,
     enter: (subject) => {
-      for (const [from, message] of heard) subject.hear(from, message)
+      for (const [from, message] of heard) subject.receive(from, message)
     },
   }
 }
@@ -189,15 +189,15 @@ export const STATES: readonly State[] = [
   on('committed', [0, preAccept], [0, commit(CommandKind.batch)]),
   on('committed noop', [0, commit(CommandKind.noop)]),
   { name: 'executed', ...about, enter: executed },
-  { name: 'preAccepted restarted', ...about, enter: (s) => s.hear(0, preAccept), restarted: true },
-  { name: 'recovering 2', ...about, enter: (s) => s.hear(3, tryRecover(about)) },
+  { name: 'preAccepted restarted', ...about, enter: (s) => s.receive(0, preAccept), restarted: true },
+  { name: 'recovering 2', ...about, enter: (s) => s.receive(3, tryRecover(about)) },
   { name: 'validating 2', ...about, enter: validating },
   { name: 'waiting 2', ...about, enter: waiting },
   { name: 'accepting 2', ...about, enter: accepting },
   { name: 'own preAccepting', ...own, enter: propose },
   { name: 'own accepting 0', ...own, enter: ownAccepting },
   { name: 'own undecided restarted', ...own, enter: propose, restarted: true },
-  { name: 'own unused recovering 2', ...own, enter: (s) => s.hear(3, tryRecover(own)) },
+  { name: 'own unused recovering 2', ...own, enter: (s) => s.receive(3, tryRecover(own)) },
   { name: 'own recovering 7', ...own, enter: ownRecoveringAbove },
   { name: 'own unused', ...own, slot: 3, enter: propose },
 ]
@@ -212,20 +212,20 @@ function propose(subject: Subject): void {
 function ownAccepting(subject: Subject): void {
   propose(subject)
   for (const peer of [0, 2, 3]) {
-    subject.hear(peer, { type: MessageType.preAcceptOk, ...own, ok: true, deps: DEPS })
+    subject.receive(peer, { type: MessageType.preAcceptOk, ...own, ok: true, deps: DEPS })
   }
 }
 
 /** Two responses to the receiver's recovery report that the batch was accepted in ballot 0. */
 function accepting(subject: Subject): void {
-  subject.hear(3, tryRecover(about))
-  subject.hear(2, recoverOk(2, Phase.accepted))
-  subject.hear(3, recoverOk(2, Phase.accepted))
+  subject.receive(3, tryRecover(about))
+  subject.receive(2, recoverOk(2, Phase.accepted))
+  subject.receive(3, recoverOk(2, Phase.accepted))
 }
 
 /** A promise to replica 2 led nowhere: the receiver recovers its own instance in a higher ballot. */
 function ownRecoveringAbove(subject: Subject): void {
-  subject.hear(2, { type: MessageType.recover, ...own, ballot: 3 })
+  subject.receive(2, { type: MessageType.recover, ...own, ballot: 3 })
   subject.core.tick(1000 + 10 * DEFAULT_TIMING.retryMs)
   subject.take()
   subject.sync()

@@ -126,7 +126,7 @@ function endsOf(attempt: Attempt, after: Instance): End[] {
   if (attempt.kind === 'recovering') {
     if (went === 'validating') return ['e: validated']
     if (!accepts) return ['a: committed']
-    if (attempt.responses.some((answer) => answer?.phase === Phase.accepted)) return ['b: accepted']
+    if (attempt.responses.some((response) => response?.phase === Phase.accepted)) return ['b: accepted']
     return [hasVote(attempt.responded, after.row) ? 'c: no-op, the coordinator is in Q' : 'd: no-op, too few agree']
   }
   if (attempt.kind === 'validating') {

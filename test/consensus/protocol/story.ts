@@ -52,10 +52,10 @@ export class Story {
   }
 
   /** Delivers the requests to the replicas, and their responses. */
-  ask(type: number, answer: number, row: number, from: number, of: readonly number[]): void {
+  ask(type: number, response: number, row: number, from: number, of: readonly number[]): void {
     for (const id of of) {
       this.deliver({ type, row, from, to: id })
-      this.deliver({ type: answer, row, from: id, to: from })
+      this.deliver({ type: response, row, from: id, to: from })
     }
   }
 
@@ -84,8 +84,8 @@ export class Story {
   }
 
   /** A crash and a restart; what is in flight stays in flight. */
-  restart(id: number, forgets?: (record: JournalRecord) => boolean): void {
-    this.cluster.crash(id, forgets)
+  restart(id: number, loses?: (record: JournalRecord) => boolean): void {
+    this.cluster.crash(id, loses)
     this.cluster.restart(id)
   }
 

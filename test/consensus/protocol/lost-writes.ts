@@ -26,7 +26,7 @@ const TIMING = {
  * Hardly any Commit arrives, so others recover the commands, each time with a quorum that is chosen in advance. Some
  * runs mix thrifty and normal instances. In the end, every instance must be decided with one outcome.
  */
-export function lapse(seed: number, makeEngine: (replicas: number) => Engine): void {
+export function runWithLostWrites(seed: number, makeEngine: (replicas: number) => Engine): void {
   const random = new Random(seed)
   const replicas = random.pick([3, 4, 5, 5, 5, 5, 5, 5, 6, 7])
   const thrifty = random.pick([0, 0, 0.7])
@@ -40,7 +40,7 @@ export function lapse(seed: number, makeEngine: (replicas: number) => Engine): v
   })
   // Every decision uses the first quorum of responses.
   cluster.cutAll()
-  const run = new Lapse(cluster, random)
+  const run = new LostWritesRun(cluster, random)
   const steps = 30 + random.below(50)
   for (let step = 0; step < steps && run.step(); step++);
   const [first] = run.proposers
@@ -53,14 +53,14 @@ export function lapse(seed: number, makeEngine: (replicas: number) => Engine): v
   cluster.check()
 }
 
-class Lapse {
+class LostWritesRun {
   readonly proposers: readonly number[]
   readonly #cluster: Cluster
   readonly #random: Random
   /** All replicas, in random order. */
   readonly #ids: readonly number[]
   #proposed = 0
-  #lapses: number
+  #diskFailures: number
   #recoveries: number
   /** The probability that a PreAccept arrives. */
   readonly #heard: number
@@ -74,7 +74,7 @@ class Lapse {
     this.#random = random
     this.#ids = this.#shuffled(cluster.replicas.map(({ id }) => id))
     this.proposers = this.#ids.slice(0, random.pick([2, 2, 2, 3]))
-    this.#lapses = random.pick([1, 1, 2, 2, 3])
+    this.#diskFailures = random.pick([1, 1, 2, 2, 3])
     this.#recoveries = random.pick([1, 2, 2, 3])
     this.#heard = random.pick([0.3, 0.5, 0.7])
   }
@@ -86,7 +86,7 @@ class Lapse {
     const doomed = replicas.filter((replica) => replica.doomed)
     if (this.#proposed < this.proposers.length && (messages.length === 0 || random.chance(0.25))) this.#propose()
     else if (doomed.length > 0 && random.chance(0.12)) this.restart(random.pick(doomed).id)
-    else if (this.#lapses > 0 && random.chance(0.06)) {
+    else if (this.#diskFailures > 0 && random.chance(0.06)) {
       this.#doom(this.#cluster.replica(random.pick(random.chance(0.6) ? this.proposers : this.#ids)))
     } else if (this.#late.length > 0 && random.chance(0.08)) {
       const [sent] = this.#late.splice(random.below(this.#late.length), 1)
@@ -106,7 +106,7 @@ class Lapse {
   #propose(): void {
     const id = this.proposers[this.#proposed++] as number
     const replica = this.#cluster.replica(id)
-    if (this.#lapses > 0 && this.#random.chance(0.3)) this.#doom(replica)
+    if (this.#diskFailures > 0 && this.#random.chance(0.3)) this.#doom(replica)
     // A thrifty proposal needs peers that are up.
     const others = this.#ids.filter((other) => other !== id)
     for (const other of others) replica.core.linkUp(other)
@@ -115,7 +115,7 @@ class Lapse {
   }
 
   #doom(replica: TestReplica): void {
-    this.#lapses--
+    this.#diskFailures--
     replica.doomed = true
   }
 
