@@ -21,7 +21,7 @@ test('an unusable path is reported with the reason', () =>
     const before = readdirSync(folder)
     const member = ['--id', '0', '--replicas', '1']
     const cases: [args: string[], code: number, why: RegExp][] = [
-      [['backup', join(file, 'x'), ...NOWHERE], 4, /file\/failed to write .*x: ENOTDIR: not a directory \(storage\)$/],
+      [['backup', join(file, 'x'), ...NOWHERE], 4, /failed to write .*file\/x: ENOTDIR: not a directory \(storage\)$/],
       [['backup', join(folder, 'no', 'x'), ...NOWHERE], 4, /failed to write .*x: ENOENT: no such .* \(storage\)$/],
       [['backup', join(folder, 'link'), ...NOWHERE], 3, /link already exists and was not overwritten \(exists\)$/],
       [['backup', file, ...NOWHERE], 3, /file already exists and was not overwritten \(exists\)$/],

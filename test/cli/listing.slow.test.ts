@@ -105,7 +105,7 @@ test('without a replica, or without the secret, both end with 4 and say why', as
     assert.match(alone.stderr, /127\.0\.0\.1:1/)
     const outsider = await runCli([name, '--url', replicas.url(1)])
     assert.is(outsider.code, 4)
-    assert.match(outsider.stderr, /secret|password/)
+    assert.match(outsider.stderr, /secret|password|credentials/)
   }
 })
 

@@ -80,7 +80,7 @@ test('a usage error is 2, and sends no request', async () => {
   const cases: [args: string[], why: RegExp][] = [
     [['ad', 'a:1'], /add, remove or replace, got ad/],
     [['add'], /the address HOST:PORT of a new member is missing/],
-    [['add', 'a'], /not an address HOST:PORT: a/],
+    [['add', 'a'], /invalid address: must be HOST:PORT, got a/],
     [['add', 'a:0'], /port 0/],
     [['add', '0.0.0.0:1'], /must not be a wildcard address/],
     [['add', 'a:1', 'b:1'], /unexpected argument b:1/],

@@ -38,7 +38,7 @@ for (const durability of ['fsync', 'memory']) {
       }
 
       const first = start(LONG_MS)
-      while (!/^503 .*practises/.test(await statusOf('GET', '/readyz'))) await pause(POLL_MS)
+      while (!/^503 .*warming up/.test(await statusOf('GET', '/readyz'))) await pause(POLL_MS)
       assert.match(await statusOf('PUT', '/kv/a'), /^204/)
       // The warm-up directory is created when the warm-up starts.
       if (durability === 'fsync') await until(() => existsSync(warmUpPath), 'its folder')

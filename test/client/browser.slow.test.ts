@@ -31,7 +31,7 @@ if (!hasChromium) {
         stale: 'välue',
         http: [204, 'by fetch', 401],
         wrongSecret: 'unauthorized',
-        wrongOrigin: `unreachable: no link to ${socketUrl(foreign.url(0))}: ${NOT_ALLOWED} ${page.origin}`,
+        wrongOrigin: `unreachable: failed to connect to ${socketUrl(foreign.url(0))}: ${NOT_ALLOWED} ${page.origin}`,
         node: false,
       })
     } finally {

@@ -417,7 +417,7 @@ test('a wrong secret, an invalid URL and an unreachable replica are distinguishe
   assert.is((await rejection(connect([]))).code, 'configuration')
   assert.is((await rejection(connect(7001 as unknown as string))).code, 'configuration')
   const nothing = undefined as unknown as string
-  assert.is((await rejection(connect(nothing))).message, 'no URL of a replica')
+  assert.is((await rejection(connect(nothing))).message, 'at least one replica URL is required')
   // This name has two addresses.
   assert.match((await rejection(connect('ws://localhost:1'))).message, 'ECONNREFUSED 127.0.0.1:1')
   assert.is((await rejection(connect('ws://127.0.0.1:1', { session: '' }))).code, 'configuration')
