@@ -17,10 +17,10 @@ const chromium = process.env.CHROMIUM ?? '/usr/bin/chromium'
 const root = fileURLToPath(new URL('../../..', import.meta.url))
 
 const page = `<!doctype html><script type="module">
-const tell = (text) => fetch('/result', { method: 'POST', body: text })
+const report = (text) => fetch('/result', { method: 'POST', body: text })
 import('/test/consensus/engine/fingerprint.ts')
   .then((module) => module.fingerprint())
-  .then(tell, (error) => tell(String(error)))
+  .then(report, (error) => report(String(error)))
 </script>`
 
 if (!existsSync(chromium)) {
@@ -66,18 +66,22 @@ function start(url: string, profile: string): ChildProcess {
 }
 
 async function serve(): Promise<{ server: Server; result: Promise<string> }> {
-  let tell = (_: string): void => {}
+  let report = (_: string): void => {}
   const result = new Promise<string>((resolve) => {
-    tell = resolve
+    report = resolve
   })
   const server = createServer((request, response) => {
-    answer(request, response, tell).catch((error: unknown) => response.writeHead(500).end(String(error)))
+    serve(request, response, report).catch((error: unknown) => response.writeHead(500).end(String(error)))
   })
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
   return { server, result }
 }
 
-async function answer(request: IncomingMessage, response: ServerResponse, tell: (text: string) => void): Promise<void> {
+async function serve(
+  request: IncomingMessage,
+  response: ServerResponse,
+  report: (text: string) => void,
+): Promise<void> {
   const url = request.url ?? '/'
   if (url === '/') response.writeHead(200, { 'content-type': 'text/html' }).end(page)
   else if (/^\/(src|test)\/[\w/-]+\.ts$/.test(url)) {
@@ -87,7 +91,7 @@ async function answer(request: IncomingMessage, response: ServerResponse, tell: 
     let text = ''
     for await (const chunk of request) text += chunk
     response.writeHead(204).end()
-    tell(text)
+    report(text)
   } else response.writeHead(404).end()
 }
 

@@ -95,7 +95,7 @@ for (const { name, open } of engines) {
     assert.equal([...engine.writersBeyond(many, [2, 0, 5])], expected.flat())
   })
 
-  test('conflicts lists all interfering instances outside a prefix by slot, even executed ones and no-ops', (engine) => {
+  test('conflicts lists all interfering instances outside a prefix by slot, even executed ones', (engine) => {
     engine.enter(0, 1, write(1))
     engine.enter(0, 2, read(1))
     engine.enter(0, 3, write(2))

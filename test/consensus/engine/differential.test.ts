@@ -54,7 +54,7 @@ const REBORN = [
 for (const [name, open, other] of REBORN) {
   const firstSeed = freshSeed()
   differential(
-    `${name}: restarted from what it held, it answers like one that goes on (seed ${firstSeed})`,
+    `${name}: a restarted engine returns the same results as one that kept running (seed ${firstSeed})`,
     async () => {
       let [operations, rebirths] = [0, 0]
       for (let seed = firstSeed; operations < OPERATIONS / 4; seed++) {

@@ -17,5 +17,5 @@ export async function fingerprint(): Promise<string> {
     calls += pair.calls
     hash = (hash * 31 + pair.fingerprint) >>> 0
   }
-  return `${calls} calls, answers ${hash}`
+  return `${calls} calls, results ${hash}`
 }

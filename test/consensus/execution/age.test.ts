@@ -93,7 +93,7 @@ test('a session that is in use never expires', () => {
 test('equal histories give equal hashes, through snapshots, ticks, sweeps and restarts', () => {
   const seed = freshSeed()
   const random = new Random(seed)
-  let forgotten = 0
+  let removed = 0
   for (let round = 0; round < 60; round++) {
     const limits = { ...SESSION_LIMITS, sessions: 8, tombstones: 30 }
     let [one, other] = [new SessionTable(limits), new SessionTable(limits)]
@@ -108,7 +108,7 @@ test('equal histories give equal hashes, through snapshots, ticks, sweeps and re
       }
       const results = [act(one), act(other)]
       assert.equal(results[0], results[1], `seed ${seed}`)
-      if (step % 5 === 3) forgotten += results[0] as number
+      if (step % 5 === 3) removed += results[0] as number
       assert.is(one.hash(), other.hash(), `seed ${seed}, round ${round}, step ${step}`)
       if (random.chance(0.02)) {
         const restored = new SessionTable(limits)
@@ -118,7 +118,7 @@ test('equal histories give equal hashes, through snapshots, ticks, sweeps and re
     }
     ;[one, other] = [other, one]
   }
-  assert.ok(forgotten > 100, `seed ${seed}: ${forgotten}`)
+  assert.ok(removed > 100, `seed ${seed}: ${removed}`)
 })
 
 test('a client cannot send a tick, and a corrupt one is malformed', () => {

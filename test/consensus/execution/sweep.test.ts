@@ -74,8 +74,8 @@ test('a sweep does not depend on the order in which sessions were added, and the
       assert.equal(result, other.sweep(generation), what)
       assert.is(one.hash(), other.hash(), what)
       assert.equal(partsOf(imageOf(one)), partsOf(imageOf(other)), what)
-      const { resultsDropped: forgotten = [], cut = [], expired = [] } = result ?? {}
-      swept += forgotten.length + cut.length + expired.length
+      const { resultsDropped = [], cut = [], expired = [] } = result ?? {}
+      swept += resultsDropped.length + cut.length + expired.length
     }
   }
   assert.ok(swept > 1000, `seed ${seed}: ${swept}`)

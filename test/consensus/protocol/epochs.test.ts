@@ -25,7 +25,7 @@ function after(current: Membership, change: MembershipChange): Membership {
   return applyChange(current, change, ({ id }: MemberInfo) => directory(id + 1))
 }
 
-const learner = { address: 'joiner:7100', incarnation: directory(50) }
+const learner = { address: 'learner:7100', incarnation: directory(50) }
 const without2 = after(INITIAL_MEMBERS, { kind: 'remove', id: 2 })
 const with3 = after(INITIAL_MEMBERS, { kind: 'add', learner })
 
@@ -109,7 +109,7 @@ test('a removed replica stays until a quorum of the next epoch holds the checkpo
   assert.not(epochs.mayLeave, 'one member, heard twice')
   epochs.heard(2, 1)
   epochs.heard(9, 1)
-  assert.not(epochs.mayLeave, 'itself, and a stranger')
+  assert.not(epochs.mayLeave, 'itself, and a non-member')
   epochs.heard(1, 0)
   assert.not(epochs.mayLeave, 'a member that is still in the old epoch')
   epochs.heard(1, 5)

@@ -50,7 +50,7 @@ for (const { kind, make } of engineMakers) {
   })
 }
 
-test('a broken member alone lifts no bound as long as the others can go on without it', () => {
+test('a broken member alone lifts no bound as long as the others can continue without it', () => {
   const far = 1_000_000
   const replica = new Story(5, wasmEngine).at(1)
   const { core } = replica

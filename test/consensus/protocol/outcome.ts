@@ -85,16 +85,16 @@ function attemptText(attempt: Attempt): string {
   switch (kind) {
     case 'preAccepting':
       return (
-        `${kind}(answered ${members(attempt.responded)} equal ${members(attempt.equal)} ` +
+        `${kind}(responded ${members(attempt.responded)} equal ${members(attempt.equal)} ` +
         `refused ${members(attempt.refused)})`
       )
     case 'accepting':
       return `${kind}(${ballot} votes ${members(attempt.votes)})`
     case 'recovering':
-      return `${kind}(${ballot} answered ${members(attempt.responded)})`
+      return `${kind}(${ballot} responded ${members(attempt.responded)})`
     case 'validating':
       return (
-        `${kind}(${ballot} Q ${members(attempt.quorum)} answered ${members(attempt.responded)} ` +
+        `${kind}(${ballot} Q ${members(attempt.quorum)} responded ${members(attempt.responded)} ` +
         `I ${attempt.conflicts.size} late ${attempt.late.length})`
       )
     case 'waiting':

@@ -81,17 +81,17 @@ export class Promises {
         if (message.initDeps !== null) this.#initial(idOf(message), message.initDeps)
         this.#promised(from, idOf(message), message.ballot)
         if (said.voted >= 0 && (message.phase !== Phase.accepted || message.voteBallot < said.voted)) {
-          throw new Error(`${from} has forgotten its vote for ${idOf(message)}`)
+          throw new Error(`${from} has lost its vote for ${idOf(message)}`)
         }
         // Its PreAccept may have been sent before its record was durable; then it has committed nothing.
         const mayLose = from === message.row && !said.committed
         if (said.deps !== null && message.phase === Phase.none && !mayLose) {
-          throw new Error(`${from} has forgotten that it pre-accepted ${idOf(message)}`)
+          throw new Error(`${from} has lost that it pre-accepted ${idOf(message)}`)
         }
         if (said.committed && message.phase === Phase.preAccepted && !message.maybeCommitted) {
-          throw new Error(`${from} has forgotten that it may have committed ${idOf(message)}`)
+          throw new Error(`${from} has lost that it may have committed ${idOf(message)}`)
         }
-        if (said.validated && message.initDeps === null) throw new Error(`${from} has forgotten its ValidateOk`)
+        if (said.validated && message.initDeps === null) throw new Error(`${from} has lost its ValidateOk`)
         return
       }
       case MessageType.accept:

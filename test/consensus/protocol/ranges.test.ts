@@ -300,7 +300,7 @@ test('a flood of requests is served up to the allowance of the peer, and resumes
     256,
   )
   victim.receive(0, ask(1))
-  assert.is(cluster.find({ from: 1, to: 0 }).length, 256, 'others are answered meanwhile')
+  assert.is(cluster.find({ from: 1, to: 0 }).length, 256, 'other peers get responses meanwhile')
   assert.ok(victim.core.counts.deferred > 50_000)
 })
 

@@ -45,7 +45,7 @@ each('a read of a key without writers takes one round trip, with no journal writ
     const [read] = story.at(0).read('a')
     const needed = quorums(replicas).slow - 1
     for (let id = 1; id <= needed; id++) {
-      assert.is(read?.done, false, `${id - 1} answers of ${replicas}`)
+      assert.is(read?.done, false, `${id - 1} responses of ${replicas}`)
       deliverResponses(story, 0, id)
     }
     assert.is(read?.done, true)
@@ -79,11 +79,11 @@ each('one slow response from any peer is enough to see an acknowledged write', (
     story.propose(1, 'a')
     story.preAccept(1, [2])
     story.preAcceptOk(1, [2])
-    assert.equal(story.at(1).executed, ['1.1'], 'the write is answered')
+    assert.equal(story.at(1).executed, ['1.1'], 'the write is acknowledged')
     story.lose()
     const [read] = story.at(0).read('a')
     deliverResponses(story, 0, other)
-    assert.is(read?.done, false, `answered by ${other}`)
+    assert.is(read?.done, false, `response from ${other}`)
     story.settle()
     assert.is(read?.done, true)
   }
@@ -210,7 +210,7 @@ each('responses to a probe from before a restart are not used', (maker) => {
   story.preAcceptOk(1, [2])
   const [read] = story.at(0).read('a')
   assert.is(messageTo<ProbeOk>(story, { type: probeOk, from: 2, to: 0 }).number, 1)
-  assert.is(messageTo<Probe>(story, { type: probe, from: 0, to: 2 }).number, 1, 'numbers count anew')
+  assert.is(messageTo<Probe>(story, { type: probe, from: 0, to: 2 }).number, 1, 'numbers restart at 1')
   story.deliver({ type: probeOk, to: 0 })
   assert.is(read?.done, false)
   story.settle()
@@ -336,7 +336,7 @@ test('a flood of probes gets no responses beyond the allowance', () => {
     story.at(1).receive(0, { type: probe, epoch: 0, start: 1, number, keys, executed: [0, 0, 0] })
   }
   const { length } = story.cluster.find({ type: probeOk, from: 1 })
-  assert.ok(length >= 4 && length <= 10, `${length} answers`)
+  assert.ok(length >= 4 && length <= 10, `${length} responses`)
   assert.is(core.counts.deferred, 100 - length)
 })
 
@@ -402,13 +402,13 @@ test('a response that is out of range is dropped and counted, and changes nothin
   const { core } = story.at(0)
   for (const [i, change] of wrong.entries()) {
     story.at(0).receive(2, { ...valid, ...change })
-    assert.is(core.counts.dropped, i + 1, `answer ${i}`)
+    assert.is(core.counts.dropped, i + 1, `response ${i}`)
   }
   assert.is(read?.done, false)
   assert.equal(core.committed, [0, 0, 0])
   story.at(0).receive(2, { ...valid, number: number + 1, writers: [{ key: 7, row: 1, slot: 1 }] })
   story.at(0).receive(2, { ...valid, start: start + 1 })
-  assert.is(core.counts.dropped, wrong.length, 'an answer that comes too late is no fault')
+  assert.is(core.counts.dropped, wrong.length, 'a late response is not an error')
   assert.is(read?.done, false)
   story.at(0).receive(2, valid)
   assert.is(read?.done, true)

@@ -114,7 +114,7 @@ function checkKept(core: Core, journal: Journal): void {
       assert.equal(instance.initDeps, record.initDeps)
       assert.is.not(instance.command, CommandKind.unknown)
     }
-    if (record.row === core.id) assert.ok(core.slot >= record.slot, 'the row goes on above every own slot found')
+    if (record.row === core.id) assert.ok(core.slot >= record.slot, 'the row continues above every own slot found')
   }
 }
 

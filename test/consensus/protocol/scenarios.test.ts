@@ -240,20 +240,17 @@ each(
   },
 )
 
-each(
-  'a peer that depends on slots nobody proposed takes them out of use, and the owner goes on above them',
-  (maker) => {
-    const cluster = new Cluster({ replicas: 3, makeEngine: maker.make })
-    const { footprint, commands } = batch('faulty', 'a')
-    const about = { type: preAccept, epoch: 0, row: 1, slot: 1, mode: 0 } as const
-    cluster.replica(0).receive(1, { ...about, initDeps: [5, 0, 0], batch: { footprint, commands } })
-    cluster.run(() => cluster.replica(0).core.slot >= 5, 10_000)
-    cluster.replica(0).propose(batch('after', 'a'))
-    cluster.run(() => cluster.replicas.every(({ executed }) => executed.includes('after')), 10_000)
-    assert.is(cluster.replica(0).core.slot, 6)
-    cluster.check()
-  },
-)
+each('a peer that depends on unproposed slots takes them out of use, and the owner continues above them', (maker) => {
+  const cluster = new Cluster({ replicas: 3, makeEngine: maker.make })
+  const { footprint, commands } = batch('faulty', 'a')
+  const about = { type: preAccept, epoch: 0, row: 1, slot: 1, mode: 0 } as const
+  cluster.replica(0).receive(1, { ...about, initDeps: [5, 0, 0], batch: { footprint, commands } })
+  cluster.run(() => cluster.replica(0).core.slot >= 5, 10_000)
+  cluster.replica(0).propose(batch('after', 'a'))
+  cluster.run(() => cluster.replicas.every(({ executed }) => executed.includes('after')), 10_000)
+  assert.is(cluster.replica(0).core.slot, 6)
+  cluster.check()
+})
 
 each('21: an uncommitted dependency is named as the blocker, and what does not need it executes', (maker) => {
   const story = new Story(3, maker)

@@ -116,13 +116,14 @@ for (const maker of engineMakers) {
       for (const { id, number, chunks } of taken) {
         const { journal } = cluster.replica(id)
         for (const part of decodeCoreSnapshot(chunks, members(replicas))) {
-          if (part.kind === 'executed') assert.ok(part.executed.batchNumber <= number, 'a place that may be given anew')
+          if (part.kind === 'executed')
+            assert.ok(part.executed.batchNumber <= number, 'a journal position that may be reused')
         }
         for (let length = number; length <= journal.length; length++) {
           const whole = comeBack(id, replicas, null, journal.slice(0, length), maker)
           const behind = journal.slice(0, length).map((records, i) => (i < number ? [] : records))
           const restored = comeBack(id, replicas, chunks, behind, maker)
-          const where = `seed ${seed}, replica ${id}, image at ${number}, journal to ${length}`
+          const where = `seed ${seed}, replica ${id}, snapshot at ${number}, journal to ${length}`
           assert.ok(restored.core.slot >= whole.core.slot, where)
           for (let row = 0; row < replicas; row++) {
             for (let slot = 1; slot <= SLOTS; slot++) {

@@ -90,7 +90,7 @@ function checkState(id: string, instance: Instance): void {
   if (voteBallot > 0 && phase < Phase.accepted) throw new Error(`${id} has a vote ballot without a vote`)
   if (voteBallot > ballot) throw new Error(`${id} voted above its promise`)
   const knows = initDeps !== null || phase !== Phase.none
-  if (knows && command === CommandKind.unknown) throw new Error(`${id} has forgotten its command`)
+  if (knows && command === CommandKind.unknown) throw new Error(`${id} has lost its command`)
   if (attempt !== null && attempt.ballot !== ballot) {
     throw new Error(`${id} is coordinated in ballot ${attempt.ballot}, but is in ${ballot}`)
   }

@@ -94,7 +94,7 @@ const [acceptOk, recover, nack] = [
 export const VARIANTS: Readonly<Record<string, readonly Variant[]>> = {
   'pre-accept': [
     variant('PreAccept from its coordinator', coordinator, preAccept),
-    variant('PreAccept from somebody else', 3, preAccept),
+    variant('PreAccept from another replica', 3, preAccept),
     variant('PreAccept with a wrong entry of its own row', coordinator, (about) => ({
       ...(preAccept(about) as Extract<Message, { type: 1 }>),
       initDeps: NONE.map((_, r) => (r === about.row ? about.slot : 0)),
@@ -111,7 +111,7 @@ export const VARIANTS: Readonly<Record<string, readonly Variant[]>> = {
     variant('Accept(8) of a no-op', RECOVERER, decided(accept, 8, noop)),
     variant('Accept(13) with the batch', RECOVERER, decided(accept, 13, batch)),
     variant('Accept(13) of a no-op', RECOVERER, decided(accept, 13, noop)),
-    variant('Accept(8) from somebody whose ballot it is not', 3, decided(accept, 8, batch)),
+    variant('Accept(8) from a replica that does not own the ballot', 3, decided(accept, 8, batch)),
     variant('AcceptOk(0)', RECOVERER, acceptOk(0)),
     variant('AcceptOk(2)', RECOVERER, acceptOk(2)),
     variant('AcceptOk(12)', RECOVERER, acceptOk(12)),
@@ -125,7 +125,7 @@ export const VARIANTS: Readonly<Record<string, readonly Variant[]>> = {
     variant('Recover(3)', RECOVERER, recover(3)),
     variant('Recover(8)', RECOVERER, recover(8)),
     variant('Recover(13)', RECOVERER, recover(13)),
-    variant('Recover(13) from somebody whose ballot it is not', 3, recover(13)),
+    variant('Recover(13) from a replica that does not own the ballot', 3, recover(13)),
     variant('Recover(0)', coordinator, recover(0)),
     variant('RecoverOk(2), nothing known', RECOVERER, recoverOk(2, Phase.none)),
     variant('RecoverOk(2), pre-accepted', RECOVERER, recoverOk(2, Phase.preAccepted)),
@@ -145,7 +145,7 @@ export const VARIANTS: Readonly<Record<string, readonly Variant[]>> = {
     variant('Validate(3)', RECOVERER, validate(3)),
     variant('Validate(8)', RECOVERER, validate(8)),
     variant('Validate(13)', RECOVERER, validate(13)),
-    variant('Validate(8) from somebody whose ballot it is not', 3, validate(8)),
+    variant('Validate(8) from a replica that does not own the ballot', 3, validate(8)),
     variant('ValidateOk(2) without a conflict', RECOVERER, validateOk(2)),
     variant('ValidateOk(2) with a conflict', RECOVERER, validateOk(2, { row: 2, slot: 1, phase: Phase.preAccepted })),
     variant('ValidateOk(2) from outside Q', 4, validateOk(2)),
