@@ -46,8 +46,8 @@ test('one command line founds a cluster of three, and lets a fourth join; the pr
 
     const healthy = async (id: number) => (await pods.exec(id, image().healthCheck).exited()).code
     assert.is(await healthy(1), 0)
-    const joiner = pods.start(3)
-    await until(() => joiner.stderr.includes('waits'), 'the fourth waits to be taken in')
+    const learner = pods.start(3)
+    await until(() => learner.stderr.includes('waits'), 'the fourth waits to be taken in')
     assert.is(await healthy(3), 1)
     const add = ['epaxos', 'members', 'add', 'epaxos-3.epaxos.test.svc.cluster.local:7100']
     assert.is((await pods.exec(0, add).exited()).code, 0)

@@ -105,12 +105,12 @@ for (const { program, version, file, args } of PROXIES) {
         writeFileSync(path, placed(file, servers, port, redisPort))
         const proxy = new Cli(args(folder, path), {}, [program])
         const url = `http://127.0.0.1:${port}`
-        const answers = () =>
+        const responses = () =>
           ask(url, 'GET', '/livez').then(
             ({ status }) => status === 200,
             () => false,
           )
-        for (const end = performance.now() + HANG_MS; !(await answers()); await pause(20)) {
+        for (const end = performance.now() + HANG_MS; !(await responses()); await pause(20)) {
           assert.ok(!proxy.ended && performance.now() < end, proxy.stderr)
         }
         const link = await Connection.open(url, { openTimeoutMs: HANG_MS })

@@ -100,13 +100,13 @@ export function greet(
       return socket.send(helloText(claimOf(identity, handshakeState(), as), peer, nonces, secret))
     }
     hasResponse = true
-    const said = nonces as Nonces
+    const payload = nonces as Nonces
     if (response.type === 'refusal') {
-      const isProved = refusalIsProved(response, said, secret)
+      const isProved = refusalIsProved(response, payload, secret)
       // The details are logged, and an unauthenticated sender could put anything there.
       return callbacks.refusal(isProved ? response : { ...response, details: '' }, isProved || !needsProof(response))
     }
-    const isProved = welcomeIsProved(response, as, said, secret)
+    const isProved = welcomeIsProved(response, as, payload, secret)
     callbacks.welcome(response, refusalOfDialled(identity, response, peer) ?? (isProved ? null : 'secret'))
   }
 }
@@ -271,9 +271,9 @@ export class Dialler {
         this.#drop(link, (error as Error).message)
       }
     })
-    socket.on('pong', (said) => {
+    socket.on('pong', (payload) => {
       link.silentPings = 0
-      if (said.length > 0) link.arrivals.onPong()
+      if (payload.length > 0) link.arrivals.onPong()
     })
     socket.on('ping', () => {
       // A peer that pings is alive, but may not be receiving. Its pings count only while this side's pings are queued

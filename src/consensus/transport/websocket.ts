@@ -32,7 +32,7 @@ export class Probe {
     this.claim = new Promise((resolve, reject) => {
       this.#reject = reject
       const onMessage = greet(socket, dialled, handshakeState, {
-        welcome: ({ type: _type, signedText: _said, proof: _proof, ...claim }, refusal) => {
+        welcome: ({ type: _type, signedText: _signedText, proof: _proof, ...claim }, refusal) => {
           if (refusal !== null) return this.end(probeError(address, 'is incompatible', refusal))
           resolve(claim)
           socket.terminate()

@@ -55,7 +55,7 @@ function recordValue(random: Random, flatbuffer: Uint8Array): Uint8Array {
 }
 
 /** Everything that a decoder returns; views are copied, because they are valid only until it returns. */
-function gathered<T>(decode: (handle: (each: T) => void) => void): T[] {
+function collected<T>(decode: (handle: (each: T) => void) => void): T[] {
   const all: T[] = []
   decode((each) => all.push(structuredClone(each)))
   return all
@@ -131,7 +131,7 @@ for (const [name, type] of messageTypes) {
     codes: ['malformed'],
     sample: (random) => inEitherLayout(random, peer, encode(message(random, type, REPLICAS))),
     wrap: sized,
-    decode: (bytes) => gathered((handle) => decodeFrame(bytes, members(REPLICAS), handle)),
+    decode: (bytes) => collected((handle) => decodeFrame(bytes, members(REPLICAS), handle)),
     compared: (flatbuffer, sample) => [peer.unpack(flatbuffer), peer.unpack(encode(sample))],
     start: 4,
   })
@@ -143,7 +143,7 @@ for (const [name, type] of recordTypes) {
     codes: ['corrupt'],
     sample: (random) => inEitherLayout(random, journal, encode(record(random, type, REPLICAS))),
     wrap: recordValue,
-    decode: (bytes) => gathered((handle) => decodeRecords(bytes, members(REPLICAS), handle)),
+    decode: (bytes) => collected((handle) => decodeRecords(bytes, members(REPLICAS), handle)),
     compared: (flatbuffer, sample) => [journal.unpack(flatbuffer), journal.unpack(encode(sample))],
     start: 20,
   })
@@ -156,7 +156,7 @@ for (const [name, type] of clientTypes) {
     sample: (random) => encodeClient(clientMessage(random, type)).slice(4),
     wrap: sized,
     decode: (bytes) =>
-      gathered((handle) => (byClient ? decodeFromClient(bytes, handle) : decodeFromServer(bytes, handle))),
+      collected((handle) => (byClient ? decodeFromClient(bytes, handle) : decodeFromServer(bytes, handle))),
     compared: (flatbuffer, sample) => [clientFields(client.unpack(flatbuffer)), sample],
     start: 4,
   })

@@ -26,7 +26,7 @@ function decoded(value: Uint8Array, replicas: number): JournalRecord[] {
 }
 
 /** `corrupt`, and the message names the record. */
-const damagedAt = (index: number) => ['corrupt', new RegExp(`record ${index} `)] as const
+const corruptAt = (index: number) => ['corrupt', new RegExp(`record ${index} `)] as const
 
 /** A value that holds one finished flatbuffer. */
 function valueWith(flatbuffer: Uint8Array): Uint8Array {
@@ -90,8 +90,8 @@ test('each changed byte is noticed, and the record named', () => {
   }
   const last = value.slice()
   last[last.length - 1] = (last[last.length - 1] as number) ^ 1
-  throws(() => decoded(last, 3), damagedAt(records.length - 1))
-  throws(() => decodeRecord(last, records.length - 1, members(3)), damagedAt(records.length - 1))
+  throws(() => decoded(last, 3), corruptAt(records.length - 1))
+  throws(() => decodeRecord(last, records.length - 1, members(3)), corruptAt(records.length - 1))
   assert.equal(decodeRecord(last, 0, members(3)), records[0])
 })
 
@@ -106,17 +106,17 @@ test('a value that was cut anywhere is corrupt', () => {
   }
   const longer = new Uint8Array(value.length + 4)
   longer.set(value)
-  throws(() => decoded(longer, 3), damagedAt(recordTypes.length))
+  throws(() => decoded(longer, 3), corruptAt(recordTypes.length))
 })
 
 test('a record that was not asked for, another version and another file are refused', () => {
   const value = encodeRecords([], OWN_CLUSTER_VERSION)
   assert.equal(decoded(value, 3), [])
-  throws(() => decodeRecord(value, 0, members(3)), damagedAt(0))
+  throws(() => decodeRecord(value, 0, members(3)), corruptAt(0))
   const newer = value.slice()
   newer[4] = FORMAT_VERSION + 1
   throws(() => decoded(newer, 3), new RegExp(`format version ${FORMAT_VERSION + 1} instead of ${FORMAT_VERSION}`))
-  throws(() => decoded(new TextEncoder().encode('something else'), 3), damagedAt(0))
+  throws(() => decoded(new TextEncoder().encode('something else'), 3), corruptAt(0))
 })
 
 test('a well-formed record that breaks a rule is corrupt, in either layout', () => {
@@ -140,9 +140,9 @@ test('a well-formed record that breaks a rule is corrupt, in either layout', () 
   for (const each of bad) {
     throws(
       () => decoded(encodeRecords([record(random, RecordType.bal, 3), each], OWN_CLUSTER_VERSION), 3),
-      damagedAt(1),
+      corruptAt(1),
     )
-    throws(() => decoded(foreign(each), 3), damagedAt(0))
+    throws(() => decoded(foreign(each), 3), corruptAt(0))
   }
 })
 

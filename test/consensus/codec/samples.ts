@@ -19,19 +19,19 @@ export const recordTypes = Object.entries(RecordType) as [keyof typeof RecordTyp
 export const clientTypes = Object.entries(client.ClientMessageType) as [string, client.ClientMessageType][]
 
 /** Integers; small ones and those at the edges of the lanes come more often. */
-export function whole(random: Random, least = 0): number {
-  const edges = [least, 1, 2 ** 31, 2 ** 32 - 1, 2 ** 32, 2 ** 32 + 1, 2 ** 53 - 1]
+export function uint53(random: Random, min = 0): number {
+  const edges = [min, 1, 2 ** 31, 2 ** 32 - 1, 2 ** 32, 2 ** 32 + 1, 2 ** 53 - 1]
   const drawn = random.pick([
     random.below(4),
     random.below(1000),
     random.pick(edges),
     Math.floor(random.next() * 2 ** 53),
   ])
-  return Math.max(least, drawn)
+  return Math.max(min, drawn)
 }
 
 export function vector(random: Random, replicas: number): Vector {
-  return Array.from({ length: replicas }, () => whole(random))
+  return Array.from({ length: replicas }, () => uint53(random))
 }
 
 export function bytes(random: Random, length: number): Uint8Array {
@@ -46,14 +46,14 @@ export function batch(random: Random): Batch {
 }
 
 function about(random: Random, replicas: number) {
-  return { epoch: random.pick([0, 1, 2 ** 32 - 1]), row: random.below(replicas), slot: whole(random, 1) }
+  return { epoch: random.pick([0, 1, 2 ** 32 - 1]), row: random.below(replicas), slot: uint53(random, 1) }
 }
 
 function decision(random: Random, replicas: number) {
   const command = random.pick([CommandKind.batch, CommandKind.batch, CommandKind.noop])
   return {
     ...about(random, replicas),
-    ballot: whole(random),
+    ballot: uint53(random),
     command,
     deps: vector(random, replicas),
     batch: command === CommandKind.batch && random.chance(0.6) ? batch(random) : null,
@@ -61,12 +61,12 @@ function decision(random: Random, replicas: number) {
 }
 
 function start(random: Random) {
-  return { number: whole(random, 1), nonce: bytes(random, 16) }
+  return { number: uint53(random, 1), nonce: bytes(random, 16) }
 }
 
 export function message(random: Random, type: MessageType, replicas: number): AnyMessage {
   const id = about(random, replicas)
-  const ballot = whole(random)
+  const ballot = uint53(random)
   switch (type) {
     case MessageType.preAccept:
       return {
@@ -99,7 +99,7 @@ export function message(random: Random, type: MessageType, replicas: number): An
     case MessageType.validateOk: {
       const conflict = () => ({
         row: random.below(replicas),
-        slot: whole(random, 1),
+        slot: uint53(random, 1),
         phase: random.pick(Object.values(Phase)),
       })
       return { type, ...id, ballot, conflicts: Array.from({ length: random.below(6) }, conflict) }
@@ -117,10 +117,10 @@ export function message(random: Random, type: MessageType, replicas: number): An
       const committed = vector(random, replicas)
       const [executed, floor] = [vector(random, replicas), vector(random, replicas)]
       const numbers = {
-        journal: whole(random),
-        state: whole(random),
+        journal: uint53(random),
+        state: uint53(random),
         sums: vector(random, replicas),
-        rowFloor: whole(random),
+        rowFloor: uint53(random),
         wallMs: 0,
         refuses: random.below(3),
       }
@@ -133,7 +133,7 @@ export function message(random: Random, type: MessageType, replicas: number): An
       return { type, ...probeName(random), keys, executed: vector(random, replicas) }
     }
     case MessageType.probeOk: {
-      const writer = () => ({ key: random.below(100), row: random.below(replicas), slot: whole(random, 1) })
+      const writer = () => ({ key: random.below(100), row: random.below(replicas), slot: uint53(random, 1) })
       const writers = Array.from({ length: random.below(6) }, writer)
       return { type, ...probeName(random), floor: vector(random, replicas), writers }
     }
@@ -143,21 +143,21 @@ export function message(random: Random, type: MessageType, replicas: number): An
       const chunk = random.pick([0, 1, 2 ** 32 - 1])
       const { epoch, row, slot } = id
       const lacking = { row, slot }
-      return { type, epoch, lacking, executed, number: whole(random), chunk, count: 1 + random.below(64) }
+      return { type, epoch, lacking, executed, number: uint53(random), chunk, count: 1 + random.below(64) }
     }
     case MessageType.checkpointChunk: {
       const chunk = random.pick([0, 1, 2 ** 32 - 1])
-      return { type, epoch: id.epoch, number: whole(random), chunk, bytes: bytes(random, random.below(300)) }
+      return { type, epoch: id.epoch, number: uint53(random), chunk, bytes: bytes(random, random.below(300)) }
     }
     case MessageType.notYet:
       return { type, epoch: id.epoch, percent: random.below(101) }
     case MessageType.logAsk:
-      return { type, ...logPlace(random, id), gap: random.chance(0.5) }
+      return { type, ...logPosition(random, id), gap: random.chance(0.5) }
     case MessageType.logEntry:
-      return { type, ...logPlace(random, id), row: random.below(16), commands: bytes(random, random.below(300)) }
+      return { type, ...logPosition(random, id), row: random.below(16), commands: bytes(random, random.below(300)) }
     case MessageType.logEnd: {
       const [start, members] = [bytes(random, random.below(300)), bytes(random, random.below(300))]
-      return { type, ...logPlace(random, id), start, members }
+      return { type, ...logPosition(random, id), start, members }
     }
     case MessageType.versionRequired:
       return { type, epoch: id.epoch, format: random.below(2 ** 16), machine: random.below(2 ** 32) }
@@ -166,20 +166,20 @@ export function message(random: Random, type: MessageType, replicas: number): An
   }
 }
 
-function logPlace(random: Random, { epoch }: { readonly epoch: number }) {
-  return { epoch, checkpoint: whole(random), index: whole(random) }
+function logPosition(random: Random, { epoch }: { readonly epoch: number }) {
+  return { epoch, checkpoint: uint53(random), index: uint53(random) }
 }
 
 function run(random: Random, replicas: number) {
   return {
     row: random.below(replicas),
-    first: Math.min(whole(random, 1), 2 ** 52),
-    count: Math.min(whole(random, 1), 2 ** 52 - 1),
+    first: Math.min(uint53(random, 1), 2 ** 52),
+    count: Math.min(uint53(random, 1), 2 ** 52 - 1),
   }
 }
 
 function probeName(random: Random) {
-  return { epoch: random.pick([0, 1, 2 ** 32 - 1]), start: whole(random), number: whole(random) }
+  return { epoch: random.pick([0, 1, 2 ** 32 - 1]), start: uint53(random), number: uint53(random) }
 }
 
 function recoverOk(random: Random, replicas: number): AnyMessage {
@@ -189,8 +189,8 @@ function recoverOk(random: Random, replicas: number): AnyMessage {
   return {
     type: MessageType.recoverOk,
     ...about(random, replicas),
-    ballot: whole(random),
-    voteBallot: whole(random),
+    ballot: uint53(random),
+    voteBallot: uint53(random),
     phase,
     command: phase === Phase.none && !validated ? CommandKind.unknown : command,
     mode: random.pick([Mode.all, Mode.thrifty]),
@@ -222,17 +222,17 @@ export function record(random: Random, type: RecordType, replicas: number): Jour
     case RecordType.com:
       return { type, ...decision(random, replicas) }
     case RecordType.bal:
-      return { type, ...id, ballot: whole(random) }
+      return { type, ...id, ballot: uint53(random) }
     case RecordType.val:
       return { type, ...id, initDeps: vector(random, replicas), batch: random.chance(0.5) ? batch(random) : null }
     case RecordType.peer:
-      return { type, id: id.epoch, incarnation: bytes(random, 16), start: start(random), heard: whole(random) }
+      return { type, id: id.epoch, incarnation: bytes(random, 16), start: start(random), heard: uint53(random) }
     case RecordType.met:
       return { type, id: id.epoch }
     case RecordType.start:
       return { type, ...start(random) }
     case RecordType.row:
-      return { type, epoch: id.epoch, limit: whole(random) }
+      return { type, epoch: id.epoch, limit: uint53(random) }
   }
 }
 

@@ -30,12 +30,12 @@ const subjects = [
 ]
 
 /** Positions in a flatbuffer: of its root table, of its body, of the vtable of the body. */
-interface Places {
+interface Offsets {
   readonly root: number
   readonly body: number
   readonly vtable: number
 }
-type Change = (view: DataView, at: Places) => void
+type Change = (view: DataView, at: Offsets) => void
 
 for (const { name, encoded, read, fields, required } of subjects) {
   const changed = (change: Change) => () => {
@@ -86,7 +86,7 @@ for (const { name, encoded, read, fields, required } of subjects) {
 }
 
 /** The vtable of the body begins with the last word of the message and claims to be longer. */
-function vtableAtTheEnd(view: DataView, { body }: Places): void {
+function vtableAtTheEnd(view: DataView, { body }: Offsets): void {
   const vtable = view.byteLength - 4
   view.setInt32(body, body - vtable, true)
   view.setUint16(vtable, 8, true)

@@ -60,22 +60,22 @@ export function lint(families: readonly Family[]): string[] {
   const found: string[] = []
   const names = new Set<string>()
   for (const { name, kind, help, samples } of families) {
-    const say = (what: string) => found.push(`${name}: ${what}`)
-    if (names.has(name)) say('two families with this name')
+    const report = (what: string) => found.push(`${name}: ${what}`)
+    if (names.has(name)) report('two families with this name')
     names.add(name)
-    if (help === '') say('no help')
-    if (!KINDS.includes(kind)) say(`unknown type ${kind}`)
-    if (!/^[a-z][a-z0-9_]*$/.test(name)) say('not in snake case')
-    if (UNITS.test(name)) say('not a base unit: seconds, bytes, ratio')
-    if ((kind === 'counter') !== name.endsWith('_total')) say('counters, and only they, end with _total')
-    if (/_(bucket|sum|count|info)$/.test(name) && !name.endsWith('_info')) say('a suffix that is reserved')
+    if (help === '') report('no help')
+    if (!KINDS.includes(kind)) report(`unknown type ${kind}`)
+    if (!/^[a-z][a-z0-9_]*$/.test(name)) report('not in snake case')
+    if (UNITS.test(name)) report('not a base unit: seconds, bytes, ratio')
+    if ((kind === 'counter') !== name.endsWith('_total')) report('counters, and only they, end with _total')
+    if (/_(bucket|sum|count|info)$/.test(name) && !name.endsWith('_info')) report('a suffix that is reserved')
     const series = samples.map((one) => `${one.name}${JSON.stringify(Object.entries(one.labels).sort())}`)
-    if (new Set(series).size < series.length) say('a series occurs twice')
-    if (samples.some(({ value }) => Number.isNaN(value))) say('not a number')
-    if (kind === 'counter' && samples.some(({ value }) => value < 0)) say('a counter below 0')
+    if (new Set(series).size < series.length) report('a series occurs twice')
+    if (samples.some(({ value }) => Number.isNaN(value))) report('not a number')
+    if (kind === 'counter' && samples.some(({ value }) => value < 0)) report('a counter below 0')
     for (const { labels } of samples) {
       if (Object.keys(labels).some((label) => !/^[a-z][a-z0-9_]*$/.test(label) || label.startsWith('__'))) {
-        say('a label that is not in snake case')
+        report('a label that is not in snake case')
       }
     }
     if (kind === 'histogram') found.push(...lintHistogram(name, samples))
@@ -95,9 +95,10 @@ function lintHistogram(name: string, samples: readonly Sample[]): string[] {
   const found: string[] = []
   for (const [key, group] of groups) {
     const bounds = group.map(({ labels }) => Number(labels.le?.replace('Inf', 'Infinity')))
-    const isRising = (list: readonly number[]) => list.every((value, i) => i === 0 || value >= (list[i - 1] as number))
-    if (!isRising(bounds) || bounds.at(-1) !== Number.POSITIVE_INFINITY) found.push(`${name}: wrong bounds`)
-    if (!isRising(group.map(({ value }) => value))) found.push(`${name}: a bucket holds less than the one below it`)
+    const isAscending = (list: readonly number[]) =>
+      list.every((value, i) => i === 0 || value >= (list[i - 1] as number))
+    if (!isAscending(bounds) || bounds.at(-1) !== Number.POSITIVE_INFINITY) found.push(`${name}: wrong bounds`)
+    if (!isAscending(group.map(({ value }) => value))) found.push(`${name}: a bucket holds less than the one below it`)
     const of = (suffix: string) =>
       samples.find((one) => one.name === name + suffix && JSON.stringify(one.labels) === key)?.value
     if (of('_count') !== group.at(-1)?.value) found.push(`${name}: _count is not the +Inf bucket`)

@@ -12,7 +12,7 @@ function made() {
   const executor = { atPoint: false }
   const barriers: Parameters<ProposeBarrier>[0][] = []
   const taken: boolean[] = []
-  const cuts = new BackupBarrier({
+  const backupBarrier = new BackupBarrier({
     executor: executor as Executor,
     barrier: (ended) => barriers.push(ended),
     take: async () => {
@@ -20,7 +20,7 @@ function made() {
       return {} as CheckpointReader
     },
   })
-  return { cuts, executor, barriers, taken }
+  return { cuts: backupBarrier, executor, barriers, taken }
 }
 
 const codeOf = (promise: Promise<unknown>): Promise<string> =>
@@ -30,37 +30,37 @@ const codeOf = (promise: Promise<unknown>): Promise<string> =>
   )
 
 test('they begin when their barrier executes, and the executor stands still', async () => {
-  const { cuts, barriers, taken } = made()
-  const asked = [codeOf(cuts.want()), codeOf(cuts.want())]
-  cuts.turn()
-  assert.equal([barriers.length, taken, cuts.inFlight], [1, [], true])
+  const { cuts: backupBarrier, barriers, taken } = made()
+  const asked = [codeOf(backupBarrier.want()), codeOf(backupBarrier.want())]
+  backupBarrier.turn()
+  assert.equal([barriers.length, taken, backupBarrier.inFlight], [1, [], true])
   barriers[0]?.(null)
-  assert.equal([taken, cuts.inFlight], [[true, true], false])
+  assert.equal([taken, backupBarrier.inFlight], [[true, true], false])
   assert.equal(await Promise.all(asked), ['done', 'done'])
 })
 
 test('a request during a barrier waits for the next barrier, and until the checkpoint has started', async () => {
-  const { cuts, executor, barriers, taken } = made()
-  const first = codeOf(cuts.want())
-  cuts.turn()
-  const second = codeOf(cuts.want())
+  const { cuts: backupBarrier, executor, barriers, taken } = made()
+  const first = codeOf(backupBarrier.want())
+  backupBarrier.turn()
+  const second = codeOf(backupBarrier.want())
   barriers[0]?.(null)
   assert.equal([await first, taken.length], ['done', 1])
-  cuts.turn()
+  backupBarrier.turn()
   assert.is(barriers.length, 1)
   executor.atPoint = false
-  cuts.turn()
+  backupBarrier.turn()
   barriers[1]?.(null)
   assert.equal([await second, taken.length], ['done', 2])
 })
 
 test('there is none if no quorum confirms the barrier, or if none can be taken', async () => {
-  const { cuts, executor, barriers, taken } = made()
-  const unconfirmed = codeOf(cuts.want())
-  cuts.turn()
+  const { cuts: backupBarrier, executor, barriers, taken } = made()
+  const unconfirmed = codeOf(backupBarrier.want())
+  backupBarrier.turn()
   barriers[0]?.('no quorum')
-  const givenUp = codeOf(cuts.want())
-  cuts.giveUp()
+  const givenUp = codeOf(backupBarrier.want())
+  backupBarrier.giveUp()
   assert.equal([await unconfirmed, await givenUp, taken, executor.atPoint], ['not_ready', 'not_ready', [], false])
 })
 

@@ -127,11 +127,11 @@ test('a member that was down for long installs a checkpoint from a peer, catches
     await fill(trio.member(2), 0, 20)
     const states = () => new Set([0, 1, 2].map((id) => trio.member(id).stateHash))
     await until(() => states().size === 1, 'equal states')
-    const isForgotten = (id: number) => {
+    const isTruncated = (id: number) => {
       const { dropped, executed } = trio.member(id).member.core
       return dropped.every((slot, row) => slot === executed.vector[row])
     }
-    await until(() => [0, 1, 2].every(isForgotten), 'everything to be forgotten')
+    await until(() => [0, 1, 2].every(isTruncated), 'everything to be forgotten')
     // It comes back from its own disk alone.
     await trio.stop(2)
     await trio.start(2)

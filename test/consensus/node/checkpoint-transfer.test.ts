@@ -6,7 +6,7 @@ import type { CheckpointReader } from '../../../src/consensus/storage/checkpoint
 import { freshSeed, Random } from '../../support/random.ts'
 import { volume } from '../../support/volumes.ts'
 import { nextTurn } from '../storage/compliance.ts'
-import { executedAt, expectInstalled, type Giver, imageAt, World } from './transfer.ts'
+import { executedAt, expectInstalled, type Sender, snapshotAt, World } from './transfer.ts'
 
 const test = suite('a checkpoint from one replica to another')
 
@@ -33,7 +33,7 @@ test('a slow link keeps a chunk or two at the sender, whatever was asked for', a
   world.linkBytes = 10_000
   await world.until(() => world.installed !== null)
   expectInstalled(world)
-  assert.ok(world.mostUnsent < 300_000, `${world.mostUnsent} bytes`)
+  assert.ok(world.maxUnsent < 300_000, `${world.maxUnsent} bytes`)
 })
 
 test('a checkpoint that lacks what the receiver has executed is not sent, and a newer one is wanted', async () => {
@@ -84,13 +84,13 @@ test('a sender that cannot read its checkpoint is passed over, and corruption he
   const random = new Random(3)
   for (const sender of world.senders) await sender.take()
   for (let i = 0; i < 40; i++) world.senders[0]?.disk.damage(random.next)
-  let damaged = false
+  let corrupt = false
   await world.until(() => {
     const { receivedBytes = 0 } = world.fetcher.progress ?? {}
-    if (receivedBytes > 0 && !damaged) damaged = world.disk.damageReceived(random.next)
+    if (receivedBytes > 0 && !corrupt) corrupt = world.disk.damageReceived(random.next)
     return world.installed !== null
   })
-  assert.ok(damaged)
+  assert.ok(corrupt)
   expectInstalled(world)
 })
 
@@ -138,16 +138,16 @@ test('a chunk of another checkpoint is none of this one', async () => {
 
 test('a seal that comes twice, or late, does not restart the transfer', async () => {
   const world = new World()
-  const [sender] = world.senders as [Giver, Giver]
+  const [sender] = world.senders as [Sender, Sender]
   await sender.take()
   await sender.take()
   const seal = (sender.store.latest() as CheckpointReader).seal
   world.linkBytes = 20_000
-  let most = 0
+  let max = 0
   await world.until(() => {
     const { receivedBytes = 0 } = world.fetcher.progress ?? {}
-    if (world.installed === null) assert.ok(receivedBytes >= most, `${receivedBytes} after ${most} bytes`)
-    most = receivedBytes
+    if (world.installed === null) assert.ok(receivedBytes >= max, `${receivedBytes} after ${max} bytes`)
+    max = receivedBytes
     for (const number of [1, 2]) {
       world.fetcher.receive(1, { type: MessageType.checkpointChunk, epoch: 0, number, chunk: 0, bytes: seal })
     }
@@ -171,7 +171,7 @@ test('one that arrived before a restart is not installed if more has executed he
 
 test('a sender keeps two checkpoints for their receivers at most, and for a time only', async () => {
   const world = new World()
-  const [sender] = world.senders as [Giver, Giver]
+  const [sender] = world.senders as [Sender, Sender]
   const needed = { lacking: world.lacking, executed: world.executed }
   const ask = { type: MessageType.checkpointAsk, epoch: 0, ...needed, number: 0, chunk: 0, count: 1 }
   for (let row = 1; row <= 5; row++) {
@@ -207,7 +207,7 @@ test('what has arrived is used, although its sender is gone when the last chunk 
   await world.until(() => (world.fetcher.progress?.receivedBytes ?? 0) > 7_999_000)
   world.up = []
   await world.until(() => world.installed !== null, 100)
-  assert.equal(world.installed, imageAt(1, 8_000_000))
+  assert.equal(world.installed, snapshotAt(1, 8_000_000))
 })
 
 test.run()

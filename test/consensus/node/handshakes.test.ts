@@ -9,7 +9,7 @@ import { membership } from '../../../src/consensus/protocol/membership.ts'
 import type { Transport, TransportHandlers } from '../../../src/consensus/transport/transport.ts'
 import { KeyValueMachine } from '../../../src/store/key-value.ts'
 import { wasmEngine } from '../../support/engine-makers.ts'
-import { claimOf, joinerAt } from '../transport/observer.ts'
+import { claimOf, learnerAt } from '../transport/observer.ts'
 
 const test = suite('handshakes')
 
@@ -59,7 +59,7 @@ test('a refusal is logged once, however often the peer is dialled', async () => 
   const started: TransportHandlers[] = []
   const transport = { start: async (given: TransportHandlers) => void started.push(given), close: async () => {} }
   const learner = new EpochRunner({
-    ...{ identity: joinerAt('replica-2:1'), startNonce: new Uint8Array(16), transport: transport as Transport },
+    ...{ identity: learnerAt('replica-2:1'), startNonce: new Uint8Array(16), transport: transport as Transport },
     ...{ engine: wasmEngine.make(1), machine: new KeyValueMachine(), journal: null, clock: realClock },
     ...{ random: Math.random, requestTimeoutMs: 1000, failed: () => {}, logger: loggerTo(ofLearner) },
   })

@@ -14,7 +14,7 @@ import { freshSeed, Random } from '../../support/random.ts'
 import { until } from '../../support/until.ts'
 import { rounds, volume } from '../../support/volumes.ts'
 import { message, messageTypes } from '../codec/samples.ts'
-import { Stranger } from '../transport/raw-peer.ts'
+import { RawPeer } from '../transport/raw-peer.ts'
 import { laterStartOf } from './impostor.ts'
 
 /** Replicas 0 and 2 are correct; replica 1 sends anything that the format can encode. */
@@ -103,7 +103,7 @@ function watchTurns(): { longest: () => number; stop: () => void } {
  * Bootstraps the cluster, closes replica 1, and dials replica 0 in its place once the others know the same decisions.
  * An open instance of a lying member can be decided in two ways, and the others then correctly stop.
  */
-type Pose = (victim: Replica, other: Replica) => Promise<Stranger>
+type Pose = (victim: Replica, other: Replica) => Promise<RawPeer>
 
 const ready = (victim: Replica, other: Replica, why: string): Promise<void> =>
   until(() => victim.notReady === null && other.notReady === null, why)
@@ -133,7 +133,7 @@ async function withReplicas(
       const [one, two] = [victim.status(), other.status()]
       return one.oldestUncommittedMs + two.oldestUncommittedMs === 0 && `${one.committed}` === `${two.committed}`
     }, 'the same decisions')
-    return new Stranger(ports[0] as number).greet(await laterStartOf(join(folder, '1'), 1, victim), 0)
+    return new RawPeer(ports[0] as number).greet(await laterStartOf(join(folder, '1'), 1, victim), 0)
   }
   try {
     await story(open, pose, failures)

@@ -12,7 +12,7 @@ import { Replica } from '../../../src/store/replica.ts'
 import { freePorts } from '../../support/ports.ts'
 import { serverSuite } from '../../support/servers.ts'
 import { until } from '../../support/until.ts'
-import { Stranger } from '../transport/raw-peer.ts'
+import { RawPeer } from '../transport/raw-peer.ts'
 import { laterStartOf } from './impostor.ts'
 
 const test = serverSuite('a replica with a faulty peer')
@@ -86,14 +86,14 @@ test('garbage, unknown types, rows, epochs and long frames are dropped and have 
     await victim.propose(putCommand('k', 'v'))
     const before = victim.status()
     let count = before.counts.dropped
-    const sendOne = async (peer: Stranger, what: string, frame: Uint8Array, line: RegExp): Promise<void> => {
+    const sendOne = async (peer: RawPeer, what: string, frame: Uint8Array, line: RegExp): Promise<void> => {
       const first = lines.length
       peer.socket.send(frame)
       count++
       await until(() => victim.status().counts.dropped === count, `${what} to be counted`)
       await until(() => lines.slice(first).some((text) => line.test(text)), `${what} in the log`)
     }
-    const greet = () => new Stranger(ports[0] as number).greet(claim, 0)
+    const greet = () => new RawPeer(ports[0] as number).greet(claim, 0)
     const mistaken = await greet()
     for (const [what, message, line] of MISTAKES) await sendOne(mistaken, what, sealed(message), line)
     assert.not(mistaken.closed)

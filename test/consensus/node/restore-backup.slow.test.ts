@@ -69,9 +69,9 @@ async function read(replica: Replica, key: string): Promise<string> {
 /** The name of a session that a command has opened. */
 function openSession(replica: Replica): Promise<Uint8Array> {
   return new Promise((resolve, reject) => {
-    replica.submit(encodeOpen(), (answer) => {
-      if (answer.outcome === 'done') resolve(onlyResult(answer.results).slice())
-      else reject(new CommandError(answer.code, answer.outcome, answer.message))
+    replica.submit(encodeOpen(), (response) => {
+      if (response.outcome === 'done') resolve(onlyResult(response.results).slice())
+      else reject(new CommandError(response.code, response.outcome, response.message))
     })
   })
 }

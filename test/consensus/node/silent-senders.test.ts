@@ -1,16 +1,16 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MessageType } from '../../../src/consensus/protocol/messages.ts'
-import { expectInstalled, type Giver, World } from './transfer.ts'
+import { expectInstalled, type Sender, World } from './transfer.ts'
 
 /** Two peers have a checkpoint, and something happens to the first one while it gives. */
 const test = suite('a sender that falls silent')
 
 const SIZE = 4_000_000
 
-async function begun(size = SIZE): Promise<{ world: World; one: Giver; two: Giver }> {
+async function begun(size = SIZE): Promise<{ world: World; one: Sender; two: Sender }> {
   const world = new World()
-  const [one, two] = world.senders as [Giver, Giver]
+  const [one, two] = world.senders as [Sender, Sender]
   for (const sender of world.senders) await sender.take(size)
   return { world, one, two }
 }
@@ -22,7 +22,7 @@ async function half(world: World): Promise<void> {
 }
 
 /** How long it takes until the second one gives, in ms. */
-async function untilNext(world: World, two: Giver): Promise<number> {
+async function untilNext(world: World, two: Sender): Promise<number> {
   const sinceMs = world.nowMs
   await world.until(() => two.sender.sentBytes > 0)
   return world.nowMs - sinceMs
@@ -132,7 +132,7 @@ test('one silence doubles the timeout once, however many chunks arrive twice aft
 
 test('the fetcher reports which peer writes the awaited checkpoint, and its progress', async () => {
   const world = new World()
-  const [one, two] = world.senders as [Giver, Giver]
+  const [one, two] = world.senders as [Sender, Sender]
   world.up = [2]
   two.percent = 37
   for (let step = 0; step < 10; step++) await world.step()

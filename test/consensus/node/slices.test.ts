@@ -32,12 +32,12 @@ const PER_TURN = 10
 /** Counts what is applied from one {@link cut} to the next. */
 class CountingStore extends KeyValueMachine {
   total = 0
-  most = 0
+  max = 0
   #count = 0
 
   override apply(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
     this.total++
-    this.most = Math.max(this.most, ++this.#count)
+    this.max = Math.max(this.max, ++this.#count)
     super.apply(bytes, start, end, result)
   }
 
@@ -81,13 +81,13 @@ test('executes a bounded part of a batch, in a replay as well, and responds when
   await until(() => member.notReady === null, 'the member to be ready')
   member.onTurn(() => machine.cut())
   const outcome = await new Promise((resolve) => {
-    member.requests.submit(encodeGroup(new Array(COMMANDS).fill(incrementCommand('n'))), (answer) =>
-      resolve(answer.outcome),
+    member.requests.submit(encodeGroup(new Array(COMMANDS).fill(incrementCommand('n'))), (response) =>
+      resolve(response.outcome),
     )
   })
   assert.is(outcome, 'done')
   assert.is(machine.total, COMMANDS)
-  assert.ok(machine.most <= PER_TURN, `${machine.most} commands in a turn`)
+  assert.ok(machine.max <= PER_TURN, `${machine.max} commands in a turn`)
   await member.close()
   disk.crash()
 
@@ -101,7 +101,7 @@ test('executes a bounded part of a batch, in a replay as well, and responds when
   const next = makeMember(replayed, disk, { ...realClock, soon })
   await next.start()
   assert.is(replayed.total, COMMANDS)
-  assert.ok(replayed.most <= PER_TURN, `${replayed.most} commands in a turn of the replay`)
+  assert.ok(replayed.max <= PER_TURN, `${replayed.max} commands in a turn of the replay`)
   assert.is(replayed.stateHash(), machine.stateHash())
   await next.close()
 })
@@ -125,18 +125,18 @@ for (const [consistency, command] of Object.entries(LARGE_READS) as [Consistency
     await until(() => member.notReady === null, 'the member to be ready')
     const put = encodeGroup([putCommand('large', new Uint8Array(LARGE))])
     await new Promise((resolve) => member.requests.submit(put, resolve))
-    let most = 0
+    let max = 0
     let bytes = 0
     member.onTurn(() => {
       bytes = 0
     })
-    const answered: number[] = []
+    const responded: number[] = []
     for (let i = 0; i < READS; i++) {
-      const respond = (answer: GroupResponse) => {
-        assert.is(answer.outcome, 'done')
-        bytes += (answer as GroupResponse & { outcome: 'done' }).results.length
-        most = Math.max(most, bytes)
-        answered.push(i)
+      const respond = (response: GroupResponse) => {
+        assert.is(response.outcome, 'done')
+        bytes += (response as GroupResponse & { outcome: 'done' }).results.length
+        max = Math.max(max, bytes)
+        responded.push(i)
       }
       member.requests.read(
         encodeGroup([command]),
@@ -145,10 +145,10 @@ for (const [consistency, command] of Object.entries(LARGE_READS) as [Consistency
         consistency === 'min' ? member.requests.token : '',
       )
     }
-    await until(() => answered.length === READS, 'all answers')
-    assert.equal(answered, [...new Array(READS).keys()])
+    await until(() => responded.length === READS, 'all answers')
+    assert.equal(responded, [...new Array(READS).keys()])
     // A stale read may be served before the turn, and the next one in it.
-    assert.ok(most < 3 * LARGE, `${most} bytes in a turn`)
+    assert.ok(max < 3 * LARGE, `${max} bytes in a turn`)
     await member.close()
   })
 }
@@ -170,9 +170,9 @@ test('rewrites few large values in a turn, however small the commands are', asyn
       new Promise<GroupResponse>((resolve) => member.requests.submit(encodeGroup(commands), resolve))
     await ask([putCommand('large', new Uint8Array(LARGE))])
     member.onTurn(() => machine.cut())
-    machine.most = 0
+    machine.max = 0
     assert.is((await ask(new Array(READS).fill(command))).outcome, 'done')
-    assert.ok(machine.most <= 2, `${what}: ${machine.most} in a turn`)
+    assert.ok(machine.max <= 2, `${what}: ${machine.max} in a turn`)
     await member.close()
   }
 })
@@ -187,10 +187,10 @@ test('a group of reads without the log is served in part if it would take too lo
   // Its results are too large, so each of them reads 4 MiB for nothing.
   const command = transactionCommand({ then: new Array(5).fill({ get: 'large' }) })
   machine.total = 0
-  const answer = await new Promise<GroupResponse>((resolve) => {
+  const response = await new Promise<GroupResponse>((resolve) => {
     member.requests.read(encodeGroup(new Array(COMMANDS).fill(command)), 'stale', resolve)
   })
-  const results = new ResultReader((answer as GroupResponse & { outcome: 'done' }).results)
+  const results = new ResultReader((response as GroupResponse & { outcome: 'done' }).results)
   const statuses: Status[] = []
   while (results.next()) statuses.push(results.status)
   assert.ok(machine.total < 5, `${machine.total} transactions in a turn`)

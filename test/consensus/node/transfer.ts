@@ -7,7 +7,7 @@ import { type CheckpointMessage, MessageType } from '../../../src/consensus/prot
 import type { CheckpointReceiver, CheckpointStore } from '../../../src/consensus/storage/checkpoints.ts'
 import { MemoryCheckpoints } from '../../support/memory-checkpoints.ts'
 import { Random } from '../../support/random.ts'
-import { header, type Image, imageOf, take } from '../storage/checkpoint-samples.ts'
+import { header, type Sample, sampleOf, take } from '../storage/checkpoint-samples.ts'
 import { nextTurn, text } from '../storage/compliance.ts'
 
 const POLL_MS = 25
@@ -15,11 +15,11 @@ const POLL_MS = 25
 /** What has executed at a sender when it takes its n-th checkpoint. */
 export const executedAt = (n: number) => ({ executed: [10 * n, 5 * n, n], beyond: [[10 * n + 3], [], []] })
 
-export function imageAt(n: number, size = 900_000): Image {
+export function snapshotAt(n: number, size = 900_000): Sample {
   return { machine: new Uint8Array(size + n).fill(n), sessions: text(`sessions ${n}`) }
 }
 
-export class Giver {
+export class Sender {
   readonly disk = new MemoryCheckpoints({ schedule: (written) => setImmediate(written) })
   store: CheckpointStore
   sender: CheckpointSender
@@ -41,7 +41,7 @@ export class Giver {
 
   async take(size?: number): Promise<void> {
     this.taken++
-    await take(this.store, imageAt(this.taken, size), { ...header(this.taken), ...executedAt(this.taken) })
+    await take(this.store, snapshotAt(this.taken, size), { ...header(this.taken), ...executedAt(this.taken) })
   }
 
   restart(): void {
@@ -68,7 +68,7 @@ export class Giver {
 
 /** Replica 0 fetches from the others. */
 export class World {
-  readonly senders: Giver[] = [new Giver(this, 1), new Giver(this, 2)]
+  readonly senders: Sender[] = [new Sender(this, 1), new Sender(this, 2)]
   readonly disk = new MemoryCheckpoints({ schedule: (written) => setImmediate(written) })
   store: CheckpointStore
   fetcher: CheckpointFetcher
@@ -78,9 +78,9 @@ export class World {
   up: readonly number[] = [1, 2]
   lacking = { row: 0, slot: 1 }
   executed: Executed = { prefix: [0, 0, 0], runs: [] }
-  installed: Image | null = null
+  installed: Sample | null = null
   installs = 0
-  mostUnsent = 0
+  maxUnsent = 0
   /** The number of chunks. */
   arrivedBytes = 0
   /** The probability that a message is lost. */
@@ -112,7 +112,7 @@ export class World {
     const dueMs = this.nowMs + this.delayMs + (jitters ? this.#random.below(this.jitterMs) : 0)
     const isLost = this.#random.chance(this.loss) || this.drops(message)
     if (!isLost) this.#inFlight.push({ from, to, message, left, dueMs })
-    this.mostUnsent = Math.max(this.mostUnsent, this.unsentBytes(from))
+    this.maxUnsent = Math.max(this.maxUnsent, this.unsentBytes(from))
   }
 
   unsentBytes(row: number): number {
@@ -136,11 +136,11 @@ export class World {
     }
     const inFlight = this.#inFlight
     this.#inFlight = []
-    let room = this.linkBytes
+    let capacity = this.linkBytes
     for (const item of inFlight) {
-      const sent = Math.min(room, item.left)
+      const sent = Math.min(capacity, item.left)
       item.left -= sent
-      room -= sent
+      capacity -= sent
       if (item.left > 0 || this.nowMs < item.dueMs) this.#inFlight.push(item)
       else this.#deliver(item)
     }
@@ -165,7 +165,7 @@ export class World {
     if (!this.up.includes(from + to)) return
     if (message.type === MessageType.checkpointChunk) this.arrivedBytes += message.bytes.length
     if (message.type !== MessageType.checkpointAsk) return this.fetcher.receive(from, message)
-    const { sender, stopped } = this.senders[to - 1] as Giver
+    const { sender, stopped } = this.senders[to - 1] as Sender
     if (!stopped) sender.receive(from, message, plus(message.executed, message.lacking), this.nowMs)
   }
 
@@ -188,7 +188,7 @@ export class World {
   async #install(checkpoint: CheckpointReceiver): Promise<void> {
     const reader = checkpoint.read()
     assert.ok(contains(executedBy(reader.header), this.executed), 'what has executed here is in it')
-    this.installed = imageOf(reader)
+    this.installed = sampleOf(reader)
     this.executed = executedBy(reader.header)
     reader.close()
     this.installs++
@@ -199,7 +199,7 @@ export class World {
 }
 
 export function expectInstalled({ installed }: World, size?: number): void {
-  const expected = imageAt((installed?.machine?.[0] ?? 0) as number, size)
+  const expected = snapshotAt((installed?.machine?.[0] ?? 0) as number, size)
   // A comparison that explains itself takes minutes for so many bytes.
   for (const [name, bytes] of Object.entries(expected)) {
     assert.ok(Buffer.compare(installed?.[name] ?? new Uint8Array(0), bytes) === 0, name)

@@ -11,12 +11,12 @@ import {
   expectLatest,
   fill,
   header,
-  type Image,
-  imageOf,
   join,
-  randomImage,
+  randomSample,
+  type Sample,
   same,
   sameBytes,
+  sampleOf,
   take,
 } from './checkpoint-samples.ts'
 import { text } from './compliance.ts'
@@ -58,11 +58,11 @@ export function checkpointCompliance(name: string, create: () => Promise<Subject
 
   test('a finished checkpoint is read as it was written, here and after opening again', async (subject) => {
     let store = await subject.open()
-    const image = { machine: text('the state'), sessions: text('who did what'), core: text('c') }
-    await take(store, image, { ...header(7), executed: [3, 0, 2 ** 40], beyond: [[5, 9], [], [2 ** 40 + 2]] })
+    const sample = { machine: text('the state'), sessions: text('who did what'), core: text('c') }
+    await take(store, sample, { ...header(7), executed: [3, 0, 2 ** 40], beyond: [[5, 9], [], [2 ** 40 + 2]] })
     for (let round = 0; round < 2; round++) {
       const reader = store.latest() as CheckpointReader
-      assert.equal(imageOf(reader), image)
+      assert.equal(sampleOf(reader), sample)
       assert.equal(reader.header, { ...header(7), executed: [3, 0, 2 ** 40], beyond: [[5, 9], [], [2 ** 40 + 2]] })
       assert.equal(
         reader.sections.map((section) => section.name),
@@ -81,12 +81,17 @@ export function checkpointCompliance(name: string, create: () => Promise<Subject
     const seed = freshSeed()
     const random = new Random(seed)
     const store = await subject.open()
-    const image = { none: new Uint8Array(0), large: bytes(random, 3_000_001), small: bytes(random, 1), core: text('x') }
-    await take(store, image)
+    const sample = {
+      none: new Uint8Array(0),
+      large: bytes(random, 3_000_001),
+      small: bytes(random, 1),
+      core: text('x'),
+    }
+    await take(store, sample)
     const reader = store.latest() as CheckpointReader
-    same(imageOf(reader), image, `seed ${seed}`)
+    same(sampleOf(reader), sample, `seed ${seed}`)
     const indexes = Array.from({ length: reader.sections.reduce((sum, { chunks }) => sum + chunks, 0) }, (_, i) => i)
-    assert.ok(sameBytes(join(indexes.map((index) => reader.chunk(index))), join(Object.values(image))))
+    assert.ok(sameBytes(join(indexes.map((index) => reader.chunk(index))), join(Object.values(sample))))
     throws(() => reader.chunk(indexes.length), 'corrupt')
     reader.close()
     await store.close()
@@ -105,7 +110,7 @@ export function checkpointCompliance(name: string, create: () => Promise<Subject
     const reader = store.latest() as CheckpointReader
     for (const chunk of reader.chunks('machine')) chunk.fill(77)
     const expected = join(Array.from({ length: 10 }, (_, i) => new Uint8Array(100).fill(i)))
-    assert.equal(imageOf(reader).machine, expected)
+    assert.equal(sampleOf(reader).machine, expected)
     reader.close()
     await store.close()
   })
@@ -159,7 +164,7 @@ export function checkpointCompliance(name: string, create: () => Promise<Subject
     await take(store, { machine: text('two') }, header(2))
     await take(store, { machine: text('three') }, header(3))
     for (const reader of readers) {
-      assert.equal(imageOf(reader), { machine: text('one') })
+      assert.equal(sampleOf(reader), { machine: text('one') })
       reader.close()
       reader.close()
       throws(() => reader.chunk(0), 'closed')
@@ -179,7 +184,7 @@ export function checkpointCompliance(name: string, create: () => Promise<Subject
     assert.is(store.complete.length, 2)
     expectLatest(store, 2, 'two')
     const before = store.read(store.complete[0] as number)
-    assert.equal(imageOf(before), { machine: text('one') })
+    assert.equal(sampleOf(before), { machine: text('one') })
     before.close()
     store.settle(header(2))
     await store.close()
@@ -200,7 +205,7 @@ export function checkpointCompliance(name: string, create: () => Promise<Subject
     newest.close()
     store.settle(newest.header)
     const before = store.read(store.complete[0] as number)
-    assert.equal(imageOf(before), { machine: text('two') })
+    assert.equal(sampleOf(before), { machine: text('two') })
     before.close()
     await take(store, { machine: text('five') }, header(5))
     await store.close()
@@ -240,14 +245,14 @@ export function checkpointCompliance(name: string, create: () => Promise<Subject
     const outcomes = { found: 0, harmless: 0 }
     for (let round = 0; round < 60; round++) {
       let store = await subject.open()
-      const image = { machine: bytes(random, 300_000), core: bytes(random, 5000) }
-      await take(store, image, header(round))
+      const sample = { machine: bytes(random, 300_000), core: bytes(random, 5000) }
+      await take(store, sample, header(round))
       await store.close()
       subject.corruption(random)
       store = await subject.open()
       try {
         const reader = store.latest() as CheckpointReader
-        same(imageOf(reader), image, `seed ${seed}, round ${round}`)
+        same(sampleOf(reader), sample, `seed ${seed}, round ${round}`)
         assert.equal(reader.header, header(round))
         outcomes.harmless++
       } catch (error) {
@@ -286,25 +291,25 @@ export function checkpointCompliance(name: string, create: () => Promise<Subject
     const seed = freshSeed()
     const random = new Random(seed)
     let store = await subject.open()
-    let model: Image | null = null
-    const read: { reader: CheckpointReader; image: Image }[] = []
+    let model: Sample | null = null
+    const read: { reader: CheckpointReader; sample: Sample }[] = []
     for (let step = 0; step < 150; step++) {
       const choice = random.next()
       if (choice < 0.5) {
-        const image = randomImage(random)
+        const sample = randomSample(random)
         const writer = store.begin(header(step))
-        for (const [name, content] of Object.entries(image)) await writer.append(name, content)
+        for (const [name, content] of Object.entries(sample)) await writer.append(name, content)
         if (random.chance(0.7)) {
           await writer.finish()
-          model = image
+          model = sample
         } else await writer.abandon()
       } else if (choice < 0.7) {
         const reader = store.latest()
         assert.is(reader === null, model === null, `step ${step}, seed ${seed}`)
-        if (reader !== null && model !== null) read.push({ reader, image: model })
+        if (reader !== null && model !== null) read.push({ reader, sample: model })
       } else if (choice < 0.9) {
         const entry = read.splice(random.below(read.length), 1)[0]
-        if (entry !== undefined) same(imageOf(entry.reader), entry.image, `step ${step}, seed ${seed}`)
+        if (entry !== undefined) same(sampleOf(entry.reader), entry.sample, `step ${step}, seed ${seed}`)
         entry?.reader.close()
       } else {
         if (random.chance(0.5)) await subject.crash(store)

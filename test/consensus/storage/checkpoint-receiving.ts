@@ -4,14 +4,14 @@ import { MemoryCheckpoints } from '../../support/memory-checkpoints.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { rejects } from '../../support/throws.ts'
 import type { Subject } from './checkpoint-compliance.ts'
-import { bytes, expectLatest, header, type Image, imageOf, same, take } from './checkpoint-samples.ts'
+import { bytes, expectLatest, header, type Sample, same, sampleOf, take } from './checkpoint-samples.ts'
 import { text } from './compliance.ts'
 
 type Test = (title: string, body: (subject: Subject) => Promise<void>) => void
 /** A whole checkpoint of another replica, to be received. */
-async function checkpointOf(image: Image, of = header(1)): Promise<CheckpointReader> {
+async function checkpointOf(sample: Sample, of = header(1)): Promise<CheckpointReader> {
   const store = new MemoryCheckpoints().open()
-  await take(store, image, of)
+  await take(store, sample, of)
   return store.latest() as CheckpointReader
 }
 
@@ -23,8 +23,8 @@ async function receiveRest(receiver: CheckpointReceiver, sender: CheckpointReade
 export function receivingTests(test: Test): void {
   test('a checkpoint of a peer is received chunk by chunk, and is not the latest', async (subject) => {
     const random = new Random(freshSeed())
-    const image = { machine: bytes(random, 3_000_000), core: text('core'), none: new Uint8Array(0) }
-    const sender = await checkpointOf(image, header(77))
+    const sample = { machine: bytes(random, 3_000_000), core: text('core'), none: new Uint8Array(0) }
+    const sender = await checkpointOf(sample, header(77))
     const store = await subject.open()
     assert.is(store.received(), null)
     const receiver = await store.receive({ sender: 2, number: sender.number }, sender.seal)
@@ -32,7 +32,7 @@ export function receivingTests(test: Test): void {
     assert.equal([receiver.received, receiver.chunkCount, receiver.bytes], [0, sender.chunkCount, 3_000_004])
     await receiveRest(receiver, sender)
     const reader = receiver.read()
-    same(imageOf(reader), image, 'received')
+    same(sampleOf(reader), sample, 'received')
     reader.close()
     assert.is(store.latest(), null)
     assert.is(store.received(), receiver)
@@ -45,8 +45,8 @@ export function receivingTests(test: Test): void {
   test('what was received outlives restarts and kills, and is continued', async (subject) => {
     const seed = freshSeed()
     const random = new Random(seed)
-    const image = { machine: bytes(random, 6_000_000), sessions: bytes(random, 300_000) }
-    const sender = await checkpointOf(image)
+    const sample = { machine: bytes(random, 6_000_000), sessions: bytes(random, 300_000) }
+    const sender = await checkpointOf(sample)
     let store = await subject.open()
     const origin = { sender: 0, number: sender.number }
     let receiver = await store.receive(origin, sender.seal)
@@ -67,7 +67,7 @@ export function receivingTests(test: Test): void {
     store = await subject.open()
     const whole = store.received() as CheckpointReceiver
     assert.is(whole.received, whole.chunkCount)
-    same(imageOf(whole.read()), image, `seed ${seed}`)
+    same(sampleOf(whole.read()), sample, `seed ${seed}`)
     await store.close()
   })
 
@@ -82,7 +82,7 @@ export function receivingTests(test: Test): void {
     const receiver = await store.receive({ sender: 2, number: 5 }, second.seal)
     await rejects(old.append(first.chunk(9)), 'closed')
     await receiveRest(receiver, second)
-    assert.equal(imageOf(receiver.read()), { machine: text('second') })
+    assert.equal(sampleOf(receiver.read()), { machine: text('second') })
     expectLatest(store, 1, 'own')
     await store.close()
     assert.is(subject.count(), 2)

@@ -4,15 +4,15 @@ import type { Random } from '../../support/random.ts'
 import { text } from './compliance.ts'
 
 /** What tests write into a checkpoint: the bytes of each section. */
-export type Image = Record<string, Uint8Array>
+export type Sample = Record<string, Uint8Array>
 
 export function header(journal: number): CheckpointHeader {
   return { formatVersion: 3, cluster: 'test', id: 1, epoch: 0, journal, executed: [1, 2, 3], beyond: [[], [4], []] }
 }
 
-export async function take(store: CheckpointStore, image: Image, of = header(1)): Promise<void> {
+export async function take(store: CheckpointStore, sample: Sample, of = header(1)): Promise<void> {
   const writer = store.begin(of)
-  for (const [name, content] of Object.entries(image)) await writer.append(name, content)
+  for (const [name, content] of Object.entries(sample)) await writer.append(name, content)
   await writer.finish()
 }
 
@@ -21,26 +21,26 @@ export async function fill(writer: ReturnType<CheckpointStore['begin']>, size: n
   await writer.finish()
 }
 
-export function imageOf(reader: CheckpointReader): Image {
+export function sampleOf(reader: CheckpointReader): Sample {
   return Object.fromEntries(reader.sections.map(({ name }) => [name, join([...reader.chunks(name)])]))
 }
 
 export function expectLatest(store: CheckpointStore, journal: number, content?: string): void {
   const reader = store.latest()
   assert.is(reader?.header.journal, journal)
-  if (content !== undefined) assert.equal(imageOf(reader as CheckpointReader).machine, text(content))
+  if (content !== undefined) assert.equal(sampleOf(reader as CheckpointReader).machine, text(content))
   reader?.close()
 }
 
-export function randomImage(random: Random): Image {
+export function randomSample(random: Random): Sample {
   const sizes = [0, 10, 1000, 200_000, 1_200_000]
   const names = ['machine', 'sessions', 'core', 'members'].slice(0, random.below(5))
   return Object.fromEntries(names.map((name) => [name, new Uint8Array(random.pick(sizes)).fill(random.below(256))]))
 }
 
-export function same(image: Image, expected: Image, message: string): void {
-  assert.equal(Object.keys(image), Object.keys(expected), message)
-  for (const [name, content] of Object.entries(image)) {
+export function same(sample: Sample, expected: Sample, message: string): void {
+  assert.equal(Object.keys(sample), Object.keys(expected), message)
+  for (const [name, content] of Object.entries(sample)) {
     assert.ok(sameBytes(content, expected[name] as Uint8Array), `${name}: ${message}`)
   }
 }

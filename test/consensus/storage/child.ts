@@ -18,7 +18,7 @@ import { LmdbJournal } from '../../../src/consensus/storage/lmdb.ts'
 import { openCheckpoints } from '../../../src/consensus/storage/lmdb-checkpoints.ts'
 import { DirectoryLock } from '../../../src/consensus/storage/lock.ts'
 import { Random } from '../../support/random.ts'
-import { header, imageOf, take } from './checkpoint-samples.ts'
+import { header, sampleOf, take } from './checkpoint-samples.ts'
 import { failureCompliance, watchDurable } from './compliance.ts'
 import { owner, testValue } from './processes.ts'
 
@@ -147,7 +147,7 @@ const verbs: Record<string, (directory: string, argument: string) => Promise<voi
     await fillJournal(original)
     const file = await readFile(join(original, 'data.mdb'))
     const outcomes: Record<string, number> = {}
-    for (const [i, corrupt] of damagedCopies(file, new Random(Number(seed))).entries()) {
+    for (const [i, corrupt] of corruptCopies(file, new Random(Number(seed))).entries()) {
       const copy = join(directory, `${i}`)
       await mkdir(copy)
       await writeFile(join(copy, 'data.mdb'), corrupt)
@@ -206,18 +206,18 @@ const verbs: Record<string, (directory: string, argument: string) => Promise<voi
   /** Reads copies of a checkpoint, each corrupt in another way, and reports how often each outcome came. */
   async 'damaged-checkpoints'(directory, seed) {
     const random = new Random(Number(seed))
-    const image = Object.fromEntries(['machine', 'core'].map((name) => [name, randomBytes(random, 150_000)]))
+    const sample = Object.fromEntries(['machine', 'core'].map((name) => [name, randomBytes(random, 150_000)]))
     const original = join(directory, 'original')
     const store = await openCheckpoints(original)
-    await take(store, image)
+    await take(store, sample)
     await store.close()
     const file = await readFile(join(original, '1', 'data.mdb'))
     const outcomes: Record<string, number> = {}
-    for (const [i, corrupt] of [...damagedCopies(file, random), ...flippedCopies(file, random)].entries()) {
+    for (const [i, corrupt] of [...corruptCopies(file, random), ...flippedCopies(file, random)].entries()) {
       const copy = join(directory, `${i}`)
       await mkdir(join(copy, '1'), { recursive: true })
       await writeFile(join(copy, '1', 'data.mdb'), corrupt)
-      const outcome = await readCheckpoint(copy, image)
+      const outcome = await readCheckpoint(copy, sample)
       outcomes[outcome] = (outcomes[outcome] ?? 0) + 1
       await rm(copy, { recursive: true })
     }
@@ -292,7 +292,7 @@ async function fillJournal(directory: string): Promise<void> {
 }
 
 /** The file cut off, with one page of garbage or of zeros, and other files altogether. */
-function damagedCopies(file: Buffer, random: Random): Uint8Array[] {
+function corruptCopies(file: Buffer, random: Random): Uint8Array[] {
   const pages = file.length / 4096
   const changed = (start: number, bytes: number, byte: () => number) => {
     const copy = Buffer.from(file)
@@ -346,12 +346,12 @@ function* flippedCopies(file: Buffer, random: Random): Iterable<Uint8Array> {
 }
 
 /** Returns the code of the error, or whether everything is as it was written. */
-async function readCheckpoint(directory: string, image: Record<string, Uint8Array>): Promise<string> {
+async function readCheckpoint(directory: string, sample: Record<string, Uint8Array>): Promise<string> {
   let store: CheckpointStore | null = null
   try {
     store = await openCheckpoints(directory)
-    const read = imageOf(store.latest() as CheckpointReader)
-    const isSame = Object.entries(image).every(([name, bytes]) => Buffer.compare(bytes, read[name] ?? bytes) === 0)
+    const read = sampleOf(store.latest() as CheckpointReader)
+    const isSame = Object.entries(sample).every(([name, bytes]) => Buffer.compare(bytes, read[name] ?? bytes) === 0)
     return isSame && Object.keys(read).length === 2 ? 'harmless' : 'SILENTLY DIFFERENT'
   } catch (error) {
     return error instanceof EpaxosError ? error.code : String(error)

@@ -16,10 +16,10 @@ const inspected = suite('a data directory that is read while it is used')
 const VISITS = rounds(40)
 
 /** In memory if possible: a visit then falls into many transactions. */
-const PLACE = existsSync('/dev/shm') ? '/dev/shm' : tmpdir()
+const DIRECTORY = existsSync('/dev/shm') ? '/dev/shm' : tmpdir()
 
 async function withPlace(body: (path: string) => Promise<void>): Promise<void> {
-  const path = await mkdtemp(join(PLACE, 'epaxos-inspected-'))
+  const path = await mkdtemp(join(DIRECTORY, 'epaxos-inspected-'))
   try {
     await body(path)
   } finally {

@@ -11,7 +11,7 @@ import { tear } from '../../support/tear.ts'
 import { throws } from '../../support/throws.ts'
 import { volume } from '../../support/volumes.ts'
 import { checkpointCompliance } from './checkpoint-compliance.ts'
-import { header, imageOf, take } from './checkpoint-samples.ts'
+import { header, sampleOf, take } from './checkpoint-samples.ts'
 import { text } from './compliance.ts'
 import { withDirectory } from './processes.ts'
 
@@ -63,7 +63,7 @@ lmdb('after kill -9 at whatever moment the last finished checkpoint is there, or
       const reader = store.latest() as CheckpointReader
       const { journal } = reader.header
       assert.ok(journal === said || journal === said + 1, `${said} was finished, ${journal} is there`)
-      const { machine, core } = imageOf(reader)
+      const { machine, core } = sampleOf(reader)
       assert.ok(machine?.length === 2_000_000 && machine.every((byte) => byte === journal % 251))
       assert.equal(core, text(`${journal}`))
       reader.close()

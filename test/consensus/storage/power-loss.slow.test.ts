@@ -17,10 +17,10 @@ const test = suite('the files of a journal after power loss and corruption')
 const SECTOR = 512
 
 /** In memory if possible: thousands of journals are opened. */
-const PLACE = existsSync('/dev/shm') ? '/dev/shm' : tmpdir()
+const DIRECTORY = existsSync('/dev/shm') ? '/dev/shm' : tmpdir()
 
-async function withPlace(body: (directory: string) => Promise<void>): Promise<void> {
-  const directory = await mkdtemp(join(PLACE, 'epaxos-power-'))
+async function withDirectory(body: (directory: string) => Promise<void>): Promise<void> {
+  const directory = await mkdtemp(join(DIRECTORY, 'epaxos-power-'))
   try {
     await body(directory)
   } finally {
@@ -78,7 +78,7 @@ const LAST_WRITES: readonly [where: string, before: Uint8Array[][], last: Uint8A
 
 for (const [where, before, last, segmentBytes] of LAST_WRITES) {
   test(`of the last write, any part may have reached the disk: ${where}`, () =>
-    withPlace(async (directory) => {
+    withDirectory(async (directory) => {
       await write(directory, before, segmentBytes)
       const found = contentsOf(directory)
       await write(directory, [[last]], segmentBytes)
@@ -134,7 +134,7 @@ function outcomeOf(directory: string): string {
 }
 
 test('every flipped bit is found, also in the last write; in free space it does not matter', () =>
-  withPlace(async (directory) => {
+  withDirectory(async (directory) => {
     const files = await makeSmall(directory)
     const whole = contentsOf(directory)
     for (const [path, usedBytes] of files) {
@@ -153,7 +153,7 @@ test('every flipped bit is found, also in the last write; in free space it does 
   }))
 
 test('a sector of zeros, a file that is cut off, and one that is missing are corruption', () =>
-  withPlace(async (directory) => {
+  withDirectory(async (directory) => {
     const files = await makeSmall(directory)
     for (const [i, [path, usedBytes]] of files.entries()) {
       const file = readFileSync(path)
@@ -173,7 +173,7 @@ test('a sector of zeros, a file that is cut off, and one that is missing are cor
   }))
 
 test('what was trimmed and cut off counts only as far as the values reached the disk', () =>
-  withPlace(async (directory) => {
+  withDirectory(async (directory) => {
     const journal = await FileJournal.open(directory)
     const watch = watchDurable(journal)
     // The third value comes with a write of its own.

@@ -11,7 +11,7 @@ const test = suite('what a file system does not know')
 /** All fields of the result are zero but the type. */
 const ZEROS = `poke_exit=@arg2=00000000${'00'.repeat(108)}`
 
-const ANSWERS: readonly [what: string, call: string, answer: string][] = [
+const RESULTS: readonly [what: string, call: string, answer: string][] = [
   ['no directory can be synced', 'fsync', 'error=EINVAL'],
   ['nothing is known of its space', 'statfs', 'error=ENOSYS'],
   ['it has no space by its own account', 'statfs', ZEROS],
@@ -22,7 +22,7 @@ const LONGEST_MS = 60_000
 
 const withStrace = requiring(test, 'strace')
 
-for (const [what, call, answer] of ANSWERS) {
+for (const [what, call, result] of RESULTS) {
   for (const kind of JOURNAL_KINDS) {
     withStrace(`a replica starts, writes and takes checkpoints though ${what}: ${kind}`, () =>
       withDirectory(async (directory, start) => {
@@ -36,7 +36,7 @@ for (const [what, call, answer] of ANSWERS) {
           '-e',
           `trace=${call}`,
           '-e',
-          `inject=${call}:${answer}`,
+          `inject=${call}:${result}`,
         ]
         const replica = start(['replica', join(directory, 'data'), kind], strace)
         const end = setTimeout(() => replica.process.kill('SIGKILL'), LONGEST_MS)

@@ -165,10 +165,10 @@ export function becomeTests(test: Test, newFabric: NewFabric): void {
 
   test('a handler of a closed link may take yet another identity', () =>
     withThree(newFabric, async (fabric, [a, one, two]) => {
-      const askers: number[] = []
+      const probers: number[] = []
       for (const { seen } of [one, two]) {
         seen.admit = async (_peer, { epoch }) => {
-          askers.push(epoch)
+          probers.push(epoch)
           return 'yes'
         }
       }
@@ -177,7 +177,7 @@ export function becomeTests(test: Test, newFabric: NewFabric): void {
       assert.equal(a.seen.downs.toSorted(), [1, 2])
       await fabric.until(() => a.seen.linked.has(2), 'the link')
       await fabric.pass(300)
-      assert.equal([[...a.seen.linked], a.seen.ups.length, askers], [[2], 3, [2]])
+      assert.equal([[...a.seen.linked], a.seen.ups.length, probers], [[2], 3, [2]])
     }))
 
   test('a handler of a closed link may dial', () =>
@@ -248,11 +248,11 @@ export function becomeTests(test: Test, newFabric: NewFabric): void {
 
   test('an identity that cannot be changes nothing', () =>
     withPair(newFabric, async (fabric, [a, b]) => {
-      const joiner = { ...identityOf(0, 2), members: null, id: -1 }
+      const learner = { ...identityOf(0, 2), members: null, id: -1 }
       for (const [identity, peers] of [
         [identityOf(2, 2), at(fabric, 1)],
         [{ ...identityOf(0, 2), members: null }, at(fabric)],
-        [joiner, at(fabric, 1)],
+        [learner, at(fabric, 1)],
       ] as const) {
         throws(() => a.transport.become(identity, peers), 'configuration')
       }

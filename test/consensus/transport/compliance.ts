@@ -6,7 +6,7 @@ import { type Claim, MAX_FRAME_BYTES, type Refusal } from '../../../src/consensu
 import { volume } from '../../support/volumes.ts'
 import { becomeTests, dialTests } from './become.ts'
 import { type Fabric, type Member, type Node, numbered, withFabric, withPair } from './fabric.ts'
-import { joinerTests, probeTests } from './learners.ts'
+import { learnerTests, probeTests } from './learners.ts'
 import { identityOf, membersIn, Observer, standingOf } from './observer.ts'
 
 /** What every {@link Transport} does, whatever its implementation. */
@@ -19,7 +19,7 @@ export function complianceSuite(name: string, newFabric: () => Promise<Fabric>):
   closingTests(test, newFabric)
   becomeTests(test, newFabric)
   dialTests(test, newFabric)
-  joinerTests(test, newFabric)
+  learnerTests(test, newFabric)
   probeTests(test, newFabric)
   test.run()
 }

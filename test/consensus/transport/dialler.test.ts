@@ -93,15 +93,15 @@ class Impostor {
 }
 
 /** Sends the challenge, and responds to the hello. */
-function answering(answer: (link: WebSocket, nonces: Nonces) => void): (link: WebSocket) => void {
+function responding(response: (link: WebSocket, nonces: Nonces) => void): (link: WebSocket) => void {
   return (link) => {
     const challenge = newNonce()
     link.send(challengeText(challenge))
-    link.once('message', (data: Buffer) => answer(link, { challenge, hello: (readHello(data) as Hello).nonce }))
+    link.once('message', (data: Buffer) => response(link, { challenge, hello: (readHello(data) as Hello).nonce }))
   }
 }
 
-const welcoming = answering((link, nonces) => link.send(welcomeText(peer, 0, nonces, secret)))
+const welcoming = responding((link, nonces) => link.send(welcomeText(peer, 0, nonces, secret)))
 
 const challenge = challengeText(newNonce())
 type Misbehaviour = readonly [string, (link: WebSocket) => void, RegExp]
@@ -114,19 +114,19 @@ const impostors: readonly Misbehaviour[] = [
   ['challenges twice', (link) => [challenge, challenge].map((text) => link.send(text)), /unexpected challenge/],
   ['welcomes at once', (link) => link.send(welcomeText(peer, 0, nonces(), secret)), /unexpected welcome/],
   ['refuses at once', (link) => link.send(refusalText('amnesiac', null, nonces(), secret)), /unexpected refusal/],
-  ['has no secret', answering((link, n) => link.send(welcomeText(peer, 0, n, null))), /secret mismatch/],
-  ['repeats an old proof', answering((link) => link.send(welcomeText(peer, 0, nonces(), secret))), /secret mismatch/],
-  ['means another', answering((link, n) => link.send(welcomeText(peer, 1, n, secret))), /secret mismatch/],
-  ['is another', answering((l, n) => l.send(welcomeText(claimOf(0, 2), 0, n, secret))), /row mismatch/],
+  ['has no secret', responding((link, n) => link.send(welcomeText(peer, 0, n, null))), /secret mismatch/],
+  ['repeats an old proof', responding((link) => link.send(welcomeText(peer, 0, nonces(), secret))), /secret mismatch/],
+  ['means another', responding((link, n) => link.send(welcomeText(peer, 1, n, secret))), /secret mismatch/],
+  ['is another', responding((l, n) => l.send(welcomeText(claimOf(0, 2), 0, n, secret))), /row mismatch/],
   [
     'is of another cluster',
-    answering((link, n) => link.send(welcomeText(claimOf(1, 2, { cluster: 'x' }), 0, n, secret))),
+    responding((link, n) => link.send(welcomeText(claimOf(1, 2, { cluster: 'x' }), 0, n, secret))),
     /cluster mismatch/,
   ],
   ...(['foreign', 'amnesiac', 'copy'] as const).map(
     (reason): Misbehaviour => [
       `refuses as ${reason} without the secret`,
-      answering((l, n) => l.send(refusalText(reason, null, n, null))),
+      responding((l, n) => l.send(refusalText(reason, null, n, null))),
       /without proof of the secret/,
     ],
   ),
@@ -191,7 +191,7 @@ test('a probe trusts no replica that breaks the rules or has no proof', async ()
 
 test('a probe reports a refusal by a peer that knows the secret', () =>
   withDialling(async ({ impostor, transport, port }) => {
-    impostor(answering((link, n) => link.send(refusalText('amnesiac', null, n, secret))))
+    impostor(responding((link, n) => link.send(refusalText('amnesiac', null, n, secret))))
     const error = await transport.probe(`127.0.0.1:${port}`, 1).catch((reason) => reason)
     assert.is(error.code, 'bad_change')
     assert.match(error.message, /refused this replica: incarnation mismatch/)
@@ -225,7 +225,7 @@ test('a frame after the welcome ends the link', () =>
 
 test('a refusal by a peer that knows the secret is reported', () =>
   withDialling(async ({ impostor, seen }) => {
-    const refuse = answering((link, n) => link.send(refusalText('amnesiac', null, n, secret)))
+    const refuse = responding((link, n) => link.send(refusalText('amnesiac', null, n, secret)))
     impostor(refuse)
     await until(() => seen.refusals.length > 1, 'refusals')
     assert.equal([seen.refusals[0], seen.drops], [{ peer: 1, reason: 'amnesiac', clusterId: null }, []])

@@ -151,9 +151,9 @@ test('an address is one that can be dialled, or empty, and not too long', () => 
 })
 
 test('a learner claims no cluster', () => {
-  const joiner = { epoch: 0, replicas: 0, clusterId: null, bootstrapped: false }
+  const learner = { epoch: 0, replicas: 0, clusterId: null, bootstrapped: false }
   const said = (changes: Partial<Claim>) =>
-    bytes(helloText(claimOf(1, 3, { ...joiner, ...changes }), 2, nonces, secret))
+    bytes(helloText(claimOf(1, 3, { ...learner, ...changes }), 2, nonces, secret))
   assert.is((readHello(said({})) as Hello).replicas, 0)
   for (const changes of [{ epoch: 1 }, { clusterId: CLUSTER_ID }, { bootstrapped: true }]) {
     assert.ok(isMalformed(() => readHello(said(changes))))
@@ -229,9 +229,9 @@ test('mutated texts are malformed or unproved, and never throw anything else', (
       if (hello.type === 'hello') assert.not(helloIsProved(hello, nonces.challenge, secret), where)
     })
     isMalformed(() => {
-      const answer = readResponse(mutated)
-      if (answer.type === 'welcome') assert.not(welcomeIsProved(answer, 2, nonces, secret), where)
-      if (answer.type === 'refusal') assert.not(refusalIsProved(answer, nonces, secret), where)
+      const response = readResponse(mutated)
+      if (response.type === 'welcome') assert.not(welcomeIsProved(response, 2, nonces, secret), where)
+      if (response.type === 'refusal') assert.not(refusalIsProved(response, nonces, secret), where)
     })
   }
   volume('mutated handshakes', count)

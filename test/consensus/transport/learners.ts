@@ -6,7 +6,7 @@ import type { Claim } from '../../../src/consensus/transport/transport.ts'
 import { memberAddress } from '../../support/members.ts'
 import { throws } from '../../support/throws.ts'
 import { type Fabric, type Node, numbered, withFabric, withPair } from './fabric.ts'
-import { identityOf, joinerAt, membersIn, standingOf } from './observer.ts'
+import { identityOf, learnerAt, membersIn, standingOf } from './observer.ts'
 
 type NewFabric = () => Promise<Fabric>
 
@@ -21,24 +21,24 @@ function hears({ seen }: Node): { readonly claim: Claim; readonly dialled: boole
 }
 
 /** Replicas that belong to no cluster. */
-export function joinerTests(test: Test, newFabric: NewFabric): void {
+export function learnerTests(test: Test, newFabric: NewFabric): void {
   test('a learner is known under each id under which it is dialled at once, and dials back with it', () =>
     withFabric(newFabric, async (fabric, open) => {
       const members = membersIn(1, 2)
-      const joiner = await open({ identity: joinerAt(fabric.address(4)), address: 4 })
-      joiner.seen.says = standingOf({ clusterId: 'c'.repeat(32), bootstrapped: true })
+      const learner = await open({ identity: learnerAt(fabric.address(4)), address: 4 })
+      learner.seen.says = standingOf({ clusterId: 'c'.repeat(32), bootstrapped: true })
       const at = (id: number) => ({ ...identityOf(id, 2, { members, address: fabric.address(id) }) })
       const nodes = [await open({ identity: at(0) }), await open({ identity: at(1) })] as const
       await fabric.until(() => nodes.every(({ seen }) => seen.linked.size === 1), 'the links of the members')
       const heard = nodes.map(hears)
       const called: number[][] = []
-      joiner.seen.admit = async (peer, { address }, dialled, as) => {
+      learner.seen.admit = async (peer, { address }, dialled, as) => {
         called.push([peer, as, Number(dialled)])
-        if (!dialled) joiner.transport.dial(peer, address, as)
+        if (!dialled) learner.transport.dial(peer, address, as)
         return 'yes'
       }
       for (const [id, { transport }] of nodes.entries()) transport.dial(7 + id, fabric.address(4))
-      await fabric.until(() => joiner.seen.linked.size === 2, 'the links of the joiner')
+      await fabric.until(() => learner.seen.linked.size === 2, 'the links of the joiner')
       await fabric.until(() => nodes.every(({ seen }, id) => seen.linked.has(7 + id)), 'the links to the joiner')
       assert.equal(called.map(String).toSorted(), ['0,7,0', '0,7,1', '1,8,0', '1,8,1'])
       for (const [id, { transport, seen }] of nodes.entries()) {
@@ -48,43 +48,43 @@ export function joinerTests(test: Test, newFabric: NewFabric): void {
           assert.equal({ ...claim, ...own, as }, { ...claim, as: id })
           assert.equal([claim.address, claim.incarnation], [fabric.address(4), new Uint8Array(16).fill(99)])
         }
-        assert.ok(transport.send(7 + id, numbered(id, 0)) && joiner.transport.send(id, numbered(10 + id, 0)))
-        await fabric.until(() => seen.from(7 + id).length === 1 && joiner.seen.from(id).length === 1, 'frames')
-        assert.equal([seen.from(7 + id)[0], joiner.seen.from(id)[0]], [numbered(10 + id, 0), numbered(id, 0)])
+        assert.ok(transport.send(7 + id, numbered(id, 0)) && learner.transport.send(id, numbered(10 + id, 0)))
+        await fabric.until(() => seen.from(7 + id).length === 1 && learner.seen.from(id).length === 1, 'frames')
+        assert.equal([seen.from(7 + id)[0], learner.seen.from(id)[0]], [numbered(10 + id, 0), numbered(id, 0)])
       }
     }))
 
   test('a learner that becomes a member links under its id', () =>
     withFabric(newFabric, async (fabric, open) => {
-      const joiner = await open({ identity: joinerAt(fabric.address(1)), address: 1 })
+      const learner = await open({ identity: learnerAt(fabric.address(1)), address: 1 })
       const a = await open({ identity: identityOf(0, 2, { members: membersIn(1, 2) }), peers: new Map() })
       a.transport.dial(9, fabric.address(1))
       await fabric.until(() => a.seen.linked.has(9), 'the link to the joiner')
       a.transport.become(identityOf(0, 2, { members: membersIn(2, 2) }), new Map([[1, fabric.address(1)]]))
       const own = identityOf(1, 2, { members: membersIn(2, 2) })
-      joiner.transport.become(own, new Map([[0, fabric.address(0)]]))
-      await fabric.until(() => a.seen.linked.has(1) && joiner.seen.linked.has(0), 'both links')
+      learner.transport.become(own, new Map([[0, fabric.address(0)]]))
+      await fabric.until(() => a.seen.linked.has(1) && learner.seen.linked.has(0), 'both links')
       assert.equal([a.seen.identities.get(1)?.epoch, a.seen.linked.size], [2, 1])
     }))
 
   test('a learner that dials under another id makes another link', () =>
     withFabric(newFabric, async (fabric, open) => {
       const a = await open({ identity: identityOf(0, 2), peers: new Map() })
-      const joiner = await open({ identity: joinerAt(fabric.address(4)), address: 4 })
-      joiner.transport.dial(0, fabric.address(0), 7)
-      await fabric.until(() => joiner.seen.linked.has(0), 'the link')
-      joiner.transport.dial(0, fabric.address(0), 7)
-      assert.equal(joiner.seen.downs, [])
-      joiner.transport.dial(0, fabric.address(0), 8)
-      assert.equal(joiner.seen.downs, [0])
-      await fabric.until(() => joiner.seen.linked.has(0), 'the other link')
-      joiner.transport.send(0, numbered(1, 0))
+      const learner = await open({ identity: learnerAt(fabric.address(4)), address: 4 })
+      learner.transport.dial(0, fabric.address(0), 7)
+      await fabric.until(() => learner.seen.linked.has(0), 'the link')
+      learner.transport.dial(0, fabric.address(0), 7)
+      assert.equal(learner.seen.downs, [])
+      learner.transport.dial(0, fabric.address(0), 8)
+      assert.equal(learner.seen.downs, [0])
+      await fabric.until(() => learner.seen.linked.has(0), 'the other link')
+      learner.transport.send(0, numbered(1, 0))
       await fabric.until(() => a.seen.from(8).length === 1, 'a frame')
     }))
 
   test('a learner without an id to announce, or with that of the peer, does not dial', () =>
     withFabric(newFabric, async (fabric, open) => {
-      const { transport } = await open({ identity: joinerAt(fabric.address(4)), address: 4 })
+      const { transport } = await open({ identity: learnerAt(fabric.address(4)), address: 4 })
       for (const as of [undefined, -1, 0.5, 0]) {
         throws(() => transport.dial(0, fabric.address(0), as), ErrorCode.configuration)
       }
@@ -126,14 +126,14 @@ export function probeTests(test: Test, newFabric: NewFabric): void {
       const a = await open({ identity: identityOf(0, 2), peers: new Map(), secret })
       const heard = hears(a)
       const b = await open({ identity: identityOf(1, 2), peers: new Map(), secret })
-      const joiner = await open({ identity: joinerAt(fabric.address(4)), address: 4, secret })
+      const learner = await open({ identity: learnerAt(fabric.address(4)), address: 4, secret })
       const probed = await settled(fabric, [
         a.transport.probe(fabric.address(1), 1),
         a.transport.probe(fabric.address(4), 7),
       ])
       assert.equal(probed, [
         claimed(identityOf(1, 2), b.seen.says, 1),
-        claimed(joinerAt(fabric.address(4)), joiner.seen.says, 7),
+        claimed(learnerAt(fabric.address(4)), learner.seen.says, 7),
       ])
       assert.equal([heard, a.seen.ups, a.transport.send(1, numbered(1, 0))], [[], [], false])
       assert.equal([[...b.seen.known.keys()], b.seen.ups, a.seen.drops, b.seen.drops], [[0], [], [], []])
@@ -216,8 +216,8 @@ export function probeTests(test: Test, newFabric: NewFabric): void {
 
   test('a learner, and a replica that asks for itself, have no id to announce in a probe', () =>
     withPair(newFabric, async (fabric, [a], open) => {
-      const joiner = await open({ identity: joinerAt(fabric.address(4)), address: 4 })
-      const codes = [failure(joiner.transport.probe(fabric.address(0), 0)), failure(a.transport.probe('x:1', 0))]
+      const learner = await open({ identity: learnerAt(fabric.address(4)), address: 4 })
+      const codes = [failure(learner.transport.probe(fabric.address(0), 0)), failure(a.transport.probe('x:1', 0))]
       assert.equal(
         (await Promise.all(codes)).map(({ code }) => code),
         ['configuration', 'configuration'],

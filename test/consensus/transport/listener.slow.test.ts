@@ -16,7 +16,7 @@ import { serverSuite } from '../../support/servers.ts'
 import { until } from '../../support/until.ts'
 import { volume } from '../../support/volumes.ts'
 import { claimOf, identityOf, Observer } from './observer.ts'
-import { Stranger } from './raw-peer.ts'
+import { RawPeer } from './raw-peer.ts'
 import { SimulatedTime } from './simulated-time.ts'
 
 const test = serverSuite('peer port')
@@ -39,7 +39,7 @@ async function withVictim(story: (victim: Victim) => Promise<void>, schedule?: S
   await transport.start(seen)
   try {
     await story({ port: ports[0] as number, seen, transport })
-    const friend = await new Stranger(ports[0] as number).greet(claimOf(2, 3), 0, secret)
+    const friend = await new RawPeer(ports[0] as number).greet(claimOf(2, 3), 0, secret)
     friend.socket.send(Uint8Array.of(42))
     await until(() => seen.from(2).at(-1)?.[0] === 42, 'a frame from a friend')
     friend.socket.terminate()
@@ -100,7 +100,7 @@ for (const [title, bytes, expected] of rawBytes) {
 }
 
 const friend = claimOf(1, 3)
-type Step = (stranger: Stranger) => unknown
+type Step = (rawPeer: RawPeer) => unknown
 const lawless: readonly (readonly [string, Step, RegExp])[] = [
   ['a frame before its hello', (s) => s.socket.send(Uint8Array.of(1)), /frame before hello/],
   ['a text that is no hello', (s) => s.socket.send('hello?'), /not JSON/],
@@ -129,10 +129,10 @@ const lawless: readonly (readonly [string, Step, RegExp])[] = [
 for (const [title, step, expected] of lawless) {
   test(`a link that sends ${title} is closed (scenario 18)`, () =>
     withVictim(async ({ port, seen }) => {
-      const stranger = new Stranger(port)
-      await stranger.challenged()
-      await step(stranger)
-      await stranger.hungUp()
+      const rawPeer = new RawPeer(port)
+      await rawPeer.challenged()
+      await step(rawPeer)
+      await rawPeer.hungUp()
       await until(() => seen.drops.length > 0, 'the drop')
       assert.match(seen.drops.join(), expected)
       assert.equal([seen.drops.length, seen.from(1).length], [1, 0])
@@ -143,8 +143,8 @@ for (const [title, step, expected] of lawless) {
 test('a link that never sends a hello is closed in time', () =>
   withVictim(
     async ({ port, seen }) => {
-      const stranger = new Stranger(port)
-      await stranger.hungUp()
+      const rawPeer = new RawPeer(port)
+      await rawPeer.hungUp()
       assert.ok(seen.drops.includes('timed out waiting for hello'))
     },
     (delayMs, action) => {
@@ -169,11 +169,11 @@ test('refusals name the first reason: version, cluster, replicas, row, secret, i
       ['amnesiac', (s) => s.hello(friend, 0, secret)],
     ]
     for (const [reason, step] of steps) {
-      const stranger = new Stranger(port)
-      await stranger.challenged()
-      await step(stranger)
-      await stranger.hungUp()
-      assert.is(stranger.heard[1]?.reason, reason)
+      const rawPeer = new RawPeer(port)
+      await rawPeer.challenged()
+      await step(rawPeer)
+      await rawPeer.hungUp()
+      assert.is(rawPeer.heard[1]?.reason, reason)
       assert.is(seen.drops.at(-1), `link refused: ${reason}`)
     }
     assert.is(seen.drops.length, steps.length)
@@ -181,17 +181,17 @@ test('refusals name the first reason: version, cluster, replicas, row, secret, i
 
 test('a newer link of a peer takes the place of the older one, also when that is admitted later', () =>
   withVictim(async ({ port, seen }) => {
-    const older = await new Stranger(port).greet(friend, 0, secret)
-    const newer = await new Stranger(port).greet(friend, 0, secret)
+    const older = await new RawPeer(port).greet(friend, 0, secret)
+    const newer = await new RawPeer(port).greet(friend, 0, secret)
     await older.hungUp()
     assert.not(newer.closed)
 
     const admissions: ((verdict: Verdict) => void)[] = []
     seen.admit = () => new Promise((resolve) => admissions.push(resolve))
-    const late = new Stranger(port)
+    const late = new RawPeer(port)
     await late.hello(friend, 0, secret)
     await until(() => admissions.length === 1, 'the first admission')
-    const last = new Stranger(port)
+    const last = new RawPeer(port)
     await last.hello(friend, 0, secret)
     await until(() => admissions.length === 2, 'the second admission')
     admissions[1]?.('yes')
@@ -211,7 +211,7 @@ test('a frame before the welcome ends the link, whatever becomes of its admissio
       new Promise((resolve) => {
         admit = resolve
       })
-    const hasty = new Stranger(port)
+    const hasty = new RawPeer(port)
     await hasty.hello(friend, 0, secret)
     hasty.socket.send(Uint8Array.of(1))
     await hasty.hungUp()
@@ -227,8 +227,8 @@ test('the opening of a link that comes in two packets opens it, or is refused at
     // uWebSockets' parser does not wait for the rest of a request line: it says 505, and the dialler dials again.
     const expected = test.server().kind === 'uws' ? /^HTTP\/1\.1 (101|505)/ : /^HTTP\/1\.1 101/
     for (let i = 0; i < cuts.length; i += 32) {
-      const answers = await Promise.all(cuts.slice(i, i + 32).map((cut) => inTwoPackets(port, bytes, cut)))
-      for (const [n, answer] of answers.entries()) assert.match(answer, expected, `cut at ${i + n}`)
+      const responses = await Promise.all(cuts.slice(i, i + 32).map((cut) => inTwoPackets(port, bytes, cut)))
+      for (const [n, response] of responses.entries()) assert.match(response, expected, `cut at ${i + n}`)
     }
     volume('hostile links', cuts.length)
   }))
@@ -250,37 +250,37 @@ function inTwoPackets(port: number, bytes: Buffer, cut: number): Promise<string>
 
 test('the oldest unauthenticated link beyond the limit is evicted, and a member gets in at once', () =>
   withVictim(async ({ port, seen }) => {
-    const strangers: Stranger[] = []
+    const rawPeers: RawPeer[] = []
     for (let n = 0; n < MAX_UNAUTHENTICATED + 6; n++) {
-      const stranger = new Stranger(port)
-      strangers.push(stranger)
-      await stranger.challenged()
+      const rawPeer = new RawPeer(port)
+      rawPeers.push(rawPeer)
+      await rawPeer.challenged()
     }
-    const [oldest, rest] = [strangers.slice(0, 6), strangers.slice(6)]
-    await Promise.all(oldest.map((stranger) => stranger.hungUp()))
+    const [oldest, rest] = [rawPeers.slice(0, 6), rawPeers.slice(6)]
+    await Promise.all(oldest.map((rawPeer) => rawPeer.hungUp()))
     assert.ok(rest.every(({ closed }) => !closed))
     const startedAt = performance.now()
-    const member = await new Stranger(port).greet(friend, 0, secret)
+    const member = await new RawPeer(port).greet(friend, 0, secret)
     assert.ok(performance.now() - startedAt < 1000, 'at the first try')
-    await (strangers[6] as Stranger).hungUp()
-    for (let n = 0; n < MAX_UNAUTHENTICATED; n++) await new Stranger(port).challenged()
+    await (rawPeers[6] as RawPeer).hungUp()
+    for (let n = 0; n < MAX_UNAUTHENTICATED; n++) await new RawPeer(port).challenged()
     assert.not(member.closed, 'who was admitted is no stranger')
     member.socket.terminate()
-    for (const stranger of strangers) stranger.socket.terminate()
+    for (const rawPeer of rawPeers) rawPeer.socket.terminate()
     await until(() => seen.drops.length >= MAX_UNAUTHENTICATED + 6, 'the drops')
     volume('hostile links', 2 * MAX_UNAUTHENTICATED + 6)
   }))
 
 test('connections that ask for nothing, however many, keep no member out and end no link', () =>
   withVictim(async ({ port, seen }) => {
-    const linked = await new Stranger(port).greet(friend, 0, secret)
+    const linked = await new RawPeer(port).greet(friend, 0, secret)
     const count = descriptorsForUnauthenticated(MAX_AWAITING_REQUEST) + 200
     const silent = Array.from({ length: count }, () => connect(port, '127.0.0.1').on('error', () => {}))
     await until(() => seen.drops.length > 0, 'the limit')
     const startedAt = performance.now()
-    let member = new Stranger(port)
+    let member = new RawPeer(port)
     await until(() => {
-      if (member.closed) member = new Stranger(port)
+      if (member.closed) member = new RawPeer(port)
       return member.heard.length > 0
     }, 'the challenge of a member')
     assert.ok(performance.now() - startedAt < 4000, 'before any of them is closed for its silence')
@@ -292,17 +292,17 @@ test('connections that ask for nothing, however many, keep no member out and end
     volume('hostile links', count)
   }))
 
-type Flooding = readonly [string, (stranger: Stranger) => Promise<unknown>]
+type Flooding = readonly [string, (rawPeer: RawPeer) => Promise<unknown>]
 const flooding: readonly Flooding[] = [
-  ['a stranger', (stranger) => stranger.challenged()],
-  ['a member', (stranger) => stranger.greet(friend, 0, secret)],
+  ['a stranger', (rawPeer) => rawPeer.challenged()],
+  ['a member', (rawPeer) => rawPeer.greet(friend, 0, secret)],
 ]
 
 for (const [who, begin] of flooding) {
   test(`responses that ${who} does not read are not buffered`, () =>
     withVictim(
       async ({ port }) => {
-        const flood = new Stranger(port)
+        const flood = new RawPeer(port)
         await begin(flood)
         flood.socket.pause()
         const bytes = Buffer.alloc(125)
@@ -326,15 +326,15 @@ for (const [who, begin] of flooding) {
 
 test('a peer that leaves while it is being admitted changes nothing', () =>
   withVictim(async ({ port, seen }) => {
-    const linked = await new Stranger(port).greet(friend, 0, secret)
+    const linked = await new RawPeer(port).greet(friend, 0, secret)
     const admissions: ((verdict: Verdict) => void)[] = []
     seen.admit = () => new Promise((resolve) => admissions.push(resolve))
-    const fickle = new Stranger(port)
+    const fickle = new RawPeer(port)
     await fickle.hello(friend, 0, secret)
     await until(() => admissions.length === 1, 'its admission')
     fickle.socket.terminate()
     await until(() => fickle.closed, 'it to leave')
-    const probe = new Stranger(port)
+    const probe = new RawPeer(port)
     await probe.challenged()
     admissions[0]?.('yes')
     seen.admit = async () => 'yes'
@@ -348,7 +348,7 @@ test('a peer that leaves while it is being admitted changes nothing', () =>
 test('a linked peer is pinged while no frame is complete: a large one may be on its way', async () => {
   const time = new SimulatedTime()
   await withVictim(async ({ port }) => {
-    const linked = await new Stranger(port).greet(friend, 0, secret)
+    const linked = await new RawPeer(port).greet(friend, 0, secret)
     let pings = 0
     linked.socket.on('ping', () => pings++)
     await time.pass(PING_INTERVAL_MS)
@@ -363,7 +363,7 @@ test('a linked peer is pinged while no frame is complete: a large one may be on 
 test('a linked peer that sends much is pinged: its own pings may wait behind a backlog', async () => {
   const time = new SimulatedTime()
   await withVictim(async ({ port, seen }) => {
-    const linked = await new Stranger(port).greet(friend, 0, secret)
+    const linked = await new RawPeer(port).greet(friend, 0, secret)
     let pings = 0
     linked.socket.on('ping', () => pings++)
     await time.pass(PING_INTERVAL_MS)
@@ -387,8 +387,8 @@ test('closing disconnects everybody and frees the port', () =>
     const transport = new WebSocketTransport({ ...parts, secret: null })
     const seen = new Observer()
     await transport.start(seen)
-    const friendly = await new Stranger(own as number).greet(friend, 0)
-    const silent = new Stranger(own as number)
+    const friendly = await new RawPeer(own as number).greet(friend, 0)
+    const silent = new RawPeer(own as number)
     await silent.challenged()
     await transport.close()
     await friendly.hungUp()

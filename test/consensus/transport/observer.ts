@@ -85,7 +85,7 @@ export function identityOf(id: number, replicas: number, changes: Partial<Member
 }
 
 /** A replica without a cluster that listens at an address. */
-export function joinerAt(address: string): Identity {
+export function learnerAt(address: string): Identity {
   return { cluster: 'local', members: null, id: -1, incarnation: new Uint8Array(16).fill(99), address, clientUrl: '' }
 }
 

@@ -4,7 +4,7 @@ import type { Claim } from '../../../src/consensus/transport/transport.ts'
 import { until } from '../../support/until.ts'
 
 /** A hand-driven dialler: sends what a test wants, and records what it receives. */
-export class Stranger {
+export class RawPeer {
   readonly socket: WebSocket
   readonly heard: Record<string, unknown>[] = []
   closed = false

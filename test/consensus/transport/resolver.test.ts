@@ -20,9 +20,9 @@ const test = suite('names of peers')
 /** Name servers that a test controls. */
 class NameServers {
   /** Look-ups that are pending, in the order in which they came. */
-  readonly open: { host: string; answer: (address: string) => void; fail: (error: Error) => void }[] = []
+  readonly open: { host: string; respond: (address: string) => void; fail: (error: Error) => void }[] = []
   readonly asked: string[] = []
-  most = 0
+  max = 0
 
   readonly lookUp: LookUp = (host) => {
     this.asked.push(host)
@@ -30,7 +30,7 @@ class NameServers {
       const close = () => this.open.splice(this.open.indexOf(entry), 1)
       const entry = {
         host,
-        answer: (address: string) => {
+        respond: (address: string) => {
           close()
           resolve(address === '' ? [] : [{ address, family: 4 }])
         },
@@ -40,7 +40,7 @@ class NameServers {
         },
       }
       this.open.push(entry)
-      this.most = Math.max(this.most, this.open.length)
+      this.max = Math.max(this.max, this.open.length)
     })
   }
 
@@ -77,7 +77,7 @@ test('dials of one name share one lookup, also when it takes longer than they wa
   const later = dial('a')
   await time.pass(FIRST_TIMEOUT_MS - 1)
   assert.equal([servers.asked, later], [['a'], {}])
-  servers.one('a').answer('10.0.0.1')
+  servers.one('a').respond('10.0.0.1')
   await time.pass(0)
   assert.equal(later.addresses, ['10.0.0.1'])
 })
@@ -86,7 +86,7 @@ test('the last result is used while the next lookup is slow, silent or fails, an
   const { time, servers, dial } = newResolver()
   const first = dial('a')
   await time.pass(0)
-  servers.one('a').answer('10.0.0.1')
+  servers.one('a').respond('10.0.0.1')
   await time.pass(0)
   assert.equal(first.addresses, ['10.0.0.1'])
 
@@ -109,14 +109,14 @@ test('the last result is used while the next lookup is slow, silent or fails, an
 
   const moved = dial('a')
   await time.pass(0)
-  servers.one('a').answer('10.0.0.2')
+  servers.one('a').respond('10.0.0.2')
   await time.pass(0)
   assert.equal(moved.addresses, ['10.0.0.2'])
 })
 
 test('a lookup that fails, or finds nothing, ends the dial of a name that was never found', async () => {
   const { time, servers, dial } = newResolver()
-  for (const end of [() => servers.one('a').fail(new Error('ENOTFOUND a')), () => servers.one('a').answer('')]) {
+  for (const end of [() => servers.one('a').fail(new Error('ENOTFOUND a')), () => servers.one('a').respond('')]) {
     const failed = dial('a')
     await time.pass(0)
     end()
@@ -139,7 +139,7 @@ test('no more lookups are in progress than leave threads for the disk, and each 
     await time.pass(0)
     if (servers.asked.length >= 3 * hosts.length) break
   }
-  assert.is(servers.most, MAX_LOOK_UPS)
+  assert.is(servers.max, MAX_LOOK_UPS)
   for (let at = 0; at + hosts.length <= servers.asked.length; at++) {
     assert.equal(new Set(servers.asked.slice(at, at + hosts.length)).size, hosts.length, 'in turn')
   }
@@ -180,7 +180,7 @@ test('with silent name servers and a peer that is gone, another peer that comes 
     await until(() => !a.seen.linked.has(2), 'the end of the link')
     const back = await open(2)
     await until(() => a.seen.linked.has(2), 'the link again', 30_000).finally(() => back.transport.close())
-    assert.ok(servers.most <= MAX_LOOK_UPS)
+    assert.ok(servers.max <= MAX_LOOK_UPS)
   } finally {
     await a.transport.close()
     await b.transport.close()
@@ -240,9 +240,9 @@ test('a lookup of before another identity leads nowhere', async () => {
     a.become(identity, new Map([[1, `new.test:${now}`]]))
     await until(() => servers.open.length === 2, 'the second lookup')
     await b.start(seen[1])
-    servers.one('old.test').answer('127.0.0.1')
+    servers.one('old.test').respond('127.0.0.1')
     await new Promise((resolve) => setTimeout(resolve, 300))
-    servers.one('new.test').answer('127.0.0.1')
+    servers.one('new.test').respond('127.0.0.1')
     await until(() => seen[0].linked.has(1) && seen[1].linked.has(0), 'both links')
     assert.equal([connections, servers.asked.includes('new.test'), seen[0].ups], [0, true, [1]])
   } finally {

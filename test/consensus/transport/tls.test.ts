@@ -11,25 +11,25 @@ import { TestAuthority, validFor } from '../../support/certificates.ts'
 import { freePorts, peersAt } from '../../support/ports.ts'
 import { until } from '../../support/until.ts'
 import { claimOf, identityOf, Observer } from './observer.ts'
-import { Stranger } from './raw-peer.ts'
+import { RawPeer } from './raw-peer.ts'
 
 const test = suite('The port of the other replicas, with TLS')
 
 const secret = new TextEncoder().encode('known to replicas, and to clients')
-const authority = await TestAuthority.make()
+const ca = await TestAuthority.make()
 const other = await TestAuthority.make()
 
 /** The credentials of replica 0, and of replica 2, at the host by which the members know it. */
-const own = await authority.sign(['127.0.0.1', 'replica-0'])
-const friendly = await authority.sign(['replica-2'])
+const own = await ca.sign(['127.0.0.1', 'replica-0'])
+const friendly = await ca.sign(['replica-2'])
 
 interface Victim {
   readonly port: number
   readonly seen: Observer
 }
 
-function greet(port: number, files: Partial<TlsFiles>, id = 2): Promise<Stranger> {
-  return new Stranger(port, { ...files, ca: authority.ca }).greet(claimOf(id, 3), 0, secret)
+function greet(port: number, files: Partial<TlsFiles>, id = 2): Promise<RawPeer> {
+  return new RawPeer(port, { ...files, ca: ca.ca }).greet(claimOf(id, 3), 0, secret)
 }
 
 /** Replica 0 of 3, alone; at the end it must still welcome another replica. */
@@ -53,38 +53,38 @@ async function withVictim(story: (victim: Victim) => Promise<void>): Promise<voi
 
 const expired = { notBefore: validFor(1).notBefore, notAfter: new Date(Date.now() - 1000) }
 
-const strangers: readonly (readonly [string, Partial<TlsFiles>, RegExp])[] = [
+const rawPeers: readonly (readonly [string, Partial<TlsFiles>, RegExp])[] = [
   ['no certificate', {}, /no certificate was presented/],
   ['a certificate of another authority', await other.sign(['replica-2']), /UNABLE_TO_|SELF_SIGNED/],
-  ['an expired certificate', await authority.sign(['replica-2'], expired), /CERT_HAS_EXPIRED/],
+  ['an expired certificate', await ca.sign(['replica-2'], expired), /CERT_HAS_EXPIRED/],
   [
     'the certificate of a client',
-    await authority.sign(['replica-2'], { usages: ['client'] }),
+    await ca.sign(['replica-2'], { usages: ['client'] }),
     /does not allow server authentication/,
   ],
-  ['the certificate of a mere server', await authority.sign(['replica-2'], { usages: ['server'] }), /PURPOSE/],
+  ['the certificate of a mere server', await ca.sign(['replica-2'], { usages: ['server'] }), /PURPOSE/],
 ]
 
-for (const [title, files, expected] of strangers) {
+for (const [title, files, expected] of rawPeers) {
   test(`a client that presents ${title} is disconnected before it can send anything`, () =>
     withVictim(async ({ port, seen }) => {
-      const stranger = new Stranger(port, { ...files, ca: authority.ca })
-      await stranger.hungUp()
+      const rawPeer = new RawPeer(port, { ...files, ca: ca.ca })
+      await rawPeer.hungUp()
       await until(() => seen.drops.length > 0, 'the drop')
-      assert.equal(stranger.heard, [])
+      assert.equal(rawPeer.heard, [])
       assert.match(seen.drops.join(), expected)
     }))
 }
 
 test('a certificate that names another host serves for no replica, although its owner knows the secret', () =>
   withVictim(async ({ port }) => {
-    const ofClient = await authority.sign(['app.example.org'], { usages: null })
-    for (const files of [ofClient, await authority.sign(['replica-1'])]) {
-      const stranger = new Stranger(port, { ...files, ca: authority.ca })
-      await stranger.hello(claimOf(2, 3, { address: 'app.example.org:7100' }), 0, secret)
-      await until(() => stranger.heard.length > 1, 'an answer')
-      assert.equal([stranger.heard[1]?.type, stranger.heard[1]?.reason], ['refusal', 'certificate'])
-      await stranger.hungUp()
+    const ofClient = await ca.sign(['app.example.org'], { usages: null })
+    for (const files of [ofClient, await ca.sign(['replica-1'])]) {
+      const rawPeer = new RawPeer(port, { ...files, ca: ca.ca })
+      await rawPeer.hello(claimOf(2, 3, { address: 'app.example.org:7100' }), 0, secret)
+      await until(() => rawPeer.heard.length > 1, 'an answer')
+      assert.equal([rawPeer.heard[1]?.type, rawPeer.heard[1]?.reason], ['refusal', 'certificate'])
+      await rawPeer.hungUp()
     }
   }))
 
@@ -92,12 +92,12 @@ test('only the host of a member, or one that the operator has named, may announc
   withVictim(async ({ port, seen }) => {
     const later = { epoch: 5, clusterId: '0'.repeat(32), bootstrapped: true }
     const ask = async (host: string) => {
-      const files = await authority.sign([host], { usages: null })
-      const stranger = new Stranger(port, { ...files, ca: authority.ca })
-      await stranger.hello(claimOf(0, 3, { ...later, id: 7, address: `${host}:7100` }), 0, secret)
-      await until(() => stranger.heard.length > 1 || stranger.closed, 'an answer')
-      stranger.socket.terminate()
-      return stranger.heard[1]?.type
+      const files = await ca.sign([host], { usages: null })
+      const rawPeer = new RawPeer(port, { ...files, ca: ca.ca })
+      await rawPeer.hello(claimOf(0, 3, { ...later, id: 7, address: `${host}:7100` }), 0, secret)
+      await until(() => rawPeer.heard.length > 1 || rawPeer.closed, 'an answer')
+      rawPeer.socket.terminate()
+      return rawPeer.heard[1]?.type
     }
     assert.is(await ask('app.example.org'), undefined)
     assert.match(seen.drops.join(), /from a host that belongs to no member: app.*--peers/)
@@ -107,8 +107,8 @@ test('only the host of a member, or one that the operator has named, may announc
 
 test('a certificate without usages, as cert-manager makes them, serves for the replica that it names', () =>
   withVictim(async ({ port }) => {
-    const stranger = await greet(port, await authority.sign(['replica-1'], { usages: null }), 1)
-    stranger.socket.terminate()
+    const rawPeer = await greet(port, await ca.sign(['replica-1'], { usages: null }), 1)
+    rawPeer.socket.terminate()
   }))
 
 /** Resolves with the code of the error when the connection has ended; '' if there was none. */
@@ -127,7 +127,7 @@ test('TLS 1.0 and 1.1 are refused, and so is a link without TLS', () =>
       const code = await endOf(connectTls({ ...friendly, ...old, port, host: '127.0.0.1' }))
       assert.match(code, /PROTOCOL_VERSION|UNSUPPORTED_PROTOCOL/)
     }
-    const plain = new Stranger(port)
+    const plain = new RawPeer(port)
     await plain.hungUp()
     assert.equal([plain.heard, plain.status], [[], 0])
     await until(() => seen.drops.length === 3, 'the drops')
@@ -180,7 +180,7 @@ test('a replica rejects and reports a peer whose certificate does not cover the 
     return { transport, seen }
   }
   const one = await open(0, own, '127.0.0.1')
-  const impostor = await open(1, await authority.sign(['replica-1']), 'replica-1')
+  const impostor = await open(1, await ca.sign(['replica-1']), 'replica-1')
   try {
     await until(() => one.seen.drops.length > 0, 'the error')
     assert.match(one.seen.drops[0] as string, /does not match certificate's altnames/)

@@ -21,13 +21,13 @@ async function fabric(server: ChosenServer, tls: Credentials | null = null): Pro
   const places = peersAt(ports)
   return {
     transport: ({ identity, secret = null, address = identity.id, peers }) => {
-      const founders = identity.members?.members.map(({ id }) => [id, places.get(id) as string] as const)
+      const initialMembers = identity.members?.members.map(({ id }) => [id, places.get(id) as string] as const)
       return new WebSocketTransport({
         identity,
         secret,
         tls,
         server,
-        peers: peers ?? new Map(founders),
+        peers: peers ?? new Map(initialMembers),
         listen: { host: '127.0.0.1', port: ports[address] as number },
       })
     },
