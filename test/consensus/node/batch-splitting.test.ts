@@ -52,7 +52,7 @@ test('each group is in one part, with its keys, and no free group shares a key w
   for (let round = 0; round < 2000; round++) {
     const list = (max: number) => Array.from({ length: random.below(max) }, () => random.below(30))
     const groups = Array.from({ length: 1 + random.below(8) }, (_, i) => ({ id: i, writes: list(4), reads: list(3) }))
-    const held = new Set(list(3))
+    const blocked = new Set(list(3))
     const ends: GroupEnd[] = []
     let last: GroupEnd = { bytes: 0, writes: 0, reads: 0, work: 0, leads: false }
     for (const { writes, reads } of groups) {
@@ -65,19 +65,19 @@ test('each group is in one part, with its keys, and no free group shares a key w
       const footprint = Uint32Array.of(writes.length, ...[...writes, ...reads].flatMap((key) => [key, key + 100]))
       return { footprint, commands: Uint8Array.from(some, ({ id }) => id) }
     }
-    const keys = new Set(held)
-    const isHeld = groups.map(({ writes, reads }) => {
+    const keys = new Set(blocked)
+    const blockedGroups = groups.map(({ writes, reads }) => {
       const own = [...writes, ...reads]
-      if (groups.length > 1 ? !own.some((key) => keys.has(key)) : held.size === 0) return false
+      if (groups.length > 1 ? !own.some((key) => keys.has(key)) : blocked.size === 0) return false
       for (const key of own) keys.add(key)
       return true
     })
-    const expected = [false, true].flatMap((isHeldUp) => {
-      const some = groups.filter(({ id }) => isHeld[id] === isHeldUp)
-      const part = { batch: batchOf(some), groups: some.map(({ id }) => id), isHeldUp, work: 5 * some.length }
+    const expected = [false, true].flatMap((isBlocked) => {
+      const some = groups.filter(({ id }) => blockedGroups[id] === isBlocked)
+      const part = { batch: batchOf(some), groups: some.map(({ id }) => id), isBlocked, work: 5 * some.length }
       return some.length === 0 ? [] : [part]
     })
-    assert.equal(splitBatch({ batch: batchOf(groups), ends }, held), expected, `seed ${seed}, round ${round}`)
+    assert.equal(splitBatch({ batch: batchOf(groups), ends }, blocked), expected, `seed ${seed}, round ${round}`)
   }
 })
 

@@ -48,7 +48,7 @@ test('an application calls them by name, and TypeScript knows their arguments an
   const refusal = await db.call('reserve', '13A', 'Ada').catch((error) => error)
   assert.equal([refusal.code, refusal.outcome, refusal.message], ['command_failed', 'refused', 'there is no such seat'])
   // @ts-expect-error there is no such command
-  await rejects(db.call('free', '12A'), ['bad_command', /no command free/])
+  await rejects(db.call('free', '12A'), ['bad_command', /unknown command free/])
   // @ts-expect-error the customer is missing
   await db.call('reserve', '12D')
   // @ts-expect-error a seat is a text
@@ -72,7 +72,7 @@ test('clients call them, too, and watch the values', async () => {
   assert.is(db.status().counts.commands, commands, 'a command that only reads needs no log')
   await rejects(client.call('reserve', '13A', 'Ada'), ['command_failed', /^there is no such seat$/])
   // @ts-expect-error there is no such command
-  await rejects(client.call('free', '12A'), ['bad_command', /no command free/])
+  await rejects(client.call('free', '12A'), ['bad_command', /unknown command free/])
   for await (const { key, value } of watch) {
     assert.equal([key, value], ['12A', '"Ada"'])
     break
@@ -164,7 +164,7 @@ test('replicas with other functions refuse each other, and say which', () =>
       [replicas[0], 'b', 'a'],
       [replicas[1], 'a', 'b'],
     ] as const) {
-      const word = `commands differ: new commands need \`since\`, and existing ones must not be removed (it lacks ${lacks}, and only it`
+      const word = `commands differ: new commands need \`since\`, and existing ones must not be removed (it lacks ${lacks}, and it`
       await until(() => (replica.notReady ?? '').includes(word), 'the word')
       assert.match(replica.notReady ?? '', `it additionally has ${has})`)
     }

@@ -171,8 +171,8 @@ export function splitBatch(fullBatch: FullBatch, blocked: ReadonlySet<number>): 
 function touches(fullBatch: FullBatch, group: number, keys: Set<number>): boolean {
   const { footprint } = fullBatch.batch
   const [written, read] = rangesOf(fullBatch, group, group + 1)
-  const blockedGroups = hasOne(footprint, written, keys) || hasOne(footprint, read, keys)
-  if (!blockedGroups) return false
+  const isBlocked = hasOne(footprint, written, keys) || hasOne(footprint, read, keys)
+  if (!isBlocked) return false
   for (const [start, end] of [written, read]) {
     for (let at = start; at < end; at += 2) keys.add(footprint[at] as number)
   }
