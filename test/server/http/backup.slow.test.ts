@@ -185,7 +185,7 @@ test('each wrong input of backup, restore and inspect has its code and its exit 
     const { stdout } = await runCli(['inspect', file, '--json'])
     const { digest, cluster } = JSON.parse(stdout) as { digest: string; cluster: string }
     assert.is(cluster, 'local')
-    assert.match((await runCli(['inspect', data])).stdout, `origin       the backup ${digest}`)
+    assert.match((await runCli(['inspect', data])).stdout, `origin       backup ${digest}`)
     const foreign = await runCli(['restore', join(folder, 'new'), '--from-survivor', folder])
     assert.equal([foreign.code, /\(foreign_directory\)/.test(foreign.stderr)], [3, true])
   }))
