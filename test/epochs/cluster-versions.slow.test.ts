@@ -40,7 +40,7 @@ test('members get the new binary one by one, may roll back, and upgrade together
   await unload()
 })
 
-test('the cluster upgrades automatically when all members have supported the version for the configured time', async () => {
+test('the cluster upgrades automatically after all members have supported the version for long enough', async () => {
   const world = await bootstrapped(3, { upgradeAfterMs: 5000 })
   const unload = load(world)
   for (const replica of world.replicas) await restart(world, replica)

@@ -30,27 +30,34 @@ test('a replica that is still recording the version of a new epoch does not foll
     },
   }
   const identity = { cluster: 'test', members: previous, id: 0, incarnation: new Uint8Array(16).fill(1) }
-  const present = { identity, beginning: Promise.resolve(), member, joining: null }
+  const current = { identity, beginning: Promise.resolve(), member, joining: null }
   let nowMs = 0
   const following = (meanwhile: () => void) =>
     follow({
-      ...{ reader, clusterId: CLUSTER_ID, store: {} as CheckpointStore, journal: null },
+      reader,
+      clusterId: CLUSTER_ID,
+      store: {} as CheckpointStore,
+      journal: null,
       clock: {
-        ...{ now: () => (nowMs += 1000), wall: () => 0, after: () => {}, every: () => () => {} },
+        now: () => (nowMs += 1000),
+        wall: () => 0,
+        after: () => {},
+        every: () => () => {},
         soon: (action) => {
           meanwhile()
           queueMicrotask(action)
         },
       },
-      current: present as unknown as NodeView,
-      ...{ isClosing: () => false, failed: () => {} },
+      current: current as unknown as NodeView,
+      isClosing: () => false,
+      failed: () => {},
     }).then(
       () => 'followed',
       (error) => (error instanceof EpaxosError ? error.code : error.message),
     )
   assert.is(await following(() => {}), 'too far')
   const begin = () => {
-    present.beginning = new Promise(() => {})
+    current.beginning = new Promise(() => {})
   }
   assert.is(await following(begin), 'closed')
   assert.is(gaveWay, 1)

@@ -89,7 +89,7 @@ test('a replica that has just installed a checkpoint of a peer closes the epoch 
   assert.is(await settled(world, ask(two, 'r k')), 'x')
 })
 
-test('a replica whose disk becomes full while it closes an epoch has written the records that this depends on', async () => {
+test('a replica whose disk becomes full while it closes an epoch has written the necessary records', async () => {
   const world = await bootstrapped(3)
   const [zero, , two] = world.replicas as [Replica, Replica, Replica]
   assert.is(await settled(world, ask(zero, 'a k x')), '1')
@@ -181,7 +181,7 @@ test('what a link had not delivered when the epoch started is resent immediately
   assert.is(await settled(world, change), null)
 })
 
-test('a replica that follows but cannot write the state stops, and follows after a restart (seed 42000013)', async () => {
+test('a replica that follows but cannot write the state stops, and follows on restart (seed 42000013)', async () => {
   const world = await bootstrapped(4, { readMs: 20 })
   const [zero, , two] = world.replicas as [Replica, Replica, Replica]
   two.crash()
@@ -243,14 +243,16 @@ test('a learner abandons a member that goes down while its checkpoint is loading
     },
   }
   const joining = new JoinProcess({
-    ...{
-      cluster: '',
-      incarnation: new Uint8Array(16),
-      machine: new ListMachine(),
-      store: {} as CheckpointStore,
-      journal: null,
-    },
-    ...{ clock, logger: SILENT, send: () => {}, joined: () => {}, failed: () => {} },
+    cluster: '',
+    incarnation: new Uint8Array(16),
+    machine: new ListMachine(),
+    store: {} as CheckpointStore,
+    journal: null,
+    clock,
+    logger: SILENT,
+    send: () => {},
+    joined: () => {},
+    failed: () => {},
   })
   const loaded = joining.learn(reader)
   joining.down(7)
@@ -273,8 +275,15 @@ test('a fetched checkpoint that a later epoch has made obsolete leaves no unfini
     previous: initialMembership(['a:1']),
   }
   const entered = enterEpoch({
-    ...{ reader: { header, number: 1, chunks } as unknown as CheckpointReader, start, store, cluster: '', id: 0 },
-    ...{ records: [], journal: 0, clock: realClock, throwIfAborted: () => {} },
+    reader: { header, number: 1, chunks } as unknown as CheckpointReader,
+    start,
+    store,
+    cluster: '',
+    id: 0,
+    records: [],
+    journal: 0,
+    clock: realClock,
+    throwIfAborted: () => {},
   })
   assert.match(await entered.catch((error) => error.message), 'it is gone')
   await store.begin(header).abandon()

@@ -99,7 +99,9 @@ async function unawareOf(ms: number, readMs = 0): Promise<Unaware> {
   assert.is(one.epoch, 0)
   assert.ok(one.ready, String(one.runner?.notReady))
   return {
-    ...{ world, zero, one },
+    world,
+    zero,
+    one,
     learn: () => {
       keeps = false
     },

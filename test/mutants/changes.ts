@@ -253,8 +253,8 @@ export const CHANGES: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/node/epochs/learner-feed.ts',
-        from: 'is of the next epoch.\n    if (this.#stopped || this.hasEnded) return\n',
-        to: 'is of the next epoch.\n    if (this.#stopped) return\n',
+        from: 'belong to the next epoch.\n    if (this.#stopped || this.hasEnded) return\n',
+        to: 'belong to the next epoch.\n    if (this.#stopped) return\n',
       },
     ],
     hunter: { by: 'story', story: LATE_END },
@@ -277,10 +277,10 @@ export const CHANGES: readonly Mutant[] = [
         file: INCARNATIONS,
         from:
           "    if (!isSame(incarnation, claim.incarnation)) return 'amnesiac'\n" +
-          '    const known = this.#known.get(peer)\n    // A',
+          '    const known = this.#known.get(peer)\n    // If this',
         to:
           "    if (!isLearner(claim) && !isSame(incarnation, claim.incarnation)) return 'amnesiac'\n" +
-          '    const known = this.#known.get(peer)\n    // A',
+          '    const known = this.#known.get(peer)\n    // If this',
       },
     ],
     hunter: { by: 'story', story: OTHER },

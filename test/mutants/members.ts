@@ -133,8 +133,8 @@ export const MEMBERS: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/node/identity/handshakes.ts',
-        from: '    const refusers = founded ? this.#byOwn(clusterId) : this.#bySome()\n',
-        to: '    const refusers = founded ? [...this.#latest] : this.#bySome()\n',
+        from: '    const refusers = bootstrapped ? this.#byOwn(clusterId) : this.#bySome()\n',
+        to: '    const refusers = bootstrapped ? [...this.#latest] : this.#bySome()\n',
       },
     ],
     hunter: { by: 'simulator' },

@@ -346,9 +346,8 @@ export class Replica extends LocalCalls implements Requests {
       lacking.length === 0
         ? 'run `epaxos upgrade`, or wait for the automatic upgrade (by default after a day)'
         : `first start the new version on ${lacking.join(', ')}`
-    return [
-      `the cluster is at ${clusterVersionText(members.clusterVersion)} and can be upgraded to ${clusterVersionText(upgrade.highest)}: ${todo}`,
-    ]
+    const [current, highest] = [clusterVersionText(members.clusterVersion), clusterVersionText(upgrade.highest)]
+    return [`the cluster is at ${current} and can be upgraded to ${highest}: ${todo}`]
   }
 
   metrics(): Metrics {

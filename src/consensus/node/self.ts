@@ -25,7 +25,7 @@ export interface LocalNode {
   readonly differs: boolean
 }
 
-/** Derives the identity from the options, for a new data directory. `clusterVersion` is the version to bootstrap with. */
+/** Derives the identity from the options, for a new data directory that bootstraps with `clusterVersion`. */
 export function selfByOptions({ id, peers, listen }: Placement, clusterVersion: ClusterVersion): LocalNode {
   if (id === null) return { members: null, id: LEARNER_ID, listen, peers: new Map(), differs: false }
   const members = initialMembership(peers.map(formatAddress), { clusterVersion })

@@ -172,8 +172,9 @@ test('the status keeps its fields', async () => {
   assert.equal(Object.keys(counts).sort(), 'commands,cycles,deferred,dropped,fast,noop,recovered,slow'.split(','))
   assert.equal(Object.keys(sessions).sort(), ['bytes', 'open', 'requests'])
   const names =
-    'certificateUntil,cluster,clusterId,clusterVersion,committed,durability,engine,epoch,executed,format,id,journalBytes,' +
-    'journalFileBytes,journalWriteMs,oldestUncommittedMs,ready,reason,replayMs,replicas,rollovers,roundTripMs,' +
+    'certificateUntil,cluster,clusterId,clusterVersion,committed,durability,engine,epoch,executed,format,' +
+    'id,journalBytes,journalFileBytes,journalWriteMs,' +
+    'oldestUncommittedMs,ready,reason,replayMs,replicas,rollovers,roundTripMs,' +
     'server,stateHash,time,version,warnings'
   assert.equal(Object.keys(others).sort(), names.split(','))
   for (const count of [...Object.values(counts), ...Object.values(sessions)]) assert.type(count, 'number')

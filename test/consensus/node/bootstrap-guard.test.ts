@@ -13,9 +13,14 @@ test('does not bootstrap while a member sends it the state, nor with that state 
   let isLearning = false
   const bootstrappedMs: number[] = []
   const newcomer = new BootstrapGuard({
-    ...{ initialMember: identityOf(0, 1), exits: false, address: '127.0.0.1:7100' },
-    ...{ clock: new SimulatedProcess(time, { rate: 1, turnMs: 0 }), logger: SILENT },
-    ...{ wait: assert.unreachable, failed: assert.unreachable, isLearning: () => isLearning },
+    initialMember: identityOf(0, 1),
+    exits: false,
+    address: '127.0.0.1:7100',
+    clock: new SimulatedProcess(time, { rate: 1, turnMs: 0 }),
+    logger: SILENT,
+    wait: assert.unreachable,
+    failed: assert.unreachable,
+    isLearning: () => isLearning,
     bootstrap: () => bootstrappedMs.push(time.now),
   })
   newcomer.begin(true)

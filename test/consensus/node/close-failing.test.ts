@@ -37,9 +37,16 @@ test('requests in flight get the outcome unknown, and the failure is reported', 
   const network = new MemoryNetwork({ schedule: (ms, action) => setTimeout(action, ms) })
   const member = new EpochRunner({
     startNonce: new Uint8Array(16),
-    ...{ identity, engine: wasmEngine.make(1), machine: new KeyValueMachine(), journal: disk.open() },
-    ...{ transport: new MemoryTransport(network, { identity }), clock: realClock, random: Math.random },
-    ...{ logger: SILENT, requestTimeoutMs: 5000, failed: (error) => failures.push(error) },
+    identity,
+    engine: wasmEngine.make(1),
+    machine: new KeyValueMachine(),
+    journal: disk.open(),
+    transport: new MemoryTransport(network, { identity }),
+    clock: realClock,
+    random: Math.random,
+    logger: SILENT,
+    requestTimeoutMs: 5000,
+    failed: (error) => failures.push(error),
   })
   const started = member.start()
   await until(() => {

@@ -17,8 +17,12 @@ function links(): EpochLinks {
     beginning: Promise.resolve(),
   }
   return new EpochLinks({
-    ...{ current, startNonce: new Uint8Array(16), transport: { dial: () => {} }, logger: SILENT },
-    ...{ linked: () => {}, known: () => {} },
+    current,
+    startNonce: new Uint8Array(16),
+    transport: { dial: () => {} },
+    logger: SILENT,
+    linked: () => {},
+    known: () => {},
   } as unknown as EpochLinksOptions)
 }
 

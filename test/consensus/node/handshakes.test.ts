@@ -22,7 +22,10 @@ function handshakesAmong(ids: readonly number[]): { handshakes: Handshakes; fail
   const members = ids.map((id) => ({ id, address: `replica-${id}:1`, incarnation: new Uint8Array(16).fill(id + 1) }))
   const incarnations = { handshakeState: { clusterId: CLUSTER, bootstrapped: true } } as unknown as Incarnations
   const handshakes = new Handshakes({
-    ...{ members: membership(2, members), incarnations, logger: loggerTo(log), mayWait: false },
+    members: membership(2, members),
+    incarnations,
+    logger: loggerTo(log),
+    mayWait: false,
     failed: (error) => failures.push(error),
   })
   return { handshakes, failures, log }
@@ -59,9 +62,17 @@ test('a refusal is logged once, however often the peer is dialled', async () => 
   const started: TransportHandlers[] = []
   const transport = { start: async (given: TransportHandlers) => void started.push(given), close: async () => {} }
   const learner = new EpochRunner({
-    ...{ identity: learnerAt('replica-2:1'), startNonce: new Uint8Array(16), transport: transport as Transport },
-    ...{ engine: wasmEngine.make(1), machine: new KeyValueMachine(), journal: null, clock: realClock },
-    ...{ random: Math.random, requestTimeoutMs: 1000, failed: () => {}, logger: loggerTo(ofLearner) },
+    identity: learnerAt('replica-2:1'),
+    startNonce: new Uint8Array(16),
+    transport: transport as Transport,
+    engine: wasmEngine.make(1),
+    machine: new KeyValueMachine(),
+    journal: null,
+    clock: realClock,
+    random: Math.random,
+    requestTimeoutMs: 1000,
+    failed: () => {},
+    logger: loggerTo(ofLearner),
   })
   await learner.start()
   const [{ refused, admit }] = started as [TransportHandlers]

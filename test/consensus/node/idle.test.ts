@@ -21,7 +21,7 @@ const HOP_MS = 5
 /** The limit per replica: five heartbeats from each peer, their effects, and a few checks. */
 const MAX_EVENTS_PER_SECOND = 20
 
-test('sleeps until something is due, suspects a silent peer as early as a busy replica, and responds at once', async () => {
+test('sleeps until something is due, suspects a silent peer as early as under load, and responds at once', async () => {
   const time = new VirtualTime()
   const network = new MemoryNetwork({ schedule: (ms, action) => time.after(ms + HOP_MS, action) })
   const processes = Array.from({ length: REPLICAS }, () => new SimulatedProcess(time, { rate: 1, turnMs: 0.1 }))
@@ -33,13 +33,17 @@ test('sleeps until something is due, suspects a silent peer as early as a busy r
     const identity = identityOf(id, REPLICAS)
     const disk = new MemoryDisk({ schedule: (written) => time.after(0.1, () => clock.run(written)) })
     return new EpochRunner({
-      ...{ identity, startNonce: new Uint8Array(16).fill(id), engine: new ReferenceEngine(REPLICAS) },
-      ...{ machine: new KeyValueMachine(), journal: disk.open(), clock, random: () => 0.5, logger: SILENT },
-      ...{
-        transport: new MemoryTransport(network, { identity }),
-        requestTimeoutMs: 60_000,
-        failed: assert.unreachable,
-      },
+      identity,
+      startNonce: new Uint8Array(16).fill(id),
+      engine: new ReferenceEngine(REPLICAS),
+      machine: new KeyValueMachine(),
+      journal: disk.open(),
+      clock,
+      random: () => 0.5,
+      logger: SILENT,
+      transport: new MemoryTransport(network, { identity }),
+      requestTimeoutMs: 60_000,
+      failed: assert.unreachable,
     })
   })
   const wait = async (ms: number, done: () => boolean = () => false) => {

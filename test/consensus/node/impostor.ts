@@ -10,6 +10,8 @@ export async function laterStartOf(directory: string, id: number, member: Replic
   return claimOf(id, identity.replicas, {
     incarnation: Buffer.from(identity.incarnation, 'hex'),
     start: { number: 2 ** 32, nonce: new Uint8Array(16) },
-    ...{ journal: 2 ** 40, clusterId: member.clusterId, bootstrapped: true },
+    journal: 2 ** 40,
+    clusterId: member.clusterId,
+    bootstrapped: true,
   })
 }

@@ -32,7 +32,11 @@ class Subject {
   #make(): Incarnations {
     return new Incarnations({
       clusterId: null,
-      ...{ id: 0, members: members(3), incarnation: nonce(1), origin: this.origin, nonce: this.startNonce },
+      id: 0,
+      members: members(3),
+      incarnation: nonce(1),
+      origin: this.origin,
+      nonce: this.startNonce,
       write: (records) => {
         this.journal.push(...records)
         const number = this.journal.length

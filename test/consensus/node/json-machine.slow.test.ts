@@ -164,7 +164,7 @@ test('replicas with other functions refuse each other, and say which', () =>
       [replicas[0], 'b', 'a'],
       [replicas[1], 'a', 'b'],
     ] as const) {
-      const word = `commands differ: new commands need \`since\`, and existing ones must not be removed (it lacks ${lacks}, and it`
+      const word = `new commands need \`since\`, and existing ones must not be removed (it lacks ${lacks}, and it`
       await until(() => (replica.notReady ?? '').includes(word), 'the word')
       assert.match(replica.notReady ?? '', `it additionally has ${has})`)
     }

@@ -127,7 +127,7 @@ test('nor does it get them from clients, locks, or HTTP', async () => {
     ...[db.increment('a'), db.increment('a', 5n), db.compareAndSet('a', null, 'b'), db.transaction({}), db.keys()],
     ...[db.entries(), db.lock('a'), db.elect('a'), db.rateLimit('a', { limit: 1, windowMs: 1000 })],
   ]
-  for (const call of calls) await rejects(call, ['bad_command', /for a key-value store/])
+  for (const call of calls) await rejects(call, ['bad_command', /requires the key-value store/])
   for (const path of ['/kv/a', '/transaction']) {
     const method = path === '/transaction' ? 'POST' : 'PUT'
     assert.is((await fetch(url + path, { method, body: '{"then":[]}' })).status, 404)
@@ -160,7 +160,7 @@ test('ready() reports after a few seconds what the replica is waiting for, even 
   const ends = [silent, logging].map((replica) => replica.ready().catch(({ code }) => code))
   const [warning] = (await once(process, 'warning')) as [Error]
   assert.match(warning.message, `not ready: bootstrap: waiting for replica 1 (${peers[1]})`)
-  const toLogger = `waits for replica 1 (${peers[3]})`
+  const toLogger = `waiting for replica 1 (${peers[3]})`
   await until(() => logged.some((line) => line.includes(toLogger)), 'the logger to be told')
   await Promise.all([silent.close(), logging.close()])
   assert.equal(await Promise.all(ends), ['closed', 'closed'])

@@ -60,7 +60,10 @@ test('is that of the release that bootstraps the cluster, whichever made the emp
   withFolder(async (data) => {
     const [port] = await freePorts(1)
     const options = (release: number) => ({
-      ...{ id: 0, peers: [`127.0.0.1:${port}`], data: join(data, 'replica'), machine: new Lists(release) },
+      id: 0,
+      peers: [`127.0.0.1:${port}`],
+      data: join(data, 'replica'),
+      machine: new Lists(release),
     })
     await (await Replica.create(options(2))).close()
     for (const restart of [false, true]) {

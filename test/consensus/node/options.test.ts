@@ -16,7 +16,7 @@ function refused(wrong: Partial<ReplicaOptions>, why: RegExp): void {
 
 test('an invalid option is refused and named', () => {
   assert.is(resolveOptions(good).requestTimeoutMs, 2000)
-  refused({ id: 1 }, /id 1/)
+  refused({ id: 1 }, /invalid id: .* got 1/)
   refused({ id: 0.5 }, /invalid id: .* got 0\.5/)
   refused({ peers: [] }, /got 0/)
   refused(
@@ -46,7 +46,7 @@ test('a state machine that would lose its state is refused before it has one', (
     refused({ machine: Object.assign(new PrintingMachine(), { snapshot, capture: undefined }) as StateMachine }, given)
   }
   const apply = async () => {}
-  refused({ machine: Object.assign(new PrintingMachine(), { apply }) }, /the method apply .* must not be async/)
+  refused({ machine: Object.assign(new PrintingMachine(), { apply }) }, /the method apply must not be async/)
 })
 
 test('a replica that joins has neither id nor peers, a port, and a disk', () => {

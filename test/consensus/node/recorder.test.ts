@@ -46,7 +46,7 @@ test('a replica reports how far back it knows the keys of all instances', () => 
   let nowMs = 1000
   const options = { engine: { replicas: 1 }, clock: { now: () => nowMs }, observers: new InstanceObservers() }
   const recorder = new Recorder({ options } as unknown as Recorded)
-  assert.equal(recorder.reach, { lastMs: 0, isCut: false })
+  assert.equal(recorder.reach, { lastMs: 0, isTruncated: false })
   const commands = new Uint8Array(64)
   const propose = (slot: number, ...keys: string[]) => {
     nowMs++

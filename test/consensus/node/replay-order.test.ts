@@ -32,16 +32,27 @@ async function valueAfterRestart(disk: MemoryDisk, id: number, replicas: number,
   disk.sync()
   disk.crash()
   const identity = {
-    ...{ cluster: 'replay', members: members(replicas), id, address: memberAddress(id), clientUrl: '' },
+    cluster: 'replay',
+    members: members(replicas),
+    id,
+    address: memberAddress(id),
+    clientUrl: '',
     incarnation: new Uint8Array(INCARNATION_BYTES),
   }
   const network = new MemoryNetwork({ schedule: (ms, action) => setTimeout(action, ms).unref() })
   const machine = new KeyValueMachine()
   const replica = new EpochRunner({
     startNonce: new Uint8Array(16),
-    ...{ identity, engine: wasmEngine.make(replicas), machine, journal: disk.open(), clock: realClock },
-    ...{ transport: new MemoryTransport(network, { identity }), logger: SILENT, requestTimeoutMs: 100 },
-    ...{ random: Math.random, failed: (error: Error) => assert.unreachable(error.message) },
+    identity,
+    engine: wasmEngine.make(replicas),
+    machine,
+    journal: disk.open(),
+    clock: realClock,
+    transport: new MemoryTransport(network, { identity }),
+    logger: SILENT,
+    requestTimeoutMs: 100,
+    random: Math.random,
+    failed: (error: Error) => assert.unreachable(error.message),
   })
   await replica.start()
   const value = valueIn(machine, key)
@@ -56,7 +67,11 @@ const valueIn = (machine: KeyValueMachine, key: string) =>
 async function stateAfter(journal: Journal, number: number, replicas: number, snapshot?: readonly Uint8Array[]) {
   const machine = new KeyValueMachine()
   const state = new OfflineReplica({
-    ...{ members: members(replicas), row: 1, engine: wasmEngine.make(replicas), machine, readBatch: null },
+    members: members(replicas),
+    row: 1,
+    engine: wasmEngine.make(replicas),
+    machine,
+    readBatch: null,
   })
   if (snapshot !== undefined)
     for (const part of decodeCoreSnapshot(snapshot, members(replicas))) state.core.restore(part)

@@ -47,20 +47,33 @@ test('starts nothing before the replay has finished, however often its disk has 
   const impatient = { ...realClock, every: (_: number, action: () => void) => realClock.every(CHECK_MS, action) }
   let checks = 0
   const space = {
-    ...{ nearlyFullBytes: 2, fullBytes: 1 },
+    nearlyFullBytes: 2,
+    fullBytes: 1,
     // Once full, then with space again, and so on.
     free: async () => 2 * (checks++ % 2),
   }
   const identity = {
-    ...{ cluster: 'replay', members: members(3), id: 0, address: memberAddress(0), clientUrl: '' },
+    cluster: 'replay',
+    members: members(3),
+    id: 0,
+    address: memberAddress(0),
+    clientUrl: '',
     incarnation: new Uint8Array(INCARNATION_BYTES),
   }
   const network = new MemoryNetwork({ schedule: (ms, action) => setTimeout(action, ms).unref() })
   const member = new EpochRunner({
     startNonce: new Uint8Array(16),
-    ...{ identity, engine: wasmEngine.make(3), machine: new KeyValueMachine(), journal: disk.open(), space },
-    ...{ transport: new MemoryTransport(network, { identity }), clock: impatient, random: Math.random },
-    ...{ logger: SILENT, requestTimeoutMs: 100, failed: (error) => failures.push(error.message) },
+    identity,
+    engine: wasmEngine.make(3),
+    machine: new KeyValueMachine(),
+    journal: disk.open(),
+    space,
+    transport: new MemoryTransport(network, { identity }),
+    clock: impatient,
+    random: Math.random,
+    logger: SILENT,
+    requestTimeoutMs: 100,
+    failed: (error) => failures.push(error.message),
   })
   await member.start()
   assert.is(member.member.core.committed[2], NOOPS)

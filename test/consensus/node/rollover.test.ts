@@ -29,7 +29,9 @@ class Subject {
 
   constructor(limitBytes = 1000) {
     this.rollover = new EpochRollover({
-      ...{ limitBytes, clock: new SimulatedProcess(this.time, { rate: 1, turnMs: 0 }), logger: SILENT },
+      limitBytes,
+      clock: new SimulatedProcess(this.time, { rate: 1, turnMs: 0 }),
+      logger: SILENT,
       backlog: () => this.backlog,
       hasSpace: (bytes) => bytes <= this.freeBytes,
       isReady: () => this.ready,

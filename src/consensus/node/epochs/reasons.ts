@@ -33,6 +33,6 @@ export function whyBehind(otherEpochs: OtherEpochLinks | null): string | null {
 }
 
 export function removed(epoch: number): EpaxosError {
-  const message = `this replica was removed: it is not a member of epoch ${epoch}. Its data directory can no longer be used`
+  const message = `this replica was removed: it is not a member of epoch ${epoch}. Its directory cannot be reused`
   return new EpaxosError(ErrorCode.removed, message)
 }

@@ -25,7 +25,7 @@ export function assertOwnDirectory(
   }
   const named = members.members[rowOf(members, id)]?.incarnation ?? null
   if (named === null || Buffer.compare(named, incarnation) === 0) return
-  const message = `the checkpoint belongs to another data directory: it records a different incarnation for replica ${id}`
+  const message = `the checkpoint belongs to another data directory: it lists another incarnation for replica ${id}`
   throw new EpaxosError(ErrorCode.foreignDirectory, message)
 }
 

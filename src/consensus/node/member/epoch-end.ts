@@ -71,7 +71,8 @@ export class EpochEnd {
     if (next === null || !epochs.executed(next)) return false
     const known = knownTo(identity)
     if (!supports(known, next.clusterVersion)) {
-      const which = `the cluster is being upgraded to ${clusterVersionText(next.clusterVersion)}, but this binary supports only ${clusterVersionText(known)}`
+      const [target, own] = [clusterVersionText(next.clusterVersion), clusterVersionText(known)]
+      const which = `the cluster is being upgraded to ${target}, but this binary supports only ${own}`
       throw new EpaxosError(ErrorCode.outdated, `${which}: start a newer version`)
     }
     const members = next.members.map(({ id }) => id)
