@@ -71,13 +71,13 @@ async function serve(): Promise<{ server: Server; result: Promise<string> }> {
     report = resolve
   })
   const server = createServer((request, response) => {
-    serve(request, response, report).catch((error: unknown) => response.writeHead(500).end(String(error)))
+    handle(request, response, report).catch((error: unknown) => response.writeHead(500).end(String(error)))
   })
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
   return { server, result }
 }
 
-async function serve(
+async function handle(
   request: IncomingMessage,
   response: ServerResponse,
   report: (text: string) => void,
