@@ -16,7 +16,7 @@ export const NEXT: readonly Patch[] = [
     from: `export const FORMAT_VERSION = ${FORMAT_VERSION}\n`,
     to: `export const FORMAT_VERSION = ${NEXT_FORMAT}\nexport const present = { isNext: false }\n`,
   },
-  // Whoever changes a state machine follows its level.
+  // A state machine that changes follows the cluster version.
   {
     file: 'store/key-value.ts',
     from: '  get changed(): ChangeListener | null {\n',
@@ -86,12 +86,12 @@ function areSame(`,
   {
     file: 'consensus/codec/core.ts',
     from: 'view.getUint32(0, true) !== IDENTIFIER)',
-    to: `view.getUint32(0, true) !== IDENTIFIER + (level.format >= ${NEXT_FORMAT} ? 1 : 0))`,
+    to: `view.getUint32(0, true) !== IDENTIFIER + (clusterVersion.format >= ${NEXT_FORMAT} ? 1 : 0))`,
   },
   {
     file: 'consensus/codec/core-snapshot.ts',
     from: '  writer.u32(IDENTIFIER)\n',
-    to: `  writer.u32(IDENTIFIER + (level.format >= ${NEXT_FORMAT} ? 1 : 0))\n`,
+    to: `  writer.u32(IDENTIFIER + (clusterVersion.format >= ${NEXT_FORMAT} ? 1 : 0))\n`,
   },
   {
     file: 'consensus/codec/core-snapshot.ts',
@@ -101,8 +101,8 @@ function areSame(`,
   // Replies in scripts.
   {
     file: 'store/script.ts',
-    from: '  result.bytes(ending.reply)\n',
-    to: '  result.bytes(present.isNext ? ending.reply.map((byte) => (byte === 0x61 ? 0x41 : byte)) : ending.reply)\n',
+    from: '  result.bytes(ran.reply)\n',
+    to: '  result.bytes(present.isNext ? ran.reply.map((byte) => (byte === 0x61 ? 0x41 : byte)) : ran.reply)\n',
   },
   {
     file: 'store/script.ts',
@@ -112,11 +112,11 @@ function areSame(`,
   // A new command: ATTACH key value.
   {
     file: 'store/operations.ts',
-    from: '  [Code.append]: kind({ more: MAX_VALUE_BYTES, apply: append }),\n',
-    to: `  [Code.append]: kind({ more: MAX_VALUE_BYTES, apply: append }),
+    from: '  [Code.append]: kind({ extraBytes: MAX_VALUE_BYTES, apply: append }),\n',
+    to: `  [Code.append]: kind({ extraBytes: MAX_VALUE_BYTES, apply: append }),
   [${ATTACH}]: kind({
-    more: MAX_VALUE_BYTES,
-    isRight: () => {
+    extraBytes: MAX_VALUE_BYTES,
+    isValid: () => {
       if (!present.isNext) throw new EpaxosError('bad_command', 'ATTACH needs format ${NEXT_FORMAT}: epaxos upgrade')
       return true
     },
