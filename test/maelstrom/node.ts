@@ -91,7 +91,7 @@ class MaelstromNode {
     // First, and in the same turn: this is the hot path.
     if (body.type === FRAME_TYPE) return this.#transport?.receive(src, body)
     try {
-      const answer = body.type === 'init' ? await this.#init(body) : await this.#answer(body)
+      const answer = body.type === 'init' ? await this.#init(body) : await this.#respond(body)
       this.#reply(src, body, answer)
     } catch (error) {
       const { code, message: text } = answerable(error)
@@ -132,7 +132,7 @@ class MaelstromNode {
     return { type: 'init_ok' }
   }
 
-  #answer(body: Body): Promise<Body> {
+  #respond(body: Body): Promise<Body> {
     const member = this.#member
     if (member === null) throw new MaelstromError(MaelstromCode.temporarilyUnavailable, 'not initialized')
     const request = requestOf(body)

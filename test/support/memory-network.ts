@@ -45,7 +45,7 @@ export interface NetworkEnd {
   /** The link that it dialled to the address breaks. */
   loseLinkTo(address: string): void
   /** It is dialled. */
-  answer(link: MemoryLink, claim: Claim, secret: Uint8Array | null): Promise<Answer>
+  respond(link: MemoryLink, claim: Claim, secret: Uint8Array | null): Promise<Answer>
 }
 
 /**

@@ -253,12 +253,12 @@ export class MemoryTransport implements Transport, LinkEnds, NetworkEnd {
   }
 
   async #greet(link: MemoryLink, answerer: NetworkEnd, onAnswer: (answer: Answer) => void): Promise<void> {
-    const answer = await answerer.answer(link, this.#claim(link.from), this.#secret)
+    const answer = await answerer.respond(link, this.#claim(link.from), this.#secret)
     this.#later(link, () => onAnswer(answer))
   }
 
   /** The same checks in the same order as the listener. */
-  async answer(link: MemoryLink, claim: Claim, secret: Uint8Array | null): Promise<Answer> {
+  async respond(link: MemoryLink, claim: Claim, secret: Uint8Array | null): Promise<Answer> {
     const handshakeState = (this.#handlers as TransportHandlers).handshakeState()
     let refusal = refusalOfDialler(this.#identity, handshakeState, claim, link.to)
     if (refusal === null && !sameBytes(secret, this.#secret)) refusal = 'secret'
