@@ -23,8 +23,8 @@ async function start(folder: string): Promise<void> {
   try {
     const [, urls = ''] = await cli.says(/^ready: (.+)$/m)
     const [one, other] = urls.split(' ')
-    await answer(`${one}/kv/greeting`, { method: 'PUT', body: 'hello' })
-    const value = await answer(`${other}/kv/greeting`)
+    await fetchText(`${one}/kv/greeting`, { method: 'PUT', body: 'hello' })
+    const value = await fetchText(`${other}/kv/greeting`)
     if (value !== 'hello') throw new Error(`read ${JSON.stringify(value)}`)
 
     const pids = [...cli.stdout.matchAll(/^replica \d+ {2}pid (\d+) /gm)].map(([, pid]) => Number(pid))
@@ -38,7 +38,7 @@ async function start(folder: string): Promise<void> {
 }
 
 /** The body of a successful answer. */
-async function answer(url: string, options?: RequestInit): Promise<string> {
+async function fetchText(url: string, options?: RequestInit): Promise<string> {
   const response = await fetch(url, options)
   const text = await response.text()
   if (!response.ok) throw new Error(`${url} answered ${response.status}: ${text}`)

@@ -18,7 +18,7 @@ const OUTSTANDING = Number(process.env.BENCH_OUTSTANDING ?? 500)
 const RATE = Number(process.env.BENCH_RATE ?? 0)
 const KEYS = 100_000
 const MEASURED_MS = 5000
-const LOOK_MS = 20
+const POLL_MS = 20
 const SILENCE_MS = 300_000
 const VICTIM = 2
 
@@ -42,7 +42,7 @@ try {
   await pause(MEASURED_MS)
   await subject.kill(VICTIM)
   const away = done()
-  while (done() < away + COMMANDS) await pause(LOOK_MS)
+  while (done() < away + COMMANDS) await pause(POLL_MS)
   const before = await rate(done, pause(MEASURED_MS))
   const firstMs = await interrupted()
   const startedAt = performance.now()
@@ -96,7 +96,7 @@ async function interrupted(): Promise<number> {
   const startedAt = performance.now()
   // That start is never ready.
   subject.start(VICTIM).catch(() => {})
-  while (!(await isListening(subject.urls[VICTIM] as string))) await pause(LOOK_MS)
+  while (!(await isListening(subject.urls[VICTIM] as string))) await pause(POLL_MS)
   await pause(500)
   await subject.kill(VICTIM)
   return performance.now() - startedAt

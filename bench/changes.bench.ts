@@ -21,7 +21,7 @@ const staying = subject.urls.slice(0, 2)
 const port = await freePortRange(2)
 const [peer, client] = [`127.0.0.1:${port}`, `127.0.0.1:${port + 1}`]
 const args = ['replica', '--join', peer, '--client', client, '--data', join(subject.folder, 'joiner')]
-const joiner = spawn(process.execPath, [PROGRAM, ...args, '--log-level', 'error'], { stdio: 'ignore' })
+const learner = spawn(process.execPath, [PROGRAM, ...args, '--log-level', 'error'], { stdio: 'ignore' })
 let longestMs = 0
 let isOver = false
 try {
@@ -36,7 +36,7 @@ try {
   console.log(`a state of ${STATE_MIB} MiB`)
   console.table({ 'no change': quiet, 'a replica is added': added, 'one is removed': removed })
 } finally {
-  joiner.kill('SIGKILL')
+  learner.kill('SIGKILL')
   await subject.end()
 }
 process.exit(0)

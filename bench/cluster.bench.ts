@@ -118,10 +118,10 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
 type Load = (flags: Span & { outstanding?: number; rate?: number }) => Promise<BenchResult>
 
 async function threeLoads(load: Load, span: Span): Promise<Record<string, BenchResult>> {
-  const most = await load({ ...span, outstanding: SATURATION })
-  const half = await load({ ...span, rate: halfOf(most) })
+  const max = await load({ ...span, outstanding: SATURATION })
+  const half = await load({ ...span, rate: halfOf(max) })
   const one = await load({ ...span, outstanding: 1 })
-  return { '1 in flight': one, 'half load': half, saturation: most }
+  return { '1 in flight': one, 'half load': half, saturation: max }
 }
 
 /** Commands a second at each replica. */
@@ -143,8 +143,8 @@ async function withCluster(
   const subject = await startReplicas({ durability, journal, requestTimeoutMs: 10_000 }, { replicas })
   try {
     const load: Load = (flags) => loadOn(subject, { conflicts, zipf, 'value-size': valueBytes, reads, ...flags })
-    const most = await load({ warmup: 0, seconds: warmSeconds, outstanding: SATURATION })
-    await load({ warmup: 0, seconds: warmSeconds, rate: halfOf(most) })
+    const max = await load({ warmup: 0, seconds: warmSeconds, outstanding: SATURATION })
+    await load({ warmup: 0, seconds: warmSeconds, rate: halfOf(max) })
     await body(load, subject.urls)
   } finally {
     await subject.end()

@@ -70,9 +70,9 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
     }
   }
   const restart = () => {
-    const image = alone.store.capture()
-    const chunks = Array.from(image.chunks, (chunk) => chunk.slice())
-    image.release()
+    const snapshot = alone.store.capture()
+    const chunks = Array.from(snapshot.chunks, (chunk) => chunk.slice())
+    snapshot.release()
     const { steps, finish } = new Alone().store.beginRestore(chunks)
     let [longestMs, beforeMs] = [0, performance.now()]
     const step = () => {
@@ -86,14 +86,14 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
   }
   const each = () => {
     for (const line of COMMANDS) {
-      const image = alone.store.capture()
-      const chunks = image.chunks[Symbol.iterator]()
+      const snapshot = alone.store.capture()
+      const chunks = snapshot.chunks[Symbol.iterator]()
       for (let i = 0; i < 50; i++) chunks.next()
       const before = process.cpuUsage()
       const reply = alone.ask(line.split(' '))
       const { user, system } = process.cpuUsage(before)
       rows.push({ command: line, ms: round((user + system) / 1000), reply: reply.toString().slice(0, 30) })
-      image.release()
+      snapshot.release()
     }
   }
   await steps([

@@ -45,7 +45,7 @@ export class Dependencies implements EngineWork {
     this.#count = REPLICAS * Math.ceil(instances / REPLICAS)
     this.unitsPerSample = this.#count * work.keysPerInstance
     for (let i = 0; i < work.inFlight; i++) {
-      const { row, slot } = placeOf(this.#proposed++)
+      const { row, slot } = indexOf(this.#proposed++)
       engine.enter(row, slot, footprint(i, work))
     }
   }
@@ -56,7 +56,7 @@ export class Dependencies implements EngineWork {
 
   sample(): void {
     for (const words of this.#next) {
-      const { row, slot } = placeOf(this.#proposed++)
+      const { row, slot } = indexOf(this.#proposed++)
       for (const dependency of this.#engine.dependencies(row, slot, words)) this.hash = mixed(this.hash, dependency)
     }
   }
@@ -64,7 +64,7 @@ export class Dependencies implements EngineWork {
   /** The oldest ones leave, as no-ops: these need no order. */
   after(): void {
     for (let i = 0; i < this.#count; i++) {
-      const { row, slot } = placeOf(this.#dropped++)
+      const { row, slot } = indexOf(this.#dropped++)
       this.#engine.commit(row, slot, null)
     }
     this.#engine.execute()
@@ -93,7 +93,7 @@ export class Order implements EngineWork {
 
   before(): void {
     this.#deps = this.#footprints.map((words, i) => {
-      const { row, slot } = placeOf(this.#proposed + i)
+      const { row, slot } = indexOf(this.#proposed + i)
       const deps = this.#engine.dependencies(row, slot, words)
       return this.#component === 1 ? deps : deps.map((last, other) => (other === row ? last : slot))
     })
@@ -111,7 +111,7 @@ export class Order implements EngineWork {
   }
 
   #commit(i: number): void {
-    const { row, slot } = placeOf(this.#proposed + i)
+    const { row, slot } = indexOf(this.#proposed + i)
     this.#engine.commit(row, slot, this.#deps[i] as Vector)
   }
 }
@@ -137,7 +137,7 @@ export function edgesOf(footprints: readonly Footprint[], component = 1): number
 }
 
 /** Replicas propose in turn. */
-function placeOf(instance: number): { row: number; slot: number } {
+function indexOf(instance: number): { row: number; slot: number } {
   return { row: instance % REPLICAS, slot: Math.floor(instance / REPLICAS) + 1 }
 }
 

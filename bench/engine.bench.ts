@@ -6,13 +6,13 @@
 import type { Engine } from '../src/consensus/engine/engine.ts'
 import { loadEngine, ReferenceEngine } from '../src/consensus/engine/index.ts'
 import { Dependencies, type EngineCase, type EngineWork, Order, REPLICAS } from './engine-work.ts'
-import { leastMs } from './mean.ts'
+import { minMs } from './mean.ts'
 import { type Run, runPart, type Step } from './part.ts'
 import { type Row, round, type Tables } from './result.ts'
 import { typedArrays } from './typed-arrays.ts'
 
 /** The reference searches everything in every call: more instances, or more keys in them, would take it minutes. */
-const MOST_FOR_REFERENCE = { instances: 1000, keys: 1e4 }
+const MAX_FOR_REFERENCE = { instances: 1000, keys: 1e4 }
 
 const sizes = [1e2, 1e3, 1e4, 1e5, 1e6]
 const cases = {
@@ -40,15 +40,15 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
   for (const job of ['dependencies', 'order'] as const) {
     const chosen = smoke ? cases[job].filter(({ inFlight, keys }) => inFlight <= 100 && keys <= 1e3) : cases[job]
     for (const work of chosen) {
-      let answers: number | null = null
+      let expectedHash: number | null = null
       for (const [engine, make] of Object.entries(engines)) {
         if (engine === 'reference' && isTooLarge(work)) continue
         const name = [job, ...Object.entries(work).map(([what, count]) => `${what} ${count}`), engine].join(', ')
         const run = async () => {
           const subject = job === 'order' ? new Order(await make(), work) : new Dependencies(await make(), work)
           const { ns, hash } = timed(subject, smoke)
-          answers ??= hash
-          if (hash !== answers) throw new Error(`${name}: other answers than those of the first engine`)
+          expectedHash ??= hash
+          if (hash !== expectedHash) throw new Error(`${name}: other answers than those of the first engine`)
           tables[job].push(rowOf(job, engine, work, ns))
         }
         planned.push({ name, seconds: work.inFlight < 1e5 ? 0.7 : work.inFlight / 5e4, run })
@@ -60,7 +60,7 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
 }
 
 function isTooLarge({ inFlight, keysPerInstance }: EngineCase): boolean {
-  return inFlight > MOST_FOR_REFERENCE.instances || inFlight * keysPerInstance > MOST_FOR_REFERENCE.keys
+  return inFlight > MAX_FOR_REFERENCE.instances || inFlight * keysPerInstance > MAX_FOR_REFERENCE.keys
 }
 
 function rowOf(job: string, engine: string, work: EngineCase, ns: number): Row {
@@ -74,6 +74,6 @@ function timed(work: EngineWork, smoke: boolean): { ns: number; hash: number } {
     work.sample()
     first ??= work.hash
   }
-  const ms = leastMs(sample, { smoke, beforeEach: () => work.before(), afterEach: () => work.after() })
+  const ms = minMs(sample, { smoke, beforeEach: () => work.before(), afterEach: () => work.after() })
   return { ns: (ms * 1e6) / work.unitsPerSample, hash: first ?? 0 }
 }

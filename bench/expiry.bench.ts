@@ -19,7 +19,7 @@ const KEYS = 10_000
 const LANES = 60
 /** Each lane sets its next key after so long. */
 const PACE_MS = 120
-const LEAST_TTL_MS = 300
+const MIN_TTL_MS = 300
 const MORE_TTL_MS = 3000
 
 const LOCKS = 5
@@ -29,15 +29,15 @@ const TRY_MS = 5
 const JUMPS = ['+1h', '-1h', '+0', '-1h', '+0', '+1h']
 const JUMP_EVERY_MS = 2500
 
-const MOST_EARLY_MS = 200
-const MOST_LATE_MS = 1000
-const LEAST_TAKEN = 100
+const MAX_EARLY_MS = 200
+const MAX_LATE_MS = 1000
+const MIN_TAKEN = 100
 const REST_MS = 10_000
 
 /** A lifetime, as the client that has set it knows it. */
-interface Life {
+interface Lease {
   readonly sentMs: number
-  readonly answeredMs: number
+  readonly acknowledgedMs: number
   readonly ttlMs: number
 }
 
@@ -47,10 +47,10 @@ if (!isInstalled('faketime')) {
 }
 
 const random = new Random(Date.now() % 2 ** 31)
-const lives = new Map<string, Life>()
+const leases = new Map<string, Lease>()
 const seen = new Map<string, number[]>()
 /** Those who were told that they have the lock, by lock. Nobody else counts: who has no answer does not rely on it. */
-const holders: Life[][] = Array.from({ length: LOCKS }, () => [])
+const holders: Lease[][] = Array.from({ length: LOCKS }, () => [])
 let [nextKey, refused] = [0, 0]
 /** What the replica whose clock jumps has said about it. */
 const offsMs = new Set<number>()
@@ -65,39 +65,41 @@ for (const client of clients) void watch(client.watch('key'))
 const jumps = jump()
 const contenders = Promise.all(Array.from({ length: 2 * replicas.urls.length }, contend))
 await Promise.all(Array.from({ length: LANES }, setKeys))
-const areGone = () => [...lives.keys()].every((key) => seen.get(key)?.length === clients.length)
+const areGone = () => [...leases.keys()].every((key) => seen.get(key)?.length === clients.length)
 for (const endMs = performance.now() + REST_MS; performance.now() < endMs && !areGone(); ) await pause(PACE_MS)
 isOver = true
 await Promise.all([contenders, jumps])
 for (const client of clients) await client.close()
 await replicas.end()
 
-const gone = [...lives].flatMap(([key, life]) => (seen.get(key) ?? []).map((atMs) => ({ atMs, life })))
-const early = Math.max(...gone.map(({ atMs, life }) => endOf(life) - atMs))
-const late = gone.map(({ atMs, life: { answeredMs, ttlMs } }) => atMs - answeredMs - ttlMs).sort((a, b) => a - b)
+const gone = [...leases].flatMap(([key, lease]) => (seen.get(key) ?? []).map((atMs) => ({ atMs, life: lease })))
+const early = Math.max(...gone.map(({ atMs, life: lease }) => endOf(lease) - atMs))
+const late = gone
+  .map(({ atMs, life: { acknowledgedMs, ttlMs } }) => atMs - acknowledgedMs - ttlMs)
+  .sort((a, b) => a - b)
 const latest = late.at(-1) ?? 0
-const missed = clients.length * lives.size - gone.length
+const missed = clients.length * leases.size - gone.length
 // An answer that comes too late gives nobody a lock.
-const held = holders.map((lives) => lives.filter((life) => life.answeredMs < endOf(life) - MOST_EARLY_MS))
-const taken = held.flatMap((lives) => {
-  const inOrder = lives.sort((a, b) => a.answeredMs - b.answeredMs)
-  return inOrder.slice(1).map(({ answeredMs }, i) => answeredMs - endOf(inOrder[i] as Life))
+const held = holders.map((leases) => leases.filter((lease) => lease.acknowledgedMs < endOf(lease) - MAX_EARLY_MS))
+const taken = held.flatMap((leases) => {
+  const inOrder = leases.sort((a, b) => a.acknowledgedMs - b.acknowledgedMs)
+  return inOrder.slice(1).map(({ acknowledgedMs }, i) => acknowledgedMs - endOf(inOrder[i] as Lease))
 })
 const soonest = Math.min(...taken)
 console.log(`its clock was off by ${[...offsMs].join(', ')} ms`)
-console.log(`keys: ${lives.size}, each seen to go at ${clients.length} replicas; not seen: ${missed}`)
+console.log(`keys: ${leases.size}, each seen to go at ${clients.length} replicas; not seen: ${missed}`)
 console.log(`earliest: ${(-early).toFixed(0)} ms after the deadline; latest: ${latest.toFixed(0)} ms`)
 console.log(
   `late: half ${late[late.length >> 1]?.toFixed(0)} ms, 99 % ${late[Math.floor(0.99 * late.length)]?.toFixed(0)} ms`,
 )
 console.log(`locks taken: ${taken.length}, the soonest ${soonest.toFixed(0)} ms after the lifetime of the last holder`)
 console.log(`refused while a replica did not know the time: ${refused}`)
-const isRight = missed === 0 && early <= MOST_EARLY_MS && latest <= MOST_LATE_MS
+const isRight = missed === 0 && early <= MAX_EARLY_MS && latest <= MAX_LATE_MS
 // Without enough of them nothing is shown.
-const haveOneHolder = taken.length >= LEAST_TAKEN && soonest >= -MOST_EARLY_MS
+const haveOneHolder = taken.length >= MIN_TAKEN && soonest >= -MAX_EARLY_MS
 process.exit(isRight && haveOneHolder ? 0 : 1)
 
-function endOf({ sentMs, ttlMs }: Life): number {
+function endOf({ sentMs, ttlMs }: Lease): number {
   return sentMs + ttlMs
 }
 
@@ -138,11 +140,11 @@ async function setKeys(_: unknown, lane: number): Promise<void> {
   const client = await open(lane)
   while (nextKey < KEYS) {
     const key = `key${nextKey++}`
-    const ttlMs = LEAST_TTL_MS + random.below(MORE_TTL_MS)
+    const ttlMs = MIN_TTL_MS + random.below(MORE_TTL_MS)
     for (let isSet = false; !isSet; await pause(PACE_MS)) {
-      const { answer, life } = await setFor(client, `SET ${key} v PX ${ttlMs}`, ttlMs)
-      isSet = answer === '+OK\r\n'
-      if (isSet) lives.set(key, life)
+      const { reply, lease } = await setFor(client, `SET ${key} v PX ${ttlMs}`, ttlMs)
+      isSet = reply === '+OK\r\n'
+      if (isSet) leases.set(key, lease)
     }
   }
   client.close()
@@ -153,17 +155,17 @@ async function contend(_: unknown, lane: number): Promise<void> {
   const client = await open(lane)
   while (!isOver) {
     const lock = random.below(LOCKS)
-    const { answer, life } = await setFor(client, `SET lock${lock} ${lane} NX PX ${LOCK_TTL_MS}`, LOCK_TTL_MS)
-    if (answer === '+OK\r\n') holders[lock]?.push(life)
+    const { reply, lease } = await setFor(client, `SET lock${lock} ${lane} NX PX ${LOCK_TTL_MS}`, LOCK_TTL_MS)
+    if (reply === '+OK\r\n') holders[lock]?.push(lease)
     await pause(TRY_MS)
   }
   client.close()
 }
 
-async function setFor(client: RedisClient, command: string, ttlMs: number): Promise<{ answer: string; life: Life }> {
+async function setFor(client: RedisClient, command: string, ttlMs: number): Promise<{ reply: string; lease: Lease }> {
   const sentMs = performance.now()
-  const answer = await client.line(`${command}\r\n`)
-  if (answer.startsWith('-TRYAGAIN')) refused++
-  else if (answer.startsWith('-')) throw new Error(`the server answers ${answer}`)
-  return { answer, life: { sentMs, answeredMs: performance.now(), ttlMs } }
+  const reply = await client.line(`${command}\r\n`)
+  if (reply.startsWith('-TRYAGAIN')) refused++
+  else if (reply.startsWith('-')) throw new Error(`the server answers ${reply}`)
+  return { reply, lease: { sentMs, acknowledgedMs: performance.now(), ttlMs } }
 }

@@ -20,7 +20,7 @@ const KEYS = 100_000
 const VICTIM = 2
 const KILLS = 20
 /** Between a kill and the next start. */
-const AWAY_MS = 1000
+const DOWN_MS = 1000
 /** A slow replica stands still for most of the time. */
 const STOPPED_MS = 45
 const RUNNING_MS = 5
@@ -33,7 +33,7 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
   const subject = await startReplicas()
   const survivors = new Survivors(subject, VICTIM)
   const loads = subject.urls.map((url, id) => {
-    const latencies = survivors.answers[id]
+    const latencies = survivors.responses[id]
     return new SteadyLoad(url, smoke ? SMOKE_RATE : RATE, { keys: KEYS, ...(latencies !== undefined && { latencies }) })
   })
   const tables = { gaps: [] as Row[], events: [] as Row[], timeline: [] as Row[] }
@@ -63,11 +63,11 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
     for (let i = 0; i < KILLS; i++) {
       await survivors.begin()
       await subject.kill(VICTIM)
-      await pause(AWAY_MS)
+      await pause(DOWN_MS)
       gaps.push(survivors.gapMs)
       costs.push(await survivors.costs())
       await subject.start(VICTIM)
-      await pause(AWAY_MS / 2)
+      await pause(DOWN_MS / 2)
     }
     const middle = (name: string) => median(costs.flatMap((row) => (row[name] as number | null) ?? []))
     return {
@@ -86,42 +86,42 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
   return tables
 }
 
-type Scenario = (say: (event: string) => void) => Promise<void>
+type Scenario = (log: (event: string) => void) => Promise<void>
 
 /** Each leaves three replicas behind. */
 function scenarios(subject: Replicas, quietMs: number): Readonly<Record<string, Scenario>> {
   return {
-    'One of three is killed, and comes back': async (say) => {
-      say('killed')
+    'One of three is killed, and comes back': async (log) => {
+      log('killed')
       await subject.kill(VICTIM)
       await pause(quietMs)
-      say('started')
+      log('started')
       await subject.start(VICTIM)
-      say('ready')
+      log('ready')
     },
-    'One of three is slow': async (say) => {
-      say('slow')
+    'One of three is slow': async (log) => {
+      log('slow')
       const pid = subject.pids()[VICTIM] as number
       for (const end = performance.now() + quietMs; performance.now() < end; await pause(RUNNING_MS)) {
         process.kill(pid, 'SIGSTOP')
         await pause(STOPPED_MS)
         process.kill(pid, 'SIGCONT')
       }
-      say('as before')
+      log('as before')
     },
-    'One of three loses its disk, and is replaced': async (say) => {
-      say('disk lost')
+    'One of three loses its disk, and is replaced': async (log) => {
+      log('disk lost')
       await subject.kill(VICTIM)
       rmSync(join(subject.folder, String(VICTIM)), { recursive: true })
       await pause(quietMs)
-      say('started')
+      log('started')
       const ready = subject.start(VICTIM)
       const change = () => fetch(`${subject.urls[0]}/members`, { method: 'POST', body: `{"replace":${VICTIM}}` })
       // Until it waits to be taken in.
       while ((await change()).status !== 200) await pause(AGAIN_MS)
-      say('replaced')
+      log('replaced')
       await ready
-      say('ready')
+      log('ready')
     },
   }
 }

@@ -76,9 +76,9 @@ async function scanAll(): Promise<number> {
 
 function ask(query: Uint8Array, consistency: Consistency = 'linearizable'): Promise<Uint8Array> {
   return new Promise((resolve, reject) => {
-    replica.read(encodeGroup([query]), consistency, (answer) => {
-      if (answer.outcome === 'done') resolve(onlyResult(answer.results).slice())
-      else reject(new Error(answer.message))
+    replica.read(encodeGroup([query]), consistency, (response) => {
+      if (response.outcome === 'done') resolve(onlyResult(response.results).slice())
+      else reject(new Error(response.message))
     })
   })
 }

@@ -16,7 +16,7 @@ export function meanMs(call: () => void, options: Options): number {
  * The least time of one call in ms, without what is done around it: for pure computation, whatever else the machine
  * does meanwhile.
  */
-export function leastMs(call: () => void, options: Options): number {
+export function minMs(call: () => void, options: Options): number {
   return latencyOf(call, options).min
 }
 

@@ -15,7 +15,7 @@ const WARM_UP_SECONDS = 2
 const CAPACITY_SECONDS = 5
 const OUTSTANDING = 2000
 const TICK_MS = 2
-const MOST_AT_ONCE = 20_000
+const MAX_CONCURRENT = 20_000
 /** A replica that is late is not gone. */
 const SILENCE_MS = 300_000
 const RETRY_MS = 20
@@ -73,7 +73,7 @@ async function openLoop(makers: readonly CommandMaker[], rate: number) {
   const elapsed = () => (performance.now() - startedAt) / 1000
   while (elapsed() < SECONDS) {
     await pause(TICK_MS)
-    const count = Math.min(Math.floor((elapsed() * rate - counts.sent) / urls.length), MOST_AT_ONCE)
+    const count = Math.min(Math.floor((elapsed() * rate - counts.sent) / urls.length), MAX_CONCURRENT)
     if (count < 1) continue
     for (const [i, connection] of connections.entries()) {
       counts.sent += count

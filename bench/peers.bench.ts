@@ -9,7 +9,7 @@ import { type Run, runPart, type Step, WARM_SECONDS } from './part.ts'
 import { epaxos } from './peers/epaxos.ts'
 import { etcd } from './peers/etcd.ts'
 import { redis } from './peers/redis.ts'
-import { isInstalled, missingRow, type PeerSystem, type Work, withServers } from './peers/server.ts'
+import { isInstalled, missingRow, type PeerSystem, type Workload, withServers } from './peers/server.ts'
 import { PROGRAM, THIS_BUILD } from './replicas.ts'
 import { MedianRows, type Row, type Tables } from './result.ts'
 
@@ -28,7 +28,7 @@ await runPart('peers', measure)
 interface Case {
   readonly system: string
   readonly durability: Durability
-  readonly work: Work
+  readonly work: Workload
   readonly inFlight: number
 }
 

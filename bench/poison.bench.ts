@@ -10,7 +10,7 @@ import { getCommand, MAX_VALUE_BYTES, putCommand, transactionCommand } from '../
 import { startReplicas } from './replicas.ts'
 
 /** Longer than the worst that was ever seen. */
-const PATIENCE_MS = 300_000
+const TIMEOUT_MS = 300_000
 const POLL_MS = 5
 
 const read = { get: 'big' }
@@ -23,24 +23,24 @@ const commands = {
 const subject = await startReplicas()
 const rows: object[] = []
 try {
-  const connection = await Connection.open(subject.urls[0] as string, { silenceMs: PATIENCE_MS })
+  const connection = await Connection.open(subject.urls[0] as string, { silenceMs: TIMEOUT_MS })
   const send = (...group: Uint8Array[]) =>
     new Promise<string>((resolve) => {
-      connection.send(encodeGroup(group), (answer) => resolve(answer.outcome))
+      connection.send(encodeGroup(group), (response) => resolve(response.outcome))
     })
   await send(putCommand('big', new Uint8Array(MAX_VALUE_BYTES)))
   for (const [name, group] of Object.entries(commands)) {
     const watches = subject.urls.map(watch)
     const startedAt = performance.now()
     const outcome = await send(...group)
-    const answeredMs = performance.now() - startedAt
+    const acknowledgedMs = performance.now() - startedAt
     while ((await send(putCommand('big', new Uint8Array(MAX_VALUE_BYTES)))) !== 'done') await pause(POLL_MS)
     const longest = await Promise.all(watches.map((end) => end()))
     rows.push({
       group: name,
       bytes: encodeGroup(group).length,
       outcome,
-      'answered after ms': Math.round(answeredMs),
+      'answered after ms': Math.round(acknowledgedMs),
       'next write after ms': Math.round(performance.now() - startedAt),
       'longest silence ms': longest.map(Math.round).join(', '),
     })
@@ -61,7 +61,7 @@ function watch(url: string): () => Promise<number> {
   const watching = (async () => {
     while (!ended) {
       const askedAt = performance.now()
-      await ask({ url, timeoutMs: PATIENCE_MS }, 'GET', '/livez')
+      await ask({ url, timeoutMs: TIMEOUT_MS }, 'GET', '/livez')
       longest = Math.max(longest, performance.now() - askedAt)
       await pause(POLL_MS)
     }

@@ -63,8 +63,8 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
       }
       for (const rate of LOW) await keep(`${rate}/s`, rate)
       await measured({})
-      const most = (await measured({})).length / seconds
-      for (const part of PARTS) await keep(`${100 * part} %`, part * most)
+      const max = (await measured({})).length / seconds
+      for (const part of PARTS) await keep(`${100 * part} %`, part * max)
     }
     turns.push({
       name: `${system}, ${replicas} replicas`,

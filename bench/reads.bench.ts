@@ -91,8 +91,8 @@ async function traces(): Promise<string> {
 }
 
 function median(measured: readonly Measured[], what: keyof Measured): number {
-  const numbers = measured.map((one) => one[what]).sort((a, b) => a - b)
-  return Number((numbers[numbers.length >> 1] ?? Number.NaN).toFixed(3))
+  const metrics = measured.map((one) => one[what]).sort((a, b) => a - b)
+  return Number((metrics[metrics.length >> 1] ?? Number.NaN).toFixed(3))
 }
 
 function ratio(

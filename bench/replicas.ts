@@ -70,8 +70,8 @@ export async function startReplicas(
     return spawn(process.execPath, [program, ...args], { stdio: ['ignore', 'ignore', 'inherit'], env })
   }
   const children = members.map(startOne)
-  const authority = caFor([], common.tlsCa)
-  const targetOf = ({ url }: (typeof members)[number]) => ({ url, ...authority })
+  const ca = caFor([], common.tlsCa)
+  const targetOf = ({ url }: (typeof members)[number]) => ({ url, ...ca })
   const kill = (id: number) => stop(children[id] as ChildProcess)
   const start = async (id: number) => {
     const member = members[id] as (typeof members)[number]

@@ -7,7 +7,7 @@ import { type Row, round } from './result.ts'
 const BUCKET_MS = 100
 
 /** What the clients of one replica are answered. */
-class Answers {
+class ResponseStats {
   done = 0
   #buckets: Latencies[] = []
   #startedAt = performance.now()
@@ -51,7 +51,7 @@ interface Used {
 
 /** The replicas that stay when another one fails, as their clients see them. All figures are since {@link begin}. */
 export class Survivors {
-  readonly answers: readonly Answers[]
+  readonly responses: readonly ResponseStats[]
   readonly #subject: Replicas
   #startedAt = 0
   #before: Used = { statuses: [], cpu: 0 }
@@ -59,13 +59,13 @@ export class Survivors {
   /** @param count so many replicas, from the first one on */
   constructor(subject: Replicas, count: number) {
     this.#subject = subject
-    this.answers = Array.from({ length: count }, () => new Answers())
+    this.responses = Array.from({ length: count }, () => new ResponseStats())
   }
 
   async begin(): Promise<void> {
     this.#before = await this.#used()
     this.#startedAt = performance.now()
-    for (const answers of this.answers) answers.begin()
+    for (const responses of this.responses) responses.begin()
   }
 
   get seconds(): number {
@@ -74,13 +74,13 @@ export class Survivors {
 
   /** The longest time in which one of them answered nothing. */
   get gapMs(): number {
-    return round(Math.max(...this.answers.map(({ gapMs }) => gapMs)))
+    return round(Math.max(...this.responses.map(({ gapMs }) => gapMs)))
   }
 
   /** One row for each step of 0.1 s. The latencies are those of the worse replica. */
   timeline(): Row[] {
     return Array.from({ length: Math.floor((this.seconds * 1000) / BUCKET_MS) }, (_, i) => {
-      const some = this.answers.map((answers) => answers.bucket(i)).filter(({ total }) => total > 0)
+      const some = this.responses.map((responses) => responses.bucket(i)).filter(({ total }) => total > 0)
       const worst = (part: number) =>
         some.length === 0 ? null : round(Math.max(...some.map((latencies) => latencies.quantile(part) / 1000)))
       const done = some.reduce((sum, { total }) => sum + total, 0)
@@ -97,7 +97,7 @@ export class Survivors {
 
   async costs(): Promise<Row> {
     const { statuses, cpu } = await this.#used()
-    const done = this.answers.reduce((sum, answers) => sum + answers.done, 0)
+    const done = this.responses.reduce((sum, responses) => sum + responses.done, 0)
     const grown = (path: 'fast' | 'slow') =>
       statuses.reduce((sum, { epoch, counts }, i) => {
         const before = this.#before.statuses[i]
@@ -112,7 +112,7 @@ export class Survivors {
   }
 
   async #used(): Promise<Used> {
-    const urls = this.#subject.urls.slice(0, this.answers.length)
+    const urls = this.#subject.urls.slice(0, this.responses.length)
     const statuses = await Promise.all(urls.map(async (url) => (await (await fetch(`${url}/status`)).json()) as Status))
     return { statuses, cpu: cpuMicros(this.#subject.pids().slice(0, urls.length)) }
   }

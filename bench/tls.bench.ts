@@ -31,8 +31,8 @@ try {
   const results = new MedianRows()
   for (const outstanding of LOADS) {
     const load = async (links: string, warmup: number) => {
-      const authority = links === 'tls' ? { 'tls-ca': tls.tlsCa } : {}
-      return loadOn(clusters.get(links) as Replicas, { outstanding, warmup, seconds: 2, ...authority })
+      const ca = links === 'tls' ? { 'tls-ca': tls.tlsCa } : {}
+      return loadOn(clusters.get(links) as Replicas, { outstanding, warmup, seconds: 2, ...ca })
     }
     for (const links of clusters.keys()) await load(links, WARMUP_SECONDS - 2)
     for (let round = 0; round < ROUNDS; round++) {

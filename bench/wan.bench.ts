@@ -85,7 +85,7 @@ function writesOf({ sites, clients }: SitePlan): Row[] {
   return clients.flatMap(({ region, writes }) =>
     writes.map(({ conflicts, committed, acknowledged }) => ({
       ...{ sites: sites.join(', '), from: region, conflictsPercent: conflicts, decidedMs: round(committed.median) },
-      ...{ answeredMs: round(acknowledged.median), answeredP99Ms: round(acknowledged.p99) },
+      ...{ acknowledgedMs: round(acknowledged.median), answeredP99Ms: round(acknowledged.p99) },
     })),
   )
 }

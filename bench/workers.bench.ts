@@ -87,14 +87,14 @@ function open(port: number | undefined): Socket {
 async function idle(system: string, { ports, pids }: RedisServers): Promise<void> {
   const asked = `*3\r\n$5\r\nBRPOP\r\n$4\r\njobs\r\n$1\r\n${TIMEOUT_MS / 1000}\r\n`
   const sockets: Socket[] = []
-  let answers = 0
+  let replies = 0
   const startedAt = performance.now()
   while (sockets.length < WORKERS) {
     // They begin one after the other, within one timeout.
     if (performance.now() - startedAt < (TIMEOUT_MS * sockets.length) / WORKERS) await pause(1)
-    const socket = open(ports[0]).on('data', (answer) => {
-      if (String(answer) !== '*-1\r\n') throw new Error(`${system} answers ${answer}`)
-      answers++
+    const socket = open(ports[0]).on('data', (reply) => {
+      if (String(reply) !== '*-1\r\n') throw new Error(`${system} answers ${reply}`)
+      replies++
       socket.write(asked)
     })
     socket.write(asked)
@@ -102,10 +102,10 @@ async function idle(system: string, { ports, pids }: RedisServers): Promise<void
   }
   await pause(2 * WARM_SECONDS * 1000)
   const cpuOf = (some: readonly number[]) => cpuMicros(some) / IDLE_SECONDS / 10_000
-  const before = { answers, own: cpuOf(pids.slice(0, 1)), all: cpuOf(pids) }
+  const before = { replies, own: cpuOf(pids.slice(0, 1)), all: cpuOf(pids) }
   await pause(IDLE_SECONDS * 1000)
   const figures = {
-    answersPerSecond: (answers - before.answers) / IDLE_SECONDS,
+    repliesPerSecond: (replies - before.replies) / IDLE_SECONDS,
     percentOfCore: cpuOf(pids.slice(0, 1)) - before.own,
     withOtherReplicas: cpuOf(pids) - before.all,
   }

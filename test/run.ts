@@ -15,7 +15,7 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { makeModules } from '../scripts/typescript-modules.mjs'
 import { byDuration, findTests, rememberDurations } from './support/run-order.ts'
-import { killAll, type Outcome, runFile } from './support/run-process.ts'
+import { killAll, type ProcessOutcome, runFile } from './support/run-process.ts'
 
 const { values, positionals } = parseArgs({
   allowPositionals: true,
@@ -30,10 +30,10 @@ if (values.all) process.env.EPAXOS_VOLUME ??= '2'
 const limitMs = Number(values.limit) * 1000
 const cores = availableParallelism()
 const jobs = Number(values.jobs ?? Math.min(3, cores + 1))
-const mostJobs = values.jobs === undefined ? jobs + 1 : jobs
+const maxJobs = values.jobs === undefined ? jobs + 1 : jobs
 
 /** How often it is seen how busy the processor is: longer than a file takes to start. */
-const LOOK_MS = 1000
+const POLL_MS = 1000
 /** Of the processor: one more file has room beside this. */
 const BUSY = 0.75
 
@@ -43,7 +43,7 @@ const found = findTests(resolve(values.folder), positionals)
 const files = values.all || positionals.length > 0 ? found : found.filter((file) => !file.endsWith('.slow.test.ts'))
 const waiting = byDuration(files)
 const running = new Set<string>()
-const outcomes: Outcome[] = []
+const outcomes: ProcessOutcome[] = []
 let overtime = false
 
 const timer = setTimeout(() => {
@@ -74,9 +74,9 @@ async function fill(): Promise<void> {
   const more: Promise<void>[] = []
   while (waiting.length > 0) {
     const [since, before] = [performance.now(), busyMs()]
-    await pause(LOOK_MS)
+    await pause(POLL_MS)
     const busy = (busyMs() - before) / (performance.now() - since) / cores
-    if (busy > BUSY || running.size >= mostJobs) continue
+    if (busy > BUSY || running.size >= maxJobs) continue
     const file = waiting.pop()
     if (file !== undefined) more.push(run(file))
   }
@@ -96,7 +96,7 @@ async function run(file: string): Promise<void> {
   print(outcome)
 }
 
-function print({ file, passed, failed, skipped, problems, output, durationMs }: Outcome): void {
+function print({ file, passed, failed, skipped, problems, output, durationMs }: ProcessOutcome): void {
   const counts = `${passed} passed, ${failed} failed${skipped > 0 ? `, ${skipped} skipped` : ''}`
   console.log(`\n${file}: ${counts}, ${(durationMs / 1000).toFixed(1)} s`)
   if (output.trim() !== '') console.log(output.trimEnd())
@@ -106,7 +106,7 @@ function print({ file, passed, failed, skipped, problems, output, durationMs }: 
 }
 
 function report(): void {
-  const sum = (of: (outcome: Outcome) => number) => outcomes.reduce((total, outcome) => total + of(outcome), 0)
+  const sum = (of: (outcome: ProcessOutcome) => number) => outcomes.reduce((total, outcome) => total + of(outcome), 0)
   const [passed, failed, skipped] = [sum((o) => o.passed), sum((o) => o.failed), sum((o) => o.skipped)]
   printVolumes()
   const bad = outcomes.filter((outcome) => outcome.failed > 0 || outcome.problems.length > 0)

@@ -11,7 +11,7 @@ import {
   pidsOf,
   randomKey,
   startServers,
-  type Work,
+  type Workload,
 } from './server.ts'
 
 const HEADERS = {
@@ -83,7 +83,7 @@ class EtcdClient implements Client {
   }
 
   /** Rejects unless it is done. */
-  ask(work: Work): Promise<true> {
+  ask(work: Workload): Promise<true> {
     return new Promise((resolve, reject) => {
       const stream = this.#session.request({ ...HEADERS, ':path': work === 'writes' ? PUT : RANGE })
       let status: unknown

@@ -13,7 +13,7 @@ import {
   pidsOf,
   randomKey,
   startServers,
-  type Work,
+  type Workload,
 } from './server.ts'
 
 /**
@@ -87,10 +87,10 @@ export class RedisClient implements Client {
   readonly #waits: boolean
   readonly #write: Write
   #written = 0
-  #answer = ''
+  #reply = ''
   #lines = 0
   #mayFail = false
-  #answered: (answer: string) => void = () => {}
+  #resolveReply: (reply: string) => void = () => {}
 
   /** @param waits the server answers before a replica has the writes: the client waits for that */
   static async open(port: number, waits: boolean, write = put): Promise<RedisClient> {
@@ -107,19 +107,19 @@ export class RedisClient implements Client {
     this.#socket = socket
     this.#waits = waits
     this.#write = write
-    socket.setEncoding('latin1').on('data', (text: string) => this.#onAnswer(text))
+    socket.setEncoding('latin1').on('data', (text: string) => this.#onReply(text))
   }
 
   /** Resolves when both replicas follow. */
   async replicated(): Promise<void> {
     await eventually('both replicas of Redis', async () => {
-      const answer = await this.#ask('WAIT 2 1\r\n', 1, false)
-      return answer === ':2\r\n' ? true : null
+      const reply = await this.#ask('WAIT 2 1\r\n', 1, false)
+      return reply === ':2\r\n' ? true : null
     })
   }
 
   /** Resolves when the writes are answered, and one of the replicas has received them. */
-  async ask(_: Work, count: number): Promise<void> {
+  async ask(_: Workload, count: number): Promise<void> {
     let text = ''
     let lines = 0
     for (let left = count; left > 0; left--) {
@@ -148,17 +148,17 @@ export class RedisClient implements Client {
     this.#mayFail = mayFail
     this.#socket.write(commands)
     return new Promise((resolve) => {
-      this.#answered = resolve
+      this.#resolveReply = resolve
     })
   }
 
-  #onAnswer(text: string): void {
-    this.#answer += text
-    if (!this.#mayFail && /^-/m.test(text)) throw new Error(`the server answers ${this.#answer}`)
+  #onReply(text: string): void {
+    this.#reply += text
+    if (!this.#mayFail && /^-/m.test(text)) throw new Error(`the server answers ${this.#reply}`)
     for (let at = text.indexOf('\n'); at >= 0; at = text.indexOf('\n', at + 1)) this.#lines--
     if (this.#lines > 0) return
-    const answer = this.#answer
-    this.#answer = ''
-    this.#answered(answer)
+    const reply = this.#reply
+    this.#reply = ''
+    this.#resolveReply(reply)
   }
 }

@@ -23,21 +23,21 @@ export interface Figures {
   readonly fastPathRatio: number | null
 }
 
-export type Work = 'writes' | 'reads'
+export type Workload = 'writes' | 'reads'
 
 /** Three servers on this machine that replicate to each other. */
 export interface Peer {
   /** `HOST:PORT` of each, for clients. */
   readonly at: readonly string[]
   /** With a client at each server, and so many commands of each in flight. */
-  measure(work: Work, inFlight: number, span: Span): Promise<Figures>
+  measure(work: Workload, inFlight: number, span: Span): Promise<Figures>
   end(): Promise<void>
 }
 
 /** A link to one server. */
 export interface Client {
   /** Resolves when so many commands are answered, which are sent together. */
-  ask(work: Work, count: number): Promise<unknown>
+  ask(work: Workload, count: number): Promise<unknown>
 }
 
 /** A system to compare with. */
@@ -46,7 +46,7 @@ export interface PeerSystem {
   readonly needs: { readonly program: string; readonly package: string } | null
   readonly durabilities: readonly ('fsync' | 'memory')[]
   /** Reads only if they are linearizable. */
-  readonly work: readonly Work[]
+  readonly work: readonly Workload[]
   /** Resolves when puts are answered. */
   start(folder: string, durability: 'fsync' | 'memory'): Promise<Peer>
 }
@@ -85,7 +85,7 @@ export async function eventually<T>(what: string, attempt: () => Promise<T | nul
 }
 
 interface Load extends Span {
-  readonly work: Work
+  readonly work: Workload
   /** By group: for each of them a client sends the next one when it is answered. */
   readonly groups: readonly number[]
 }

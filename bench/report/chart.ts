@@ -51,7 +51,7 @@ const MARK_LINES = 3
 /** Of a character, roughly. */
 const CHARACTER = 7
 /** More points than this are drawn as a line only. */
-const MOST_DOTS = 40
+const MAX_DOTS = 40
 
 export function drawChart({ title, x, y, series, marks = [] }: Chart): string {
   const legend = placeLegend(series)
@@ -100,7 +100,7 @@ export function drawChart({ title, x, y, series, marks = [] }: Chart): string {
     }),
     ...series.map(({ name, points }, i) => {
       const placed = points.map(([at, value]) => [across.place(at), value === null ? null : up.place(value)] as const)
-      const dots = points.length > MOST_DOTS ? '' : dotsOf(name, points, placed, [x, y])
+      const dots = points.length > MAX_DOTS ? '' : dotsOf(name, points, placed, [x, y])
       return `<g class="${classes[i]}"><path d="${pathOf(placed)}"/>${dots}</g>`
     }),
   ]

@@ -16,7 +16,7 @@ th{color:var(--faint);font-weight:500}.text{text-align:left}
 summary{cursor:pointer;margin:8px 0}code{font-size:13px}`
 
 /** A table with more rows is folded. */
-const MOST_ROWS = 16
+const MAX_ROWS = 16
 
 /** One HTML page that needs nothing else: no script runs, and nothing is loaded. It also holds the data as JSON. */
 export function reportPage(results: readonly PartResult[]): string {
@@ -71,7 +71,7 @@ function tableHtml(name: string, rows: readonly Row[]): string {
     (row) => `<tr>${columns.map((column) => cell('td', column, cellText(row[column]))).join('')}</tr>`,
   )
   const table = `<div class="wide"><table><tr>${head}</tr>\n${body.join('\n')}</table></div>`
-  const open = rows.length <= MOST_ROWS ? ' open' : ''
+  const open = rows.length <= MAX_ROWS ? ' open' : ''
   return `<details${open}><summary>${escaped(`${words(name)}, ${rows.length} rows`)}</summary>${table}</details>`
 }
 

@@ -73,8 +73,8 @@ export function sectionOf({ part, tables }: PartResult): Section {
 /** In the order of the report. */
 export function inOrder(results: readonly PartResult[]): PartResult[] {
   const names = Object.keys(SECTIONS)
-  const place = ({ part }: PartResult) => (names.includes(part) ? names.indexOf(part) : names.length)
-  return [...results].sort((a, b) => place(a) - place(b))
+  const rank = ({ part }: PartResult) => (names.includes(part) ? names.indexOf(part) : names.length)
+  return [...results].sort((a, b) => rank(a) - rank(b))
 }
 
 const MS = { label: 'ms', log: true }

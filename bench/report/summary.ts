@@ -31,17 +31,17 @@ export function publish(results: readonly PartResult[]): void {
 function meaningOf(rates: readonly Row[]): string {
   const [ours, theirs] = ['epaxos', 'etcd'].map((system) => {
     const rows = rates.filter((row) => row.system === system && row.replicas === 3)
-    return { median: cellText(rows[0]?.p50Ms), most: cellText(rows.at(-1)?.writesPerSecond) }
+    return { median: cellText(rows[0]?.p50Ms), max: cellText(rows.at(-1)?.writesPerSecond) }
   }) as [Reached, Reached]
   return (
     `Median write latency at low load is ${ours.median} ms (etcd: ${theirs.median} ms). Peak throughput of three ` +
-    `replicas is ${ours.most} writes per second (etcd: ${theirs.most}).`
+    `replicas is ${ours.max} writes per second (etcd: ${theirs.max}).`
   )
 }
 
 interface Reached {
   readonly median: string
-  readonly most: string
+  readonly max: string
 }
 
 /** The columns that the summary shows. */

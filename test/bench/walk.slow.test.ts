@@ -13,12 +13,12 @@ const WALK = [process.execPath, ...process.execArgv, join(import.meta.dirname, '
  * A lone write runs in cold code, where each call costs. Lower these when the way becomes shorter; the same code
  * differs by some 20 entries from run to run, because messages meet in one turn or not.
  */
-const MOST_ENTRIES = {
+const MAX_ENTRIES = {
   'a PUT over HTTP': 820,
   'a PUT over WebSocket': 850,
   'a PreAccept with its Commit': 620,
 }
-const MOST_FILES = 79
+const MAX_FILES = 79
 
 /**
  * A run reports the shortest of its walks. On a busy machine, all walks of a run may need one more turn, or a second
@@ -27,19 +27,19 @@ const MOST_FILES = 79
 const MAX_RUNS = 5
 
 test('enters no more functions than it did, in no more files', async () => {
-  let tooLong = Object.entries(MOST_ENTRIES)
+  let tooLong = Object.entries(MAX_ENTRIES)
   let output = ''
   for (let run = 0; run < MAX_RUNS && tooLong.length > 0; run++) {
     const { code, stdout, stderr } = await new Cli(['--put'], {}, WALK).exited()
     assert.is(code, 0, stderr)
     output += stdout
-    tooLong = tooLong.filter(([walk, most]) => {
+    tooLong = tooLong.filter(([walk, max]) => {
       const [, entries, files] =
         new RegExp(`^${walk}: (\\d+) entries, \\d+ functions in (\\d+) files`, 'm').exec(stdout) ?? []
-      return !(Number(entries) <= most && Number(files) <= MOST_FILES)
+      return !(Number(entries) <= max && Number(files) <= MAX_FILES)
     })
   }
-  assert.equal(tooLong, [], `each in at most ${MOST_FILES} files: ${output}`)
+  assert.equal(tooLong, [], `each in at most ${MAX_FILES} files: ${output}`)
 })
 
 test.run()

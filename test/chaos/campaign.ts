@@ -12,7 +12,7 @@ export interface GrowthCampaignOptions {
   readonly folder: string
   /** Whether there is time for another round. */
   readonly goOn: (rounds: number) => boolean
-  readonly say: (line: string) => void
+  readonly log: (line: string) => void
 }
 
 export interface CampaignOptions extends GrowthCampaignOptions {
@@ -48,15 +48,15 @@ export async function runCampaign(options: CampaignOptions): Promise<Summary> {
 }
 
 /** The same with clusters whose members change, a fresh one for each round. */
-export async function runGrowthCampaign({ seed, folder, goOn, say }: GrowthCampaignOptions): Promise<Summary> {
+export async function runGrowthCampaign({ seed, folder, goOn, log }: GrowthCampaignOptions): Promise<Summary> {
   const random = new Random(seed)
   const summary = emptySummary()
   while (goOn(summary.rounds)) {
     const name = `r${summary.rounds}`
     await ChangingCluster.use(async (cluster) => {
-      const round = await playGrowth(cluster, { random, name, folder, say, waves: 5 })
+      const round = await playGrowth(cluster, { random, name, folder, log, waves: 5 })
       add(summary, round, [])
-      say(`${name}: ${describe(round)}`)
+      log(`${name}: ${describe(round)}`)
       if (round.longestMs > LONGEST_MS) throw new Violation(`a client waited for ${round.longestMs.toFixed(0)} ms`)
     })
   }
@@ -74,7 +74,7 @@ async function playOnOneCluster(options: CampaignOptions, random: Random, summar
   const replicas = options.replicas ?? random.pick([3, 3, 3, 5])
   const engines = Array.from({ length: replicas }, () => random.pick(['wasm', 'wasm', 'wasm', 'reference'] as const))
   const links = new Links()
-  options.say(`${replicas} replicas, engines ${engines.join(' ')}`)
+  options.log(`${replicas} replicas, engines ${engines.join(' ')}`)
   try {
     await LiveCluster.use({ replicas, engines, via: links.via, keepOnFailure: true }, async (cluster) => {
       for (let n = 0; n < ROUNDS_PER_CLUSTER && options.goOn(summary.rounds); n++) {
@@ -82,7 +82,7 @@ async function playOnOneCluster(options: CampaignOptions, random: Random, summar
         const name = `r${summary.rounds}`
         const round = await playRound({ cluster, links, random }, { name, faults, folder: options.folder })
         add(summary, round, faults)
-        options.say(`${name}: ${describe(round)}; ${faults.join(' ')}`)
+        options.log(`${name}: ${describe(round)}; ${faults.join(' ')}`)
       }
     })
   } finally {

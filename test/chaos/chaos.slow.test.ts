@@ -20,7 +20,7 @@ if (!hasSlowDisk) console.log('skipped: no strace here, so no disk is slow')
 test('what clients see under faults is linearizable; with one read altered it is not (scenario 26, 27)', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'epaxos-chaos-'))
   try {
-    const options = { seed, folder, replicas: 3, faults: FAULTS, goOn: (rounds: number) => rounds < 1, say: () => {} }
+    const options = { seed, folder, replicas: 3, faults: FAULTS, goOn: (rounds: number) => rounds < 1, log: () => {} }
     const summary = await runCampaign(options)
     console.log(`seed ${seed}: ${describe(summary)}`)
     assert.ok(summary.operations > 100 && summary.increments > 10, `seed ${seed}: hardly anything was done`)

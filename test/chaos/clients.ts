@@ -24,7 +24,7 @@ const workload = keyValueWorkload(KEYS)
 
 /** The increments of one counter, all made in sessions. */
 export interface Count {
-  answered: number
+  acknowledged: number
   unknown: number
 }
 
@@ -34,7 +34,7 @@ type Doing = (input: KeyValueAsk) => Promise<string>
 /** Clients at every replica, with and without sessions, and those of Redis, and the history that they see. */
 export class Clients {
   readonly history: KeyValueOperation[] = []
-  readonly count: Count = { answered: 0, unknown: 0 }
+  readonly count: Count = { acknowledged: 0, unknown: 0 }
   /** Certainly not done. */
   refused = 0
   longestMs = 0
@@ -92,8 +92,8 @@ export class Clients {
   async readAll(): Promise<number> {
     const client = this.#clients.at(-1) as Client
     const reads = this.#pools.used.map((pool) => this.#pool(pool)).flatMap((pool) => workload.readAll(pool))
-    const answered = await Promise.all(reads.map((input) => this.#ask(doing(client), -1, input)))
-    if (answered.includes(false)) throw new Error('a key could not be read at the end, so nothing judges it')
+    const acknowledged = await Promise.all(reads.map((input) => this.#ask(doing(client), -1, input)))
+    if (acknowledged.includes(false)) throw new Error('a key could not be read at the end, so nothing judges it')
     return Number((await client.get(this.#counter)) ?? 0)
   }
 
@@ -147,7 +147,7 @@ export class Clients {
     while (!this.#ended) {
       const result = await this.#outcome(() => client.increment(this.#counter))
       if (result === 'unknown') this.count.unknown++
-      else if (result !== 'refused') this.count.answered++
+      else if (result !== 'refused') this.count.acknowledged++
       await pause(this.#random.next() * THINK_MS)
     }
   }

@@ -14,7 +14,7 @@ export interface GrowthOptions {
   readonly name: string
   /** Where its history is written. */
   readonly folder: string
-  readonly say: (line: string) => void
+  readonly log: (line: string) => void
   /** How often two replicas are harmed at a time, in the storm; 0 for none. */
   readonly waves: number
 }
@@ -131,7 +131,7 @@ class Growth {
     await promised(`${what}: all are ready`, () => allReadyAt(this.urls))
     await this.#agreed()
     const ms = performance.now() - before
-    this.#options.say(`  ${what}: ${ms.toFixed(0)} ms; longest wait so far ${clients.longestMs.toFixed(0)} ms`)
+    this.#options.log(`  ${what}: ${ms.toFixed(0)} ms; longest wait so far ${clients.longestMs.toFixed(0)} ms`)
     await pause(this.#options.random.next() * 300)
   }
 
@@ -153,21 +153,23 @@ class Growth {
   }
 
   async #add(victims: Victims): Promise<void> {
-    const joiner = await this.#cluster.open()
-    await this.#during(victims, joiner, () =>
-      this.#change({ add: joiner.address }, ({ members }) => members.some(({ address }) => address === joiner.address)),
+    const learner = await this.#cluster.open()
+    await this.#during(victims, learner, () =>
+      this.#change({ add: learner.address }, ({ members }) =>
+        members.some(({ address }) => address === learner.address),
+      ),
     )
-    this.#live.push(joiner)
+    this.#live.push(learner)
   }
 
   async #replace(id: number, victims: Victims = 'joiner'): Promise<void> {
-    const joiner = await this.#cluster.open()
-    await this.#during(victims, joiner, () =>
-      this.#change({ replace: id, by: joiner.address }, ({ members }) =>
-        members.some(({ address }) => address === joiner.address),
+    const learner = await this.#cluster.open()
+    await this.#during(victims, learner, () =>
+      this.#change({ replace: id, by: learner.address }, ({ members }) =>
+        members.some(({ address }) => address === learner.address),
       ),
     )
-    this.#live.push(joiner)
+    this.#live.push(learner)
   }
 
   async #remove(id: number, victims: Victims = 'any'): Promise<void> {
@@ -215,19 +217,19 @@ class Growth {
     await until(`the change ${JSON.stringify(body)}`, tried)
   }
 
-  async #during(victims: Victims, joiner: Site | null, change: () => Promise<void>): Promise<void> {
+  async #during(victims: Victims, learner: Site | null, change: () => Promise<void>): Promise<void> {
     const { random } = this.#options
     const candidates = victims === 'any' ? [...this.#live] : []
-    if (victims !== 'none' && joiner !== null) candidates.push(joiner)
+    if (victims !== 'none' && learner !== null) candidates.push(learner)
     const harmed = candidates.length > 0 ? this.#harm(random.pick(candidates)) : Promise.resolve()
     await Promise.all([change(), harmed])
   }
 
   async #harm(site: Site): Promise<void> {
-    const { random, say } = this.#options
+    const { random, log } = this.#options
     const kind = random.pick(['SIGKILL', 'SIGKILL', 'SIGSTOP', 'SIGTERM'] as const)
     await pause(random.next() * 300)
-    say(`  ${kind} for ${site.address}`)
+    log(`  ${kind} for ${site.address}`)
     if (kind === 'SIGSTOP') site.signal(kind)
     else await site.stop(kind)
     await pause(random.next() * 900)

@@ -34,7 +34,7 @@ if (!hasSlowDisk) console.log('skipped: no strace here, so no disk is slow')
 const end = performance.now() + Number(values.minutes) * 60_000
 try {
   const options = {
-    ...{ seed, folder, say: console.log },
+    ...{ seed, folder, log: console.log },
     goOn: (rounds: number) => rounds === 0 || performance.now() < end,
     ...(faults === undefined ? {} : { faults }),
     ...(values.replicas === undefined ? {} : { replicas: Number(values.replicas) }),

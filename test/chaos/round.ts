@@ -67,14 +67,14 @@ export async function playRound(arena: Arena, { name, faults, folder }: RoundOpt
 export function roundOf(clients: Clients): Round {
   const unknown = clients.history.filter(({ output }) => output === null).length
   const { refused, longestMs, count } = clients
-  return { operations: clients.history.length, unknown, refused, increments: count.answered, longestMs }
+  return { operations: clients.history.length, unknown, refused, increments: count.acknowledged, longestMs }
 }
 
 /** What the clients saw, and the value of their counter. */
 export function judge({ history, count }: Clients, counter: number): void {
-  if (counter < count.answered || counter > count.answered + count.unknown) {
+  if (counter < count.acknowledged || counter > count.acknowledged + count.unknown) {
     throw new Violation(
-      `${count.answered} increments were answered, ${count.unknown} are unknown, the counter is ${counter}`,
+      `${count.acknowledged} increments were answered, ${count.unknown} are unknown, the counter is ${counter}`,
     )
   }
   const verdict = check(keyValueModel, history)

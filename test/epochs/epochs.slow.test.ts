@@ -127,7 +127,7 @@ test('a replica whose newest checkpoint has lost its epoch never participates in
       world.time.after(0, () => {
         one.crash()
         one.excused.add('corrupt')
-        one.directory.undo = one.directory.checkpoints.damage(() => 0) as () => void
+        one.directory.undo = one.directory.checkpoints.corrupt(() => 0) as () => void
       })
   }
   assert.is(await settled(world, zero.change({ kind: 'add', address: three.address })), null)

@@ -40,7 +40,7 @@ class Writer {
   readonly #url: string
   /** The last number that was sent, and the last that was answered. */
   sent = 0
-  answered = 0
+  acknowledged = 0
   #ended = false
   #running: Promise<void> = Promise.resolve()
 
@@ -65,7 +65,7 @@ class Writer {
       const response = await fetch(`${this.#url}/transaction`, { method: 'POST', body })
       assert.is(response.status, 200)
       await response.arrayBuffer()
-      this.answered = this.sent
+      this.acknowledged = this.sent
       await pause(REST_MS)
     }
   }
@@ -102,21 +102,23 @@ test('a backup under writes is the state as of one point, and clusters of 1 and 
   withFolder(async (folder) => {
     const file = join(folder, 'backup')
     const writers: Writer[] = []
-    let answered: number[] = []
+    let acknowledged: number[] = []
     let sent: number[] = []
     await LiveCluster.use({}, async (cluster) => {
       await fill(cluster, 8)
       for (let i = 0; i < WRITERS; i++) writers.push(new Writer(cluster.url(i % 3), i))
       for (const writer of writers) writer.start()
       await pause(300)
-      answered = writers.map((writer) => writer.answered)
+      acknowledged = writers.map((writer) => writer.acknowledged)
       const { stdout } = await succeeds('backup', file, '--url', cluster.url(2))
       sent = writers.map((writer) => writer.sent)
-      await until('the writes go on', async () => writers.every((writer, i) => writer.answered > (sent[i] as number)))
+      await until('the writes go on', async () =>
+        writers.every((writer, i) => writer.acknowledged > (sent[i] as number)),
+      )
       await Promise.all(writers.map((writer) => writer.stop()))
       assert.match(stdout, /digest +[0-9a-f]{64}/)
       assert.ok(
-        writers.every((writer, i) => writer.answered > (sent[i] as number)),
+        writers.every((writer, i) => writer.acknowledged > (sent[i] as number)),
         'the writes went on',
       )
     })
@@ -128,7 +130,7 @@ test('a backup under writes is the state as of one point, and clusters of 1 and 
         for (const [i] of writers.entries()) {
           const [a, b] = [values[2 * i], values[2 * i + 1]]
           assert.is(a, b, 'a transaction is in the backup as a whole')
-          assert.ok(Number(a) >= (answered[i] as number), 'what was answered before the backup is in it')
+          assert.ok(Number(a) >= (acknowledged[i] as number), 'what was answered before the backup is in it')
           assert.ok(Number(a) <= (sent[i] as number), 'what was sent after it is not')
         }
         const hashes = await Promise.all(cluster.ids.map(async (id) => (await cluster.status(id)).stateHash))
@@ -303,9 +305,9 @@ test('a survivor that joined the cluster later gives a backup, too', () =>
   withFolder(async (folder) => {
     const file = join(folder, 'last.backup')
     await ChangingCluster.use(async (cluster) => {
-      const [founder, joined] = [await cluster.open(), await cluster.open()]
+      const [initialMember, joined] = [await cluster.open(), await cluster.open()]
       await until('both answer', async () => {
-        const lives = [founder, joined].map(({ url }) =>
+        const lives = [initialMember, joined].map(({ url }) =>
           fetch(`${url}/livez`).then(
             ({ ok }) => ok,
             () => false,
@@ -313,11 +315,11 @@ test('a survivor that joined the cluster later gives a backup, too', () =>
         )
         return (await Promise.all(lives)).every(Boolean)
       })
-      await until('the founder is ready', async () => (await fetch(`${founder.url}/readyz`)).ok)
-      await succeeds('members', 'add', joined.address, '--url', founder.url)
-      await put(founder.url, 'k', 'v')
+      await until('the founder is ready', async () => (await fetch(`${initialMember.url}/readyz`)).ok)
+      await succeeds('members', 'add', joined.address, '--url', initialMember.url)
+      await put(initialMember.url, 'k', 'v')
       await until('the joiner has it', async () => (await fetch(`${joined.url}/kv/k?consistency=stale`)).ok)
-      for (const site of [founder, joined]) await site.stop('SIGTERM')
+      for (const site of [initialMember, joined]) await site.stop('SIGTERM')
       assert.match((await succeeds('inspect', joined.data)).stdout, /^replica +1 of cluster local$/m)
       const { stdout } = await succeeds('restore', file, '--from-survivor', joined.data)
       assert.match(stdout, /that replica 1 had not executed:/)

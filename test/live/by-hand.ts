@@ -7,7 +7,7 @@ import { Cli } from '../support/cli.ts'
 import { freePorts } from '../support/ports.ts'
 import { until } from './cluster.ts'
 
-export interface How {
+export interface StartOptions {
   /** The data directory's name; the id if absent. */
   readonly directory?: string
   /** Listens for peers and clients on ports of its own, which the others do not know. */
@@ -15,7 +15,7 @@ export interface How {
   readonly flags?: readonly string[]
 }
 
-export interface Answer {
+export interface HttpResult {
   /** 0 if nobody answers. */
   readonly status: number
   readonly text: string
@@ -31,7 +31,7 @@ export class HandStarted {
     this.url = url
   }
 
-  async ask(method: string, path: string, body?: string): Promise<Answer> {
+  async ask(method: string, path: string, body?: string): Promise<HttpResult> {
     try {
       const response = await fetch(`${this.url}${path}`, { method, ...(body === undefined ? {} : { body }) })
       return { status: response.status, text: await response.text() }
@@ -96,7 +96,10 @@ export class ByHand {
     }
   }
 
-  async start(id: number, { directory = `${id}`, elsewhere = false, flags = [] }: How = {}): Promise<HandStarted> {
+  async start(
+    id: number,
+    { directory = `${id}`, elsewhere = false, flags = [] }: StartOptions = {},
+  ): Promise<HandStarted> {
     const [peerPort, clientPort] = elsewhere ? await freePorts(2) : [this.#ports[id], this.#ports[this.#replicas + id]]
     const peers = this.#ports.slice(0, this.#replicas).map((port, i) => `127.0.0.1:${i === id ? peerPort : port}`)
     const client = `127.0.0.1:${clientPort}`

@@ -41,7 +41,7 @@ test('of a member and a copy of it that was started beside it, one is refused', 
     await until('the copy is linked', async () => (copy.cli.stderr.match(/"connected to peer"/g) ?? []).length >= 2)
     await write(one, 'meanwhile')
     zero.cli.process.kill('SIGCONT')
-    const answers = await Promise.all(Array.from({ length: WRITES }, (_, i) => zero.put(`after${i}`, 'v')))
+    const responses = await Promise.all(Array.from({ length: WRITES }, (_, i) => zero.put(`after${i}`, 'v')))
     const inFlight = await Promise.all(caught)
     assert.is(await zero.ends(), 5, 'the one that was stopped ends')
     assert.match(zero.cli.stderr, /they have seen a later start of this data directory/)
@@ -51,7 +51,7 @@ test('of a member and a copy of it that was started beside it, one is refused', 
     for (const at of [again, one, two]) {
       await allThere(at, 'before')
       await allThere(at, 'meanwhile')
-      for (const [i, status] of answers.entries()) if (status === 204) assert.is(await at.get(`after${i}`), 200)
+      for (const [i, status] of responses.entries()) if (status === 204) assert.is(await at.get(`after${i}`), 200)
       for (const [i, status] of inFlight.entries()) if (status === 204) assert.is(await at.get(`caught${i}`), 200)
     }
     await sameState([again, one, two])
@@ -97,22 +97,22 @@ test('an older copy of a disk that is put back is refused: it answers nothing, e
 test('a member of another cluster at the address of one that is down is refused, and ends nobody', () =>
   ByHand.use(3, async (a) => {
     await ByHand.use(3, async (b) => {
-      const strangers = await b.startAll()
-      await Promise.all(strangers.map(({ cli }) => cli.kill('SIGTERM')))
+      const foreignMembers = await b.startAll()
+      await Promise.all(foreignMembers.map(({ cli }) => cli.kill('SIGTERM')))
       a.copy(b.path('1'), 'stranger')
     })
     const [zero, one, two] = (await a.startAll()) as [HandStarted, HandStarted, HandStarted]
     await one.cli.kill('SIGTERM')
-    const stranger = await a.start(1, { directory: 'stranger' })
-    await stranger.notReady(/refused by replica 0 .*: cluster id mismatch/)
+    const foreignMember = await a.start(1, { directory: 'stranger' })
+    await foreignMember.notReady(/refused by replica 0 .*: cluster id mismatch/)
     await pause(WRONG_MS)
     assert.not(
-      [zero, two, stranger].some(({ cli }) => cli.ended),
+      [zero, two, foreignMember].some(({ cli }) => cli.ended),
       'nobody ends',
     )
     assert.is(await zero.put('k', 'v'), 204)
-    assert.is(await stranger.get('k'), 503)
-    await stranger.cli.kill('SIGTERM')
+    assert.is(await foreignMember.get('k'), 503)
+    await foreignMember.cli.kill('SIGTERM')
     const back = await a.start(1)
     await back.ready()
     assert.is(await back.get('k'), 200)

@@ -54,17 +54,17 @@ test('one of three is killed under load: the others go on, its commands end, it 
     const longest = (of: readonly Tally[]) => Math.max(...of.map((t) => t.longestMs))
     const waits = [longest(tallies.slice(0, 2 * CLIENTS)), longest(tallies.slice(2 * CLIENTS))]
     console.log(`longest waits: ${waits.map((ms) => ms.toFixed(0)).join(' ms; of the clients of the victim: ')} ms`)
-    for (const tally of tallies) assert.ok(tally.answered > 0, 'every client got answers')
+    for (const tally of tallies) assert.ok(tally.acknowledged > 0, 'every client got answers')
     for (const wait of waits) assert.ok(wait < LONGEST_CALL_MS, 'nobody waits for so long')
     assert.ok(recovered >= 1, 'what the victim left open was recovered')
-    volume('live commands', sum(tallies.map((t) => t.answered)))
+    volume('live commands', sum(tallies.map((t) => t.acknowledged)))
     await closeAll(clients)
   }))
 
 test('all three are killed at once: every answered write is there afterwards (scenario 14)', () =>
   LiveCluster.use({}, async (cluster) => {
     const clients = await connectAll(cluster)
-    const answered: string[] = []
+    const acknowledged: string[] = []
     let ended = false
     const loads = clients.map((client, c) =>
       load(
@@ -72,7 +72,7 @@ test('all three are killed at once: every answered write is there afterwards (sc
         OUTSTANDING,
         async (_, n) => {
           await client.put(`${c}:${n}`, `${n}`)
-          answered.push(`${c}:${n}`)
+          acknowledged.push(`${c}:${n}`)
         },
         () => ended,
       ),
@@ -86,11 +86,11 @@ test('all three are killed at once: every answered write is there afterwards (sc
     await cluster.allReady()
     await cluster.converged()
     const reader = await connect(cluster.urls())
-    const values = await Promise.all(answered.map((key) => reader.get(key)))
-    const lost = answered.filter((key, i) => values[i] !== key.split(':')[1])
-    assert.ok(answered.length > 0)
+    const values = await Promise.all(acknowledged.map((key) => reader.get(key)))
+    const lost = acknowledged.filter((key, i) => values[i] !== key.split(':')[1])
+    assert.ok(acknowledged.length > 0)
     assert.equal(lost, [])
-    volume('live commands', answered.length)
+    volume('live commands', acknowledged.length)
     await reader.close()
   }))
 
@@ -122,7 +122,7 @@ function leaveOpen(cluster: LiveCluster, links: Links): Promise<void> {
 
 async function isLeftOpen(cluster: LiveCluster): Promise<boolean> {
   const before = performance.now()
-  for (const id of [0, 1]) if (!(await isAnswered(`${cluster.url(id)}/kv/aside`))) return false
+  for (const id of [0, 1]) if (!(await isServed(`${cluster.url(id)}/kv/aside`))) return false
   const elapsedMs = performance.now() - before
   const survivors = [await cluster.status(0), await cluster.status(1)]
   // The survivors commit on. What has been open for longer than that takes is none of theirs.
@@ -130,7 +130,7 @@ async function isLeftOpen(cluster: LiveCluster): Promise<boolean> {
 }
 
 /** Whether a put that conflicts with nothing else is done within a moment. */
-async function isAnswered(url: string): Promise<boolean> {
+async function isServed(url: string): Promise<boolean> {
   try {
     return (await fetch(url, { method: 'PUT', body: '', signal: AbortSignal.timeout(500) })).ok
   } catch {

@@ -34,7 +34,7 @@ for (const [proposers, conflicts] of [
       const victim = random.pick(proposers.length === 1 ? [1, 2] : REPLICAS)
       const total = COMMANDS * proposers.length
       const clients = new Clients(cluster, { proposers, commands: COMMANDS, conflicts, seed })
-      await clients.answered(total / 3)
+      await clients.acknowledged(total / 3)
       const [killedAt, before] = [performance.now(), clients.history.length]
       await killUnderLoad(cluster, clients, victim)
       await clients.done()
@@ -62,14 +62,14 @@ test('kill -9 of one of three: it comes back, catches up, and all have executed 
     const victim = random.pick(REPLICAS)
     const load = { proposers: REPLICAS, commands: Number.POSITIVE_INFINITY, conflicts: true, pauseMs: 20, seed }
     const clients = new Clients(cluster, load)
-    await clients.answered(500)
+    await clients.acknowledged(500)
     await killUnderLoad(cluster, clients, victim)
     const killedAfter = clients.history.length
-    await clients.answered(killedAfter + 500)
+    await clients.acknowledged(killedAfter + 500)
     await cluster.start(victim)
     clients.move(victim, victim)
     const backAfter = clients.history.length
-    await clients.answered(backAfter + 500)
+    await clients.acknowledged(backAfter + 500)
     clients.stop()
     await clients.done()
     await cluster.allExecuted()
@@ -77,7 +77,7 @@ test('kill -9 of one of three: it comes back, catches up, and all have executed 
       `seed ${seed}: ${victim} killed after ${killedAfter}, back after ${backAfter} of ${clients.history.length}`,
     )
     const transcripts = cluster.transcripts()
-    assert.ok(transcripts.every(({ isWhole }) => isWhole))
+    assert.ok(transcripts.every(({ isComplete }) => isComplete))
     assert.equal(faultsOf(transcripts, clients.history), [], `seed ${seed}`)
     volume('commands of live proposers', clients.history.length)
   }))

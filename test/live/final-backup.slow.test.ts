@@ -114,7 +114,7 @@ async function checkScripts(port: number): Promise<void> {
   client.close()
 }
 
-for (const [what, strike, mend] of [
+for (const [what, strike, repair] of [
   [
     'stands still',
     async (cluster: LiveCluster) => cluster.signal(2, 'SIGSTOP'),
@@ -135,7 +135,7 @@ for (const [what, strike, mend] of [
           const { code, stdout, stderr } = await runCli(['backup', file, '--final', '--url', cluster.url(0)])
           assert.is(code, 0, stderr)
           assert.match(stdout, /refused since then/)
-          await mend(cluster)
+          await repair(cluster)
           await cluster.allReady()
           await until('every writer is refused', async () => writers.every(({ last }) => last === 'refused'))
           for (const writer of writers) {

@@ -62,8 +62,8 @@ async function oneFills(cluster: LiveCluster): Promise<void> {
   assert.ok(await cluster.isReady(FULL))
   await writersGoElsewhere(cluster)
   // What the others continue to do must not fill the rest, so this replica no longer takes part.
-  const most = (4 * (NEARLY_FULL_BYTES - FULL_BYTES)) / CHUNK_BYTES
-  for (let n = 0; n < most && (await cluster.isReady(FULL)); n++) {
+  const max = (4 * (NEARLY_FULL_BYTES - FULL_BYTES)) / CHUNK_BYTES
+  for (let n = 0; n < max && (await cluster.isReady(FULL)); n++) {
     assert.is((await put(other, 'x'.repeat(CHUNK_BYTES))).status, 204)
   }
   assert.equal(await put(url), { status: 503, code: 'not_ready' })
@@ -101,10 +101,10 @@ async function writersGoElsewhere(cluster: LiveCluster): Promise<void> {
 }
 
 async function allFill(cluster: LiveCluster): Promise<void> {
-  const answered = new Map<string, string>()
+  const acknowledged = new Map<string, string>()
   const write = async (id: number, key: string) => {
     const response = await fetch(`${cluster.url(id)}/kv/${key}`, { method: 'PUT', body: key })
-    if (response.status === 204) answered.set(key, key)
+    if (response.status === 204) acknowledged.set(key, key)
     return response.status
   }
   for (let n = 0; n < 20; n++) assert.is(await write(n % 3, `before-${n}`), 204)
@@ -126,7 +126,7 @@ async function allFill(cluster: LiveCluster): Promise<void> {
   for (const ballast of ballasts) rmSync(ballast)
   for (const id of cluster.ids) {
     await until(`${id} takes writes`, async () => (await write(id, `after-${id}`)) === 204)
-    for (const [key, value] of answered) {
+    for (const [key, value] of acknowledged) {
       assert.is(await (await fetch(`${cluster.url(id)}/kv/${key}`)).text(), value)
     }
   }

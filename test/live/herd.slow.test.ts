@@ -17,11 +17,11 @@ const KEYS = Number(process.env.EPAXOS_HERD ?? 0)
 if (KEYS === 0) console.log('skipped: EPAXOS_HERD does not say how many keys end together')
 
 /** Of each key: meanwhile all are set, and the usual latency is measured. */
-const LIFETIME_MS = 6000 + KEYS / 20
+const TTL_MS = 6000 + KEYS / 20
 
-const MOST_SLOWER = 5
-const MOST_GONE_MS = 5000
-const MOST_LOCKED_MS = 1000
+const MAX_SLOWDOWN = 5
+const MAX_GONE_MS = 5000
+const MAX_LOCKED_MS = 1000
 
 /** Of increments, one after the other, in ms: 99 of 100 take no longer. */
 async function latency(client: Client, isOver: () => boolean): Promise<number> {
@@ -37,7 +37,7 @@ async function latency(client: Client, isOver: () => boolean): Promise<number> {
 
 for (const [kind, ttl] of [
   ['one deadline', (endMs: number) => ({ atMs: endMs })],
-  ['sessions and limits that were made together', () => ({ inMs: LIFETIME_MS })],
+  ['sessions and limits that were made together', () => ({ inMs: TTL_MS })],
 ] as const) {
   const title = `${kind}: other writes go on, a lock among them is soon free, and each key is ended once`
   ;(KEYS > 0 ? test : test.skip)(title, () =>
@@ -45,13 +45,13 @@ for (const [kind, ttl] of [
       const clients = await Promise.all(cluster.ids.map((id) => connect(cluster.urls(id))))
       const [writer, other, waiter] = clients as [Client, Client, Client]
       const redis = await RedisClient.open(cluster.redisPort(1), false)
-      const endMs = Date.now() + LIFETIME_MS
+      const endMs = Date.now() + TTL_MS
       for (let left = KEYS; left > 0; left -= 5000) {
         const keys = Array.from({ length: Math.min(left, 5000) }, (_, i) => `herd${left - i}`)
         await Promise.all(keys.map((key) => writer.execute(setCommand(key, 'v', { ttl: ttl(endMs) }))))
       }
       // Where the lifetimes are equal, the last key ends as much later as it was set later.
-      const lastMs = kind === 'one deadline' ? endMs : Date.now() + LIFETIME_MS
+      const lastMs = kind === 'one deadline' ? endMs : Date.now() + TTL_MS
       const lockMs = Math.floor((endMs + lastMs) / 2)
       await writer.execute(setCommand('locks/job/holder', 'is dead', { ttl: { atMs: lockMs } }))
       const lock = waiter.lock('job').then(() => Date.now() - lockMs)
@@ -67,9 +67,9 @@ for (const [kind, ttl] of [
       const increments = Number(await writer.get('n'))
       const ended = (await cluster.status(1)).counts.commands - counts.commands - increments
       console.log(kind, { usualMs, herdMs, goneMs, lockedMs, ended })
-      assert.ok(herdMs < MOST_SLOWER * usualMs, `99 of 100 increments take ${herdMs} ms, and ${usualMs} ms usually`)
-      assert.ok(goneMs < MOST_GONE_MS, `the last key is there for ${goneMs} ms more`)
-      assert.ok(lockedMs < MOST_LOCKED_MS, `the lock is free after ${lockedMs} ms`)
+      assert.ok(herdMs < MAX_SLOWDOWN * usualMs, `99 of 100 increments take ${herdMs} ms, and ${usualMs} ms usually`)
+      assert.ok(goneMs < MAX_GONE_MS, `the last key is there for ${goneMs} ms more`)
+      assert.ok(lockedMs < MAX_LOCKED_MS, `the lock is free after ${lockedMs} ms`)
       assert.ok(ended < 1.01 * KEYS + 100, `${ended} expiries for ${KEYS} keys`)
       volume('keys that expired', KEYS)
       redis.close()

@@ -6,12 +6,12 @@ import { LiveCluster, until } from './cluster.ts'
 
 const test = suite('live cluster, HTTP')
 
-interface Said {
+interface HttpResult {
   readonly status: number
   readonly body: string
 }
 
-async function ask(url: string, method: string, body?: string | Uint8Array, headers = {}): Promise<Said> {
+async function ask(url: string, method: string, body?: string | Uint8Array, headers = {}): Promise<HttpResult> {
   const response = await fetch(url, { method, headers, ...(body === undefined ? {} : { body: body as BodyInit }) })
   return { status: response.status, body: await response.text() }
 }
@@ -75,11 +75,11 @@ const ROWS: readonly (readonly [string, string, string | undefined, number, stri
 
 test('every row of the surface, at real processes', () =>
   LiveCluster.use({ flags: ['--request-timeout-ms', '30000'] }, async (cluster) => {
-    for (const [i, [method, path, body, status, answer]] of ROWS.entries()) {
-      const said = await ask(cluster.url(i % 3) + path, method, body)
-      assert.is(said.status, status, `${method} ${path}: ${said.status} ${said.body}`)
-      if (typeof answer === 'string') assert.is(said.body, answer)
-      else assert.match(said.body, answer)
+    for (const [i, [method, path, body, status, expectedBody]] of ROWS.entries()) {
+      const received = await ask(cluster.url(i % 3) + path, method, body)
+      assert.is(received.status, status, `${method} ${path}: ${received.status} ${received.body}`)
+      if (typeof expectedBody === 'string') assert.is(received.body, expectedBody)
+      else assert.match(received.body, expectedBody)
     }
     const session = { 'Epaxos-Session': 's', 'Epaxos-Request': '1' }
     for (const id of cluster.ids) {

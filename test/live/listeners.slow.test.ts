@@ -9,14 +9,14 @@ import { LiveCluster, until } from './cluster.ts'
 const test = suite('live cluster, those who only listen')
 
 /** What happens to a listener at replica 0: it hears what is new afterwards, or its connection ends. */
-type Ending = 'hears' | 'ends'
+type Disconnection = 'hears' | 'ends'
 
 const subscribed = (line: string) => (cluster: LiveCluster) => new Ear(cluster.redisPort(0), `${line}\r\n`)
 const asked = (path: string) => (cluster: LiveCluster) =>
   new Ear(Number(new URL(cluster.url(0)).port), `GET ${path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n`)
 
 /** The client library goes to another replica; a browser, or a client of Redis, does so when its connection ends. */
-const LISTENERS: readonly (readonly [(cluster: LiveCluster) => Listening, Record<Situation, Ending>])[] = [
+const LISTENERS: readonly (readonly [(cluster: LiveCluster) => Listening, Record<Situation, Disconnection>])[] = [
   [(cluster) => new LibraryEar(cluster), { cutOff: 'hears', paused: 'hears', removed: 'hears', closed: 'hears' }],
   [asked('/watch?prefix=k'), { cutOff: 'ends', paused: 'hears', removed: 'ends', closed: 'ends' }],
   // It tells that there is no quorum.
@@ -28,20 +28,20 @@ const LISTENERS: readonly (readonly [(cluster: LiveCluster) => Listening, Record
 
 interface Listening {
   /** How often it heard something. */
-  readonly heard: number
+  readonly received: number
   /** When its connection ended; null if it is open. */
   readonly endedMs: number | null
   close(): Promise<void>
 }
 
 class Ear implements Listening {
-  heard = 0
+  received = 0
   endedMs: number | null = null
   readonly #socket: ReturnType<typeof connectSocket>
 
   constructor(port: number, text: string) {
     this.#socket = connectSocket(port, '127.0.0.1', () => this.#socket.write(text))
-    this.#socket.on('data', () => this.heard++)
+    this.#socket.on('data', () => this.received++)
     this.#socket.on('error', () => {})
     this.#socket.on('close', () => (this.endedMs = performance.now()))
   }
@@ -52,7 +52,7 @@ class Ear implements Listening {
 }
 
 class LibraryEar implements Listening {
-  heard = 0
+  received = 0
   readonly endedMs = null
   readonly #client: Promise<Client>
 
@@ -66,7 +66,7 @@ class LibraryEar implements Listening {
   }
 
   async #listen(): Promise<void> {
-    for await (const _ of (await this.#client).watch('k', { present: true })) this.heard++
+    for await (const _ of (await this.#client).watch('k', { present: true })) this.received++
   }
 }
 
@@ -81,8 +81,8 @@ const SITUATIONS = {
     cluster.signal(0, 'SIGCONT')
   },
   async removed(cluster: LiveCluster) {
-    const answer = await fetch(`${cluster.url(1)}/members`, { method: 'POST', body: '{"remove": 0}' })
-    assert.is(answer.status, 200, await answer.text())
+    const response = await fetch(`${cluster.url(1)}/members`, { method: 'POST', body: '{"remove": 0}' })
+    assert.is(response.status, 200, await response.text())
   },
   closed: (cluster: LiveCluster) => cluster.stop(0, 'SIGTERM'),
 }
@@ -103,15 +103,15 @@ for (const situation of Object.keys(SITUATIONS) as Situation[]) {
       const listening = LISTENERS.map(([open]) => open(cluster))
       await until('all hear something', async () => {
         await news.tell()
-        return listening.every(({ heard }) => heard > 2)
+        return listening.every(({ received }) => received > 2)
       })
       const sinceMs = performance.now()
       await SITUATIONS[situation](cluster, valves)
-      const before = listening.map(({ heard }) => heard)
+      const before = listening.map(({ received }) => received)
       const endings = () =>
-        listening.map(({ heard, endedMs }, i): Ending | null => {
+        listening.map(({ received, endedMs }, i): Disconnection | null => {
           if (endedMs !== null) return 'ends'
-          return heard > (before[i] as number) + 2 ? 'hears' : null
+          return received > (before[i] as number) + 2 ? 'hears' : null
         })
       const expected = LISTENERS.map(([, outcomes]) => outcomes[situation])
       await until(`${expected}, not ${endings()}`, async () => {

@@ -6,7 +6,7 @@ const REST_MS = 10
 
 /** The outcomes of the commands of one client. */
 export interface Tally {
-  answered: number
+  acknowledged: number
   refused: number
   unknown: number
   /** The longest time between a call and its answer, in ms. */
@@ -23,7 +23,7 @@ export async function load(
   call: (client: Client, n: number) => Promise<unknown>,
   enough: (started: number) => boolean,
 ): Promise<Tally> {
-  const tally: Tally = { answered: 0, refused: 0, unknown: 0, longestMs: 0 }
+  const tally: Tally = { acknowledged: 0, refused: 0, unknown: 0, longestMs: 0 }
   let started = 0
   const lane = async (): Promise<void> => {
     while (!enough(started)) {
@@ -31,7 +31,7 @@ export async function load(
       const before = performance.now()
       try {
         await call(client, n)
-        tally.answered++
+        tally.acknowledged++
       } catch (error) {
         if (!(error instanceof CommandError)) throw error
         tally[error.outcome]++

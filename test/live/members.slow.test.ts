@@ -22,7 +22,7 @@ test('one member becomes three and five, loses two, replaces one, shrinks to thr
   try {
     await ChangingCluster.use(async (cluster) => {
       const waves = some('waves of faults while members change', [1, 2, 3, 4, 5], 0).length
-      const options = { random: new Random(seed), name: 'growth', folder, say: console.log, waves }
+      const options = { random: new Random(seed), name: 'growth', folder, log: console.log, waves }
       const round = await playGrowth(cluster, options)
       console.log(`seed ${seed}: ${describe(round)}`)
       assert.ok(round.operations > 100 && round.increments > 10, 'hardly anything was done')

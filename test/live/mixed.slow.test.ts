@@ -57,12 +57,15 @@ else {
         statuses.map(({ engine, server }) => `${engine} ${server}`),
         ['wasm uws', 'reference node', 'wasm uws'],
       )
-      const answered = tallies.reduce((sum, tally) => sum + tally.answered, 0)
+      const acknowledged = tallies.reduce((sum, tally) => sum + tally.acknowledged, 0)
       const unknown = tallies.reduce((sum, tally) => sum + tally.unknown, 0)
       const sum = Number(await (clients[0] as Client).get('sum'))
-      assert.ok(sum >= answered && sum <= answered + unknown, `${sum} for ${answered} answered, ${unknown} unknown`)
-      assert.ok(answered > 500, `${answered} answered`)
-      volume('live commands', answered)
+      assert.ok(
+        sum >= acknowledged && sum <= acknowledged + unknown,
+        `${sum} for ${acknowledged} answered, ${unknown} unknown`,
+      )
+      assert.ok(acknowledged > 500, `${acknowledged} answered`)
+      volume('live commands', acknowledged)
       await Promise.all(clients.map((client) => client.close()))
     }))
 }
@@ -100,9 +103,9 @@ withStrace(
     })
     // A start writes down the members and the first slots. On a busy machine no other write comes soon enough to take
     // a commit along; `protocol/one-sync.test.ts` counts without such chance.
-    const most = 2 * WRITES + STARTING
+    const max = 2 * WRITES + STARTING
     for (const count of counts) {
-      assert.ok(count >= WRITES && count <= most, `a replica wrote ${count} times for ${WRITES} puts`)
+      assert.ok(count >= WRITES && count <= max, `a replica wrote ${count} times for ${WRITES} puts`)
     }
   },
 )

@@ -37,12 +37,15 @@ if (NODES.length < 3) {
       await cluster.allReady()
       await cluster.converged()
       // An increment whose outcome is unknown may be done.
-      const answered = tallies.reduce((sum, tally) => sum + tally.answered, 0)
+      const acknowledged = tallies.reduce((sum, tally) => sum + tally.acknowledged, 0)
       const unknown = tallies.reduce((sum, tally) => sum + tally.unknown, 0)
       const counter = Number(await clients[0]?.get('hot'))
-      assert.ok(answered > INCREMENTS, `${answered} increments were answered`)
-      assert.ok(counter >= answered && counter <= answered + unknown, `${answered} + ${unknown} gave ${counter}`)
-      volume('live commands', answered)
+      assert.ok(acknowledged > INCREMENTS, `${acknowledged} increments were answered`)
+      assert.ok(
+        counter >= acknowledged && counter <= acknowledged + unknown,
+        `${acknowledged} + ${unknown} gave ${counter}`,
+      )
+      volume('live commands', acknowledged)
       await Promise.all(clients.map((client) => client.close()))
     }),
   )

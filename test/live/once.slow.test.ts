@@ -28,7 +28,7 @@ const KINDS: readonly Kind[] = [
 
 interface Outcome {
   readonly counter: number
-  readonly answered: number
+  readonly acknowledged: number
   readonly refused: number
   readonly unknown: number
 }
@@ -67,7 +67,7 @@ async function increments(cluster: LiveCluster): Promise<Outcome[]> {
       (tallies[kind] as Tally[]).reduce((n, tally) => n + tally[of], 0)
     return {
       counter: counters[kind] as number,
-      answered: sum('answered'),
+      acknowledged: sum('answered'),
       refused: sum('refused'),
       unknown: sum('unknown'),
     }
@@ -78,11 +78,15 @@ test('increments through a crash: with sessions exactly all, without them none i
   LiveCluster.use({}, async (cluster) => {
     const outcomes = await increments(cluster)
     for (const [kind, { key, session, each }] of KINDS.entries()) {
-      const { counter, answered, unknown, refused } = outcomes[kind] as Outcome
+      const { counter, acknowledged, unknown, refused } = outcomes[kind] as Outcome
       volume('live increments', counter)
-      assert.ok(answered >= each, `${key}: ${answered} answered`)
-      if (session) assert.equal([counter, refused, unknown], [answered, 0, 0], key)
-      else assert.ok(counter >= answered && counter <= answered + unknown, `${answered} ≤ ${counter} ≤ + ${unknown}`)
+      assert.ok(acknowledged >= each, `${key}: ${acknowledged} answered`)
+      if (session) assert.equal([counter, refused, unknown], [acknowledged, 0, 0], key)
+      else
+        assert.ok(
+          counter >= acknowledged && counter <= acknowledged + unknown,
+          `${acknowledged} ≤ ${counter} ≤ + ${unknown}`,
+        )
     }
   }))
 

@@ -48,13 +48,13 @@ test('a replica that loses its volume, twice, is back after the one command that
 
 test('a founder that was alone, lost its volume and is started again does not answer for the others', () =>
   ByHand.use(1, async (cluster) => {
-    const [founder] = (await cluster.startAll()) as [HandStarted]
-    assert.is(await founder.put('k', 'v'), 204)
-    const { replica: joiner, address } = await cluster.join()
-    await joiner.notReady(/waiting to be added/)
-    assert.is((await runCli(['members', 'add', address, '--url', founder.url])).code, 0)
-    await joiner.ready()
-    await founder.cli.kill()
+    const [initialMember] = (await cluster.startAll()) as [HandStarted]
+    assert.is(await initialMember.put('k', 'v'), 204)
+    const { replica: learner, address } = await cluster.join()
+    await learner.notReady(/waiting to be added/)
+    assert.is((await runCli(['members', 'add', address, '--url', initialMember.url])).code, 0)
+    await learner.ready()
+    await initialMember.cli.kill()
     cluster.empty('0')
     const back = await cluster.start(0)
     await back.notReady(/replace 0 .* needs 2 of the 2 members, and 1 is up: .*`epaxos restore --from-survivor`/)
@@ -72,10 +72,10 @@ test('with --no-bootstrap a replica waits, however long nobody dials it', () =>
     await new Promise((resolve) => setTimeout(resolve, LISTEN_MS + 1000))
     assert.is((await alone.status()).id, null)
     await alone.cli.kill()
-    const founder = await cluster.start(0)
-    await founder.notReady(/^bootstrap: listening for 3 s/)
-    await founder.ready()
-    await founder.cli.kill()
+    const initialMember = await cluster.start(0)
+    await initialMember.notReady(/^bootstrap: listening for 3 s/)
+    await initialMember.ready()
+    await initialMember.cli.kill()
     await (await cluster.start(0, { flags: ['--no-bootstrap'] })).ready()
   }))
 

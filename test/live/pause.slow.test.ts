@@ -30,10 +30,10 @@ test('a replica that was stopped and goes on never answers a read from the past 
     const writer = await connect(cluster.urls(1))
     const reader = await connect(cluster.urls(0).slice(0, 1), { learn: false, requestTimeoutMs: 4000 })
     /** When each value was answered. */
-    const answeredAt: number[] = [0]
+    const acknowledgedAt: number[] = [0]
     const write = async (): Promise<void> => {
-      await writer.put('k', `${answeredAt.length}`)
-      answeredAt.push(performance.now())
+      await writer.put('k', `${acknowledgedAt.length}`)
+      acknowledgedAt.push(performance.now())
     }
     let old = 0
     for (const writes of WRITES) {
@@ -43,7 +43,7 @@ test('a replica that was stopped and goes on never answers a read from the past 
       await reader.get('k')
       cluster.signal(0, 'SIGSTOP')
       for (let n = 0; n < writes; n++) await write()
-      const last = answeredAt.length - 1
+      const last = acknowledgedAt.length - 1
       const reads = Array.from({ length: READS }, () => read('linearizable'))
       const staleReads = Array.from({ length: READS }, () => read('stale'))
       const minReads = Array.from({ length: READS }, () => reader.get('k', { consistency: 'min', token: writer.token }))
@@ -66,7 +66,7 @@ test('a replica that was stopped and goes on never answers a read from the past 
         // An unknown age promises nothing.
         if (status !== 200 || value === last || age === 'unknown') continue
         old++
-        const missed = answeredAt[value + 1] as number
+        const missed = acknowledgedAt[value + 1] as number
         assert.ok(
           continuedAt - missed <= Number(age),
           `${age} ms old, and misses what is ${continuedAt - missed} ms old`,

@@ -20,7 +20,7 @@ const LANES = 4
 
 interface Waits {
   /** Nine of ten commands wait for less. */
-  readonly most: number
+  readonly max: number
   readonly longest: number
 }
 
@@ -37,7 +37,7 @@ async function measure(clients: readonly Client[]): Promise<Waits> {
   await Promise.all(clients.flatMap((client, c) => Array.from({ length: LANES }, (_, i) => lane(client, `${c}.${i}`))))
   waits.sort((a, b) => a - b)
   volume('puts beside a slow replica', waits.length)
-  return { most: waits[Math.floor(waits.length * 0.9)] as number, longest: waits.at(-1) as number }
+  return { max: waits[Math.floor(waits.length * 0.9)] as number, longest: waits.at(-1) as number }
 }
 
 test('a replica that is stopped, or has a slow disk, does not slow what the others coordinate (scenario 23)', () =>
@@ -46,11 +46,11 @@ test('a replica that is stopped, or has a slow disk, does not slow what the othe
     await measure(clients)
     const usual = await measure(clients)
     const assertNotSlower = async (slow: string): Promise<void> => {
-      const { most, longest } = await measure(clients)
-      const [now, before, worst] = [most, usual.most, longest].map((ms) => ms.toFixed(1))
+      const { max, longest } = await measure(clients)
+      const [now, before, worst] = [max, usual.max, longest].map((ms) => ms.toFixed(1))
       const text = `${slow}: most wait for less than ${now} ms, usually ${before} ms, all for less than ${worst} ms`
       console.log(text)
-      assert.ok(most < usual.most + TOLERANCE_MS, text)
+      assert.ok(max < usual.max + TOLERANCE_MS, text)
       assert.ok(longest < LONGEST_CALL_MS, text)
     }
     cluster.signal(SLOW, 'SIGSTOP')

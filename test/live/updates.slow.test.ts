@@ -13,7 +13,7 @@ const SECONDS = Number(process.env.EPAXOS_UPDATE_SECONDS ?? 0)
 
 const CLIENTS = 8
 /** Updates before a replica is killed. */
-const LEAST = 15
+const MIN_UPDATES = 15
 
 /** A way to change a number that was read before, only if nobody else has changed it. */
 interface Way {
@@ -67,9 +67,9 @@ function byTag(cluster: LiveCluster, name: string): Way {
         ...{ 'Epaxos-Session': `tag/${name}`, 'Epaxos-Request': String(++request) },
       }
       const body = String(Number(tag === null ? 0 : text) + by)
-      const answered = await ask(replica, { method: 'PUT', headers, body })
-      assert.ok([204, 412].includes(answered.response.status), answered.text)
-      return answered.response.status === 204
+      const result = await ask(replica, { method: 'PUT', headers, body })
+      assert.ok([204, 412].includes(result.response.status), result.text)
+      return result.response.status === 204
     },
     close: () => {},
   }
@@ -130,7 +130,7 @@ async function updates(cluster: LiveCluster, wayOf: (cluster: LiveCluster, name:
   const working = ways.map((way, i) => work(way, tallies[i] as Tally, cluster.ids.length, () => isOver))
   for (let id = 0; !isOver; id = (id + 1) % cluster.ids.length) {
     const before = total('done')
-    await until('some updates', async () => total('done') >= before + LEAST)
+    await until('some updates', async () => total('done') >= before + MIN_UPDATES)
     await cluster.stop(id)
     await pause(200)
     cluster.start(id)

@@ -18,7 +18,7 @@ const COUNTERS = 50
 const LOAD_MS = 500
 /** How long a watch stays at a replica, and how long it is away then. */
 const STAY_MS = 1000
-const AWAY_MS = 300
+const DOWN_MS = 300
 
 test('rolling restarts under load: watches that move get each change of each key, in its order', () =>
   LiveCluster.use({}, async (cluster) => {
@@ -85,7 +85,7 @@ class Watcher {
       }
       clearTimeout(timer)
       await client.close()
-      await pause(AWAY_MS)
+      await pause(DOWN_MS)
     }
   }
 

@@ -66,7 +66,7 @@ export function parseMessage(line: string): Message | null {
 export interface Request {
   readonly command: Uint8Array
   /** Throws a {@link MaelstromError} if the answer is an error. */
-  answer(result: Uint8Array): Body
+  toResponse(result: Uint8Array): Body
 }
 
 const decoder = new TextDecoder()
@@ -85,7 +85,10 @@ export function requestOf(body: Body): Request {
     case 'read':
       return read(textOf(body, 'key'))
     case 'write':
-      return { command: putCommand(textOf(body, 'key'), textOf(body, 'value')), answer: () => ({ type: 'write_ok' }) }
+      return {
+        command: putCommand(textOf(body, 'key'), textOf(body, 'value')),
+        toResponse: () => ({ type: 'write_ok' }),
+      }
     case 'cas':
       return compareAndSet(body)
     case 'txn':
@@ -97,7 +100,7 @@ export function requestOf(body: Body): Request {
 function read(key: string): Request {
   return {
     command: getCommand(key),
-    answer: (result) => {
+    toResponse: (result) => {
       const { outcome, value } = readResult(result)
       if (outcome === ResultOutcome.absent) throw noKey(key)
       return { type: 'read_ok', value: JSON.parse(decoder.decode(value)) as Json }
@@ -118,7 +121,7 @@ function compareAndSet(body: Body): Request {
       then: [{ put: key, value: to }],
       else: [{ get: key }],
     }),
-    answer: (result) => {
+    toResponse: (result) => {
       const { succeeded, results } = readTransactionResult(result)
       if (succeeded) return { type: 'cas_ok' }
       if (results[0]?.outcome === ResultOutcome.absent) throw noKey(key)
@@ -150,7 +153,7 @@ function transaction({ txn }: Body): Request {
       operations,
       appended.map(([, key]) => ({ key: JSON.stringify(key), absent: true })),
     ),
-    answer: (bytes) => {
+    toResponse: (bytes) => {
       const { outcome, succeeded, results } = readTransactionResult(bytes)
       if (!succeeded) {
         const why = outcome === ResultOutcome.unmet ? 'it appends to what is no list' : 'it reads or writes too much'

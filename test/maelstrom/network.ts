@@ -25,7 +25,7 @@ export interface NetworkOptions {
 }
 
 /** A client gives up a request after this many ms; its outcome is then unknown. */
-const GIVE_UP_MS = 6000
+const TIMEOUT_MS = 6000
 const READY_MS = 15_000
 
 /**
@@ -70,11 +70,11 @@ export class MaelstromNetwork {
   rpc(client: string, node: string, body: Body): Promise<Body> {
     const number = ++this.#requests
     return new Promise((resolve) => {
-      const timer = this.#later(GIVE_UP_MS, () => settle({ type: 'error', code: 0, text: 'no answer' }))
-      const settle = (answer: Body) => {
+      const timer = this.#later(TIMEOUT_MS, () => settle({ type: 'error', code: 0, text: 'no answer' }))
+      const settle = (response: Body) => {
         this.#cancel(timer)
         this.#waiting.delete(`${client}:${number}`)
-        resolve(answer)
+        resolve(response)
       }
       this.#waiting.set(`${client}:${number}`, settle)
       this.#deliver({ src: client, dest: node, body: { ...body, msg_id: number } })
@@ -116,8 +116,8 @@ export class MaelstromNetwork {
 
   async #init(): Promise<void> {
     const node_ids = this.nodes
-    const answers = node_ids.map((node_id) => this.rpc('c0', node_id, { type: 'init', node_id, node_ids }))
-    for (const { type } of await Promise.all(answers)) {
+    const responses = node_ids.map((node_id) => this.rpc('c0', node_id, { type: 'init', node_id, node_ids }))
+    for (const { type } of await Promise.all(responses)) {
       if (type !== 'init_ok') throw new Error(`a node was not initialized: ${this.complaints.join('\n')}`)
     }
     await Promise.all(node_ids.map((node) => this.ready(node)))
@@ -170,9 +170,9 @@ export class MaelstromNetwork {
     const exits = [...this.#nodes.values()].map(async (child) => {
       if (child.exitCode !== null || child.signalCode !== null) return
       child.stdin?.end()
-      const patience = setTimeout(() => child.kill('SIGKILL'), 5000)
+      const killTimer = setTimeout(() => child.kill('SIGKILL'), 5000)
       await new Promise((resolve) => child.once('close', resolve))
-      clearTimeout(patience)
+      clearTimeout(killTimer)
     })
     await Promise.all(exits)
   }

@@ -91,10 +91,10 @@ class MaelstromNode {
     // First, and in the same turn: this is the hot path.
     if (body.type === FRAME_TYPE) return this.#transport?.receive(src, body)
     try {
-      const answer = body.type === 'init' ? await this.#init(body) : await this.#respond(body)
-      this.#reply(src, body, answer)
+      const response = body.type === 'init' ? await this.#init(body) : await this.#respond(body)
+      this.#reply(src, body, response)
     } catch (error) {
-      const { code, message: text } = answerable(error)
+      const { code, message: text } = servable(error)
       this.#reply(src, body, { type: 'error', code, text })
     }
   }
@@ -137,10 +137,10 @@ class MaelstromNode {
     if (member === null) throw new MaelstromError(MaelstromCode.temporarilyUnavailable, 'not initialized')
     const request = requestOf(body)
     return new Promise((resolve, reject) => {
-      member.requests.submit(encodeGroup([request.command]), (answer) => {
+      member.requests.submit(encodeGroup([request.command]), (response) => {
         try {
-          if (answer.outcome !== 'done') throw new CommandError(answer.code, answer.outcome, answer.message)
-          resolve(request.answer(onlyResult(answer.results)))
+          if (response.outcome !== 'done') throw new CommandError(response.code, response.outcome, response.message)
+          resolve(request.toResponse(onlyResult(response.results)))
         } catch (error) {
           reject(error as Error)
         }
@@ -158,7 +158,7 @@ class MaelstromNode {
 }
 
 /** What a client is told; throws if the error is not the fault of a request. */
-function answerable(error: unknown): MaelstromError {
+function servable(error: unknown): MaelstromError {
   if (error instanceof MaelstromError) return error
   if (!(error instanceof EpaxosError)) throw error
   const { code, message } = error

@@ -30,7 +30,7 @@ async function record<I, O>(
   { network, random, clients, requests }: LoadOptions,
   choose: () => I,
   bodyOf: (input: I) => Body,
-  read: (answer: Body) => Reading<O>,
+  read: (response: Body) => Reading<O>,
 ): Promise<Operation<I, O>[]> {
   const history: Operation<I, O>[] = []
   let processes = clients
@@ -40,8 +40,8 @@ async function record<I, O>(
       const input = choose()
       const node = random.pick(network.nodes)
       const calledAt = performance.now()
-      const answer = await network.rpc(`c${first + 1}`, node, bodyOf(input))
-      const output = INDEFINITE.includes(answer.code) ? null : read(answer)
+      const response = await network.rpc(`c${first + 1}`, node, bodyOf(input))
+      const output = INDEFINITE.includes(response.code) ? null : read(response)
       if (output === undefined) await pause(PAUSE_MS)
       else if (output === null) {
         history.push({ process, input, output, calledAt, returnedAt: Number.POSITIVE_INFINITY })

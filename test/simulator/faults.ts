@@ -391,7 +391,7 @@ export class Faults {
     // One at a time: only the last damage of a directory is repaired.
     if (replica.excused.has(ErrorCode.corrupt)) return false
     replica.crash()
-    const undo = directory.checkpoints.damage(stream(this.#world.options.seed, `damage ${atMs}`).next)
+    const undo = directory.checkpoints.corrupt(stream(this.#world.options.seed, `damage ${atMs}`).next)
     if (undo === null) {
       replica.start()
       return false

@@ -62,7 +62,7 @@ export function makeNetwork(weather: Weather, others: Partial<MemoryNetworkOptio
     ordered: network.ordered,
     bytesPerMs: () => (weather.healed || network.bytesPerMs === 0 ? Number.POSITIVE_INFINITY : network.bytesPerMs),
     // A link that is closed loses what is on it.
-    mostBufferedBytes: () => (weather.healed ? MAX_BACKPRESSURE_BYTES : network.mostBufferedBytes),
+    maxBufferedBytes: () => (weather.healed ? MAX_BACKPRESSURE_BYTES : network.mostBufferedBytes),
     random: stream(seed, 'dialling').next,
     ...others,
   })

@@ -12,8 +12,8 @@ export function apply(machine: StateMachine, command: Uint8Array): Uint8Array {
 }
 
 /** Null instead of a result of more than `room` bytes. */
-export function applyWithin(machine: StateMachine, command: Uint8Array, room: number): Uint8Array | null {
-  return applyPart(machine, surrounded(command), AROUND, AROUND + command.length, room)
+export function applyWithin(machine: StateMachine, command: Uint8Array, budget: number): Uint8Array | null {
+  return applyPart(machine, surrounded(command), AROUND, AROUND + command.length, budget)
 }
 
 /** The same for the command `bytes[start, end)`. */
@@ -22,10 +22,10 @@ export function applyPart(
   bytes: Uint8Array,
   start: number,
   end: number,
-  room = Number.POSITIVE_INFINITY,
+  budget = Number.POSITIVE_INFINITY,
 ): Uint8Array | null {
   const result = new ResultBuffer()
-  result.begin(room)
+  result.begin(budget)
   machine.apply(bytes, start, end, result)
   return result.fits ? result.copy() : null
 }

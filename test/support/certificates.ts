@@ -22,7 +22,7 @@ export function validFor(days: number): Validity {
 }
 
 /** An authority of a test, and what it signs, as texts in PEM. */
-export class TestAuthority {
+export class TestCa {
   readonly ca: string
   readonly #issued: Issued
 
@@ -31,8 +31,8 @@ export class TestAuthority {
     this.#issued = issued
   }
 
-  static async make(): Promise<TestAuthority> {
-    return new TestAuthority(await createCa('authority of a test', validFor(100)))
+  static async make(): Promise<TestCa> {
+    return new TestCa(await createCa('authority of a test', validFor(100)))
   }
 
   /** The certificate of a replica at these hosts, unless the options say otherwise. */

@@ -46,7 +46,7 @@ export class Page {
 
   private constructor() {
     this.#server = createServer((request, response) => {
-      this.#answer(request, response).catch((error: unknown) => response.writeHead(500).end(String(error)))
+      this.#respond(request, response).catch((error: unknown) => response.writeHead(500).end(String(error)))
     })
   }
 
@@ -87,7 +87,7 @@ import(${JSON.stringify(module)}).then((module) => ${call}).then(tell, (error) =
     await new Promise((resolve) => this.#server.close(resolve))
   }
 
-  async #answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
+  async #respond(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const url = request.url ?? '/'
     const html = url === '/' ? this.#html : this.pages.get(url)
     if (html !== undefined) response.writeHead(200, { 'content-type': 'text/html' }).end(html)

@@ -6,7 +6,7 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { WebSocket } from 'ws'
 import { chromium, FLAGS } from './chromium.ts'
 
-type Answer = Record<string, unknown> & { readonly result?: { readonly value?: unknown } }
+type DevToolsResponse = Record<string, unknown> & { readonly result?: { readonly value?: unknown } }
 
 /** Pages may need this long to start on a busy machine. */
 const START_MS = 30_000
@@ -17,7 +17,7 @@ export class Browser {
   readonly #profile: string
   #socket!: WebSocket
   #asked = 0
-  readonly #open = new Map<number, (answer: Answer) => void>()
+  readonly #open = new Map<number, (response: DevToolsResponse) => void>()
   /** What the page has written to its console, and errors that it did not catch. */
   readonly said: string[] = []
 
@@ -47,7 +47,7 @@ export class Browser {
     const url = pages.find(({ type }) => type === 'page')?.webSocketDebuggerUrl as string
     this.#socket = new WebSocket(url)
     await new Promise((resolve, reject) => this.#socket.once('open', resolve).once('error', reject))
-    this.#socket.on('message', (data) => this.#heard(JSON.parse(String(data))))
+    this.#socket.on('message', (data) => this.#onMessage(JSON.parse(String(data))))
     for (const domain of ['Page', 'Runtime', 'Log']) await this.ask(`${domain}.enable`)
   }
 
@@ -61,7 +61,17 @@ export class Browser {
     throw new Error(`${chromium} does not start`)
   }
 
-  #heard({ id, method, params, result }: { id?: number; method?: string; params?: unknown; result?: Answer }): void {
+  #onMessage({
+    id,
+    method,
+    params,
+    result,
+  }: {
+    id?: number
+    method?: string
+    params?: unknown
+    result?: DevToolsResponse
+  }): void {
     if (method === 'Runtime.exceptionThrown' || method === 'Log.entryAdded') this.said.push(JSON.stringify(params))
     if (id === undefined) return
     this.#open.get(id)?.(result ?? {})
@@ -69,7 +79,7 @@ export class Browser {
   }
 
   /** A call of the DevTools protocol. */
-  ask(method: string, params: object = {}): Promise<Answer> {
+  ask(method: string, params: object = {}): Promise<DevToolsResponse> {
     const id = ++this.#asked
     this.#socket.send(JSON.stringify({ id, method, params }))
     return new Promise((resolve) => this.#open.set(id, resolve))
@@ -88,8 +98,8 @@ export class Browser {
 
   /** The value of an expression in the page, which may be a promise. */
   async value(expression: string): Promise<unknown> {
-    const answer = await this.ask('Runtime.evaluate', { expression, awaitPromise: true, returnByValue: true })
-    return answer.result?.value
+    const response = await this.ask('Runtime.evaluate', { expression, awaitPromise: true, returnByValue: true })
+    return response.result?.value
   }
 
   /** Waits until an expression in the page is true; throws what the page says if it never is. */

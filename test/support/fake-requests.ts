@@ -100,7 +100,7 @@ export class FakeRequests implements StoreRequests {
       return respond({ outcome: 'refused', code: 'not_ready', message: this.notReady })
     }
     const commands = readU32(group, 8)
-    const answer = () => {
+    const response = () => {
       this.done++
       const results = new ResultWriter()
       results.beginGroup()
@@ -109,8 +109,8 @@ export class FakeRequests implements StoreRequests {
       respond({ outcome: 'done', results: results.take() })
       this.turn()
     }
-    if (this.waits) this.waiting.push(answer)
-    else setImmediate(answer)
+    if (this.waits) this.waiting.push(response)
+    else setImmediate(response)
   }
 
   read(group: Uint8Array, _: ReadMode, respond: Respond): void {

@@ -61,8 +61,8 @@ export class MemoryCheckpoints {
   crash(kept: Random = () => 1): void {
     this.#life++
     for (const [number, file] of this.#files) {
-      if (file.becomingWhole && kept() < 0.5) file.whole = true
-      file.becomingWhole = false
+      if (file.completing && kept() < 0.5) file.whole = true
+      file.completing = false
       if (!file.whole) this.#files.delete(number)
     }
   }
@@ -71,7 +71,7 @@ export class MemoryCheckpoints {
    * Flips a bit of the newest whole checkpoint, or cuts one of its records off. Returns what undoes that; null if there
    * is no checkpoint.
    */
-  damage(random: Random): (() => void) | null {
+  corrupt(random: Random): (() => void) | null {
     const whole = [...this.#files.values()].filter((file) => file.whole)
     const records = whole.at(-1)?.records
     if (records === undefined) return null
@@ -80,8 +80,8 @@ export class MemoryCheckpoints {
     return () => void records.set(key, record)
   }
 
-  /** Like {@link damage}, of a checkpoint that is received; false if no chunk is there. */
-  damageReceived(random: Random): boolean {
+  /** Like {@link corrupt}, of a checkpoint that is received; false if no chunk is there. */
+  corruptReceived(random: Random): boolean {
     const records = this.#received?.file.records
     const key = records === undefined ? 0 : Math.floor(random() * records.size)
     const record = records?.get(key)
@@ -94,7 +94,7 @@ export class MemoryCheckpoints {
   copy(options: MemoryCheckpointsOptions = {}): MemoryCheckpoints {
     const copy = new MemoryCheckpoints(options)
     for (const [number, { whole, records }] of this.#files) {
-      if (whole) copy.#files.set(number, { whole, becomingWhole: false, records: new Map(records) })
+      if (whole) copy.#files.set(number, { whole, completing: false, records: new Map(records) })
     }
     if (this.#received !== null) {
       const { origin, file } = this.#received
@@ -114,16 +114,16 @@ export class MemoryCheckpoints {
         return numbers().sort((a, b) => a - b)
       },
       create: (number) => {
-        const file = { whole: false, becomingWhole: false, records: new Map() }
+        const file = { whole: false, completing: false, records: new Map() }
         files.set(number, file)
         return new Records(file, written, isAlive)
       },
       open: (number) => new Records(files.get(number) as File, written, isAlive),
       markComplete: (number) => {
         const file = files.get(number) as File
-        file.becomingWhole = true
+        file.completing = true
         return written(() => {
-          file.becomingWhole = false
+          file.completing = false
           file.whole = true
         })
       },
@@ -136,7 +136,7 @@ export class MemoryCheckpoints {
       openReceived: (origin) => {
         const present = received()
         if (present !== null) return new Records(present.file, written, isAlive)
-        const file = { whole: false, becomingWhole: false, records: new Map() }
+        const file = { whole: false, completing: false, records: new Map() }
         this.#received = { origin, file }
         return new Records(file, written, isAlive)
       },
@@ -162,7 +162,7 @@ export class MemoryCheckpoints {
 interface File {
   whole: boolean
   /** It is being made whole. */
-  becomingWhole: boolean
+  completing: boolean
   readonly records: Map<number, Uint8Array>
 }
 

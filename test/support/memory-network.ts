@@ -15,7 +15,7 @@ export interface MemoryNetworkOptions {
   /** How many bytes a link transmits in a ms: frames wait for those before them. `Infinity` where absent. */
   readonly bytesPerMs?: (from: number, to: number) => number
   /** With more that has not arrived, a link is closed; `MAX_BACKPRESSURE_BYTES` where absent. */
-  readonly mostBufferedBytes?: () => number
+  readonly maxBufferedBytes?: () => number
   /**
    * False lets frames of one link overtake each other according to their delays; true, the default, is what sockets do.
    */
@@ -31,7 +31,7 @@ export interface MemoryNetworkOptions {
 export type Cut = 'closed' | 'silent'
 
 /** What the dialled side answers; null if it gives no answer. */
-export type Answer =
+export type HandshakeResponse =
   | { readonly refusal: Refusal; readonly clusterId: string | null }
   | { readonly welcome: Claim; readonly secret: Uint8Array | null }
   | null
@@ -45,7 +45,7 @@ export interface NetworkEnd {
   /** The link that it dialled to the address breaks. */
   loseLinkTo(address: string): void
   /** It is dialled. */
-  respond(link: MemoryLink, claim: Claim, secret: Uint8Array | null): Promise<Answer>
+  respond(link: MemoryLink, claim: Claim, secret: Uint8Array | null): Promise<HandshakeResponse>
 }
 
 /**
@@ -65,7 +65,7 @@ export class MemoryNetwork {
       fate: options.fate ?? ((from, to) => [delayMs(from, to)]),
       delayMs,
       bytesPerMs: options.bytesPerMs ?? (() => Number.POSITIVE_INFINITY),
-      mostBufferedBytes: options.mostBufferedBytes ?? (() => MAX_BACKPRESSURE_BYTES),
+      maxBufferedBytes: options.maxBufferedBytes ?? (() => MAX_BACKPRESSURE_BYTES),
       ordered: options.ordered ?? true,
       random: options.random ?? (() => 0),
     }

@@ -20,7 +20,7 @@ import {
   type Verdict,
 } from '../../src/consensus/transport/transport.ts'
 import { type LinkEnds, MemoryLink, SILENCE_MS } from './memory-link.ts'
-import type { Answer, MemoryNetwork, NetworkEnd } from './memory-network.ts'
+import type { HandshakeResponse, MemoryNetwork, NetworkEnd } from './memory-network.ts'
 
 export interface MemoryTransportOptions {
   readonly identity: Identity
@@ -54,7 +54,7 @@ export class MemoryTransport implements Transport, LinkEnds, NetworkEnd {
   readonly #address: string
   #identity: Identity
   /** Incoming links whose dialler waits for its answer. */
-  readonly #answering = new Set<MemoryLink>()
+  readonly #handshaking = new Set<MemoryLink>()
   readonly #accepted = new Map<number, MemoryLink>()
   /** By the id of the peer. */
   #outgoing: Map<number, Outgoing>
@@ -89,8 +89,8 @@ export class MemoryTransport implements Transport, LinkEnds, NetworkEnd {
     const link = outgoing.link as MemoryLink
     if (link.broken) return false
     if (frame.byteLength > MAX_FRAME_BYTES) return this.#giveUp(link, `frame of ${frame.byteLength} bytes to send`)
-    const mostBytes = this.#network.options.mostBufferedBytes()
-    if (link.bufferedBytes + frame.byteLength > mostBytes) return this.#giveUp(link, 'backlog')
+    const maxBytes = this.#network.options.maxBufferedBytes()
+    if (link.bufferedBytes + frame.byteLength > maxBytes) return this.#giveUp(link, 'backlog')
     link.send(frame)
     return true
   }
@@ -113,7 +113,7 @@ export class MemoryTransport implements Transport, LinkEnds, NetworkEnd {
     const before = this.#outgoing
     this.#identity = identity
     this.#outgoing = next
-    for (const link of [...this.#answering, ...this.#accepted.values()]) link.break()
+    for (const link of [...this.#handshaking, ...this.#accepted.values()]) link.break()
     this.#accepted.clear()
     this.#endProbes(new EpaxosError('unreachable', 'the epoch of this replica changed during the probe'))
     for (const outgoing of before.values()) this.#leave(outgoing)
@@ -148,12 +148,12 @@ export class MemoryTransport implements Transport, LinkEnds, NetworkEnd {
       const link = new MemoryLink(from, id, options, ends, () => this.#network.cutBetween(from, id) === 'silent')
       this.#probes.add(end)
       options.schedule(SILENCE_MS, () => end(unreachable(`no answer within ${SILENCE_MS} ms`)))
-      this.#reach(link, address, (answer) => {
-        if (answer === null) return end(unreachable('the connection closed during the handshake'))
-        if ('refusal' in answer) return end(probeError(address, 'refused this replica', answer.refusal))
-        const refusal = this.#refusalOf(answer.welcome, answer.secret, id)
+      this.#reach(link, address, (response) => {
+        if (response === null) return end(unreachable('the connection closed during the handshake'))
+        if ('refusal' in response) return end(probeError(address, 'refused this replica', response.refusal))
+        const refusal = this.#refusalOf(response.welcome, response.secret, id)
         if (refusal !== null) return end(probeError(address, 'is incompatible', refusal))
-        resolve(answer.welcome)
+        resolve(response.welcome)
         end(unreachable('it has answered'))
       })
     })
@@ -237,35 +237,39 @@ export class MemoryTransport implements Transport, LinkEnds, NetworkEnd {
     outgoing.pause = null
     outgoing.again = false
     outgoing.link = link
-    this.#reach(link, address, (answer) => void this.#onAnswer(outgoing, link, answer))
+    this.#reach(link, address, (response) => void this.#onResponse(outgoing, link, response))
   }
 
   /** A handshake, up to the answer of whoever listens at the address; the link breaks if there is nobody. */
-  #reach(link: MemoryLink, address: string, onAnswer: (answer: Answer) => void): void {
+  #reach(link: MemoryLink, address: string, onResponse: (response: HandshakeResponse) => void): void {
     const network = this.#network
     this.#later(link, () => {
       const cut = network.cutBetween(link.from, link.to)
-      const answerer = network.at(address)
+      const listener = network.at(address)
       if (cut === 'silent') network.options.schedule(SILENCE_MS, () => link.break())
-      else if (cut === 'closed' || answerer === undefined) link.break()
-      else void this.#greet(link, answerer, onAnswer)
+      else if (cut === 'closed' || listener === undefined) link.break()
+      else void this.#greet(link, listener, onResponse)
     })
   }
 
-  async #greet(link: MemoryLink, answerer: NetworkEnd, onAnswer: (answer: Answer) => void): Promise<void> {
-    const answer = await answerer.respond(link, this.#claim(link.from), this.#secret)
-    this.#later(link, () => onAnswer(answer))
+  async #greet(
+    link: MemoryLink,
+    listener: NetworkEnd,
+    onResponse: (response: HandshakeResponse) => void,
+  ): Promise<void> {
+    const response = await listener.respond(link, this.#claim(link.from), this.#secret)
+    this.#later(link, () => onResponse(response))
   }
 
   /** The same checks in the same order as the listener. */
-  async respond(link: MemoryLink, claim: Claim, secret: Uint8Array | null): Promise<Answer> {
+  async respond(link: MemoryLink, claim: Claim, secret: Uint8Array | null): Promise<HandshakeResponse> {
     const handshakeState = (this.#handlers as TransportHandlers).handshakeState()
     let refusal = refusalOfDialler(this.#identity, handshakeState, claim, link.to)
     if (refusal === null && !sameBytes(secret, this.#secret)) refusal = 'secret'
     if (refusal === null) {
-      this.#answering.add(link)
+      this.#handshaking.add(link)
       const verdict = await this.#judge(link, claim, false)
-      this.#answering.delete(link)
+      this.#handshaking.delete(link)
       if (verdict === null || this.#closed || link.broken) return null
       if (verdict !== 'yes' && verdict !== 'again') refusal = verdict
     }
@@ -292,14 +296,14 @@ export class MemoryTransport implements Transport, LinkEnds, NetworkEnd {
     }
   }
 
-  async #onAnswer(outgoing: Outgoing, link: MemoryLink, answer: Answer): Promise<void> {
+  async #onResponse(outgoing: Outgoing, link: MemoryLink, response: HandshakeResponse): Promise<void> {
     const handlers = this.#handlers as TransportHandlers
-    if (answer === null) {
+    if (response === null) {
       link.break()
-    } else if ('refusal' in answer) {
+    } else if ('refusal' in response) {
       link.break()
-      handlers.refused(link.to, answer.refusal, answer.clusterId)
-    } else if (await this.#accepts(outgoing, link, answer.welcome, answer.secret)) {
+      handlers.refused(link.to, response.refusal, response.clusterId)
+    } else if (await this.#accepts(outgoing, link, response.welcome, response.secret)) {
       const {
         cluster,
         epoch,
@@ -310,7 +314,7 @@ export class MemoryTransport implements Transport, LinkEnds, NetworkEnd {
         address,
         clientUrl,
         known,
-      } = answer.welcome
+      } = response.welcome
       outgoing.up = true
       this.#network.options.schedule(STABLE_MS, () => outgoing.link === link && outgoing.backoff.reset())
       handlers.up(link.to, {

@@ -60,8 +60,8 @@ function faultsHere(): string[] {
     const labels = (element as HTMLInputElement).labels?.length ?? 0
     if (element.innerText === '' && labels === 0 && !element.ariaLabel) faults.push(`${name} has no label`)
     // A finger needs more than a mouse.
-    const least = innerWidth < 500 ? 44 : 24
-    if (element.matches(':not([type=checkbox])') && (width < 24 || height < least)) {
+    const min = innerWidth < 500 ? 44 : 24
+    if (element.matches(':not([type=checkbox])') && (width < 24 || height < min)) {
       faults.push(`${name} is ${Math.round(width)} x ${Math.round(height)} px`)
     }
   }

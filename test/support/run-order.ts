@@ -39,11 +39,11 @@ const LONGEST = [
 export function byDuration(files: readonly string[]): string[] {
   const known = readDurations()
   const durationOf = (file: string) => known[file] ?? Number.POSITIVE_INFINITY
-  const placeOf = (file: string) => {
+  const indexOf = (file: string) => {
     const place = LONGEST.findIndex((name) => file.includes(name))
     return place < 0 ? LONGEST.length : place
   }
-  return [...files].sort((a, b) => durationOf(b) - durationOf(a) || placeOf(a) - placeOf(b) || (a < b ? -1 : 1))
+  return [...files].sort((a, b) => durationOf(b) - durationOf(a) || indexOf(a) - indexOf(b) || (a < b ? -1 : 1))
 }
 
 export function rememberDurations(outcomes: readonly { readonly file: string; readonly durationMs: number }[]): void {

@@ -13,7 +13,7 @@ const RUN_FILE = fileURLToPath(new URL('run-file.ts', import.meta.url))
 const GRACE_MS = 2000
 
 /** The result of one test file. */
-export interface Outcome extends Pick<FileResult, 'passed' | 'failed' | 'skipped' | 'volumes'> {
+export interface ProcessOutcome extends Pick<FileResult, 'passed' | 'failed' | 'skipped' | 'volumes'> {
   readonly file: string
   /** What is wrong besides its failed tests. */
   readonly problems: readonly string[]
@@ -25,7 +25,7 @@ export interface Outcome extends Pick<FileResult, 'passed' | 'failed' | 'skipped
 const groups = new Set<number>()
 
 /** Runs the file in a process group of its own; no process of the group is left when it resolves. */
-export async function runFile(file: string): Promise<Outcome> {
+export async function runFile(file: string): Promise<ProcessOutcome> {
   const startedAt = performance.now()
   const child = spawn(process.execPath, await programOf(file), {
     stdio: ['ignore', 'pipe', 'pipe', 'pipe'],

@@ -2,7 +2,7 @@ import { GONE_LENGTH } from '../../src/consensus/execution/session-snapshot.ts'
 import type { SessionTable } from '../../src/consensus/execution/sessions.ts'
 
 /** An image of the table as it is now. */
-export function imageOf(table: SessionTable): Buffer {
+export function snapshotOf(table: SessionTable): Buffer {
   return Buffer.concat([...table.capture().chunks])
 }
 
@@ -13,23 +13,23 @@ export function restore(table: SessionTable, chunks: Iterable<Uint8Array>): void
 }
 
 /** The parts of an image, sorted: the head, and each session or tombstone. Equal tables have the same. */
-export function partsOf(image: Buffer): string[] {
+export function partsOf(snapshot: Buffer): string[] {
   const parts: string[] = []
-  for (let at = 0; at < image.length; ) {
+  for (let at = 0; at < snapshot.length; ) {
     const start = at
-    if (start === 0) at = 41 + 8 * (image[40] as number)
-    else at = endOf(image, start)
-    parts.push(image.toString('latin1', start, at))
+    if (start === 0) at = 41 + 8 * (snapshot[40] as number)
+    else at = endOf(snapshot, start)
+    parts.push(snapshot.toString('latin1', start, at))
   }
   return parts.sort()
 }
 
-function endOf(image: Buffer, start: number): number {
-  const kind = start + 1 + (image[start] as number)
-  if (image[kind] === 0) return kind + 9
+function endOf(snapshot: Buffer, start: number): number {
+  const kind = start + 1 + (snapshot[start] as number)
+  if (snapshot[kind] === 0) return kind + 9
   let at = kind + 21
-  for (let left = image.readUInt32LE(kind + 17); left > 0; left--) {
-    const length = image.readUInt32LE(at + 8)
+  for (let left = snapshot.readUInt32LE(kind + 17); left > 0; left--) {
+    const length = snapshot.readUInt32LE(at + 8)
     at += 12 + (length === GONE_LENGTH ? 0 : length)
   }
   return at

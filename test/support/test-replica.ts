@@ -87,7 +87,7 @@ export class TestReplica {
       readBatch: options.memory === true ? null : (number, index) => this.#readBatch(number, index),
     })
     if (checkpoint !== undefined) {
-      for (const part of decodeCoreSnapshot(checkpoint.image, members(options.replicas))) this.core.restore(part)
+      for (const part of decodeCoreSnapshot(checkpoint.snapshot, members(options.replicas))) this.core.restore(part)
       this.#executeReplayed()
     }
     const from = checkpoint?.number ?? 0
@@ -117,15 +117,15 @@ export class TestReplica {
 
   /** Takes a checkpoint, as of now. It is written later, in slices, when {@link write} is called. */
   checkpoint(): { write(): void } {
-    const image = this.core.snapshot()
+    const snapshot = this.core.snapshot()
     const [number, executed] = [this.#journal.length, [...this.executed]]
     return {
       write: () =>
         this.#checkpoints.unshift({
           number,
           executed,
-          head: image.head,
-          image: [...encodeCoreSnapshot(image, OWN_CLUSTER_VERSION)],
+          head: snapshot.head,
+          snapshot: [...encodeCoreSnapshot(snapshot, OWN_CLUSTER_VERSION)],
         }),
     }
   }
@@ -134,7 +134,7 @@ export class TestReplica {
   beginAfter(executed: Vector): void {
     const head = { epoch: 0, slot: executed[this.id] as number, floor: executed, dropped: executed, executed }
     const part = { kind: 'head', head: { ...emptySnapshotHead(0, executed.length), ...head } } as const
-    const image = {
+    const snapshot = {
       head: part.head,
       release: () => {},
       *parts() {
@@ -143,23 +143,23 @@ export class TestReplica {
     }
     this.#journal = []
     this.#checkpoints = [
-      { number: 0, executed: [], head: part.head, image: [...encodeCoreSnapshot(image, OWN_CLUSTER_VERSION)] },
+      { number: 0, executed: [], head: part.head, snapshot: [...encodeCoreSnapshot(snapshot, OWN_CLUSTER_VERSION)] },
     ]
     this.start()
   }
 
   /** What a peer gets of it: a checkpoint as of now. */
-  image(): PeerImage {
-    const image = this.core.snapshot()
+  snapshot(): PeerSnapshot {
+    const snapshot = this.core.snapshot()
     return {
-      head: image.head,
+      head: snapshot.head,
       executed: [...this.executed],
-      chunks: [...encodeCoreSnapshot(image, OWN_CLUSTER_VERSION)],
+      chunks: [...encodeCoreSnapshot(snapshot, OWN_CLUSTER_VERSION)],
     }
   }
 
   /** Whether it contains what has executed here. */
-  mayInstall({ head }: PeerImage): boolean {
+  mayInstall({ head }: PeerSnapshot): boolean {
     const { executed } = this.core
     const here = executedOf(
       executed.vector,
@@ -168,12 +168,12 @@ export class TestReplica {
     return contains(executedOf(head.executed, head.beyond), here)
   }
 
-  install(giver: TestReplica): InstallResult {
-    return this.installImage(giver.image())
+  install(sender: TestReplica): InstallResult {
+    return this.installSnapshot(sender.snapshot())
   }
 
   /** Replaces what it has executed, as the driver does with the state. */
-  installImage({ chunks, executed }: PeerImage): InstallResult {
+  installSnapshot({ chunks, executed }: PeerSnapshot): InstallResult {
     const installed = this.core.install(decodeCoreSnapshot(chunks, members(this.cluster.options.replicas)))
     this.executed = [...executed]
     this.flush()
@@ -223,7 +223,7 @@ export class TestReplica {
     for (const { to, message } of effects.messages) this.cluster.send({ from: this.id, to, message })
     for (const instance of effects.commits) this.#commit(instance)
     for (const instance of effects.rejected) this.cluster.onRejected(this, instance)
-    for (const read of effects.reads) this.#answer(read as TestRead)
+    for (const read of effects.reads) this.#completeRead(read as TestRead)
     const executed = this.#execute()
     this.cluster.watch?.stepped(this)
     if (effects.records.length > 0 && this.cluster.options.autoSync !== false && !this.doomed) this.sync()
@@ -261,7 +261,7 @@ export class TestReplica {
     return [...this.cluster.executed].flatMap(([name, its]) => (interferes(footprint, its) ? [name] : []))
   }
 
-  #answer(read: TestRead): void {
+  #completeRead(read: TestRead): void {
     if (read.done) throw new Error(`Reads: ${read.key} is answered twice`)
     read.done = true
     const missing = read.mustSee.filter((name) => !this.executed.includes(name))
@@ -317,7 +317,7 @@ export class TestReplica {
 }
 
 /** What a peer gets of a replica. */
-export interface PeerImage {
+export interface PeerSnapshot {
   readonly head: SnapshotHead
   readonly executed: readonly string[]
   readonly chunks: readonly Uint8Array[]
@@ -327,7 +327,7 @@ interface Checkpoint {
   readonly head: SnapshotHead
   /** It contains the journal up to this value. */
   readonly number: number
-  readonly image: readonly Uint8Array[]
+  readonly snapshot: readonly Uint8Array[]
   /** What stands for the state of a machine. */
   readonly executed: readonly string[]
 }

@@ -81,8 +81,8 @@ class Counting {
     for (let at = 0; !this.#isOver; await pause(5)) {
       const headers = { 'Epaxos-Session': 'upgrade/http', 'Epaxos-Request': String(this.count + 1) }
       const request = { method: 'PUT', headers, body: String(this.count + 1), signal: AbortSignal.timeout(3000) }
-      const answer = await fetch(`${cluster.url(at)}/kv/n%2Fhttp`, request).catch(() => null)
-      if (answer?.status === 204) this.count++
+      const response = await fetch(`${cluster.url(at)}/kv/n%2Fhttp`, request).catch(() => null)
+      if (response?.status === 204) this.count++
       else at = (at + 1) % cluster.ids.length
     }
   }
@@ -138,9 +138,9 @@ test('replicas get the next program one by one, some go back and forth, and then
       assert.match(await redis.send('attach', 'new', 'a'), /ATTACH needs format/)
       assert.is(await redis.send('eval', "return 'banana'", '0'), '$6\r\nbanana')
 
-      const risen = await upgrade()
-      assert.is(risen.code, 0, risen.stderr)
-      assert.match(risen.stdout, `The cluster has format ${NEXT_FORMAT}, in epoch 1.`)
+      const upgraded = await upgrade()
+      assert.is(upgraded.code, 0, upgraded.stderr)
+      assert.match(upgraded.stdout, `The cluster has format ${NEXT_FORMAT}, in epoch 1.`)
       await cluster.allReady()
       for (const { format } of await levels()) assert.is(format, NEXT_FORMAT)
       assert.is(await redis.send('attach', 'new', 'a'), ':1')
@@ -200,8 +200,8 @@ test('a rolling upgrade of a jsonMachine fails no call of a function that uses a
         cluster.start(id)
         await cluster.allReady()
       }
-      const risen = await runCli(['upgrade', '--url', cluster.url(0)])
-      assert.is(risen.code, 0, risen.stderr)
+      const upgraded = await runCli(['upgrade', '--url', cluster.url(0)])
+      assert.is(upgraded.code, 0, upgraded.stderr)
       await cluster.allReady()
       const before = calls.done + calls.failures.length
       await until('calls in the next epoch', async () => calls.done + calls.failures.length > before + 300)

@@ -4,7 +4,7 @@ import { OPENED_MARK } from '../../../src/consensus/execution/groups.ts'
 import { Status } from '../../../src/consensus/execution/results.ts'
 import { SessionTable } from '../../../src/consensus/execution/sessions.ts'
 import { freshSeed, Random } from '../../support/random.ts'
-import { imageOf, partsOf, restore } from '../../support/sessions.ts'
+import { partsOf, restore, snapshotOf } from '../../support/sessions.ts'
 import { throws } from '../../support/throws.ts'
 import { volume } from '../../support/volumes.ts'
 
@@ -50,7 +50,7 @@ test('holds the table as of its start, whatever changes while it is read', () =>
     const sessions = random.pick([3, 30, 1500])
     for (let i = random.below(4000); i > 0; i--) change(table, random, sessions)
     for (let snapshots = 1 + random.below(3); snapshots > 0; snapshots--) {
-      const expected = partsOf(imageOf(table))
+      const expected = partsOf(snapshotOf(table))
       const hash = table.hash()
       const snapshot = table.capture()
       const end = random.chance(0.2) ? random.below(3) : Number.POSITIVE_INFINITY
@@ -69,7 +69,7 @@ test('holds the table as of its start, whatever changes while it is read', () =>
       const restored = new SessionTable(limits)
       restore(restored, chunks)
       assert.is(restored.hash(), hash, message)
-      assert.equal(partsOf(imageOf(restored)), expected, message)
+      assert.equal(partsOf(snapshotOf(restored)), expected, message)
     }
     const restored = new SessionTable(limits)
     restore(restored, table.capture().chunks)
@@ -82,7 +82,7 @@ test('holds the table as of its start, whatever changes while it is read', () =>
 test('is unaffected when the table is replaced meanwhile', () => {
   const table = new SessionTable()
   for (let i = 0; i < 1000; i++) table.open(`s${i}`)?.enter(1, Uint8Array.of(i))
-  const expected = partsOf(imageOf(table))
+  const expected = partsOf(snapshotOf(table))
   const chunks = table.capture().chunks[Symbol.iterator]()
   const first = chunks.next().value as Uint8Array
   const other = new SessionTable()
@@ -92,7 +92,7 @@ test('is unaffected when the table is replaced meanwhile', () => {
   table.open('s1')?.enter(6, Uint8Array.of(6))
   const restored = new SessionTable()
   restore(restored, [first, ...{ [Symbol.iterator]: () => chunks }])
-  assert.equal(partsOf(imageOf(restored)), expected)
+  assert.equal(partsOf(snapshotOf(restored)), expected)
   restore(restored, snapshot.chunks)
   assert.is(restored.hash(), other.hash())
 })
@@ -100,7 +100,7 @@ test('is unaffected when the table is replaced meanwhile', () => {
 test('one that lacks a session, or has another result, is refused', () => {
   const table = new SessionTable()
   for (const id of ['a', 'b']) table.open(id)?.enter(1, Uint8Array.of(1, 2, 3))
-  const snapshot = imageOf(table)
+  const snapshot = snapshotOf(table)
   const changed = Buffer.from(snapshot)
   changed[snapshot.length - 1] = 9
   for (const corrupt of [changed, snapshot.subarray(0, -1), Buffer.concat([snapshot, Buffer.from([0])])]) {

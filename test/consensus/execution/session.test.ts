@@ -5,7 +5,7 @@ import { Status } from '../../../src/consensus/execution/results.ts'
 import { MAX_KEPT_BYTES, MAX_REQUEST_WINDOW, Session } from '../../../src/consensus/execution/session.ts'
 import { SessionTable } from '../../../src/consensus/execution/sessions.ts'
 import { freshSeed, Random } from '../../support/random.ts'
-import { imageOf, restore } from '../../support/sessions.ts'
+import { restore, snapshotOf } from '../../support/sessions.ts'
 import { throws } from '../../support/throws.ts'
 import { volume } from '../../support/volumes.ts'
 
@@ -122,7 +122,7 @@ test('equal tables have equal hashes and snapshots whatever the order of their s
   const other = fill(['ÿ', 'a', 'b'])
   assert.is(other.hash(), one.hash())
   const restored = new SessionTable()
-  restore(restored, [imageOf(one)])
+  restore(restored, [snapshotOf(one)])
   assert.is(restored.hash(), one.hash())
   assert.is(restored.open('gone'), null)
   assert.is(restored.open('a')?.classify(900_000, 0), Status.kept)
@@ -192,7 +192,7 @@ test('a corrupt snapshot is refused and changes nothing', () => {
   const table = new SessionTable()
   execute(table.open('a') as Session, 1, 0)
   const hash = table.hash()
-  const bytes = imageOf(table)
+  const bytes = snapshotOf(table)
   const twice = Buffer.concat([bytes, bytes.subarray(-14)])
   twice[8 + 4 + 2 + 1 + 8 + 8] = 2
   for (const corrupt of [bytes.subarray(0, -1), Buffer.concat([bytes, bytes]), twice]) {

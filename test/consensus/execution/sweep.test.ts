@@ -16,7 +16,7 @@ import { Sweeper } from '../../../src/consensus/node/clients/sweeper.ts'
 import { WriteLimits } from '../../../src/consensus/node/clients/write-limits.ts'
 import { KeyValueMachine } from '../../../src/store/key-value.ts'
 import { freshSeed, Random } from '../../support/random.ts'
-import { imageOf, partsOf, restore } from '../../support/sessions.ts'
+import { partsOf, restore, snapshotOf } from '../../support/sessions.ts'
 import { throws } from '../../support/throws.ts'
 import { volume } from '../../support/volumes.ts'
 import { quickestMs } from '../../support/waits.ts'
@@ -73,7 +73,7 @@ test('a sweep does not depend on the order in which sessions were added, and the
       const result = one.sweep(generation)
       assert.equal(result, other.sweep(generation), what)
       assert.is(one.hash(), other.hash(), what)
-      assert.equal(partsOf(imageOf(one)), partsOf(imageOf(other)), what)
+      assert.equal(partsOf(snapshotOf(one)), partsOf(snapshotOf(other)), what)
       const { resultsDropped = [], cut = [], expired = [] } = result ?? {}
       swept += resultsDropped.length + cut.length + expired.length
     }

@@ -83,11 +83,11 @@ test('a sender that cannot read its checkpoint is passed over, and corruption he
   const world = new World()
   const random = new Random(3)
   for (const sender of world.senders) await sender.take()
-  for (let i = 0; i < 40; i++) world.senders[0]?.disk.damage(random.next)
+  for (let i = 0; i < 40; i++) world.senders[0]?.disk.corrupt(random.next)
   let corrupt = false
   await world.until(() => {
     const { receivedBytes = 0 } = world.fetcher.progress ?? {}
-    if (receivedBytes > 0 && !corrupt) corrupt = world.disk.damageReceived(random.next)
+    if (receivedBytes > 0 && !corrupt) corrupt = world.disk.corruptReceived(random.next)
     return world.installed !== null
   })
   assert.ok(corrupt)

@@ -134,7 +134,7 @@ test('a corrupt checkpoint is not used: the replica stops with code corrupt and 
     await subject.take(1)
     await subject.member.close()
     let draws = 0
-    subject.checkpoints.damage(() => [round / 10, 0.9, 0.5][draws++ % 3] as number)
+    subject.checkpoints.corrupt(() => [round / 10, 0.9, 0.5][draws++ % 3] as number)
     const error = (await subject.restart().catch((error) => error)) as EpaxosError
     assert.is(error.code, 'corrupt')
     assert.match(error.message, /checkpoint .*corrupt.* reattach an intact disk of this replica/)
@@ -191,7 +191,7 @@ for (const makeMachine of [() => new KeyValueMachine(), restoredAtOnce]) {
       assert.not(subject.logged.includes('skipping corrupt checkpoint'))
       await subject.member.close()
       let draws = 0
-      subject.checkpoints.damage(() => [round / 10, 0.9, 0.5][draws++ % 3] as number)
+      subject.checkpoints.corrupt(() => [round / 10, 0.9, 0.5][draws++ % 3] as number)
       Object.assign(subject, { disk: whole })
       await subject.restart()
       assert.is(subject.state, state)

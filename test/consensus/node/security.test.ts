@@ -6,7 +6,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Security } from '../../../src/consensus/node/security.ts'
 import { Credentials } from '../../../src/consensus/tls/credentials.ts'
-import { TestAuthority, validFor } from '../../support/certificates.ts'
+import { TestCa, validFor } from '../../support/certificates.ts'
 import { rejects } from '../../support/throws.ts'
 import { until } from '../../support/until.ts'
 
@@ -24,7 +24,7 @@ function watched(tls: Credentials | null): { security: Security; logged: string[
 async function expiring(days: number, validityDays: number): Promise<Credentials> {
   const { notAfter } = validFor(days + 1)
   const notBefore = new Date(notAfter.getTime() - validityDays * DAY_MS)
-  const ca = await TestAuthority.make()
+  const ca = await TestCa.make()
   return Credentials.open(await ca.sign(['a'], { notBefore, notAfter }), 'a')
 }
 
@@ -53,7 +53,7 @@ test('with TLS there is no warning until the certificate expires soon, relative 
 })
 
 test('for a CA that was renewed with the same key, the copy that peers use counts', async () => {
-  const ca = await TestAuthority.make()
+  const ca = await TestCa.make()
   const { notAfter, ...from } = validFor(50)
   const own = await ca.sign(['a'], { ...from, notAfter })
   const expired = await ca.renewed({ ...from, notAfter: new Date(Date.now() - 1000) })
@@ -71,7 +71,7 @@ test('for a CA that was renewed with the same key, the copy that peers use count
 })
 
 test('invalid new files are a warning until they are valid', async () => {
-  const ca = await TestAuthority.make()
+  const ca = await TestCa.make()
   const folder = mkdtempSync(join(tmpdir(), 'epaxos-security-'))
   const cert = join(folder, 'cert')
   try {
@@ -98,7 +98,7 @@ test('invalid new files are a warning until they are valid', async () => {
 })
 
 test('a certificate whose key is unusable for TLS is refused like other invalid ones', async () => {
-  const files = await (await TestAuthority.make()).signKey('a', generateKeyPairSync('ec', { namedCurve: 'secp256k1' }))
+  const files = await (await TestCa.make()).signKey('a', generateKeyPairSync('ec', { namedCurve: 'secp256k1' }))
   await rejects(Credentials.open(files, 'a'), ['configuration', /^TLS handshake failed with this certificate/])
 })
 

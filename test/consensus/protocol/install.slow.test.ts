@@ -133,7 +133,7 @@ each('a second install waits for a checkpoint as well', (maker) => {
 
 each('a checkpoint with another outcome than the one known here stops the replica', (maker) => {
   const cluster = behind(maker)
-  const snapshot = cluster.replica(0).image()
+  const snapshot = cluster.replica(0).snapshot()
   const replica = cluster.replica(2)
   const wrong = {
     type: commit,
@@ -146,7 +146,7 @@ each('a checkpoint with another outcome than the one known here stops the replic
     batch: null,
   }
   replica.core.receive(1, wrong)
-  throws(() => replica.installImage(snapshot), /a different outcome/)
+  throws(() => replica.installSnapshot(snapshot), /a different outcome/)
 })
 
 each('a replica killed before its own checkpoint is complete rolls back, and installs again', (maker) => {
@@ -166,11 +166,11 @@ each('a replica killed before its own checkpoint is complete rolls back, and ins
 
 each('a checkpoint that lacks locally executed instances is never installed', (maker) => {
   const cluster = behind(maker)
-  const old = cluster.replica(1).image()
+  const old = cluster.replica(1).snapshot()
   cluster.replica(2).install(cluster.replica(0))
   cluster.replica(2).propose(batch('more', 'a'))
   cluster.run(() => cluster.replica(2).executed.includes('more'), 2000)
-  throws(() => cluster.replica(2).installImage(old), /contains what has executed here/)
+  throws(() => cluster.replica(2).installSnapshot(old), /contains what has executed here/)
 })
 
 each('a replica keeps its own promises and votes, and ignores those of the sender', (maker) => {
@@ -195,13 +195,13 @@ each('a replica keeps its own promises and votes, and ignores those of the sende
 each('what is committed here and not in the checkpoint executes again, in order', (maker) => {
   const cluster = behind(maker)
   const replica = cluster.replica(2)
-  const snapshot = cluster.replica(0).image()
+  const snapshot = cluster.replica(0).snapshot()
   // This instance depends on the missing ones, so it cannot execute here before the install.
   cluster.replica(1).propose(batch('after', 'a'))
   cluster.deliverAll()
   assert.ok(replica.core.instance(1, 1)?.committed)
   assert.equal(replica.executed, ['before'])
-  replica.installImage(snapshot)
+  replica.installSnapshot(snapshot)
   assert.equal(replica.executed, ['before', ...NAMES, 'after'])
   cluster.check()
 })
@@ -268,7 +268,7 @@ function someRun(random: Random, maker: EngineMaker): number {
   const replicas = random.pick([3, 5])
   const timing = { retryMs: 20, recoverMs: 30, lazyMs: random.pick([0, 30]) }
   const cluster = new Cluster({ replicas, makeEngine: maker.make, random: random.next, timing })
-  const snapshots: { from: number; snapshot: ReturnType<TestReplica['image']> }[] = []
+  const snapshots: { from: number; snapshot: ReturnType<TestReplica['snapshot']> }[] = []
   let installs = 0
   let [down, downSteps] = [-1, 0]
   for (let step = 0; step < 400; step++) {
@@ -282,11 +282,11 @@ function someRun(random: Random, maker: EngineMaker): number {
     } else if (choice < 0.34) {
       replica.checkpoint().write()
       replica.trim()
-    } else if (choice < 0.4) snapshots.push({ from: replica.id, snapshot: replica.image() })
+    } else if (choice < 0.4) snapshots.push({ from: replica.id, snapshot: replica.snapshot() })
     else if (choice < 0.46 && snapshots.length > 0) {
       const { from, snapshot } = random.pick(snapshots)
       if (from === replica.id || !replica.mayInstall(snapshot)) continue
-      replica.installImage(snapshot)
+      replica.installSnapshot(snapshot)
       installs++
     } else if (choice < 0.48 && replica.core.durably.isBlocked) {
       replica.checkpoint().write()
@@ -311,10 +311,10 @@ function someRun(random: Random, maker: EngineMaker): number {
   for (let round = 0; round < 40 && (round < 3 || !atRest()); round++) {
     pass(cluster, 300)
     for (const replica of cluster.replicas) {
-      const given = replica.core.peersWithCheckpoint.map((row) => cluster.replica(row).image())
+      const given = replica.core.peersWithCheckpoint.map((row) => cluster.replica(row).snapshot())
       const snapshot = given.find((snapshot) => replica.mayInstall(snapshot))
       if (snapshot === undefined) continue
-      replica.installImage(snapshot)
+      replica.installSnapshot(snapshot)
       replica.checkpoint().write()
       replica.settle()
       installs++

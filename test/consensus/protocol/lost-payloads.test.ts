@@ -40,10 +40,10 @@ function transferCheckpoints(cluster: Cluster): void {
   for (const receiver of cluster.replicas.filter(({ up }) => up)) {
     for (const sender of receiver.core.peersWithCheckpoint.map((id) => cluster.replica(id))) {
       if (!sender.up || receiver.core.lackingFrom(sender.id) === null) continue
-      const snapshot = sender.image()
+      const snapshot = sender.snapshot()
       if (!receiver.mayInstall(snapshot)) sender.core.refusedCheckpoint(receiver.id, true)
       else {
-        receiver.installImage(snapshot)
+        receiver.installSnapshot(snapshot)
         keepCheckpoint(receiver)
       }
     }

@@ -12,7 +12,7 @@ checkpointCompliance('memory', async () => {
     open: async () => disk.open(),
     count: () => disk.count,
     crash: async () => disk.crash(),
-    corruption: (random) => assert.ok(disk.damage(random.next)),
+    corruption: (random) => assert.ok(disk.corrupt(random.next)),
     breakDisk: (broken) => {
       disk.full = broken
     },

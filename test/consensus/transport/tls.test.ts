@@ -7,7 +7,7 @@ import { descriptorsForUnauthenticated } from '../../../src/consensus/system/lim
 import { Credentials, type TlsFiles } from '../../../src/consensus/tls/credentials.ts'
 import { MAX_UNAUTHENTICATED } from '../../../src/consensus/transport/listener.ts'
 import { WebSocketTransport } from '../../../src/consensus/transport/websocket.ts'
-import { TestAuthority, validFor } from '../../support/certificates.ts'
+import { TestCa, validFor } from '../../support/certificates.ts'
 import { freePorts, peersAt } from '../../support/ports.ts'
 import { until } from '../../support/until.ts'
 import { claimOf, identityOf, Observer } from './observer.ts'
@@ -16,8 +16,8 @@ import { RawPeer } from './raw-peer.ts'
 const test = suite('The port of the other replicas, with TLS')
 
 const secret = new TextEncoder().encode('known to replicas, and to clients')
-const ca = await TestAuthority.make()
-const other = await TestAuthority.make()
+const ca = await TestCa.make()
+const other = await TestCa.make()
 
 /** The credentials of replica 0, and of replica 2, at the host by which the members know it. */
 const own = await ca.sign(['127.0.0.1', 'replica-0'])

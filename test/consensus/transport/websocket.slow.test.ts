@@ -1,7 +1,7 @@
 import { Credentials } from '../../../src/consensus/tls/credentials.ts'
 import { type ChosenServer, secureServer } from '../../../src/consensus/transport/server.ts'
 import { WebSocketTransport } from '../../../src/consensus/transport/websocket.ts'
-import { TestAuthority } from '../../support/certificates.ts'
+import { TestCa } from '../../support/certificates.ts'
 import { memberAddress } from '../../support/members.ts'
 import { freePorts, peersAt } from '../../support/ports.ts'
 import { testServers } from '../../support/servers.ts'
@@ -13,7 +13,7 @@ for (const server of testServers) complianceSuite(`WebSocket (${server.kind})`, 
 
 const server = await secureServer()
 const hosts = Array.from({ length: PLACES }, (_, id) => memberAddress(id).replace(/:.*/, ''))
-const tls = await Credentials.open(await (await TestAuthority.make()).sign(['127.0.0.1', ...hosts]), '127.0.0.1')
+const tls = await Credentials.open(await (await TestCa.make()).sign(['127.0.0.1', ...hosts]), '127.0.0.1')
 complianceSuite('WebSocket with TLS', () => fabric(server, tls))
 
 async function fabric(server: ChosenServer, tls: Credentials | null = null): Promise<Fabric> {

@@ -55,8 +55,8 @@ test('replicas are killed and get a new release, on several versions of Node, an
     }
     isDone = true
     await Promise.all(loads)
-    const risen = await runCli(['upgrade', '--url', cluster.url(0)])
-    assert.is(risen.code, 0, risen.stderr)
+    const upgraded = await runCli(['upgrade', '--url', cluster.url(0)])
+    assert.is(upgraded.code, 0, upgraded.stderr)
     await cluster.allReady()
     const closed = await client.call('close', ACCOUNTS[0] as string, ACCOUNTS[1] as string)
     assert.ok(closed >= 0)

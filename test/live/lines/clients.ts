@@ -63,7 +63,7 @@ export class Clients {
   }
 
   /** Resolves when `count` commands are answered. */
-  answered(count: number): Promise<void> {
+  acknowledged(count: number): Promise<void> {
     return this.#until(`${count} commands are answered`, () => this.history.length >= count)
   }
 

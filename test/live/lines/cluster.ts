@@ -20,7 +20,7 @@ export class LineCluster {
   readonly #engines: Engines
   /** Null for a killed process. */
   readonly #processes: (LineProcess | null)[] = REPLICAS.map(() => null)
-  #answered = 0
+  #acknowledged = 0
   #closed = false
 
   /** Resolves when all accept proposals. */
@@ -73,7 +73,7 @@ export class LineCluster {
     const replica = this.#processes[id]
     if (this.#closed || replica?.ended) throw new Error(`replica ${id} has ended`)
     const number = (await replica?.propose(proposal)) ?? null
-    if (number !== null) this.#answered++
+    if (number !== null) this.#acknowledged++
     return number
   }
 
@@ -87,14 +87,14 @@ export class LineCluster {
     return until('all replicas have executed the same', async () => {
       const reports = await this.reports()
       const isEqual = reports.every(({ stateHash }) => stateHash === reports[0]?.stateHash)
-      return isEqual && reports.every(({ lines }) => lines >= this.#answered)
+      return isEqual && reports.every(({ lines }) => lines >= this.#acknowledged)
     })
   }
 
   /** What each replica has executed; for a killed one, up to its end. */
   transcripts(): Transcript[] {
     return REPLICAS.map((id) => ({
-      isWhole: this.#processes[id] !== null,
+      isComplete: this.#processes[id] !== null,
       lines: readFileSync(this.#transcript(id), 'utf8').split('\n').slice(0, -1),
     }))
   }

@@ -13,11 +13,11 @@ const HISTORY: readonly LineOperation[] = [
 const GOOD = whole('a one', 'a two', 'b one', 'a three')
 
 function whole(...lines: string[]): Transcript {
-  return { lines, isWhole: true }
+  return { lines, isComplete: true }
 }
 
 function killed(...lines: string[]): Transcript {
-  return { lines, isWhole: false }
+  return { lines, isComplete: false }
 }
 
 test('lines of one key in the order of their answers are right, whatever the order of keys', () => {
@@ -42,12 +42,12 @@ test('an order that differs, a line that lacks, one that is there twice and one 
 })
 
 test('answers in an order that time forbids, two equal ones and one that is out of range are found', () => {
-  const answers = (...numbers: number[]) =>
+  const responses = (...numbers: number[]) =>
     HISTORY.map((operation, i) => ({ ...operation, output: numbers[i] as number }))
   const late = whole('a three', 'a one', 'a two', 'b one')
-  assert.match(faultsOf([late, late, late], answers(2, 3, 1, 1)).join(), /cannot be placed/)
-  assert.match(faultsOf([GOOD, GOOD, GOOD], answers(1, 2, 1, 2)).join(), /cannot be placed/)
-  assert.match(faultsOf([GOOD, GOOD, GOOD], answers(1, 2, 1, 4)).join(), /cannot be placed/)
+  assert.match(faultsOf([late, late, late], responses(2, 3, 1, 1)).join(), /cannot be placed/)
+  assert.match(faultsOf([GOOD, GOOD, GOOD], responses(1, 2, 1, 2)).join(), /cannot be placed/)
+  assert.match(faultsOf([GOOD, GOOD, GOOD], responses(1, 2, 1, 4)).join(), /cannot be placed/)
 })
 
 test.run()

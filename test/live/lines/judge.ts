@@ -5,7 +5,7 @@ import { keyOf } from './machine.ts'
 export interface Transcript {
   readonly lines: readonly string[]
   /** It contains everything that was done; otherwise the replica was killed before the end. */
-  readonly isWhole: boolean
+  readonly isComplete: boolean
 }
 
 /** A line, and its number among the lines of its key. */
@@ -25,16 +25,16 @@ export const lineModel: Model<string, number, number> = {
  * executed. The lines of a key have one order, at each replica and in the answers. The history is linearizable.
  */
 export function faultsOf(transcripts: readonly Transcript[], history: readonly LineOperation[]): string[] {
-  const answered = ordersOf(
+  const acknowledged = ordersOf(
     [...history].sort((a, b) => (a.output as number) - (b.output as number)).map(({ input }) => input),
   )
-  const faults = transcripts.flatMap(({ lines, isWhole }, replica) => {
+  const faults = transcripts.flatMap(({ lines, isComplete }, replica) => {
     const orders = ordersOf(lines)
-    const keys = new Set([...answered.keys(), ...orders.keys()])
+    const keys = new Set([...acknowledged.keys(), ...orders.keys()])
     return [...keys].flatMap((key) => {
-      const [answers, executed] = [answered.get(key) ?? [], orders.get(key) ?? []]
+      const [responses, executed] = [acknowledged.get(key) ?? [], orders.get(key) ?? []]
       // A killed replica must have executed a prefix of it.
-      const expected = isWhole ? answers : answers.slice(0, executed.length)
+      const expected = isComplete ? responses : responses.slice(0, executed.length)
       const at = firstDifference(expected, executed)
       if (at === null) return []
       return [`replica ${replica}, ${key}, line ${at + 1}: "${executed[at] ?? ''}", answered "${expected[at] ?? ''}"`]

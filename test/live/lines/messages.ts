@@ -1,5 +1,5 @@
 /** What the tests ask the process of a replica; each question is answered once. */
-export type Question = { readonly id: number } & (
+export type LineRequest = { readonly id: number } & (
   | ({ readonly type: 'propose' } & Proposal)
   | { readonly type: 'report' }
 )
@@ -19,7 +19,7 @@ export interface Report {
   readonly counts: { readonly fast: number; readonly slow: number; readonly recovered: number; readonly cycles: number }
 }
 
-export type Answer =
+export type LineResponse =
   | { readonly type: 'ready' }
   /** The number of the line among those of its key; null if the request must be repeated. */
   | { readonly type: 'proposed'; readonly id: number; readonly number: number | null }

@@ -1,7 +1,7 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 import { programLine } from '../../support/program.ts'
-import type { Answer, Proposal, Question, Report } from './messages.ts'
+import type { LineRequest, LineResponse, Proposal, Report } from './messages.ts'
 
 const PROGRAM = await programLine(fileURLToPath(new URL('replica.ts', import.meta.url)))
 
@@ -14,7 +14,7 @@ export class LineProcess {
   ended = false
   readonly #child: ChildProcess
   /** Questions without an answer yet, by number; null says that the process has ended. */
-  readonly #open = new Map<number, (answer: Answer | null) => void>()
+  readonly #open = new Map<number, (response: LineResponse | null) => void>()
   #asked = 0
 
   constructor(args: readonly string[]) {
@@ -22,9 +22,9 @@ export class LineProcess {
       stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
     })
     this.ready = new Promise((resolve, reject) => {
-      this.#child.on('message', (answer: Answer) => {
-        if (answer.type === 'ready') resolve()
-        else this.#settle(answer.id, answer)
+      this.#child.on('message', (response: LineResponse) => {
+        if (response.type === 'ready') resolve()
+        else this.#settle(response.id, response)
       })
       // A message to a killed process fails for a short time; its end is reported elsewhere.
       this.#child.on('error', reject)
@@ -39,14 +39,14 @@ export class LineProcess {
 
   /** The number of the line among those of its key; null if it is unknown. */
   async propose(proposal: Proposal): Promise<number | null> {
-    const answer = await this.#ask({ type: 'propose', ...proposal })
-    return answer?.type === 'proposed' ? answer.number : null
+    const response = await this.#ask({ type: 'propose', ...proposal })
+    return response?.type === 'proposed' ? response.number : null
   }
 
   async report(): Promise<Report> {
-    const answer = await this.#ask({ type: 'report' })
-    if (answer?.type !== 'report') throw new Error('a replica has ended')
-    return answer
+    const response = await this.#ask({ type: 'report' })
+    if (response?.type !== 'report') throw new Error('a replica has ended')
+    return response
   }
 
   /** kill -9; resolves when the process is gone. */
@@ -57,17 +57,17 @@ export class LineProcess {
     await gone
   }
 
-  #ask(question: Unnumbered<Question>): Promise<Answer | null> {
+  #ask(request: Unnumbered<LineRequest>): Promise<LineResponse | null> {
     return new Promise((resolve) => {
       if (!this.#child.connected) return resolve(null)
       const id = ++this.#asked
       this.#open.set(id, resolve)
-      this.#child.send({ id, ...question }, () => {})
+      this.#child.send({ id, ...request }, () => {})
     })
   }
 
-  #settle(id: number, answer: Answer | null): void {
-    this.#open.get(id)?.(answer)
+  #settle(id: number, response: LineResponse | null): void {
+    this.#open.get(id)?.(response)
     this.#open.delete(id)
   }
 }

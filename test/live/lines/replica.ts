@@ -10,7 +10,7 @@ import { CommandError, ErrorCode } from '../../../src/consensus/errors.ts'
 import type { EngineKind } from '../../../src/consensus/node/requests.ts'
 import { Replica } from '../../../src/store/replica.ts'
 import { LineMachine } from './machine.ts'
-import type { Answer, Proposal, Question } from './messages.ts'
+import type { LineRequest, LineResponse, Proposal } from './messages.ts'
 
 const text = { type: 'string', default: '' } as const
 const { values } = parseArgs({ options: { id: text, peers: text, data: text, transcript: text, engine: text } })
@@ -26,16 +26,16 @@ const replica = await Replica.open({
     throw error
   },
 })
-process.on('message', (question: Question) => void answer(question))
+process.on('message', (request: LineRequest) => void respond(request))
 process.once('disconnect', () => process.exit())
 while (replica.notReady !== null) await pause(5)
-say({ type: 'ready' })
+send({ type: 'ready' })
 
-async function answer(question: Question): Promise<void> {
-  const { type, id } = question
-  if (type === 'propose') return say({ type: 'proposed', id, number: await propose(question) })
+async function respond(request: LineRequest): Promise<void> {
+  const { type, id } = request
+  if (type === 'propose') return send({ type: 'proposed', id, number: await propose(request) })
   const { stateHash, counts } = replica.status()
-  say({ type: 'report', id, lines: machine.lines, stateHash, counts })
+  send({ type: 'report', id, lines: machine.lines, stateHash, counts })
 }
 
 async function propose({ session, number, line }: Proposal): Promise<number | null> {
@@ -49,6 +49,6 @@ async function propose({ session, number, line }: Proposal): Promise<number | nu
   }
 }
 
-function say(message: Answer): void {
+function send(message: LineResponse): void {
   if (process.connected) process.send?.(message)
 }

@@ -14,7 +14,7 @@ import { type ClientServer, serveClients } from '../../../src/server/http/server
 import { type RedisServer, serveRedis } from '../../../src/server/redis/index.ts'
 import { KeyValueStore } from '../../../src/server/redis/store.ts'
 import { Replica } from '../../../src/store/replica.ts'
-import { TestAuthority, validFor } from '../../support/certificates.ts'
+import { TestCa, validFor } from '../../support/certificates.ts'
 import { freePorts } from '../../support/ports.ts'
 import { rejects } from '../../support/throws.ts'
 import { until } from '../../support/until.ts'
@@ -25,7 +25,7 @@ const MAX_CONNECTIONS = 20
 
 const folder = mkdtempSync(join(tmpdir(), 'epaxos-tls-'))
 const paths: TlsFiles = { cert: join(folder, 'cert'), key: join(folder, 'key'), ca: join(folder, 'ca') }
-const authority = await TestAuthority.make()
+const authority = await TestCa.make()
 const { ca } = authority
 
 let replica: Replica
@@ -108,7 +108,7 @@ test('neither port takes a client without TLS, or with TLS 1.0 or 1.1', async ()
 
 test('a client sends nothing to a server with another CA or name, nor to a URL without TLS', async () => {
   const url = `wss://127.0.0.1:${http.port}`
-  const other = await TestAuthority.make()
+  const other = await TestCa.make()
   await rejects(connect(url), ['unreachable', /--tls-ca, or tls\.ca/])
   await rejects(connect(url, { tls: { ca: other.ca } }), ['unreachable', /--tls-ca, or tls\.ca/])
   await rejects(connect(url.replace('127.0.0.1', 'localhost'), { tls: { ca } }), ['unreachable', /altnames/])
@@ -146,7 +146,7 @@ test('a new certificate applies to new connections, and open ones continue; a ba
   const bad: readonly (readonly [TlsFiles, RegExp])[] = [
     [{ ...good, cert: 'no certificate' }, /invalid certificate: .* is not in PEM format/],
     [{ ...good, key: (await authority.sign(['127.0.0.1'])).key }, /failed to load the certificate and key/],
-    [{ ...good, ca: (await TestAuthority.make()).ca }, /not signed by the given CA/],
+    [{ ...good, ca: (await TestCa.make()).ca }, /not signed by the given CA/],
     [await authority.sign(['elsewhere']), /is valid for DNS:elsewhere/],
     [await authority.sign(['127.0.0.1'], { usages: ['server'] }), /does not allow client authentication/],
     [await authority.sign(['127.0.0.1'], { ...validFor(1), notAfter }), /expired/],

@@ -13,16 +13,16 @@ import { SteadyLoad } from './steady-load.ts'
 
 const STATE_MIB = Number(process.env.BENCH_MIB ?? 64)
 const RATE = Number(process.env.BENCH_RATE ?? 100)
-const RENEWALS = Number(process.env.BENCH_RENEWALS ?? 20)
+const ROLLOVERS = Number(process.env.BENCH_RENEWALS ?? 20)
 const LIMIT_MIB = 16
 const MIB = 2 ** 20
 const KEYS = 500
 const VALUE_BYTES = 16_000
-const AWAY = 2
-const LOOK_MS = 200
+const DOWN = 2
+const POLL_MS = 200
 
 const subject = await startReplicas({ backlogLimitBytes: LIMIT_MIB * MIB })
-const staying = subject.urls.slice(0, AWAY)
+const staying = subject.urls.slice(0, DOWN)
 let longestMs = 0
 let puts = 0
 let isOver = false
@@ -36,22 +36,22 @@ try {
   await pause(2000)
   console.log('                     s  renewals  held MiB  memory MiB  longest put ms  puts')
   await phase('all are there', async () => await pause(10_000))
-  await subject.kill(AWAY)
-  for (let renewals = 0; renewals < RENEWALS; ) {
-    const next = Math.min(renewals + 5, RENEWALS)
+  await subject.kill(DOWN)
+  for (let rollovers = 0; rollovers < ROLLOVERS; ) {
+    const next = Math.min(rollovers + 5, ROLLOVERS)
     await phase('one is away', async () => {
-      while (renewals < next) {
-        await pause(LOOK_MS)
-        renewals = (await statusAt(staying[0] as string)).rollovers
+      while (rollovers < next) {
+        await pause(POLL_MS)
+        rollovers = (await statusAt(staying[0] as string)).rollovers
       }
     })
   }
-  await phase('it comes back', async () => void (await subject.start(AWAY)))
+  await phase('it comes back', async () => void (await subject.start(DOWN)))
   await phase('all are there', async () => await pause(10_000))
   isOver = true
   await Promise.all([...quiet, ...loads.map((load) => load.stop())])
-  const { members } = (await (await fetch(`${subject.urls[AWAY]}/members`)).json()) as Members
-  const { id, epoch } = await statusAt(subject.urls[AWAY] as string)
+  const { members } = (await (await fetch(`${subject.urls[DOWN]}/members`)).json()) as Members
+  const { id, epoch } = await statusAt(subject.urls[DOWN] as string)
   console.log(`members ${members.map((member) => member.id)} in epoch ${epoch}; the one that was away is ${id}`)
   await Promise.all(clients.map((client) => client.close()))
 } finally {
@@ -61,24 +61,24 @@ process.exit(0)
 
 /** Prints what happened meanwhile, and the most that was seen at any replica. */
 async function phase(name: string, what: () => Promise<void>): Promise<void> {
-  let [held, memory, isLast] = [0, 0, false]
+  let [backlog, memory, isLast] = [0, 0, false]
   ;[longestMs, puts] = [0, 0]
   const startedAt = performance.now()
   const looks = (async () => {
     while (!isLast) {
-      await pause(LOOK_MS)
-      const sizes = await Promise.all(staying.map(heldAt))
-      held = Math.max(held, ...sizes)
-      memory = Math.max(memory, ...subject.pids().slice(0, AWAY).map(memoryOf))
+      await pause(POLL_MS)
+      const sizes = await Promise.all(staying.map(backlogAt))
+      backlog = Math.max(backlog, ...sizes)
+      memory = Math.max(memory, ...subject.pids().slice(0, DOWN).map(memoryOf))
     }
   })()
   await what()
   isLast = true
   await looks
-  const { rollovers: renewals } = await statusAt(staying[0] as string)
+  const { rollovers } = await statusAt(staying[0] as string)
   const seconds = (performance.now() - startedAt) / 1000
-  const numbers = [seconds, renewals, held / MIB, memory / MIB, longestMs, puts]
-  console.log(name.padEnd(16), ...numbers.map((number) => number.toFixed(number < 100 ? 1 : 0).padStart(8)))
+  const metrics = [seconds, rollovers, backlog / MIB, memory / MIB, longestMs, puts]
+  console.log(name.padEnd(16), ...metrics.map((number) => number.toFixed(number < 100 ? 1 : 0).padStart(8)))
 }
 
 async function putOn(client: Awaited<ReturnType<typeof connect>>, key: string): Promise<void> {
@@ -96,7 +96,7 @@ async function statusAt(url: string): Promise<Status> {
   return (await (await fetch(`${url}/status`)).json()) as Status
 }
 
-async function heldAt(url: string): Promise<number> {
+async function backlogAt(url: string): Promise<number> {
   return Number(/^epaxos_backlog_bytes (.*)$/m.exec(await (await fetch(`${url}/metrics`)).text())?.[1])
 }
 

@@ -10,7 +10,7 @@ const WRITES = 50
 /** A wrong replica would have answered by then. */
 const WRONG_MS = 1500
 
-async function nothingIsAnswered(...all: HandStarted[]): Promise<void> {
+async function assertNothingIsServed(...all: HandStarted[]): Promise<void> {
   for (const one of all) {
     for (let i = 0; i < WRITES; i++) assert.is(await one.put(`k${i}`, 'v'), 503)
     assert.is(await one.get('k0'), 503)
@@ -21,7 +21,7 @@ test('two of three that lose a disk before the third has met all answer nothing,
   ByHand.use(3, async (cluster) => {
     const first = [await cluster.start(0), await cluster.start(1)]
     for (const one of first) await one.notReady(/^bootstrap: waiting for replica \d \(127\.0\.0\.1:\d+\), replica 2 /)
-    await nothingIsAnswered(...first)
+    await assertNothingIsServed(...first)
     await Promise.all(first.map(({ cli }) => cli.kill()))
     cluster.empty('0')
 
@@ -29,7 +29,7 @@ test('two of three that lose a disk before the third has met all answer nothing,
     await pause(WRONG_MS)
     await empty.notReady(/bootstrap: waiting for .*replica 1 /)
     await third.notReady(/bootstrap: waiting for .*replica 1 /)
-    await nothingIsAnswered(empty, third)
+    await assertNothingIsServed(empty, third)
     assert.is((await third.status()).clusterId, null)
 
     const second = await cluster.start(1)
@@ -37,7 +37,7 @@ test('two of three that lose a disk before the third has met all answer nothing,
       /bootstrap: .*; refused by replica 1 \(.*\): this id is registered with a different data directory/,
     )
     await pause(WRONG_MS)
-    await nothingIsAnswered(empty, second, third)
+    await assertNothingIsServed(empty, second, third)
     assert.ok(third.cli.stderr.includes('bootstrap: waiting for'), 'the log says it, too')
 
     // Nothing was ever answered: all begin again.
