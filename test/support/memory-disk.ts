@@ -286,7 +286,7 @@ class MemoryJournal implements Journal {
     const values = this.#pending.slice(0, upTo - this.#durable.last)
     if (this.#owner.failing(values.reduce((sum, { length }) => sum + length, 0))) {
       this.#state = 'failed'
-      this.#onFailed(new EpaxosError(ErrorCode.storage, 'The journal cannot be written: the memory disk fails'))
+      this.#onFailed(new EpaxosError(ErrorCode.storage, 'failed to write the journal: the memory disk fails'))
     } else {
       this.#pending.splice(0, values.length)
       for (const value of values) {

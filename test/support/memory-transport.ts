@@ -137,7 +137,7 @@ export class MemoryTransport implements Transport, LinkEnds, NetworkEnd {
     if (this.#handlers === null || this.#closed) throw new EpaxosError('closed', 'the transport is not running')
     const from = announcedId(this.#identity, id)
     const { options } = this.#network
-    const unreachable = (why: string) => new EpaxosError('unreachable', `no replica answers at ${address}: ${why}`)
+    const unreachable = (why: string) => new EpaxosError('unreachable', `no replica responded at ${address}: ${why}`)
     return await new Promise<Claim>((resolve, reject) => {
       const end = (error: EpaxosError): void => {
         this.#probes.delete(end)
@@ -147,7 +147,7 @@ export class MemoryTransport implements Transport, LinkEnds, NetworkEnd {
       const ends = { arrived: () => {}, lost: () => end(unreachable('the link broke')) }
       const link = new MemoryLink(from, id, options, ends, () => this.#network.cutBetween(from, id) === 'silent')
       this.#probes.add(end)
-      options.schedule(SILENCE_MS, () => end(unreachable(`no answer within ${SILENCE_MS} ms`)))
+      options.schedule(SILENCE_MS, () => end(unreachable(`timed out after ${SILENCE_MS} ms`)))
       this.#reach(link, address, (response) => {
         if (response === null) return end(unreachable('the connection closed during the handshake'))
         if ('refusal' in response) return end(probeError(address, 'refused this replica', response.refusal))

@@ -57,7 +57,7 @@ export interface IdentityFile extends Owner {
   readonly incarnation: string
   /** The digest of the backup that the directory was restored from, in hexadecimal; absent if it started empty. */
   readonly origin?: string
-  /** The cluster version of epoch 0, if the directory has been upgraded since. */
+  /** The cluster version of epoch 0, if the directory has been upgraded since. The key name is stored on disk. */
   readonly level?: ClusterVersion
 }
 
@@ -342,7 +342,8 @@ function compare(path: string, identity: IdentityFile, owner: Owner): void {
   if (!supports(known, needed)) {
     throw foreign(
       path,
-      `needs a newer version: it requires ${clusterVersionText(needed)}, but this binary supports only ${clusterVersionText(known)}`,
+      `needs a newer version: it requires ${clusterVersionText(needed)}, ` +
+        `but this binary supports only ${clusterVersionText(known)}`,
     )
   }
   refuseOld(path, identity.formatVersion)

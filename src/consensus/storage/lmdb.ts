@@ -45,8 +45,9 @@ interface Stats {
  * Each entry stores the total bytes of all values before it in LMDB's version field, so {@link bytes} is known at the
  * start without reading the journal.
  *
- * A transaction waits until there is space for it ({@link assertFreeSpace}). Any failure is fatal to the journal, even if
- * another process took the space first or a quota is exceeded. LMDB itself does not prevent two processes from writing.
+ * A transaction waits until there is space for it ({@link assertFreeSpace}). Any failure is fatal to the journal, even
+ * if another process took the space first or a quota is exceeded. LMDB itself does not prevent two processes from
+ * writing.
  */
 export class LmdbJournal extends DiskJournal {
   readonly kind = 'lmdb'

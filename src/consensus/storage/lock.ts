@@ -98,7 +98,8 @@ async function acquireIn(lockDirectory: string, path: string): Promise<Server> {
     if (holder === 'alive')
       throw new EpaxosError(
         ErrorCode.locked,
-        `${path} is in use by another process, or by another replica in this process: stop it, or choose another directory`,
+        `${path} is in use by another process, or by another replica in this process: ` +
+          'stop it, or choose another directory',
       )
     const server = holder === 'dead' ? await takeOver(lockDirectory, current) : null
     if (server) return server

@@ -128,7 +128,7 @@ test('vectors beyond their limit are refused, however large the frame is', () =>
   const counter = many.length - 8 - 4 * MAX_FOOTPRINT_WORDS
   assert.is(view.getUint32(counter, true), MAX_FOOTPRINT_WORDS)
   view.setUint32(counter, MAX_FOOTPRINT_WORDS + 1, true)
-  throws(() => decodeFrame(many, members(1), () => {}), ['malformed', /footprint: .* more than/])
+  throws(() => decodeFrame(many, members(1), () => {}), ['malformed', /footprint: .* exceed the limit/])
 })
 
 test.run()

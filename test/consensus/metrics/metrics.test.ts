@@ -155,7 +155,7 @@ test('the metrics match GET /status', async () => {
   assert.is(valueIn(families, 'epaxos_peer_up', { peer: '0' }), undefined)
 })
 
-test('an absent value has no sample, because 0 would trigger an alert: a certificate, the disk of a learner', async () => {
+test('an absent value has no sample, as 0 would trigger an alert: a certificate, the disk of a learner', async () => {
   assert.is(valueIn(await scrape(), 'epaxos_certificate_expiry_timestamp_seconds'), undefined)
   const info = { id: '', cluster: '', version: '', format: '', durability: '', engine: '', server: '' }
   const numbers = { ...replicas.replica(0).metrics(), connections: 0, clientLinks: 0, clientsDropped: 0 }
@@ -174,8 +174,8 @@ test('the status keeps its fields', async () => {
   const names =
     'certificateUntil,cluster,clusterId,clusterVersion,committed,durability,engine,epoch,executed,format,' +
     'id,journalBytes,journalFileBytes,journalWriteMs,' +
-    'oldestUncommittedMs,ready,reason,replayMs,replicas,rollovers,roundTripMs,' +
-    'server,stateHash,time,version,warnings'
+    'oldestUncommittedMs,ready,reason,replayMs,replicas,' +
+    'rollovers,roundTripMs,server,stateHash,time,version,warnings'
   assert.equal(Object.keys(others).sort(), names.split(','))
   for (const count of [...Object.values(counts), ...Object.values(sessions)]) assert.type(count, 'number')
 })

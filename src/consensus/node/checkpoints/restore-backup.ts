@@ -75,7 +75,8 @@ export async function restoreBackup(options: RestoreBackupOptions): Promise<Rest
     if (!supports(clusterVersion, written)) {
       throw new EpaxosError(
         ErrorCode.wrongFormat,
-        `the backup requires ${clusterVersionText(written)}, but this binary supports only ${clusterVersionText(clusterVersion)}`,
+        `the backup requires ${clusterVersionText(written)}, ` +
+          `but this binary supports only ${clusterVersionText(clusterVersion)}`,
       )
     }
     const members = initialMembership(addresses, { clusterVersion })

@@ -185,7 +185,8 @@ function checkHeader({ header }: CheckpointReader, identity: MemberIdentity): vo
   const { cluster, id } = identity
   const [known, clusterVersion] = [knownTo(identity), clusterVersionOf(header)]
   if (!supports(known, clusterVersion)) {
-    const versions = `it uses ${clusterVersionText(clusterVersion)}, but this binary supports ${clusterVersionText(known)}`
+    const [used, supported] = [clusterVersion, known].map(clusterVersionText)
+    const versions = `it uses ${used}, but this binary supports ${supported}`
     throw new EpaxosError(ErrorCode.outdated, `the checkpoint needs a newer version: ${versions}`)
   }
   if (header.cluster === cluster && header.id === id) return
