@@ -48,8 +48,8 @@ export class Diagnostics {
 
   constructor(replica: StoreRequests) {
     this.#replica = replica
-    this.#peers = new PeerQueries(replica, (question) =>
-      (question as { what?: unknown } | null)?.what === STATUS ? shownStatus(replica) : accountFor(replica, question),
+    this.#peers = new PeerQueries(replica, (query) =>
+      (query as { what?: unknown } | null)?.what === STATUS ? shownStatus(replica) : accountFor(replica, query),
     )
   }
 
@@ -75,13 +75,13 @@ export class Diagnostics {
   }
 
   /** Never rejects. */
-  async histories(reply: HttpReply, asked: InstancesRequest): Promise<void> {
+  async histories(reply: HttpReply, lastQueryId: InstancesRequest): Promise<void> {
     const rows = this.#replica.members().members.length
-    if ('row' in asked && asked.row >= rows)
-      return reply.refuse(ErrorCode.malformed, `invalid row: must be from 0 to ${rows - 1}, got ${asked.row}`)
+    if ('row' in lastQueryId && lastQueryId.row >= rows)
+      return reply.refuse(ErrorCode.malformed, `invalid row: must be from 0 to ${rows - 1}, got ${lastQueryId.row}`)
     if (!this.#peers.canQuery) return reply.refuse(ErrorCode.busy, 'too many concurrent instance queries')
     try {
-      reply.json(await historiesOf(this.#replica, this.#peers, asked))
+      reply.json(await historiesOf(this.#replica, this.#peers, lastQueryId))
     } catch (error) {
       reply.refuse(ErrorCode.resources, `failed to collect the instance history: ${(error as Error).message}`)
     }

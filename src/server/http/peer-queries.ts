@@ -23,8 +23,8 @@ interface PendingQuery {
 
 /** The field names are sent between peers, so they must not change. */
 type Notice =
-  | { readonly ask: number; readonly question: unknown }
-  | { readonly answer: number; readonly to: number; readonly value: unknown }
+  | { readonly ask: number; readonly query: unknown }
+  | { readonly respondsTo: number; readonly to: number; readonly value: unknown }
 
 export interface PeerResponses {
   /** The responses by member id. The sender is identified by the link on which a response arrived. */
@@ -38,14 +38,14 @@ export interface PeerResponses {
  */
 export class PeerQueries {
   readonly #replica: StoreRequests
-  readonly #handler: (question: unknown) => unknown
+  readonly #handler: (query: unknown) => unknown
   readonly #open = new Map<number, PendingQuery>()
   /** Query ids start at a random value, because all ports of a replica receive the same responses. */
-  #asked = randomInt(2 ** 40)
+  #lastQueryId = randomInt(2 ** 40)
   #end: () => void = () => {}
 
   /** @param handler computes this replica's response to any query; if it throws, the response is null */
-  constructor(replica: StoreRequests, handler: (question: unknown) => unknown) {
+  constructor(replica: StoreRequests, handler: (query: unknown) => unknown) {
     this.#replica = replica
     this.#handler = handler
   }
@@ -67,9 +67,9 @@ export class PeerQueries {
   }
 
   /** Queries all other members that are up. Resolves when all have responded, or after the timeout. */
-  async ask(question: unknown): Promise<PeerResponses> {
+  async ask(query: unknown): Promise<PeerResponses> {
     const others = this.#replica.members().members.filter(({ id }) => id !== this.#replica.id)
-    const number = ++this.#asked
+    const number = ++this.#lastQueryId
     const responses = new Map<number, unknown>()
     const missing = new Set(others.filter(({ up }) => up).map(({ id }) => id))
     if (missing.size > 0) {
@@ -80,7 +80,7 @@ export class PeerQueries {
           resolve()
         }
         this.#open.set(number, { responses, missing, done })
-        this.#broadcast({ ask: number, question })
+        this.#broadcast({ ask: number, query })
       })
       this.#open.delete(number)
     }
@@ -93,9 +93,9 @@ export class PeerQueries {
   }
 
   /** This runs while a peer's frame is being received, where an exception would crash the replica. */
-  #responseTo(question: unknown): unknown {
+  #responseTo(query: unknown): unknown {
     try {
-      return this.#handler(question)
+      return this.#handler(query)
     } catch {
       return null
     }
@@ -105,8 +105,8 @@ export class PeerQueries {
     const notice = noticeOf(bytes)
     if (notice === null) return
     if ('ask' in notice)
-      return this.#broadcast({ answer: notice.ask, to: from, value: this.#responseTo(notice.question) })
-    const open = notice.to === this.#replica.id ? this.#open.get(notice.answer) : undefined
+      return this.#broadcast({ respondsTo: notice.ask, to: from, value: this.#responseTo(notice.query) })
+    const open = notice.to === this.#replica.id ? this.#open.get(notice.respondsTo) : undefined
     if (open === undefined || !open.missing.delete(from)) return
     open.responses.set(from, notice.value)
     if (open.missing.size === 0) open.done()
@@ -117,9 +117,9 @@ export class PeerQueries {
 function noticeOf(bytes: Uint8Array): Notice | null {
   try {
     const notice = JSON.parse(new TextDecoder().decode(bytes)) as Record<string, unknown>
-    if (typeof notice.ask === 'number') return { ask: notice.ask, question: notice.question }
-    const { answer, to, value } = notice
-    return typeof answer === 'number' && typeof to === 'number' ? { answer, to, value } : null
+    if (typeof notice.ask === 'number') return { ask: notice.ask, query: notice.question }
+    const { answer: respondsTo, to, value } = notice
+    return typeof respondsTo === 'number' && typeof to === 'number' ? { respondsTo, to, value } : null
   } catch {
     return null
   }
@@ -163,11 +163,11 @@ export function instancesOf(name: string, query: string): InstancesRequest {
 export async function historiesOf(
   replica: StoreRequests,
   peers: PeerQueries,
-  asked: InstancesRequest,
+  lastQueryId: InstancesRequest,
 ): Promise<InstanceTraces> {
   const { epoch, members } = replica.members()
-  const wanted = 'key' in asked ? replica.instances.touching(asked.key, MAX_PER_KEY) : [asked]
-  const reach = 'key' in asked ? replica.instances.reach : null
+  const wanted = 'key' in lastQueryId ? replica.instances.touching(lastQueryId.key, MAX_PER_KEY) : [lastQueryId]
+  const reach = 'key' in lastQueryId ? replica.instances.reach : null
   const silent = new Set<number>()
   const instances = await Promise.all(
     wanted.map(async ({ row, slot }) => {
@@ -186,8 +186,8 @@ export async function historiesOf(
 }
 
 /** Returns null for an invalid query, and for one about another epoch, whose rows and slots mean other instances. */
-export function accountFor(replica: StoreRequests, question: unknown): InstanceReport | null {
-  const { what, epoch, row, slot } = question as HistoryQuery
+export function accountFor(replica: StoreRequests, query: unknown): InstanceReport | null {
+  const { what, epoch, row, slot } = query as HistoryQuery
   if (what !== 'life' || epoch !== replica.members().epoch) return null
   const isOne = Number.isSafeInteger(row) && Number.isSafeInteger(slot) && slot > 0
   return isOne && row >= 0 && row < replica.members().members.length ? replica.instances.account(row, slot) : null
