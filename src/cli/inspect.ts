@@ -134,10 +134,10 @@ class DirectoryScan {
 
   constructor(directory: InspectedDirectory) {
     this.#directory = directory
-    const { replicas, level = clusterVersionOf(directory.identity) } = directory.identity
+    const { replicas, level: clusterVersion = clusterVersionOf(directory.identity) } = directory.identity
     // A learner that never became a member has no member count.
     const addresses = Array.from({ length: Math.max(1, replicas) }, (_, id) => `replica-${id}:1`)
-    this.#initialMembers = initialMembership(addresses, { clusterVersion: level })
+    this.#initialMembers = initialMembership(addresses, { clusterVersion })
   }
 
   get peers() {
@@ -153,8 +153,8 @@ class DirectoryScan {
       const start = epochStartOf(reader)
       if (start !== null) {
         // Older formats did not record their version in checkpoints; it is the same for the whole directory.
-        const { clusterVersion: level } = start.members.clusterVersion.format > 0 ? start.members : this.#initialMembers
-        this.members = { ...start.members, clusterVersion: level }
+        const { clusterVersion } = start.members.clusterVersion.format > 0 ? start.members : this.#initialMembers
+        this.members = { ...start.members, clusterVersion }
         this.#earlier = header.journal
       }
       const sections = reader.sections.map(({ name, bytes }) => ({ name, bytes }))

@@ -26,7 +26,7 @@ export const upgrade = {
 
 export function runUpgrade(given: ParsedInput<typeof upgradeFlags>): Promise<number> {
   const body = JSON.stringify({ upgrade: true, ...(given.settings.force && { force: true }) })
-  const format = ({ epoch, clusterVersion: level }: Members) =>
-    `The cluster has ${clusterVersionText(level)}, in epoch ${epoch}.\n`
+  const format = ({ epoch, clusterVersion }: Members) =>
+    `The cluster has ${clusterVersionText(clusterVersion)}, in epoch ${epoch}.\n`
   return requestAndPrint('upgrade', given, ['POST', '/members', body, whileAlive], format)
 }

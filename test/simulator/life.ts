@@ -192,7 +192,7 @@ export class Life {
   get #needs(): RequiredVersion {
     const { directory } = this.boot
     return {
-      get level() {
+      get requiredVersion() {
         return directory.level
       },
       raiseVersion: (level, joins = false) =>

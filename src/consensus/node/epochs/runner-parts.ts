@@ -81,7 +81,7 @@ export function makeUpgrade(context: RunnerContext): Upgrade {
   const { upgradeAfterMs: afterMs = UPGRADE_AFTER_MS, clock, logger } = options
   const { autoUpgrade = true } = options.identity
   const known = knownTo(options.identity)
-  const { needs = { level: known, raiseVersion: async () => {} } } = options
+  const { needs = { requiredVersion: known, raiseVersion: async () => {} } } = options
   return new Upgrade({
     afterMs,
     clock,

@@ -13,7 +13,7 @@ import { isSuperseded } from '../member/epoch-end.ts'
 
 /** The cluster version that a binary must support to open the data directory of this replica. */
 export interface RequiredVersion {
-  readonly level: ClusterVersion
+  readonly requiredVersion: ClusterVersion
   /**
    * Durably raises the required version. If the replica `joins`, the version replaces the one that it recorded for a
    * bootstrap. Rejects with an `EpaxosError`.
@@ -132,7 +132,7 @@ export class Upgrade {
     const { id: own, known, needs, logger } = this.#options
     if (own() < 0) return
     this.#needed.set(id, version)
-    if (supports(needs.level, version) || !supports(known, version)) return
+    if (supports(needs.requiredVersion, version) || !supports(known, version)) return
     this.#need(version).catch((error) =>
       logger.error({ error: (error as Error).message }, 'failed to record the required cluster version'),
     )
@@ -147,7 +147,7 @@ export class Upgrade {
 
   #notify(): void {
     const { members, id: own, needs, notify } = this.#options
-    for (const { id } of members().members) if (id !== own()) notify(id, needs.level)
+    for (const { id } of members().members) if (id !== own()) notify(id, needs.requiredVersion)
   }
 
   #knownBy(id: number): ClusterVersion | null {
@@ -158,14 +158,14 @@ export class Upgrade {
 
   #neededBy(id: number): ClusterVersion {
     const { id: own, needs, members } = this.#options
-    return id === own() ? needs.level : (this.#needed.get(id) ?? members().clusterVersion)
+    return id === own() ? needs.requiredVersion : (this.#needed.get(id) ?? members().clusterVersion)
   }
 
   #poll(): void {
     const { members, needs, notReady, autoUpgrades, afterMs, clock, logger } = this.#options
     if (notReady() !== null) return
     const { clusterVersion: version, members: all } = members()
-    if (!isSameClusterVersion(needs.level, version)) this.#notify()
+    if (!isSameClusterVersion(needs.requiredVersion, version)) this.#notify()
     const nowMs = clock.now()
     const { highest } = this
     const isHigher = !isSameClusterVersion(highest, version)
