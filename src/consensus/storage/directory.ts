@@ -164,10 +164,10 @@ export class DataDirectory {
   async setOwner(owner: Owner, isNew: boolean): Promise<void> {
     const { id, replicas, addresses = [] } = owner
     const { id: before, replicas: size, addresses: known = [] } = this.owner
-    const level = isNew ? initialVersionOf(owner) : this.level
-    const isSame = id === before && replicas === size && isSameClusterVersion(level, this.level)
+    const version = isNew ? initialVersionOf(owner) : this.requiredVersion
+    const isSame = id === before && replicas === size && isSameClusterVersion(version, this.requiredVersion)
     if (isSame && addresses.join() === known.join()) return
-    await this.#write({ ...this.owner, id, replicas, addresses, ...versionsOf(level) })
+    await this.#write({ ...this.owner, id, replicas, addresses, ...versionsOf(version) })
   }
 
   /** Throws an `EpaxosError` with code `foreign_directory` if this binary no longer supports the cluster version. */
@@ -177,11 +177,11 @@ export class DataDirectory {
 
   /** The cluster version of epoch 0. */
   get initialVersion(): ClusterVersion {
-    return this.owner.level ?? this.level
+    return this.owner.level ?? this.requiredVersion
   }
 
   /** The cluster version that a binary must support to open the directory. */
-  get level(): ClusterVersion {
+  get requiredVersion(): ClusterVersion {
     return clusterVersionOf(this.owner)
   }
 
@@ -192,9 +192,9 @@ export class DataDirectory {
    * @param joins the replica is joining a cluster, so the version that it would have bootstrapped with no longer
    *   applies
    */
-  async raiseVersion(level: ClusterVersion, joins = false): Promise<void> {
-    const needed = joins ? level : maxClusterVersion([this.level, level])
-    if (isSameClusterVersion(needed, this.level)) return
+  async raiseVersion(version: ClusterVersion, joins = false): Promise<void> {
+    const needed = joins ? version : maxClusterVersion([this.requiredVersion, version])
+    if (isSameClusterVersion(needed, this.requiredVersion)) return
     await this.#write({ ...this.owner, ...versionsOf(needed), level: this.initialVersion })
   }
 

@@ -75,13 +75,13 @@ export class Diagnostics {
   }
 
   /** Never rejects. */
-  async histories(reply: HttpReply, lastQueryId: InstancesRequest): Promise<void> {
+  async histories(reply: HttpReply, request: InstancesRequest): Promise<void> {
     const rows = this.#replica.members().members.length
-    if ('row' in lastQueryId && lastQueryId.row >= rows)
-      return reply.refuse(ErrorCode.malformed, `invalid row: must be from 0 to ${rows - 1}, got ${lastQueryId.row}`)
+    if ('row' in request && request.row >= rows)
+      return reply.refuse(ErrorCode.malformed, `invalid row: must be from 0 to ${rows - 1}, got ${request.row}`)
     if (!this.#peers.canQuery) return reply.refuse(ErrorCode.busy, 'too many concurrent instance queries')
     try {
-      reply.json(await historiesOf(this.#replica, this.#peers, lastQueryId))
+      reply.json(await historiesOf(this.#replica, this.#peers, request))
     } catch (error) {
       reply.refuse(ErrorCode.resources, `failed to collect the instance history: ${(error as Error).message}`)
     }

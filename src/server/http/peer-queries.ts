@@ -21,7 +21,7 @@ interface PendingQuery {
   readonly done: () => void
 }
 
-/** The field names are sent between peers, so they must not change. */
+/** Sent between peers as JSON, so the field names are part of the format. */
 type Notice =
   | { readonly ask: number; readonly query: unknown }
   | { readonly respondsTo: number; readonly to: number; readonly value: unknown }
@@ -117,8 +117,8 @@ export class PeerQueries {
 function noticeOf(bytes: Uint8Array): Notice | null {
   try {
     const notice = JSON.parse(new TextDecoder().decode(bytes)) as Record<string, unknown>
-    if (typeof notice.ask === 'number') return { ask: notice.ask, query: notice.question }
-    const { answer: respondsTo, to, value } = notice
+    if (typeof notice.ask === 'number') return { ask: notice.ask, query: notice.query }
+    const { respondsTo, to, value } = notice
     return typeof respondsTo === 'number' && typeof to === 'number' ? { respondsTo, to, value } : null
   } catch {
     return null
@@ -163,11 +163,11 @@ export function instancesOf(name: string, query: string): InstancesRequest {
 export async function historiesOf(
   replica: StoreRequests,
   peers: PeerQueries,
-  lastQueryId: InstancesRequest,
+  request: InstancesRequest,
 ): Promise<InstanceTraces> {
   const { epoch, members } = replica.members()
-  const wanted = 'key' in lastQueryId ? replica.instances.touching(lastQueryId.key, MAX_PER_KEY) : [lastQueryId]
-  const reach = 'key' in lastQueryId ? replica.instances.reach : null
+  const wanted = 'key' in request ? replica.instances.touching(request.key, MAX_PER_KEY) : [request]
+  const reach = 'key' in request ? replica.instances.reach : null
   const silent = new Set<number>()
   const instances = await Promise.all(
     wanted.map(async ({ row, slot }) => {

@@ -197,7 +197,7 @@ end
 
 local library = { _NAME = 'cjson', _VERSION = '2.1.0', encode = encode, decode = decode, null = null }
 
--- A whole number of 32 bits, as C takes it from a script.
+-- An integer of 32 bits, as C takes it from a script.
 local function whole(value, name, least, most)
   local number = tonumber(value)
   if not number then

@@ -26,7 +26,7 @@ local function ended(isDone, ...)
 end
 local function offered(call) return function(...) return ended(pcall(call, ...)) end end
 
--- A whole number in so many bytes, the highest first. Negative ones begin with ones up to 64 bits.
+-- An integer in so many bytes, the highest first. Negative ones begin with ones up to 64 bits.
 local function wholeBytes(number, size)
   local out = {}
   for at = size, 1, -1 do
@@ -176,7 +176,7 @@ local function many(text, at, count, isMap)
   return result, at
 end
 
--- The kinds that a length of so many bytes follows, then the numbers in so many bytes. Whole numbers of 64 bits count
+-- The kinds that a length of so many bytes follows, then the numbers in so many bytes. Integers of 64 bits count
 -- as signed, as for the original.
 local strings, arrays, maps = { [217] = 1, [218] = 2, [219] = 4 }, { [220] = 2, [221] = 4 }, { [222] = 2, [223] = 4 }
 local wholes = { [204] = 1, [205] = 2, [206] = 4, [207] = 8, [208] = 1, [209] = 2, [210] = 4, [211] = 8 }

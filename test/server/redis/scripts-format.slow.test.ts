@@ -19,7 +19,7 @@ const test = suite('what scripts do')
 
 /** By the format version: a digest of Lua, and of all that some thousand scripts did. */
 const KNOWN: Readonly<Record<number, string>> = {
-  11: '5bb830214418881fc6ef138d3935d1ce',
+  11: '74617c601852566014a59740aa3813e5',
 }
 
 const CHANGED =

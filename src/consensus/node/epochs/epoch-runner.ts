@@ -364,7 +364,7 @@ export class EpochRunner {
     // Each attempt counts as a separate start.
     this.#current.member = this.#make(
       await this.#makeEngine(members),
-      nonceOf(this.#options, `founding ${++this.#bootstrapAttempts}`),
+      nonceOf(this.#options, `founding ${++this.#bootstrapAttempts}`), // terms-ignore: the nonce depends on this label.
       null,
     )
     if (this.#closing !== null) return
